@@ -1,6 +1,6 @@
 //! Messages for operators.
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
 
 use parking_lot::Mutex;
 
@@ -16,14 +16,12 @@ pub struct Notice {
     pub text: String,
 }
 
-/// The queue of log messages, and the segments to inspect before there is something to log.
+/// A bounded queue of messages for operators.
 #[derive(Default)]
 pub(crate) struct Notices {
     waiting: Mutex<VecDeque<Notice>>,
     /// Messages that are logged only once, however often they occur.
     known: Mutex<HashSet<String>>,
-    /// Numbers of segments in which something could not be read, and whether that is confirmed.
-    suspects: Mutex<BTreeMap<u64, bool>>,
 }
 
 impl Notices {
@@ -45,26 +43,5 @@ impl Notices {
     /// Takes all queued messages, in order.
     pub(crate) fn take(&self) -> Vec<Notice> {
         std::mem::take(&mut *self.waiting.lock()).into()
-    }
-
-    /// Schedules the segment with this number for inspection.
-    pub(crate) fn suspect(&self, number: u64) {
-        self.suspects.lock().entry(number).or_default();
-    }
-
-    /// Like `suspect`, even if the segment has been inspected before.
-    pub(crate) fn confirm(&self, number: u64) {
-        self.suspects.lock().insert(number, true);
-    }
-
-    /// The next segment that is confirmed or `is_new`; others before it are dropped.
-    pub(crate) fn take_suspect(&self, is_new: impl Fn(u64) -> bool) -> Option<u64> {
-        let mut suspects = self.suspects.lock();
-        let mut all = std::iter::from_fn(|| suspects.pop_first());
-        all.find(|&(number, is_confirmed)| is_confirmed || is_new(number)).map(|it| it.0)
-    }
-
-    pub(crate) fn has_suspects(&self) -> bool {
-        !self.suspects.lock().is_empty()
     }
 }

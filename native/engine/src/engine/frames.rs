@@ -49,7 +49,7 @@ impl Engine {
         drop(guard);
         let place = segments.on_disk(frame.address);
         let place = place.ok_or_else(|| Error::from(ErrorKind::NotFound))?;
-        let (at, log_id) = (out.len(), self.core().log_id);
+        let (at, log_id) = (out.len(), self.core().storage.log_id());
         out.resize(at + part.len(), 0);
         let offset = place.offset + part.start as u64;
         let is_last = part.end == frame.len as usize;

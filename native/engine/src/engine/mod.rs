@@ -73,7 +73,7 @@ impl Engine {
         let Recovered { core, files, committer, start, report, trash, lock, .. } = recovered;
         let (identity, log_end) = (recovered.identity, recovered.log_end);
         if let Some(note) = &report.note {
-            core.notices.push(true, format!("{note}; the index was recovered without it"));
+            core.health.notices().push(true, format!("{note}; the index was recovered without it"));
         }
         let history = History::open(&files, options, &core);
         let history = history.map_err(OpenError::io("update", &options.dir.join(TIMELINE_FILE)))?;
@@ -111,7 +111,8 @@ impl Engine {
         {
             engine
                 .core
-                .notices
+                .health
+                .notices()
                 .push(true, format!("cannot read the list of log segments: {error}"));
         }
         Ok(engine)
@@ -162,7 +163,7 @@ impl Engine {
         let reader = options.io.reader(FETCH_DEPTH);
         let reader = reader.map_err(OpenError::io("start reading", &options.dir))?;
         let core = Arc::clone(&self.core);
-        let fetch = move || core.fetcher.run(reader, &*core);
+        let fetch = move || core.residency.fetcher().run(reader, &*core);
         self.threads.start("ferric-fetch", fetch).map_err(no_thread())?;
 
         let core = Arc::clone(&self.core);
@@ -213,16 +214,16 @@ impl Engine {
 
     /// Whether the store has been closed, so that its files may be another opening's.
     pub fn is_closed(&self) -> bool {
-        self.core().stopped.load(std::sync::atomic::Ordering::Relaxed)
+        self.core().is_closed()
     }
 
     fn stop(&self) {
-        self.core.stopped.store(true, Ordering::Relaxed);
-        self.core.fetcher.stop();
-        self.core.remote.offload().inspect(|cloud| cloud.stop());
-        self.core.objects.stop();
-        self.core.pages.wake();
-        self.core.scrub.stop();
+        self.core.close();
+        self.core.residency.fetcher().stop();
+        self.core.storage.remote().offload().inspect(|cloud| cloud.stop());
+        self.core.collections.objects().stop();
+        self.core.collections.pages().wake();
+        self.core.health.scrub().stop();
         self.maintainer.merging.stop();
         self.core.log.stop();
         self.sweeper.stop();
@@ -247,7 +248,7 @@ impl Engine {
 
     /// Number of shards.
     pub fn shards(&self) -> usize {
-        self.core.shards.len()
+        self.core.keyspace.shards().len()
     }
 
     /// The number of the reserved key space, which follows those of [`Options::spaces`] and holds
@@ -347,8 +348,10 @@ impl Engine {
 
     /// New messages for operators; each is returned once.
     pub fn notices(&self) -> Vec<Notice> {
-        let mut notices = self.core.notices.take();
-        notices.extend(self.core.remote.offload().into_iter().flat_map(|tier| tier.take_notices()));
+        let mut notices = self.core.health.notices().take();
+        notices.extend(
+            self.core.storage.remote().offload().into_iter().flat_map(|tier| tier.take_notices()),
+        );
         notices
     }
 
@@ -378,7 +381,8 @@ impl Engine {
     /// that part could free the space that is needed. It cannot move to the cloud tier, so it gets
     /// at most half of the local limit.
     pub fn keepable_log(&self) -> u64 {
-        let limit = self.core.remote.offload().and_then(|cloud| cloud.active_limit(&self.core));
+        let limit =
+            self.core.storage.remote().offload().and_then(|cloud| cloud.active_limit(&self.core));
         match self.maintainer.lacks_garbage.load(Ordering::Relaxed) {
             false => limit.map_or(u64::MAX, |limit| limit / 2),
             // A follower must be able to compact everything that its leader has compacted.
@@ -405,7 +409,7 @@ impl Engine {
 
     /// Turns the background removal of expired keys on or off.
     pub fn set_sweeping(&self, on: bool) {
-        self.core.sweeping.store(on, Ordering::Relaxed);
+        self.core.expiry.set_sweeping(on);
     }
 
     /// Blocks until a whole round of background work has run: expiry, the memory budget and the
@@ -435,12 +439,12 @@ impl Engine {
 
     /// The memory budget, in bytes; `u64::MAX` without one.
     pub fn max_memory(&self) -> u64 {
-        self.core.memory.max()
+        self.core.residency.memory().max()
     }
 
     /// Changes the memory budget. The log's buffers keep the size chosen for the initial budget.
     pub fn set_max_memory(&self, bytes: u64) {
-        self.core.memory.set_max(bytes);
+        self.core.residency.memory().set_max(bytes);
     }
 }
 

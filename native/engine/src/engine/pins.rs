@@ -10,12 +10,12 @@ impl Engine {
     /// Moves a pin of [`Options::pins`](crate::Options::pins), or releases it. Does no I/O. A store
     /// that was opened without this pin ignores it.
     pub fn pin(&self, name: &str, from: Option<Lsn>) {
-        self.core().pins.set(name, from);
+        self.core().retention.pins().set(name, from);
     }
 
     /// Where a pin is.
     pub fn pinned(&self, name: &str) -> Option<Lsn> {
-        self.core().pins.get(name)
+        self.core().retention.pins().get(name)
     }
 
     /// Has writes other than deletions fail with [`WriteError::Full`](crate::WriteError::Full) once

@@ -12,7 +12,7 @@ impl Engine {
         let core = &*self.core;
         let counters = &core.log.counters;
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let (unfreed, freed) = core.objects.heap.freed();
+        let (unfreed, freed) = core.collections.objects().heap.freed();
         let usage = core.log.segments.usage(core.log.written());
         let mut stats = Stats {
             tail: core.log.written(),
@@ -31,24 +31,24 @@ impl Engine {
             last_sync_s: get(&counters.last_sync_s),
             recovery_ms: get(&counters.recovery_ms),
             cold_segments: usage.cold,
-            max_memory: core.memory.max(),
-            cache_bytes: core.chunks.allocated(),
-            cache_hits: core.chunks.hits(),
-            fetch_reads: get(&core.fetcher.counters.reads),
-            fetch_bytes: get(&core.fetcher.counters.bytes),
-            index_bytes: core.naming.bytes(),
+            max_memory: core.residency.memory().max(),
+            cache_bytes: core.residency.chunks().allocated(),
+            cache_hits: core.residency.chunks().hits(),
+            fetch_reads: get(&core.residency.fetcher().counters.reads),
+            fetch_bytes: get(&core.residency.fetcher().counters.bytes),
+            index_bytes: core.residency.naming().bytes(),
             damaged: get(&counters.damaged),
             damaged_keys: core.damaged_keys(),
             corrupt_files: core.corruption().len() as u64,
             clock_steps: core.time.steps(),
             scrub: core.scrub_status(),
-            object_bytes: core.objects.heap.bytes(),
+            object_bytes: core.collections.objects().heap.bytes(),
             objects_loaded: get(&counters.loaded),
             objects_evicted: get(&counters.evicted),
-            objects_over_budget: get(&core.objects.oversized),
+            objects_over_budget: get(&core.collections.objects().oversized),
             objects_unfreed: unfreed,
             objects_freed: freed,
-            pages_written: get(&core.pages.written),
+            pages_written: get(&core.collections.pages().written),
             folds: get(&counters.folds),
             recovery: self.report.kind,
             recovery_note: self.report.note.clone(),
@@ -58,7 +58,7 @@ impl Engine {
             ..Stats::default()
         };
         self.maintainer.add_to(&mut stats);
-        for shard in &core.shards {
+        for shard in core.keyspace.shards() {
             let shard = shard.read();
             let cache = shard.cache.counts();
             stats.fetched += cache.insertions;

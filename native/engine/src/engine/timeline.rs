@@ -5,7 +5,6 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::{Error, ErrorKind, Result};
-use std::sync::atomic::Ordering;
 
 use parking_lot::{Mutex, MutexGuard};
 
@@ -156,9 +155,9 @@ impl History {
             }
         }
         for pin in &options.pins {
-            core.pins.add(*pin, stored.pin(pin.name).map(|position| position.address));
+            core.retention.pins().add(*pin, stored.pin(pin.name).map(|position| position.address));
         }
-        core.timeline.store(stored.timeline.0, Ordering::Relaxed);
+        core.storage.set_timeline(stored.timeline);
         Ok(History { stored: Mutex::new(stored) })
     }
 
@@ -171,14 +170,14 @@ impl History {
 impl Access<'_> {
     /// See [`Engine::timeline`].
     pub fn timeline(&self) -> Timeline {
-        Timeline(self.core().timeline.load(Ordering::Relaxed))
+        self.core().storage.timeline()
     }
 }
 
 impl Engine {
     /// The history that this store continues. It is the same on all nodes of a cluster.
     pub fn timeline(&self) -> Timeline {
-        Timeline(self.core().timeline.load(Ordering::Relaxed))
+        self.core().storage.timeline()
     }
 
     /// The position that was last saved for a pin, if every open since has listed that pin.

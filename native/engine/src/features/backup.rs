@@ -29,10 +29,10 @@ use crate::format::record::manifest::Manifest;
 use crate::format::record::segments_file::SegmentsFile;
 use crate::format::version::Format;
 use crate::log::extent::{EXTENT_FILE, Extent};
-use crate::log::files::read_list;
 use crate::log::remote_file::RemoteFile;
 use crate::log::remote_view::{RemoteSegments, remains_of, whole_file};
 use crate::log::{Files, SegmentState};
+use crate::store::capture::Capture;
 use crate::store::core::Core;
 
 /// Bytes copied at once, and between two syncs. A sync of the log waits for at most that much.
@@ -169,7 +169,7 @@ impl Backup {
         self.summary.damaged_keys = self.core.damaged_keys();
         self.summary.corrupt_files = self.core.corruption().len() as u64;
         if !self.is_temporary {
-            self.core.notices.push(self.summary.is_damaged(), self.summary.to_string());
+            self.core.health.notices().push(self.summary.is_damaged(), self.summary.to_string());
         }
         Ok(self.summary)
     }
@@ -264,11 +264,13 @@ impl Backup {
     fn take_hold(&mut self) -> IoResult<Vec<Copy>> {
         let core = Arc::clone(&self.core);
         let files = Arc::clone(&self.files);
-        let _layout = core.layout.lock();
+        let capture = Capture::begin(&core, &files)?;
         let mut copies = Vec::new();
-        let (mut segments, last_in_log) = self.segments()?;
-        // Read after the list: all log segments but the last are complete, and the durable part of
-        // the last is no older than the list.
+        let mut segments = capture.segments();
+        let last_in_log =
+            segments.iter().map(|it| it.number).filter(|it| self.is_in_log(*it)).max();
+        // After the list: all but the last segment of the log are complete, and what is durable of
+        // that one is of a moment not before.
         let position = core.log.durable();
         self.summary.position = position;
         let first_copied = if core.log.is_shared() {
@@ -294,7 +296,7 @@ impl Backup {
                 self.link_or_copy(&from, file, complete, &mut copies)?;
             }
         }
-        for name in self.other_files()? {
+        for name in other_files(capture.list.as_ref()) {
             let from = files.dir.join(&name);
             let file = files.open(&from, OpenMode::Read)?;
             // Without a checkpoint opening takes longer.
@@ -314,25 +316,6 @@ impl Backup {
         Ok(copies)
     }
 
-    /// The store's current segments (those in its list, and later log segments), and the number of
-    /// the last log segment.
-    fn segments(&self) -> IoResult<(Vec<SegmentState>, Option<u64>)> {
-        let list = self.list()?;
-        let belongs = |state: &SegmentState| match &list {
-            Some(list) => {
-                let listed = list.segments.iter().any(|listed| listed.number == state.number);
-                listed || self.is_in_log(state.number) && state.number >= list.log_next
-            }
-            None => true,
-        };
-        let states = self.core.log.segments.states().into_iter();
-        let states: Vec<SegmentState> =
-            states.filter(|state| state.has_file && belongs(state)).collect();
-        let in_log = states.iter().filter(|state| self.is_in_log(state.number));
-        let last = in_log.map(|state| state.number).max();
-        Ok((states, last))
-    }
-
     /// Leaves out the segments of a replicated log that begin behind the commit `position`, and
     /// returns the first one that must be copied: a new leader may overwrite all that follows the
     /// last committed frame, in that frame's segment too.
@@ -348,26 +331,7 @@ impl Backup {
         crate::format::address::is_in_log(self.core.log.segments.start(number))
     }
 
-    fn list(&self) -> IoResult<Option<SegmentsFile>> {
-        read_list(&self.files)
-    }
-
-    /// Names of the files other than segments: the checkpoints that the list names, the list, and
-    /// the manifest.
-    fn other_files(&self) -> IoResult<Vec<String>> {
-        let mut names = Vec::new();
-        if let Some(list) = self.list()? {
-            let ids = [list.newest, list.older];
-            let checkpoint = |id: &u64| format!("{CHECKPOINT_PREFIX}{id:012x}");
-            names.extend(ids.iter().filter(|id| **id != 0).map(checkpoint));
-            names.push(LIST.to_owned());
-        }
-        names.push(MANIFEST_FILE.to_owned());
-        Ok(names)
-    }
-
-    /// An outage must fail the backup, not corrupt it, so a failed download does not count as a
-    /// gap.
+    /// An outage must fail the backup, not damage it, so a failed download is no gap.
     fn add_remote(
         &mut self,
         from: &Path,
@@ -418,7 +382,7 @@ impl Backup {
         let mut buffer = vec![0; PIECE.min(copy.bytes) as usize];
         let mut at = 0;
         while at < copy.bytes {
-            if self.core.stopped.load(Ordering::Relaxed) {
+            if self.core.is_closed() {
                 return Err("the store is being closed".into());
             }
             let piece = &mut buffer[..PIECE.min(copy.bytes - at) as usize];
@@ -523,7 +487,7 @@ impl Engine {
 
     /// The directory's lock, which a backup keeps while it reads the store's files.
     pub(crate) fn lock_for_backup(&self) -> Result<Arc<dyn LockGuard>, String> {
-        let lock = self.threads.lock().filter(|_| !self.core().stopped.load(Ordering::Relaxed));
+        let lock = self.threads.lock().filter(|_| !self.core().is_closed());
         lock.ok_or_else(|| "the store is closed".into())
     }
 
@@ -559,4 +523,17 @@ impl Engine {
             }
         }
     }
+}
+
+/// Names of what is not a segment: the checkpoints that the list names, the list, the manifest.
+fn other_files(list: Option<&SegmentsFile>) -> Vec<String> {
+    let mut names = Vec::new();
+    if let Some(list) = list {
+        let ids = [list.newest, list.older];
+        let checkpoint = |id: &u64| format!("{CHECKPOINT_PREFIX}{id:012x}");
+        names.extend(ids.iter().filter(|id| **id != 0).map(checkpoint));
+        names.push(LIST.to_owned());
+    }
+    names.push(MANIFEST_FILE.to_owned());
+    names
 }

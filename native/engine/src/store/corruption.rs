@@ -77,14 +77,14 @@ impl Core {
         if let Some(number) = self.log.segments.number_of(address) {
             let file = self.log.segments.file(number);
             file.as_deref().and_then(RemoteFile::of).inspect(|remote| remote.forget_cached());
-            self.scrub.tell(|state| state.suspects.insert(number));
+            self.health.scrub().tell(|state| state.suspects.insert(number));
         }
     }
 
     /// Whether the segment with this address is known to be corrupt.
     pub(crate) fn is_corrupt_at(&self, address: Lsn) -> bool {
         let number = self.log.segments.number_of(address);
-        number.is_some() && self.scrub.state.lock().findings.contains_key(&number)
+        number.is_some() && self.health.scrub().state.lock().findings.contains_key(&number)
     }
 
     /// Records corruption in a segment, or elsewhere. If it `is_news`, operators are told once.
@@ -96,32 +96,32 @@ impl Core {
         is_news: bool,
     ) {
         let text = corruption.to_string();
-        let known = self.scrub.tell(|state| state.findings.insert(segment, corruption));
+        let known = self.health.scrub().tell(|state| state.findings.insert(segment, corruption));
         if known.is_none() && is_news {
-            self.notices.push(true, text);
+            self.health.notices().push(true, text);
         }
-        segment.into_iter().for_each(|number| self.notices.confirm(number));
+        segment.into_iter().for_each(|number| self.health.confirm(number));
     }
 
     /// The corrupt files that are still part of the store.
     pub(crate) fn corruption(&self) -> Vec<Corruption> {
         let segments: Vec<u64> =
-            self.scrub.state.lock().findings.keys().flatten().copied().collect();
+            self.health.scrub().state.lock().findings.keys().flatten().copied().collect();
         let is_gone = |number: &u64| self.log.segments.state(*number).is_none();
         let gone: Vec<u64> = segments.into_iter().filter(is_gone).collect();
-        let findings = &mut self.scrub.state.lock().findings;
+        let findings = &mut self.health.scrub().state.lock().findings;
         findings.retain(|segment, _| segment.is_none_or(|number| !gone.contains(&number)));
         findings.values().cloned().collect()
     }
 
     pub(crate) fn scrub_status(&self) -> ScrubStatus {
-        self.scrub.state.lock().status.clone()
+        self.health.scrub().state.lock().status.clone()
     }
 
     pub(crate) fn report(&self, files: &Files, corruption: Corruption) {
         let name = corruption.file.file_name().unwrap_or_default().to_string_lossy();
         if name == LIST || name.starts_with(CHECKPOINT_PREFIX) {
-            return self.scrub.tell(|state| state.suspects_metadata = true);
+            return self.health.scrub().tell(|state| state.suspects_metadata = true);
         }
         let segment = start_of(Path::new(&*name), files.shift).map(|it| it >> files.shift);
         let file = segment.map_or(corruption.file, |number| files.path_of(number));

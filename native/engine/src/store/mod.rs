@@ -1,6 +1,7 @@
 //! Layer 5: the state of an open store, its reads and writes, and the seams for features.
 
 pub(crate) mod access;
+pub(crate) mod capture;
 pub(crate) mod core;
 pub(crate) mod corruption;
 pub(crate) mod damage;

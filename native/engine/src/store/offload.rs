@@ -155,14 +155,15 @@ impl Remote {
 impl Core {
     /// Whether the record at `address` is in a remote segment.
     pub(crate) fn is_remote(&self, address: u64) -> bool {
-        let place = self.remote.offload().and_then(|_| self.log.segments.on_disk(address));
+        let place =
+            self.storage.remote().offload().and_then(|_| self.log.segments.on_disk(address));
         place.is_some_and(|place| RemoteFile::of(&*place.file).is_some())
     }
 
     /// The longest value whose new base compaction wants as one record; 0 if it has no reason to.
     pub(crate) fn max_single_image(&self) -> u64 {
-        match self.remote.is_over_limit() {
-            true => MAX_SINGLE_IMAGE.min(self.memory.max() / IMAGE_MEMORY_PART),
+        match self.storage.remote().is_over_limit() {
+            true => MAX_SINGLE_IMAGE.min(self.residency.memory().max() / IMAGE_MEMORY_PART),
             false => 0,
         }
     }

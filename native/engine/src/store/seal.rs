@@ -74,7 +74,7 @@ pub(crate) fn seal_corrupt(core: &Core, number: u64) {
     let Some(place) = segments.on_disk(start) else { return };
     let Ok(Some(end)) = expected_end(segments, number, place.end) else { return };
     let (mut summary, mut is_first) = (Summary { end, ..Summary::default() }, true);
-    visit_intact(&*place.file, (core.log_id, start, end - start), &mut |_, header| {
+    visit_intact(&*place.file, (core.storage.log_id(), start, end - start), &mut |_, header| {
         summary.add(header, std::mem::take(&mut is_first));
     });
     segments.set_summary(number, summary);
@@ -85,7 +85,7 @@ pub(crate) fn seal_corrupt(core: &Core, number: u64) {
 /// # Errors
 /// The frames cannot be read as they were, or the hint cannot be written.
 pub(crate) fn rewrite_hint(core: &Core, number: u64, summary: Summary) -> std::io::Result<()> {
-    let (segments, log_id) = (&core.log.segments, core.log_id);
+    let (segments, log_id) = (&core.log.segments, core.storage.log_id());
     let start = segments.start(number);
     let Some(place) = segments.on_disk(start) else { return Ok(()) };
     let (writer, frames) =

@@ -225,7 +225,7 @@ impl Copy<'_> {
         value: &[u8],
     ) -> Result<Member, WriteError> {
         let (core, key) = (self.core, &*self.followed.key);
-        let space = core.shards[0].read().spaces[usize::from(self.space)].id;
+        let space = core.keyspace.shards()[0].read().spaces[usize::from(self.space)].id;
         let (tag, expiry_ms) = (header.tag, header.expiry_ms);
         let write = [Write { kind, space, tag, expiry_ms, key, lead, value }];
         let len = total_len(key.len(), lead.len() + value.len());
@@ -247,7 +247,7 @@ impl Copy<'_> {
         let (hash, address) = (core.hash(&self.followed.key), ChainPlace::Newest(newest.address()));
         let len = newest.size_bound() / 2;
         let slot = Slot::new(hash, address.address(), len, self.end, now_s);
-        let shard = &mut *core.shards[0].write();
+        let shard = &mut *core.keyspace.shards()[0].write();
         let space = &mut shard.spaces[usize::from(self.space)];
         space.index.insert(slot);
         space.chains.add_unsettled();

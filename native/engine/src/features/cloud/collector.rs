@@ -190,7 +190,7 @@ impl Collector {
         let mut due = due.map(|(name, _)| *name).peekable();
         let Some(owner) = due.peek().map(|name| name.owner) else { return Ok(false) };
         let due: Vec<ObjectName> = due.filter(|name| name.owner == owner).take(BATCH).collect();
-        if tier.confirm(session, core.log_id)? != self.prefixes[0]
+        if tier.confirm(session, core.storage.log_id())? != self.prefixes[0]
             || self.has_holds(tier, session, owner)?
         {
             return Ok(false);

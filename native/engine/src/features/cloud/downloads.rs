@@ -55,7 +55,8 @@ impl Cloud {
                 let jobs = std::mem::take(&mut queue.jobs);
                 drop(queue);
                 let error = Err(unavailable(format!("starting a thread: {error}")));
-                jobs.into_iter().for_each(|(job, _)| core.fetcher.finish(&job, core, &error));
+                jobs.into_iter()
+                    .for_each(|(job, _)| core.residency.fetcher().finish(&job, core, &error));
             }
         }
     }
@@ -85,7 +86,7 @@ impl Cloud {
         since: Instant,
     ) -> Result<(u64, Vec<u8>)> {
         let (counters, block_len) = (&self.tier.counters, self.cache.block_len);
-        let is_closed = || core.stopped.load(Ordering::Relaxed);
+        let is_closed = || core.is_closed();
         if range.end - range.start > self.cache.capacity() / CACHE_PART {
             counters.misses.fetch_add(1, Ordering::Relaxed);
             return Ok((range.start, remote.download(range, since, &is_closed)?));
@@ -134,6 +135,8 @@ fn work(core: &Core) {
         let read = catch_unwind(AssertUnwindSafe(|| cloud.read_job(core, &job, since)));
         let outcome = read.unwrap_or_else(|_| Err(unavailable("the download panicked")));
         // A panic has been reported, and the queue still needs this thread.
-        drop(catch_unwind(AssertUnwindSafe(|| core.fetcher.finish(&job, core, &outcome))));
+        drop(catch_unwind(AssertUnwindSafe(|| {
+            core.residency.fetcher().finish(&job, core, &outcome)
+        })));
     }
 }

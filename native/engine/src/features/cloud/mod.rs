@@ -72,7 +72,7 @@ impl Cloud {
     /// Gives a recovered store its cloud tier, if it has one. Must precede the first read.
     pub(crate) fn attach(core: &Arc<Core>, files: &Arc<Files>) {
         let Some(tier) = CloudTier::of(&files.cloud) else { return };
-        core.remote.attach(Arc::new(Cloud {
+        core.storage.remote().attach(Arc::new(Cloud {
             tier,
             core: Arc::downgrade(core),
             files: Arc::clone(files),
@@ -89,7 +89,7 @@ impl Cloud {
     }
 
     pub(crate) fn of(core: &Core) -> Option<&Cloud> {
-        (core.remote.offload()? as &dyn Any).downcast_ref()
+        (core.storage.remote().offload()? as &dyn Any).downcast_ref()
     }
 
     /// Starts the threads that claim the bucket and move segments.

@@ -47,7 +47,7 @@ const UPLOAD_MEMORY_PART: u64 = 8;
 
 /// Whether a transfer should be given up.
 fn is_cancelled(core: &Core, cloud: &Cloud) -> bool {
-    core.stopped.load(Ordering::Relaxed) || !cloud.is_available()
+    core.is_closed() || !cloud.is_available()
 }
 
 /// Stops writers from waiting for this thread once it ends, even by a panic.
@@ -75,7 +75,7 @@ impl Mover<'_> {
         let _ended = Ended(cloud);
         let mut mover = Mover { core, cloud, files, disk, corrupt: HashMap::new() };
         let (mut failures, mut retry_at, mut cooled_at) = (0, Instant::now(), Instant::now());
-        while !core.stopped.load(Ordering::Relaxed) {
+        while !core.is_closed() {
             cloud.cache.set_capacity(cloud.cache_capacity(core, &disk.budget()));
             if cooled_at.elapsed() > HEAT_HALF_LIFE {
                 cooled_at = Instant::now();
@@ -123,7 +123,7 @@ impl Mover<'_> {
         let session = cloud.tier.client.session(&is_cancelled);
         let budget = self.disk.budget();
         let placement = cloud.placement(core, &budget);
-        let uploads = placement.next_uploads(core.memory.max() / UPLOAD_MEMORY_PART);
+        let uploads = placement.next_uploads(core.residency.memory().max() / UPLOAD_MEMORY_PART);
         let uploads: Vec<Candidate> = uploads.take(MAX_UPLOADS).cloned().collect();
         let moved = if uploads.is_empty() {
             let moved = self.move_remote(session, owner, &placement, &budget);
@@ -182,8 +182,8 @@ impl Mover<'_> {
     /// Whether compaction will take a remote segment, so that it need not come back whole.
     fn is_garbage(&self, segment: &Candidate) -> bool {
         let share = self.core.shares(std::slice::from_ref(&segment.state))[0];
-        let is_pending = self.core.spaces.uncounted.load(Ordering::Relaxed) > 0;
-        // A segment with only tombstones may have to stay for a long time.
+        let is_pending = self.core.keyspace.spaces().uncounted.load(Ordering::Relaxed) > 0;
+        // One with only tombstones may have to stay for long.
         let has_values = |it: &Summary| it.records > 2 * it.tombstones;
         is_pending
             || segment.state.summary.is_some_and(|it| has_values(&it) && is_mostly_dead(&it, share))
@@ -239,14 +239,14 @@ impl Mover<'_> {
         }
         // It stays local, where the scrub and the search for damaged keys are cheap.
         segments.set_damaged(number);
-        self.core.notices.suspect(number);
+        self.core.health.suspect(number);
         self.core.suspect(segments.start(number));
         Ok(())
     }
 
     /// Downloads a segment's object and verifies it.
     fn download(&self, remote: &RemoteFile) -> Result<(Vec<u8>, Contents), Failure> {
-        let is_closed = || self.core.stopped.load(Ordering::Relaxed);
+        let is_closed = || self.core.is_closed();
         let bytes = match remote.download(0..remote.object_len(), Instant::now(), &is_closed) {
             Err(error) if is_loss(&error) => return Err(Failure::Corrupt),
             bytes => bytes?,
@@ -294,7 +294,7 @@ impl Mover<'_> {
             return Err(Failure::Corrupt);
         }
         copied?;
-        if tier.confirm(session, self.core.log_id)? != owner {
+        if tier.confirm(session, self.core.storage.log_id())? != owner {
             return Ok(());
         }
         self.write_stub(segment, &lease, &contents)
@@ -328,7 +328,7 @@ impl Mover<'_> {
         let replace = || -> std::io::Result<()> {
             let written = create_afresh(&*files.io, &unfinished)?;
             write(&*written)?;
-            let _layout = core.layout.lock();
+            let _layout = core.storage.lock_layout();
             if core.log.segments.state(number).is_none() {
                 return files.io.remove(&unfinished);
             }
@@ -337,14 +337,14 @@ impl Mover<'_> {
             let new = open(files.sealed(number, Some(&*written)));
             files.io.rename(&unfinished, &files.path_of(number))?;
             core.log.segments.set_file(number, Arc::clone(&new));
-            let mut hints = core.naming.hints.lock();
+            let mut hints = core.residency.naming().hints.lock();
             let keeps_hint = RemoteFile::of(&*new).is_some();
             if !keeps_hint || !matches!(hints.get(&number), Some(HintState::Loaded(_))) {
                 hints.remove(&number);
             }
             drop(hints);
             if RemoteFile::of(&*new).is_some() {
-                core.snapshots.follow_to_tier(&files.path_of(number), &new);
+                core.storage.snapshots().follow_to_tier(&files.path_of(number), &new);
             }
             files.sync_dir(&files.dir).inspect_err(|_| {
                 // A crash may bring the old file back, so its object stays until the next start.

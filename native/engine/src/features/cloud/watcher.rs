@@ -39,7 +39,7 @@ pub(crate) fn watch(core: &Core, disk: &Disk) {
     let _watching = Watching(tier);
     let idle = (tier.delete_delay / CHECKS_PER_DELAY).clamp(OUTAGE_INTERVAL, IDLE_INTERVAL);
     let mut watcher = Watcher { core, cloud, disk, failures: [0; 2], reported_outage: false };
-    while !core.stopped.load(Ordering::Relaxed) {
+    while !core.is_closed() {
         if tier.is_in_use() && core.log.format.get() >= Format::V5 {
             watcher.check();
         } else {
@@ -60,7 +60,7 @@ pub(crate) fn watch(core: &Core, disk: &Disk) {
             if left.is_zero() || tier.client.suspicion.wait(left.min(TRANSFER_INTERVAL)) {
                 break;
             }
-            if core.stopped.load(Ordering::Relaxed) {
+            if core.is_closed() {
                 return;
             }
         }
@@ -80,9 +80,9 @@ struct Watcher<'w> {
 impl Watcher<'_> {
     fn check(&mut self) {
         let (core, tier) = (self.core, &*self.cloud.tier);
-        let is_closed = || core.stopped.load(Ordering::Relaxed);
+        let is_closed = || core.is_closed();
         let session = tier.client.session(&is_closed);
-        let probed = tier.owner.lock().probe(tier, session, core.log_id);
+        let probed = tier.owner.lock().probe(tier, session, core.storage.log_id());
         if is_closed() || !self.note_probe(probed) {
             return;
         }
@@ -91,7 +91,7 @@ impl Watcher<'_> {
             self.disk.provide(4 * BLOCK);
         }
         let before = tier.id.load(Ordering::Relaxed);
-        match tier.confirm(session, core.log_id) {
+        match tier.confirm(session, core.storage.log_id()) {
             Ok(id) => {
                 (self.failures[1], tier.errors.lock()[0]) = (0, None);
                 if id != before {
@@ -118,7 +118,7 @@ impl Watcher<'_> {
             self.failures[0] = 0;
             if was_down {
                 tier.client.set_outage(None);
-                self.core.remote.forget_failures();
+                self.core.storage.remote().forget_failures();
                 self.cloud.wake();
             }
             if std::mem::take(&mut self.reported_outage) {

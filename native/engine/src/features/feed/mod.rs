@@ -103,10 +103,14 @@ impl Engine {
     pub fn feed_position(&self, after: Lsn, may_block: bool) -> Result<Position, FeedError> {
         let core = &**self.core();
         // A flush or swap holds every shard from logging its table until that is published.
-        let shard = if may_block { Some(core.shards[0].read()) } else { core.shards[0].try_read() };
+        let shard = if may_block {
+            Some(core.keyspace.shards()[0].read())
+        } else {
+            core.keyspace.shards()[0].try_read()
+        };
         let shard = shard.ok_or(FeedError::WouldBlock)?;
         let arranged = shard.spaces.iter().map(|space| space.lsn).max().unwrap_or(0);
-        let spaces = core.spaces.logged.lock().clone();
+        let spaces = core.keyspace.spaces().logged.lock().clone();
         let mut source = Source::new(core, None, may_block);
         drop(shard);
         let (end, arranged) = (source.end, arranged.max(core.log.recovered_end()));
@@ -140,7 +144,7 @@ impl Engine {
 
     /// Prepares frames from an archive for a reader; `None` if they are not frames of this log.
     pub fn archived_frames(&self, frames: Vec<u8>) -> Option<Archived> {
-        Archived::new(frames, self.core().log_id)
+        Archived::new(frames, self.core().storage.log_id())
     }
 
     /// Calls `waiter` when the committed log extends past `end`, or the log fails. Unlike

@@ -158,7 +158,7 @@ impl<'a> Source<'a> {
     }
 
     fn frame_at(&mut self, address: Lsn) -> Result<Option<Frame>, FeedError> {
-        let log_id = self.core.log_id;
+        let log_id = self.core.storage.log_id();
         Ok(Frame::decode(self.local(address, HEADER)?, log_id, address))
     }
 
@@ -166,7 +166,7 @@ impl<'a> Source<'a> {
     fn lone_frame_at(&self, address: Lsn) -> Result<Option<Frame>, FeedError> {
         let mut bytes = Vec::new();
         self.read(address, HEADER, false, &mut bytes)?;
-        Ok(Frame::decode(&bytes, self.core.log_id, address))
+        Ok(Frame::decode(&bytes, self.core.storage.log_id(), address))
     }
 
     /// The local log from `address` on: at least `len` bytes, unless it ends before.

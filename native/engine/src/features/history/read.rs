@@ -135,7 +135,7 @@ impl Engine {
             let place = core.log.segments.on_disk(address).ok_or(LogError::Compacted)?;
             place.file.read_exact_at(&mut bytes, place.offset)?;
         }
-        let frame = Frame::decode(&bytes, core.log_id, address);
+        let frame = Frame::decode(&bytes, core.storage.log_id(), address);
         frame
             .filter(|frame| frame.len <= end - address)
             .ok_or_else(|| LogError::Invalid(format!("no intact frame is at address {address}")))

@@ -7,7 +7,6 @@
 
 use std::io::{Error, ErrorKind, Result};
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use crate::Lsn;
@@ -17,13 +16,12 @@ use crate::format::address::is_in_log;
 use crate::format::names::LIST;
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{HintHeader, LEN as HINT_HEADER};
-use crate::format::record::segments_file::SegmentsFile;
 use crate::format::timeline::LogPosition;
-use crate::log::SegmentState;
 use crate::log::remote_file::RemoteFile;
 use crate::log::remote_view::{remains_of, whole_file};
 use crate::maintenance::checkpoint::read_footer;
 use crate::maintenance::scrub::{VerifyError, verify_checkpoint, verify_segment};
+use crate::store::capture::Capture;
 use crate::store::held_files::Slot;
 
 /// A store as it was at one frame boundary.
@@ -73,32 +71,31 @@ impl Engine {
     pub fn snapshot(self: &Arc<Engine>) -> Result<Snapshot> {
         let (core, files) = (self.core(), self.files());
         let segments = &core.log.segments;
-        core.snapshots.forget_released();
-        let _layout = core.layout.lock();
+        core.storage.snapshots().forget_released();
+        let capture = Capture::begin(core, files)?;
         // After the lock, so that the checkpoint ends before it; and before the segments are
         // listed, so that they have all frames up to it.
         let mark = core.log.mark();
-        let mut list = crate::log::files::read_list(files)?;
+        let mut list = capture.list.clone();
         let (mut sources, mut replayed_from) = (Vec::new(), None);
         if let Some(list) = list.as_mut().filter(|list| list.newest != 0) {
             list.older = 0;
             let path = files.checkpoint_path(list.newest);
             let file = files.open(&path, OpenMode::Read)?;
             replayed_from = read_footer(&file).ok().map(|footer| footer.of.mark.position);
-            let file = core.snapshots.hold(path.clone(), file);
+            let file = core.storage.snapshots().hold(path.clone(), file);
             sources.push((path, Source::Checkpoint(file)));
         }
-        for state in segments.states() {
+        for state in capture.segments() {
             let start = segments.start(state.number);
             let has_begun = !is_in_log(start) || start < mark.position;
             let file = segments.file(state.number);
-            let Some(file) = file.filter(|_| has_begun && belongs(&state, start, list.as_ref()))
-            else {
+            let Some(file) = file.filter(|_| has_begun) else {
                 continue;
             };
             let path = files.path_of(state.number);
             let file = if RemoteFile::of(&*file).is_some() { whole_file(file) } else { file };
-            let file = core.snapshots.hold(path.clone(), file);
+            let file = core.storage.snapshots().hold(path.clone(), file);
             let covered = u64::from(state.span) * segments.size();
             if is_in_log(start) && mark.position <= start + covered {
                 // The copy may continue in this segment even if the store has not.
@@ -121,12 +118,6 @@ impl Engine {
             files: sources.into_iter().map(file).collect(),
         })
     }
-}
-
-fn belongs(state: &SegmentState, start: Lsn, list: Option<&SegmentsFile>) -> bool {
-    let Some(list) = list else { return is_in_log(start) };
-    is_in_log(start) && state.number >= list.log_next
-        || list.segments.binary_search_by_key(&state.number, |listed| listed.number).is_ok()
 }
 
 impl SnapshotFile {
@@ -233,8 +224,10 @@ impl SnapshotFile {
     ) -> Result<T> {
         let open_log = || {
             let engine = self.engine.upgrade();
-            let engine = engine.filter(|engine| !engine.core().stopped.load(Ordering::Relaxed));
-            engine.map(|engine| engine.core().log_id).ok_or(Error::other("the store is closed"))
+            let engine = engine.filter(|engine| !engine.core().is_closed());
+            engine
+                .map(|engine| engine.core().storage.log_id())
+                .ok_or(Error::other("the store is closed"))
         };
         let file = slot.lock().clone().ok_or_else(|| {
             Error::other(format!("{} was compacted, and its disk space was needed", self.name()))

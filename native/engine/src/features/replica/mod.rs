@@ -94,7 +94,7 @@ impl Engine {
 
     /// Keeps compaction away from the log from `address` on, which other stores may still lack.
     pub fn keep_from(&self, address: Lsn) {
-        self.core().lasting.keep_from(address);
+        self.core().retention.require_from(address);
     }
 
     /// The identity that all stores with this log share.
@@ -119,7 +119,7 @@ impl Engine {
     /// The frame could not be written: the log has failed.
     pub fn lead(&self, incarnation: u32) -> Result<(), CloseError> {
         let begun = self.with_committer(|committer| committer.lead(incarnation));
-        self.core().time.lead(self.core().expiry_marks.horizon_ms());
+        self.core().time.lead(self.core().expiry.marks().horizon_ms());
         self.core().log.expiry_holds.follow(false);
         match (begun, self.core().log.failure()) {
             (_, Some(failure)) => Err(CloseError::Failed(failure.0.clone())),

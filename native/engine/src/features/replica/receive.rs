@@ -40,7 +40,7 @@ impl Engine {
         for Received { at, records, mark, written_ms, holds_expiry } in received {
             core.log.expiry_holds.follow(*holds_expiry);
             // A leader that has restarted, or is of an earlier release, logs no reset.
-            if (1..=core.expiry_marks.horizon_ms().saturating_sub(LOG_TIME_UNIT_MS))
+            if (1..=core.expiry.marks().horizon_ms().saturating_sub(LOG_TIME_UNIT_MS))
                 .contains(written_ms)
             {
                 reset_horizon(core);
@@ -69,7 +69,7 @@ impl Engine {
                             access.keep_locked(false);
                             reset_horizon(core);
                         }
-                        Some(before_ms) => core.expiry_marks.receive(before_ms, address),
+                        Some(before_ms) => core.expiry.marks().receive(before_ms, address),
                         None => {}
                     }
                     core.log.expiry_holds.note_record(&record.header, record.key);

@@ -85,7 +85,7 @@ impl Checkpointer {
     /// As for `publish`.
     pub(crate) fn release(&mut self, removed: &[u64]) -> Result<Option<String>, String> {
         let doomed = self.ranges(removed);
-        for shard in 0..self.core.shards.len() {
+        for shard in 0..self.core.keyspace.shards().len() {
             self.spaces_without(shard, &doomed)?;
         }
         // The writes that made their records garbage must be durable before the segments are
@@ -122,7 +122,7 @@ impl Checkpointer {
     /// Makes `list` the current segment list, and removes the files that it no longer names.
     /// Returns the cleanup error, if any.
     fn commit(&mut self, list: &SegmentsFile, removed: &[u64]) -> Result<Option<String>, String> {
-        let _layout = self.core.layout.lock();
+        let _layout = self.core.storage.lock_layout();
         self.files
             .replace_list(&list.encode())
             .map_err(|error| format!("replacing the list of segments: {error}"))?;
@@ -137,15 +137,14 @@ impl Checkpointer {
         let core = &*self.core;
         let settled = Some(core.log.sequence()).filter(|_| core.log.undurable() == 0).unwrap_or(0);
         let (mark, used_s) = (core.log.mark(), core.time.now_s());
-        // Read under a lock that every writer of the table holds, so the table is not older than
-        // `mark`.
-        let shard = core.shards[0].read();
-        let spaces = core.spaces.logged.lock().clone();
+        // With a lock held that whoever changes the table holds, too: it is not older than `mark`.
+        let shard = core.keyspace.shards()[0].read();
+        let spaces = core.keyspace.spaces().logged.lock().clone();
         drop(shard);
         let file = self.files.create_checkpoint().map_err(failed)?;
         let mut writer = Writer::new(file);
         let doomed = self.ranges(removed);
-        for shard in 0..core.shards.len() {
+        for shard in 0..core.keyspace.shards().len() {
             self.copy_shard(shard, &doomed, &mut writer)?;
             writer.end_section();
         }
@@ -162,7 +161,7 @@ impl Checkpointer {
             mark,
             end,
             sequence,
-            hash_seed: core.hash_seed,
+            hash_seed: core.keyspace.hash_seed(),
             used_s,
             spaces,
             segments,
@@ -200,7 +199,7 @@ impl Checkpointer {
     /// is in a `doomed` range.
     fn spaces_without(&self, shard: usize, doomed: &[Range<u64>]) -> Result<Vec<u32>, String> {
         let size = self.core.log.segments.size();
-        let shard = self.core.shards[shard].read();
+        let shard = self.core.keyspace.shards()[shard].read();
         let span = |of: &Range<u64>| ((of.end - of.start) / size) as u32;
         let in_use = |of: &Range<u64>| shard.live.of(of.start, span(of)).records > 0;
         if doomed.iter().any(in_use) {
@@ -214,7 +213,7 @@ impl Checkpointer {
     /// `from`.
     fn copy_table(&self, shard: usize, id: u32, from: u64) -> Option<TableCopy> {
         let guard = epoch::pin();
-        let shard = self.core.shards[shard].read();
+        let shard = self.core.keyspace.shards()[shard].read();
         let Some(space) = shard.spaces.iter().find(|space| space.id == id) else {
             return TableCopy::empty(from);
         };
@@ -247,7 +246,7 @@ impl Checkpointer {
     /// # Errors
     /// The list could not be replaced, or it is not known whether it was.
     pub(crate) fn publish_segments(&self) -> std::io::Result<()> {
-        let _layout = self.core.layout.lock();
+        let _layout = self.core.storage.lock_layout();
         self.files.replace_list(&self.list([self.newest, self.older], &[]).encode())
     }
 

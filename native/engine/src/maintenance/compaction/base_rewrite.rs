@@ -91,14 +91,14 @@ pub(super) struct Leaving<'c>(&'c Core);
 impl Leaving<'_> {
     pub(super) fn announce<'c>(core: &'c Core, inputs: &[Known]) -> Leaving<'c> {
         let ranges = inputs.iter().map(|input| input.start..input.summary.end);
-        *core.leaving.lock() = ranges.collect();
+        core.retention.set_leaving(ranges.collect());
         Leaving(core)
     }
 }
 
 impl Drop for Leaving<'_> {
     fn drop(&mut self) {
-        self.0.leaving.lock().clear();
+        self.0.retention.set_leaving(Vec::new());
     }
 }
 
@@ -111,7 +111,7 @@ pub(super) fn is_held(core: &Core, input: &Known) -> bool {
 /// The values with records of other keys in the `inputs`.
 fn sharing(core: &Core, inputs: &[Known], which: impl Fn(&Chain) -> bool) -> BTreeSet<ColdValue> {
     let mut values = BTreeSet::new();
-    for (shard, number) in core.shards.iter().zip(0..) {
+    for (shard, number) in core.keyspace.shards().iter().zip(0..) {
         let shard = shard.read();
         for space in &shard.spaces {
             let of_inputs = space
@@ -144,7 +144,7 @@ fn fold(core: &Core, value: &ColdValue) -> Option<Folded> {
     let told = move |outcome| {
         let _ = sender.send(outcome);
     };
-    core.objects.fold(*value, Box::new(told));
+    core.collections.objects().fold(*value, Box::new(told));
     receiver.recv().ok()
 }
 
@@ -160,11 +160,11 @@ struct Needed {
 
 /// The base to write, if the value still has a chain that `needs` one.
 fn needed(core: &Core, value: &ColdValue, needs: impl Fn(&Chain) -> bool) -> Option<Needed> {
-    let mut shard = core.shards[usize::from(value.shard)].write();
+    let mut shard = core.keyspace.shards()[usize::from(value.shard)].write();
     let space = shard.spaces.iter_mut().find(|space| space.id == value.space)?;
     let Some(ChainPlace::Handle(handle)) = ChainPlace::of(value.address) else { return None };
     let chain = space.chains.with_stamp(handle, value.stamp)?;
-    let is_unavailable = core.remote.is_base_unavailable(chain);
+    let is_unavailable = core.storage.remote().is_base_unavailable(chain);
     needs(chain).then_some(Needed {
         len: chain.image_len(),
         damaged: chain.damaged,

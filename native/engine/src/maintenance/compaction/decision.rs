@@ -104,7 +104,7 @@ impl<'c> Judge<'c> {
 
     /// Sets the decision for each record of a key; `bytes` is the buffer that they were found in.
     pub(super) fn judge(&mut self, bytes: &[u8], found: &mut [Found]) {
-        let shards = self.core.shards.len() as u16;
+        let shards = self.core.keyspace.shards().len() as u16;
         for record in found.iter_mut() {
             let key = record.key(bytes);
             (record.hash, record.shard) = (self.core.hash(key), (self.route)(key, shards));
@@ -121,7 +121,7 @@ impl<'c> Judge<'c> {
 
     fn judge_batch(&mut self, bytes: &[u8], found: &mut [Found], number: usize, batch: &[u32]) {
         let guard = epoch::pin();
-        let mut shard = self.core.shards[number].write();
+        let mut shard = self.core.keyspace.shards()[number].write();
         let now_ms = self.core.expiry_limit_ms();
         for &at in batch {
             let Found { header, hash, .. } = found[at as usize];
@@ -191,7 +191,7 @@ impl<'c> Judge<'c> {
 
     fn is_to_expire(&self, shard: &Shard, end: End, now_ms: u64) -> bool {
         end.is_over(now_ms)
-            && self.core.sweeping.load(Ordering::Relaxed)
+            && self.core.expiry.is_sweeping()
             && !self.core.log.expiry_holds.any()
             && !shard.is_reserved()
     }
@@ -247,7 +247,7 @@ impl<'c> Judge<'c> {
             view.note_deletion(slot.hash(), chain.changed + 1);
         }
         // Not the slot's expiry, which is rounded up and would cover live keys.
-        self.core.expiry_marks.defer(&self.core.log, end.at_ms + 1);
+        self.core.expiry.marks().defer(&self.core.log, end.at_ms + 1);
         space.ends.remove(slot);
         space.index.remove(place);
         self.core.leave(live, &mut space.chains, slot, guard);
@@ -301,7 +301,7 @@ impl<'c> Judge<'c> {
     /// that was opened with fewer spaces than before, and has never logged their table, may give
     /// the generations from `next_id` on back to them.
     fn is_gone(&self, header: &Header) -> bool {
-        header.space < self.core.spaces.next_id.load(Ordering::Relaxed)
+        header.space < self.core.keyspace.spaces().next_id.load(Ordering::Relaxed)
     }
 
     fn unless_droppable(&self, header: &Header, needed: Verdict) -> Verdict {

@@ -47,8 +47,7 @@ use crate::log::Files;
 use crate::log::counters::Counters;
 use crate::log::remote_file::{RemoteFile, is_unavailable, stored_len};
 use crate::maintenance::checkpoint::Checkpointer;
-use crate::store::access::Access;
-use crate::store::core::Core;
+use crate::store::core::{Core, LogHolds};
 use crate::store::options::Options;
 use control::{Halted, Throttle};
 use decay::Decay;
@@ -201,25 +200,25 @@ impl Merger {
 
     /// Chooses the inputs of a round, which must run before any other compaction.
     pub(crate) fn plan(&mut self, goal: &Goal<'_>) -> Planned {
-        let pinned = self.core.pins.lowest(&self.core.log);
-        self.plan_below(goal, pinned.unwrap_or(u64::MAX))
+        self.plan_within(goal, self.core.log_holds())
     }
 
     /// Like [`Merger::plan`], as if there were no pins.
     pub(crate) fn plan_ignoring_pins(&mut self, goal: &Goal<'_>) -> Planned {
-        self.plan_below(goal, u64::MAX)
+        self.plan_within(goal, LogHolds { pinned: u64::MAX, ..self.core.log_holds() })
     }
 
-    fn plan_below(&mut self, goal: &Goal<'_>, pinned: u64) -> Planned {
+    fn plan_within(&mut self, goal: &Goal<'_>, holds: LogHolds) -> Planned {
         if self.core.log.failure().is_some() {
             return Planned::Nothing;
         }
         let is_blocked = matches!(goal.effort, Effort::Tight { is_blocked: true, .. });
-        let unread_from = self.unread_from(is_blocked);
-        // Parts of a base that is being written belong to no chain yet. This is read before the
-        // segment statistics: in the other order, a base completed in between would have parts that
-        // neither covers.
-        let folding_from = self.core.objects.folding_from();
+        // While writes wait for space, only readers that keep up are spared.
+        let recent = self.core.log.durable().saturating_sub(self.core.log.segments.size());
+        let unread_from = holds.preferred.max(if is_blocked { recent } else { 0 });
+        // Parts of a base that is being written belong to no chain yet. Asked before the survey: a
+        // base that is complete between the two would have parts that neither of them knows of.
+        let folding_from = self.core.collections.objects().folding_from();
         let mut survey = Survey::take(&self.core, &self.retired);
         survey.record_bytes.clone_from(&self.record_bytes);
         let is_tight = matches!(goal.effort, Effort::Tight { .. });
@@ -233,7 +232,7 @@ impl Merger {
         }
         let must_stay = |known: &&Known| {
             !self.may_go(known, folding_from)
-                || is_in_log(known.start) && known.summary.end > pinned
+                || is_in_log(known.start) && known.summary.end > holds.required.min(holds.pinned)
                 || goal.costly.range(known.start..known.summary.end).next().is_some()
                 || goal.effort != Effort::Everything && self.is_postponed(known)
         };
@@ -264,24 +263,11 @@ impl Merger {
         }))
     }
 
-    /// Where the log begins that is spared for readers of the feed. While writes wait for space,
-    /// only those that keep up count. A follower keeps what its leader keeps.
-    fn unread_from(&self, is_blocked: bool) -> u64 {
-        let (core, log) = (&*self.core, &self.core.log);
-        let ask = || core.observer.needs_log_from(&mut Access::new(core, core.time.now_ms()));
-        let from = (!log.follows()).then(ask).flatten().unwrap_or(u64::MAX);
-        let recent = log.durable().saturating_sub(log.segments.size());
-        if is_blocked { from.max(recent) } else { from }
-    }
-
     /// Whether neither a value nor another node still needs the segment where it is.
     fn may_go(&self, known: &Known, folding_from: u64) -> bool {
-        let (lasting, end) = (&self.core.lasting, known.summary.end);
-        let is_kept = || {
-            end >= folding_from
-                || !lasting.may_go(end)
-                || self.core.log.follows() && lasting.has(known.number)
-        };
+        let (lasting, end) = (self.core.retention.segments(), known.summary.end);
+        let is_kept =
+            || end >= folding_from || self.core.log.follows() && lasting.has(known.number);
         let is_held = known.live.shared > 0 && base_rewrite::is_held(&self.core, known);
         !(is_held || is_in_log(known.start) && is_kept())
     }
@@ -363,7 +349,11 @@ impl Merger {
     /// write has to be copied and the rate would cap the writers.
     fn rate_for(&self, survey: &Survey) -> u64 {
         let (live, all) = survey.live_and_all();
-        if all > BEHIND * live || self.core.remote.is_over_limit() { 0 } else { self.rate }
+        if all > BEHIND * live || self.core.storage.remote().is_over_limit() {
+            0
+        } else {
+            self.rate
+        }
     }
 
     /// Retires all inputs or none: dropping tombstones assumed that all would be retired.
@@ -401,7 +391,7 @@ impl Merger {
         let known = self.unreadable.get(&number);
         let wait = known.map_or(FIRST_RETRY, |(_, wait)| (2 * *wait).min(LAST_RETRY));
         self.unreadable.insert(number, (Instant::now(), wait));
-        self.core.notices.suspect(number);
+        self.core.health.suspect(number);
         self.core.suspect(self.core.log.segments.start(number));
     }
 
@@ -410,7 +400,7 @@ impl Merger {
         let file = self.files.path_of(number).display().to_string();
         match failure {
             ReadFailure::Io(error)
-                if self.core.remote.offload().is_some() && is_unavailable(&error) =>
+                if self.core.storage.remote().offload().is_some() && is_unavailable(&error) =>
             {
                 MergeError::Unavailable
             }
@@ -466,7 +456,11 @@ impl Merger {
 /// The compression for values written to a merged segment now. There is none if all data fits in
 /// memory, where each read would have to decompress.
 fn should_compress(core: &Core) -> Compression {
-    if core.memory.all_fits.load(Ordering::Relaxed) { Compression::None } else { core.compression }
+    if core.residency.memory().all_fits.load(Ordering::Relaxed) {
+        Compression::None
+    } else {
+        core.storage.compression()
+    }
 }
 
 #[cfg(test)]

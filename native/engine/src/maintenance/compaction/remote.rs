@@ -23,7 +23,7 @@ pub(crate) fn is_mostly_dead(summary: &Summary, live: Share) -> bool {
 
 /// The remote segments that are not to be compacted now.
 pub(super) fn left_in_bucket(core: &Core, survey: &Survey, effort: Effort) -> Vec<u64> {
-    let Some(cloud) = core.remote.offload().filter(|_| !survey.remote.is_empty()) else {
+    let Some(cloud) = core.storage.remote().offload().filter(|_| !survey.remote.is_empty()) else {
         return Vec::new();
     };
     let merged = survey.known.iter().filter(|known| known.region == Region::Merged);
@@ -47,12 +47,12 @@ pub(super) fn left_in_bucket(core: &Core, survey: &Survey, effort: Effort) -> Ve
 /// only move those within the log.
 pub(super) fn bound_to_log(core: &Core) -> HashSet<u64> {
     let (max, mut numbers) = (core.max_single_image(), HashSet::new());
-    if core.objects.heap.large().largest() <= max {
+    if core.collections.objects().heap.large().largest() <= max {
         return numbers;
     }
     let size = core.log.segments.size();
-    for shard in &core.shards {
-        for space in 0..usize::from(core.spaces.count) {
+    for shard in core.keyspace.shards() {
+        for space in 0..usize::from(core.keyspace.spaces().count) {
             for first in (0..shard.read().spaces[space].chains.handles()).step_by(BATCH) {
                 let chains = &shard.read().spaces[space].chains;
                 // A table has fewer than 2^32 chains.

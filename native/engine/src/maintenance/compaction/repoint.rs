@@ -35,7 +35,7 @@ pub(super) fn repoint_all(core: &Core, moves: &mut [Move], folds: &mut BTreeSet<
     for of_shard in moves.chunk_by(|a, b| a.shard == b.shard) {
         for batch in of_shard.chunks(BATCH) {
             let guard = epoch::pin();
-            let mut shard = core.shards[usize::from(of_shard[0].shard)].write();
+            let mut shard = core.keyspace.shards()[usize::from(of_shard[0].shard)].write();
             // Each entry is a cache miss in a large index; these overlap.
             for moved in batch {
                 if let Some(space) = shard.spaces.iter().find(|space| space.id == moved.space) {
@@ -62,7 +62,7 @@ fn repoint(core: &Core, shard: &mut Shard, moved: &Move, guard: &Guard) -> Optio
     if region(old.address()) == Region::Cache {
         // The entry keeps pointing to the cached copy, whose origin becomes the new address.
         live.moved((moved.from, old), (moved.to, old));
-        core.chunks.set_origin(old.address(), moved.to, guard);
+        core.residency.chunks().set_origin(old.address(), moved.to, guard);
         return None;
     }
     let now_s = core.time.now_s();

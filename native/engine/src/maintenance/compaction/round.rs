@@ -128,8 +128,8 @@ impl<'m> Round<'m> {
     fn keep_current_spaces(&mut self) -> Result<(), Failure> {
         let (core, log) = (self.core, &self.core.log);
         // The table changes only with all shards locked.
-        let shard = core.shards[0].read();
-        let (table, sequence) = (core.spaces.logged.lock().clone(), log.sequence());
+        let shard = core.keyspace.shards()[0].read();
+        let (table, sequence) = (core.keyspace.spaces().logged.lock().clone(), log.sequence());
         drop(shard);
         if !table.ids.is_empty() {
             log.await_durable(log.written()).map_err(std::io::Error::other)?;
@@ -302,7 +302,7 @@ impl<'m> Round<'m> {
         Counters::add(&self.core.log.counters.hints, finished.hint_bytes);
         repoint_all(self.core, &mut finished.moves, &mut self.judge.folds);
         // It can be uploaded while the round goes on.
-        self.core.remote.offload().inspect(|cloud| cloud.wake());
+        self.core.storage.remote().offload().inspect(|cloud| cloud.wake());
         Ok(())
     }
 
@@ -328,9 +328,14 @@ impl<'m> Round<'m> {
         let log = &self.core.log;
         let gone: Vec<u64> = inputs.iter().map(|input| input.number).collect();
         // The restore of a tiered store compacts as a follower does.
-        let is_tiered =
-            self.core.remote.offload().and_then(|it| it.active_limit(self.core)).is_some();
-        let is_followed = log.is_shared() || self.core.is_replayable && is_tiered;
+        let is_tiered = self
+            .core
+            .storage
+            .remote()
+            .offload()
+            .and_then(|it| it.active_limit(self.core))
+            .is_some();
+        let is_followed = log.is_shared() || self.core.retention.is_replayable() && is_tiered;
         if !is_followed || log.follows() || !inputs.iter().any(|it| is_in_log(it.start)) {
             return Ok(());
         }

@@ -64,8 +64,8 @@ impl Scatter {
     /// Scans every chain of the store.
     pub(crate) fn survey(core: &Core) -> Scatter {
         let mut scatter = Scatter::default();
-        for shard in 0..core.shards.len() as u16 {
-            for space in 0..usize::from(core.spaces.count) {
+        for shard in 0..core.keyspace.shards().len() as u16 {
+            for space in 0..usize::from(core.keyspace.spaces().count) {
                 let mut from = 0;
                 while scatter.add_batch(core, (shard, space), from) {
                     from += BATCH;
@@ -78,7 +78,7 @@ impl Scatter {
 
     /// Adds the chains from the handle `from` on; false if none follow them.
     fn add_batch(&mut self, core: &Core, (shard, space): (u16, usize), from: u32) -> bool {
-        let locked = core.shards[usize::from(shard)].read();
+        let locked = core.keyspace.shards()[usize::from(shard)].read();
         let (space, end) = (&locked.spaces[space], from.saturating_add(BATCH));
         for handle in from..end {
             let Some(chain) = space.chains.get(handle).filter(|it| it.is_changed()) else {

@@ -89,7 +89,7 @@ impl Survey {
                 _ => unknown = true,
             }
         }
-        let tiered = states.iter().filter(|_| core.remote.offload().is_some());
+        let tiered = states.iter().filter(|_| core.storage.remote().offload().is_some());
         Survey {
             remote: tiered.clone().filter(|it| it.is_remote).map(|it| it.number).collect(),
             heat: tiered.map(|it| (it.number, heat(it))).collect(),

@@ -1,8 +1,6 @@
 //! Checks that compaction preserves the data in the segment files, by reading the files themselves.
 //! A key's record with the highest sequence among the store's segments is authoritative.
 
-use crate::maintenance::compaction::tests::Leaving;
-use crate::maintenance::compaction::tests::Leaving;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -25,7 +23,6 @@ use crate::keyspace::index::Slot;
 use crate::keyspace::live::Share;
 use crate::keyspace::missing::Missing;
 use crate::keyspace::shard::Space;
-use crate::maintenance::compaction::base_rewrite::Leaving;
 use crate::maintenance::recovery;
 use crate::maintenance::sweep::{Precision, sweep_table};
 use crate::store::access::{Access, Source};
@@ -171,7 +168,7 @@ impl Store {
     /// Removes what has expired from the index, and accounts for emptied spaces, as the sweeper
     /// does.
     fn sweep(&self) {
-        for (number, shard) in (0..).zip(&self.core.shards) {
+        for (number, shard) in (0..).zip(self.core.keyspace.shards()) {
             let mut shard = shard.write();
             for space in 0..usize::from(SPACES) {
                 for table in 0..shard.spaces[space].index.tables() {
@@ -187,8 +184,8 @@ impl Store {
                 }
             }
         }
-        for (number, space) in std::mem::take(&mut *self.core.spaces.emptied.lock()) {
-            let mut shard = self.core.shards[number].write();
+        for (number, space) in std::mem::take(&mut *self.core.keyspace.spaces().emptied.lock()) {
+            let mut shard = self.core.keyspace.shards()[number].write();
             for slot in (0..space.index.tables()).flat_map(|table| space.index.entries(table)) {
                 shard.live.remove(slot.address(), slot, None);
             }
@@ -360,10 +357,10 @@ impl Store {
     /// The live records by segment are those that the index points to.
     fn check_accounts(&self) {
         let mut counted: BTreeMap<u64, u64> = BTreeMap::new();
-        for shard in &self.core.shards {
+        for shard in self.core.keyspace.shards() {
             shard.read().spaces.iter().for_each(|space| count_entries(space, &mut counted));
         }
-        let emptied = self.core.spaces.emptied.lock();
+        let emptied = self.core.keyspace.spaces().emptied.lock();
         emptied.iter().for_each(|(_, space)| count_entries(space, &mut counted));
         for state in self.core.log.segments.states() {
             let live = Survey::live_in(&self.core, &[state.number]);
@@ -449,7 +446,7 @@ fn a_value_is_written_again_for_another_key_while_merging_takes_its_records_away
         summary: Summary { end: u64::MAX, ..Summary::default() },
         live: Share::default(),
     };
-    let leaving = fold::Leaving::announce(&store.core, &[everything]);
+    let leaving = base_rewrite::Leaving::announce(&store.core, &[everything]);
     assert!(!share());
     drop(leaving);
     assert!(share());

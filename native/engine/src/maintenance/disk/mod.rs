@@ -134,7 +134,7 @@ impl Disk {
         self.fit_runway(&mut state);
         let mut budget = self.measure(&mut state);
         let now_ms = self.core.time.steady_ms();
-        let cloud = self.core.remote.offload().filter(|_| self.holds_reserve);
+        let cloud = self.core.storage.remote().offload().filter(|_| self.holds_reserve);
         let (is_offloading, headroom) =
             cloud.map_or((false, None), |it| it.pace(&self.core, &budget));
         log.admission.grant(&Grant {
@@ -231,8 +231,8 @@ impl Disk {
             Some(probe) => (probe.pool + probe.consumed).saturating_sub(layout.consumed + unlisted),
             None => AMPLE,
         };
-        let changed = self.core.image_space(self.core.objects.heap.changed());
-        // Everything logged since the segment statistics were taken may be deltas.
+        let changed = self.core.image_space(self.core.collections.objects().heap.changed());
+        // All that was logged since the survey may be deltas.
         let peak =
             state.peak.map_or(changed, |(peak, at)| peak + log.position().saturating_sub(at));
         Budget::of(Measurement {
@@ -328,7 +328,7 @@ impl Disk {
         }
         // If that fails, so does the write that needs the space, and it is reported there.
         if lacking > self.files.reserve_files()
-            && self.core.spaces.was_flushed.load(Ordering::Acquire)
+            && self.core.keyspace.spaces().was_flushed.load(Ordering::Acquire)
         {
             drop(self.files.release_last_reserve());
         }
@@ -355,7 +355,7 @@ impl Disk {
         let mut state = self.state.lock();
         let budget = self.measure(&mut state);
         if self.files_to_hold(&budget) > 0 && budget.affords(self.files.last_reserve_bytes()) {
-            self.core.spaces.was_flushed.store(false, Ordering::Release);
+            self.core.keyspace.spaces().was_flushed.store(false, Ordering::Release);
             // The next call tries again.
             drop(self.files.keep_last_reserve());
         }
@@ -442,7 +442,8 @@ impl Disk {
     pub(crate) fn add_to(&self, stats: &mut Stats, garbage: u64) {
         let (budget, volume) = *self.last.lock();
         let admission = &self.core.log.admission;
-        stats.cloud = self.core.remote.offload().and_then(|cloud| cloud.stats(&self.core, &budget));
+        stats.cloud =
+            self.core.storage.remote().offload().and_then(|cloud| cloud.stats(&self.core, &budget));
         stats.disk_bytes = budget.measured.stored;
         stats.disk_free_bytes = volume.free.min(budget.measured.pool);
         stats.disk_reserve_bytes = budget.reserve();

@@ -17,9 +17,9 @@ const CHEAP_CHECKPOINT: u64 = 64 << 20;
 impl Worker {
     pub(super) fn cloud_demand(&self, budget: &Budget) -> Demand {
         let core = &*self.shared.core;
-        let Some(cloud) = core.remote.offload() else { return Demand::default() };
+        let Some(cloud) = core.storage.remote().offload() else { return Demand::default() };
         let demand = cloud.demand(core, budget);
-        core.remote.set_over_limit(demand.is_over_limit);
+        core.storage.remote().set_over_limit(demand.is_over_limit);
         Demand { wants_release: demand.wants_release || self.has_remote_garbage(), ..demand }
     }
 
@@ -52,7 +52,7 @@ impl Worker {
 
     /// Reports the retired segments and `is_compacting` to the cloud tier.
     pub(super) fn inform_cloud(&self, is_compacting: bool) {
-        let Some(cloud) = self.shared.core.remote.offload() else { return };
+        let Some(cloud) = self.shared.core.storage.remote().offload() else { return };
         let checkpoint_bytes = self.checkpointer.stored_bytes().iter().sum();
         cloud.compacted(self.merger.all_retired(), checkpoint_bytes, is_compacting);
     }
@@ -60,12 +60,15 @@ impl Worker {
     /// Whether writers wait because the store is at its local limit.
     pub(super) fn is_above_ceiling(&self, budget: &Budget) -> bool {
         let core = &*self.shared.core;
-        core.remote.offload().is_some_and(|cloud| cloud.demand(core, budget).is_above_ceiling)
+        core.storage
+            .remote()
+            .offload()
+            .is_some_and(|cloud| cloud.demand(core, budget).is_above_ceiling)
     }
 
     /// Whether uploads are about to free local space.
     pub(super) fn expects_uploads(&self) -> bool {
         let core = &*self.shared.core;
-        core.remote.offload().is_some_and(|cloud| cloud.pace(core, &self.disk.budget()).0)
+        core.storage.remote().offload().is_some_and(|cloud| cloud.pace(core, &self.disk.budget()).0)
     }
 }

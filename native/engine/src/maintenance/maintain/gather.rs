@@ -30,7 +30,7 @@ impl Worker {
             }
             return budget;
         }
-        let now = [core.log.position(), core.objects.heap.changed()];
+        let now = [core.log.position(), core.collections.objects().heap.changed()];
         let is_exact = budget.blocked().is_some() || self.is_gathering();
         let tolerated = if is_exact { 0 } else { budget.unit / 2 };
         let is_current = |then: &[u64; 2]| (0..2).all(|at| then[at].abs_diff(now[at]) <= tolerated);

@@ -243,8 +243,8 @@ impl Maintainer {
 
     fn note_failure(&self, error: String) {
         Counters::add(&self.failures, 1);
-        // A retry that fails in the same way is not logged again.
-        self.core.notices.push_once(true, &error);
+        // Tried again, it fails again: that is no news.
+        self.core.health.notices().push_once(true, &error);
         *self.error.lock() = Some(error);
     }
 }
@@ -412,8 +412,8 @@ impl Worker {
     fn seal_all(&mut self) {
         let mut closing: Option<Instant> = None;
         for number in std::mem::take(&mut self.unsealed) {
-            if self.shared.core.stopped.load(Ordering::Relaxed) {
-                // Closing does not wait for many segments: the rest are sealed at the next open.
+            if self.shared.core.is_closed() {
+                // Whoever closes the store does not wait for many of them: they are sealed when it is open again.
                 if closing.get_or_insert_with(Instant::now).elapsed() > SEALING_AT_END {
                     self.unsealed.push(number);
                     continue;
@@ -441,7 +441,7 @@ impl Worker {
                 .sum()
         };
         let segments = core.log.segments.states().len() as u64;
-        let index: u64 = core.shards.iter().map(|shard| of_shard(&shard.read())).sum();
+        let index: u64 = core.keyspace.shards().iter().map(|shard| of_shard(&shard.read())).sum();
         index + segments * CHECKPOINT_SEGMENT
     }
 
@@ -512,7 +512,7 @@ impl Worker {
         let core = &*self.shared.core;
         let logged = core.log.written().saturating_sub(self.last.begin);
         let index = || -> u64 {
-            let shards = core.shards.iter().map(|shard| shard.read());
+            let shards = core.keyspace.shards().iter().map(|shard| shard.read());
             shards.map(|shard| shard.spaces.iter().map(|it| it.index.bytes()).sum::<u64>()).sum()
         };
         let waiting = self.merger.retired_bytes();

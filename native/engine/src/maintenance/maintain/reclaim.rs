@@ -138,7 +138,8 @@ impl Worker {
         if !self.settling.is_done(core) {
             return Progress::Pending;
         }
-        if budget.blocked().is_some() && core.snapshots.revoke_removed(core, &self.files) {
+        if budget.blocked().is_some() && core.storage.snapshots().revoke_removed(core, &self.files)
+        {
             return Progress::Worked;
         }
         let is_prevented = core.awaits_records() || self.shared.merging.is_paused();
@@ -155,7 +156,7 @@ impl Worker {
         }
         self.leave_large_garbage(budget);
         let frees_memory =
-            self.is_idle() && self.shared.core.memory.all_fits.load(Ordering::Relaxed);
+            self.is_idle() && self.shared.core.residency.memory().all_fits.load(Ordering::Relaxed);
         let effort = match budget.blocked() {
             _ if !budget.is_tight() && demand.is_over_limit => Effort::Usual,
             _ if !budget.is_tight() && frees_memory => Effort::Idle,
@@ -218,7 +219,7 @@ impl Worker {
     fn expects_space(&mut self) -> bool {
         let core = &*self.shared.core;
         // A flush that has been logged holds every shard until its garbage is announced.
-        drop(core.shards[0].read());
+        drop(core.keyspace.shards()[0].read());
         let (log, states) = (&core.log, core.log.segments.states());
         let unsealed = states
             .iter()
@@ -228,8 +229,8 @@ impl Worker {
         self.reclaim.awaited.take_if(|it| Instant::now() > it.1 || disk.level() >= it.0);
         let is_expected = is_sealing
             || self.reclaim.awaited.is_some()
-            || core.spaces.uncounted.load(Ordering::Relaxed) > 0
-            || core.objects.folding_from() != u64::MAX
+            || core.keyspace.spaces().uncounted.load(Ordering::Relaxed) > 0
+            || core.collections.objects().folding_from() != u64::MAX
             || self.merger.retired_bytes() > 0
             || self.expects_uploads();
         is_expected && !log.admission.is_stuck()

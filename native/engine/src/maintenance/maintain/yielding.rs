@@ -50,7 +50,8 @@ impl Worker {
         let core = &*self.shared.core;
         let (end, size) = (core.log.position(), core.log.segments.size());
         let open = core.log.segments.start(core.log.open_segment().0);
-        let Some(pinned) = core.pins.lowest(&core.log).filter(|pinned| *pinned < open) else {
+        let Some(pinned) = core.retention.pins().lowest(&core.log).filter(|pinned| *pinned < open)
+        else {
             return Yielded::Nothing;
         };
         match self.merger.plan_ignoring_pins(goal) {
@@ -66,9 +67,9 @@ impl Worker {
         if Pins::are_firm(&core.log) {
             return Yielded::Nothing;
         }
-        for name in core.pins.release_below(open, end) {
+        for name in core.retention.pins().release_below(open, end) {
             let text = format!("the disk is full, so the log is no longer kept for the {name}");
-            core.notices.push(true, text);
+            core.health.notices().push(true, text);
         }
         Yielded::Released
     }

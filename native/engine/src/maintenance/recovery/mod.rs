@@ -149,7 +149,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
             "the system clock is behind the time at which this store last expired keys; \
              {expired} expired keys stay deleted. Check the clock and its synchronization"
         );
-        core.notices.push(true, text);
+        core.health.notices().push(true, text);
     }
     let files = Arc::new(files);
     let mut start = start(&core, &files, &inventory, index.used, &index.report, tail_segment);

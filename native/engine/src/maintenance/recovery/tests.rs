@@ -280,7 +280,7 @@ fn a_segment_in_use_is_not_dropped() {
 /// Points a key's entry to a copy of its record.
 fn repoint(core: &crate::store::core::Core, name: &str, address: u64) {
     let hash = core.hash(name.as_bytes());
-    let mut shard = core.shards[0].write();
+    let mut shard = core.keyspace.shards()[0].write();
     let crate::keyspace::shard::Shard { spaces, live, .. } = &mut *shard;
     let index = &mut spaces[0].index;
     let place = index.find(hash, |_| true).expect("present");

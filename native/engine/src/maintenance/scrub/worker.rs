@@ -3,7 +3,6 @@
 use std::io::{Error, ErrorKind, Result as IoResult};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::progress::{MAX_REMEMBERED, Progress};
@@ -66,7 +65,7 @@ impl Worker {
     ) -> Worker {
         let background = options.maintenance;
         let progress = background.then(|| Progress::read(&files)).flatten().unwrap_or_default();
-        let mut state = core.scrub.state.lock();
+        let mut state = core.health.scrub().state.lock();
         state.status.completed_s = progress.completed_ms / 1000;
         for &number in &progress.corrupt {
             let what = "found before the store was last closed".into();
@@ -95,7 +94,7 @@ impl Worker {
             // The file may have been replaced meanwhile.
             drop(self.check_segment(number, MAX_RATE, false));
         }
-        while !self.core.stopped.load(Ordering::Relaxed) {
+        while !self.core.is_closed() {
             self.save();
             self.step();
         }
@@ -105,7 +104,7 @@ impl Worker {
     /// Verifies one file, or sleeps until there may be something to do.
     fn step(&mut self) {
         let core = Arc::clone(&self.core);
-        let mut state = core.scrub.state.lock();
+        let mut state = core.health.scrub().state.lock();
         let was_woken = std::mem::take(&mut state.is_woken);
         if self.background
             && let Some(number) = state.suspects.pop_first()
@@ -130,7 +129,7 @@ impl Worker {
             drop(state);
             self.begin(false);
         } else if !was_woken {
-            core.scrub.wake.wait_for(&mut state, self.time_to_pass());
+            core.health.scrub().wake.wait_for(&mut state, self.time_to_pass());
         }
     }
 
@@ -155,7 +154,7 @@ impl Worker {
         let left: Vec<&SegmentState> =
             segments.iter().filter(|it| it.number < self.progress.below).collect();
         let total: u64 = segments.iter().map(|it| self.size(it.span)).sum();
-        let status = &mut self.core.scrub.state.lock().status;
+        let status = &mut self.core.health.scrub().state.lock().status;
         status.pass_done = total - left.iter().map(|it| self.size(it.span)).sum::<u64>();
         (status.pass_total, status.error) = (total, None);
         let rate = if is_requested { MAX_RATE } else { rate_for(total, self.interval) };
@@ -175,9 +174,9 @@ impl Worker {
             Some(number) => self.check_segment(number, pass.rate, true),
             None => self.check_metadata(pass.rate),
         };
-        let mut state = self.core.scrub.state.lock();
+        let mut state = self.core.health.scrub().state.lock();
         let is_replaced = state.requested > self.ticket && !pass.is_requested;
-        if self.core.stopped.load(Ordering::Relaxed) || is_replaced {
+        if self.core.is_closed() || is_replaced {
             return;
         }
         let status = &mut state.status;
@@ -197,7 +196,7 @@ impl Worker {
         match status.error.clone() {
             Some(error) => {
                 drop(state);
-                self.core.notices.push(true, error);
+                self.core.health.notices().push(true, error);
             }
             None => {
                 self.progress.completed_ms = self.clock.now_ms();
@@ -207,7 +206,7 @@ impl Worker {
     }
 
     fn save(&mut self) {
-        let state = self.core.scrub.state.lock();
+        let state = self.core.health.scrub().state.lock();
         let corrupt = state.findings.keys().flatten().take(MAX_REMEMBERED);
         self.progress.corrupt = corrupt.copied().collect();
         drop(state);
@@ -228,7 +227,7 @@ impl Worker {
                 return Err(found.into());
             }
             Err(error) if !is_gone => return Err(error),
-            _ => drop(self.core.scrub.state.lock().findings.remove(&Some(number))),
+            _ => drop(self.core.health.scrub().state.lock().findings.remove(&Some(number))),
         }
         Ok(())
     }
@@ -246,7 +245,7 @@ impl Worker {
         let durable = self.core.log.durable();
         let (path, pace) = (self.files.path_of(number), self.pace(rate, Some(number)));
         // The cloud tier replaces files under this lock.
-        let layout = self.core.layout.lock();
+        let layout = self.core.storage.lock_layout();
         let remote = segments.file(number).filter(|file| RemoteFile::of(&**file).is_some());
         let file = match &remote {
             Some(remote) => Subject::new(path, Ok(whole_file(Arc::clone(remote))), pace)?,
@@ -284,7 +283,7 @@ impl Worker {
 
     /// Requests that a corrupt stub be rebuilt from its object.
     fn verify_stub(&self, number: u64, remote: &RemoteFile) -> IoResult<()> {
-        if let Some(cloud) = self.core.remote.offload()
+        if let Some(cloud) = self.core.storage.remote().offload()
             && !remote.is_stub_intact()?
         {
             cloud.repair(number);
@@ -317,7 +316,7 @@ impl Worker {
     }
 
     fn verify_checkpoints(&self, rate: u64) -> Result<(), VerifyError> {
-        let layout = self.core.layout.lock();
+        let layout = self.core.storage.lock_layout();
         let listing = self.files.listing()?;
         if !listing.list {
             return Ok(());
@@ -333,9 +332,9 @@ impl Worker {
     }
 
     fn note_rewritten(&self, what: &str) {
-        self.core.scrub.state.lock().status.rewritten += 1;
+        self.core.health.scrub().state.lock().status.rewritten += 1;
         let text = format!("{what}; no data is lost, and it is written again. Check the disk");
-        self.core.notices.push(true, text);
+        self.core.health.notices().push(true, text);
     }
 
     fn open(&self, path: PathBuf, pace: Pace) -> Result<Arc<Subject>, VerifyError> {
@@ -352,9 +351,9 @@ impl Worker {
                 return Err(ErrorKind::NotFound.into());
             }
             let began = Instant::now();
-            let mut state = core.scrub.state.lock();
+            let mut state = core.health.scrub().state.lock();
             loop {
-                if core.stopped.load(Ordering::Relaxed) {
+                if core.is_closed() {
                     return Err(Error::other("the store is closing"));
                 }
                 let has_suspects = background && !state.suspects.is_empty();
@@ -364,7 +363,7 @@ impl Worker {
                     state.status.bytes += bytes;
                     return Ok(());
                 }
-                core.scrub.wake.wait_until(&mut state, due);
+                core.health.scrub().wake.wait_until(&mut state, due);
             }
         })
     }

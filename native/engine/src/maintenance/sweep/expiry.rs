@@ -10,7 +10,6 @@
 //! its keys at once; in a large one they stay, invisibly, for up to two seconds longer.
 
 use std::ops::ControlFlow;
-use std::sync::atomic::Ordering;
 
 use parking_lot::RwLockWriteGuard;
 
@@ -67,25 +66,25 @@ pub(super) struct Round {
 
 impl Expiry {
     pub(super) fn new(core: &Core) -> Expiry {
-        let parts = core.shards.len() * usize::from(core.spaces.count);
+        let parts = core.keyspace.shards().len() * usize::from(core.keyspace.spaces().count);
         Expiry { parts: vec![Cursors::default(); parts], next: 0 }
     }
 
     pub(super) fn round(&mut self, core: &Core) -> Round {
         if let Some(step_ms) = core.time.observe(core.log.follows()) {
-            core.notices.push(true, describe_step(step_ms));
+            core.health.notices().push(true, describe_step(step_ms));
         }
         follow_clock_back(core);
         let now_ms = core.expiry_limit_ms();
         let mut round = Round::default();
-        let may_remove = core.log.follows() || core.observer.can_report();
-        if core.sweeping.load(Ordering::Relaxed) && may_remove {
+        let may_remove = core.log.follows() || core.expiry.observer().can_report();
+        if core.expiry.is_sweeping() && may_remove {
             let mut unnamed = Unnamed::new();
             self.expire(core, now_ms, &mut round, &mut unnamed);
             round.removed += unnamed.resolve(core, now_ms);
             core.tell_expired();
         }
-        if core.expiry_marks.log_deferred(&core.log) || round.removed > 0 {
+        if core.expiry.marks().log_deferred(&core.log) || round.removed > 0 {
             core.log.kick();
         }
         for number in 0..self.parts.len() {
@@ -135,7 +134,7 @@ impl Expiry {
             let before_s = past_s.saturating_add(if looks_early { EXPIRY_UNIT_S } else { 0 });
             match shard.spaces[space].index.next_due(*cursor, LOOKS_A_HOLD, before_s) {
                 Due::Table(table, due_s) => {
-                    let part = (number / usize::from(core.spaces.count)) as u16;
+                    let part = (number / usize::from(core.keyspace.spaces().count)) as u16;
                     let (slots, removed) = sweep_table(
                         core,
                         &mut shard,
@@ -173,7 +172,7 @@ impl Expiry {
             left = left.min(index.tables().div_ceil(AGEING_ROUNDS));
             *cursor = (*cursor + 1) % index.tables();
             index.retain_in_table(*cursor, |slot| {
-                slot.touch(core.usage.aged(*slot, now_s));
+                slot.touch(core.keyspace.usage().aged(*slot, now_s));
                 true
             });
             left -= 1;
@@ -194,14 +193,14 @@ fn describe_step(step_ms: i64) -> String {
 }
 
 fn lock_part(core: &Core, number: usize) -> (RwLockWriteGuard<'_, Shard>, usize) {
-    let spaces = usize::from(core.spaces.count);
-    (core.shards[number / spaces].write(), number % spaces)
+    let spaces = usize::from(core.keyspace.spaces().count);
+    (core.keyspace.shards()[number / spaces].write(), number % spaces)
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::sync::atomic::{AtomicBool, AtomicU64};
+    use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
     use super::*;
     use crate::base::clock::{Clock, ManualClock};
@@ -333,8 +332,8 @@ mod tests {
     fn an_access_long_ago_does_not_come_round() {
         let (Recovered { core, .. }, clock) = store();
         (0..20_000).for_each(|n| put(&core, n, 0));
-        // Aging also runs when expiry is off.
-        core.sweeping.store(false, Ordering::Relaxed);
+        // Without expiry, too.
+        core.expiry.set_sweeping(false);
         let mut expiry = Expiry::new(&core);
         // As few rounds as if there were a thousand times the tables.
         for second in (0..=u64::from(ACCESS_SPAN) + 100).step_by(10) {
@@ -342,7 +341,7 @@ mod tests {
             expiry.round(&core);
         }
         let now_s = (core.time.now_ms() / 1000) as u32;
-        for shard in &core.shards {
+        for shard in core.keyspace.shards() {
             let shard = shard.read();
             let index = &shard.spaces[1].index;
             for slot in (0..index.tables()).flat_map(|table| index.entries(table)) {

@@ -149,7 +149,10 @@ impl Sweeper {
             self.core.keep_to_budget(&mut uses, &|| *self.stopping.lock());
             self.free_retired();
             expiry.round(&self.core);
-            trimmer.observe(shrink_indexes(&self.core), self.core.objects.heap.released());
+            trimmer.observe(
+                shrink_indexes(&self.core),
+                self.core.collections.objects().heap.released(),
+            );
             self.discount_emptied();
             self.do_chore();
             self.disk.refresh();
@@ -225,14 +228,14 @@ impl Sweeper {
     /// Each keyspace stays on the list until it has no entry left, so that the read cache still
     /// finds them.
     fn discount_emptied(&self) {
-        let emptied = &self.core.spaces.emptied;
+        let emptied = &self.core.keyspace.spaces().emptied;
         let count = emptied.lock().len();
         for _ in 0..count {
             let first = emptied.lock().first().map(|(shard, space)| (*shard, space.index.tables()));
             let Some((number, tables)) = first else { return };
             for table in 0..tables {
                 let guard = crossbeam_epoch::pin();
-                let mut shard = self.core.shards[number].write();
+                let mut shard = self.core.keyspace.shards()[number].write();
                 let (_, space) = &mut emptied.lock()[0];
                 space.index.retain_in_table(table, |slot| {
                     self.core.leave(&mut shard.live, &mut space.chains, *slot, &guard);
@@ -242,7 +245,7 @@ impl Sweeper {
             // Freed without the lock.
             let space = emptied.lock().remove(0);
             drop(space);
-            self.core.spaces.uncounted.fetch_sub(1, Ordering::Relaxed);
+            self.core.keyspace.spaces().uncounted.fetch_sub(1, Ordering::Relaxed);
         }
     }
 }

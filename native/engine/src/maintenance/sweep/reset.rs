@@ -15,8 +15,8 @@ const TABLES_PER_HOLD: usize = 1 << 14;
 pub(super) fn follow_clock_back(core: &Core) {
     if core.pause_if_clock_is_behind() {
         let Some(has_removed) = remove_marked(core) else { return };
-        // After any other error, followers infer the reset from the time of the next frame.
-        if core.expiry_marks.log_reset(&core.log, has_removed) == Err(WriteError::Busy) {
+        // After any other error, followers tell the reset from the time of the next frame.
+        if core.expiry.marks().log_reset(&core.log, has_removed) == Err(WriteError::Busy) {
             return;
         }
         forget_horizon(core);
@@ -34,20 +34,20 @@ pub(crate) fn reset_horizon(core: &Core) {
 }
 
 fn forget_horizon(core: &Core) {
-    core.expiry_marks.reset();
+    core.expiry.marks().reset();
     core.time.forget_reported();
     // A sweep that has read the old horizon holds its shard's lock.
-    core.shards.iter().for_each(|shard| drop(shard.write()));
+    core.keyspace.shards().iter().for_each(|shard| drop(shard.write()));
 }
 
 /// Removes every key that expires before the horizon. Returns false if expiry is held, so the keys
 /// stay, and `None` if a transaction has reserved a shard, so the call must be repeated.
 fn remove_marked(core: &Core) -> Option<bool> {
-    let horizon_ms = core.expiry_marks.horizon_ms();
+    let horizon_ms = core.expiry.marks().horizon_ms();
     let before_s = u32::try_from(horizon_ms.div_ceil(1000)).unwrap_or(u32::MAX);
     let before_s = before_s.saturating_add(EXPIRY_UNIT_S);
-    for (number, lock) in (0..).zip(&core.shards) {
-        for space in 0..usize::from(core.spaces.count) {
+    for (number, lock) in (0..).zip(core.keyspace.shards()) {
+        for space in 0..usize::from(core.keyspace.spaces().count) {
             let mut cursor = 0;
             loop {
                 let mut shard = lock.write();

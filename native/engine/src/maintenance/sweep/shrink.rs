@@ -17,9 +17,9 @@ const CHURN_DELAY_ROUNDS: u32 = 50;
 
 /// Does one round of shrinking, and returns the bytes that indexes and objects take afterwards.
 pub(super) fn shrink_indexes(core: &Core) -> u64 {
-    let budget = TABLES_PER_ROUND.div_ceil(core.shards.len());
-    let mut bytes = core.objects.heap.bytes();
-    for shard in &core.shards {
+    let budget = TABLES_PER_ROUND.div_ceil(core.keyspace.shards().len());
+    let mut bytes = core.collections.objects().heap.bytes();
+    for shard in core.keyspace.shards() {
         for _ in 0..budget {
             if !shard.read().spaces.iter().any(|space| space.index.may_shrink()) {
                 break;

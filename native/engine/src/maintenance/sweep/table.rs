@@ -37,12 +37,12 @@ pub(crate) fn sweep_table(
     }
     let is_exact = precision == Precision::Exact;
     let durable = core.log.durable();
-    let follows = |change| core.observer.follows_expiry(change);
+    let follows = |change| core.expiry.observer().follows_expiry(change);
     let follows = [follows(Change::Expired), follows(Change::Emptied)];
     let guard = epoch::pin();
     let mut removed = Ends::default();
-    // Logged before the first key is removed: a reader that misses the key must wait for the mark.
-    let mark = LazyCell::new(|| core.expiry_marks.log(&core.log, now_ms, &guard));
+    // Logged before the first key goes: a reader that misses it has to wait for the mark.
+    let mark = LazyCell::new(|| core.expiry.marks().log(&core.log, now_ms, &guard));
     let Shard { spaces, live, view, damages, names, .. } = shard;
     let space = &mut spaces[number];
     let slots = space.index.retain_in_table(table, |slot| {

@@ -54,7 +54,7 @@ impl Unnamed {
         self.noted = 0;
         let mut removed = 0;
         for (part, table) in self.tables.drain(..) {
-            let mut shard = core.shards[usize::from(part.0)].write();
+            let mut shard = core.keyspace.shards()[usize::from(part.0)].write();
             let limit = (now_ms.min(core.expiry_limit_ms()), Precision::InMemory);
             removed += sweep_table(core, &mut shard, part, table, limit, &mut Missing::default()).1;
         }

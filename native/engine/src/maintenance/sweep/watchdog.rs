@@ -7,7 +7,6 @@ use std::collections::HashSet;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crate::base::io::{File, OpenMode};
@@ -41,7 +40,7 @@ impl Watchdog {
         else {
             return;
         };
-        if !core.stopped.load(Ordering::Relaxed) {
+        if !core.is_closed() {
             core.log.fail(Failure(format!("{} has been deleted or replaced", path.display())));
         }
     }

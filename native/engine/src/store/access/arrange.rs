@@ -106,7 +106,7 @@ impl Locked<'_, '_> {
     pub(super) fn begin_arranging<'p>(&self, plan: &'p Arrangement) -> Arranging<'p> {
         let core = self.access.core;
         let mut ids: Vec<u32> = self.shards[0].1.spaces.iter().map(|space| space.id).collect();
-        let mut next = core.spaces.next_id.load(Ordering::Relaxed);
+        let mut next = core.keyspace.spaces().next_id.load(Ordering::Relaxed);
         for (id, _) in ids.iter_mut().zip(&plan.emptied).filter(|(_, emptied)| **emptied) {
             *id = next;
             next += 1;
@@ -127,7 +127,7 @@ impl Locked<'_, '_> {
                 .zip(&plan.emptied)
                 .any(|(it, emptied)| *emptied && it.index.len() > 0)
         });
-        if !deletes || !core.is_replayable || self.format() < Format::V5 {
+        if !deletes || !core.retention.is_replayable() || self.format() < Format::V5 {
             return None;
         }
         core.log.end_frame();
@@ -145,7 +145,7 @@ impl Locked<'_, '_> {
             .iter()
             .map(|&space| (!arranging.empties(space)).then_some(space))
             .collect();
-        core.observer.rearranged(&after, &|space, key| {
+        core.expiry.observer().rearranged(&after, &|space, key| {
             let number = core.shard_of(key);
             let space = &self.shards[usize::from(number)].1.spaces[usize::from(space)];
             let is_key = |slot: Slot| match core.record(slot.address(), &self.access.guard) {
@@ -163,21 +163,23 @@ impl Locked<'_, '_> {
     /// Empties the spaces that the plan names. `address` is that of the arrangement's log record.
     pub(super) fn empty_spaces(&mut self, arranging: &Arranging<'_>, address: u64) {
         let core = self.access.core;
-        core.spaces.next_id.store(arranging.table.next, Ordering::Relaxed);
-        *core.spaces.logged.lock() = arranging.table.clone();
+        core.keyspace.spaces().next_id.store(arranging.table.next, Ordering::Relaxed);
+        *core.keyspace.spaces().logged.lock() = arranging.table.clone();
         self.access.wrote = true;
         self.access.depend_on(address);
-        if arranging.plan.emptied.contains(&true) && !core.pages.registry.lock().is_empty() {
-            core.pages.note_dropped();
+        if arranging.plan.emptied.contains(&true)
+            && !core.collections.pages().registry.lock().is_empty()
+        {
+            core.collections.pages().note_dropped();
         }
         for (number, shard) in &mut self.shards {
             let spaces = shard.spaces.iter_mut().zip(&arranging.ids).zip(&arranging.plan.emptied);
             for ((space, &id), _) in spaces.filter(|(_, emptied)| **emptied) {
-                let fresh = Space::new(id, &core.log.trash, &core.objects.heap);
+                let fresh = Space::new(id, &core.log.trash, &core.collections.objects().heap);
                 let old = std::mem::replace(space, fresh);
                 space.lsn = address + 1;
-                core.spaces.uncounted.fetch_add(1, Ordering::Relaxed);
-                core.spaces.emptied.lock().push((usize::from(*number), old));
+                core.keyspace.spaces().uncounted.fetch_add(1, Ordering::Relaxed);
+                core.keyspace.spaces().emptied.lock().push((usize::from(*number), old));
             }
         }
     }

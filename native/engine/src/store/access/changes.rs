@@ -21,7 +21,7 @@ impl Access<'_> {
     #[inline]
     pub(super) fn note_change(&mut self, key: &Key<'_>, change: Change) {
         let is_seen = key.space < self.core.reserved_space();
-        if is_seen && self.core.observer.changed(key.space, key.bytes, change) {
+        if is_seen && self.core.expiry.observer().changed(key.space, key.bytes, change) {
             self.changed.push(Changed { space: key.space, key: key.bytes.into(), change });
         }
     }

@@ -57,9 +57,9 @@ impl Access<'_> {
             _ => {}
         }
         if record.header.space == PAGES {
-            self.core.pages.is_complete.store(false, Ordering::Release);
-            self.core.pages.note_dropped();
-            self.core.pages.entered.fetch_add(1, Ordering::AcqRel);
+            self.core.collections.pages().is_complete.store(false, Ordering::Release);
+            self.core.collections.pages().note_dropped();
+            self.core.collections.pages().entered.fetch_add(1, Ordering::AcqRel);
         }
         for attempts in 0.. {
             let mut locked = self.lock(&key);
@@ -69,7 +69,7 @@ impl Access<'_> {
                     if space == locked.access.core.reserved_space()
                         && record.key == retained_segments::KEY
                     {
-                        locked.access.core.lasting.set(record.value);
+                        locked.access.core.retention.segments().set(record.value);
                     }
                     return Ok(());
                 }

@@ -1,7 +1,5 @@
 //! Finding a key's entry in its locked shard, and noting what is not in memory.
 
-use std::sync::atomic::Ordering;
-
 use smallvec::SmallVec;
 
 use super::recent::Recent;
@@ -284,13 +282,13 @@ impl Access<'_> {
         if shard.damages.get(slot.address()).is_some() {
             return ReadError::Damaged;
         }
-        if self.core.stopped.load(Ordering::Relaxed) {
+        if self.core.is_closed() {
             return ReadError::Closed;
         }
         // A download costs too much for a value that may not be needed.
         let is_guess = self.missing.max_len.is_some() && self.core.is_remote(slot.address());
         let part = if is_guess { Part::Name } else { part };
-        if self.core.remote.is_unavailable(slot.address(), part) {
+        if self.core.storage.remote().is_unavailable(slot.address(), part) {
             return ReadError::Unavailable;
         }
         match ChainPlace::of(slot.address()) {

@@ -26,7 +26,7 @@ impl Access<'_> {
         // The leader logs a frame before it shows a key as expired. Whatever this node's clock
         // says, it therefore cannot have done so for a key that lives past that frame's time.
         let horizon_ms = self.core.time.now_ms() + LOG_TIME_UNIT_MS;
-        let horizon_ms = horizon_ms.max(self.core.expiry_marks.horizon_ms());
+        let horizon_ms = horizon_ms.max(self.core.expiry.marks().horizon_ms());
         self.margin_ms = horizon_ms.saturating_sub(self.clock_ms);
         self.set_replaying(false);
         self.met_expired.set(false);

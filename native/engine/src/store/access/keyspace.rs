@@ -167,7 +167,7 @@ impl Access<'_> {
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
     ) -> Result<u64, ReadError> {
         // There are at most 2^16 - 1.
-        let shards = self.core.shards.len() as u16;
+        let shards = self.core.keyspace.shards().len() as u16;
         let mut next = Cursor::decode(cursor);
         let (mut left, mut is_cold) = (budget.max(1), false);
         // Continues past a cold chunk, so that all data for this call is fetched at once.
@@ -199,7 +199,8 @@ impl Access<'_> {
         budget: usize,
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
     ) -> Result<Chunk, ReadError> {
-        let (shards, route) = (at.shards(self.core.shards.len() as u16), self.core.route);
+        let (shards, route) =
+            (at.shards(self.core.keyspace.shards().len() as u16), self.core.keyspace.route());
         let mut entries = 0;
         for number in shards.clone() {
             let shard = self.hold(number)?;
@@ -390,7 +391,7 @@ impl Access<'_> {
         mut rank: u64,
         dice: u64,
     ) -> Result<Option<Vec<u8>>, ReadError> {
-        for number in 0..self.core.shards.len() {
+        for number in 0..self.core.keyspace.shards().len() {
             // There are at most 2^16 - 1.
             let shard = self.hold(number as u16)?;
             let keys = shard.spaces[usize::from(space)].index.len();
@@ -454,7 +455,7 @@ impl Access<'_> {
         let has_keys = |space: usize| {
             locked.shards.iter().any(|(_, shard)| shard.spaces[space].index.len() > 0)
         };
-        let mut plan = Arrangement::of(locked.access.core.spaces.count);
+        let mut plan = Arrangement::of(locked.access.core.keyspace.spaces().count);
         for space in emptied.iter().copied().map(usize::from) {
             plan.emptied[space] = has_keys(space);
         }

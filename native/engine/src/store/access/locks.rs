@@ -194,7 +194,7 @@ impl<'e> Access<'e> {
             drop(shard);
             shards.clear();
             deadline = deadline.or_else(|| Some(Instant::now() + self.patience?));
-            let reservation = &self.core.views[usize::from(number)].reservation;
+            let reservation = &self.core.keyspace.views()[usize::from(number)].reservation;
             if !self.guard.repin_after(|| reservation.wait(deadline)) {
                 return Err(Contended);
             }
@@ -260,7 +260,7 @@ impl<'e> Access<'e> {
     /// The numbers of all shards.
     pub(super) fn every_shard(&self) -> SmallVec<[u16; 8]> {
         // There are at most 2^16 - 1.
-        (0..self.core.shards.len() as u16).collect()
+        (0..self.core.keyspace.shards().len() as u16).collect()
     }
 
     /// Runs `act` without a lock timeout.
@@ -273,7 +273,7 @@ impl<'e> Access<'e> {
 
     pub(super) fn wait_for(&self, shard: u16) -> Result<RwLockWriteGuard<'e, Shard>, Contended> {
         let core: &'e Core = self.core;
-        let shard = &core.shards[usize::from(shard)];
+        let shard = &core.keyspace.shards()[usize::from(shard)];
         match self.patience {
             None => Ok(shard.write()),
             Some(patience) => within(
@@ -295,7 +295,7 @@ impl<'e> Access<'e> {
             _ => {}
         }
         let core: &'e Core = self.core;
-        let shard = &core.shards[usize::from(shard)];
+        let shard = &core.keyspace.shards()[usize::from(shard)];
         match self.patience {
             None => Ok(shard.read()),
             Some(patience) => within(
@@ -315,7 +315,7 @@ impl<'e> Access<'e> {
         let core: &'e Core = self.core;
         self.release_kept();
         let Some(patience) = self.patience else { return self.wait_for(shard) };
-        let shard = &core.shards[usize::from(shard)];
+        let shard = &core.keyspace.shards()[usize::from(shard)];
         if let Some(shard) = shard.try_write() {
             return Ok(shard);
         }

@@ -34,7 +34,7 @@ impl Access<'_> {
     ) -> Vec<Located> {
         let (mut found, mut bound) = (Vec::new(), None);
         for shard in self.every_shard() {
-            let locked = self.core.shards[usize::from(shard)].read();
+            let locked = self.core.keyspace.shards()[usize::from(shard)].read();
             let space = &locked.spaces[usize::from(space)];
             for slot in (0..space.index.tables()).flat_map(|table| space.index.entries(table)) {
                 let address = self.newest_record(space, slot);
@@ -61,7 +61,7 @@ impl Access<'_> {
         at: Located,
     ) -> Result<Option<Vec<u8>>, ReadError> {
         let core = self.core;
-        let shard = core.shards[usize::from(at.shard)].read();
+        let shard = core.keyspace.shards()[usize::from(at.shard)].read();
         let (entries, mut found) = (&shard.spaces[usize::from(space)], None);
         entries.index.find(at.hash, |slot| {
             found = Some(slot).filter(|slot| self.newest_record(entries, *slot) == at.address);

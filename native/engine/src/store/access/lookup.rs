@@ -64,7 +64,7 @@ impl Locked<'_, '_> {
     /// Notes an access to an entry.
     fn note_use(&mut self, key: &Key<'_>, found: &Found) {
         let now_s = self.access.now_s;
-        let stamp = self.access.core.usage.next(found.slot, now_s);
+        let stamp = self.access.core.keyspace.usage().next(found.slot, now_s);
         if stamp != found.slot.stamp() {
             self.index(key).touch(found.place, stamp);
         }
@@ -128,7 +128,7 @@ impl Locked<'_, '_> {
         if self.access.is_in_transaction() {
             return;
         }
-        if let Some(stamp) = self.access.core.usage.given(given, self.access.now_s)
+        if let Some(stamp) = self.access.core.keyspace.usage().given(given, self.access.now_s)
             && let Ok(Some(found)) = self.locate(key)
         {
             self.index(key).touch(found.place, stamp);
@@ -171,7 +171,7 @@ impl Locked<'_, '_> {
         let logged = if self.access.is_expiry_held() || core.log.follows() {
             None
         } else if end.is_over(core.expiry_limit_ms()) {
-            Some(core.expiry_marks.log(&core.log, end.at_ms + 1, &self.access.guard))
+            Some(core.expiry.marks().log(&core.log, end.at_ms + 1, &self.access.guard))
         } else {
             // The clock may be wrong, and a mark would cover every key that expires earlier.
             self.log_tombstone(key, found)

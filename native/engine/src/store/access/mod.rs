@@ -255,7 +255,7 @@ impl<'e> Access<'e> {
     #[inline]
     fn count_read(&self, address: u64) {
         if region(address) == Region::Cache {
-            self.core.chunks.touch(address, &self.guard);
+            self.core.residency.chunks().touch(address, &self.guard);
         }
     }
 
@@ -283,7 +283,7 @@ impl Drop for Access<'_> {
             self.core.log.kick();
         }
         if self.uses > 0 {
-            self.core.objects.uses.fetch_add(self.uses, Ordering::Relaxed);
+            self.core.collections.objects().uses.fetch_add(self.uses, Ordering::Relaxed);
         }
     }
 }

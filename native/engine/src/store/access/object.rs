@@ -1,7 +1,5 @@
 //! Values that are objects.
 
-use std::sync::atomic::Ordering;
-
 use super::find::{Found, Location};
 use super::{Access, Key, Locked};
 use crate::format::address::{ChainPlace, lasting_record};
@@ -52,7 +50,7 @@ impl Access<'_> {
         found: &Found,
     ) -> Result<Need, ReadError> {
         let space = &shard.spaces[usize::from(key.space)];
-        let stopped = self.core.stopped.load(Ordering::Relaxed) || self.core.objects.has_ended();
+        let stopped = self.core.is_closed() || self.core.collections.objects().has_ended();
         let (stamp, len) = match found.value {
             Location::Chain(handle) => {
                 let Some(chain) = space.chains.get(handle) else { return Err(ReadError::Damaged) };
@@ -60,7 +58,7 @@ impl Access<'_> {
                     Some(_) => return Ok(Need::Nothing),
                     None if chain.damaged => return Err(ReadError::Damaged),
                     None if stopped => return Err(ReadError::Closed),
-                    None if self.core.remote.is_base_unavailable(chain) => {
+                    None if self.core.storage.remote().is_base_unavailable(chain) => {
                         return Err(ReadError::Unavailable);
                     }
                     None => (chain.stamp(), chain.records.value_len()),
@@ -68,7 +66,7 @@ impl Access<'_> {
             }
             Location::Record(record) => {
                 let len = record.header().value_len as usize;
-                if !self.core.codec.is_object(found.meta, len) {
+                if !self.core.collections.codec().is_object(found.meta, len) {
                     return Ok(Need::Nothing);
                 }
                 let of = (space.id, found.slot.hash());
@@ -76,7 +74,7 @@ impl Access<'_> {
                 if damage.is_some_and(|damage| (damage.space, damage.hash) == of) {
                     return Err(ReadError::Damaged);
                 }
-                if stopped || len <= DECODED_AT_ONCE && self.core.objects.has_room() {
+                if stopped || len <= DECODED_AT_ONCE && self.core.collections.objects().has_room() {
                     return Ok(Need::Decode);
                 }
                 (0, len as u64)
@@ -116,7 +114,7 @@ impl Locked<'_, '_> {
         let (_, image) = unsafe { record.content(&header) };
         let shard = &mut *self.shards[position].1;
         let guard = &self.access.guard;
-        let Ok(object) = core.codec.decode(found.meta, image) else {
+        let Ok(object) = core.collections.codec().decode(found.meta, image) else {
             let (of, record) = ((header.space, key.hash), core.origin(found.slot, guard));
             let damage = Damage::new(of, record, "the value is malformed", core.time.now_ms());
             core.note_damage(shard, found.slot.address(), damage.lasting(true));
@@ -136,7 +134,7 @@ impl Locked<'_, '_> {
     /// the next use. Only a hint: ignored in a transaction, or if the object memory is full.
     pub fn give_object(&mut self, key: &Key<'_>, object: Box<dyn Object>) {
         let core = self.access.core;
-        if self.access.is_in_transaction() || !core.objects.has_room() {
+        if self.access.is_in_transaction() || !core.collections.objects().has_room() {
             return;
         }
         let Ok(Some(Found { place, meta, value: Location::Record(record), .. })) = self.locate(key)
@@ -144,7 +142,7 @@ impl Locked<'_, '_> {
             return;
         };
         let len = record.header().value_len;
-        if core.codec.is_object(meta, len as usize) {
+        if core.collections.codec().is_object(meta, len as usize) {
             let (number, position) = (usize::from(key.space), self.position(key));
             let (shard, guard) = (&mut *self.shards[position].1, &self.access.guard);
             let what = ((key.bytes, key.hash), meta, u64::from(len));
@@ -196,7 +194,7 @@ impl Locked<'_, '_> {
     /// is rewritten at once.
     fn renew_base(&mut self, key: &Key<'_>, handle: u32) -> Result<(), WriteError> {
         let (position, core) = (self.position(key), self.access.core);
-        if !core.is_replayable {
+        if !core.retention.is_replayable() {
             return Ok(());
         }
         let (number, shard) = (usize::from(key.space), &mut *self.shards[position].1);
@@ -207,7 +205,7 @@ impl Locked<'_, '_> {
         if put.is_none_or(|address| core.may_be_named(address)) {
             return Ok(());
         }
-        if core.remote.is_base_unavailable(chain) {
+        if core.storage.remote().is_base_unavailable(chain) {
             return Err(WriteError::Unavailable);
         }
         if !core.log.has_space_for_image(core.image_space(chain.image_len())) {
@@ -338,7 +336,7 @@ impl Locked<'_, '_> {
         let Shard { spaces, damages, live, .. } = &mut *self.shards[position].1;
         let space = &mut spaces[usize::from(key.space)];
         let old = space.index.slot(place);
-        let stamp = self.access.core.usage.next(old, now_s);
+        let stamp = self.access.core.keyspace.usage().next(old, now_s);
         let slot = Slot::new(key.hash, old.address(), old.size_bound() / 2, meta.end(), stamp);
         if slot != old {
             space.ends.add(slot);
@@ -386,7 +384,7 @@ impl Locked<'_, '_> {
         chain.folding = true;
         let (hash, stamp) = (key.hash, chain.stamp());
         let address = ChainPlace::Handle(handle).address();
-        core.objects.fold_later(ColdValue {
+        core.collections.objects().fold_later(ColdValue {
             shard: key.shard,
             space: space.id,
             hash,

@@ -181,8 +181,8 @@ impl<'e> Locked<'_, 'e> {
         // A follower must not block replication, so it deletes pages even while they are being
         // read. The read then fails, and the leader answers it.
         if keep == Keep::Pages && !self.access.is_in_transaction() {
-            core.pages.readers.lock().push(Arc::clone(&root));
-            let _pinned = Pinned(&core.pages, Arc::clone(&root));
+            core.collections.pages().readers.lock().push(Arc::clone(&root));
+            let _pinned = Pinned(core.collections.pages(), Arc::clone(&root));
             self.release();
             return Ok(self.access.guard.repin_after(read).0);
         }
@@ -207,7 +207,9 @@ impl<'e> Locked<'_, 'e> {
         self.end_trials();
         let numbers: SmallVec<[u16; 8]> = self.shards.drain(..).map(|(number, _)| number).collect();
         let (core, result) = (self.access.core, act(self.access));
-        self.shards.extend(numbers.iter().map(|&it| (it, core.shards[usize::from(it)].write())));
+        self.shards.extend(
+            numbers.iter().map(|&it| (it, core.keyspace.shards()[usize::from(it)].write())),
+        );
         result
     }
 
@@ -227,7 +229,7 @@ impl<'e> Locked<'_, 'e> {
             return Ok(());
         }
         let holder = core.holder_key(family, target.bytes).ok_or(WriteError::NoObject)?;
-        core.pages.registry.lock().add_holder(family, &holder);
+        core.collections.pages().registry.lock().add_holder(family, &holder);
         self.put(&self.key(core.page_space(), target.shard, &holder), Meta::default(), &[])
     }
 
@@ -281,8 +283,8 @@ impl<'e> Locked<'_, 'e> {
         self.note_pages(reader);
         self.access.spills.clear();
         let Some(len) = len? else { return Ok(false) };
-        // The value's size is unchanged, so its root does not account for the replaced bytes.
-        core.sizes[usize::from(key.shard)].release(len as u64);
+        // The value holds as much as before, so its root does not show what was replaced.
+        core.keyspace.sizes()[usize::from(key.shard)].release(len as u64);
         Ok(true)
     }
 
@@ -308,7 +310,7 @@ impl<'e> Locked<'_, 'e> {
         let Some(page) = make(object, paged, PageRequest { id, len, max_len })? else {
             return Ok(None);
         };
-        let flags = found.meta.flags | core.codec.paged_flag(found.meta.kind);
+        let flags = found.meta.flags | core.collections.codec().paged_flag(found.meta.kind);
         self.write_page(key, Meta { flags, ..found.meta }, id, &page)?;
         Ok(Some(page.bytes.len()))
     }
@@ -327,10 +329,11 @@ impl<'e> Locked<'_, 'e> {
             // A page with this number may exist. The next attempt draws another number.
             return Err(WriteError::Busy);
         }
-        let holder = match core.pages.registry.lock().has_holder(id.family, root.bytes) {
-            true => None,
-            false => Some(core.holder_key(id.family, root.bytes).ok_or(WriteError::NoObject)?),
-        };
+        let holder =
+            match core.collections.pages().registry.lock().has_holder(id.family, root.bytes) {
+                true => None,
+                false => Some(core.holder_key(id.family, root.bytes).ok_or(WriteError::NoObject)?),
+            };
         let plain = Meta::default();
         let mut ops: SmallVec<[Op<'_>; 3]> = SmallVec::new();
         ops.push(Op::Put { key, meta: plain, value: &page.bytes });
@@ -344,10 +347,10 @@ impl<'e> Locked<'_, 'e> {
         let outcome = self.write_arranged(&ops, &[Change::Tended; 3], None);
         self.access.tier = tier;
         outcome?;
-        let mut registry = core.pages.registry.lock();
+        let mut registry = core.collections.pages().registry.lock();
         registry.add_page(id);
         holder.iter().for_each(|holder| registry.add_holder(id.family, holder));
-        core.pages.written.fetch_add(1, Ordering::Relaxed);
+        core.collections.pages().written.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 }

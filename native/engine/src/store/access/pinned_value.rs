@@ -53,9 +53,9 @@ impl<'e> Access<'e> {
                 (bytes, None)
             }
             None => {
-                // A snapshot of a value that is updated in place would force its next update to
-                // copy it.
-                let is_plain = |it: &Entry<'_>| !core.codec.is_object(it.meta, it.value.len());
+                // The next change of a value that is changed in place would copy it.
+                let is_plain =
+                    |it: &Entry<'_>| !core.collections.codec().is_object(it.meta, it.value.len());
                 let snapshot = self.read(key, false, |entry| {
                     entry.filter(|it| is_plain(it) && is_wanted(it))?.object?.snapshot()
                 });

@@ -23,7 +23,8 @@ impl Locked<'_, '_> {
             Location::Disk => found.slot.size_bound() - 1,
             Location::Lost(_) => return false,
         };
-        len > MAX_REWRITTEN_FOR_META as u64 && self.access.core.codec.takes_deltas(found.meta)
+        len > MAX_REWRITTEN_FOR_META as u64
+            && self.access.core.collections.codec().takes_deltas(found.meta)
     }
 
     /// Makes a chain of an ordinary record for a delta of `delta_len` bytes, and returns its
@@ -35,7 +36,7 @@ impl Locked<'_, '_> {
         delta_len: usize,
     ) -> Result<u32, WriteError> {
         let (core, position) = (self.access.core, self.position(key));
-        if !core.codec.takes_deltas(found.meta) {
+        if !core.collections.codec().takes_deltas(found.meta) {
             return Err(WriteError::NoObject);
         }
         let needs_object = match found.value {
@@ -44,9 +45,10 @@ impl Locked<'_, '_> {
                 if len <= MAX_REWRITTEN {
                     return Err(WriteError::NoObject);
                 }
-                // Otherwise the next read would have to load data that is in memory now.
-                let is_cheap = len <= DECODED_AT_ONCE && !core.codec.is_object(found.meta, len);
-                delta_len > 0 || is_cheap && core.objects.has_room()
+                // Otherwise the next read would wait for what is in memory now.
+                let is_cheap =
+                    len <= DECODED_AT_ONCE && !core.collections.codec().is_object(found.meta, len);
+                delta_len > 0 || is_cheap && core.collections.objects().has_room()
             }
             _ if delta_len == 0 && self.prefers_meta_delta(found) => false,
             _ => {

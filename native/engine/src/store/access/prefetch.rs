@@ -14,14 +14,15 @@ impl Access<'_> {
     /// Whether a key space is too large for the CPU caches, so that [`Access::warm_up`] is
     /// worthwhile.
     pub fn is_large(&self, space: u16) -> bool {
-        let spaces = self.core.views.iter().filter_map(|view| view.space(space, &self.guard));
+        let spaces =
+            self.core.keyspace.views().iter().filter_map(|view| view.space(space, &self.guard));
         spaces.map(|space| space.index.len(&self.guard)).sum::<usize>() > CACHED_TABLES
     }
 
     /// The number of the key space with this generation, if [`Access::is_large`] and its shards are
     /// free.
     pub(crate) fn large_space(&self, id: u32) -> Option<u16> {
-        let shard = self.core.shards[0].try_read()?;
+        let shard = self.core.keyspace.shards()[0].try_read()?;
         let number = shard.spaces.iter().position(|space| space.id == id)? as u16;
         self.is_large(number).then_some(number)
     }
@@ -31,7 +32,7 @@ impl Access<'_> {
     pub fn warm_up(&mut self, hints: &[Hint]) {
         let (core, guard) = (self.core, &self.guard);
         let spaces = hints.iter().filter_map(|hint| {
-            Some((hint, core.views[usize::from(hint.shard)].space(hint.space, guard)?))
+            Some((hint, core.keyspace.views()[usize::from(hint.shard)].space(hint.space, guard)?))
         });
         // First all slots, then all records: the misses of each pass overlap.
         spaces.clone().for_each(|(hint, space)| space.index.prefetch(hint.hash, guard));
@@ -48,7 +49,7 @@ impl Access<'_> {
         }
         self.release_kept();
         for (hint, slot) in chains {
-            if let Some(shard) = core.shards[usize::from(hint.shard)].try_read() {
+            if let Some(shard) = core.keyspace.shards()[usize::from(hint.shard)].try_read() {
                 shard.spaces[usize::from(hint.space)].chains.prefetch(slot);
             }
         }

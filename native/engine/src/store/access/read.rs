@@ -126,7 +126,7 @@ impl Access<'_> {
             },
         };
         if touch {
-            let stamp = self.core.usage.next(slot, now_s);
+            let stamp = self.core.keyspace.usage().next(slot, now_s);
             if stamp != slot.stamp() {
                 space.index.touch(place, stamp);
             }
@@ -186,7 +186,7 @@ impl Access<'_> {
         if changed >= self.core.log.submitted() || meta.end().is_over(self.now_ms) {
             return None;
         }
-        let stamp = self.core.usage.next(slot, self.now_s);
+        let stamp = self.core.keyspace.usage().next(slot, self.now_s);
         if stamp != slot.stamp() {
             space.index.touch(place, stamp);
         }
@@ -208,7 +208,7 @@ impl Access<'_> {
     fn look_at(&self, key: &Key<'_>, Purpose { touch, value }: Purpose) -> (Look<'_>, u64) {
         const UNCLEAR: (Look<'_>, u64) = (Look::Unclear, 0);
         let (core, guard) = (self.core, &self.guard);
-        let view = &core.views[usize::from(key.shard)];
+        let view = &core.keyspace.views()[usize::from(key.shard)];
         let below = view.settled_below();
         let Some(space) = view.space(key.space, guard).filter(|_| below > 0) else {
             return UNCLEAR;
@@ -241,13 +241,13 @@ impl Access<'_> {
             return UNCLEAR;
         }
         let meta = Meta::of(&header);
-        if value && core.codec.is_object(meta, header.value_len as usize) {
+        if value && core.collections.codec().is_object(meta, header.value_len as usize) {
             return UNCLEAR;
         }
         let (now_s, address) = (self.now_s, slot.address());
         let idle_seconds = slot.idle_s(now_s);
         if touch {
-            let stamp = core.usage.next(slot, now_s);
+            let stamp = core.keyspace.usage().next(slot, now_s);
             if stamp != slot.stamp() {
                 space.index.touch(key.hash, slot, stamp, guard);
             }

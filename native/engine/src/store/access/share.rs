@@ -111,9 +111,9 @@ impl Locked<'_, '_> {
             Location::Record(record) => {
                 let (header, address) = (record.header(), found.slot.address());
                 let len = u64::from(header.value_len);
-                let is_object = core.codec.is_object(found.meta, header.value_len as usize);
-                // If the source key is kept, its record may be overwritten until it is handed to
-                // the committer.
+                let is_object =
+                    core.collections.codec().is_object(found.meta, header.value_len as usize);
+                // One that stays its key's may be overwritten until it is handed to the committer.
                 let lasts = becomes == Source::Goes
                     || !is_in_log(address)
                     || address < core.log.submitted();
@@ -126,8 +126,7 @@ impl Locked<'_, '_> {
             Location::Disk | Location::Lost(_) => return None,
         };
         let stays = |member: &Member| {
-            core.may_be_named(member.address())
-                && !core.leaving.lock().iter().any(|range| range.contains(&member.address()))
+            core.may_be_named(member.address()) && !core.retention.is_leaving(member.address())
         };
         let may_be =
             Base::fits(parts.len() + carried.len()) && parts.iter().chain(&carried).all(stays);

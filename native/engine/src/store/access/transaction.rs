@@ -151,7 +151,7 @@ impl<'e> Transaction<'e> {
     /// Empties key spaces, or exchanges two of them.
     pub(super) fn arrange(&mut self, core: &Core, emptied: &[u16], swapped: Option<(u16, u16)>) {
         let arrangement =
-            self.arrangement.get_or_insert_with(|| Arrangement::of(core.spaces.count));
+            self.arrangement.get_or_insert_with(|| Arrangement::of(core.keyspace.spaces().count));
         for &space in emptied {
             let space = arrangement.order[usize::from(space)];
             arrangement.emptied[usize::from(space)] = true;
@@ -226,7 +226,9 @@ impl<'e> Access<'e> {
         let numbers: SmallVec<[u16; 8]> = shards.drain(..).map(|(number, _)| number).collect();
         self.wait_unlocked(attempts);
         let core: &'e Core = self.core;
-        shards.extend(numbers.iter().map(|&it| (it, core.shards[usize::from(it)].write())));
+        shards.extend(
+            numbers.iter().map(|&it| (it, core.keyspace.shards()[usize::from(it)].write())),
+        );
     }
 
     /// Whether a transaction is open.
@@ -372,7 +374,7 @@ impl<'e> Locked<'_, 'e> {
             let stored = self.get_stored(&key, false)?.ok_or(ReadError::Damaged)?;
             return Ok(Some(Entry { meta, idle_seconds: 0, ..stored }));
         }
-        if change.decode(&*core.codec).map_err(|Malformed| ReadError::Damaged)? {
+        if change.decode(core.collections.codec()).map_err(|Malformed| ReadError::Damaged)? {
             let key = self.transaction().stored_key(key);
             self.apply_pending(&key, place)?;
         }
@@ -392,7 +394,7 @@ impl<'e> Locked<'_, 'e> {
 
     /// Applies a key's pending deltas to the stored object if it can revert them, else to a copy.
     fn apply_pending(&mut self, key: &Key<'_>, place: usize) -> Result<(), ReadError> {
-        let codec = &*self.access.core.codec;
+        let codec = self.access.core.collections.codec();
         let found = self.read(key, Part::Value)?.ok_or(ReadError::Damaged)?;
         let found = self.with_object(key, found)?;
         // A long value may get its first delta.
@@ -467,7 +469,7 @@ impl<'e> Locked<'_, 'e> {
         op: &Op<'_>,
         Before { place, stored }: Before,
     ) -> Result<(), WriteError> {
-        let (update, codec) = (self.access.update(), &*self.access.core.codec);
+        let (update, codec) = (self.access.update(), self.access.core.collections.codec());
         let transaction = self.transaction();
         let key = transaction.stored_key(op.key());
         let pending = &mut transaction.pending;

@@ -57,7 +57,7 @@ impl Access<'_> {
             // Garbage is measured by its elements. Their pages are longer, but hardly twice as
             // long.
             && self.core.record_bytes().saturating_sub(2 * self.core.garbage_bytes()) > limit
-            && self.core.spaces.uncounted.load(Relaxed) == 0
+            && self.core.keyspace.spaces().uncounted.load(Relaxed) == 0
             && !self.core.awaits_collection()
     }
 
@@ -76,9 +76,9 @@ impl Access<'_> {
     ) -> Result<Option<Victim>, Contended> {
         self.release_kept();
         let (core, now_s) = (self.core, self.now_s);
-        let (first, dice) = (fastrand::usize(..core.shards.len()), fastrand::u64(..));
+        let (first, dice) = (fastrand::usize(..core.keyspace.shards().len()), fastrand::u64(..));
         let mut missed = false;
-        for number in (first..core.shards.len()).chain(0..first) {
+        for number in (first..core.keyspace.shards().len()).chain(0..first) {
             let mut best: Option<(u32, Victim)> = None;
             let shard = self.wait_for(number as u16)?;
             for (space, part) in (0..core.reserved_space()).zip(&shard.spaces) {

@@ -137,7 +137,7 @@ impl Locked<'_, '_> {
     #[inline]
     fn admit_key(&self, key: &Key<'_>) -> Result<(), WriteError> {
         let core = self.access.core;
-        let is_refused = core.memory.is_index_full()
+        let is_refused = core.residency.memory().is_index_full()
             && self.access.tier == Tier::Write
             && key.space < core.reserved_space();
         if is_refused { Err(WriteError::IndexFull) } else { Ok(()) }
@@ -243,7 +243,7 @@ impl Locked<'_, '_> {
             appended => appended,
         }?;
         if is_flush {
-            core.spaces.was_flushed.store(true, Ordering::Release);
+            core.keyspace.spaces().was_flushed.store(true, Ordering::Release);
         }
         self.apply_all(&effective, &addresses, arranging);
         for (op, old) in effective {
@@ -252,7 +252,7 @@ impl Locked<'_, '_> {
                 Op::Patch { key, .. } => self.access.note_change(key, old.update),
                 Op::Delete { key } => {
                     if old.is_root {
-                        core.pages.note_dropped();
+                        core.collections.pages().note_dropped();
                     }
                     self.access.note_change(key, Change::Deleted);
                 }
@@ -408,7 +408,7 @@ impl Locked<'_, '_> {
         debug_assert!(is_in_log(address));
         self.access.depend_on(address);
         self.access.wrote = true;
-        let (now_s, usage) = (self.access.now_s, &self.access.core.usage);
+        let (now_s, usage) = (self.access.now_s, self.access.core.keyspace.usage());
         let stamp = old.map_or_else(|| usage.first(now_s), |(_, old)| usage.next(old, now_s));
         let slot = Slot::new(key.hash, address, len, end, stamp);
         let (position, core) = (self.position(key), self.access.core);

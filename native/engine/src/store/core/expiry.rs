@@ -1,22 +1,67 @@
 //! Which keys may be freed because they have expired. See [`crate::log::expiry_mark`].
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+
 use super::Core;
+use crate::format::meta::End;
+use crate::log::counters::Counters;
+use crate::log::expiry_mark::MarkWriter;
+use crate::store::observer::{Changed, Observer};
+use crate::store::options::Options;
 
 /// If the clock is at most this far behind the expiry marks, time stands still until it catches up.
 const MAX_STANDSTILL_MS: u64 = 1_000;
+
+/// The part of [`Core`] that removes expired keys and reports changes.
+pub(crate) struct Expiry {
+    marks: MarkWriter,
+    is_sweeping: AtomicBool,
+    observer: Arc<dyn Observer>,
+    /// Expired keys that were removed in the background and not yet reported to the observer.
+    unreported: Mutex<Vec<Changed>>,
+}
+
+impl Expiry {
+    pub(super) fn new(options: &Options) -> Expiry {
+        let ((marks, unreported), observer) = (Default::default(), Arc::clone(&options.observer));
+        Expiry { marks, is_sweeping: AtomicBool::new(true), observer, unreported }
+    }
+
+    #[inline]
+    pub(crate) fn marks(&self) -> &MarkWriter {
+        &self.marks
+    }
+
+    #[inline]
+    pub(crate) fn observer(&self) -> &dyn Observer {
+        &*self.observer
+    }
+
+    /// Whether expired keys are removed in the background.
+    pub(crate) fn is_sweeping(&self) -> bool {
+        self.is_sweeping.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_sweeping(&self, is_on: bool) {
+        self.is_sweeping.store(is_on, Ordering::Relaxed);
+    }
+}
 
 impl Core {
     /// Keys that expire before this time may be removed without a tombstone. The answer holds only
     /// while the key's shard is locked. A follower removes only what its leader has marked.
     pub(crate) fn expiry_limit_ms(&self) -> u64 {
-        let marked_ms = self.expiry_marks.horizon_ms();
+        let marked_ms = self.expiry.marks().horizon_ms();
         if self.log.follows() { marked_ms } else { marked_ms.max(self.time.trusted_ms()) }
     }
 
     /// The time of a batch that has read `now_ms` from the clock.
     #[inline]
     pub(crate) fn batch_time_ms(&self, now_ms: u64) -> u64 {
-        let marked_ms = self.expiry_marks.horizon_ms();
+        let marked_ms = self.expiry.marks().horizon_ms();
         if now_ms >= marked_ms || self.pause_if_clock_is_behind() { now_ms } else { marked_ms }
     }
 
@@ -24,11 +69,34 @@ impl Core {
     /// new keys. The sweep resets the marks, and resumes writes.
     #[cold]
     pub(crate) fn pause_if_clock_is_behind(&self) -> bool {
-        let marked_ms = self.expiry_marks.horizon_ms();
+        let marked_ms = self.expiry.marks().horizon_ms();
         let is_behind = !self.log.follows() && self.time.local_ms() + MAX_STANDSTILL_MS < marked_ms;
         if is_behind {
             self.log.pause_writes();
         }
         is_behind
+    }
+
+    /// Notes a key that has expired and is removed in the background, under its shard's lock.
+    pub(crate) fn note_expired(&self, space: usize, key: &[u8], end: End) {
+        // There are at most 2^16 - 1.
+        let (space, change) = (space as u16, end.change());
+        if !self.time.is_reported(end.at_ms) && self.expiry.observer().changed(space, key, change) {
+            self.expiry.unreported.lock().push(Changed { space, key: key.into(), change });
+        }
+    }
+
+    /// Counts a key that is removed because it has expired.
+    pub(crate) fn count_expired(&self, end: End) {
+        Counters::add(&self.log.counters.expired, u64::from(!end.of_contents));
+    }
+
+    /// Reports expired keys to the observer. Called without locks.
+    pub(crate) fn tell_expired(&self) {
+        let keys = std::mem::take(&mut *self.expiry.unreported.lock());
+        if !keys.is_empty() {
+            self.expiry.observer().expired(keys);
+            self.log.tell_called();
+        }
     }
 }

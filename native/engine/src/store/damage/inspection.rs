@@ -4,7 +4,6 @@
 use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crossbeam_epoch as epoch;
@@ -66,8 +65,8 @@ impl Inspection {
         let span = segments.state(number).map_or(0, |state| u64::from(state.span));
         let range = segments.start(number)..segments.start(number + span);
         let mut left = Vec::new();
-        for shard in 0..core.shards.len() as u16 {
-            for space in 0..usize::from(core.spaces.count) {
+        for shard in 0..core.keyspace.shards().len() as u16 {
+            for space in 0..usize::from(core.keyspace.spaces().count) {
                 let mut table = 0;
                 while add_needed(core, (shard, space, table), &range, &mut left) {
                     table += 1;
@@ -85,7 +84,7 @@ impl Inspection {
     pub(super) fn step(&mut self, core: &Core) -> bool {
         let began = Instant::now();
         while began.elapsed() < STEP {
-            match self.left.pop().filter(|_| !core.stopped.load(Ordering::Relaxed)) {
+            match self.left.pop().filter(|_| !core.is_closed()) {
                 Some(needed) => inspect_record(core, needed, self.downloaded.as_deref()),
                 None => return false,
             }
@@ -108,7 +107,7 @@ fn add_needed(
     range: &Range<u64>,
     needed: &mut Vec<Needed>,
 ) -> bool {
-    let (shard, guard) = (core.shards[usize::from(number)].read(), epoch::pin());
+    let (shard, guard) = (core.keyspace.shards()[usize::from(number)].read(), epoch::pin());
     let space = &shard.spaces[space];
     for slot in space.index.entries(table) {
         let chain = space.chains.of_slot(slot).map(|(_, chain)| chain.records.members());
@@ -124,7 +123,7 @@ fn add_needed(
 fn load_hint(core: &Core, number: u64) -> Option<(Arc<dyn File>, Hint)> {
     let start = core.log.segments.start(number);
     let place = core.log.segments.on_disk(start)?;
-    let hint = Hint::load(&place.file, place.end, core.log_id, start)?;
+    let hint = Hint::load(&place.file, place.end, core.storage.log_id(), start)?;
     Some((place.file, hint))
 }
 
@@ -197,7 +196,7 @@ fn check_bytes(
 fn inspect_record(core: &Core, needed: Needed, downloaded: Option<&dyn File>) {
     let Needed { record, shard: part, space, hash } = needed;
     let Err(what) = check_in(core, record, downloaded) else { return };
-    let mut locked = core.shards[usize::from(part)].write();
+    let mut locked = core.keyspace.shards()[usize::from(part)].write();
     let (shard, named) = (&mut *locked, (space, hash));
     let damage = Damage::new(named, record, &what, core.time.now_ms());
     match holder(core, shard, record, named) {
@@ -219,7 +218,7 @@ fn inspect_record(core: &Core, needed: Needed, downloaded: Option<&dyn File>) {
             if has_object {
                 // The value is in memory, so a base rewrite repairs it.
                 let value = ColdValue { shard: part, space, hash, address, stamp };
-                core.objects.fold(value, Box::new(|_| {}));
+                core.collections.objects().fold(value, Box::new(|_| {}));
             } else if !chain.damaged {
                 chain.damaged = true;
                 let damage = damage.of_chain(stamp, &chain.key, chain.meta);

@@ -46,13 +46,13 @@ pub struct DamagedKey {
 impl Core {
     /// How many damaged keys are known.
     pub(crate) fn damaged_keys(&self) -> u64 {
-        self.shards.iter().map(|shard| shard.read().damages.len() as u64).sum()
+        self.keyspace.shards().iter().map(|shard| shard.read().damages.len() as u64).sum()
     }
 
     /// Up to `most` damaged keys, by file and offset.
     pub(crate) fn list_damaged(&self, files: &Files, most: usize) -> Vec<DamagedKey> {
         let mut listed = Vec::new();
-        for shard in &self.shards {
+        for shard in self.keyspace.shards() {
             let shard = shard.read();
             for (at, damage) in &shard.damages.by_entry {
                 if let Some((number, space, _)) = damage.find(&shard, *at) {
@@ -82,7 +82,7 @@ impl Core {
     /// Numbers of the segments with records that are needed and cannot be read.
     pub(crate) fn damaged_segments(&self) -> HashSet<u64> {
         let mut numbers = HashSet::new();
-        for shard in &self.shards {
+        for shard in self.keyspace.shards() {
             let shard = shard.read();
             for (at, damage) in &shard.damages.by_entry {
                 // The remaining records of a chain must stay in place too.
@@ -100,7 +100,7 @@ impl Core {
     /// these others are unknown, and compaction would take them for garbage.
     pub(crate) fn awaits_records(&self) -> bool {
         let since_ms = self.time.now_ms().saturating_sub(HOPE_MS);
-        self.shards.iter().any(|shard| {
+        self.keyspace.shards().iter().any(|shard| {
             let shard = shard.read();
             shard.damages.by_entry.iter().any(|(at, damage)| {
                 let leads_on = match ChainPlace::of(*at) {
@@ -120,7 +120,7 @@ impl Core {
 
     /// Forgets damaged values that have been replaced or deleted.
     fn forget_mended(&self) {
-        for shard in &self.shards {
+        for shard in self.keyspace.shards() {
             if shard.read().damages.is_empty() {
                 continue;
             }

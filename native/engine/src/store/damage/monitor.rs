@@ -72,8 +72,8 @@ impl Attendant {
 
     /// Does one bounded round of work.
     pub(crate) fn round(&mut self, core: &Core) {
-        let is_intact = core.shards.iter().all(|shard| shard.read().damages.is_empty());
-        if is_intact && self.inspection.is_none() && !core.notices.has_suspects() {
+        let is_intact = core.keyspace.shards().iter().all(|shard| shard.read().damages.is_empty());
+        if is_intact && self.inspection.is_none() && !core.health.has_suspects() {
             return;
         }
         core.forget_mended();
@@ -85,7 +85,7 @@ impl Attendant {
     /// Up to `most` damaged entries that `wanted` accepts.
     fn find(core: &Core, most: usize, wanted: impl Fn(&Damage) -> bool) -> Vec<(At, Damage)> {
         let mut found = Vec::new();
-        for (number, shard) in core.shards.iter().enumerate() {
+        for (number, shard) in core.keyspace.shards().iter().enumerate() {
             let shard = shard.read();
             let some = shard.damages.by_entry.iter().filter(|(_, damage)| wanted(damage));
             let some = some.map(|(at, damage)| ((number, *at), damage.clone()));
@@ -100,7 +100,7 @@ impl Attendant {
         let mut unnamed: BTreeMap<u64, HashSet<u64>> = BTreeMap::new();
         for (_, damage) in &new {
             if let Some(number) = core.log.segments.number_of(damage.record) {
-                core.notices.suspect(number);
+                core.health.suspect(number);
                 if damage.name.is_none() || damage.is_meta_doubtful {
                     unnamed.entry(number).or_default().insert(damage.record);
                 }
@@ -113,7 +113,7 @@ impl Attendant {
             if name.is_none() && damage.name.is_none() {
                 core.name_from_record((number, at));
             }
-            let shard = &mut *core.shards[number].write();
+            let shard = &mut *core.keyspace.shards()[number].write();
             let Some((space, ..)) = damage.find(shard, at) else { continue };
             let is_reserved = is_hidden(shard.spaces[space].id);
             let Some(damage) = shard.damages.by_entry.get_mut(&at) else { continue };
@@ -125,12 +125,12 @@ impl Attendant {
             self.told += 1;
             if self.told <= LINES {
                 let text = core.describe(&self.files, damage, space).to_string();
-                core.notices.push(true, text);
+                core.health.notices().push(true, text);
             }
         }
         if self.told >= self.next_line {
             self.next_line = 2 * self.told;
-            core.notices.push(
+            core.health.notices().push(
                 true,
                 format!(
                     "{} damaged records found so far; FERRICSTORE.DAMAGED lists their keys",
@@ -147,7 +147,7 @@ impl Attendant {
         // One failed request covers all records of an object that is still lost.
         let mut lost_objects = HashSet::new();
         for (at, damage) in Self::find(core, LOOKS, due) {
-            if began.elapsed() > LOOKING || core.stopped.load(Ordering::Relaxed) {
+            if began.elapsed() > LOOKING || core.is_closed() {
                 return;
             }
             let object = core.log.segments.number_of(damage.record);
@@ -158,7 +158,9 @@ impl Attendant {
                 continue;
             }
             lost_objects.extend(object);
-            if let Some(damage) = core.shards[at.0].write().damages.by_entry.get_mut(&at.1) {
+            if let Some(damage) =
+                core.keyspace.shards()[at.0].write().damages.by_entry.get_mut(&at.1)
+            {
                 let wait =
                     FIRST_LOOK_MS.saturating_mul(1 << damage.looks.min(20)).min(LAST_LOOK_MS);
                 (damage.looks, damage.next_look_ms) = (damage.looks + 1, now_ms + wait);
@@ -169,7 +171,7 @@ impl Attendant {
     /// Clears the corruption of a record that is readable again. Its value is then read on demand,
     /// like any other.
     fn mend(&self, core: &Core, (number, at): At, damage: &Damage) {
-        let mut shard = core.shards[number].write();
+        let mut shard = core.keyspace.shards()[number].write();
         if damage.find(&shard, at).is_none() {
             return;
         }
@@ -180,8 +182,8 @@ impl Attendant {
         if let Some(address) = unsettled {
             settle_one(core, ColdValue { shard: number as u16, space, hash, address, stamp: 0 });
         }
-        // A chain may have further unreadable records, or be malformed although all are readable.
-        let shard = &mut *core.shards[number].write();
+        // A chain may have more than one record that cannot be read, or none that makes sense.
+        let shard = &mut *core.keyspace.shards()[number].write();
         let mut still = shard.damages.by_entry.values_mut().filter(|it| it.hash == hash);
         if let Some(still) = still.find(|it| (it.space, it.record) == (space, damage.record)) {
             (still.is_lasting, still.told) = (true, damage.told);
@@ -189,7 +191,9 @@ impl Attendant {
             let segment = core.log.segments.number_of(damage.record).unwrap_or_default();
             let offset = damage.record - core.log.segments.start(segment);
             let file = self.files.path_of(segment).display().to_string();
-            core.notices.push(false, format!("{file} can be read again at offset {offset}"));
+            core.health
+                .notices()
+                .push(false, format!("{file} can be read again at offset {offset}"));
         }
     }
 
@@ -200,21 +204,23 @@ impl Attendant {
             Ok(blocks) => format!("{blocks} corrupt blocks of {file} were rewritten from memory"),
             Err(error) => format!("cannot rewrite the corrupt blocks of {file}: {error}"),
         };
-        core.notices.push(true, format!("{text}. Check the disk, and run the scrub again"));
+        core.health
+            .notices()
+            .push(true, format!("{text}. Check the disk, and run the scrub again"));
     }
 
     /// Continues the search for more corruption in suspect segments.
     fn inspect(&mut self, core: &Core) {
         if self.inspection.is_none() {
             let is_new = |number| !self.inspected.contains(&number);
-            let Some(number) = core.notices.take_suspect(is_new) else { return };
+            let Some(number) = core.health.take_suspect(is_new) else { return };
             self.inspected.insert(number);
             if !core.is_remote(core.log.segments.start(number)) {
                 self.restore(core, number);
             }
             self.inspection = Inspection::begin(core, number);
             if self.inspection.is_none() {
-                core.notices.confirm(number);
+                core.health.confirm(number);
             }
         }
         let Some(inspection) = &mut self.inspection else { return };
@@ -228,10 +234,10 @@ impl Attendant {
             core.log.leave(number);
             self.wants_checkpoint = true;
         }
-        if !core.damaged_segments().contains(&number) && !core.stopped.load(Ordering::Relaxed) {
+        if !core.damaged_segments().contains(&number) && !core.is_closed() {
             let file = self.files.path_of(number).display().to_string();
             let text = format!("parts of {file} could not be read; no key is affected");
-            core.notices.push(false, text);
+            core.health.notices().push(false, text);
         }
     }
 }
@@ -262,10 +268,10 @@ fn unsettle(shard: &mut Shard, at: u64, damage: &Damage) -> Option<u64> {
 impl Core {
     /// Gives a damaged entry the name stored in its record. Reads from disk.
     pub(crate) fn name_from_record(&self, (number, at): At) {
-        let damage = self.shards[number].read().damages.get(at).cloned();
+        let damage = self.keyspace.shards()[number].read().damages.get(at).cloned();
         let damage = damage.filter(|damage| damage.name.is_none());
         let name = damage.and_then(|damage| own_name_of(self, (number, at), &damage));
-        let mut shard = self.shards[number].write();
+        let mut shard = self.keyspace.shards()[number].write();
         let damage = shard.damages.by_entry.get_mut(&at);
         if let Some(damage) = damage.filter(|damage| damage.name.is_none() && name.is_some()) {
             self.note_name(damage, name, true);
@@ -275,8 +281,8 @@ impl Core {
     fn note_name(&self, damage: &mut Damage, name: Option<Name>, is_meta_doubtful: bool) {
         // The page registry skipped this page while it had no name, so it could never be freed.
         if damage.space == PAGES && damage.name.is_none() {
-            self.pages.is_complete.store(false, Ordering::Release);
-            self.pages.note_dropped();
+            self.collections.pages().is_complete.store(false, Ordering::Release);
+            self.collections.pages().note_dropped();
         }
         (damage.name, damage.is_meta_doubtful) = (name, is_meta_doubtful);
     }
@@ -285,7 +291,7 @@ impl Core {
 /// The name stored in a corrupt record, if it is consistent with the index entry.
 fn own_name_of(core: &Core, (number, at): At, damage: &Damage) -> Option<Name> {
     let (header, name) = own_name(core, damage.record)?;
-    let shard = core.shards[number].read();
+    let shard = core.keyspace.shards()[number].read();
     let (_, _, slot) = damage.find(&shard, at)?;
     let fits = header.space == damage.space
         && core.hash(&name.key) == damage.hash

@@ -4,7 +4,6 @@
 
 use std::io::Result;
 use std::ops::Range;
-use std::sync::atomic::Ordering;
 
 use crossbeam_epoch as epoch;
 
@@ -21,7 +20,7 @@ const CHUNK_BYTES: u64 = 1 << 20;
 pub(super) fn restore_from_memory(core: &Core, files: &Files, number: u64) -> Result<u64> {
     let intact = intact_in_memory(core, number);
     // The cloud tier replaces files under this lock.
-    let layout = core.layout.lock();
+    let layout = core.storage.lock_layout();
     let current = core.log.segments.file(number);
     if intact.is_empty() || current.is_none_or(|file| RemoteFile::of(&*file).is_some()) {
         return Ok(0);
@@ -33,7 +32,7 @@ pub(super) fn restore_from_memory(core: &Core, files: &Files, number: u64) -> Re
         for from in range.clone().step_by(CHUNK_BYTES as usize) {
             let chunk = from..range.end.min(from + CHUNK_BYTES);
             let expected = with_memory(core, chunk, <[u8]>::to_vec);
-            let Some(expected) = expected.filter(|_| !core.stopped.load(Ordering::Relaxed)) else {
+            let Some(expected) = expected.filter(|_| !core.is_closed()) else {
                 return Ok(written);
             };
             written += restore_chunk(&*file, from - start, &expected)?;
@@ -71,7 +70,8 @@ fn intact_in_memory(core: &Core, number: u64) -> Vec<Range<u64>> {
     let end = state.summary.map_or(limit.min(core.log.durable()), |summary| summary.end);
     let mut at = start + state.released.next_multiple_of(BLOCK).max(BLOCK);
     while at < end {
-        let frame_end = |bytes: &[u8]| frame::read(bytes, core.log_id, at).map(|it| it.0.end());
+        let frame_end =
+            |bytes: &[u8]| frame::read(bytes, core.storage.log_id(), at).map(|it| it.0.end());
         let Some(Ok(next)) = with_memory(core, at..end, frame_end) else {
             at += BLOCK;
             continue;

@@ -96,7 +96,7 @@ impl Core {
 
     /// Log bytes that a new base of the largest value would take; `None` if there are no chains.
     pub(crate) fn largest_image(&self) -> Option<u64> {
-        let heap = &self.objects.heap;
+        let heap = &self.collections.objects().heap;
         (heap.used() > 0).then(|| self.image_space(heap.large().largest()))
     }
 
@@ -168,7 +168,7 @@ impl Fold {
     /// # Errors
     /// The final outcome, if nothing more is to be done.
     pub(super) fn begin(core: &Core, value: ColdValue, asked: bool) -> Result<Fold, Folded> {
-        let shard = &mut *core.shards[usize::from(value.shard)].write();
+        let shard = &mut *core.keyspace.shards()[usize::from(value.shard)].write();
         let (number, handle) = place_of(shard, value).ok_or(Folded::Gone)?;
         let chain = shard.spaces[number].chains.get_mut(handle).ok_or(Folded::Gone)?;
         if !asked && !chain.folding {
@@ -190,8 +190,8 @@ impl Fold {
         }
         // The newest delta is in the image as it is now.
         (chain.folding, chain.is_being_written, chain.open) = (true, true, false);
-        // Set before the log grows: compaction skips everything after this position.
-        core.objects.set_folding_from(core.log.submitted());
+        // Set before the log grows: merging leaves alone what is behind this position.
+        core.collections.objects().set_folding_from(core.log.submitted());
         let len = object.image_len() as u64;
         let is_single = asked
             && len <= core.max_single_image()
@@ -213,7 +213,7 @@ impl Fold {
 
     /// Writes the next part, and the base after the last one.
     pub(super) fn step(&mut self, core: &Core) -> Folded {
-        let mut shard = core.shards[usize::from(self.value.shard)].write();
+        let mut shard = core.keyspace.shards()[usize::from(self.value.shard)].write();
         let Some((number, handle)) = place_of(&mut shard, self.value) else { return Folded::Gone };
         let budget = part_len(core.log.segments.size());
         let mut more_of_part = Vec::new();
@@ -262,7 +262,7 @@ impl Fold {
 
     /// Writes the whole image as a `Put`. `None` if the value has changed since it was frozen.
     fn put(&self, core: &Core) -> Option<Folded> {
-        let shard = &mut *core.shards[usize::from(self.value.shard)].write();
+        let shard = &mut *core.keyspace.shards()[usize::from(self.value.shard)].write();
         let Some((number, handle)) = place_of(shard, self.value) else { return Some(Folded::Gone) };
         let Shard { spaces, live, .. } = shard;
         let Space { chains, id, .. } = &mut spaces[number];
@@ -287,7 +287,7 @@ impl Fold {
 
     /// Writes the base, if the chain is still there and has not been given another one.
     fn end(&mut self, core: &Core) -> Folded {
-        let shard = &mut *core.shards[usize::from(self.value.shard)].write();
+        let shard = &mut *core.keyspace.shards()[usize::from(self.value.shard)].write();
         let Some((number, handle)) = place_of(shard, self.value) else { return Folded::Gone };
         let Shard { spaces, live, .. } = shard;
         let Space { chains, id, .. } = &mut spaces[number];
@@ -326,12 +326,12 @@ impl Fold {
 
     /// Finishes a successful rewrite.
     pub(super) fn conclude(self, core: &Core) {
-        core.objects.set_folding_from(u64::MAX);
+        core.collections.objects().set_folding_from(u64::MAX);
     }
 
     /// Abandons the rewrite. The parts already written become garbage.
     pub(super) fn give_up(self, core: &Core) {
-        let shard = &mut *core.shards[usize::from(self.value.shard)].write();
+        let shard = &mut *core.keyspace.shards()[usize::from(self.value.shard)].write();
         if let Some((number, handle)) = place_of(shard, self.value)
             && let Some(chain) = shard.spaces[number].chains.get_mut(handle)
             && chain.folding
@@ -339,7 +339,7 @@ impl Fold {
             (chain.folding, chain.is_being_written) = (false, false);
             chain.fold_at = chain.records.deltas.count.saturating_add(RETRY_AFTER);
         }
-        core.objects.set_folding_from(u64::MAX);
+        core.collections.objects().set_folding_from(u64::MAX);
     }
 }
 

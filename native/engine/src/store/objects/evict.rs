@@ -69,15 +69,15 @@ impl Core {
     /// calling thread, so it is for the engine's own threads.
     pub(crate) fn trim_objects(&self, bytes: u64) {
         loop {
-            // Other threads change both values meanwhile.
-            let wanted = self.objects.heap.used().saturating_add(bytes);
-            let excess = wanted.saturating_sub(self.objects.limit());
+            // Others change both meanwhile.
+            let wanted = self.collections.objects().heap.used().saturating_add(bytes);
+            let excess = wanted.saturating_sub(self.collections.objects().limit());
             if excess == 0 {
                 return;
             }
             let Some((number, space, until_s)) = self.oldest_objects() else { return };
             let mut gone: Vec<Discarded> = Vec::new();
-            let mut shard = self.shards[number].write();
+            let mut shard = self.keyspace.shards()[number].write();
             self.let_go(&mut shard, space, until_s, excess, &mut gone);
             drop(shard);
             if gone.is_empty() {
@@ -92,7 +92,7 @@ impl Core {
     fn oldest_objects(&self) -> Option<(usize, usize, u32)> {
         let now_s = self.time.now_s();
         let mut ages: Vec<(u32, usize, usize)> = Vec::new();
-        for (number, shard) in self.shards.iter().enumerate() {
+        for (number, shard) in self.keyspace.shards().iter().enumerate() {
             let shard = shard.read();
             for (space, part) in shard.spaces.iter().enumerate() {
                 if let Some((handle, chain)) = part.chains.oldest_evictable()
@@ -118,7 +118,7 @@ impl Core {
         excess: u64,
         gone: &mut Vec<Discarded>,
     ) {
-        let save = self.objects.is_untidy();
+        let save = self.collections.objects().is_untidy();
         let (now_s, mut freed, mut written) = (self.time.now_s(), 0, 0);
         while gone.len() < BATCH && freed < excess && written < WRITTEN {
             let chains = &shard.spaces[space].chains;
@@ -150,7 +150,7 @@ impl Core {
 
     /// Evicts a value's object that was only needed briefly.
     pub(super) fn give_up_object(&self, value: ColdValue) {
-        let shard = &mut *self.shards[usize::from(value.shard)].write();
+        let shard = &mut *self.keyspace.shards()[usize::from(value.shard)].write();
         let Some((space, handle)) = place_of(shard, value) else { return };
         let end = shard.spaces[space].chains.get(handle).map(|chain| chain.end(false, true));
         let discarded = match end {
@@ -165,15 +165,15 @@ impl Core {
     /// Up to `most` values with a small image whose chains have no object, from the cursor on.
     pub(super) fn idle_values(&self, from: &mut IdleCursor, most: usize) -> Vec<ColdValue> {
         let (mut values, mut looks) = (Vec::new(), 0);
-        let spaces = usize::from(self.spaces.count);
-        for _ in 0..=self.shards.len() * spaces {
+        let spaces = usize::from(self.keyspace.spaces().count);
+        for _ in 0..=self.keyspace.shards().len() * spaces {
             loop {
                 if looks >= LOOKS || values.len() >= most {
                     return values;
                 }
                 looks += LOOKS_A_HOLD;
                 let (number, space) = (from.part / spaces, from.part % spaces);
-                let shard = self.shards[number].read();
+                let shard = self.keyspace.shards()[number].read();
                 let Space { id, chains, .. } = &shard.spaces[space];
                 let range = from.handle..from.handle.saturating_add(LOOKS_A_HOLD as u32);
                 from.handle = range.end;
@@ -191,7 +191,7 @@ impl Core {
                 }
             }
             from.handle = 0;
-            from.part = (from.part + 1) % (self.shards.len() * spaces);
+            from.part = (from.part + 1) % (self.keyspace.shards().len() * spaces);
         }
         values
     }

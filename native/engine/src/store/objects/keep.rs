@@ -64,13 +64,14 @@ impl Chain {
 impl Core {
     /// Decides which objects are kept, and warns of those that exceed the budget.
     pub(crate) fn keep_objects_in_use(&self) {
-        let (_alone, budget) = (self.objects.choosing.lock(), self.memory.max());
-        self.objects.heap.set_min_large(self.min_large());
+        let (_alone, budget) =
+            (self.collections.objects().choosing.lock(), self.residency.memory().max());
+        self.collections.objects().heap.set_min_large(self.min_large());
         let mut large = self.large_objects();
         large.sort_unstable_by_key(|it| (it.idle_s, !it.is_kept, Reverse(it.bytes)));
         let in_use = large.iter().enumerate().filter(|(_, it)| it.is_in_use);
         let largest = in_use.max_by_key(|(_, it)| (it.bytes, it.is_kept)).map(|(at, _)| at);
-        let share = self.objects.capacity() / 4 * KEPT_QUARTERS;
+        let share = self.collections.objects().capacity() / 4 * KEPT_QUARTERS;
         let (mut count, mut bytes) = (0, 0);
         for (at, object) in large.iter().enumerate() {
             let is_wanted = object.is_in_use && (object.was_reloaded || largest == Some(at));
@@ -82,9 +83,9 @@ impl Core {
                 self.with_chain(object, |chain| chain.is_kept = keeps);
             }
         }
-        self.objects.set_kept(bytes);
+        self.collections.objects().set_kept(bytes);
         large.retain(|it| it.bytes > budget);
-        self.objects.oversized.store(large.len() as u64, Ordering::Relaxed);
+        self.collections.objects().oversized.store(large.len() as u64, Ordering::Relaxed);
         for object in large.iter().filter(|it| !it.is_reported) {
             self.report_oversized(object, budget);
         }
@@ -92,7 +93,7 @@ impl Core {
     }
 
     fn min_large(&self) -> u64 {
-        (self.memory.max() / LARGE_PART).max(MIN_LARGE)
+        (self.residency.memory().max() / LARGE_PART).max(MIN_LARGE)
     }
 
     /// Whether an object of this size may be kept.
@@ -102,7 +103,7 @@ impl Core {
 
     fn large_objects(&self) -> Vec<Large> {
         let (now_s, mut large) = (self.time.now_s(), Vec::new());
-        for (number, shard) in self.shards.iter().enumerate() {
+        for (number, shard) in self.keyspace.shards().iter().enumerate() {
             for space in &shard.read().spaces {
                 large.extend(space.chains.large().map(|(handle, chain)| {
                     let idle_s = now_s.saturating_sub(chain.used_s());
@@ -126,7 +127,7 @@ impl Core {
 
     /// Calls `act` with the object's chain, if that still exists.
     fn with_chain(&self, object: &Large, act: impl FnOnce(&mut Chain)) {
-        let mut shard = self.shards[object.shard].write();
+        let mut shard = self.keyspace.shards()[object.shard].write();
         let space = shard.spaces.iter_mut().find(|space| space.id == object.space);
         if let Some(chain) = space.and_then(|it| it.chains.with_stamp(object.handle, object.stamp))
         {
@@ -137,7 +138,7 @@ impl Core {
     /// Queues a warning that names the key, once. The object may be gone when its turn comes.
     fn report_oversized(&self, object: &Large, budget: u64) {
         self.with_chain(object, |chain| {
-            let mut warnings = self.objects.warnings.lock();
+            let mut warnings = self.collections.objects().warnings.lock();
             // A list or stream that is about to get pages needs nothing from the operator.
             let shrinks = chain.object.as_deref().is_some_and(|it| self.is_spill_due(it));
             if shrinks || warnings.len() >= MAX_WARNINGS {
@@ -157,11 +158,14 @@ impl Core {
     /// Logs the oldest warning, unless another one was just logged.
     fn log_next_warning(&self) {
         let now_s = self.time.now_s();
-        if now_s < self.objects.next_warning_s.load(Ordering::Relaxed) {
+        if now_s < self.collections.objects().next_warning_s.load(Ordering::Relaxed) {
             return;
         }
-        let Some(text) = self.objects.warnings.lock().pop_front() else { return };
-        self.objects.next_warning_s.store(now_s + WARNING_INTERVAL_S, Ordering::Relaxed);
-        self.notices.push(true, text);
+        let Some(text) = self.collections.objects().warnings.lock().pop_front() else { return };
+        self.collections
+            .objects()
+            .next_warning_s
+            .store(now_s + WARNING_INTERVAL_S, Ordering::Relaxed);
+        self.health.notices().push(true, text);
     }
 }

@@ -22,7 +22,7 @@ use crate::store::core::Core;
 /// Begins to load `value`; `None` if it has changed since it was requested, or is already loaded.
 pub(super) fn begin(core: &Core, value: ColdValue) -> Option<Load> {
     let guard = epoch::pin();
-    let shard = core.shards[usize::from(value.shard)].read();
+    let shard = core.keyspace.shards()[usize::from(value.shard)].read();
     match ChainPlace::of(value.address) {
         Some(ChainPlace::Handle(handle)) => {
             let space = shard.spaces.iter().find(|space| space.id == value.space)?;
@@ -104,22 +104,21 @@ pub(super) fn go_on(core: &Core, load: &Load) -> bool {
     core.trim_objects(load.len());
     let object = match load.unreadable().is_some() {
         // A panic of the codec must not end this thread, on which all commands depend.
-        false => {
-            catch_unwind(AssertUnwindSafe(|| load.decode(&*core.codec))).unwrap_or(Err(Malformed))
-        }
+        false => catch_unwind(AssertUnwindSafe(|| load.decode(core.collections.codec())))
+            .unwrap_or(Err(Malformed)),
         true => Err(Malformed),
     };
     let Some(object) = object.transpose() else { return false };
     let is_large = object.as_ref().is_ok_and(|object| core.is_large(object.heap_bytes() as u64));
     let guard = epoch::pin();
-    let mut shard = core.shards[usize::from(load.value.shard)].write();
+    let mut shard = core.keyspace.shards()[usize::from(load.value.shard)].write();
     let left = match &load.source {
         Source::Chain { records, .. } => give(core, load, &mut shard, records, object),
         Source::Record(image) => found(core, load, &mut shard, image, object, &guard),
     };
     drop(shard);
     drop((left, guard));
-    core.objects.heap.note_released(load.len());
+    core.collections.objects().heap.note_released(load.len());
     if is_large {
         // Before the next load evicts it, which would make its command request it again.
         core.keep_objects_in_use();

@@ -29,12 +29,12 @@ const MOST_TIDIED: usize = 32;
 
 /// Works until [`crate::keyspace::chains::Objects::stop`].
 pub(crate) fn run(core: &Arc<Core>) {
-    let _ended = core.objects.begin();
+    let _ended = core.collections.objects().begin();
     let mut fold: Option<(Fold, FoldJob)> = None;
-    while let Some(job) = core.objects.next(fold.is_some()) {
+    while let Some(job) = core.collections.objects().next(fold.is_some()) {
         match job {
             Job::Finish(load) => match load::go_on(core, &load) {
-                true => core.objects.finished(&load),
+                true => core.collections.objects().finished(&load),
                 false => read_window(core, load),
             },
             Job::Begin(value) => begin_load(core, value),
@@ -52,19 +52,23 @@ pub(crate) fn run(core: &Arc<Core>) {
 
 /// Starts reading the records of a value.
 fn begin_load(core: &Arc<Core>, value: ColdValue) {
-    let Some(load) = load::begin(core, value) else { return core.objects.finish(value) };
-    core.objects.begun(&load);
+    let Some(load) = load::begin(core, value) else {
+        return core.collections.objects().finish(value);
+    };
+    core.collections.objects().begun(&load);
     read_window(core, Arc::new(load));
 }
 
 /// Starts reading a load's next records.
 fn read_window(core: &Arc<Core>, load: Arc<Load>) {
-    let number = core.objects.next_load();
+    let number = core.collections.objects().next_load();
     let cold = load::read_window(core, &load, number);
-    core.objects.keep(number, load, cold.is_empty());
+    core.collections.objects().keep(number, load, cold.is_empty());
     if !cold.is_empty() {
         let shared = Arc::clone(core);
-        core.fetcher.fetch(cold, Box::new(move || shared.objects.landed(number)));
+        core.residency
+            .fetcher()
+            .fetch(cold, Box::new(move || shared.collections.objects().landed(number)));
     }
 }
 
@@ -74,15 +78,15 @@ fn tidy(core: &Arc<Core>) {
     if core.log.follows() {
         return;
     }
-    for value in core.objects.tidy(|from| core.idle_values(from, MOST_TIDIED)) {
+    for value in core.collections.objects().tidy(|from| core.idle_values(from, MOST_TIDIED)) {
         let shared = Arc::clone(core);
         let tidied = move |outcome| {
             if outcome == Folded::Done {
                 shared.give_up_object(value);
             }
-            shared.objects.tidied(outcome);
+            shared.collections.objects().tidied(outcome);
         };
-        core.objects.fold(value, Box::new(tidied));
+        core.collections.objects().fold(value, Box::new(tidied));
     }
 }
 
@@ -92,7 +96,9 @@ fn begin_fold(core: &Arc<Core>, mut job: FoldJob) -> Option<(Fold, FoldJob)> {
         Err(Folded::NotInMemory) if job.is_asked_for() && job.loads < MOST_LOADS => {
             job.loads += 1;
             let (shared, value) = (Arc::clone(core), job.value);
-            core.objects.load(vec![value], Box::new(move || shared.objects.push_fold(job)));
+            core.collections
+                .objects()
+                .load(vec![value], Box::new(move || shared.collections.objects().push_fold(job)));
         }
         Err(outcome) => job.end(outcome),
     }
@@ -120,11 +126,11 @@ fn go_on(core: &Arc<Core>, (mut fold, job): (Fold, FoldJob)) -> Option<(Fold, Fo
 }
 
 fn wait_for_room(core: &Arc<Core>) {
-    core.objects.wait_for_room(true);
+    core.collections.objects().wait_for_room(true);
     let shared = Arc::clone(core);
-    let room = move |_| shared.objects.wait_for_room(false);
+    let room = move |_| shared.collections.objects().wait_for_room(false);
     if core.log.wait_room(Box::new(room)).is_some() {
-        core.objects.wait_for_room(false);
+        core.collections.objects().wait_for_room(false);
         // Another writer is just beginning a segment, or the last part is being written.
         std::thread::yield_now();
     }

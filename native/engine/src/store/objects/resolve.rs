@@ -5,8 +5,6 @@
 //! needs is resolved first; the others follow in the background. Nothing is compacted until all are
 //! resolved: before that, the records of a chain are not known to be live.
 
-use std::sync::atomic::Ordering;
-
 use crate::format::address::ChainPlace;
 use crate::format::meta::Meta;
 use crate::format::record::delta::Member;
@@ -60,7 +58,7 @@ fn find(shard: &Shard, space: u32, hash: u32, address: u64) -> Option<(usize, Pl
 /// Reads from disk.
 pub(crate) fn settle_one(core: &Core, value: ColdValue) {
     let ColdValue { shard, space, hash, address, .. } = value;
-    let found = find(&core.shards[usize::from(shard)].read(), space, hash, address);
+    let found = find(&core.keyspace.shards()[usize::from(shard)].read(), space, hash, address);
     let entry = found.and_then(|(_, _, slot)| Unsettled::of(shard, space, slot));
     settle(core, entry.as_slice());
 }
@@ -84,7 +82,7 @@ fn settle(core: &Core, entries: &[Unsettled]) {
     let outcomes = follow(&starts, &|address| core.log.segments.on_disk(address));
     for (entry, outcome) in entries.iter().zip(outcomes) {
         let outcome = outcome.and_then(|followed| with_hash(core, entry, followed));
-        let mut shard = core.shards[usize::from(entry.shard)].write();
+        let mut shard = core.keyspace.shards()[usize::from(entry.shard)].write();
         match outcome {
             Ok(followed) => {
                 let meta = Meta::of(&followed.header);
@@ -183,12 +181,12 @@ impl Settling {
 
     /// Whether the pass is done.
     pub(crate) fn is_done(&self, core: &Core) -> bool {
-        self.shard >= core.shards.len()
+        self.shard >= core.keyspace.shards().len()
     }
 
     /// Resolves the chains of the next table; false when there is none.
     pub(crate) fn step(&mut self, core: &Core) -> bool {
-        let Some(shard) = core.shards.get(self.shard) else { return false };
+        let Some(shard) = core.keyspace.shards().get(self.shard) else { return false };
         let spaces = self.spaces.get_or_insert_with(|| {
             let shard = shard.read();
             let with = shard.spaces.iter().filter(|space| space.chains.has_unsettled());
@@ -211,8 +209,8 @@ impl Settling {
         self.table = copy.next;
         let of_slot = |slot: &Slot| Unsettled::of(self.shard as u16, id, *slot);
         let entries: Vec<Unsettled> = copy.slots.iter().filter_map(of_slot).collect();
-        // Closing the store does not wait for the remaining chains.
-        let open = |_: &&[Unsettled]| !core.stopped.load(Ordering::Relaxed);
+        // Whoever closes the store does not wait for the rest.
+        let open = |_: &&[Unsettled]| !core.is_closed();
         entries.chunks(BATCH).take_while(open).for_each(|batch| settle(core, batch));
         true
     }

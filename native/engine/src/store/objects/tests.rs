@@ -325,7 +325,7 @@ impl Store {
 /// or objects freed.
 fn accounts(core: &Core) -> Result<(), String> {
     let guard = crossbeam_epoch::pin();
-    let shards: Vec<_> = core.shards.iter().map(|shard| shard.read()).collect();
+    let shards: Vec<_> = core.keyspace.shards().iter().map(|shard| shard.read()).collect();
     let mut heap = 0;
     for shard in &shards {
         let mut counted: BTreeMap<u64, Share> = BTreeMap::new();
@@ -377,7 +377,7 @@ fn accounts(core: &Core) -> Result<(), String> {
             }
         }
     }
-    match core.objects.heap.bytes() {
+    match core.collections.objects().heap.bytes() {
         bytes if bytes == heap => Ok(()),
         bytes => Err(format!("{bytes} bytes of objects instead of {heap}")),
     }

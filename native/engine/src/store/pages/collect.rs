@@ -24,8 +24,8 @@ const BATCH: usize = 256;
 
 /// Reads the names of all pages and holders into the registry, unless it has them.
 pub(super) fn complete_registry(core: &Core) -> Result<(), Retry> {
-    // Set first, so that records which a follower applies meanwhile reset it.
-    if core.pages.is_complete.swap(true, Ordering::AcqRel) {
+    // Set first, so that what a follower enters meanwhile resets it.
+    if core.collections.pages().is_complete.swap(true, Ordering::AcqRel) {
         return Ok(());
     }
     let mut cursor = 0;
@@ -35,8 +35,10 @@ pub(super) fn complete_registry(core: &Core) -> Result<(), Retry> {
             let note = &mut |key: &[u8], _| found.push(key.into());
             Ok(access.scan_names(core.page_space(), cursor, BATCH, note)?)
         });
-        cursor = next.inspect_err(|_| core.pages.is_complete.store(false, Ordering::Release))?;
-        let mut registry = core.pages.registry.lock();
+        cursor = next.inspect_err(|_| {
+            core.collections.pages().is_complete.store(false, Ordering::Release)
+        })?;
+        let mut registry = core.collections.pages().registry.lock();
         found.iter().for_each(|key| registry.add_key(key));
         if cursor == 0 {
             return Ok(());
@@ -52,9 +54,14 @@ pub(super) fn collect(
     released: u64,
     marking: &mut Duration,
 ) -> Result<(), Retry> {
-    let known = core.pages.registry.lock().get(id).map(|it| (it.holders.clone(), it.clean_at));
-    // Holders are deleted last. Pages without any have lost them to corruption, and may still be
-    // needed.
+    let known = core
+        .collections
+        .pages()
+        .registry
+        .lock()
+        .get(id)
+        .map(|it| (it.holders.clone(), it.clean_at));
+    // Holders are deleted last. Pages without any have lost them to damage, and may well be needed.
     let Some((holders, clean_at)) = known.filter(|(holders, _)| !holders.is_empty()) else {
         return Ok(());
     };
@@ -62,7 +69,9 @@ pub(super) fn collect(
     if state.is_some() && state == clean_at {
         return Ok(());
     }
-    let Some(family) = core.pages.registry.lock().get(id).cloned() else { return Ok(()) };
+    let Some(family) = core.collections.pages().registry.lock().get(id).cloned() else {
+        return Ok(());
+    };
     let Family { pages: mut garbage, holders, version, .. } = family;
     let (mut roots, mut unused) = (Vec::new(), Vec::new());
     for holder in &holders {
@@ -73,7 +82,7 @@ pub(super) fn collect(
         roots.extend(found);
     }
     let began = Instant::now();
-    let mut readers = core.pages.readers.lock().clone();
+    let mut readers = core.collections.pages().readers.lock().clone();
     readers.retain(|root| root.paged().is_some_and(|paged| paged.footprint().family == id));
     let is_read = !readers.is_empty();
     let all = roots.iter().map(|root| &**root).chain(readers.iter().map(|root| &**root));
@@ -83,11 +92,11 @@ pub(super) fn collect(
 
     if !unused.is_empty() {
         // A root that has expired must not come back without its pages when the clock is set back.
-        core.expiry_marks.secure_deferred(&core.log).map_err(|_| Retry)?;
+        core.expiry.marks().secure_deferred(&core.log).map_err(|_| Retry)?;
     }
     let mut deleted = 0;
     let count = |_: &[u8], freed: u64| {
-        let collected = &core.pages.collected_bytes;
+        let collected = &core.collections.pages().collected_bytes;
         let sum = collected.load(Ordering::Acquire) + freed;
         collected.fetch_max(sum.min(released), Ordering::AcqRel);
     };
@@ -96,14 +105,16 @@ pub(super) fn collect(
             numbers.iter().map(|&number| keys::of_page(PageId { family: id, number })).collect();
         delete(core, (id, version), &keys, count).map(|()| deleted += numbers.len())
     });
-    core.pages.registry.lock().remove_pages(id, &garbage[..deleted]);
+    core.collections.pages().registry.lock().remove_pages(id, &garbage[..deleted]);
     outcome?;
     if is_read {
         return Ok(());
     }
-    let forget = |key: &[u8], _| core.pages.registry.lock().remove_holder(id, key);
+    let forget = |key: &[u8], _| core.collections.pages().registry.lock().remove_holder(id, key);
     delete(core, (id, version), &unused, forget)?;
-    if let Some(family) = core.pages.registry.lock().get(id).filter(|it| it.version == version) {
+    if let Some(family) =
+        core.collections.pages().registry.lock().get(id).filter(|it| it.version == version)
+    {
         family.clean_at = state;
     }
     Ok(())
@@ -146,11 +157,12 @@ fn delete(
         while let Some(&bytes) = left.peek() {
             let key = access.key(core.page_space(), core.shard_of(bytes), bytes);
             let mut locked = access.acquire(&key).map_err(|_| WriteError::Busy)?;
-            let now = core.pages.registry.lock().get(family).map(|it| it.version);
-            if now != Some(version) || !core.pages.is_complete.load(Ordering::Acquire) {
+            let now = core.collections.pages().registry.lock().get(family).map(|it| it.version);
+            if now != Some(version) || !core.collections.pages().is_complete.load(Ordering::Acquire)
+            {
                 return Ok(false);
             }
-            let size = &core.sizes[usize::from(key.shard)];
+            let size = &core.keyspace.sizes()[usize::from(key.shard)];
             let before = size.bytes();
             if let Err(error) = locked.delete(&key) {
                 drop(locked);

@@ -90,19 +90,19 @@ impl Pages {
 impl Core {
     /// Bytes of pages that roots have stopped referencing, since the store was opened.
     fn released_bytes(&self) -> u64 {
-        self.sizes.iter().map(|size| size.released()).sum()
+        self.keyspace.sizes().iter().map(|size| size.released()).sum()
     }
 
     /// The estimated bytes of pages that await collection.
     pub(crate) fn garbage_bytes(&self) -> u64 {
-        let collected = self.pages.collected_bytes.load(Ordering::Acquire);
+        let collected = self.collections.pages().collected_bytes.load(Ordering::Acquire);
         self.released_bytes().saturating_sub(collected)
     }
 
     /// Whether the size of the data includes an unknown amount of garbage. If so, collection starts
     /// at once, since the caller cannot tell how much to evict until then.
     pub(crate) fn awaits_collection(&self) -> bool {
-        let pages = &self.pages;
+        let pages = self.collections.pages();
         let awaits =
             pages.dropped.load(Ordering::Acquire) != pages.collected.load(Ordering::Acquire);
         if awaits && !self.log.follows() && !pages.is_urgent.swap(true, Ordering::AcqRel) {
@@ -113,28 +113,29 @@ impl Core {
 
     /// The number of the key space of pages: the last one.
     pub(crate) fn page_space(&self) -> u16 {
-        self.spaces.count - 1
+        self.keyspace.spaces().count - 1
     }
 
     /// Whether a value has pages, or has had some.
     #[inline]
     pub(crate) fn is_root(&self, meta: Meta) -> bool {
-        meta.flags != 0 && meta.flags & self.codec.paged_flag(meta.kind) != 0
+        meta.flags != 0 && meta.flags & self.collections.codec().paged_flag(meta.kind) != 0
     }
 
     /// Whether the codec supports pages. Without that, as in the offline tools, the store cannot
     /// tell which pages are needed.
     pub(crate) fn knows_pages(&self) -> bool {
-        (0..16).any(|kind| self.codec.paged_flag(kind) != 0)
+        (0..16).any(|kind| self.collections.codec().paged_flag(kind) != 0)
     }
 
     /// The length of a value's next page.
     pub(crate) fn page_len(&self, of: &Footprint) -> usize {
-        if let Some(len) = self.codec.fixed_page_len() {
+        if let Some(len) = self.collections.codec().fixed_page_len() {
             return len;
         }
         let wanted = (of.paged + of.resident as u64) / PAGES_A_VALUE;
-        let wanted = wanted.min(self.memory.max() / PAGES_A_BUDGET).clamp(MIN_PAGE, MAX_PAGE);
+        let wanted =
+            wanted.min(self.residency.memory().max() / PAGES_A_BUDGET).clamp(MIN_PAGE, MAX_PAGE);
         (MIN_PAGE << (wanted / MIN_PAGE).ilog2()) as usize
     }
 
@@ -142,7 +143,7 @@ impl Core {
     #[inline]
     pub(crate) fn is_spill_due(&self, object: &dyn Object) -> bool {
         let Some(footprint) = object.paged().map(|paged| paged.footprint()) else { return false };
-        let fixed = self.codec.fixed_page_len();
+        let fixed = self.collections.codec().fixed_page_len();
         let growing = if fixed.is_some() { 0 } else { footprint.growing };
         let resident = (footprint.resident - growing) as u64;
         if resident < fixed.map_or(MIN_PAGE, |len| len as u64) || self.log.format.get() < Format::V5
@@ -150,9 +151,9 @@ impl Core {
             return false;
         }
         let is_wanted = fixed.is_some() || footprint.family != 0
-            || resident >= (self.memory.max() / RESIDENT_PART).min(MAX_RESIDENT)
+            || resident >= (self.residency.memory().max() / RESIDENT_PART).min(MAX_RESIDENT)
             // Many values of medium size must not push each other out of memory.
-            || self.objects.heap.used() > self.objects.limit() / 2;
+            || self.collections.objects().heap.used() > self.collections.objects().limit() / 2;
         is_wanted && resident >= self.page_len(&footprint) as u64
     }
 

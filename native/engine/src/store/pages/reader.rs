@@ -65,7 +65,7 @@ impl<'e> PageReader<'e> {
             current: None,
             blocks,
             pages_read: 0,
-            entered: blocks.then(|| core.pages.entered.load(Ordering::Acquire)),
+            entered: blocks.then(|| core.collections.pages().entered.load(Ordering::Acquire)),
             loaded: None,
             missing,
         }
@@ -73,13 +73,13 @@ impl<'e> PageReader<'e> {
 
     /// The store's memory budget in bytes, for callers that would copy a whole value.
     pub fn memory_budget(&self) -> u64 {
-        self.core.memory.max()
+        self.core.residency.memory().max()
     }
 
     fn find(&mut self, key: &PageKey, counts: bool) -> Place {
         let (core, guard) = (self.core, &*self.guard.get_or_insert_with(epoch::pin));
         let (shard, mut cold, mut record) = (core.shard_of(key), Vec::new(), None);
-        let space = core.views[usize::from(shard)].space(core.page_space(), guard);
+        let space = core.keyspace.views()[usize::from(shard)].space(core.page_space(), guard);
         let found = space.and_then(|space| {
             space.index.find(core.hash(key), guard, |slot| {
                 record = core.record(slot.address(), guard);
@@ -89,7 +89,7 @@ impl<'e> PageReader<'e> {
         });
         let (Some(slot), Some(record)) = (found, record) else { return Place::Disk(shard, cold) };
         if counts && region(slot.address()) == Region::Cache {
-            core.chunks.touch(slot.address(), guard);
+            core.residency.chunks().touch(slot.address(), guard);
         }
         Place::Memory(record)
     }
@@ -119,14 +119,14 @@ impl<'e> PageReader<'e> {
                 Place::Disk(shard, cold) => (shard, cold),
             };
             self.guard = None;
-            let entered = self.core.pages.entered.load(Ordering::Acquire);
+            let entered = self.core.collections.pages().entered.load(Ordering::Acquire);
             if cold.is_empty() && self.entered.is_some_and(|before| before != entered) {
                 return Err(PageError::Deleted);
             }
             if cold.iter().all(|slot| tried.contains(&slot.address())) {
                 break;
             }
-            if self.core.stopped.load(Ordering::Relaxed) {
+            if self.core.is_closed() {
                 return Err(PageError::Closed);
             }
             if !self.blocks {
@@ -134,7 +134,7 @@ impl<'e> PageReader<'e> {
             }
             for address in cold.into_iter().map(Slot::address) {
                 if let Some(bytes) = self.load(address, &key)? {
-                    self.core.pages.suspects.lock().remove(&address);
+                    self.core.collections.pages().suspects.lock().remove(&address);
                     self.loaded = Some(LoadedPage { id, bytes });
                     return Ok(());
                 }
@@ -146,10 +146,13 @@ impl<'e> PageReader<'e> {
     }
 
     fn miss(&mut self, shard: u16, cold: Vec<Slot>) -> PageError {
-        if cold.iter().any(|slot| self.core.remote.is_unavailable(slot.address(), Part::Value)) {
+        if cold
+            .iter()
+            .any(|slot| self.core.storage.remote().is_unavailable(slot.address(), Part::Value))
+        {
             return PageError::Unavailable;
         }
-        let suspects = self.core.pages.suspects.lock();
+        let suspects = self.core.collections.pages().suspects.lock();
         if cold.iter().any(|slot| suspects.contains(&slot.address())) {
             // Fetching it again might never end. A blocking reader diagnoses the problem.
             return PageError::Long;
@@ -161,7 +164,7 @@ impl<'e> PageReader<'e> {
     /// The value of the record at `address`, if that is intact and has this key.
     fn load(&self, address: u64, key: &PageKey) -> Result<Option<Vec<u8>>, PageError> {
         let Some(place) = self.core.locate(address) else { return Ok(None) };
-        let remote = self.core.remote.offload().zip(RemoteFile::of(&*place.file));
+        let remote = self.core.storage.remote().offload().zip(RemoteFile::of(&*place.file));
         let read = |len: usize| {
             let mut bytes = vec![0; len];
             let outcome = match remote {
@@ -216,7 +219,9 @@ impl PageSource for PageReader<'_> {
     }
 
     fn read_ahead(&mut self, ids: &mut dyn Iterator<Item = PageId>) {
-        let mut left = self.core.memory.max() / self.core.shards.len() as u64 / AHEAD_PART;
+        let mut left = self.core.residency.memory().max()
+            / self.core.keyspace.shards().len() as u64
+            / AHEAD_PART;
         let mut wanted = Vec::new();
         for id in ids.take(MAX_AHEAD) {
             let len = match self.find(&keys::of_page(id), false) {
@@ -236,7 +241,7 @@ impl PageSource for PageReader<'_> {
             }
         }
         if !wanted.is_empty() {
-            self.core.fetcher.fetch(wanted, Box::new(|| {}));
+            self.core.residency.fetcher().fetch(wanted, Box::new(|| {}));
         }
     }
 }

@@ -33,9 +33,9 @@ impl Cursor {
             *self = Cursor::default();
         }
         let (mut looks, mut parts) = (0, 0);
-        while parts < core.shards.len() * spaces && (all || looks < LOOKS) {
+        while parts < core.keyspace.shards().len() * spaces && (all || looks < LOOKS) {
             let (number, space) = (self.part / spaces, self.part % spaces);
-            let shard = core.shards[number].read();
+            let shard = core.keyspace.shards()[number].read();
             let chains = &shard.spaces[space].chains;
             let handles = self.handle..chains.handles().min(self.handle + LOOKS_A_HOLD);
             let is_last = handles.end == chains.handles();
@@ -55,7 +55,8 @@ impl Cursor {
             looks += handles.len() + 1;
             self.handle = handles.end;
             if is_last {
-                (self.part, self.handle) = ((self.part + 1) % (core.shards.len() * spaces), 0);
+                (self.part, self.handle) =
+                    ((self.part + 1) % (core.keyspace.shards().len() * spaces), 0);
                 parts += 1;
             }
         }

@@ -36,7 +36,7 @@ pub(super) fn with_retries<R>(
     mut step: impl FnMut(&mut Access<'_>) -> Result<R, WriteError>,
 ) -> Result<R, Retry> {
     for attempts in 0..MAX_ATTEMPTS {
-        if core.stopped.load(Ordering::Relaxed) {
+        if core.is_closed() {
             break;
         }
         let mut access = Access::new(core, core.time.now_ms());
@@ -79,23 +79,23 @@ struct Progress {
 impl Worker {
     pub(crate) fn new(core: Arc<Core>) -> Worker {
         let space = usize::from(core.page_space());
-        if core.shards.iter().any(|shard| shard.read().spaces[space].index.len() > 0) {
-            core.pages.note_dropped();
+        if core.keyspace.shards().iter().any(|shard| shard.read().spaces[space].index.len() > 0) {
+            core.collections.pages().note_dropped();
         }
         Worker { core, progress: Mutex::default() }
     }
 
     /// Works until the store is closed.
     pub(crate) fn run(&self) {
-        let (core, pages) = (&*self.core, &self.core.pages);
+        let (core, pages) = (&*self.core, self.core.collections.pages());
         let mut pause = ROUND;
         loop {
             let mut sleep = pages.sleep.lock();
-            if !core.stopped.load(Ordering::Relaxed) && !pages.is_urgent.load(Ordering::Acquire) {
+            if !core.is_closed() && !pages.is_urgent.load(Ordering::Acquire) {
                 pages.wake.wait_for(&mut sleep, pause);
             }
             drop(sleep);
-            if core.stopped.load(Ordering::Relaxed) {
+            if core.is_closed() {
                 return;
             }
             pause = self.round(false);
@@ -104,7 +104,7 @@ impl Worker {
 
     /// Does a bounded amount of work, or with `all` everything. Returns how long to pause after it.
     pub(crate) fn round(&self, all: bool) -> Duration {
-        let (core, pages) = (&*self.core, &self.core.pages);
+        let (core, pages) = (&*self.core, self.core.collections.pages());
         let progress = &mut *self.progress.lock();
         let is_urgent = pages.is_urgent.swap(false, Ordering::AcqRel);
         let follows = core.log.follows();
@@ -119,7 +119,7 @@ impl Worker {
         if works && collect::complete_registry(core).is_ok() {
             for _ in 0..most {
                 progress.family = pages.registry.lock().after(progress.family).unwrap_or(0);
-                if progress.family == 0 || core.stopped.load(Ordering::Relaxed) {
+                if progress.family == 0 || core.is_closed() {
                     break;
                 }
                 let outcome =

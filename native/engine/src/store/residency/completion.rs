@@ -44,7 +44,7 @@ impl Landing for Core {
             return self.name_extent(cold);
         }
         let place = self.locate(cold.address)?;
-        if self.remote.offload().is_some() {
+        if self.storage.remote().offload().is_some() {
             self.log.segments.count_read(cold.address);
         }
         let Some(remote) = RemoteFile::of(&*place.file) else {
@@ -59,7 +59,7 @@ impl Landing for Core {
     }
 
     fn divert(&self, job: Job) -> Option<Job> {
-        match self.remote.offload() {
+        match self.storage.remote().offload() {
             Some(cloud) if RemoteFile::of(&*job.file).is_some() => cloud.fetch(self, job),
             _ => return Some(job),
         }
@@ -71,7 +71,7 @@ impl Landing for Core {
             return self.land_name(cold, bytes);
         }
         if let Destination::Object(number) = cold.to {
-            let load = self.objects.reading(number);
+            let load = self.collections.objects().reading(number);
             return load.into_iter().for_each(|load| load.land(cold.address, bytes));
         }
         let view = match View::read(bytes, cold.address) {
@@ -105,7 +105,7 @@ impl Landing for Core {
             return self.land_name(cold, &[]);
         }
         if let Destination::Object(number) = cold.to {
-            return self.objects.reading(number).into_iter().for_each(|load| {
+            return self.collections.objects().reading(number).into_iter().for_each(|load| {
                 load.fail(cold.address, &error.to_string());
             });
         }
@@ -119,14 +119,16 @@ impl Core {
     pub(crate) fn fetch(&self, mut missing: Missing, waiter: Box<dyn FnOnce() + Send>) {
         let folds = missing.take_folds();
         if let [value, ..] = folds[..] {
-            // A command needs few base rewrites: it requests the next one when it is retried.
-            return self.objects.fold(value, Box::new(move |_| waiter()));
+            // A command needs few of them: it asks for the next one when it is run again.
+            return self.collections.objects().fold(value, Box::new(move |_| waiter()));
         }
         let boost = missing.boost();
-        if boost > 0 && self.memory.cache_boost.fetch_max(boost, Ordering::Relaxed) < boost {
+        if boost > 0
+            && self.residency.memory().cache_boost.fetch_max(boost, Ordering::Relaxed) < boost
+        {
             self.boost_caches(boost);
         }
-        self.objects.add_boost(missing.object_boost());
+        self.collections.objects().add_boost(missing.object_boost());
         let attempts = missing.attempts();
         let (mut records, mut names, values) = missing.into_parts();
         self.expect_names(&mut names, attempts);
@@ -134,30 +136,30 @@ impl Core {
         names.sort_unstable_by_key(|cold| cold.address);
         records.append(&mut names);
         if values.is_empty() {
-            return self.fetcher.fetch(records, waiter);
+            return self.residency.fetcher().fetch(records, waiter);
         }
         let mut waiters = after_all(2, waiter);
         if let (Some(one), Some(other)) = (waiters.pop(), waiters.pop()) {
-            self.fetcher.fetch(records, one);
-            self.objects.load(values, other);
+            self.residency.fetcher().fetch(records, one);
+            self.collections.objects().load(values, other);
         }
     }
 
     /// True if the error comes from the cloud tier, and so says nothing about the record.
     pub(super) fn note_if_unavailable(&self, cold: &ColdRef, error: &Error) -> bool {
-        if self.remote.offload().is_none() || !is_unavailable(error) {
+        if self.storage.remote().offload().is_none() || !is_unavailable(error) {
             return false;
         }
-        self.remote.note_unavailable(cold.address, cold.to == Destination::Name);
+        self.storage.remote().note_unavailable(cold.address, cold.to == Destination::Name);
         if let Destination::Object(number) = cold.to {
-            self.objects.reading(number).inspect(|load| load.abandon());
+            self.collections.objects().reading(number).inspect(|load| load.abandon());
         }
         true
     }
 
     /// Marks the record as corrupt, if an entry still points to it.
     pub(super) fn note_damaged(&self, cold: &ColdRef, what: &str, is_lasting: bool) {
-        let mut shard = self.shards[usize::from(cold.shard)].write();
+        let mut shard = self.keyspace.shards()[usize::from(cold.shard)].write();
         if find(&mut shard.spaces, cold.space, cold.hash, cold.address).is_some() {
             let of = (cold.space, cold.hash);
             let damage = Damage::new(of, cold.address, what, self.time.now_ms());
@@ -174,11 +176,13 @@ impl Core {
         let ColdRef { address, shard, space, hash, .. } = *cold;
         for tries in 0..TRIES {
             self.await_memory(tries);
-            let Some(candidate) = Candidate::new(address, space, hash, record, &self.chunks) else {
+            let Some(candidate) =
+                Candidate::new(address, space, hash, record, self.residency.chunks())
+            else {
                 continue;
             };
             let guard = epoch::pin();
-            let shard = &mut *self.shards[usize::from(shard)].write();
+            let shard = &mut *self.keyspace.shards()[usize::from(shard)].write();
             let Shard { spaces, cache, .. } = shard;
             // Overwritten, deleted, moved by compaction, or already cached.
             if find(spaces, space, hash, address).is_none() {
@@ -201,7 +205,7 @@ impl Core {
         if spaces.iter().any(|space| space.id == moved.space) {
             return repoint(spaces, moved);
         }
-        let mut emptied = self.spaces.emptied.lock();
+        let mut emptied = self.keyspace.spaces().emptied.lock();
         emptied.iter_mut().any(|(_, space)| repoint(std::slice::from_mut(space), moved))
     }
 
@@ -213,9 +217,9 @@ impl Core {
         }
         match tries {
             0..PROMPT_TRIES => std::thread::yield_now(),
-            _ if !self.chunks.is_clogged() => {}
+            _ if !self.residency.chunks().is_clogged() => {}
             PROMPT_TRIES..PATIENT_TRIES => std::thread::sleep(PAUSE),
-            _ => self.chunks.concede(),
+            _ => self.residency.chunks().concede(),
         }
         epoch::pin().flush();
     }

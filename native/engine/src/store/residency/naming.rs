@@ -39,7 +39,7 @@ impl Core {
         let factor = (attempts as usize + 1).saturating_pow(2);
         for of_shard in names.chunk_by(|a, b| a.shard == b.shard) {
             let count = of_shard.len().saturating_mul(factor);
-            self.naming.raise_demand(usize::from(of_shard[0].shard), count);
+            self.residency.naming().raise_demand(usize::from(of_shard[0].shard), count);
         }
     }
 
@@ -69,16 +69,16 @@ impl Core {
     /// record.
     fn blocks_of_stub(&self, number: u64, remote: &RemoteFile) -> Option<Arc<HintBlocks>> {
         let Some(blocks) = remote.hint_blocks() else {
-            self.remote.offload().inspect(|cloud| cloud.repair(number));
+            self.storage.remote().offload().inspect(|cloud| cloud.repair(number));
             return None;
         };
-        self.naming.hints.lock().insert(number, HintState::Loaded(Arc::clone(&blocks)));
+        self.residency.naming().hints.lock().insert(number, HintState::Loaded(Arc::clone(&blocks)));
         Some(blocks)
     }
 
     /// The blocks of a segment's hint, if they are loaded or quick to load.
     fn blocks_for_lookup(&self, number: u64, record_len: u32) -> Option<Arc<HintBlocks>> {
-        match self.naming.hints.lock().get_mut(&number) {
+        match self.residency.naming().hints.lock().get_mut(&number) {
             Some(HintState::Loaded(blocks)) => return Some(Arc::clone(blocks)),
             Some(HintState::Unusable) => return None,
             Some(HintState::Deferred(left)) => {
@@ -94,12 +94,12 @@ impl Core {
             Some((_, header)) if header.body_len <= SHORT_HINT => self.load_hint(number).0,
             Some((_, header)) => HintState::Deferred(header.body_len / HINT_BYTES_A_NAME),
         };
-        self.naming.hints.lock().insert(number, state);
+        self.residency.naming().hints.lock().insert(number, state);
         self.loaded_blocks(number)
     }
 
     fn loaded_blocks(&self, number: u64) -> Option<Arc<HintBlocks>> {
-        match self.naming.hints.lock().get(&number)? {
+        match self.residency.naming().hints.lock().get(&number)? {
             HintState::Loaded(blocks) => Some(Arc::clone(blocks)),
             HintState::Deferred(_) | HintState::Unusable => None,
         }
@@ -118,8 +118,13 @@ impl Core {
         let Some((place, header)) = self.hint_header(number) else {
             return (HintState::Unusable, 0);
         };
-        self.fetcher.counters.count_read(header.body_len);
-        let hint = Hint::load(&place.file, place.end, self.log_id, self.log.segments.start(number));
+        self.residency.fetcher().counters.count_read(header.body_len);
+        let hint = Hint::load(
+            &place.file,
+            place.end,
+            self.storage.log_id(),
+            self.log.segments.start(number),
+        );
         let blocks = hint.as_ref().and_then(HintBlocks::of).map(Arc::new);
         (blocks.map_or(HintState::Unusable, HintState::Loaded), header.body_len)
     }
@@ -156,7 +161,7 @@ impl Core {
     fn read_record(&self, cold: &ColdRef) -> io::Result<Vec<u8>> {
         let place = self.locate(cold.address).ok_or(io::ErrorKind::NotFound)?;
         let len = place.end.saturating_sub(place.offset).min(cold.len.into());
-        self.fetcher.counters.count_read(len);
+        self.residency.fetcher().counters.count_read(len);
         let mut bytes = vec![0; len as usize];
         place.file.read_exact_at(&mut bytes, place.offset)?;
         Ok(bytes)
@@ -168,7 +173,7 @@ impl Core {
         let name = Name { key: key.into(), meta: Meta::of(header) };
         let (number, hash) = (usize::from(cold.shard), self.hash(key));
         let limit = self.name_limit(number);
-        let shard = &mut *self.shards[number].write();
+        let shard = &mut *self.keyspace.shards()[number].write();
         // Overwritten, deleted, moved by compaction, or in the read cache by now.
         let Some((space, place)) = find(&mut shard.spaces, cold.space, cold.hash, cold.address)
         else {
@@ -186,20 +191,21 @@ impl Core {
     }
 
     fn name_limit(&self, shard: usize) -> NameLimit {
-        let bytes = (self.memory.max() / BUDGET_PART).min(MAX_BYTES) / self.shards.len() as u64;
-        NameLimit { bytes, count: self.naming.demand(shard) }
+        let bytes = (self.residency.memory().max() / BUDGET_PART).min(MAX_BYTES)
+            / self.keyspace.shards().len() as u64;
+        NameLimit { bytes, count: self.residency.naming().demand(shard) }
     }
 
     /// One round of background work: brings the shards' names back to their limit, forgets the
     /// hints of segments that are gone, and loads long ones that are in demand.
     pub(super) fn maintain_names(&self) {
-        for (number, shard) in self.shards.iter().enumerate() {
-            self.naming.decay_demand(number);
+        for (number, shard) in self.keyspace.shards().iter().enumerate() {
+            self.residency.naming().decay_demand(number);
             let limit = self.name_limit(number);
             while shard.read().names.bytes() > 0 && !shard.write().names.trim(limit) {}
         }
         let mut due = Vec::new();
-        self.naming.hints.lock().retain(|&number, state| {
+        self.residency.naming().hints.lock().retain(|&number, state| {
             due.extend(matches!(state, HintState::Deferred(0)).then_some(number));
             self.log.segments.state(number).is_some()
         });
@@ -208,7 +214,7 @@ impl Core {
             && let Some(number) = due.pop()
         {
             let (state, len) = self.load_hint(number);
-            self.naming.hints.lock().insert(number, state);
+            self.residency.naming().hints.lock().insert(number, state);
             loaded += len;
         }
     }

@@ -44,7 +44,7 @@ impl Core {
         // in memory.
         let is_read = |share: &Share| share.records > share.in_chains;
         let size = self.log.segments.size();
-        let window = open_segment_window(self.memory.max(), size);
+        let window = open_segment_window(self.residency.memory().max(), size);
         for (segment, share) in open.iter().zip(self.shares(&open)) {
             let kept = if is_read(&share) { window.unwrap_or(u64::MAX) } else { 0 };
             let end = durable.saturating_sub(kept);
@@ -53,30 +53,33 @@ impl Core {
         let taken = |segment: &SegmentState| u64::from(segment.span) * size - segment.released;
         // Besides the window there is the data that is not durable yet, which has the same bound.
         let most = window.map_or(u64::MAX, |window| 2 * window);
-        let idle = self.log.buffers.trim(self.memory.max(), size, Instant::now());
+        let idle = self.log.buffers.trim(self.residency.memory().max(), size, Instant::now());
         let open = open.iter().map(taken).sum::<u64>().min(most) + idle;
         let (index, object_uses, fetched) = self.measure_shards();
-        if index > self.memory.max() {
-            self.notices.push_once(true, INDEX_TOO_LARGE);
+        if index > self.residency.memory().max() {
+            self.health.notices().push_once(true, INDEX_TOO_LARGE);
         }
-        let left = self.memory.max().saturating_sub(index + open + OVERHEAD);
+        let left = self.residency.memory().max().saturating_sub(index + open + OVERHEAD);
         let shares = self.shares(&sealed);
         let read = sealed.iter().zip(&shares).filter(|(it, share)| is_read(share) && !it.is_remote);
         let candidates: Vec<Candidate> = read.map(|(it, _)| self.candidate(it)).collect();
         let stored = candidates.iter().map(|segment| segment.bytes).sum();
-        uses.note(object_uses, self.chunks.hits() + fetched);
-        self.objects.set_capacity(left);
+        uses.note(object_uses, self.residency.chunks().hits() + fetched);
+        self.collections.objects().set_capacity(left);
         self.keep_objects_in_use();
-        let used = self.objects.heap.used();
+        let used = self.collections.objects().heap.used();
         let (objects, for_records) = divide(left, used, stored, *uses);
-        self.objects.set_limit(objects);
-        let left =
-            if self.objects.kept() > 0 { for_records.min(beside(left, used)) } else { for_records };
+        self.collections.objects().set_limit(objects);
+        let left = if self.collections.objects().kept() > 0 {
+            for_records.min(beside(left, used))
+        } else {
+            for_records
+        };
         let count = candidates.len();
         let Plan { warm, cache } = plan(left, candidates);
         let warm: HashSet<u64> = warm.into_iter().collect();
         let all_fits = warm.len() == count && !sealed.iter().any(|it| it.is_remote);
-        self.memory.all_fits.store(all_fits, Ordering::Relaxed);
+        self.residency.memory().all_fits.store(all_fits, Ordering::Relaxed);
         self.put_out(&sealed, &warm);
         self.maintain_names();
         self.limit_cache(cache, stopping);
@@ -102,8 +105,8 @@ impl Core {
     /// Memory of all indexes in bytes, how often objects have been used, and how many records have
     /// been fetched.
     fn measure_shards(&self) -> (u64, u64, u64) {
-        let (mut bytes, mut fetched, mut keys) = (self.naming.bytes(), 0, 0);
-        for shard in &self.shards {
+        let (mut bytes, mut fetched, mut keys) = (self.residency.naming().bytes(), 0, 0);
+        for shard in self.keyspace.shards() {
             let shard = shard.read();
             bytes += shard.cache.ghost_bytes() + shard.names.bytes();
             fetched += shard.cache.counts().insertions;
@@ -112,8 +115,8 @@ impl Core {
                 keys += space.index.len();
             }
         }
-        self.memory.note_index(bytes, keys);
-        (bytes, self.objects.uses.load(Ordering::Relaxed), fetched)
+        self.residency.memory().note_index(bytes, keys);
+        (bytes, self.collections.objects().uses.load(Ordering::Relaxed), fetched)
     }
 
     fn put_out(&self, sealed: &[SegmentState], warm: &HashSet<u64>) {
@@ -138,7 +141,7 @@ impl Core {
     /// Loads a newly written segment at once, if all segments fit in memory. Nothing points to it
     /// yet.
     pub(crate) fn warm(&self, number: u64) {
-        if self.memory.all_fits.load(Ordering::Relaxed)
+        if self.residency.memory().all_fits.load(Ordering::Relaxed)
             && let Some(segment) = self.log.segments.state(number)
         {
             self.bring_in_one(&segment);
@@ -153,7 +156,7 @@ impl Core {
             }
             Err(error) if is_damage(&error) => {
                 self.log.segments.set_damaged(segment.number);
-                self.notices.suspect(segment.number);
+                self.health.suspect(segment.number);
                 self.suspect(self.log.segments.start(segment.number));
                 self.log.segments.replace(segment.number, None, &self.log.trash);
             }
@@ -169,7 +172,7 @@ impl Core {
         let start = self.log.segments.start(segment.number);
         // SAFETY: a sealed segment.
         let bytes = unsafe { memory.bytes() };
-        let intact = each_record(bytes, self.log_id, start, |_, _| {}).end == end;
+        let intact = each_record(bytes, self.storage.log_id(), start, |_, _| {}).end == end;
         if intact { Ok(memory) } else { Err(ErrorKind::InvalidData.into()) }
     }
 
@@ -198,26 +201,26 @@ impl Core {
 
     /// Lets each shard's cache grow by `boost` beyond its limit, until it is set again.
     pub(crate) fn boost_caches(&self, boost: u64) {
-        for shard in &self.shards {
+        for shard in self.keyspace.shards() {
             shard.write().cache.add_limit(boost);
         }
     }
 
     /// Gives each shard's cache its share, and shrinks those that are too large.
     fn limit_cache(&self, bytes: u64, stopping: &dyn Fn() -> bool) {
-        self.chunks.set_budget(bytes);
-        let boost = self.memory.cache_boost.load(Ordering::Relaxed);
-        let shards = self.shards.len() as u64;
-        let part = (bytes / shards).max(LEAST_CHUNKS * self.chunks.size() as u64);
-        // If a command has set a larger boost meanwhile, that one stays.
+        self.residency.chunks().set_budget(bytes);
+        let boost = self.residency.memory().cache_boost.load(Ordering::Relaxed);
+        let shards = self.keyspace.shards().len() as u64;
+        let part = (bytes / shards).max(LEAST_CHUNKS * self.residency.chunks().size() as u64);
+        // A command that met one larger boost may have set it meanwhile: then it stays.
         let less = boost - boost.div_ceil(BOOST_DECAY);
-        let _ = self.memory.cache_boost.compare_exchange(
+        let _ = self.residency.memory().cache_boost.compare_exchange(
             boost,
             less,
             Ordering::Relaxed,
             Ordering::Relaxed,
         );
-        for shard in &self.shards {
+        for shard in self.keyspace.shards() {
             shard.write().cache.set_limit(part + boost);
             while !stopping() {
                 let guard = epoch::pin();

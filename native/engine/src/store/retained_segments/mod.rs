@@ -8,28 +8,18 @@
 mod stored;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 
-use crate::Lsn;
 use crate::format::record::u64_at;
 
 /// The key, in the reserved key space, of the list of segments.
 pub(crate) const KEY: &[u8] = b"log segments";
 
-/// The log segments that no leader has compacted.
-#[derive(Debug)]
+/// The segments of the log that no leader has merged.
+#[derive(Debug, Default)]
 pub(crate) struct Lasting {
     kept: RwLock<Kept>,
-    /// Other stores may lack the log from here on.
-    wanted_from: AtomicU64,
-}
-
-impl Default for Lasting {
-    fn default() -> Lasting {
-        Lasting { kept: RwLock::default(), wanted_from: AtomicU64::new(u64::MAX) }
-    }
 }
 
 /// As logged: `next`, then the numbers, 8 bytes each.
@@ -65,16 +55,6 @@ impl Lasting {
     /// Installs a list that was logged.
     pub(crate) fn set(&self, value: &[u8]) {
         *self.kept.write() = Kept::decode(value);
-    }
-
-    /// Retains the segments from this address on.
-    pub(crate) fn keep_from(&self, address: Lsn) {
-        self.wanted_from.store(address, Ordering::Relaxed);
-    }
-
-    /// Whether no other store lacks frames before `end`.
-    pub(crate) fn may_go(&self, end: Lsn) -> bool {
-        end <= self.wanted_from.load(Ordering::Relaxed)
     }
 }
 

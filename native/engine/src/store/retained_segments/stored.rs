@@ -12,12 +12,16 @@ impl Core {
     /// Whether a record that is logged now may refer to the one at `address`.
     pub(crate) fn may_be_named(&self, address: u64) -> bool {
         // Without a list, a single server's snapshots have every segment that it still has.
-        !self.is_replayable || self.is_everywhere(address)
+        !self.retention.is_replayable() || self.is_everywhere(address)
     }
 
     fn is_everywhere(&self, address: u64) -> bool {
         region(address) == Region::Log
-            && self.log.segments.number_of(address).is_some_and(|number| self.lasting.has(number))
+            && self
+                .log
+                .segments
+                .number_of(address)
+                .is_some_and(|number| self.retention.segments().has(number))
     }
 
     /// Logs that this store has compacted the segments `gone`, which still exist. May block.
@@ -31,8 +35,9 @@ impl Core {
             self.log.segments.states().into_iter().filter(in_log).collect();
         let next = states.last().map_or(0, |last| last.number);
         let numbers = states.iter().map(|state| state.number);
-        let is_kept =
-            |number: &u64| *number < next && !gone.contains(number) && self.lasting.has(*number);
+        let is_kept = |number: &u64| {
+            *number < next && !gone.contains(number) && self.retention.segments().has(*number)
+        };
         let kept = Kept { next, numbers: numbers.filter(is_kept).collect() };
         let mut access = crate::Access::new(self, self.time.now_ms());
         access.tier = Tier::Compaction;
@@ -49,7 +54,7 @@ impl Core {
         }
         drop(access);
         Counters::add(&self.log.counters.own_writes, 1);
-        *self.lasting.kept.write() = kept;
+        *self.retention.segments().kept.write() = kept;
         Ok(())
     }
 
@@ -61,7 +66,7 @@ impl Core {
             let mut locked = access.lock(&key);
             match locked.get(&key) {
                 Ok(entry) => {
-                    entry.iter().for_each(|entry| self.lasting.set(&entry.image()));
+                    entry.iter().for_each(|entry| self.retention.segments().set(&entry.image()));
                     break;
                 }
                 Err(crate::ReadError::Cold) => {

@@ -1,0 +1,80 @@
+//! The shards, and how a key finds its shard.
+
+use std::sync::Arc;
+
+use crossbeam_utils::CachePadded;
+use parking_lot::RwLock;
+
+use super::spaces::KeySpaces;
+use crate::keyspace::live::DataSize;
+use crate::keyspace::shard::{Shard, View};
+use crate::keyspace::usage::Usage;
+use crate::store::options::Options;
+
+/// The part of [`Core`](super::Core) that leads from keys to records.
+pub(crate) struct Keyspace {
+    /// Padded, so that no two shards share a cache line.
+    shards: Box<[CachePadded<RwLock<Shard>>]>,
+    /// Each shard's state for readers that do not lock it.
+    views: Box<[Arc<View>]>,
+    sizes: Box<[Arc<DataSize>]>,
+    spaces: KeySpaces,
+    hash_seed: u64,
+    /// See [`Options::route`].
+    route: fn(&[u8], u16) -> u16,
+    usage: Arc<Usage>,
+}
+
+impl Keyspace {
+    pub(super) fn new(
+        options: &Options,
+        hash_seed: u64,
+        mut shards: Vec<Shard>,
+        spaces: KeySpaces,
+    ) -> Keyspace {
+        Keyspace {
+            views: shards.iter_mut().map(Shard::publish).collect(),
+            sizes: shards.iter().map(|shard| Arc::clone(shard.live.size())).collect(),
+            shards: shards.into_iter().map(|shard| CachePadded::new(RwLock::new(shard))).collect(),
+            spaces,
+            hash_seed,
+            route: options.route,
+            usage: Arc::clone(&options.usage),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn shards(&self) -> &[CachePadded<RwLock<Shard>>] {
+        &self.shards
+    }
+
+    #[inline]
+    pub(crate) fn views(&self) -> &[Arc<View>] {
+        &self.views
+    }
+
+    #[inline]
+    pub(crate) fn sizes(&self) -> &[Arc<DataSize>] {
+        &self.sizes
+    }
+
+    #[inline]
+    pub(crate) fn spaces(&self) -> &KeySpaces {
+        &self.spaces
+    }
+
+    #[inline]
+    pub(crate) fn hash_seed(&self) -> u64 {
+        self.hash_seed
+    }
+
+    #[inline]
+    pub(crate) fn route(&self) -> fn(&[u8], u16) -> u16 {
+        self.route
+    }
+
+    #[inline]
+    pub(crate) fn usage(&self) -> &Usage {
+        &self.usage
+    }
+}

@@ -1,0 +1,52 @@
+//! The memory budget, and the means to bring records into memory.
+
+use std::sync::Arc;
+
+use super::budget::Budget;
+use super::naming::Naming;
+use crate::keyspace::cache::chunks::Chunks;
+use crate::keyspace::fetch::Fetcher;
+use crate::store::options::Options;
+
+/// The most bytes that a fetching thread has in flight.
+const FETCH_BYTES: u64 = 8 << 20;
+
+/// The part of [`Core`](super::Core) that decides which records are in memory.
+pub(crate) struct Residency {
+    memory: Budget,
+    /// The read cache's memory.
+    chunks: Arc<Chunks>,
+    fetcher: Arc<Fetcher>,
+    naming: Naming,
+}
+
+impl Residency {
+    pub(super) fn new(options: &Options, shards: usize, chunks: Arc<Chunks>) -> Residency {
+        Residency {
+            memory: Budget::new(options.max_memory, options.max_index_memory),
+            chunks,
+            fetcher: Arc::new(Fetcher::new(FETCH_BYTES, Arc::clone(&options.waiters_called))),
+            naming: Naming::new(shards),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn memory(&self) -> &Budget {
+        &self.memory
+    }
+
+    #[inline]
+    pub(crate) fn chunks(&self) -> &Arc<Chunks> {
+        &self.chunks
+    }
+
+    #[inline]
+    pub(crate) fn fetcher(&self) -> &Arc<Fetcher> {
+        &self.fetcher
+    }
+
+    #[inline]
+    pub(crate) fn naming(&self) -> &Naming {
+        &self.naming
+    }
+}

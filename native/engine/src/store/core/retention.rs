@@ -1,0 +1,90 @@
+//! The seam by which features keep compaction away from a part of the log.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+use super::Core;
+use crate::Lsn;
+use crate::store::access::Access;
+use crate::store::options::Options;
+use crate::store::pins::Pins;
+use crate::store::retained_segments::Lasting;
+
+/// The claims on the log that compaction has to respect.
+pub(crate) struct Retention {
+    /// See [`LogHolds::required`].
+    required_from: AtomicU64,
+    pins: Pins,
+    /// The log segments that new records may refer to.
+    segments: Lasting,
+    /// See [`Options::replayable`]. Always set in a cluster.
+    is_replayable: bool,
+    /// Addresses of records that compaction is about to remove, which no other key may come to
+    /// share. Locked only briefly, possibly while shards are locked.
+    leaving: Mutex<Vec<Range<u64>>>,
+}
+
+impl Retention {
+    pub(super) fn new(options: &Options) -> Retention {
+        let (pins, segments, leaving) = Default::default();
+        let is_replayable = options.replayable || options.agreement.is_some();
+        Retention { required_from: u64::MAX.into(), pins, segments, is_replayable, leaving }
+    }
+
+    #[inline]
+    pub(crate) fn pins(&self) -> &Pins {
+        &self.pins
+    }
+
+    #[inline]
+    pub(crate) fn segments(&self) -> &Lasting {
+        &self.segments
+    }
+
+    #[inline]
+    pub(crate) fn is_replayable(&self) -> bool {
+        self.is_replayable
+    }
+
+    pub(crate) fn require_from(&self, address: Lsn) {
+        self.required_from.store(address, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_leaving(&self, ranges: Vec<Range<u64>>) {
+        *self.leaving.lock() = ranges;
+    }
+
+    pub(crate) fn is_leaving(&self, address: u64) -> bool {
+        self.leaving.lock().iter().any(|range| range.contains(&address))
+    }
+}
+
+/// The addresses from which the log is held, by what each hold does on a full disk. `Lsn::MAX`
+/// holds nothing.
+#[derive(Clone, Copy)]
+pub(crate) struct LogHolds {
+    /// Never yields. Set by [`Engine::keep_from`](crate::Engine::keep_from).
+    pub required: Lsn,
+    /// Yields after a timeout, unless a write ceiling is set. See [`crate::store::pins`].
+    pub pinned: Lsn,
+    /// Yields at once. See [`Observer::needs_log_from`](crate::Observer::needs_log_from).
+    pub preferred: Lsn,
+}
+
+impl Core {
+    /// Asks all holders. The caller must hold no lock, and may have to wait for the disk.
+    pub(crate) fn log_holds(&self) -> LogHolds {
+        let (log, observer) = (&self.log, self.expiry.observer());
+        let pinned = self.retention.pins.lowest(log).unwrap_or(Lsn::MAX);
+        // A follower keeps what its leader keeps.
+        let ask = || observer.needs_log_from(&mut Access::new(self, self.time.now_ms()));
+        let preferred = (!log.follows()).then(ask).flatten().unwrap_or(Lsn::MAX);
+        LogHolds {
+            required: self.retention.required_from.load(Ordering::Relaxed),
+            pinned,
+            preferred,
+        }
+    }
+}
