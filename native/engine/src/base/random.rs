@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, Hasher};
 
-/// A number nobody can guess: the standard library seeds its hash maps from the system's random
+/// An unpredictable number: the standard library seeds its hash maps from the system's random
 /// source.
 pub(crate) fn random_u64() -> u64 {
     std::collections::hash_map::RandomState::new().build_hasher().finish()

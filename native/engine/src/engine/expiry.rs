@@ -18,12 +18,14 @@ impl Engine {
         self.core().log.expiry_holds.has_source.load(Acquire)
     }
 
-    /// To be called by whoever writes or deletes that record, while its shard is still locked.
+    /// Must be called after writing or deleting the record `SOURCE_KEY`, while its shard is still
+    /// locked.
     pub fn set_has_source(&self, has_source: bool) {
         self.core().log.expiry_holds.has_source.store(has_source, Release);
     }
 
-    /// Looks that record up when the store opens. If it is unreadable, it counts as present.
+    /// Looks up the record `SOURCE_KEY` when the store opens. If it is unreadable, it counts as
+    /// present.
     pub(crate) fn find_source(&self) {
         let mut access = self.enter(0);
         let key = access.key(self.reserved_space(), self.core().shard_of(SOURCE_KEY), SOURCE_KEY);

@@ -17,8 +17,8 @@ impl Engine {
     /// The bytes of a frame.
     ///
     /// # Errors
-    /// `NotFound` if merging has taken it away; `InvalidData` if it is corrupt on disk, which
-    /// [`Engine::corruption`] lists from then on; else what the disk says.
+    /// `NotFound` if compaction has removed it; `InvalidData` if it is corrupt on disk, which
+    /// [`Engine::corruption`] lists from then on; otherwise the I/O error.
     pub fn read_frame(&self, frame: &FrameAt) -> IoResult<Vec<u8>> {
         let mut bytes = Vec::with_capacity(frame.len as usize);
         self.read_frame_part(frame, 0..frame.len as usize, &mut bytes)?;
@@ -40,8 +40,9 @@ impl Engine {
         let segments = &self.core().log.segments;
         let guard = epoch::pin();
         if let Some(at) = segments.at(frame.address, &guard) {
-            // SAFETY: a segment's memory is contiguous, and given back from its beginning on. So all of a frame is there if
-            // its first byte is, and `guard` keeps it. It was handed to the committer: nobody writes to it any more.
+            // SAFETY: a segment's memory is contiguous and is released from its start. So the whole
+            // frame is present if its first byte is, and `guard` keeps it alive. The frame was
+            // handed to the committer, so it is no longer written to.
             let bytes = unsafe { std::slice::from_raw_parts(at, frame.len as usize) };
             out.extend_from_slice(&bytes[part]);
             return Ok(());
@@ -59,7 +60,7 @@ impl Engine {
             Ok(()) if part.start == 0 && is_last => frame::read(&out[at..], log_id, frame.address)
                 .map(drop)
                 .map_err(|what| (offset, what.into())),
-            // Known corruption is not sent up to the last part again and again.
+            // Reject known corruption at the first part, to avoid resending all but the last.
             Ok(()) if is_last || part.start == 0 && self.core().is_corrupt_at(frame.address) => {
                 let file = place.file.opened()?.unwrap_or(place.file);
                 let (start, end) = (frame.address - place.offset, place.offset + frame.len);

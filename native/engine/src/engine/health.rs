@@ -5,10 +5,10 @@ use crate::format::error::Corruption;
 use crate::store::corruption::ScrubStatus;
 
 impl Engine {
-    /// The store's corrupt files, each with one corrupt place. Empty if none is known. Takes no
+    /// The store's corrupt files, each with one corrupt location. Empty if none is known. Takes no
     /// shard lock and does no I/O.
     ///
-    /// A file stays listed, also over a restart, until compaction has removed it or the scrub has
+    /// A file stays listed, even across a restart, until compaction has removed it or the scrub has
     /// read it intact.
     pub fn corruption(&self) -> Vec<Corruption> {
         self.core().corruption()
@@ -29,7 +29,7 @@ impl Engine {
         })
     }
 
-    /// How far the scrub is.
+    /// The scrub's progress.
     pub fn scrub_status(&self) -> ScrubStatus {
         self.core().scrub_status()
     }

@@ -57,7 +57,7 @@ pub struct Engine {
     /// A backup is under way.
     pub(crate) backing_up: Arc<AtomicBool>,
     pub(crate) threads: Threads,
-    /// The figures that [`Engine::stats`] returned last.
+    /// The last result of [`Engine::stats`].
     measured: Mutex<Stats>,
     /// Name of the I/O back end.
     io: &'static str,
@@ -101,7 +101,7 @@ impl Engine {
         }
         // Nothing may expire before it is known whether the store follows a source.
         engine.set_has_source(true);
-        // If not all can be started, dropping the engine stops the others.
+        // If a thread cannot be started, dropping the engine stops the others.
         engine.start_threads(committer, start, options)?;
         engine.find_source();
         if options.agreement.is_some() {
@@ -184,7 +184,7 @@ impl Engine {
         self.threads.start("ferric-maintain", move || worker.run()).map_err(no_thread())
     }
 
-    /// Takes no more writes, makes everything durable, takes a checkpoint if there is anything new,
+    /// Stops taking writes, makes everything durable, takes a checkpoint if there is anything new,
     /// stops the threads and releases the directory. Closing again does nothing.
     ///
     /// # Errors
@@ -212,7 +212,7 @@ impl Engine {
         &self.maintainer.disk
     }
 
-    /// Whether the store has been closed, so that its files may be another opening's.
+    /// Whether the store has been closed. A later instance may then own its files.
     pub fn is_closed(&self) -> bool {
         self.core().is_closed()
     }
@@ -341,7 +341,7 @@ impl Engine {
         self.maintainer.request(done);
     }
 
-    /// Up to `most` keys whose values cannot be read, as far as that has been found out. Locks each shard for a moment.
+    /// Up to `most` keys whose values are known to be unreadable. Locks each shard briefly.
     pub fn damaged(&self, most: usize) -> Vec<DamagedKey> {
         self.core.list_damaged(&self.files, most)
     }

@@ -13,25 +13,25 @@ impl Engine {
         self.core().retention.pins().set(name, from);
     }
 
-    /// Where a pin is.
+    /// The position of a pin.
     pub fn pinned(&self, name: &str) -> Option<Lsn> {
         self.core().retention.pins().get(name)
     }
 
-    /// Has writes other than deletions fail with [`WriteError::Full`](crate::WriteError::Full) once
-    /// the log has reached `address`. That bounds the log, so from now on the pins hold all of it,
-    /// even on a full disk, unless the store follows.
+    /// Makes writes other than deletions fail with [`WriteError::Full`](crate::WriteError::Full)
+    /// once the log has reached `address`. That bounds the log, so from now on the pins hold all of
+    /// it, even on a full disk, unless the store is a follower.
     pub fn set_write_ceiling(&self, address: Lsn) {
         self.core().log.admission.ceiling.store(address.min(u64::MAX - 1), Ordering::Relaxed);
     }
 
-    /// Whether the log has reached that address.
+    /// Whether the log has reached the write ceiling.
     pub fn is_at_write_ceiling(&self) -> bool {
         let log = &self.core().log;
         Pins::are_firm(log) && log.position() >= log.admission.ceiling.load(Ordering::Relaxed)
     }
 
-    /// Whether that, and not the disk, is why a write was last refused.
+    /// Whether the last refused write hit the write ceiling rather than a full disk.
     pub fn was_refused_at_ceiling(&self) -> bool {
         self.core().log.admission.was_at_ceiling.load(Ordering::Relaxed)
     }

@@ -30,7 +30,7 @@ impl Threads {
     /// Starts a thread that keeps the directory locked until it has ended.
     ///
     /// # Errors
-    /// The system has none to give.
+    /// The system cannot create a thread.
     pub(crate) fn start(&self, name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
         let lock = self.lock();
         self.start_unlocked(name, move || {
@@ -55,7 +55,7 @@ impl Threads {
         Ok(())
     }
 
-    /// Waits until all have ended.
+    /// Waits until all threads have ended.
     pub(crate) fn join(&self) {
         for thread in self.running.lock().drain(..) {
             // A thread that panicked has poisoned nothing that is still used.

@@ -29,8 +29,8 @@ const NAME: usize = 16;
 const UPLOADS: usize = 256;
 const UPLOAD: usize = 16;
 
-/// What tells a data directory from its copies, which have the same timeline. The archive's writer
-/// maintains it, and an opening without an archive keeps it.
+/// Distinguishes a data directory from its copies, which have the same timeline. The archive's
+/// writer maintains it. Opening the store without an archive preserves it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
     /// From the oldest to the newest. At most [`Lineage::MAX_UPLOADS`] are saved.

@@ -269,8 +269,8 @@ impl Backup {
         let mut segments = capture.segments();
         let last_in_log =
             segments.iter().map(|it| it.number).filter(|it| self.is_in_log(*it)).max();
-        // After the list: all but the last segment of the log are complete, and what is durable of
-        // that one is of a moment not before.
+        // Read after the list: all log segments but the last are complete, and the durable part of
+        // the last is no older than the list.
         let position = core.log.durable();
         self.summary.position = position;
         let first_copied = if core.log.is_shared() {
@@ -331,7 +331,8 @@ impl Backup {
         crate::format::address::is_in_log(self.core.log.segments.start(number))
     }
 
-    /// An outage must fail the backup, not damage it, so a failed download is no gap.
+    /// An outage must fail the backup, not corrupt it, so a failed download does not count as a
+    /// gap.
     fn add_remote(
         &mut self,
         from: &Path,
@@ -438,7 +439,8 @@ impl Backup {
     }
 }
 
-/// Reads block by block what cannot be read at once; returns how many bytes cannot be read, and are zeros.
+/// Reads `bytes` block by block after a whole read has failed. Fills unreadable blocks with zeros
+/// and returns their total length.
 fn read_around_gaps(file: &dyn File, bytes: &mut [u8], from: u64) -> u64 {
     let mut missing = 0;
     for (block, at) in bytes.chunks_mut(BLOCK as usize).zip((from..).step_by(BLOCK as usize)) {
@@ -451,12 +453,13 @@ fn read_around_gaps(file: &dyn File, bytes: &mut [u8], from: u64) -> u64 {
 }
 
 impl Engine {
-    /// Writes a backup of the store to the directory `path`, which is absolute, and absent (but not
-    /// its parent) or empty, on a thread of its own: the state at one moment, not before this call.
-    /// It is a store to be opened like any other. Sealed segments are hard links to the store's own
-    /// files where the file system allows that, else copies; `companions` are copied as they are.
-    /// `done` is called once, from that thread
-    /// or at once, with what was done or why nothing was; an error leaves nothing behind.
+    /// Writes a backup to the directory `path`, on a thread of its own. The backup is the store's
+    /// state at one moment, not before this call, and opens like any other store. `path` must be
+    /// absolute, and either empty or absent with an existing parent.
+    ///
+    /// Sealed segments are hard links to the store's own files where the file system allows that,
+    /// else copies; `companions` are copied as they are. `done` is called once with the summary or
+    /// the error, from that thread or at once. An error leaves nothing behind.
     pub fn backup(&self, path: &Path, companions: Vec<Companion>, done: BackupDone) {
         self.backup_with(path, companions, Vec::new(), done);
     }
@@ -525,7 +528,8 @@ impl Engine {
     }
 }
 
-/// Names of what is not a segment: the checkpoints that the list names, the list, the manifest.
+/// Names of the files other than segments: the checkpoints that the list names, the list, and
+/// the manifest.
 fn other_files(list: Option<&SegmentsFile>) -> Vec<String> {
     let mut names = Vec::new();
     if let Some(list) = list {

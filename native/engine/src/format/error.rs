@@ -158,22 +158,22 @@ pub enum CloseError {
     Failed(String),
 }
 
-/// Why frames were not taken. Those before them were.
+/// Why frames were rejected. Earlier frames were accepted.
 #[derive(Debug, thiserror::Error)]
 pub enum ReceiveError {
-    /// They are damaged, or do not follow the last frame of this store.
+    /// The frames are corrupt, or do not follow this store's last frame.
     #[error("rejected a frame from the leader: {0}")]
     Unfit(String),
-    /// There is no room for them on the disk.
+    /// The disk has no space for the frames.
     #[error("the disk is full")]
     Full {
-        /// How many bytes of them were taken.
+        /// Bytes that were accepted.
         taken: usize,
     },
     /// This store leads, or its log has failed, or it is closed.
     #[error("the store is not a follower")]
     NotFollowing,
-    /// What the store has does not fit to them: it needs a copy of another store.
+    /// The store's data is inconsistent with the frames: it needs a snapshot from another store.
     #[error("the store is damaged: {0}")]
     Damaged(String),
 }
@@ -184,8 +184,8 @@ pub enum ReceiveError {
 pub struct Corruption {
     /// The file.
     pub file: PathBuf,
-    /// Where in the file, in bytes.
+    /// The file offset in bytes.
     pub offset: u64,
-    /// What is wrong.
+    /// A description of the problem.
     pub what: String,
 }

@@ -99,21 +99,21 @@ impl Header {
     }
 }
 
-/// What has become of a key.
+/// The kind of change to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It has a value, and had none.
+    /// The key was given a value, and had none.
     Created,
-    /// It has another value, or its value another expiry.
+    /// The key's value or expiry changed.
     Updated,
-    /// Something was changed that belongs to its value, but is not read with it: what the consumers of a
-    /// stream have got, for instance.
+    /// Data changed that belongs to the value but is not read with it, such as the state of a
+    /// stream's consumers.
     Tended,
-    /// It was deleted.
+    /// The key was deleted.
     Deleted,
-    /// It had expired, and is gone.
+    /// The key expired and was removed.
     Expired,
-    /// All of its value's contents had expired, and it is gone; nobody had given it an expiry.
+    /// All of the value's contents expired, so the key was removed. It had no expiry of its own.
     Emptied,
 }
 

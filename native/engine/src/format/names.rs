@@ -3,7 +3,7 @@
 /// A zero-filled file that waits to become the next segment.
 pub(crate) const SPARE: &str = "spare";
 
-/// Files that are being made, without a meaning yet.
+/// Temporary names of files that are being created.
 pub(crate) const UNFINISHED: &str = "spare.new";
 
 pub(crate) const NEW_SEGMENT: &str = "segment.new";
@@ -27,10 +27,10 @@ pub(crate) const MANIFEST_FILE: &str = "STORE";
 
 pub(crate) const NEW_MANIFEST_FILE: &str = "STORE.new";
 
-/// A stub, or a segment that is coming back, while it is written.
+/// Temporary name of a stub, or of a returning segment, while it is written.
 pub(crate) const NEW_STUB: &str = "remote.new";
 
-/// The disk cache, between its creation and the removal of its name.
+/// Temporary name of the disk cache's file, until it is unlinked.
 pub(crate) const NEW_CACHE: &str = "cache.new";
 
 /// The file by which a cluster node recognizes its store. Opening the store without replication

@@ -67,7 +67,7 @@ pub(crate) fn key_hash(seed: u64, space: u32, key: &[u8]) -> u128 {
 /// How thoroughly a record is checked.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Look {
-    /// All of it, by its checksum.
+    /// Verify the checksum and decode the value.
     Verify,
     /// Verify only the checksum.
     Checksum,
@@ -105,7 +105,7 @@ impl Chain {
     }
 }
 
-/// Is told what is found in a segment.
+/// Receives the findings in a segment.
 pub(crate) trait Visit {
     /// An intact record.
     fn record(&mut self, offset: u64, record: &Seen);
@@ -359,8 +359,8 @@ impl<'f> Reader<'f> {
         Ok(frame)
     }
 
-    /// Goes through a segment whose frames end at the offset `end`, as something else in the store
-    /// says; `None` if nothing does, as at the end of the log. Then they go `at_least` so far.
+    /// Walks a segment whose frames end at the offset `end` according to other metadata. With
+    /// `None`, as at the end of the log, the frames must reach the offset `at_least`.
     pub(crate) fn walk(
         &mut self,
         end: Option<u64>,
@@ -503,9 +503,8 @@ impl<'f> Reader<'f> {
         }
     }
 
-    /// Goes through the frames by their headers, and those of their records, without verifying
-    /// more than the frames' headers. Says which they are, how many, and whether the last one closed
-    /// the log.
+    /// Visits the headers of all records, verifying only the frame headers. Returns the range of
+    /// frames, their count, and whether the last one closed the log.
     pub(crate) fn skim(&mut self, visit: &mut dyn FnMut(&Header)) -> (Frames, u64, bool) {
         let limit = self.window.len();
         let (mut at, mut chain, mut closed) =

@@ -31,7 +31,7 @@ pub(crate) fn is_kept(header: &Header) -> bool {
     header.space == RESERVED && matches!(header.kind, Kind::Put | Kind::PutCompressed)
 }
 
-/// Creates a file in place of whatever an earlier attempt has left.
+/// Creates a file, replacing any left by an earlier attempt.
 pub(crate) fn create_afresh(io: &dyn Io, path: &Path) -> Result<Arc<dyn File>> {
     match io.remove(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
@@ -112,7 +112,7 @@ fn start_of(header: &SegmentHeader) -> u64 {
     MERGED | header.id << header.shift
 }
 
-/// What stays local of a merged segment.
+/// The parts of a merged segment that stay local.
 pub(crate) struct Contents {
     pub header: SegmentHeader,
     pub object_len: u64,
@@ -124,8 +124,8 @@ pub(crate) struct Contents {
 }
 
 impl Contents {
-    /// Of the bytes of a merged segment's file, with or without its hint. `None` unless all frames
-    /// are intact.
+    /// Builds the contents from a merged segment's file, with or without its hint. `None` unless
+    /// all frames are intact.
     pub(crate) fn of_segment(bytes: &[u8]) -> Option<Contents> {
         let header = SegmentHeader::decode(bytes).ok().filter(|it| it.region == Region::Merged)?;
         let (start, covered) = (start_of(&header), (header.span as usize) << header.shift);
@@ -191,7 +191,7 @@ pub(crate) fn prefix(owner: u64) -> String {
     format!("tier/{owner:016x}")
 }
 
-/// A nonce is the object's number, followed by so many random bits.
+/// A nonce is the object's number, followed by this many random bits.
 pub(crate) const RANDOM_BITS: u32 = 28;
 
 impl ObjectName {

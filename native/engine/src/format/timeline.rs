@@ -5,7 +5,8 @@ use std::str::FromStr;
 
 use crate::Lsn;
 
-/// One linear history of a log. Copies of a store that go on independently have different ones.
+/// One linear history of a log. Copies of a store that continue independently have different
+/// timelines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timeline(pub u64);
 

@@ -13,13 +13,13 @@ const SMALL: u64 = 4096;
 /// A failed read.
 #[derive(Debug)]
 pub(crate) struct Unreadable {
-    /// Where in the file.
+    /// Byte offset in the file.
     pub offset: u64,
     pub error: Error,
 }
 
 impl Unreadable {
-    /// In a few words.
+    /// A short description.
     pub(crate) fn what(&self) -> String {
         if self.error.kind() == ErrorKind::UnexpectedEof {
             "the file ends here".into()
@@ -29,7 +29,7 @@ impl Unreadable {
     }
 }
 
-/// Reads a file piece by piece, mostly from its beginning to its end.
+/// Reads a file in chunks, mostly sequentially.
 pub(crate) struct Window<'f> {
     file: &'f dyn File,
     len: u64,
@@ -45,7 +45,7 @@ impl<'f> Window<'f> {
         Window { file, len, buffer: Vec::new(), at: 0, failed: 0..0 }
     }
 
-    /// `offset`, or the end of the piece around it if reading that has just failed.
+    /// `offset`, or the end of its chunk if reading that has just failed.
     pub(crate) fn skip_failed(&self, offset: u64) -> u64 {
         if self.failed.contains(&offset) { self.failed.end } else { offset }
     }

@@ -436,7 +436,8 @@ impl Committer {
         let (io, dir) = (&*self.files.io, &self.files.dir);
         let written = write_manifest(io, dir, &self.manifest, Format::V5);
         if written.as_ref().is_err_and(is_full) {
-            // Frames that would free space wait for this. If no file can go, the next try fails too.
+            // Frames that would free space wait for this. If no file can be removed, the next try
+            // fails too.
             drop(self.files.shrink_reserve(1));
         }
         written.map(|()| self.log.format.open())

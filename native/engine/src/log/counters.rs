@@ -14,7 +14,7 @@ pub(crate) struct Counters {
     pub last_sync_s: AtomicU64,
     pub recovery_ms: AtomicU64,
     pub damaged: AtomicU64,
-    /// Objects made in the background, bases written, and objects that had to go for others.
+    /// Objects loaded in the background, bases written, and objects evicted.
     pub loaded: AtomicU64,
     pub folds: AtomicU64,
     pub evicted: AtomicU64,

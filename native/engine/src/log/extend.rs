@@ -52,8 +52,9 @@ impl Log {
         claim.count_updated();
         let (value_len, tag, expiry_ms) = (longer as u32, with.tag, with.expiry_ms);
         let header = crate::format::record::Header { value_len, tag, expiry_ms, ..old }.encode();
-        // SAFETY: the record has just been given `to - from` bytes behind it; `claim` keeps the committer away, the caller
-        // other writers and readers. What is different within the value is within it: that was looked at above.
+        // SAFETY: the record has just been given the `to - from` bytes after it. `claim` excludes
+        // the committer, and the caller's lock excludes other writers and readers. The overwrite
+        // lies within the value, as checked above.
         unsafe {
             std::ptr::copy_nonoverlapping(header[4..].as_ptr(), at.add(4), HEADER - 4);
             let value = at.add(HEADER + key_len);

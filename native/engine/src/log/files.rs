@@ -449,7 +449,7 @@ impl Files {
     }
 }
 
-/// The first address of the segment whose file this is, going by its name.
+/// The first address of the segment in this file, derived from the file's name.
 pub(crate) fn start_of(path: &Path, shift: u32) -> Option<Lsn> {
     let name = path.file_name()?.to_str()?;
     let (region, id) = match name.strip_prefix(PREFIX) {

@@ -40,7 +40,7 @@ fn not_stored(error: std::io::Error) -> ReceiveError {
 }
 
 impl Log {
-    /// Whether another store takes the writes.
+    /// Whether this store is a follower.
     pub(crate) fn follows(&self) -> bool {
         self.follows.load(Ordering::Relaxed)
     }

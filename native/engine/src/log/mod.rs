@@ -213,7 +213,7 @@ impl Log {
         trash: Trash,
     ) -> Log {
         let (position, previous_end) = (tail.frame_start, tail.previous_end);
-        // One for each shard, and one for who has none.
+        // One writer for each shard, and one without a shard.
         tail.closed = settings.agreement.is_some();
         let room = Reservation::new(usize::from(settings.shards) + 1, tail.end(), tail.closed);
         let numbering = numbering(tail.address, tail.sequence + 1);

@@ -18,7 +18,7 @@ use crate::format::record::{Header, Kind, View};
 use crate::format::stub::{Contents, HEADER_LEN, ObjectName, StubHeader, is_kept, prefix};
 use crate::log::Place;
 
-/// A truncated object is recovered in pieces of this size.
+/// A truncated object is recovered in chunks of this size.
 const REMAINS_BYTES: u64 = 256 << 10;
 
 /// Holds the frames of remote segments. [`CloudTier`](crate::CloudTier) implements it.
@@ -190,7 +190,7 @@ impl RemoteFile {
         Some(bytes)
     }
 
-    /// What the stub is made of; `None` if any of it is corrupt.
+    /// The stub's contents; `None` if any part is corrupt.
     pub(crate) fn contents(&self) -> Result<Option<Contents>> {
         let StubHeader { segment, object_len, hint_len, raw_bytes, was_hinted, .. } = self.header;
         let mut bytes = vec![0; self.header.stub_len() as usize];

@@ -8,7 +8,8 @@ use crate::log::replication::Agreement;
 /// When a write counts as done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// When it is on stable storage. Replies wait for it, and for what they have read.
+    /// When it is on stable storage. Replies wait for their writes, and for the writes that they
+    /// have read.
     Quorum,
     /// At once; it is on stable storage at most about `interval` later.
     Async {

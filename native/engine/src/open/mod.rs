@@ -16,7 +16,7 @@ impl Engine {
     /// everything that was durable.
     ///
     /// # Errors
-    /// See [`OpenError`]. Damaged data are reported and left as they are.
+    /// See [`OpenError`]. Corrupt data is reported and left unchanged.
     pub fn open(options: Options) -> Result<Arc<Engine>, OpenError> {
         let recovered = recovery::open(&options)?;
         Cloud::attach(&recovered.core, &recovered.files);

@@ -16,26 +16,26 @@ use crate::log::files::start_of;
 use crate::log::remote_file::RemoteFile;
 use crate::store::core::Core;
 
-/// What the scrub has done since the store was opened.
+/// The scrub's progress since the store was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScrubStatus {
     /// The highest ticket of [`Engine::scrub_now`] whose pass has ended.
     pub finished: u64,
     /// Bytes of segments that the latest pass has verified.
     pub pass_done: u64,
-    /// Bytes of segments that it covers.
+    /// Bytes of segments that the latest pass covers.
     pub pass_total: u64,
-    /// Why it had to leave out a file, if it did.
+    /// Why the latest pass had to skip a file, if it did.
     pub error: Option<String>,
     /// Bytes read by all passes.
     pub bytes: u64,
-    /// When the last complete pass ended, also before the store was opened. Unix seconds, or 0.
+    /// When the last complete pass ended, even before the store was opened. Unix seconds, or 0.
     pub completed_s: u64,
-    /// Corrupt hints, checkpoints and lists of segments that were written again.
+    /// Corrupt hints, checkpoints and segment lists that were rewritten.
     pub rewritten: u64,
 }
 
-/// What the scrub's thread shares with the others. Its lock is a leaf.
+/// State that the scrub thread shares with other threads. Its lock is a leaf.
 #[derive(Default)]
 pub(crate) struct Scrub {
     pub state: Mutex<State>,
@@ -48,11 +48,11 @@ pub(crate) struct State {
     pub findings: BTreeMap<Option<u64>, Corruption>,
     /// Numbers of the segments that are to be verified at once.
     pub suspects: BTreeSet<u64>,
-    /// The same for the manifest, the list of segments and the checkpoints.
+    /// Whether the manifest, the segment list and the checkpoints are to be verified at once.
     pub suspects_metadata: bool,
-    /// The last ticket given out.
+    /// The last ticket issued.
     pub requested: u64,
-    /// Something has changed since the thread last looked.
+    /// The state has changed since the thread last checked it.
     pub is_woken: bool,
     pub status: ScrubStatus,
 }
@@ -65,14 +65,14 @@ impl Scrub {
         change(&mut state)
     }
 
-    /// Has the thread notice that the store is closing.
+    /// Wakes the thread so that it sees that the store is closing.
     pub(crate) fn stop(&self) {
         self.tell(|_| {});
     }
 }
 
 impl Core {
-    /// Something could not be read at this address: its segment is verified at once.
+    /// Reports a failed read at this address. Its segment is verified at once.
     pub(crate) fn suspect(&self, address: Lsn) {
         if let Some(number) = self.log.segments.number_of(address) {
             let file = self.log.segments.file(number);
@@ -87,8 +87,8 @@ impl Core {
         number.is_some() && self.health.scrub().state.lock().findings.contains_key(&number)
     }
 
-    /// Records corruption in a segment, or elsewhere. If it `is_news`, operators are told once.
-    /// The affected keys are looked for.
+    /// Records corruption in a segment or elsewhere, and logs it once if `is_news`. Triggers a
+    /// search for the affected keys.
     pub(crate) fn note_corruption(
         &self,
         segment: Option<u64>,

@@ -35,7 +35,7 @@ const FLUSH_PART: u64 = 32;
 const MAX_FLUSH_BYTES: u64 = 16 * BLOCK;
 /// Bytes that a segment takes in the list of segments.
 const LISTED: u64 = 64;
-/// More space than this changes nothing, and sums of it do not overflow.
+/// More space than this makes no difference, and sums of it do not overflow.
 pub(crate) const AMPLE: u64 = 1 << 56;
 
 /// The state of the disk and the store at one moment. Sizes are in bytes.
@@ -233,7 +233,8 @@ impl Budget {
         pool + allocated_end >= position + bytes + COMPACTION_UNITS * self.unit
     }
 
-    /// What a round that copies `bytes` may write. Size classes can be a third too low.
+    /// The maximum that a round which copies `bytes` may write. Size classes can be a third too
+    /// low.
     pub(crate) fn round_bound(&self, bytes: u64) -> u64 {
         bytes + bytes / 3 + self.margin()
     }
@@ -305,7 +306,7 @@ impl Budget {
         (self.measured.position + self.records_in(space)).min(self.ordinary_end())
     }
 
-    /// The address that each tier may reach, and at least `floors` as far as the disk goes.
+    /// The address that each tier may reach: at least `floors`, as far as the disk allows.
     pub(crate) fn ends(&self, floors: [u64; TIERS]) -> [u64; TIERS] {
         let (slack, unit) = (self.slack(), self.unit as i64);
         let write = match self.measured {
@@ -334,9 +335,10 @@ impl Budget {
         })
     }
 
-    /// How far deletions may go when compaction has nothing left to do. The reserve is not whole
-    /// then, because something else has filled the disk, and keeping it would help nobody. A
-    /// follower cannot tell deletions from other writes, so it leaves most of it alone.
+    /// How far deletions may go when compaction has nothing left to do. The reserve is then
+    /// incomplete, because something else has filled the disk, and keeping it has no benefit. A
+    /// follower cannot distinguish deletions from other writes, so it leaves most of the reserve
+    /// alone.
     pub(crate) fn last_resort(&self, follows: bool) -> [u64; TIERS] {
         let (beside, unit) = (self.beside_compaction(), self.unit as i64);
         let delete = if follows { beside + unit / 4 } else { beside.max(self.left / 2) };

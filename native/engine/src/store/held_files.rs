@@ -11,7 +11,7 @@ use crate::log::Files;
 use crate::log::remote_view::whole_file;
 use crate::store::core::Core;
 
-/// An open file, until the disk budget takes it away.
+/// An open file, until the disk budget revokes it.
 pub(crate) type Slot = Mutex<Option<Arc<dyn File>>>;
 
 /// The files that snapshots of a store keep open.
@@ -29,7 +29,7 @@ impl Snapshots {
         self.0.lock().retain(|(_, slot)| slot.strong_count() > 0);
     }
 
-    /// Has snapshots read a segment from the cloud tier, so that its local file is freed.
+    /// Redirects snapshots to a segment's copy in the cloud tier, so that its local file is freed.
     pub(crate) fn follow_to_tier(&self, path: &Path, remote: &Arc<dyn File>) {
         let held = self.0.lock();
         let slots = held.iter().filter(|(it, _)| it == path).filter_map(|(_, slot)| slot.upgrade());

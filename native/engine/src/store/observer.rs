@@ -3,7 +3,7 @@
 use crate::format::meta::Change;
 use crate::{Access, Lsn};
 
-/// A key with what has become of it.
+/// A key and its change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Changed {
     /// Its key space.

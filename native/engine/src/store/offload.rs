@@ -24,8 +24,8 @@ use crate::store::stats::CloudStats;
 /// How long a failed download is remembered, and for how many records.
 const FAILURE_MEMORY: Duration = Duration::from_secs(1);
 const MAX_FAILURES: usize = 1 << 16;
-/// The longest value that compaction rewrites as one record, which can then leave the log. It
-/// also takes at most one part in so many of the memory budget.
+/// The longest value that compaction rewrites as one record, which can then leave the log. It is
+/// also limited to `1 / IMAGE_MEMORY_PART` of the memory budget.
 const MAX_SINGLE_IMAGE: u64 = 64 << 20;
 const IMAGE_MEMORY_PART: u64 = 8;
 
@@ -46,7 +46,7 @@ pub(crate) trait Offload: Any + Send + Sync {
     /// False during an outage.
     fn is_available(&self) -> bool;
 
-    /// Has the stub of a remote segment rebuilt from its object.
+    /// Schedules the stub of a remote segment to be rebuilt from its object.
     fn repair(&self, number: u64);
 
     /// The limit on local bytes, once the disk format allows remote segments.

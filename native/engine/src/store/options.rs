@@ -100,7 +100,7 @@ pub struct Options {
     pub is_read_only: bool,
     /// The bucket for segments beyond a local limit. A store with remote segments needs it.
     pub cloud: Option<Arc<dyn RemoteStorage>>,
-    /// Where the files are.
+    /// The file system.
     pub io: Arc<dyn Io>,
     /// The source of time.
     pub clock: Arc<dyn Clock>,
@@ -164,7 +164,7 @@ impl Options {
         }
     }
 
-    /// Between the steps of opening: whether to go on.
+    /// Checks between the steps of opening that it is not cancelled or out of memory.
     pub(crate) fn go_on(&self) -> Result<(), OpenError> {
         if self.cancelled.load(Ordering::Relaxed) {
             return Err(OpenError::Cancelled(self.dir.clone()));

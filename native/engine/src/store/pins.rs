@@ -41,7 +41,8 @@ impl Pins {
         self.0.lock().iter().find(|(options, _)| options.name == name)?.1
     }
 
-    /// Whether they hold whatever that takes. A follower cannot refuse what fills its disk.
+    /// Whether pins hold even if writes must be refused. A follower cannot refuse the frames that
+    /// fill its disk.
     pub(crate) fn are_firm(log: &Log) -> bool {
         log.admission.ceiling.load(Ordering::Relaxed) != u64::MAX && !log.follows()
     }

@@ -113,7 +113,7 @@ fn list_records(
     Ok((writer, frames))
 }
 
-/// Where the segment's frames end by the header of the next one, if there is one.
+/// Where the segment's frames end according to the next segment's header, if there is one.
 pub(crate) fn expected_end(
     segments: &Segments,
     number: u64,

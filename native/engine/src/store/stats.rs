@@ -195,21 +195,21 @@ pub struct CloudStats {
     pub error: Option<String>,
     /// The bucket, and the prefix in it that is claimed, or else that of a remote segment.
     pub location: String,
-    /// 0 if there is none.
+    /// The local disk limit in bytes; 0 if there is none.
     pub local_limit: u64,
-    /// What counts against it, the disk cache included.
+    /// Bytes that count against the limit, including the disk cache.
     pub local_bytes: u64,
     /// Segments whose frames are only in the bucket.
     pub remote_segments: u64,
     /// The size of their objects.
     pub remote_bytes: u64,
-    /// Those whose objects still belong to another copy of the store.
+    /// Remote segments whose objects still belong to another copy of the store.
     pub foreign_segments: u64,
     /// The size of the disk cache.
     pub cache_bytes: u64,
     /// Reads of commands that the disk cache answered.
     pub cache_hits: u64,
-    /// Those that needed the bucket.
+    /// Reads of commands that needed the bucket.
     pub misses: u64,
     /// Reads that failed because the bucket was unavailable.
     pub failed_reads: u64,

@@ -46,7 +46,7 @@ struct State {
 struct Entry {
     file: Arc<dyn File>,
     writable: bool,
-    /// Used since the hand last passed.
+    /// Used since the clock hand last passed.
     recent: bool,
 }
 

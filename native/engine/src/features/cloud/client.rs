@@ -27,7 +27,7 @@ const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(20);
 /// Objects per page of a listing.
 const PAGE: usize = 1000;
 
-/// Ends a thread's sleep, or its next one.
+/// Wakes a thread from its current or next wait.
 #[derive(Default)]
 pub(super) struct Signal {
     is_raised: Mutex<bool>,

@@ -146,7 +146,7 @@ impl Offload for Cloud {
             is_over_limit: placement.excess > 0,
             is_above_ceiling: placement.is_above_ceiling(),
             wants_release: placement.wants_release(),
-            // During an outage the copies could not leave.
+            // During an outage the copies could not be uploaded.
             to_demote: if self.can_upload() { placement.to_demote() } else { 0 },
         }
     }

@@ -183,7 +183,7 @@ impl Mover<'_> {
     fn is_garbage(&self, segment: &Candidate) -> bool {
         let share = self.core.shares(std::slice::from_ref(&segment.state))[0];
         let is_pending = self.core.keyspace.spaces().uncounted.load(Ordering::Relaxed) > 0;
-        // One with only tombstones may have to stay for long.
+        // A segment with only tombstones may have to stay for a long time.
         let has_values = |it: &Summary| it.records > 2 * it.tombstones;
         is_pending
             || segment.state.summary.is_some_and(|it| has_values(&it) && is_mostly_dead(&it, share))

@@ -18,7 +18,7 @@ use crate::log::remote_file::{
     RemoteFile, RemoteObject, RemoteStorage, is_unavailable, unavailable,
 };
 
-/// Bytes of one request.
+/// Maximum bytes of one request.
 const MAX_RANGE: u64 = 8 << 20;
 
 #[derive(Debug)]
@@ -89,7 +89,7 @@ impl LeasedObject {
         let session = client.session(is_cancelled);
         let outcome = match session.read(&object.to_string(), range, left) {
             Ok(bytes) => Ok(bytes),
-            // Only the right bucket can tell that an object is lost.
+            // An object counts as lost only if this is the right bucket.
             Err(error @ (BucketError::NotFound(_) | BucketError::Truncated(_))) => {
                 Err(match session.read_token(&epoch_name(object.owner, 1)) {
                     Ok(Some(_)) => Unreadable { offset, source: Error::other(error) }.into(),

@@ -137,7 +137,8 @@ impl Checkpointer {
         let core = &*self.core;
         let settled = Some(core.log.sequence()).filter(|_| core.log.undurable() == 0).unwrap_or(0);
         let (mark, used_s) = (core.log.mark(), core.time.now_s());
-        // With a lock held that whoever changes the table holds, too: it is not older than `mark`.
+        // Read under a lock that every writer of the table holds, so the table is not older than
+        // `mark`.
         let shard = core.keyspace.shards()[0].read();
         let spaces = core.keyspace.spaces().logged.lock().clone();
         drop(shard);

@@ -216,8 +216,9 @@ impl Merger {
         // While writes wait for space, only readers that keep up are spared.
         let recent = self.core.log.durable().saturating_sub(self.core.log.segments.size());
         let unread_from = holds.preferred.max(if is_blocked { recent } else { 0 });
-        // Parts of a base that is being written belong to no chain yet. Asked before the survey: a
-        // base that is complete between the two would have parts that neither of them knows of.
+        // Parts of a base that is being written belong to no chain yet. This is read before the
+        // segment statistics: in the other order, a base completed in between would have parts that
+        // neither covers.
         let folding_from = self.core.collections.objects().folding_from();
         let mut survey = Survey::take(&self.core, &self.retired);
         survey.record_bytes.clone_from(&self.record_bytes);

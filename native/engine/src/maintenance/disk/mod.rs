@@ -232,7 +232,7 @@ impl Disk {
             None => AMPLE,
         };
         let changed = self.core.image_space(self.core.collections.objects().heap.changed());
-        // All that was logged since the survey may be deltas.
+        // Everything logged since the segment statistics were taken may be deltas.
         let peak =
             state.peak.map_or(changed, |(peak, at)| peak + log.position().saturating_sub(at));
         Budget::of(Measurement {

@@ -413,7 +413,7 @@ impl Worker {
         let mut closing: Option<Instant> = None;
         for number in std::mem::take(&mut self.unsealed) {
             if self.shared.core.is_closed() {
-                // Whoever closes the store does not wait for many of them: they are sealed when it is open again.
+                // Closing does not wait for many segments: the rest are sealed at the next open.
                 if closing.get_or_insert_with(Instant::now).elapsed() > SEALING_AT_END {
                     self.unsealed.push(number);
                     continue;

@@ -95,7 +95,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
         let owner = options.dir.join(crate::format::names::OWNER_FILE);
         files.remove_if_there(&owner).map_err(OpenError::io("remove", &owner))?;
     }
-    // Now, because the segments may take all descriptors.
+    // Checked now, because the segments may take all descriptors.
     let is_backup = crate::log::extent::is_unopened_backup(&*files.io, &files.dir);
     let is_backup = is_backup.map_err(OpenError::io("read", &files.dir))?;
     let expected_end = completeness::verify_files(&files, options)?;
@@ -440,7 +440,7 @@ fn open_manifest(options: &Options, format: Format) -> Result<(Manifest, Format)
     if version < format as u32 {
         // The new manifest no longer says that this is a backup.
         crate::log::extent::verify_backup_files(io, dir)?;
-        // Older programs would take records of kinds that they do not know for a torn tail.
+        // Older releases would mistake records of unknown kinds for a torn tail.
         write_manifest(io, dir, &manifest, format).map_err(OpenError::io("upgrade", &path))?;
     }
     Ok((manifest, if version >= Format::V5 as u32 { Format::V5 } else { format }))

@@ -23,7 +23,7 @@ use crate::maintenance::checkpoint::{SectionReader, read_footer};
 /// The manifest and the list of segments are read whole, up to this length.
 const MAX_METADATA: u64 = 1 << 30;
 
-/// Why a file was not found intact.
+/// Why a file failed verification.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
     /// The file is corrupt.

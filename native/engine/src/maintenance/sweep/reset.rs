@@ -15,7 +15,7 @@ const TABLES_PER_HOLD: usize = 1 << 14;
 pub(super) fn follow_clock_back(core: &Core) {
     if core.pause_if_clock_is_behind() {
         let Some(has_removed) = remove_marked(core) else { return };
-        // After any other error, followers tell the reset from the time of the next frame.
+        // After any other error, followers infer the reset from the time of the next frame.
         if core.expiry.marks().log_reset(&core.log, has_removed) == Err(WriteError::Busy) {
             return;
         }

@@ -41,7 +41,7 @@ pub(crate) fn sweep_table(
     let follows = [follows(Change::Expired), follows(Change::Emptied)];
     let guard = epoch::pin();
     let mut removed = Ends::default();
-    // Logged before the first key goes: a reader that misses it has to wait for the mark.
+    // Logged before the first key is removed: a reader that misses the key must wait for the mark.
     let mark = LazyCell::new(|| core.expiry.marks().log(&core.log, now_ms, &guard));
     let Shard { spaces, live, view, damages, names, .. } = shard;
     let space = &mut spaces[number];

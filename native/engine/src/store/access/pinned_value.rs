@@ -53,7 +53,8 @@ impl<'e> Access<'e> {
                 (bytes, None)
             }
             None => {
-                // The next change of a value that is changed in place would copy it.
+                // A snapshot of a value that is updated in place would force its next update to
+                // copy it.
                 let is_plain =
                     |it: &Entry<'_>| !core.collections.codec().is_object(it.meta, it.value.len());
                 let snapshot = self.read(key, false, |entry| {

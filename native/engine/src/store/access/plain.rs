@@ -45,7 +45,7 @@ impl Locked<'_, '_> {
                 if len <= MAX_REWRITTEN {
                     return Err(WriteError::NoObject);
                 }
-                // Otherwise the next read would wait for what is in memory now.
+                // Otherwise the next read would have to load data that is in memory now.
                 let is_cheap =
                     len <= DECODED_AT_ONCE && !core.collections.codec().is_object(found.meta, len);
                 delta_len > 0 || is_cheap && core.collections.objects().has_room()

@@ -113,7 +113,8 @@ impl Locked<'_, '_> {
                 let len = u64::from(header.value_len);
                 let is_object =
                     core.collections.codec().is_object(found.meta, header.value_len as usize);
-                // One that stays its key's may be overwritten until it is handed to the committer.
+                // If the source key is kept, its record may be overwritten until it is handed to
+                // the committer.
                 let lasts = becomes == Source::Goes
                     || !is_in_log(address)
                     || address < core.log.submitted();

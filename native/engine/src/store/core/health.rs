@@ -27,12 +27,12 @@ impl Health {
         &self.notices
     }
 
-    /// Has the segment with this number looked through.
+    /// Schedules the segment with this number for inspection.
     pub(crate) fn suspect(&self, number: u64) {
         self.suspects.lock().entry(number).or_default();
     }
 
-    /// The same, even if it has been before.
+    /// Like `suspect`, even if the segment has been inspected before.
     pub(crate) fn confirm(&self, number: u64) {
         self.suspects.lock().insert(number, true);
     }

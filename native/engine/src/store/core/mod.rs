@@ -189,7 +189,7 @@ impl Core {
         Counters::add(&self.log.counters.damaged, 1);
     }
 
-    /// The number of the reserved key space: the first behind those of the caller.
+    /// The number of the reserved key space: the first after those of the caller.
     pub(crate) fn reserved_space(&self) -> u16 {
         self.keyspace.spaces().count - 2
     }

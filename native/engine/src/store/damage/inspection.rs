@@ -73,7 +73,7 @@ impl Inspection {
                 }
             }
         }
-        // What is not on disk yet would pass for unreadable.
+        // Records that are not on disk yet would appear unreadable.
         let unwritten = core.log.durable()..crate::format::address::MERGED;
         left.retain(|needed| !unwritten.contains(&needed.record));
         left.sort_unstable_by_key(|needed| std::cmp::Reverse(needed.record));

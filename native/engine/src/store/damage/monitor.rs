@@ -182,7 +182,7 @@ impl Attendant {
         if let Some(address) = unsettled {
             settle_one(core, ColdValue { shard: number as u16, space, hash, address, stamp: 0 });
         }
-        // A chain may have more than one record that cannot be read, or none that makes sense.
+        // A chain may have further unreadable records, or be malformed although all are readable.
         let shard = &mut *core.keyspace.shards()[number].write();
         let mut still = shard.damages.by_entry.values_mut().filter(|it| it.hash == hash);
         if let Some(still) = still.find(|it| (it.space, it.record) == (space, damage.record)) {

@@ -69,7 +69,7 @@ impl Core {
     /// calling thread, so it is for the engine's own threads.
     pub(crate) fn trim_objects(&self, bytes: u64) {
         loop {
-            // Others change both meanwhile.
+            // Other threads change both values meanwhile.
             let wanted = self.collections.objects().heap.used().saturating_add(bytes);
             let excess = wanted.saturating_sub(self.collections.objects().limit());
             if excess == 0 {

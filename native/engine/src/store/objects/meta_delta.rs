@@ -12,7 +12,7 @@ use crate::store::core::Core;
 
 impl Core {
     /// Logs a value's newest delta again if it changes only metadata and is the value's only record
-    /// that `is_leaving`. If that is not done, the caller goes on to have a new base written.
+    /// that `is_leaving`. Otherwise the caller has the base rewritten.
     pub(crate) fn move_meta_delta(&self, value: ColdValue, is_leaving: impl Fn(&[Member]) -> bool) {
         let shard = &mut *self.keyspace.shards()[usize::from(value.shard)].write();
         let Some((number, handle)) = place_of(shard, value) else { return };

@@ -209,7 +209,7 @@ impl Settling {
         self.table = copy.next;
         let of_slot = |slot: &Slot| Unsettled::of(self.shard as u16, id, *slot);
         let entries: Vec<Unsettled> = copy.slots.iter().filter_map(of_slot).collect();
-        // Whoever closes the store does not wait for the rest.
+        // Closing the store does not wait for the remaining chains.
         let open = |_: &&[Unsettled]| !core.is_closed();
         entries.chunks(BATCH).take_while(open).for_each(|batch| settle(core, batch));
         true

@@ -61,7 +61,8 @@ pub(super) fn collect(
         .lock()
         .get(id)
         .map(|it| (it.holders.clone(), it.clean_at));
-    // Holders are deleted last. Pages without any have lost them to damage, and may well be needed.
+    // Holders are deleted last. Pages without any have lost them to corruption, and may still be
+    // needed.
     let Some((holders, clean_at)) = known.filter(|(holders, _)| !holders.is_empty()) else {
         return Ok(());
     };

@@ -212,7 +212,7 @@ impl Core {
         let boost = self.residency.memory().cache_boost.load(Ordering::Relaxed);
         let shards = self.keyspace.shards().len() as u64;
         let part = (bytes / shards).max(LEAST_CHUNKS * self.residency.chunks().size() as u64);
-        // A command that met one larger boost may have set it meanwhile: then it stays.
+        // If a command has set a larger boost meanwhile, that one stays.
         let less = boost - boost.div_ceil(BOOST_DECAY);
         let _ = self.residency.memory().cache_boost.compare_exchange(
             boost,

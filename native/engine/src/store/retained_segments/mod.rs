@@ -16,7 +16,7 @@ use crate::format::record::u64_at;
 /// The key, in the reserved key space, of the list of segments.
 pub(crate) const KEY: &[u8] = b"log segments";
 
-/// The segments of the log that no leader has merged.
+/// The log segments that no leader has compacted.
 #[derive(Debug, Default)]
 pub(crate) struct Lasting {
     kept: RwLock<Kept>,
