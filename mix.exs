@@ -9,7 +9,7 @@ defmodule FerricStore.MixProject do
   # The product crates. Cargo.toml names each of them, so the package must contain them all. Cargo
   # also insists on the crate that their tests depend on.
   @crates ~w(archive bucket cluster commands config consensus engine load lua net nif rdb resp
-             s3 server testing/support tools values volumes)
+             runtime s3 server testing/support tools values volumes)
 
   # Serving HTTP needs the first two. The others have adapters in lib/ferricstore/adapters, which
   # check the version themselves: a requirement here would also bind applications that use the

@@ -12,14 +12,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use common::disk::{self, BLOCK, FramePlace};
-use common::model::{Model, Step, execute, value};
-use common::rng::Rng;
-use common::{config, first_seed, put, quiet, rounds, wait};
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Engine, OpenError, ReadError};
 use proptest::prelude::*;
+
+use common::disk::{self, BLOCK, FramePlace};
+use common::model::{Model, Step, execute, value};
+use common::rng::Rng;
+use common::{config, first_seed, put, quiet, rounds, wait};
 
 /// Records the size of the largest allocation.
 struct Meter(AtomicUsize);
@@ -422,7 +423,7 @@ fn bring_up_to_date(version: u8) {
     bytes[8..12].copy_from_slice(&crc.to_le_bytes());
     disk::replace(&io, &disk::manifest(), &bytes);
     // After a crash during the upgrade, the store has one version or the other.
-    let images = Arc::new(parking_lot::Mutex::new(Vec::new()));
+    let images = Arc::new(ferric_runtime::sync::Mutex::new(Vec::new()));
     let hook = Arc::clone(&images);
     io.on_call(Box::new(move |io, number| hook.lock().extend(io.crash_images(number, 3))));
     let expected = {

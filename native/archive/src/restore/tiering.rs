@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferric_engine::io::Io;
-use ferric_engine::{CloudTier, Lsn, Options, history};
+use ferric_engine::{CloudTier, Lsn, Options};
 
 use crate::Result;
 

@@ -2,7 +2,9 @@
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
+
+use ferric_runtime::{sim, time};
 
 /// A source of wall-clock and monotonic time.
 pub trait Clock: Send + Sync + 'static {
@@ -22,14 +24,17 @@ pub struct SystemClock;
 
 impl Clock for SystemClock {
     fn now_ms(&self) -> u64 {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+        u64::try_from(time::unix().as_millis()).unwrap_or(u64::MAX)
     }
 
     fn steady_ms(&self) -> u64 {
         static BEGAN: OnceLock<(Instant, u64)> = OnceLock::new();
-        let (began, at_ms) = BEGAN.get_or_init(|| (Instant::now(), self.now_ms()));
-        at_ms.saturating_add(began.elapsed().as_millis() as u64)
+        if sim::is_active() {
+            // The simulated wall clock is never set, and `BEGAN` belongs to the real one.
+            return self.now_ms();
+        }
+        let (began, at_ms) = BEGAN.get_or_init(|| (time::now(), self.now_ms()));
+        at_ms.saturating_add(time::since(*began).as_millis() as u64)
     }
 }
 

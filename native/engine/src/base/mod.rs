@@ -6,6 +6,5 @@ pub mod io;
 pub(crate) mod notices;
 pub(crate) mod platform;
 pub(crate) mod prefetch;
-pub(crate) mod random;
 pub(crate) mod sync;
 pub(crate) mod zeroed;

@@ -1,8 +1,9 @@
 //! Messages for operators.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::VecDeque;
 
-use parking_lot::Mutex;
+use ferric_runtime::random::HashSet;
+use ferric_runtime::sync::Mutex;
 
 /// Maximum queued messages. Further ones are dropped.
 const MOST: usize = 200;

@@ -2,8 +2,9 @@
 //! compiles that code against atomics that explore every interleaving.
 
 use std::sync::OnceLock;
-use std::thread::Thread;
 use std::time::Duration;
+
+use ferric_runtime::thread::{self, Thread};
 
 pub(crate) use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, Ordering, fence};
 
@@ -15,9 +16,9 @@ pub(crate) fn pause(round: u32) {
     match round {
         0..64 => std::hint::spin_loop(),
         // The other thread may not be running.
-        64..128 => std::thread::yield_now(),
+        64..128 => thread::yield_now(),
         // It may be copying half a gigabyte.
-        _ => std::thread::sleep(Duration::from_micros(50)),
+        _ => thread::sleep(Duration::from_micros(50)),
     }
 }
 
@@ -29,17 +30,17 @@ impl Sleeper {
     /// Registers the calling thread as the one that sleeps. Until then, `wake` does nothing.
     pub(crate) fn register(&self) {
         // Only one thread calls this.
-        let _ = self.0.set(std::thread::current());
+        let _ = self.0.set(thread::current());
     }
 
     /// Sleeps until woken, or spuriously. Returns at once if woken since the last sleep.
     pub(crate) fn sleep(&self) {
-        std::thread::park();
+        thread::park();
     }
 
     /// [`Sleeper::sleep`], but not longer than `most`.
     pub(crate) fn sleep_for(&self, most: Duration) {
-        std::thread::park_timeout(most);
+        thread::park_timeout(most);
     }
 
     /// Wakes the thread, now or from its next sleep.

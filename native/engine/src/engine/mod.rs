@@ -11,7 +11,7 @@ pub(crate) mod timeline;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::Lsn;
 use crate::base::io::LockGuard;

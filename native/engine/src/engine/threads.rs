@@ -2,9 +2,9 @@
 
 use std::io;
 use std::sync::{Arc, Weak};
-use std::thread::{Builder, JoinHandle};
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread::{Builder, JoinHandle};
 
 use crate::base::io::LockGuard;
 
@@ -48,7 +48,7 @@ impl Threads {
         name: &str,
         run: impl FnOnce() + Send + 'static,
     ) -> io::Result<()> {
-        let thread = Builder::new().name(name.into()).stack_size(STACK_BYTES).spawn(run)?;
+        let thread = Builder::named(name).stack_size(STACK_BYTES).spawn(run)?;
         let mut running = self.running.lock();
         running.retain(|thread| !thread.is_finished());
         running.push(thread);

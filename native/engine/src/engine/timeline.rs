@@ -3,10 +3,10 @@
 //! Backups omit the file, so every store that is opened from one gets a new timeline. A cluster
 //! node takes its timeline from its cluster, and has the file only for pins.
 
-use std::hash::{BuildHasher, RandomState};
 use std::io::{Error, ErrorKind, Result};
 
-use parking_lot::{Mutex, MutexGuard};
+use ferric_runtime::random::random_u64;
+use ferric_runtime::sync::{Mutex, MutexGuard};
 
 use crate::base::io::{OpenMode, is_full};
 use crate::engine::Engine;
@@ -139,8 +139,7 @@ impl History {
             it.is_shared == is_shared && of_cluster.is_none_or(|id| id == it.timeline)
         };
         let mut stored = found.clone().filter(is_current).unwrap_or_else(|| {
-            let random = || Timeline(RandomState::new().hash_one(files.log_id));
-            let timeline = of_cluster.unwrap_or_else(random);
+            let timeline = of_cluster.unwrap_or_else(|| Timeline(random_u64()));
             Stored { timeline, is_shared, pins: Vec::new(), lineage: Lineage::default() }
         });
         stored.pins.retain(|(name, _)| options.pins.iter().any(|pin| padded(pin.name) == *name));

@@ -15,9 +15,10 @@ use std::io::{ErrorKind, Result as IoResult};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::time;
 
 use crate::Lsn;
 use crate::base::io::{File, Io, LockGuard, OpenMode};
@@ -158,14 +159,14 @@ impl Backup {
     /// # Errors
     /// Describes the failure. The partial backup is removed as far as possible.
     pub(crate) fn run(mut self, awaited: Lsn) -> Result<BackupSummary, String> {
-        let started = Instant::now();
+        let started = time::now();
         self.prepare()?;
         if let Err(error) = self.fill(awaited) {
             self.discard();
             return Err(error);
         }
         self.summary.files = self.names.len() as u64;
-        self.summary.elapsed = started.elapsed();
+        self.summary.elapsed = time::since(started);
         self.summary.damaged_keys = self.core.damaged_keys();
         self.summary.corrupt_files = self.core.corruption().len() as u64;
         if !self.is_temporary {

@@ -1,6 +1,6 @@
 //! The table of key spaces, which holds the generation of each.
 
-use std::collections::HashSet;
+use ferric_runtime::random::HashSet;
 
 use crate::format::record::u32_at;
 

@@ -8,7 +8,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::time;
 
 use crate::format::error::WriteError;
 use crate::log::counters::Counters;
@@ -254,7 +255,7 @@ impl Admission {
         for tier in WAITING {
             let is_blocked = state.is_blocked(tier);
             let slot = &mut state.demands[tier as usize];
-            slot.take_if(|demand| !was_stalled && demand.asked_at.elapsed() > DEMAND_LIFETIME);
+            slot.take_if(|demand| !was_stalled && time::since(demand.asked_at) > DEMAND_LIFETIME);
             let Some(demand) = slot else { continue };
             if is_blocked && !grant.is_offloading {
                 let since_ms = *demand.blocked_since_ms.get_or_insert(grant.now_ms);
@@ -338,7 +339,7 @@ impl Admission {
 
 /// Remembers a write that was not admitted, unless a larger one is waiting.
 fn note_demand(slot: &mut Option<Demand>, len: u64, need: u64) -> Demand {
-    let asked_at = Instant::now();
+    let asked_at = time::now();
     let new =
         Demand { len, need, asked_at, blocked_since_ms: None, timed_out: false, verdict: None };
     let demand = slot.get_or_insert(new);

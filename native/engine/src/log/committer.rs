@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::{thread, time};
 
 use super::files::Source;
 use super::handover::Rest;
@@ -48,14 +49,14 @@ pub(crate) fn run(shared: &Mutex<Committer>) {
     let log = Arc::clone(&shared.lock().log);
     log.handover.begin();
     let _watch = FailOnPanic(Arc::clone(&log));
-    let mut last_sync = Instant::now();
+    let mut last_sync = time::now();
     loop {
         let is_waiting = !shared.lock().waiting.is_empty();
         let stopping = log.wait_for_work(is_waiting, last_sync);
         let mut committer = shared.lock();
         log.has_unwritten_frames.store(false, Ordering::SeqCst);
         committer.commit_or_fail();
-        last_sync = Instant::now();
+        last_sync = time::now();
         if stopping {
             committer.end();
         }
@@ -94,7 +95,7 @@ struct FailOnPanic(Arc<Log>);
 
 impl Drop for FailOnPanic {
     fn drop(&mut self) {
-        if std::thread::panicking() {
+        if thread::panicking() {
             self.0.fail(Failure("the thread that writes the log has panicked".into()));
         }
     }
@@ -141,11 +142,11 @@ impl Log {
     fn wait_for_work(&self, is_waiting: bool, last_sync: Instant) -> bool {
         let rest = || match self.durability {
             Durability::Quorum => None,
-            Durability::Async { interval } => Some(Rest::new(interval, last_sync.elapsed())),
+            Durability::Async { interval } => Some(Rest::new(interval, time::since(last_sync))),
         };
         if is_waiting {
             // New frames cannot be written either.
-            std::thread::park_timeout(RETRY);
+            thread::park_timeout(RETRY);
             return self.handover.is_stopping();
         }
         self.handover.wait(|| self.has_work(), rest)
@@ -153,7 +154,7 @@ impl Log {
 
     fn wait_for_stop(&self) {
         while !self.handover.is_stopping() {
-            std::thread::park_timeout(Duration::from_millis(100));
+            thread::park_timeout(Duration::from_millis(100));
         }
     }
 
@@ -261,15 +262,15 @@ impl Committer {
     /// Writes the remaining frames at shutdown. Does not wait for space, and only briefly for a
     /// descriptor.
     fn all_written(&mut self) -> Result<()> {
-        let since = Instant::now();
+        let since = time::now();
         while !self.waiting.is_empty() {
             if self.log.admission.is_stuck() {
                 return Err(ErrorKind::StorageFull.into());
             }
-            if since.elapsed() > LAST_WAIT {
+            if time::since(since) > LAST_WAIT {
                 return Err(Error::other("too many files are open"));
             }
-            std::thread::sleep(RETRY);
+            thread::sleep(RETRY);
             self.commit_all()?;
         }
         Ok(())

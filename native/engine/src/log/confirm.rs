@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use super::Log;
 use super::waiters::{Waiter, Waiters};

@@ -4,10 +4,11 @@ use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::{thread, time};
 use memmap2::MmapMut;
-use parking_lot::Mutex;
 
 use crate::Lsn;
 use crate::base::io::{File, Io, OpenFiles, OpenMode, is_full, write_in_pieces};
@@ -400,10 +401,10 @@ impl Files {
     /// for the log.
     pub(crate) fn remove_segments_urgently(&self, numbers: &[u64], is_urgent: bool) -> Result<()> {
         for &number in numbers {
-            let began = Instant::now();
+            let began = time::now();
             self.remove_if_there(&self.path_of(number))?;
-            if !is_urgent && began.elapsed() > SLOW_REMOVAL {
-                std::thread::sleep(AFTER_SLOW_REMOVAL);
+            if !is_urgent && time::since(began) > SLOW_REMOVAL {
+                thread::sleep(AFTER_SLOW_REMOVAL);
             }
         }
         self.sync_dir(&self.dir)

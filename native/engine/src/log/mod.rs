@@ -39,7 +39,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crossbeam_epoch::Guard;
-use parking_lot::{Mutex, MutexGuard};
+use ferric_runtime::channel::recv_timeout;
+use ferric_runtime::sync::{Mutex, MutexGuard};
 
 use crate::log::replication::Agreement;
 use admission::Admission;
@@ -586,7 +587,7 @@ impl Log {
         let (sender, receiver) = channel();
         let waiter = Box::new(move |outcome: Result<Lsn, _>| drop(sender.send(outcome.map(drop))));
         if self.wait_durable(lsn, waiter).is_none() {
-            while receiver.recv_timeout(ROOM_PATIENCE) == Err(RecvTimeoutError::Timeout) {
+            while recv_timeout(&receiver, ROOM_PATIENCE) == Err(RecvTimeoutError::Timeout) {
                 if self.admission.is_stuck() {
                     return Err(space::NO_SPACE.into());
                 }

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::time;
 use memmap2::MmapRaw;
-use parking_lot::Mutex;
 
 use super::Buffer;
 
@@ -36,7 +37,7 @@ impl BufferPool {
     /// The system has no memory or no address space left.
     pub(super) fn take(self: &Arc<Self>, len: usize) -> std::io::Result<Buffer> {
         let mut state = self.0.lock();
-        state.last_request = Some(Instant::now());
+        state.last_request = Some(time::now());
         let idle = state.idle.pop_if(|map| map.len() == len);
         drop(state);
         let buffer = idle.map_or_else(|| Buffer::new(len), |map| Ok(Buffer::of(map)))?;
@@ -72,7 +73,7 @@ mod tests {
 
     #[test]
     fn buffers_are_reused_within_the_budget_while_they_are_needed() {
-        let (pool, now) = (Arc::new(BufferPool::default()), Instant::now());
+        let (pool, now) = (Arc::new(BufferPool::default()), time::now());
         let take = || pool.take(SIZE as usize).expect("memory");
         let buffers: Vec<Buffer> = (0..5).map(|_| take()).collect();
         assert_eq!(pool.trim(u64::MAX, SIZE, now), 0);
@@ -81,7 +82,7 @@ mod tests {
         let reused = take();
         assert_eq!(pool.trim(u64::MAX, SIZE, now), (MAX_IDLE - 1) * SIZE);
         assert_eq!(pool.trim(BUDGET_PART * SIZE, SIZE, now), SIZE);
-        let later = Instant::now() + IDLE_TIMEOUT;
+        let later = time::now() + IDLE_TIMEOUT;
         assert_eq!(pool.trim(u64::MAX, SIZE, later), 0);
         drop(reused);
         assert_eq!(pool.trim(u64::MAX, SIZE, now), 0);

@@ -9,8 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use ferric_runtime::random::random_u64;
+use ferric_runtime::time;
+
 use crate::base::io::{File, read_only_file};
-use crate::base::random::random_u64;
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{Hint, HintBlocks};
 use crate::format::record::segment_header::SegmentHeader;
@@ -235,7 +237,7 @@ impl RemoteFile {
     pub(crate) fn download_remains(&self) -> Result<Vec<u8>> {
         let (len, mut bytes) = (self.object_len(), Vec::new());
         for start in (0..len).step_by(REMAINS_BYTES as usize) {
-            match self.download(start..len.min(start + REMAINS_BYTES), Instant::now(), &|| false) {
+            match self.download(start..len.min(start + REMAINS_BYTES), time::now(), &|| false) {
                 Err(error) if crate::base::io::is_loss(&error) => break,
                 piece => bytes.extend(piece?),
             }
@@ -294,7 +296,7 @@ impl File for RemoteFile {
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> Result<()> {
         self.read_with(buf, offset, |part, from| {
             let range = from..from + part.len() as u64;
-            part.copy_from_slice(&self.download(range, Instant::now(), &|| false)?);
+            part.copy_from_slice(&self.download(range, time::now(), &|| false)?);
             Ok(())
         })
     }

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::time;
 
 use crate::base::io::{
     BatchReader, File, Io, LockGuard, OpenMode, Unreadable, Volume, is_loss, read_only_file,
@@ -83,7 +83,7 @@ impl WholeFile {
         downloaded.truncate(KEPT_OBJECTS - 1);
         let bytes = match self.has_gaps {
             true => remote.download_remains(),
-            false => remote.download(0..remote.object_len(), Instant::now(), &|| false),
+            false => remote.download(0..remote.object_len(), time::now(), &|| false),
         };
         let bytes = bytes.map_err(with_remedy);
         let bytes = Arc::new(bytes.map_err(|error| copy_of(self.failure.get_or_init(|| error)))?);

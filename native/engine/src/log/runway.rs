@@ -8,7 +8,7 @@
 //!
 //! It ends at a segment boundary, so only a writer that begins a new segment checks it.
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 struct State {
     /// The runway begins at this address.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, Ordering};
 
 use crossbeam_epoch::{self as epoch, Atomic, Guard, Owned};
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use super::buffer::{Buffer, page_size};
 use crate::base::deferred_free::Trash;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use super::{Log, Tail, Tier};
 use crate::Lsn;

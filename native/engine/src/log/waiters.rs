@@ -1,6 +1,6 @@
 //! Callbacks that wait for a log position.
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::Lsn;
 use crate::format::error::Failure;

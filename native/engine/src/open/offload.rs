@@ -7,6 +7,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use ferric_runtime::channel::recv;
+use ferric_runtime::thread;
+
 use crate::base::clock::Clock;
 use crate::engine::Engine;
 use crate::features::cloud::{Cloud, Placement};
@@ -79,7 +82,7 @@ fn settle(
         // lack of space, the uploads will free some.
         let (sender, done) = mpsc::channel();
         engine.checkpoint(Box::new(move |outcome| drop(sender.send(outcome))));
-        drop(done.recv());
+        drop(recv(&done));
         let (mut now, mut usable_ms) = (placement(), core.time.steady_ms());
         if now.excess == 0 || now.local >= before && !is_working(&now) && cloud.can_upload() {
             return Ok(now.local);
@@ -98,7 +101,7 @@ fn settle(
                     cause.unwrap_or_default()
                 ));
             }
-            std::thread::sleep(POLL_INTERVAL);
+            thread::sleep(POLL_INTERVAL);
             now = placement();
         }
     }

@@ -2,7 +2,7 @@
 
 use std::io::Result;
 
-use parking_lot::MutexGuard;
+use ferric_runtime::sync::MutexGuard;
 
 use crate::format::address::is_in_log;
 use crate::format::record::segments_file::SegmentsFile;

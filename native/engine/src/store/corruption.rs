@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use parking_lot::{Condvar, Mutex};
+use ferric_runtime::sync::{Condvar, Mutex};
 
 use crate::Lsn;
 use crate::format::error::Corruption;

@@ -1,10 +1,10 @@
 //! The files that snapshots keep open, so that the disk budget can take them away.
 
-use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
+use ferric_runtime::random::HashSet;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::io::File;
 use crate::log::Files;

@@ -4,13 +4,14 @@
 //! uploads. No call here is made for a read or write that memory serves.
 
 use std::any::Any;
-use std::collections::HashMap;
 use std::io::Result;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::time;
 
 use crate::base::notices::Notice;
 use crate::keyspace::chains::Chain;
@@ -117,20 +118,20 @@ impl Remote {
             // A command whose entry is lost asks once more.
             failures.clear();
         }
-        failures.insert((address, for_name), Instant::now());
+        failures.insert((address, for_name), time::now());
         self.has_failures.store(true, Ordering::Release);
     }
 
     pub(crate) fn forget_failures(&self) {
         let mut failures = self.failures.lock();
-        *failures = HashMap::new();
+        *failures = HashMap::default();
         self.has_failures.store(false, Ordering::Release);
     }
 
     /// Whether downloading this part of the record at `address` has just failed.
     #[inline]
     pub(crate) fn is_unavailable(&self, address: u64, part: Part) -> bool {
-        let is_recent = |at: &Instant| at.elapsed() < FAILURE_MEMORY;
+        let is_recent = |at: &Instant| time::since(*at) < FAILURE_MEMORY;
         self.has_failures.load(Ordering::Acquire)
             && self.failures.lock().get(&(address, part == Part::Name)).is_some_and(is_recent)
     }

@@ -7,7 +7,7 @@
 
 use std::sync::atomic::Ordering;
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::Lsn;
 use crate::log::Log;

@@ -1,5 +1,7 @@
 //! Checks that multi-record values are complete, and copies them.
 
+use ferric_runtime::channel::recv;
+
 use super::layout::Layout;
 use super::report::{CheckReport, Meaning};
 use crate::format::address::{ChainPlace, is_in_log};
@@ -263,6 +265,6 @@ pub(super) fn wait_for_room(core: &Core) {
     }));
     if waiter.is_none() {
         // The waiter is always called. If it were dropped, `recv` would return an error.
-        let _ = receiver.recv();
+        let _ = recv(&receiver);
     }
 }

@@ -1,8 +1,9 @@
 //! Verifies that checkpoints are complete, and that their entries point into existing segments.
 
-use std::collections::HashSet;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+
+use ferric_runtime::random::HashSet;
 
 use super::layout::Layout;
 use super::report::{CheckReport, Meaning};

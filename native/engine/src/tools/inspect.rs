@@ -1,12 +1,12 @@
 //! Reads all of a store and verifies it.
 
-use std::collections::hash_map::{Entry, HashMap};
-use std::collections::{BTreeSet, HashSet};
-use std::hash::{BuildHasher, Hasher};
+use std::collections::BTreeSet;
+use std::collections::hash_map::Entry;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use ferric_runtime::random::{HashMap, HashSet, random_u64};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::chains;
@@ -69,14 +69,14 @@ pub(super) fn inspect(
     let layout = Layout::take(io, dir, &mut report)?;
     let mut inspector = Inspector {
         report,
-        seed: std::collections::hash_map::RandomState::new().build_hasher().finish(),
-        keys: Some(HashMap::new()),
+        seed: random_u64(),
+        keys: Some(HashMap::default()),
         most_keys: memory / COUNTED_KEY,
         key_records: 0,
         log_end: 0,
         table: None,
         spaces: BTreeSet::new(),
-        pages: HashSet::new(),
+        pages: HashSet::default(),
         runs: Vec::new(),
     };
     if let Some(layout) = &layout {

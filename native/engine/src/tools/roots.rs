@@ -1,6 +1,6 @@
 //! Salvages values that have pages. The new store gets exactly the pages that these values name.
 
-use std::collections::HashSet;
+use ferric_runtime::random::HashSet;
 
 use super::inspect::Inspection;
 use crate::format::segment_reader::key_hash;

@@ -4,11 +4,13 @@
 //! store is read several times, each time for one range of key hashes. A collection with a corrupt
 //! change is kept as it was before that change.
 
-use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
+
+use ferric_runtime::channel::recv;
+use ferric_runtime::random::{HashMap, HashSet};
 
 use super::chains::{self, Remains};
 use super::inspect::{Inspection, inspect};
@@ -116,7 +118,7 @@ fn copy(
         meter,
         report,
         codec: &*settings.codec,
-        needed_pages: HashSet::new(),
+        needed_pages: HashSet::default(),
     };
     let copied = copier.run(settings.memory);
     let closed = engine.close().map_err(|error| OpenError::Config(error.to_string()));
@@ -308,7 +310,7 @@ impl Copier<'_, '_> {
     fn write_all(&mut self, mut entries: Vec<Entry>) -> Result<HashMap<u128, Broken>, OpenError> {
         entries.sort_unstable_by_key(|entry| entry.place);
         self.meter.begin("writing keys", entries.len() as u64);
-        let (mut done, mut broken) = (0, HashMap::new());
+        let (mut done, mut broken) = (0, HashMap::default());
         for part in entries.chunk_by(|a, b| a.segment() == b.segment()) {
             let mut reader = reader(self.layout, part[0].segment(), self.inspection.seed);
             for entry in part {
@@ -491,7 +493,7 @@ fn put(
                     }),
                 );
                 // The waiter is always called. If it were dropped, `recv` would return an error.
-                let _ = receiver.recv();
+                let _ = recv(&receiver);
             }
             Err(WriteError::Busy) => {
                 drop(access);

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use ferric_engine::io::sim::SimIo;
+use ferric_runtime::sync::{Condvar, Mutex};
 use ferric_test_support::TIMEOUT;
-use parking_lot::{Condvar, Mutex};
 
 /// While the gate is closed, every call that would change the disk waits.
 pub struct Gate {

@@ -12,8 +12,8 @@ pub mod watch;
 
 use std::sync::Arc;
 use std::sync::mpsc::channel;
-use std::time::{Duration, Instant};
 
+use ferric_runtime::thread;
 use ferric_test_support::{Receive, wait_until};
 pub use ferric_test_support::{TempDir, eventually, first_seed, rounds};
 use proptest::test_runner::{Config as ProptestConfig, FileFailurePersistence};
@@ -181,7 +181,7 @@ pub fn wait_room(engine: &Engine) {
         let _ = sender.send(());
     });
     match engine.wait_room(waiter) {
-        Some(_) => std::thread::yield_now(),
+        Some(_) => thread::yield_now(),
         None => receiver.receive("space in the log"),
     }
 }

@@ -6,8 +6,8 @@ use std::sync::mpsc::channel;
 
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Engine, Options};
+use ferric_runtime::sync::Mutex;
 use ferric_test_support::Receive;
-use parking_lot::Mutex;
 
 use super::chains::Lists as Model;
 use super::list::Lists;

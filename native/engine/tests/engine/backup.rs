@@ -8,17 +8,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
 
-use crate::common::TempDir;
-use crate::common::gate::Gate;
-use crate::common::model::{Model, execute, random_step, value};
-use crate::common::rng::Rng;
-use crate::common::{dump, first_seed, get, options, put, quiet, rounds, wait, wait_room};
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::io::{Io, OpenMode, PosixIo};
 use ferric_engine::tools::{Settings, check, salvage};
 use ferric_engine::{BackupSummary, Engine, Options, WriteError};
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 use ferric_test_support::{Receive, wait_until};
-use parking_lot::Mutex;
+
+use crate::common::gate::Gate;
+use crate::common::model::{Model, execute, random_step, value};
+use crate::common::rng::Rng;
+use crate::common::{TempDir, dump, first_seed, get, options, put, quiet, rounds, wait, wait_room};
 
 fn backup(engine: &Engine, path: &Path) -> Result<BackupSummary, String> {
     let (sender, receiver) = channel();
@@ -91,7 +92,7 @@ fn a_backup_under_load_is_the_state_at_one_moment_after_its_begin() {
         let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
         let history = History::begin();
         let writer = (Arc::clone(&engine), Arc::clone(&history));
-        let writer = std::thread::spawn(move || writer.1.run(&writer.0, seed, 600));
+        let writer = thread::spawn(move || writer.1.run(&writer.0, seed, 600));
         for number in 0..8 {
             // Checkpoints come and go meanwhile.
             engine.checkpoint(Box::new(|outcome| outcome.expect("checkpoint")));
@@ -153,7 +154,7 @@ fn one_backup_at_a_time_and_closing_ends_it() {
     gate.await_arrival();
     assert_eq!(backup(&engine, Path::new("/two")), Err("a backup is already in progress".into()));
     let closing = Arc::clone(&engine);
-    let closing = std::thread::spawn(move || closing.close());
+    let closing = thread::spawn(move || closing.close());
     wait_until!(!engine.put_is_accepted());
     gate.open();
     closing.join().expect("thread").expect("close");

@@ -6,15 +6,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::common::disk;
-use crate::common::model::{Model, Step, execute, random_step, value};
-use crate::common::rng::Rng;
-use crate::common::{dump, first_seed, get, key, options, put, quiet, rounds, wait, write};
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::{Access, Engine, OpenError, Options, ReadError};
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 use ferric_test_support::{Deadline, Receive};
-use parking_lot::Mutex;
+
+use crate::common::model::{Model, Step, execute, random_step, value};
+use crate::common::rng::Rng;
+use crate::common::{disk, dump, first_seed, get, key, options, put, quiet, rounds, wait, write};
 
 fn open(io: &SimIo) -> Arc<Engine> {
     Engine::open(quiet(Arc::new(io.clone()))).expect("open")
@@ -535,7 +536,7 @@ fn checkpoints_taken_while_writing_lose_nothing() {
     let writers: Vec<_> = (0..2u64)
         .map(|writer| {
             let (engine, stop) = (Arc::clone(&engine), Arc::clone(&stop));
-            std::thread::spawn(move || churn(&engine, writer, &stop))
+            thread::spawn(move || churn(&engine, writer, &stop))
         })
         .collect();
     for _ in 0..6 {

@@ -7,11 +7,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel, sync_channel};
 use std::time::Duration;
 
-use crate::common::model::value;
-use crate::common::{dump, options, put, quiet, wait};
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::{Engine, Options, WriteError};
+use ferric_runtime::channel::recv;
+use ferric_runtime::thread;
 use ferric_test_support::{Receive, wait_until};
+
+use crate::common::model::value;
+use crate::common::{dump, options, put, quiet, wait};
 
 const KEYS: u64 = 300;
 
@@ -41,7 +44,7 @@ fn hold(io: &SimIo, nth: u64, fault: Option<Fault>, work: impl FnOnce(Sender<()>
         calls += 1;
         if calls == nth && arrived.send(()).is_ok() {
             // Dropping the sender releases the call.
-            let _ = released.recv();
+            let _ = recv(&released);
             fault.into_iter().for_each(|fault| io.fail_at(number, fault));
         }
     }));
@@ -54,7 +57,7 @@ fn hold(io: &SimIo, nth: u64, fault: Option<Fault>, work: impl FnOnce(Sender<()>
 /// returns when the store is closed.
 fn close_meanwhile(engine: &Arc<Engine>, release: Sender<()>) {
     let (closed, closing) = (sync_channel(1), Arc::clone(engine));
-    let thread = std::thread::spawn(move || closed.0.send(closing.close()).expect("awaited"));
+    let thread = thread::spawn(move || closed.0.send(closing.close()).expect("awaited"));
     wait_until!(put(engine, b"until closed", b"") == Err(WriteError::Closed));
     drop(release);
     closed.1.receive("the store to close").expect("nothing has failed for good");
@@ -121,7 +124,7 @@ fn a_store_with_many_segments_to_seal_does_not_seal_them_all_before_it_closes() 
     let counted = Arc::clone(&writes);
     io.on_call(Box::new(move |_, _| {
         counted.fetch_add(1, Ordering::Relaxed);
-        std::thread::sleep(Duration::from_millis(50));
+        thread::sleep(Duration::from_millis(50));
     }));
     engine.close().expect("close");
     io.on_call(Box::new(|_, _| {}));
@@ -150,7 +153,7 @@ fn a_store_that_has_just_been_opened_closes_at_once() {
         }
         let options = || options(Arc::new(io.clone()));
         let engine = Engine::open(options()).expect("open");
-        std::thread::sleep(Duration::from_micros(round * 200));
+        thread::sleep(Duration::from_micros(round * 200));
         engine.close().expect("close");
         assert!(read_again(options()) == expected, "{round}");
     }

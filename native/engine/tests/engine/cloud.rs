@@ -17,8 +17,8 @@ use ferric_engine::{
     Access, Clock, CloudOptions, CloudStats, CloudTier, Engine, ManualClock, Meta, OpenError,
     Options, ReadError, WriteError,
 };
+use ferric_runtime::sync::RwLock;
 use ferric_test_support::Receive;
-use parking_lot::RwLock;
 
 use crate::common::chains::{self, Step};
 use crate::common::list::Lists;
@@ -367,7 +367,7 @@ fn a_bucket_that_hangs_delays_neither_local_reads_nor_closing() {
     assert!(names(&engine).iter().eq(model.keys()), "these are read from the disk");
     assert!(ended.try_recv().is_err());
     engine.close().expect("close");
-    assert_eq!(ended.iter().take(model.len()).count(), model.len());
+    (0..model.len()).for_each(|_| ended.receive("the end of a read"));
 
     let engine = open(Duration::from_millis(20));
     assert_eq!(read(&engine, &name(1)), Err(ReadError::Unavailable));

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use ferric_engine::io::sim::{Fault, SimIo};
+use ferric_engine::{Access, Engine, Meta};
+use ferric_runtime::thread;
+use ferric_test_support::Deadline;
+
 use crate::common::disk::{bytes, segments};
 use crate::common::model::value;
 use crate::common::{NOW, eventually, get, key, put, quiet, run, wait};
-use ferric_engine::io::sim::{Fault, SimIo};
-use ferric_engine::{Access, Engine, Meta};
-use ferric_test_support::Deadline;
 
 const WRITERS: u64 = 4;
 const EACH: u64 = 150;
@@ -30,7 +32,7 @@ fn put_quietly(engine: &Engine, name: &[u8], value: &[u8]) -> u64 {
 fn what_writers_have_synced_themselves_survives_a_power_cut() {
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         for writer in 0..WRITERS {
             let engine = &engine;
             scope.spawn(move || {

@@ -3,15 +3,16 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
+
+use ferric_engine::io::sim::SimIo;
+use ferric_engine::{Access, Durability, Engine, Key, Options, ReadError, WriteError};
+use ferric_runtime::thread::{self, JoinHandle};
+use ferric_test_support::{wait_for, wait_until};
 
 use crate::common::backend::disk;
 use crate::common::rng::Rng;
 use crate::common::{NOW, get_at, key, options, put, quiet, run, wait, wait_room, write};
-use ferric_engine::io::sim::SimIo;
-use ferric_engine::{Access, Durability, Engine, Key, Options, ReadError, WriteError};
-use ferric_test_support::{wait_for, wait_until};
 
 /// Threads that run until they are stopped.
 struct Crew {

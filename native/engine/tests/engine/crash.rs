@@ -9,13 +9,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use ferric_engine::io::sim::SimIo;
+use ferric_engine::{Durability, Engine, Options};
+use ferric_runtime::sync::Mutex;
+use ferric_test_support::Receive;
+
 use crate::common::model::{Model, execute, random_step};
 use crate::common::rng::Rng;
 use crate::common::{first_seed, options, quiet, rounds, wait};
-use ferric_engine::io::sim::SimIo;
-use ferric_engine::{Durability, Engine, Options};
-use ferric_test_support::Receive;
-use parking_lot::Mutex;
 
 /// Images taken per I/O call; one in `THOROUGH_ONE_IN` is examined thoroughly. The two are coprime,
 /// because the kinds of images come in a fixed order and each must be covered. Nearly all of the

@@ -13,6 +13,7 @@ use std::time::Duration;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::{Access, Clock, Engine, Key, ManualClock, Meta, Op, Options, WriteError};
+use ferric_runtime::channel::recv;
 use ferric_test_support::{Deadline, Receive};
 
 use crate::common::chains::{self, Change, Lists, Step};
@@ -487,7 +488,7 @@ fn hints_that_are_due_when_the_disk_fills_leave_the_reserve() {
     store.await_reserve();
     // The thread that writes hints stays in this callback while the log grows.
     let ((arrive, arrived), (resume, resumed)) = (channel(), channel::<()>());
-    store.engine.checkpoint(Box::new(move |_| _ = (arrive.send(()), resumed.recv())));
+    store.engine.checkpoint(Box::new(move |_| _ = (arrive.send(()), recv(&resumed))));
     arrived.receive("the checkpoint");
     store.grow_to(SMALL);
     store.take_free_space();

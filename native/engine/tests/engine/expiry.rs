@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::common::{NOW, key, options};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Engine, ManualClock, Meta};
+use ferric_runtime::thread;
 use ferric_test_support::Deadline;
+
+use crate::common::{NOW, key, options};
 
 fn put(engine: &Engine, n: u32, expiry_ms: u64) {
     let deadline = Deadline::start();
@@ -40,7 +42,7 @@ fn many_keys_of_one_second_go_while_others_are_read() {
     (0..KEYS).for_each(|n| put(&engine, n, NOW + 10_000));
     put(&engine, KEYS, 0);
     let (done, reads) = (AtomicBool::new(false), AtomicU64::new(0));
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         scope.spawn(|| {
             while !done.load(Ordering::Relaxed) {
                 let mut access = engine.enter(NOW);

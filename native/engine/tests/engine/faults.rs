@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
+use ferric_engine::io::sim::{Fault, SimIo};
+use ferric_engine::{CloseError, Engine, OpenError, WriteError};
+use ferric_test_support::{Receive, wait_until};
+
 use crate::common::model::{Model, SPACES, Step, execute, execute_at, random_step, value};
 use crate::common::rng::Rng;
 use crate::common::{NOW, first_seed, get, put, quiet, rounds, wait};
-use ferric_engine::io::sim::{Fault, SimIo};
-use ferric_engine::{CloseError, Engine, OpenError, WriteError};
-use ferric_test_support::wait_until;
 
 const FAULTS: [Fault; 4] = [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault::FailedSync];
 /// More calls than any workload here makes.
@@ -355,7 +356,8 @@ fn everybody_who_waits_is_told_once() {
     }
     io.fail_from(1, Fault::Eio);
     gate.open();
-    let told: Vec<bool> = receiver.iter().take(expected).collect();
+    let told: Vec<bool> =
+        (0..expected).map(|_| receiver.receive("the outcome of a write")).collect();
     assert!(told.into_iter().all(|failed| failed));
     assert!(receiver.try_recv().is_err());
     let waiter = Box::new(|_: Result<u64, _>| panic!("not called"));

@@ -9,14 +9,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
 
-use crate::common::model::{Model, Step, execute, execute_at, random_step, value};
-use crate::common::rng::Rng;
-use crate::common::{NOW, eventually, first_seed, get, key, put, quiet, rounds, wait, write};
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::{Engine, ManualClock, Meta, Options};
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 use ferric_test_support::Receive;
-use parking_lot::Mutex;
+
+use crate::common::model::{Model, Step, execute, execute_at, random_step, value};
+use crate::common::rng::Rng;
+use crate::common::{NOW, eventually, first_seed, get, key, put, quiet, rounds, wait, write};
 
 fn options_on(io: &SimIo) -> Options {
     let mut options = quiet(Arc::new(io.clone()));
@@ -244,7 +246,7 @@ fn closing_does_not_wait_for_a_slow_merge() {
     let (sender, receiver) = channel();
     engine.merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
     eventually("compaction begins", || engine.stats().merge_state == "running");
-    let closing = std::thread::spawn(move || close(&engine));
+    let closing = thread::spawn(move || close(&engine));
     eventually("it closes, though the rest would take days", || closing.is_finished());
     closing.join().expect("closed");
     assert!(receiver.receive("the compaction").is_err());

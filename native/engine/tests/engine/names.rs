@@ -6,16 +6,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use crate::common::disk::{bytes, records, segments};
-use crate::common::model::value;
-use crate::common::{NOW, get, key, put, quiet, run, wait, wait_room, write};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{
     Access, Change, Changed, Compression, Durability, Engine, ManualClock, Meta, Missing, Observer,
     Options, ReadError, Stats, WriteError,
 };
+use ferric_runtime::channel::recv;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 use ferric_test_support::{Receive, wait_until};
-use parking_lot::Mutex;
+
+use crate::common::disk::{bytes, records, segments};
+use crate::common::model::value;
+use crate::common::{NOW, get, key, put, quiet, run, wait, wait_room, write};
 
 /// Memory for the segment that is being written, and little more.
 const BUDGET: u64 = (4 << 20) + (64 << 10) + (256 << 10);
@@ -273,10 +276,10 @@ fn a_transaction_that_waits_for_the_disk_stays_isolated() {
     // This waiter stalls the fetch thread.
     let (resume, stalled) = mpsc::channel::<()>();
     let (stands, standing) = mpsc::channel();
-    engine.fetch(Missing::default(), Box::new(move || _ = (stands.send(()), stalled.recv())));
+    engine.fetch(Missing::default(), Box::new(move || _ = (stands.send(()), recv(&stalled))));
     standing.receive("the fetcher to stall");
     let (begun, has_begun) = mpsc::channel();
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         scope.spawn(|| {
             let mut access = engine.enter(NOW);
             access.set_blocking(true);

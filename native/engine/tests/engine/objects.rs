@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::common::await_state;
-use crate::common::gate::Gate;
-use crate::common::list::{KIND, List, Lists, PACKED, delta, strings};
-use crate::common::{NOW, key, quiet, run, wait, wait_room};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Access, Engine, ManualClock, Meta, Op, Options, ReadError, WriteError};
+use ferric_runtime::thread;
 use ferric_test_support::Deadline;
+
+use crate::common::gate::Gate;
+use crate::common::list::{KIND, List, Lists, PACKED, delta, strings};
+use crate::common::{NOW, await_state, key, quiet, run, wait, wait_room};
 
 /// Memory for one segment being written, and a few objects.
 const BUDGET: u64 = (4 << 20) + (512 << 10);
@@ -398,7 +399,7 @@ fn readers_and_writers_together_see_whole_changes() {
         put(&engine, &name(n), &list(n / 2, 40, 400));
     }
     let (done, reads) = (AtomicBool::new(false), AtomicU64::new(0));
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         let (engine, done, reads) = (&engine, &done, &reads);
         for writer in 0..2 {
             scope.spawn(move || {

@@ -1,13 +1,15 @@
 //! Lock waits time out, and a stalled reader blocks no other thread.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use ferric_engine::io::sim::SimIo;
+use ferric_engine::{Engine, Options, ReadError};
+use ferric_runtime::{thread, time};
+use ferric_test_support::{Receive, wait_until};
 
 use crate::common::backend::disk;
 use crate::common::{NOW, key, open, put, quiet, wait, wait_room};
-use ferric_engine::io::sim::SimIo;
-use ferric_engine::{Engine, Options, ReadError};
-use ferric_test_support::{Receive, wait_until};
 
 #[test]
 fn a_busy_shard_turns_the_impatient_away_and_keeps_the_patient_waiting() {
@@ -16,7 +18,7 @@ fn a_busy_shard_turns_the_impatient_away_and_keeps_the_patient_waiting() {
     let (let_go, hold) = std::sync::mpsc::channel::<()>();
     let holder = {
         let engine = Arc::clone(&engine);
-        std::thread::spawn(move || {
+        thread::spawn(move || {
             let mut access = engine.enter(1_000_000);
             let key = key(&engine, &access, 0, b"k");
             let _locked = access.lock(&key);
@@ -62,7 +64,7 @@ fn a_kept_shard_is_free_once_its_keeper_wants_another_one_or_lets_go() {
             access.set_patience(Duration::from_millis(ms));
             access.acquire(&one).is_ok()
         };
-        std::thread::scope(|scope| scope.spawn(find_out).join().expect("no panic"))
+        thread::scope(|scope| scope.spawn(find_out).join().expect("no panic"))
     };
     // The engine's own threads hold the lock occasionally.
     let is_free = || is_free_within(20_000);
@@ -103,7 +105,7 @@ fn a_look_waits_for_a_busy_shard_within_its_patience() {
     let cold = 0u32.to_le_bytes();
     let mut others = (1..50u32).map(u32::to_le_bytes);
     let other = others.find(|other| shard(other) == shard(&cold)).expect("there are few shards");
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         let (held, is_held) = std::sync::mpsc::channel();
         let (let_go, may_let_go) = std::sync::mpsc::channel::<()>();
         let holder = engine.clone();
@@ -113,18 +115,18 @@ fn a_look_waits_for_a_busy_shard_within_its_patience() {
             let _locked = access.lock(&key);
             held.send(()).expect("the test waits");
             may_let_go.receive("the signal to unlock");
-            std::thread::sleep(Duration::from_millis(20));
+            thread::sleep(Duration::from_millis(20));
         });
         is_held.receive("the lock to be held");
         let mut impatient = engine.enter(NOW);
         impatient.set_patience(Duration::from_millis(100));
         let keys = [&cold, &other].map(|bytes| key(&engine, &impatient, 0, bytes));
-        let began = Instant::now();
+        let began = time::now();
         // A timeout for each key, instead of one for all, would add up to over a quarter of an
         // hour.
         for n in 0..10_000 {
             impatient.look(&keys[n % 2]);
-            assert!(began.elapsed() < Duration::from_secs(120), "one timeout covers all keys");
+            assert!(time::since(began) < Duration::from_secs(120), "one timeout covers all keys");
         }
         assert!(impatient.take_missing().is_empty());
         let_go.send(()).expect("the holder waits");

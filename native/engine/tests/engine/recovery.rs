@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::common::disk;
-use crate::common::model::value;
-use crate::common::{NOW, dump, get, put, quiet, wait, write};
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::{Clock, Engine, OpenError};
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
+
+use crate::common::model::value;
+use crate::common::{NOW, disk, dump, get, put, quiet, wait, write};
 
 fn open(io: &SimIo) -> Arc<Engine> {
     Engine::open(quiet(Arc::new(io.clone()))).expect("open")

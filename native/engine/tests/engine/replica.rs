@@ -10,8 +10,10 @@ use std::time::Duration;
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::replica::{Agreement, FrameAt, Identity, LogEnd, ReceiveError};
 use ferric_engine::{Engine, Op, Options, SOURCE_KEY, WriteError};
+use ferric_runtime::channel::recv_timeout;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 use ferric_test_support::{Deadline, wait_until};
-use parking_lot::Mutex;
 
 use crate::common::chains::{self, Lists};
 use crate::common::model::{self, Model};
@@ -219,7 +221,7 @@ impl Pair {
 
     /// Runs `act` on another thread, and ships frames until it is done.
     fn meanwhile<T: Send>(&mut self, act: impl FnOnce() -> T + Send) -> T {
-        std::thread::scope(|scope| {
+        thread::scope(|scope| {
             let work = scope.spawn(act);
             let deadline = Deadline::start();
             while !work.is_finished() {
@@ -534,7 +536,7 @@ fn a_follower_leaves_its_reserve_and_goes_on_when_there_is_space() {
         let ReceiveError::Full { taken: more } = error else { panic!("{error}") };
         assert!(!deadline.has_passed(), "the new space is not noticed");
         taken += more;
-        std::thread::yield_now();
+        thread::yield_now();
     }
     assert_eq!(pair.follower.last(), pair.leader.last());
 }
@@ -563,7 +565,7 @@ fn a_backup_has_no_uncommitted_frames() {
         let committed = leader.last();
         round();
         leader.engine.agree(committed);
-        if let Ok(outcome) = done.recv_timeout(Duration::from_millis(200)) {
+        if let Ok(outcome) = recv_timeout(&done, Duration::from_millis(200)) {
             break outcome.expect("a backup");
         }
     };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Change, Changed, Engine, Meta, Observer, Options, Order};
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 const NOW: u64 = 1_000_000;
 

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::common::backend::disk;
-use crate::common::gate::Gate;
-use crate::common::{dump, eventually, get, get_at, key, open, options, put, quiet, wait, write};
 use ferric_engine::io::OpenMode;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Durability, Engine, Meta, OpenError, Options};
+use ferric_runtime::thread;
+
+use crate::common::backend::disk;
+use crate::common::gate::Gate;
+use crate::common::{dump, eventually, get, get_at, key, open, options, put, quiet, wait, write};
 
 #[test]
 fn what_was_put_is_there_also_after_reopening() {
@@ -197,7 +199,7 @@ fn concurrent_writers_lose_nothing() {
     let threads: Vec<_> = (0..4u32)
         .map(|thread| {
             let engine = Arc::clone(&engine);
-            std::thread::spawn(move || {
+            thread::spawn(move || {
                 for n in 0..2_000u32 {
                     let name = format!("{thread}:{}", n % 300);
                     loop {

@@ -4,17 +4,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::common::await_state;
-use crate::common::model::{Model, execute, random_step, value};
-use crate::common::rng::Rng;
-use crate::common::{NOW, dump, first_seed, get, key, put, quiet, rounds, run, wait, wait_room};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{
     Access, Change, Changed, Compression, Engine, ManualClock, Meta, Observer, Options, ReadError,
     WriteError,
 };
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 use ferric_test_support::Receive;
-use parking_lot::Mutex;
+
+use crate::common::model::{Model, execute, random_step, value};
+use crate::common::rng::Rng;
+use crate::common::{
+    NOW, await_state, dump, first_seed, get, key, put, quiet, rounds, run, wait, wait_room,
+};
 
 /// Memory for one segment of 64 KiB being written, and little more.
 const BUDGET: u64 = (4 << 20) + (64 << 10) + (256 << 10);
@@ -207,7 +210,7 @@ fn a_damaged_record_is_reported_and_never_served() {
 fn segments_may_be_put_out_while_their_keys_are_looked_up() {
     let engine = Engine::open(small(&SimIo::new())).expect("open");
     let stop = AtomicBool::new(false);
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         for _ in 0..3 {
             scope.spawn(|| {
                 let mut rng = Rng(1);

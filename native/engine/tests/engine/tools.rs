@@ -6,15 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::common::disk::{BLOCK, bytes, frames, overwrite, replace, segments};
-use crate::common::model::{Step, execute_at, value};
-use crate::common::rng::Rng;
-use crate::common::{NOW, dump, first_seed, open, quiet, rounds, wait, write};
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::tools::{CheckReport, Meaning, SalvageReport, Settings, check, salvage, stat};
 use ferric_engine::{Engine, OpenError};
 use ferric_test_support::Receive;
+
+use crate::common::disk::{BLOCK, bytes, frames, overwrite, replace, segments};
+use crate::common::model::{Step, execute_at, value};
+use crate::common::rng::Rng;
+use crate::common::{NOW, dump, first_seed, open, quiet, rounds, wait, write};
 
 type Content = BTreeMap<Vec<u8>, Vec<u8>>;
 /// All values that each key ever had.
@@ -647,7 +648,7 @@ fn a_salvage_that_fails_leaves_nothing_and_one_that_crashes_no_store() {
             assert_eq!(outcome.is_ok(), left, "call {call}: {outcome:?}");
         }
         let image = io.snapshot();
-        let images: Arc<parking_lot::Mutex<Vec<SimIo>>> = Arc::default();
+        let images: Arc<ferric_runtime::sync::Mutex<Vec<SimIo>>> = Arc::default();
         let (taken, at) = (Arc::clone(&images), image.calls() + call);
         image.on_call(Box::new(move |io, number| {
             if number == at {

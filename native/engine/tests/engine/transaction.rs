@@ -4,17 +4,18 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ferric_engine::io::sim::SimIo;
+use ferric_engine::{
+    Access, Change, Changed, Engine, Meta, Observer, Op, Options, ReadError, WriteError,
+};
+use ferric_runtime::sync::Mutex;
+
 use crate::common::chains::{self, Step};
 use crate::common::list::{KIND, List, Lists, delta, strings};
 use crate::common::model::{Model, execute_in, random_step};
 use crate::common::rng::Rng;
 use crate::common::watch::{LITTLE, Watch, assert_none, checkpoint, merge, with_lists};
 use crate::common::{NOW, get, key, put, quiet, rounds, run, wait, wait_room};
-use ferric_engine::io::sim::SimIo;
-use ferric_engine::{
-    Access, Change, Changed, Engine, Meta, Observer, Op, Options, ReadError, WriteError,
-};
-use parking_lot::Mutex;
 
 fn open(io: &SimIo) -> Arc<Engine> {
     let codec = Arc::new(Lists);

@@ -1,8 +1,10 @@
 //! Bounded waits. A timeout only detects a hang: no test may rely on it to measure speed.
 
 use std::sync::mpsc::Receiver;
-use std::thread;
 use std::time::{Duration, Instant};
+
+use ferric_runtime::channel::recv_timeout;
+use ferric_runtime::{thread, time};
 
 /// The bound of every wait.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
@@ -21,12 +23,12 @@ pub struct Deadline {
 impl Deadline {
     /// A deadline [`TIMEOUT`] from now.
     pub fn start() -> Deadline {
-        Deadline { start: Instant::now(), timeout: TIMEOUT }
+        Deadline { start: time::now(), timeout: TIMEOUT }
     }
 
     /// Whether the wait has timed out.
     pub fn has_passed(&self) -> bool {
-        self.start.elapsed() >= self.timeout
+        time::since(self.start) >= self.timeout
     }
 
     /// # Panics
@@ -38,7 +40,7 @@ impl Deadline {
 
     /// Lets other threads run between two polls.
     pub fn pause(&self) {
-        if self.start.elapsed() < SPIN_TIME {
+        if time::since(self.start) < SPIN_TIME {
             thread::yield_now();
         } else {
             thread::sleep(POLL_INTERVAL);
@@ -103,7 +105,7 @@ pub trait Receive<T> {
 impl<T> Receive<T> for Receiver<T> {
     #[track_caller]
     fn receive(&self, what: &str) -> T {
-        match self.recv_timeout(TIMEOUT) {
+        match recv_timeout(self, TIMEOUT) {
             Ok(message) => message,
             Err(error) => panic!("waiting for {what}: {error}"),
         }

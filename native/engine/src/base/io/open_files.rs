@@ -1,15 +1,16 @@
 //! Opens files on demand. A store may have more files than the process has descriptors, and sockets
 //! need descriptors too.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::Result;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::{thread, time};
 
 use super::errors::lacks_descriptors;
 use super::{Descriptors, File, Io, Mapping, OpenMode};
@@ -110,10 +111,10 @@ impl OpenFiles {
     }
 
     fn open_patiently(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
-        let since = Instant::now();
+        let since = time::now();
         loop {
             match self.make_room(|io| io.open(path, mode)) {
-                Err(error) if lacks_descriptors(&error) && since.elapsed() < PATIENCE => {
+                Err(error) if lacks_descriptors(&error) && time::since(since) < PATIENCE => {
                     thread::sleep(PAUSE);
                 }
                 outcome => return outcome,

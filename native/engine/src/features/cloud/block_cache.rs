@@ -2,11 +2,11 @@
 //! process. Each block's checksum is kept in memory, so a failed write, a bad disk or a slot that
 //! is reused during a read all count as a miss.
 
-use std::collections::HashMap;
 use std::io::Result;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::io::File;
 use crate::format::names::NEW_CACHE;

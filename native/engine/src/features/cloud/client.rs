@@ -8,10 +8,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ferric_bucket::{Bucket, Error, ObjectInfo, Payload, Result};
-use parking_lot::{Condvar, Mutex};
+use ferric_runtime::channel::recv_timeout;
+use ferric_runtime::sync::{Condvar, Mutex};
+use ferric_runtime::{thread, time};
 
 /// Maximum unfinished requests, abandoned ones included.
 const MAX_REQUESTS: usize = 256;
@@ -141,7 +143,7 @@ impl Session<'_> {
         request: impl FnOnce(&dyn Bucket) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let failed = |cause: &str| Err(Error::Unavailable(cause.into()));
-        let deadline = Instant::now() + timeout;
+        let deadline = time::now() + timeout;
         let others = self.client.requests.fetch_add(1, Ordering::Relaxed);
         let unfinished = Unfinished(Arc::clone(&self.client.requests));
         if others >= MAX_REQUESTS {
@@ -151,7 +153,7 @@ impl Session<'_> {
             return failed("the request was cancelled");
         }
         let (bucket, (sender, receiver)) = (Arc::clone(&self.client.bucket), sync_channel(1));
-        let spawned = std::thread::Builder::new().name("ferric-bucket".into()).spawn(move || {
+        let spawned = thread::Builder::named("ferric-bucket").spawn(move || {
             let outcome = request(&*bucket);
             drop(unfinished);
             // The caller may have given up.
@@ -161,8 +163,8 @@ impl Session<'_> {
             return failed(&format!("starting a thread: {error}"));
         }
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            match receiver.recv_timeout(left.min(CANCEL_INTERVAL)) {
+            let left = deadline.saturating_duration_since(time::now());
+            match recv_timeout(&receiver, left.min(CANCEL_INTERVAL)) {
                 Ok(outcome) => return outcome,
                 Err(RecvTimeoutError::Disconnected) => return failed("the request panicked"),
                 Err(_) if left.is_zero() => return failed("the bucket did not answer in time"),

@@ -8,12 +8,13 @@
 //! directory is. It is kept for the undo period. A *notice* in the bucket records since when it has
 //! been unused; otherwise a server that restarts daily would never delete it.
 
-use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ferric_bucket::ObjectInfo;
+use ferric_runtime::random::{HashMap, HashSet};
+use ferric_runtime::time;
 
 use super::client::Session;
 use super::owner::holds_folder;
@@ -71,7 +72,7 @@ impl Collector {
         let prefixes = [vec![owner], tier.former.lock().ids(true)].concat();
         if self.prefixes != prefixes {
             self.garbage.retain(|name, _| prefixes.contains(&name.owner));
-            (self.prefixes, self.listed_ms, self.held) = (prefixes, None, HashMap::new());
+            (self.prefixes, self.listed_ms, self.held) = (prefixes, None, HashMap::default());
         }
         let now_ms = core.time.steady_ms();
         for name in tier.leases.take_released() {
@@ -184,7 +185,7 @@ impl Collector {
         session: Session<'_>,
         now_ms: u64,
     ) -> Result<bool, Failure> {
-        let is_held = |id| self.held.get(&id).is_some_and(|(at, _)| at.elapsed() < HOLD_PAUSE);
+        let is_held = |id| self.held.get(&id).is_some_and(|(at, _)| time::since(*at) < HOLD_PAUSE);
         let due =
             self.garbage.iter().filter(|(name, it)| it.due_ms <= now_ms && !is_held(name.owner));
         let mut due = due.map(|(name, _)| *name).peekable();
@@ -220,7 +221,7 @@ impl Collector {
                 tier.location
             );
             tier.notices.push_once(false, &text);
-            self.held.insert(owner, (Instant::now(), holds.len() as u64));
+            self.held.insert(owner, (time::now(), holds.len() as u64));
         }
         tier.counters.holds.store(self.held.values().map(|it| it.1).sum(), Ordering::Relaxed);
         Ok(!holds.is_empty())

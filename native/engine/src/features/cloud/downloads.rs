@@ -11,7 +11,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::{thread, time};
 
 use super::Cloud;
 use crate::keyspace::fetch::Job;
@@ -42,13 +43,13 @@ impl Cloud {
     /// Takes over a read from the fetcher.
     pub(crate) fn download(&self, core: &Core, job: Job) {
         let mut queue = self.downloads.queue.lock();
-        queue.jobs.push_back((job, Instant::now()));
+        queue.jobs.push_back((job, time::now()));
         if queue.threads >= MAX_THREADS {
             return;
         }
         let shared = self.core.upgrade();
         let work = move || shared.iter().for_each(|core| work(core));
-        match std::thread::Builder::new().name("ferric-download".into()).spawn(work) {
+        match thread::Builder::named("ferric-download").spawn(work) {
             Ok(_) => queue.threads += 1,
             Err(_) if queue.threads > 0 => {}
             Err(error) => {

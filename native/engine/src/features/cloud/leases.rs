@@ -4,11 +4,12 @@
 //! began before the segment was removed, a backup, an upload. Only objects without a lease are
 //! deleted.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 
 use crate::format::stub::ObjectName;
 

@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::notices::Notice;
 use crate::engine::Engine;

@@ -1,13 +1,14 @@
 //! The thread that moves segments to the bucket and back.
 
-use std::collections::HashMap;
 use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::{Builder, scope};
 use std::time::{Duration, Instant};
 
 use ferric_bucket::Error as BucketError;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::thread::{Builder, scope};
+use ferric_runtime::time;
 
 use super::Cloud;
 use super::client::Session;
@@ -73,17 +74,17 @@ impl Mover<'_> {
     pub(crate) fn run(core: &Core, files: &Files, disk: &Disk) {
         let Some(cloud) = Cloud::of(core) else { return };
         let _ended = Ended(cloud);
-        let mut mover = Mover { core, cloud, files, disk, corrupt: HashMap::new() };
-        let (mut failures, mut retry_at, mut cooled_at) = (0, Instant::now(), Instant::now());
+        let mut mover = Mover { core, cloud, files, disk, corrupt: HashMap::default() };
+        let (mut failures, mut retry_at, mut cooled_at) = (0, time::now(), time::now());
         while !core.is_closed() {
             cloud.cache.set_capacity(cloud.cache_capacity(core, &disk.budget()));
-            if cooled_at.elapsed() > HEAT_HALF_LIFE {
-                cooled_at = Instant::now();
+            if time::since(cooled_at) > HEAT_HALF_LIFE {
+                cooled_at = time::now();
                 core.log.segments.halve_reads();
-                mover.corrupt.retain(|_, at| at.elapsed() < CORRUPT_PAUSE);
+                mover.corrupt.retain(|_, at| time::since(*at) < CORRUPT_PAUSE);
             }
             let owner = cloud.tier.id.load(Ordering::Relaxed);
-            let pause = retry_at.saturating_duration_since(Instant::now());
+            let pause = retry_at.saturating_duration_since(time::now());
             if owner == 0 || cloud.tier.client.outage().is_some() || !pause.is_zero() {
                 cloud.work.wait(if pause.is_zero() { ROUND } else { pause.min(ROUND) });
                 continue;
@@ -97,7 +98,7 @@ impl Mover<'_> {
                 Ok(false) => _ = cloud.work.wait(ROUND),
                 Err(_) => {
                     let backoff = MIN_BACKOFF * (1 << failures.min(10));
-                    retry_at = Instant::now() + backoff.min(MAX_BACKOFF);
+                    retry_at = time::now() + backoff.min(MAX_BACKOFF);
                     cloud.tier.client.suspicion.raise();
                 }
             }
@@ -168,7 +169,7 @@ impl Mover<'_> {
             };
             match outcome {
                 Err(Failure::Corrupt) => {
-                    self.corrupt.insert(number, Instant::now());
+                    self.corrupt.insert(number, time::now());
                     self.core.suspect(self.core.log.segments.start(number));
                 }
                 outcome => outcome?,
@@ -205,7 +206,7 @@ impl Mover<'_> {
         scope(|scope| {
             let mut threads = Vec::new();
             for segment in segments {
-                let builder = Builder::new().name("ferric-upload".into());
+                let builder = Builder::named("ferric-upload");
                 threads.push(builder.spawn_scoped(scope, move || upload(segment)));
             }
             let outcomes = threads.into_iter().map(|thread| {
@@ -247,7 +248,7 @@ impl Mover<'_> {
     /// Downloads a segment's object and verifies it.
     fn download(&self, remote: &RemoteFile) -> Result<(Vec<u8>, Contents), Failure> {
         let is_closed = || self.core.is_closed();
-        let bytes = match remote.download(0..remote.object_len(), Instant::now(), &is_closed) {
+        let bytes = match remote.download(0..remote.object_len(), time::now(), &is_closed) {
             Err(error) if is_loss(&error) => return Err(Failure::Corrupt),
             bytes => bytes?,
         };

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use ferric_bucket::Error as BucketError;
+use ferric_runtime::time;
 
 use super::leases::Lease;
 use super::owner::epoch_name;
@@ -65,7 +66,7 @@ impl RemoteObject for LeasedObject {
                 }
             }
             bytes.reserve_exact((range.end - range.start) as usize - bytes.len());
-            since = Instant::now();
+            since = time::now();
         }
         Ok(bytes)
     }
@@ -82,7 +83,7 @@ impl LeasedObject {
         if let Some(cause) = client.outage() {
             return Err(unavailable(cause));
         }
-        let left = client.timeout.saturating_sub(since.elapsed());
+        let left = client.timeout.saturating_sub(time::since(since));
         if left.is_zero() {
             return Err(unavailable("too many reads are waiting for the bucket"));
         }

@@ -15,11 +15,12 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ferric_runtime::random::random_u64;
+
 use super::client::Session;
 use super::former::Former;
 use super::tier::{CloudTier, Failure};
 use crate::base::io::OpenMode;
-use crate::base::random::random_u64;
 use crate::format::origin::{ARCHIVE_MARKER, TIER_MARKER};
 use crate::format::record::u64_at;
 use crate::format::stub::{ObjectName, RANDOM_BITS, prefix};

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ferric_bucket::{Bucket, Error as BucketError};
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use super::client::{Client, Session};
 use super::collector::Collector;

@@ -2,7 +2,9 @@
 //! that a long transfer does not delay detecting an outage or another owner.
 
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use ferric_runtime::{thread, time};
 
 use super::Cloud;
 use super::tier::{CloudTier, Failure};
@@ -47,7 +49,7 @@ pub(crate) fn watch(core: &Core, disk: &Disk) {
             tier.client.suspicion.wait(TRANSFER_INTERVAL);
             continue;
         }
-        let checked_at = Instant::now();
+        let checked_at = time::now();
         loop {
             let interval = match watcher.failures {
                 [0, 0] if cloud.is_transferring.load(Ordering::Relaxed) => TRANSFER_INTERVAL,
@@ -56,7 +58,7 @@ pub(crate) fn watch(core: &Core, disk: &Disk) {
                 [0, claims] => OUTAGE_INTERVAL * claims.min(20),
                 _ => OUTAGE_INTERVAL,
             };
-            let left = interval.min(idle).saturating_sub(checked_at.elapsed());
+            let left = interval.min(idle).saturating_sub(time::since(checked_at));
             if left.is_zero() || tier.client.suspicion.wait(left.min(TRANSFER_INTERVAL)) {
                 break;
             }
@@ -64,7 +66,7 @@ pub(crate) fn watch(core: &Core, disk: &Disk) {
                 return;
             }
         }
-        std::thread::sleep(MIN_INTERVAL.saturating_sub(checked_at.elapsed()));
+        thread::sleep(MIN_INTERVAL.saturating_sub(time::since(checked_at)));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Translates generations and their tables to the numbered key spaces that a reader sees.
 
-use std::collections::{HashMap, HashSet};
+use ferric_runtime::random::{HashMap, HashSet};
 
 use super::Event;
 use crate::format::spaces::{SpaceTable, is_hidden};
@@ -25,7 +25,7 @@ pub(super) fn events_between(old: &SpaceTable, new: &SpaceTable) -> Vec<Event<'s
     let kept: HashSet<u32> = new.ids.iter().copied().collect();
     let before = old.ids.iter().copied().chain(old.next..).take(new.ids.len());
     let mut contents: Vec<Option<u32>> = before.map(|id| kept.get(&id).copied()).collect();
-    let (mut events, mut places) = (Vec::new(), HashMap::new());
+    let (mut events, mut places) = (Vec::new(), HashMap::<_, _>::default());
     for (space, id) in (0..=u16::MAX).zip(&contents) {
         match id {
             Some(id) => _ = places.insert(*id, space),

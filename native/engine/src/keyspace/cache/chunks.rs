@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use crossbeam_epoch::Guard;
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::deferred_free::Trash;
 use crate::format::address::{CACHE, POSITION_BITS, position};
@@ -241,6 +241,8 @@ impl Drop for Chunk {
 
 #[cfg(test)]
 mod tests {
+    use ferric_runtime::thread;
+
     use ferric_test_support::{Deadline, Receive};
 
     use super::*;
@@ -251,7 +253,7 @@ mod tests {
     fn every_number_has_a_place_of_its_own() {
         let (trash, _bin) = trash();
         let chunks = Chunks::new(0, 1, trash);
-        let places: std::collections::HashSet<*const AtomicPtr<u8>> =
+        let places: ferric_runtime::random::HashSet<*const AtomicPtr<u8>> =
             (0..10_000).map(|number| std::ptr::from_ref(chunks.base(number))).collect();
         assert_eq!(places.len(), 10_000);
         let last = (u64::from(u32::MAX) + FIRST_TABLE) / FIRST_TABLE;
@@ -270,11 +272,11 @@ mod tests {
     fn memory_is_used_again_only_when_no_reader_is_left() {
         let (trash, bin) = trash();
         let chunks = Chunks::new(0, 1, trash);
-        let reader = std::thread::spawn({
+        let reader = thread::spawn({
             let chunks = Arc::clone(&chunks);
             let (ready, wait) = std::sync::mpsc::channel();
             let (done, finish) = std::sync::mpsc::channel::<()>();
-            let thread = std::thread::spawn(move || {
+            let thread = thread::spawn(move || {
                 let guard = epoch::pin();
                 ready.send(()).expect("heard");
                 finish.receive("the signal to unpin");

@@ -16,9 +16,10 @@
 //! `FERRIC_TEST_KEYS=1000000 cargo test -p ferric-engine --lib hit_rates -- --nocapture` prints the
 //! table; by default the test uses fewer records.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use crossbeam_epoch as epoch;
+use ferric_runtime::random::HashMap;
 
 use ferric_test_support::from_env;
 
@@ -235,8 +236,8 @@ fn compare(keys: u32, trace: &[u32]) -> [f64; 4] {
     let limit = u64::from(keys) * ENTRY as u64 / 10;
     let room = keys as usize / 10;
     let mut fifo = Fifo { room, order: VecDeque::new(), there: vec![false; keys as usize] };
-    let mut clock = Clock { room, hand: 0, ring: Vec::new(), place: HashMap::new() };
-    let mut lru = Lru { room, now: 0, order: BTreeMap::new(), used: HashMap::new() };
+    let mut clock = Clock { room, hand: 0, ring: Vec::new(), place: HashMap::default() };
+    let mut lru = Lru { room, now: 0, order: BTreeMap::new(), used: HashMap::default() };
     let mut real = Real::new(keys, limit);
     [rate(&mut fifo, trace), rate(&mut clock, trace), rate(&mut lru, trace), rate(&mut real, trace)]
 }

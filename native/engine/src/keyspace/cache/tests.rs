@@ -1,13 +1,14 @@
 //! Tests the cache against a model index, which the cache's callbacks must keep correct.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crossbeam_epoch as epoch;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 use ferric_test_support::{Deadline, eventually};
-use parking_lot::Mutex;
 use proptest::prelude::*;
 
 use super::*;
@@ -66,7 +67,7 @@ struct Model {
 impl Model {
     fn new(limit: u64) -> Model {
         let (chunks, cache, bin) = bed(limit);
-        let index = HashMap::new();
+        let index = HashMap::default();
         Model { chunks, cache, bin, index, limit, next_origin: 8, largest: 0 }
     }
 
@@ -124,7 +125,7 @@ impl Model {
                 // Other tests of the process may be pinned.
                 guard.flush();
                 drop(guard);
-                std::thread::sleep(Duration::from_micros(100));
+                thread::sleep(Duration::from_micros(100));
                 candidate = Candidate::new(origin, SPACE, key, &record, &self.chunks);
                 continue;
             };
@@ -138,7 +139,7 @@ impl Model {
             }
             guard.flush();
             drop(guard);
-            std::thread::sleep(Duration::from_micros(100));
+            thread::sleep(Duration::from_micros(100));
         }
         panic!("no room for key {key}");
     }
@@ -165,7 +166,7 @@ impl Model {
             assert!(calls < 100_000, "each call gets on");
             if self.chunks.is_clogged() {
                 epoch::pin().flush();
-                std::thread::sleep(Duration::from_micros(100));
+                thread::sleep(Duration::from_micros(100));
             }
         }
     }
@@ -482,7 +483,7 @@ fn readers_without_a_lock_never_see_memory_used_again() {
         let has_moved = counts.evictions > 50_000 && counts.promotions > 0 && counts.rounds > 0;
         has_moved && reads.load(Ordering::Relaxed) > 500_000
     };
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         (0..2).for_each(|seed| drop(scope.spawn(move || reader(seed * 77 + 1))));
         let mut key = 9u32;
         let deadline = Deadline::start();

@@ -1,10 +1,10 @@
 //! Collects the values of a chain's records as they are read, and builds the object.
 
-use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 
 use super::assembly::{Assembly, ImagePart};
 use super::{Chain, ColdValue, Records};

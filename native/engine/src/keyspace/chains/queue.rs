@@ -2,11 +2,12 @@
 //!
 //! Callers leave requests with a callback; [`crate::store::objects`] has the thread that works on them.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
-use parking_lot::{Condvar, Mutex};
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::{Condvar, Mutex};
 
 use super::load::Load;
 use super::{ColdValue, HeapGauge};

@@ -1,6 +1,8 @@
 //! The chains of one key space of a shard.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
+
+use ferric_runtime::random::HashMap;
 
 use super::{Chain, Discarded, HeapGauge, Records, Usage};
 use crate::base::prefetch::prefetch;
@@ -49,7 +51,7 @@ impl Chains {
             usage: Usage::default(),
             objects: 0,
             unsettled: 0,
-            unreadable: HashMap::new(),
+            unreadable: HashMap::default(),
             sharing: BTreeSet::new(),
             large: BTreeSet::new(),
         }

@@ -11,7 +11,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::io::{BatchReader, Waker};
 use crate::log::Place;

@@ -1,12 +1,13 @@
 //! Tracks which requests wait for which reads.
 
-use std::collections::hash_map::{Entry, HashMap};
+use std::collections::hash_map::Entry;
 use std::hash::Hash;
 use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 use smallvec::{SmallVec, smallvec};
 
 /// Called once, when all reads of a request have completed or failed.
@@ -46,7 +47,7 @@ pub(crate) struct Flights<K> {
 
 impl<K> Default for Flights<K> {
     fn default() -> Flights<K> {
-        Flights { waiting: HashMap::new(), due: Vec::new() }
+        Flights { waiting: HashMap::default(), due: Vec::new() }
     }
 }
 

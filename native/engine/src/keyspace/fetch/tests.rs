@@ -5,11 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::thread;
 use std::time::Duration;
 
+use ferric_runtime::channel::recv_timeout;
+use ferric_runtime::sync::{Mutex, RwLock};
+use ferric_runtime::thread;
 use ferric_test_support::{Receive, TIMEOUT, wait_until};
-use parking_lot::{Mutex, RwLock};
 
 use super::{ColdRef, Fetcher, Landing, Place};
 use crate::base::io::sim::{Fault, SimIo};
@@ -129,7 +130,7 @@ impl Setup {
 
 fn told_once(receiver: &Receiver<()>) {
     receiver.receive("the fetch");
-    let again = receiver.recv_timeout(TIMEOUT);
+    let again = recv_timeout(receiver, TIMEOUT);
     assert_eq!(again, Err(std::sync::mpsc::RecvTimeoutError::Disconnected), "it is called once");
 }
 
@@ -284,7 +285,7 @@ fn a_fetcher_that_never_ran_stops_as_well() {
     let io = sim();
     let mut setup = Setup::new(&io, Path::new("/d"), 0);
     let asked = setup.ask(vec![cold(1)]);
-    assert!(asked.recv_timeout(Duration::from_millis(20)).is_err());
+    assert!(recv_timeout(&asked, Duration::from_millis(20)).is_err());
     setup.fetcher.stop();
     told_once(&asked);
     // A thread that starts after the stop ends at once.

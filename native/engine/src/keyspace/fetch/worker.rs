@@ -1,9 +1,10 @@
 //! A fetch thread.
 
-use std::collections::HashMap;
 use std::io::{Error, Result};
 use std::mem;
 use std::sync::Arc;
+
+use ferric_runtime::random::HashMap;
 
 use super::batch::{Job, merge};
 use super::{ColdRef, Fetcher, Flight, Landing, State, count};
@@ -46,7 +47,7 @@ impl<'a> Worker<'a> {
             landing,
             number: state.started,
             waker,
-            jobs: HashMap::new(),
+            jobs: HashMap::default(),
             bytes: 0,
             next_token: 0,
             backlog: Vec::new(),

@@ -188,7 +188,7 @@ impl Index {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::HashSet;
+    use ferric_runtime::random::HashSet;
 
     use super::*;
     use crate::base::deferred_free::trash;
@@ -214,7 +214,7 @@ mod tests {
         for seed in 0..100 {
             let mut dice = fastrand::Rng::with_seed(seed);
             let smallest = seed as usize % (counts.len() - 1);
-            let (mut cursor, mut seen) = (0, HashSet::new());
+            let (mut cursor, mut seen) = (0, HashSet::default());
             loop {
                 let index = &shapes[dice.usize(smallest..shapes.len())];
                 let budget = dice.usize(1..=index.len() as usize / 12);
@@ -234,7 +234,7 @@ mod tests {
         let index = index_of(20_000);
         for seed in 0..20 {
             let mut dice = fastrand::Rng::with_seed(seed);
-            let (mut cursor, mut seen) = (0, HashSet::new());
+            let (mut cursor, mut seen) = (0, HashSet::default());
             loop {
                 let (budget, visit) =
                     (dice.usize(1..500), |slot: Slot| _ = seen.insert(slot.address()));
@@ -274,7 +274,7 @@ mod tests {
             leaves.push(leaf);
         }
         let index = Index::of(directory.expect("made"), leaves, trash().0);
-        let (mut cursor, mut seen) = (0, HashSet::new());
+        let (mut cursor, mut seen) = (0, HashSet::default());
         loop {
             (cursor, _) = index.scan(cursor, 7, |slot| assert!(seen.insert(slot.address())));
             if cursor == 0 {

@@ -1,5 +1,7 @@
-use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use ferric_runtime::random::{HashMap, HashSet};
+use ferric_runtime::thread;
 
 use super::transfer::LoadError;
 use super::*;
@@ -36,7 +38,7 @@ fn next(dice: &mut u64) -> u64 {
 #[test]
 fn behaves_like_a_map() {
     let mut index = Index::new(nowhere());
-    let mut model = HashMap::new();
+    let mut model = HashMap::<_, _>::default();
     let mut dice = 1u64;
     for _ in 0..200_000 {
         let n = (next(&mut dice) >> 40) % 30_000;
@@ -62,7 +64,7 @@ fn behaves_like_a_map() {
 fn a_scan_misses_nothing_that_stays_while_the_index_grows_and_shrinks() {
     for budget in [1, 10, 1000] {
         let mut index = index_of(0..3_000);
-        let mut seen = HashSet::new();
+        let mut seen = HashSet::default();
         let (mut cursor, mut next) = (0, 10_000);
         loop {
             (cursor, _) = index.scan(cursor, budget, |slot| {
@@ -212,7 +214,7 @@ fn a_scan_misses_nothing_while_a_large_table_is_split() {
     let mut index = Index::new(nowhere());
     (0..9_000).for_each(|n| index.insert(low(n)));
     assert_eq!(index.tables(), 1);
-    let mut seen = HashSet::new();
+    let mut seen = HashSet::default();
     let (mut cursor, _) = index.scan(0, 3_000, |slot| {
         seen.insert(slot.address());
     });
@@ -433,7 +435,7 @@ fn readers_without_the_lock_never_miss_what_is_there_nor_see_what_is_not() {
         for n in 0..STABLE {
             index.insert(versioned(n, 1));
         }
-        std::thread::scope(|scope| {
+        thread::scope(|scope| {
             for seed in 1..=3 {
                 let (reader, written, done) = (&reader, &written, &done);
                 scope.spawn(move || read_all_the_time(reader, written, done, seed));

@@ -1,6 +1,8 @@
 //! The values of a shard that are known to be corrupt.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
+
+use ferric_runtime::random::HashMap;
 
 use super::{Name, Shard, Space};
 use crate::format::address::ChainPlace;

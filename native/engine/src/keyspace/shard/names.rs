@@ -4,7 +4,9 @@
 //! record on disk never changes and its address is not reused while the store is open, so a name
 //! never has to be invalidated: once no index entry has its address, it just ages out.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
+
+use ferric_runtime::random::HashMap;
 
 use crate::format::meta::Meta;
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use parking_lot::{Condvar, Mutex};
+use ferric_runtime::sync::{Condvar, Mutex};
 
 use super::{Shard, View};
 

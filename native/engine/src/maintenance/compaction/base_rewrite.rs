@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
+use ferric_runtime::channel::recv;
+
 use super::control::Throttle;
 use super::statistics::Known;
 use super::{Failure, MergeError};
@@ -145,7 +147,7 @@ fn fold(core: &Core, value: &ColdValue) -> Option<Folded> {
         let _ = sender.send(outcome);
     };
     core.collections.objects().fold(*value, Box::new(told));
-    receiver.recv().ok()
+    recv(&receiver).ok()
 }
 
 /// A base that has to be written.

@@ -1,7 +1,9 @@
 //! Chooses the segments to compact.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
+
+use ferric_runtime::random::HashSet;
 
 use super::estimate::Estimate;
 use super::remote::coldest_of_log;

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use ferric_runtime::sync::{Condvar, Mutex};
+use ferric_runtime::time;
 
 /// The burst allowance: work may run this far ahead of the rate.
 const BURST: Duration = Duration::from_millis(100);
@@ -48,7 +49,7 @@ impl Control {
             if state.paused || state.stopping {
                 return Err(Halted);
             }
-            if Instant::now() >= due {
+            if time::now() >= due {
                 return Ok(());
             }
             self.changed.wait_until(&mut state, due);
@@ -67,17 +68,17 @@ pub(super) struct Throttle<'c> {
 
 impl<'c> Throttle<'c> {
     pub(super) fn new(control: &'c Control, rate: u64) -> Throttle<'c> {
-        Throttle { control, rate, free_at: Instant::now() }
+        Throttle { control, rate, free_at: time::now() }
     }
 
     /// Sleeps for `time`, unless compaction is paused or stopped.
     pub(super) fn rest(&self, time: Duration) -> Result<(), Halted> {
-        self.control.wait_until(Instant::now() + time)
+        self.control.wait_until(time::now() + time)
     }
 
     /// Accounts for the transfer of `bytes`, and waits as long as that takes at the rate allowed.
     pub(super) fn spend(&mut self, bytes: u64) -> Result<(), Halted> {
-        let now = Instant::now();
+        let now = time::now();
         if self.rate == 0 {
             return self.control.wait_until(now);
         }
@@ -90,6 +91,8 @@ impl<'c> Throttle<'c> {
 
 #[cfg(test)]
 mod tests {
+    use ferric_runtime::thread;
+
     use super::*;
     use std::sync::Arc;
 
@@ -97,10 +100,10 @@ mod tests {
     fn a_rate_is_kept() {
         let control = Control::default();
         let mut throttle = Throttle::new(&control, 1 << 20);
-        let started = Instant::now();
+        let started = time::now();
         (0..40).for_each(|_| throttle.spend(10_000).unwrap());
         // 400,000 bytes take 381 ms, of which 100 may be saved up.
-        assert!(started.elapsed() >= Duration::from_millis(280));
+        assert!(time::since(started) >= Duration::from_millis(280));
         let mut unlimited = Throttle::new(&control, 0);
         assert_eq!(unlimited.spend(u64::MAX), Ok(()));
     }
@@ -110,8 +113,8 @@ mod tests {
         for pause in [true, false] {
             let control = Arc::new(Control::default());
             let other = Arc::clone(&control);
-            let waiting = std::thread::spawn(move || Throttle::new(&other, 1).spend(3_600));
-            std::thread::sleep(Duration::from_millis(20));
+            let waiting = thread::spawn(move || Throttle::new(&other, 1).spend(3_600));
+            thread::sleep(Duration::from_millis(20));
             if pause {
                 control.pause(true)
             } else {

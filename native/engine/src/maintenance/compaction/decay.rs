@@ -1,8 +1,9 @@
 //! Detects segments whose records are being replaced quickly. Records copied from them now would be
 //! garbage a few seconds later.
 
-use std::collections::HashMap;
 use std::time::{Duration, Instant};
+
+use ferric_runtime::random::HashMap;
 
 use super::statistics::Known;
 use crate::format::address::Region;
@@ -52,13 +53,15 @@ impl Decay {
 
 #[cfg(test)]
 mod tests {
+    use ferric_runtime::time;
+
     use super::*;
     use crate::format::record::summary::Summary;
     use crate::keyspace::live::Share;
 
     /// Whether compaction waits for a 1 MB segment, given these live bytes at samples `step` apart.
     fn waits<const N: usize>(step: Duration, live: [u64; N]) -> [bool; N] {
-        let (mut decay, mut now) = (Decay::default(), Instant::now());
+        let (mut decay, mut now) = (Decay::default(), time::now());
         live.map(|bytes| {
             let summary = Summary { bytes: 1_000_000, ..Summary::default() };
             let live = Share { bytes, ..Share::default() };

@@ -28,10 +28,12 @@ mod scatter;
 mod statistics;
 mod totals;
 
-use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+
+use ferric_runtime::random::{HashMap, HashSet};
+use ferric_runtime::time;
 
 pub(crate) use choice::{Effort, Goal};
 pub(crate) use control::Control;
@@ -191,9 +193,9 @@ impl Merger {
             next_id: next_id.saturating_sub(files.merged_number(0)),
             files,
             retired: Vec::new(),
-            unreadable: HashMap::new(),
-            postponed: HashMap::new(),
-            record_bytes: HashMap::new(),
+            unreadable: HashMap::default(),
+            postponed: HashMap::default(),
+            record_bytes: HashMap::default(),
             decay: Decay::default(),
         }
     }
@@ -225,7 +227,7 @@ impl Merger {
         let is_tight = matches!(goal.effort, Effort::Tight { .. });
         let mut left_alone = self.left_alone();
         if goal.effort == Effort::Patient {
-            left_alone.extend(self.decay.worth_waiting_for(&survey.known, Instant::now()));
+            left_alone.extend(self.decay.worth_waiting_for(&survey.known, time::now()));
         }
         left_alone.extend(remote::left_in_bucket(&self.core, &survey, goal.effort));
         if matches!(goal.effort, Effort::Demote(_)) {
@@ -275,8 +277,9 @@ impl Merger {
 
     fn is_postponed(&self, known: &Known) -> bool {
         let failed = self.postponed.get(&known.number);
-        failed
-            .is_some_and(|(at, live)| at.elapsed() < POSTPONED && known.live.bytes >= live / 4 * 3)
+        failed.is_some_and(|(at, live)| {
+            time::since(*at) < POSTPONED && known.live.bytes >= live / 4 * 3
+        })
     }
 
     /// Reads the hints of some log segments to measure their padding, which size classes do not
@@ -325,7 +328,7 @@ impl Merger {
             round.discard();
         }
         if !matches!(outcome, Ok(()) | Err(Failure::Merge(MergeError::Halted))) {
-            let failed = inputs.iter().map(|it| (it.number, (Instant::now(), it.live.bytes)));
+            let failed = inputs.iter().map(|it| (it.number, (time::now(), it.live.bytes)));
             self.postponed.extend(failed);
         }
         self.conclude(outcome, inputs.iter().map(|input| input.number).collect())
@@ -378,7 +381,8 @@ impl Merger {
     /// those that were recently unreadable.
     fn left_alone(&self) -> HashSet<u64> {
         let mut numbers = self.core.damaged_segments();
-        let recent = self.unreadable.iter().filter(|(_, (tried, wait))| tried.elapsed() < *wait);
+        let recent =
+            self.unreadable.iter().filter(|(_, (tried, wait))| time::since(*tried) < *wait);
         numbers.extend(recent.map(|(number, _)| number));
         numbers
     }
@@ -391,7 +395,7 @@ impl Merger {
     fn leave_alone(&mut self, number: u64) {
         let known = self.unreadable.get(&number);
         let wait = known.map_or(FIRST_RETRY, |(_, wait)| (2 * *wait).min(LAST_RETRY));
-        self.unreadable.insert(number, (Instant::now(), wait));
+        self.unreadable.insert(number, (time::now(), wait));
         self.core.health.suspect(number);
         self.core.suspect(self.core.log.segments.start(number));
     }

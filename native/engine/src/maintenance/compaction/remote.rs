@@ -1,7 +1,7 @@
 //! Compaction rules for the cloud tier: remote segments cost a download, and log segments must be
 //! compacted before they can be uploaded.
 
-use std::collections::HashSet;
+use ferric_runtime::random::HashSet;
 
 use super::choice::Effort;
 use super::statistics::{Known, Survey};
@@ -46,7 +46,7 @@ pub(super) fn left_in_bucket(core: &Core, survey: &Survey, effort: Effort) -> Ve
 /// The segments with records of chains that are too long to become one record. Compaction would
 /// only move those within the log.
 pub(super) fn bound_to_log(core: &Core) -> HashSet<u64> {
-    let (max, mut numbers) = (core.max_single_image(), HashSet::new());
+    let (max, mut numbers) = (core.max_single_image(), HashSet::default());
     if core.collections.objects().heap.large().largest() <= max {
         return numbers;
     }

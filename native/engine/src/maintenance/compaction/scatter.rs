@@ -5,7 +5,9 @@
 //! released. This module finds an order of rewriting and the space that it needs at its peak. The
 //! disk budget keeps that space in reserve.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
+
+use ferric_runtime::random::HashMap;
 
 use crate::format::address::{ChainPlace, is_in_log};
 use crate::format::record::delta::Member;

@@ -1,6 +1,6 @@
 //! Segment statistics for compaction: every segment, and how much of it is live.
 
-use std::collections::{HashMap, HashSet};
+use ferric_runtime::random::{HashMap, HashSet};
 
 use crate::format::address::{Region, region};
 use crate::format::record::summary::Summary;

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread::{self, JoinHandle};
+use ferric_runtime::time;
 use ferric_test_support::{Receive, seeds};
-use parking_lot::Mutex;
 
 use super::*;
 use crate::Lsn;
@@ -55,7 +56,7 @@ struct Store {
 impl Merger {
     /// Excludes exactly these segments from compaction.
     fn leave_out(&mut self, numbers: impl IntoIterator<Item = u64>) {
-        let left = |number| (number, (Instant::now(), LAST_RETRY));
+        let left = |number| (number, (time::now(), LAST_RETRY));
         self.unreadable = numbers.into_iter().map(left).collect();
     }
 }
@@ -81,7 +82,7 @@ impl Store {
         let (core, files) = (recovered.core, recovered.files);
         let committer = recovered.committer;
         let committer = Mutex::new(committer);
-        let committer = std::thread::spawn(move || crate::log::run_committer(&committer));
+        let committer = thread::spawn(move || crate::log::run_committer(&committer));
         let control = Arc::new(Control::default());
         let log_id = files.log_id;
         let merger = Merger::new(Arc::clone(&core), files, Arc::clone(&control), &options);
@@ -594,9 +595,9 @@ fn what_changes_during_a_merge_is_respected() {
         let (core, clock) = (Arc::clone(&store.core), Arc::clone(&store.clock));
         let fired = Arc::new(std::sync::atomic::AtomicBool::new(false));
         let once = Arc::clone(&fired);
-        let merging = std::thread::current().id();
+        let merging = thread::current().id();
         store.io.on_call(Box::new(move |_, _| {
-            let ours = std::thread::current().id() == merging;
+            let ours = thread::current().id() == merging;
             if !ours || once.swap(true, std::sync::atomic::Ordering::SeqCst) {
                 return;
             }

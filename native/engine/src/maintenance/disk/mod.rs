@@ -12,7 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::time;
 
 use crate::base::io::{Volume, is_full};
 use crate::format::address::is_in_log;
@@ -166,10 +167,10 @@ impl Disk {
         let log = &self.core.log;
         let longest = log.runway.take_longest();
         let is_unused = || self.layout().allocated_end >= log.position();
-        state.long_runway.take_if(|(_, at)| at.elapsed() > LONG_RUNWAY && is_unused());
+        state.long_runway.take_if(|(_, at)| time::since(*at) > LONG_RUNWAY && is_unused());
         let before = state.long_runway.map_or(0, |(len, _)| len);
         if longest > usual_runway(&state.volume, log.segments.size()) && longest >= before {
-            state.long_runway = Some((longest, Instant::now()));
+            state.long_runway = Some((longest, time::now()));
             if longest > before {
                 let budget = self.measure(state);
                 self.grow_reserve(&budget, budget.round_bound(state.unwritten(&self.files)));
@@ -385,7 +386,7 @@ impl Disk {
         let mut state = self.state.lock();
         let is_due = state.probe.is_some_and(|probe| {
             let is_used_up = self.layout().consumed.saturating_sub(probe.consumed) > probe.pool / 4;
-            at_once || is_used_up || probe.at.elapsed() > PROBE_INTERVAL
+            at_once || is_used_up || time::since(probe.at) > PROBE_INTERVAL
         });
         if is_due || self.files.was_refused.load(Ordering::Acquire) {
             self.probe(&mut state);
@@ -405,7 +406,7 @@ impl Disk {
         let wanted = (PROBED_SEGMENTS + self.core.log.admission.wanted() / size).min(free / size);
         let mut made = 0;
         let outcome = (0..wanted).try_for_each(|_| files.grow_reserve().map(|()| made += 1));
-        let (pool, at) = (self.held(), Instant::now());
+        let (pool, at) = (self.held(), time::now());
         // Files that cannot be removed count as held, and the next `hold_reserve` removes them.
         drop(files.shrink_reserve(made));
         files.was_refused.store(false, Ordering::Release);
@@ -413,7 +414,9 @@ impl Disk {
             Err(error) if is_full(&error) => Some(at),
             // Without background work, probes are too rare to keep up with writers.
             _ if !self.holds_reserve => None,
-            _ => state.probe.map(|last| last.limited_at).filter(|it| it.elapsed() < QUOTA_MEMORY),
+            _ => {
+                state.probe.map(|last| last.limited_at).filter(|it| time::since(*it) < QUOTA_MEMORY)
+            }
         };
         state.probe = limited_at.map(|limited_at| Probe { pool, consumed, at, limited_at });
     }

@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ferric_runtime::time;
+
 use super::Worker;
 use crate::maintenance::compaction::{Effort, Goal, Planned};
 use crate::store::disk_budget::Budget;
@@ -25,7 +27,7 @@ impl Worker {
 
     /// Whether retired remote segments are worth the checkpoint that allows deleting their objects.
     fn has_remote_garbage(&self) -> bool {
-        let (bytes, age) = (self.merger.retired_remote_bytes(), self.taken_at.elapsed());
+        let (bytes, age) = (self.merger.retired_remote_bytes(), time::since(self.taken_at));
         bytes > 0
             && age > RELEASE_INTERVAL
             && (age > self.checkpoint_interval

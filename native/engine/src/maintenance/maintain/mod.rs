@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use ferric_runtime::sync::{Condvar, Mutex};
+use ferric_runtime::time;
 
 use crate::keyspace::shard::Shard;
 use crate::log::Files;
@@ -299,7 +300,7 @@ impl Worker {
             files: start.files,
             more_to_merge: false,
             last: Taken { begin, sequence, bytes: 0, left_over: None },
-            taken_at: Instant::now(),
+            taken_at: time::now(),
             urgent: start.rebuilt,
             failed: 0,
             retry_at: None,
@@ -339,7 +340,7 @@ impl Worker {
 
     fn work(&mut self, Round { requests, merges, ending }: Round) {
         let asked = !requests.is_empty() || !merges.is_empty() || self.manual.is_some();
-        let may_work = self.background && self.retry_at.is_none_or(|at| at <= Instant::now());
+        let may_work = self.background && self.retry_at.is_none_or(|at| at <= time::now());
         // When space is tight, writers cannot wait for the pause after a failure.
         let must_work = self.background && self.shared.core.log.admission.is_tight();
         self.disk.watch_quota(!requests.is_empty() || !merges.is_empty());
@@ -414,7 +415,7 @@ impl Worker {
         for number in std::mem::take(&mut self.unsealed) {
             if self.shared.core.is_closed() {
                 // Closing does not wait for many segments: the rest are sealed at the next open.
-                if closing.get_or_insert_with(Instant::now).elapsed() > SEALING_AT_END {
+                if time::since(*closing.get_or_insert_with(time::now)) > SEALING_AT_END {
                     self.unsealed.push(number);
                     continue;
                 }
@@ -492,7 +493,7 @@ impl Worker {
         let now_s = self.shared.core.time.now_ms() / 1000;
         self.shared.last_checkpoint_s.store(now_s, Ordering::Relaxed);
         self.shared.covered.store(covered, Ordering::Relaxed);
-        (self.last, self.taken_at, self.urgent) = (taken, Instant::now(), false);
+        (self.last, self.taken_at, self.urgent) = (taken, time::now(), false);
         if self.failed_seals.is_empty() {
             (self.failed, self.retry_at) = (0, None);
         }
@@ -503,7 +504,7 @@ impl Worker {
         self.shared.note_failure(error);
         let wait = FIRST_RETRY.saturating_mul(1 << self.failed.min(10)).min(LAST_RETRY);
         self.failed += 1;
-        self.retry_at = Some(Instant::now() + wait);
+        self.retry_at = Some(time::now() + wait);
     }
 
     /// Whether opening the store would take noticeably longer than necessary, or space waits to be
@@ -518,11 +519,11 @@ impl Worker {
         let waiting = self.merger.retired_bytes();
         self.urgent
             || logged > self.checkpoint_bytes && logged > 2 * index()
-            || self.reclaim.without_checkpoint.is_some_and(|at| at.elapsed() > CHECKPOINT_AGAIN)
+            || self.reclaim.without_checkpoint.is_some_and(|at| time::since(at) > CHECKPOINT_AGAIN)
             || waiting > self.checkpoint_bytes / 4
                 && waiting > 4 * core.log.segments.size()
                 && waiting > index()
-            || self.taken_at.elapsed() > self.checkpoint_interval
+            || time::since(self.taken_at) > self.checkpoint_interval
                 && core.log.sequence() != self.last.sequence
     }
 

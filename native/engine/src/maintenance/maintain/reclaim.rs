@@ -1,8 +1,11 @@
 //! Background compaction, driven by the disk budget, and manual compaction.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+
+use ferric_runtime::random::HashSet;
+use ferric_runtime::{thread, time};
 
 use super::yielding::Yielded;
 use super::{Done, Worker};
@@ -118,7 +121,7 @@ impl Worker {
         }
         match (progress, budget.blocked()) {
             (Progress::Pending, blocked) if blocked.is_some() || self.is_gathering() => {
-                std::thread::sleep(PENDING_PAUSE);
+                thread::sleep(PENDING_PAUSE);
                 self.more_to_merge = true;
             }
             (Progress::Worked, _) | (_, None) => {}
@@ -226,7 +229,7 @@ impl Worker {
             .filter(|state| state.summary.is_none() && is_in_log(log.segments.start(state.number)));
         let is_sealing = unsealed.count() > 1 + self.failed_seals.len();
         let disk = &self.disk;
-        self.reclaim.awaited.take_if(|it| Instant::now() > it.1 || disk.level() >= it.0);
+        self.reclaim.awaited.take_if(|it| time::now() > it.1 || disk.level() >= it.0);
         let is_expected = is_sealing
             || self.reclaim.awaited.is_some()
             || core.keyspace.spaces().uncounted.load(Ordering::Relaxed) > 0
@@ -335,7 +338,7 @@ impl Worker {
         let expected = level + retired / 4;
         if budget.is_tight() && self.disk.level() < expected {
             self.checkpointer.settle_removals();
-            self.reclaim.awaited = Some((expected, Instant::now() + LATE_SPACE));
+            self.reclaim.awaited = Some((expected, time::now() + LATE_SPACE));
         }
         Ok(())
     }
@@ -347,7 +350,7 @@ impl Worker {
         let outcome = self.checkpointer.release(&removed);
         let left_over = outcome.inspect_err(|error| self.note_failure(error.clone()))?;
         self.note_released(&removed, left_over);
-        self.reclaim.without_checkpoint = Some(Instant::now());
+        self.reclaim.without_checkpoint = Some(time::now());
         Ok(())
     }
 

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use ferric_runtime::time;
+
 use super::Worker;
 use crate::maintenance::compaction::{Goal, Planned};
 use crate::store::pins::Pins;
@@ -59,7 +61,7 @@ impl Worker {
             Planned::NotYet => return Yielded::Soon,
             Planned::Round(_) => {}
         }
-        let now = Instant::now();
+        let now = time::now();
         let awaited = AwaitedPin::observe(self.awaited_pin, pinned, size, now);
         if !self.awaited_pin.insert(awaited).is_overdue(now) {
             return Yielded::Soon;
@@ -81,7 +83,7 @@ mod tests {
 
     /// Whether a pin that is seen at these addresses, a second apart, has to give way.
     fn yields(addresses: &[u64]) -> bool {
-        let (start, mut last) = (Instant::now(), None);
+        let (start, mut last) = (time::now(), None);
         addresses.iter().zip(0..).any(|(address, second)| {
             let now = start + Duration::from_secs(second);
             let awaited = AwaitedPin::observe(last, *address, 100, now);

@@ -86,7 +86,7 @@ fn load_section(
     trash: &Trash,
     adopt: impl Fn(&mut [Slot]) -> Result<(), String>,
 ) -> Result<Parts, String> {
-    let mut parts = Parts::new();
+    let mut parts = Parts::default();
     let mut current: Option<(u32, IndexLoader)> = None;
     while let Some(mut block) = blocks.next()? {
         if block.shard != shard {

@@ -22,11 +22,12 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+
+use ferric_runtime::random::random_u64;
+use ferric_runtime::time;
 
 use crate::base::deferred_free::{Trash, TrashBin, trash};
 use crate::base::io::{File, LOCK_FILE, LockGuard, Mapping, OpenMode};
-use crate::base::random::random_u64;
 use crate::format::error::OpenError;
 use crate::format::names::MANIFEST_FILE;
 use crate::format::record::frame::{BLOCK, Incarnation};
@@ -83,7 +84,7 @@ pub(crate) struct Report {
 
 /// Opens or creates the store in `options.dir`.
 pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
-    let started = Instant::now();
+    let started = time::now();
     check(options)?;
     let lock = lock(options)?;
     let is_finalized = options.agreement.as_ref().is_none_or(|it| it.is_finalized());
@@ -165,7 +166,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
         number,
         incarnation,
     };
-    let recovery_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let recovery_ms = u64::try_from(time::since(started).as_millis()).unwrap_or(u64::MAX);
     core.log.counters.recovery_ms.store(recovery_ms, Ordering::Relaxed);
     let (report, trash, identity) = (index.report, bin, Identity(manifest));
     Ok(Recovered { core, files, committer, start, report, trash, lock, identity, log_end })

@@ -4,7 +4,7 @@
 //! identified by 128 bits of a keyed hash. Memory is bounded: if there are too many keys, the lower
 //! half of the hash range is processed first, and the segments are read again for the rest.
 
-use std::collections::HashMap;
+use ferric_runtime::random::HashMap;
 
 use super::chain::Chain;
 use super::inventory::{Inventory, SegmentFile};
@@ -59,8 +59,8 @@ pub(crate) fn rebuild(
     (log_id, hash_seed): (u64, u64),
     trash: &Trash,
 ) -> Result<Rebuilt, OpenError> {
-    let state = State::new((0..options.shards).map(|_| Parts::new()).collect(), trash.clone());
-    let hinted = HashMap::new();
+    let state = State::new((0..options.shards).map(|_| Parts::default()).collect(), trash.clone());
+    let hinted = HashMap::default();
     let (table_sequence, width) = (0, u64::MAX);
     let mut rebuild =
         Rebuild { inventory, options, log_id, hash_seed, hinted, state, table_sequence, width };

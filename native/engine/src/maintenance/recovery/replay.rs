@@ -4,9 +4,11 @@
 //! each key and indexes it. Checkpoint entries with the same hash are distinguished by comparing
 //! keys: those in the end of the log are in memory, and the others are read from disk in batches.
 
-use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+
+use ferric_runtime::random::HashMap;
+use ferric_runtime::{channel, thread};
 
 use super::chain::Chain;
 use super::inventory::SegmentFile;
@@ -90,7 +92,7 @@ pub(crate) fn replay(
     for (shard, part) in std::mem::take(&mut state.parts).into_iter().enumerate() {
         parts[shard % workers].push((shard, part));
     }
-    let finished = std::thread::scope(|scope| {
+    let finished = thread::scope(|scope| {
         let mut senders = Vec::new();
         let mut handles = Vec::new();
         for shards in parts {
@@ -99,7 +101,7 @@ pub(crate) fn replay(
             let worker = Worker { context, tail, shards, winners: HashMap::default() };
             handles.push(scope.spawn(move || worker.run(receiver)));
         }
-        let mut dispatch = Dispatch { senders, batches: HashMap::new(), state };
+        let mut dispatch = Dispatch { senders, batches: HashMap::default(), state };
         let outcome = read_tail(context, tail, chain, &mut dispatch);
         dispatch.flush();
         drop(dispatch);
@@ -198,13 +200,13 @@ impl<'a> Dispatch<'a, '_> {
         if batch.len() >= BATCH {
             let batch = std::mem::take(batch);
             // A worker that has exited reports its error when it is joined.
-            drop(self.senders[worker].send(batch));
+            drop(channel::send(&self.senders[worker], batch));
         }
     }
 
     fn flush(&mut self) {
         for (worker, batch) in self.batches.drain() {
-            drop(self.senders[worker].send(batch));
+            drop(channel::send(&self.senders[worker], batch));
         }
     }
 }
@@ -248,7 +250,7 @@ impl<'t> Worker<'_, 't> {
         let stamp = options.usage.first((options.clock.steady_ms() / 1000) as u32);
         let share = options.max_memory / 2 / threads(options.shards.into()) as u64;
         let limit = (share / WINNER_BYTES).clamp(MIN_WINNERS, MAX_WINNERS) as usize;
-        for batch in batches {
+        while let Ok(batch) = channel::recv(&batches) {
             batch.into_iter().for_each(|seen| self.see(seen, stamp));
             if self.winners.len() >= limit {
                 self.enter()?;

@@ -4,6 +4,8 @@
 use std::io::Error;
 use std::path::Path;
 
+use ferric_runtime::thread;
+
 use crate::base::io::is_unreadable;
 use crate::format::error::OpenError;
 use crate::format::record::{HEADER, u32_at};
@@ -39,7 +41,7 @@ pub(crate) fn answer<'k>(
     let readers = questions.len().div_ceil(RECORDS_A_READER).clamp(1, MAX_READERS);
     let share = questions.len().div_ceil(readers).max(1);
     let key_of = &key_of;
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         let read = |part| scope.spawn(move || answer_part(segments, part, key_of));
         let parts: Vec<_> = questions.chunks(share).map(read).collect();
         let mut all = Vec::new();

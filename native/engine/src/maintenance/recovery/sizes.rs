@@ -6,7 +6,7 @@
 //! so large records are always included. The standard error of the total is under 1 % for
 //! uncompressed values.
 
-use std::collections::HashMap;
+use ferric_runtime::random::HashMap;
 
 use crate::base::io::{BatchReader, Io, Read};
 use crate::format::address::{Region, region};
@@ -64,7 +64,7 @@ fn calibrate_region(shards: &mut [Shard], region: Region, segments: &Segments, i
     // Without a reader the store does not open either: the fetch thread needs one.
     let Ok(mut reader) = io.reader(DEPTH) else { return };
     let mut overall = Ratio::default();
-    let mut by_segment: HashMap<u64, Ratio> = HashMap::new();
+    let mut by_segment: HashMap<u64, Ratio> = HashMap::default();
     read_lengths(&mut *reader, segments, &samples, |sample, len| {
         overall.add(sample, len);
         by_segment.entry(sample.slot.address() / segments.size()).or_default().add(sample, len);

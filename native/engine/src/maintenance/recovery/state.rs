@@ -1,9 +1,10 @@
 //! The result of recovery: the indexes and the keyspace table.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 
 use crate::base::deferred_free::Trash;
 use crate::format::address::{Region, region};
@@ -129,11 +130,7 @@ fn with_spaces(
 
 /// Number of threads that recovery uses for work on shards.
 pub(crate) fn threads(shards: usize) -> usize {
-    // Cached, because the query reads several control group files.
-    static PROCESSORS: std::sync::OnceLock<usize> = std::sync::OnceLock::new();
-    shards.min(
-        *PROCESSORS.get_or_init(|| std::thread::available_parallelism().map_or(1, usize::from)),
-    )
+    shards.min(thread::parallelism())
 }
 
 /// Does `work` for each item, on several threads; the results are in the order of the items.
@@ -141,7 +138,7 @@ pub(crate) fn in_parallel<T: Send, R: Send>(items: Vec<T>, work: impl Fn(T) -> R
     let threads = threads(items.len());
     let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
     let places = Mutex::new(items.into_iter().zip(results.iter_mut()));
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
                 loop {

@@ -235,7 +235,7 @@ fn a_segment_whose_records_have_moved_is_dropped_with_the_list() {
     let files = Arc::new(files);
     let ids = (1, 0);
     let mut checkpointer = crate::maintenance::checkpoint::Checkpointer::new(core, files, ids, 2);
-    let images = Arc::new(parking_lot::Mutex::new(Vec::new()));
+    let images = Arc::new(ferric_runtime::sync::Mutex::new(Vec::new()));
     let push = Arc::clone(&images);
     io.on_call(Box::new(move |io, number| push.lock().extend(io.crash_images(number, 10))));
     checkpointer.publish(&[0]).expect("published");

@@ -4,7 +4,7 @@ use std::io::{Error, ErrorKind, Result as IoResult};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::Lsn;
 use crate::base::io::{File, Io, OpenMode, is_loss, read_only_file};

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ferric_runtime::time;
+
 use super::progress::{MAX_REMEMBERED, Progress};
 use super::verify::{Pace, Subject, VerifyError};
 use crate::base::clock::Clock;
@@ -80,7 +82,7 @@ impl Worker {
             clock: Arc::clone(&options.clock),
             interval: if background { options.scrub_interval } else { Duration::ZERO },
             background,
-            opened: Instant::now(),
+            opened: time::now(),
             saved: progress.clone(),
             progress,
             pass: None,
@@ -142,7 +144,7 @@ impl Worker {
         // A time in the future means that the clock was set back.
         let age = self.clock.now_ms().checked_sub(began_ms).filter(|_| began_ms > 0 && below == 0);
         let due = age.map(|age| self.interval.saturating_sub(Duration::from_millis(age)));
-        let grace = GRACE.min(self.interval).saturating_sub(self.opened.elapsed());
+        let grace = GRACE.min(self.interval).saturating_sub(time::since(self.opened));
         due.unwrap_or_default().max(grace).min(MAX_SLEEP)
     }
 
@@ -350,7 +352,7 @@ impl Worker {
             if segment.is_some_and(|number| core.log.segments.state(number).is_none()) {
                 return Err(ErrorKind::NotFound.into());
             }
-            let began = Instant::now();
+            let began = time::now();
             let mut state = core.health.scrub().state.lock();
             loop {
                 if core.is_closed() {
@@ -359,7 +361,7 @@ impl Worker {
                 let has_suspects = background && !state.suspects.is_empty();
                 let rate = if state.requested > ticket || has_suspects { MAX_RATE } else { rate };
                 let due = began + Duration::from_secs_f64(bytes as f64 / rate as f64);
-                if Instant::now() >= due {
+                if time::now() >= due {
                     state.status.bytes += bytes;
                     return Ok(());
                 }

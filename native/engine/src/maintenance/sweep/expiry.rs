@@ -11,7 +11,7 @@
 
 use std::ops::ControlFlow;
 
-use parking_lot::RwLockWriteGuard;
+use ferric_runtime::sync::RwLockWriteGuard;
 
 use super::ROUND;
 use super::unnamed::Unnamed;
@@ -199,6 +199,8 @@ fn lock_part(core: &Core, number: usize) -> (RwLockWriteGuard<'_, Shard>, usize)
 
 #[cfg(test)]
 mod tests {
+    use ferric_runtime::thread;
+
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -263,7 +265,7 @@ mod tests {
         clock.set(NOW_MS + 6_001);
         let (reads, done) = (AtomicU64::new(0), AtomicBool::new(false));
         let mut rounds = 0;
-        std::thread::scope(|scope| {
+        thread::scope(|scope| {
             scope.spawn(|| {
                 while !done.load(Ordering::Relaxed) {
                     let mut access = Access::new(&core, NOW_MS);

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use ferric_runtime::sync::{Condvar, Mutex, MutexGuard};
+use ferric_runtime::{thread, time};
 
 mod expiry;
 mod reset;
@@ -117,10 +118,10 @@ impl Sweeper {
         let Some(mut rounds) = self.rounds.try_lock_until(deadline) else { return act() };
         let before = *rounds;
         self.wake();
-        while *rounds == before && Instant::now() < deadline && !*self.stopping.lock() {
+        while *rounds == before && time::now() < deadline && !*self.stopping.lock() {
             // Not a condition variable: that would wait for the lock beyond the deadline.
             drop(rounds);
-            std::thread::sleep(Duration::from_micros(200));
+            thread::sleep(Duration::from_micros(200));
             let Some(again) = self.rounds.try_lock_until(deadline) else { return act() };
             rounds = again;
         }

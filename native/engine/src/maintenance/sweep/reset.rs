@@ -1,6 +1,7 @@
 //! Resets the horizon of the expiry marks after the clock has been set back behind it.
 
-use parking_lot::RwLockWriteGuard;
+use ferric_runtime::sync::RwLockWriteGuard;
+use ferric_runtime::thread;
 
 use super::table::{Precision, sweep_table};
 use crate::format::error::WriteError;
@@ -28,7 +29,7 @@ pub(super) fn follow_clock_back(core: &Core) {
 /// On a follower: resets the horizon before the next record is indexed.
 pub(crate) fn reset_horizon(core: &Core) {
     while remove_marked(core).is_none() {
-        std::thread::sleep(super::ROUND);
+        thread::sleep(super::ROUND);
     }
     forget_horizon(core);
 }

@@ -1,6 +1,6 @@
 //! Returns the memory of deleted keys: shrinks sparse index tables, then trims the C heap.
 
-use parking_lot::RwLockWriteGuard;
+use ferric_runtime::sync::RwLockWriteGuard;
 
 use crate::base::platform::trim_memory;
 use crate::store::core::Core;

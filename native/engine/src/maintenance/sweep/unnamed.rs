@@ -3,6 +3,9 @@
 use std::sync::mpsc;
 use std::time::Instant;
 
+use ferric_runtime::channel::recv_timeout;
+use ferric_runtime::time;
+
 use super::{Precision, ROUND, sweep_table};
 use crate::keyspace::missing::Missing;
 use crate::store::core::Core;
@@ -22,7 +25,7 @@ pub(super) struct Unnamed {
 
 impl Unnamed {
     pub(super) fn new() -> Unnamed {
-        let deadline = Instant::now() + ROUND;
+        let deadline = time::now() + ROUND;
         Unnamed { missing: Missing::default(), tables: Vec::new(), noted: 0, deadline }
     }
 
@@ -39,7 +42,7 @@ impl Unnamed {
     }
 
     pub(super) fn is_late(&self) -> bool {
-        Instant::now() >= self.deadline
+        time::now() >= self.deadline
     }
 
     /// Reads the names, then removes and reports their keys; returns how many. Called without
@@ -50,7 +53,7 @@ impl Unnamed {
         }
         let (sender, receiver) = mpsc::sync_channel(1);
         core.fetch(std::mem::take(&mut self.missing), Box::new(move || _ = sender.send(())));
-        let _ = receiver.recv_timeout(ROUND);
+        let _ = recv_timeout(&receiver, ROUND);
         self.noted = 0;
         let mut removed = 0;
         for (part, table) in self.tables.drain(..) {

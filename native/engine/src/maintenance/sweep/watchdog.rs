@@ -3,11 +3,13 @@
 //! Writes to an open file succeed after it has lost its name, so nothing else would notice that no
 //! restart can find them.
 
-use std::collections::HashSet;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+
+use ferric_runtime::random::HashSet;
+use ferric_runtime::time;
 
 use crate::base::io::{File, OpenMode};
 use crate::format::address::is_in_log;
@@ -28,14 +30,14 @@ impl Watchdog {
     pub(super) fn new(core: &Core) -> Watchdog {
         let segments = &core.log.segments;
         let has_list = segments.states().iter().any(|it| !is_in_log(segments.start(it.number)));
-        Watchdog { checked_at: Instant::now(), has_list }
+        Watchdog { checked_at: time::now(), has_list }
     }
 
     pub(super) fn round(&mut self, core: &Core, files: &Files) {
-        if self.checked_at.elapsed() < INTERVAL || core.log.failure().is_some() {
+        if time::since(self.checked_at) < INTERVAL || core.log.failure().is_some() {
             return;
         }
-        self.checked_at = Instant::now();
+        self.checked_at = time::now();
         let Some(path) = self.find_missing(core, files).or_else(|| find_replaced(core, files))
         else {
             return;

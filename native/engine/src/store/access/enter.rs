@@ -7,6 +7,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ferric_runtime::thread;
+
 use super::arrange::{Arrangement, Arranging};
 use super::find::{Found, Location};
 use super::{Access, Key, Locked};
@@ -96,7 +98,7 @@ impl Access<'_> {
     /// inconsistent.
     fn await_cloud(&mut self) {
         self.release_kept();
-        self.guard.repin_after(|| std::thread::sleep(CLOUD_PAUSE));
+        self.guard.repin_after(|| thread::sleep(CLOUD_PAUSE));
     }
 
     /// Notes as missing the on-disk records that these records replace.

@@ -1,5 +1,6 @@
 //! Finding a key's entry in its locked shard, and noting what is not in memory.
 
+use ferric_runtime::channel::recv;
 use smallvec::SmallVec;
 
 use super::recent::Recent;
@@ -109,7 +110,7 @@ impl Access<'_> {
         // The epoch is left meanwhile, so that memory can be reclaimed. The waiter is always
         // called; if it were dropped, `recv` would return an error.
         self.guard.repin_after(|| {
-            let _ = receiver.recv();
+            let _ = recv(&receiver);
         });
     }
 

@@ -7,7 +7,8 @@
 use std::ops::Deref;
 use std::time::{Duration, Instant};
 
-use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
+use ferric_runtime::sync::{RwLockReadGuard, RwLockWriteGuard};
+use ferric_runtime::{thread, time};
 use smallvec::SmallVec;
 
 use super::{Access, Hint, Key};
@@ -193,7 +194,7 @@ impl<'e> Access<'e> {
             // The transaction waits for threads that need these locks, and the epoch to advance.
             drop(shard);
             shards.clear();
-            deadline = deadline.or_else(|| Some(Instant::now() + self.patience?));
+            deadline = deadline.or_else(|| Some(time::now() + self.patience?));
             let reservation = &self.core.keyspace.views()[usize::from(number)].reservation;
             if !self.guard.repin_after(|| reservation.wait(deadline)) {
                 return Err(Contended);
@@ -320,9 +321,9 @@ impl<'e> Access<'e> {
             return Ok(shard);
         }
         let left = patience.saturating_sub(self.looked_for);
-        let began = Instant::now();
+        let began = time::now();
         let locked = if left.is_zero() { None } else { shard.try_write_for(left) };
-        self.looked_for += began.elapsed();
+        self.looked_for += time::since(began);
         locked.ok_or(Contended)
     }
 }
@@ -339,7 +340,7 @@ fn within<G>(
     if let Some(locked) = try_lock() {
         return Ok(locked);
     }
-    let deadline = Instant::now() + patience;
+    let deadline = time::now() + patience;
     for number in 1..=TRIES {
         if !is_taken()
             && let Some(locked) = try_lock()
@@ -348,8 +349,8 @@ fn within<G>(
         }
         if number % TRIES_A_TURN > 0 {
             std::hint::spin_loop();
-        } else if Instant::now() < deadline {
-            std::thread::yield_now();
+        } else if time::now() < deadline {
+            thread::yield_now();
         } else {
             return Err(Contended);
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ferric_runtime::thread;
 use smallvec::SmallVec;
 
 use super::find::Location;
@@ -237,7 +238,7 @@ impl<'e> Locked<'_, 'e> {
     /// either way, and the next change or the background retries.
     #[cold]
     pub(super) fn spill_due(&mut self) {
-        if self.shards.is_empty() || self.access.is_in_transaction() || std::thread::panicking() {
+        if self.shards.is_empty() || self.access.is_in_transaction() || thread::panicking() {
             return self.access.spills.clear();
         }
         let most = if self.access.blocking { LONG_SPILL } else { QUICK_SPILL };

@@ -8,8 +8,7 @@
 //! A transaction that meets many such keys may wait for them instead ([`Access::let_transaction_wait`]).
 //! Its shards are reserved then rather than locked, see [`crate::keyspace::shard::Reserved`].
 
-use std::collections::HashSet;
-
+use ferric_runtime::random::HashSet;
 use smallvec::SmallVec;
 
 use super::arrange::Arrangement;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use super::Core;
 use crate::format::meta::End;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::notices::Notices;
 use crate::store::corruption::Scrub;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crossbeam_utils::CachePadded;
-use parking_lot::RwLock;
+use ferric_runtime::sync::RwLock;
 
 use super::spaces::KeySpaces;
 use crate::keyspace::live::DataSize;

@@ -1,10 +1,10 @@
 //! Shared state for reading names without values; `tier/naming.rs` does the reading.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 
 use crate::format::record::hint::HintBlocks;
 

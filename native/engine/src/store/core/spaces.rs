@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::format::spaces::SpaceTable;
 use crate::keyspace::shard::Space;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::{Mutex, MutexGuard};
+use ferric_runtime::sync::{Mutex, MutexGuard};
 
 use crate::format::record::compressed::Compression;
 use crate::format::record::manifest::Manifest;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering};
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::clock::Clock;
 

@@ -1,12 +1,13 @@
 //! Inspects a segment with an unreadable record, to find other live records that are unreadable. A
 //! value that is still in memory is written again, and any other is noted as damaged.
 
-use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crossbeam_epoch as epoch;
+use ferric_runtime::random::HashSet;
+use ferric_runtime::time;
 
 use crate::base::io::File;
 use crate::format::address::ChainPlace;
@@ -82,8 +83,8 @@ impl Inspection {
 
     /// Continues; false at the end.
     pub(super) fn step(&mut self, core: &Core) -> bool {
-        let began = Instant::now();
-        while began.elapsed() < STEP {
+        let began = time::now();
+        while time::since(began) < STEP {
             match self.left.pop().filter(|_| !core.is_closed()) {
                 Some(needed) => inspect_record(core, needed, self.downloaded.as_deref()),
                 None => return false,

@@ -11,8 +11,9 @@ mod restore;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
 use std::path::PathBuf;
+
+use ferric_runtime::random::HashSet;
 
 pub(crate) use monitor::Attendant;
 
@@ -81,7 +82,7 @@ impl Core {
 
     /// Numbers of the segments with records that are needed and cannot be read.
     pub(crate) fn damaged_segments(&self) -> HashSet<u64> {
-        let mut numbers = HashSet::new();
+        let mut numbers = HashSet::default();
         for shard in self.keyspace.shards() {
             let shard = shard.read();
             for (at, damage) in &shard.damages.by_entry {

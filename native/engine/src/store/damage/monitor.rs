@@ -1,10 +1,13 @@
 //! The corruption monitor, run by the maintenance thread. It finds the keys of corrupt records,
 //! logs them, searches for more corruption, and retries failed reads.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use ferric_runtime::random::{HashMap, HashSet};
+use ferric_runtime::time;
 
 use super::inspection::{Inspection, check, names, own_name};
 use super::restore::restore_from_memory;
@@ -52,7 +55,7 @@ impl Attendant {
     pub(crate) fn new(files: Arc<Files>) -> Attendant {
         Attendant {
             files,
-            inspected: HashSet::new(),
+            inspected: HashSet::default(),
             inspection: None,
             wants_checkpoint: false,
             told: 0,
@@ -142,12 +145,12 @@ impl Attendant {
 
     /// Retries unreadable records: the device may have been busy or offline.
     fn look_again(&self, core: &Core) {
-        let (now_ms, began) = (core.time.now_ms(), Instant::now());
+        let (now_ms, began) = (core.time.now_ms(), time::now());
         let due = |damage: &Damage| !damage.is_lasting && damage.next_look_ms <= now_ms;
         // One failed request covers all records of an object that is still lost.
-        let mut lost_objects = HashSet::new();
+        let mut lost_objects = HashSet::default();
         for (at, damage) in Self::find(core, LOOKS, due) {
-            if began.elapsed() > LOOKING || core.is_closed() {
+            if time::since(began) > LOOKING || core.is_closed() {
                 return;
             }
             let object = core.log.segments.number_of(damage.record);

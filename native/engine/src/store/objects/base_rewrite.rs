@@ -6,7 +6,7 @@
 //! nothing refers to the parts, and the chain is unchanged.
 
 use crossbeam_epoch as epoch;
-use parking_lot::RwLockWriteGuard;
+use ferric_runtime::sync::RwLockWriteGuard;
 
 use crate::format::address::ChainPlace;
 use crate::format::error::WriteError;

@@ -3,7 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crossbeam_epoch::{self as epoch, Guard};
-use parking_lot::RwLockReadGuard;
+use ferric_runtime::sync::RwLockReadGuard;
 
 use super::resolve::settle_one;
 use crate::format::address::ChainPlace;

@@ -16,6 +16,8 @@ mod tests;
 
 use std::sync::Arc;
 
+use ferric_runtime::thread;
+
 use crate::keyspace::chains::{ColdValue, FoldJob, Folded, Job, Load};
 use crate::store::core::Core;
 use base_rewrite::Fold;
@@ -132,6 +134,6 @@ fn wait_for_room(core: &Arc<Core>) {
     if core.log.wait_room(Box::new(room)).is_some() {
         core.collections.objects().wait_for_room(false);
         // Another writer is just beginning a segment, or the last part is being written.
-        std::thread::yield_now();
+        thread::yield_now();
     }
 }

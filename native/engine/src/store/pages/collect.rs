@@ -8,7 +8,9 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use ferric_runtime::time;
 
 use super::keys;
 use super::registry::Family;
@@ -82,14 +84,14 @@ pub(super) fn collect(
         }
         roots.extend(found);
     }
-    let began = Instant::now();
+    let began = time::now();
     let mut readers = core.collections.pages().readers.lock().clone();
     readers.retain(|root| root.paged().is_some_and(|paged| paged.footprint().family == id));
     let is_read = !readers.is_empty();
     let all = roots.iter().map(|root| &**root).chain(readers.iter().map(|root| &**root));
     keep_unnamed(&mut garbage, all);
     drop((roots, readers));
-    *marking += began.elapsed();
+    *marking += time::since(began);
 
     if !unused.is_empty() {
         // A root that has expired must not come back without its pages when the clock is set back.

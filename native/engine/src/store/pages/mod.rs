@@ -17,11 +17,11 @@ mod registry;
 mod tidy;
 mod worker;
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use parking_lot::{Condvar, Mutex};
+use ferric_runtime::random::HashSet;
+use ferric_runtime::sync::{Condvar, Mutex};
 
 pub(crate) use reader::LoadedPage;
 pub use reader::PageReader;

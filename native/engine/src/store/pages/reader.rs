@@ -1,10 +1,10 @@
 //! Reading pages. They never change, so this needs no lock, whichever shard they belong to.
 
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 use crossbeam_epoch as epoch;
 use crossbeam_epoch::Guard;
+use ferric_runtime::time;
 
 use super::keys::{self, PageKey};
 use crate::format::address::{Region, region};
@@ -169,7 +169,7 @@ impl<'e> PageReader<'e> {
             let mut bytes = vec![0; len];
             let outcome = match remote {
                 Some((cloud, file)) => {
-                    cloud.read(self.core, file, &mut bytes, (place.offset, Instant::now()))
+                    cloud.read(self.core, file, &mut bytes, (place.offset, time::now()))
                 }
                 None => place.file.read_exact_at(&mut bytes, place.offset),
             };

@@ -1,7 +1,9 @@
 //! Spills pages and merges slices for values that are not being changed: those of an earlier
 //! format, those that were restored whole, and those that fitted while there was more memory.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use ferric_runtime::time;
 
 use super::worker::{Retry, with_retries};
 use crate::keyspace::chains::Chain;
@@ -28,7 +30,7 @@ pub(super) struct Cursor {
 impl Cursor {
     /// Continues for one round, or with `all` through every chain. True if work is left.
     pub(super) fn advance(&mut self, core: &Core, all: bool) -> bool {
-        let (spaces, began) = (usize::from(core.reserved_space()), Instant::now());
+        let (spaces, began) = (usize::from(core.reserved_space()), time::now());
         if all {
             *self = Cursor::default();
         }
@@ -47,7 +49,7 @@ impl Cursor {
             for name in due {
                 // A value that cannot be written now has another turn later.
                 while step(core, space as u16, &name).unwrap_or(false) {
-                    if !all && began.elapsed() > WRITING {
+                    if !all && time::since(began) > WRITING {
                         return true;
                     }
                 }

@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use ferric_runtime::channel::recv_timeout;
+use ferric_runtime::sync::Mutex;
 
 use super::{collect, tidy};
 use crate::format::error::WriteError;
@@ -48,7 +49,7 @@ pub(super) fn with_retries<R>(
                 drop(access);
                 let (sender, receiver) = channel();
                 if core.log.wait_room(Box::new(move |_| _ = sender.send(()))).is_none() {
-                    let _ = receiver.recv_timeout(ROUND);
+                    let _ = recv_timeout(&receiver, ROUND);
                 }
             }
             outcome => return outcome.map_err(|_| Retry),

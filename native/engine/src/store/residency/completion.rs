@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crossbeam_epoch as epoch;
+use ferric_runtime::thread;
 
 use crate::format::record::compressed::decompress;
 use crate::format::record::{Header, Kind, MAX_VALUE, View};
@@ -216,9 +217,9 @@ impl Core {
             return;
         }
         match tries {
-            0..PROMPT_TRIES => std::thread::yield_now(),
+            0..PROMPT_TRIES => thread::yield_now(),
             _ if !self.residency.chunks().is_clogged() => {}
-            PROMPT_TRIES..PATIENT_TRIES => std::thread::sleep(PAUSE),
+            PROMPT_TRIES..PATIENT_TRIES => thread::sleep(PAUSE),
             _ => self.residency.chunks().concede(),
         }
         epoch::pin().flush();

@@ -1,11 +1,11 @@
 //! Enforces the memory budget by loading and evicting segments and resizing the read cache.
 
-use std::collections::HashSet;
 use std::io::{Error, ErrorKind};
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 use crossbeam_epoch as epoch;
+use ferric_runtime::random::HashSet;
+use ferric_runtime::time;
 
 use super::balance::{Candidate, Plan, Uses, beside, divide, plan};
 use crate::base::io::is_unreadable;
@@ -53,7 +53,7 @@ impl Core {
         let taken = |segment: &SegmentState| u64::from(segment.span) * size - segment.released;
         // Besides the window there is the data that is not durable yet, which has the same bound.
         let most = window.map_or(u64::MAX, |window| 2 * window);
-        let idle = self.log.buffers.trim(self.residency.memory().max(), size, Instant::now());
+        let idle = self.log.buffers.trim(self.residency.memory().max(), size, time::now());
         let open = open.iter().map(taken).sum::<u64>().min(most) + idle;
         let (index, object_uses, fetched) = self.measure_shards();
         if index > self.residency.memory().max() {

@@ -9,7 +9,7 @@ mod stored;
 
 use std::collections::BTreeSet;
 
-use parking_lot::RwLock;
+use ferric_runtime::sync::RwLock;
 
 use crate::format::record::u64_at;
 

@@ -3,7 +3,7 @@
 //! leaked.
 
 use ferric_bucket::Faults;
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use super::*;
 use crate::common::{first_seed, rounds};

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::replica::Identity;
 use ferric_engine::{Change, Changed, Engine, ManualClock, Meta, Observer, Options};
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::time;
 
 use super::{Node, Pair, SHARDS, Told};
 use crate::common::{key, quiet, run};
@@ -70,7 +71,7 @@ fn a_new_leader_reports_exactly_the_keys_that_the_previous_one_has_not() {
     }
     pair.settle(pair.leader.engine.written(), 9);
     clock.set(START_MS + 200);
-    let _hold = pair.leader.engine.finish_expiry(Instant::now() + Duration::from_secs(120));
+    let _hold = pair.leader.engine.finish_expiry(time::now() + Duration::from_secs(120));
     pair.settle(pair.leader.engine.written(), 9);
     clock.set(START_MS + 400);
     pair.leader.engine.sweep_now();

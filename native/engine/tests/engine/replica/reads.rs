@@ -3,6 +3,7 @@
 use std::sync::mpsc::{Receiver, channel};
 
 use ferric_engine::{Access, Engine, Meta};
+use ferric_runtime::thread;
 use ferric_test_support::wait_until;
 
 use super::{Node, Pair, SHARDS};
@@ -69,7 +70,7 @@ fn a_committed_frame_is_not_shown_until_all_of_it_has_been_applied() {
     let (number, bytes) = pair.next_frame(&[(first, Some(b"new")), (second, Some(b"new"))]);
     let engine = &*pair.follower.engine;
     engine.agree(number);
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         // This lock stops the frame between its two records.
         let mut access = engine.enter(NOW);
         let locked = access.lock(&key(engine, &engine.enter(NOW), 0, second));

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::io::Result;
 use std::sync::Arc;
 
-use parking_lot::{Condvar, Mutex};
+use ferric_runtime::sync::{Condvar, Mutex};
 
 use super::{BatchReader, MAX_DEPTH, Read, Waker};
 

@@ -5,9 +5,10 @@ use std::io::Result;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::thread::{self, JoinHandle};
 
-use parking_lot::{Condvar, Mutex};
+use ferric_runtime::channel::recv;
+use ferric_runtime::sync::{Condvar, Mutex};
+use ferric_runtime::thread::{self, JoinHandle};
 
 use super::{BatchReader, MAX_DEPTH, Read, Waker};
 
@@ -73,7 +74,7 @@ impl PoolReader {
         };
         for _ in 0..depth.min(MAX_THREADS) {
             let (shared, sender) = (Arc::clone(&reader.shared), reader.sender.clone());
-            let thread = thread::Builder::new().name("ferric-read".into()).stack_size(STACK_BYTES);
+            let thread = thread::Builder::named("ferric-read").stack_size(STACK_BYTES);
             reader.threads.push(thread.spawn(move || work(&shared, &sender))?);
         }
         Ok(reader)
@@ -115,7 +116,7 @@ impl BatchReader for PoolReader {
     }
 
     fn wait(&mut self, done: &mut dyn FnMut(u64, Result<&[u8]>)) -> usize {
-        let first = self.events.recv().expect("this reader holds a sender itself");
+        let first = recv(&self.events).expect("this reader holds a sender itself");
         let mut count = self.handle(first, done);
         while let Ok(event) = self.events.try_recv() {
             count += self.handle(event, done);

@@ -1,7 +1,9 @@
 //! Crash images: disks as a power cut may leave them.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+
+use ferric_runtime::random::HashSet;
 
 use super::content::Content;
 use super::disk::Disk;
@@ -22,7 +24,8 @@ pub(super) fn images(disk: &Disk, seed: u64, max: usize) -> Vec<Disk> {
     let ops: Vec<&FileOp> = unsynced.iter().map(|(_, op)| *op).collect();
     let pending = disk.names.pending();
     let mut planner = Planner { ops: &ops, pending: &pending, rng: Rng::new(seed) };
-    let mut images = Images { disk, unsynced: &unsynced, max, seen: HashSet::new(), disks: vec![] };
+    let mut images =
+        Images { disk, unsynced: &unsynced, max, seen: HashSet::default(), disks: vec![] };
 
     let mut plans = planner.systematic(max);
     // The first two are always used, then a random choice of the others, leaving space for random

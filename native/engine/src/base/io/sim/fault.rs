@@ -20,7 +20,7 @@ pub enum Fault {
 }
 
 /// The class of a call, which decides the faults that apply to it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum CallKind {
     /// Leaves the disk as it is.
     Query,

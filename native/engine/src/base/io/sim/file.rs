@@ -2,11 +2,14 @@
 
 use std::io::{Error, ErrorKind, Result};
 
+use ferric_runtime::sim;
+
 use super::super::{Descriptors, Mapping};
 use super::disk::Disk;
 use super::fault::Fault;
+use super::inode::Inode;
 use super::names::InodeId;
-use super::{CallKind, File, Inode, SimIo};
+use super::{CallKind, File, SimIo};
 
 /// A handle of a file, which lives on without a name until the handle drops.
 pub(super) struct SimFile {
@@ -50,10 +53,12 @@ impl File for SimFile {
     }
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> Result<()> {
+        sim::record((self.inode, offset, buf.len()));
         self.io.call(CallKind::Query, |disk, _| disk.read(self.inode, buf, offset))
     }
 
     fn write_all_at(&self, buf: &[u8], offset: u64) -> Result<()> {
+        sim::record((self.inode, offset, buf));
         self.change(|disk, inode, fault| disk.write(inode, buf, offset, fault))
     }
 

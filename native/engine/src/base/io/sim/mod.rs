@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::{Mutex, ReentrantMutex};
+use ferric_runtime::sim;
+use ferric_runtime::sync::{Mutex, ReentrantMutex};
 
 use super::batch::ImmediateReader;
 use super::{BatchReader, File, FileIdentity, Io, LockGuard, OpenMode, Volume};
@@ -33,7 +34,6 @@ mod tests;
 use disk::Disk;
 use fault::{CallKind, eio, enospc};
 use file::SimFile;
-use inode::Inode;
 
 pub use fault::Fault;
 
@@ -220,11 +220,13 @@ impl SimIo {
         kind: CallKind,
         run: impl FnOnce(&mut Disk, Option<Fault>) -> Result<T>,
     ) -> Result<T> {
+        sim::preempt();
         let number = {
             let mut disk = self.0.disk.lock();
             disk.calls += 1;
             disk.calls
         };
+        sim::record((number, kind));
         if kind.mutates() {
             self.run_hook(number);
         }

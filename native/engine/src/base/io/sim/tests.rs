@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use super::{Fault, SimIo};
 use crate::base::io::{File, Io, OpenMode};

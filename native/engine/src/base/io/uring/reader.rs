@@ -4,9 +4,9 @@ use std::io::{Error, ErrorKind, PipeReader, Read as _, Result, Write as _};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::{Duration, Instant};
 
+use ferric_runtime::{thread, time};
 use io_uring::squeue::Entry;
 use io_uring::{IoUring, opcode, types};
 
@@ -110,7 +110,7 @@ impl UringReader {
             vacant: (0..depth).rev().collect(),
             completions: Vec::with_capacity(depth + 1),
             memory: Memory::default(),
-            released_at: Instant::now(),
+            released_at: time::now(),
             wake,
             refused: Vec::new(),
             plain,
@@ -259,10 +259,10 @@ impl UringReader {
     /// not see its wait time out.
     fn release_if_due(&mut self) {
         if let Some(ring) = &self.ring
-            && self.released_at.elapsed() >= RELEASE_PERIOD
+            && time::since(self.released_at) >= RELEASE_PERIOD
         {
             self.registered.release_dropped(&ring.submitter());
-            self.released_at = Instant::now();
+            self.released_at = time::now();
         }
     }
 

@@ -1,9 +1,9 @@
 //! Registered files, which save the kernel from counting references on every read.
 
-use std::collections::HashMap;
 use std::os::fd::RawFd;
 use std::sync::{Arc, Weak};
 
+use ferric_runtime::random::HashMap;
 use io_uring::Submitter;
 
 use super::super::File;

@@ -3,12 +3,12 @@
 use std::fs::File;
 use std::io::{Error, ErrorKind, Result};
 use std::os::fd::AsRawFd;
-use std::thread;
 use std::time::Duration;
 
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 use io_uring::squeue::Entry;
 use io_uring::{IoUring, Probe, opcode, types};
-use parking_lot::Mutex;
 
 /// Submission queue entries. One is in use at a time; the kernel rounds up to a power of two.
 const ENTRIES: u32 = 8;

@@ -1,8 +1,7 @@
 //! Which files carry writes that no sync has covered yet.
 
-use std::collections::HashMap;
-
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 
 /// A file, whatever its names and however often it is open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

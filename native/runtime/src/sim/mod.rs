@@ -1,0 +1,86 @@
+//! Runs threads deterministically from a seed.
+//!
+//! One thread runs at a time, until it waits or calls [`preempt`]. The seed then picks the next
+//! one. When all of them wait, the clock jumps to the earliest deadline, so a test advances time
+//! with [`sleep`](crate::thread::sleep) and pays nothing for it. If there is no deadline, the test
+//! fails with the list of waiting threads.
+//!
+//! Races between two waits cannot happen here. They remain the job of loom and of threaded tests.
+//!
+//! Epoch reclamation is global, so runs repeat exactly only if no other test shares the process,
+//! as under cargo-nextest.
+
+mod scheduler;
+pub(crate) mod task;
+#[cfg(test)]
+mod tests;
+
+use std::hash::Hash;
+use std::panic::resume_unwind;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use task::{Event, Task};
+
+const STACK_BYTES: usize = 16 << 20;
+/// Bounds the clearing of old garbage, which a leaked guard would prevent.
+const MAX_FLUSHES: usize = 10_000;
+
+/// Runs `test` and the threads that it starts in a simulation. Threads that are still running when
+/// it returns get a moment of virtual time to end, and are then never scheduled again.
+///
+/// # Panics
+/// If `test` does, or if all threads wait forever.
+pub fn run<T: Send>(seed: u64, test: impl FnOnce() -> T + Send) -> T {
+    clear_garbage();
+    Task::first(seed).run_first(thread::Builder::new().stack_size(STACK_BYTES), test)
+}
+
+/// Whether the calling thread belongs to a simulation.
+#[inline]
+pub fn is_active() -> bool {
+    task::current().is_some()
+}
+
+/// Returns when no other thread can run before the clock advances.
+///
+/// # Panics
+/// Outside of a simulation.
+pub fn run_until_idle() {
+    task::current().expect("a simulation is running").wait(Event::Idle, None);
+}
+
+/// Lets the seed decide whether another thread runs first. Does nothing outside of a simulation.
+pub fn preempt() {
+    task::current().inspect(|task| _ = task.wait(Event::Nothing, None));
+}
+
+/// Adds an observation to the [`digest`]. Does nothing outside of a simulation.
+pub fn record(observation: impl Hash) {
+    task::current().inspect(|task| task.record(observation));
+}
+
+/// A hash of every scheduling decision and [observation](record) so far.
+///
+/// # Panics
+/// Outside of a simulation.
+pub fn digest() -> u64 {
+    task::current().expect("a simulation is running").digest()
+}
+
+/// Frees what earlier runs have deferred, which would change when this run's memory is freed.
+fn clear_garbage() {
+    let clear = || {
+        let is_freed = Arc::new(AtomicBool::new(false));
+        let marker = Arc::clone(&is_freed);
+        crossbeam_epoch::pin().defer(move || marker.store(true, Ordering::Relaxed));
+        for _ in (0..MAX_FLUSHES).take_while(|_| !is_freed.load(Ordering::Relaxed)) {
+            crossbeam_epoch::pin().flush();
+        }
+    };
+    // The first round defers the nodes of the queue that it empties.
+    for _ in 0..2 {
+        thread::spawn(clear).join().unwrap_or_else(|panic| resume_unwind(panic));
+    }
+}

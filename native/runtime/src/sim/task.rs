@@ -1,0 +1,213 @@
+//! A simulated thread: a real one that runs only while the scheduler gives it the turn.
+
+use std::cell::RefCell;
+use std::hash::{Hash, Hasher};
+use std::panic::resume_unwind;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, Builder};
+use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
+
+pub(crate) use super::scheduler::Event;
+use super::scheduler::{FIRST, Scheduler};
+
+/// Virtual time that reading the clock takes, so that a loop which only does that ends.
+const CLOCK_READ_TIME: Duration = Duration::from_nanos(100);
+/// Virtual time that the other threads get to end after the first one.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Spares a process without simulations the access to thread-local storage.
+static ANY_SIMULATION: AtomicBool = AtomicBool::new(false);
+
+thread_local! {
+    static CURRENT: RefCell<Option<Task>> = const { RefCell::new(None) };
+}
+
+#[inline(always)]
+pub(crate) fn any_simulation() -> bool {
+    ANY_SIMULATION.load(Ordering::Relaxed)
+}
+
+/// The calling thread, if it is simulated.
+#[inline(always)]
+pub(crate) fn current() -> Option<Task> {
+    #[cold]
+    fn lookup() -> Option<Task> {
+        CURRENT.try_with(|task| task.borrow().clone()).ok().flatten()
+    }
+    if any_simulation() { lookup() } else { None }
+}
+
+#[derive(Clone)]
+pub(crate) struct Task {
+    scheduler: Arc<Mutex<Scheduler>>,
+    /// The instant that stands for the start of the simulation.
+    start: Instant,
+    id: usize,
+}
+
+impl Task {
+    pub(super) fn first(seed: u64) -> Task {
+        ANY_SIMULATION.store(true, Ordering::Relaxed);
+        let mut scheduler = Scheduler::new(seed);
+        let id = scheduler.add("the test");
+        Task { scheduler: Arc::new(Mutex::new(scheduler)), start: Instant::now(), id }
+    }
+
+    /// Registers another thread of the same simulation, which must then [run](Task::run) or be
+    /// [discarded](Task::discard).
+    pub(crate) fn add_sibling(&self, name: &str) -> Task {
+        Task { id: self.scheduler.lock().add(name), ..self.clone() }
+    }
+
+    pub(crate) fn discard(&self) {
+        self.scheduler.lock().threads.remove(&self.id);
+    }
+
+    pub(super) fn run_first<T: Send>(
+        &self,
+        builder: Builder,
+        test: impl FnOnce() -> T + Send,
+    ) -> T {
+        let outcome = self.run_on_new_thread(builder, || {
+            let outcome = test();
+            let is_alone = || (self.scheduler.lock().threads.len() == 1).then_some(());
+            self.poll_until("the other threads", Some(self.now() + SHUTDOWN_TIMEOUT), is_alone);
+            outcome
+        });
+        outcome.unwrap_or_else(|panic| resume_unwind(panic))
+    }
+
+    /// Waits for the first turn, runs `body`, and passes the turn on.
+    pub(crate) fn run<T: Send>(&self, builder: Builder, body: impl FnOnce() -> T + Send) -> T {
+        self.await_turn(&mut self.scheduler.lock());
+        let outcome = self.run_on_new_thread(builder, body);
+        let mut scheduler = self.scheduler.lock();
+        scheduler.threads.remove(&self.id);
+        scheduler.notify(Event::Exit(self.id), usize::MAX);
+        scheduler.progress += 1;
+        scheduler.switch();
+        drop(scheduler);
+        outcome.unwrap_or_else(|panic| resume_unwind(panic))
+    }
+
+    /// The extra thread lets the destructors of thread-local values, which free deferred memory,
+    /// finish within the turn.
+    fn run_on_new_thread<T: Send>(
+        &self,
+        builder: Builder,
+        body: impl FnOnce() -> T + Send,
+    ) -> thread::Result<T> {
+        let seeded = || {
+            CURRENT.set(Some(self.clone()));
+            fastrand::seed(self.scheduler.lock().rng.u64(..));
+            body()
+        };
+        thread::scope(|scope| match builder.spawn_scoped(scope, seeded) {
+            Ok(thread) => thread.join(),
+            Err(error) => Err(Box::new(error) as _),
+        })
+    }
+
+    fn await_turn(&self, scheduler: &mut MutexGuard<'_, Scheduler>) {
+        let turn = Arc::clone(&scheduler.threads[&self.id].turn);
+        turn.wait_while(scheduler, |scheduler| scheduler.running != self.id);
+    }
+
+    pub(crate) fn elapsed(&self) -> Duration {
+        let mut scheduler = self.scheduler.lock();
+        scheduler.elapsed += CLOCK_READ_TIME;
+        scheduler.elapsed
+    }
+
+    pub(crate) fn now(&self) -> Instant {
+        self.start + self.elapsed()
+    }
+
+    /// Lets other threads run. Returns whether `event` was notified, as opposed to a timeout.
+    pub(crate) fn wait(&self, event: Event, deadline: Option<Instant>) -> bool {
+        let mut scheduler = self.scheduler.lock();
+        scheduler.progress += u64::from(!matches!(event, Event::Progress(..)));
+        if let Some(entry) = scheduler.threads.get_mut(&self.id) {
+            entry.event = event;
+            entry.deadline = deadline.map(|at| at.saturating_duration_since(self.start));
+        }
+        scheduler.switch();
+        self.await_turn(&mut scheduler);
+        if let Some(waiters) = scheduler.deadlock.take_if(|_| self.id == FIRST) {
+            panic!("no simulated thread can ever run again:{waiters}");
+        }
+        scheduler.threads[&self.id].event == Event::Nothing
+    }
+
+    /// Repeats `attempt` whenever other threads have run, until it succeeds.
+    pub(crate) fn poll<T>(&self, what: &'static str, attempt: impl FnMut() -> Option<T>) -> T {
+        self.poll_until(what, None, attempt).expect("only a deadline ends it without a result")
+    }
+
+    pub(crate) fn poll_until<T>(
+        &self,
+        what: &'static str,
+        deadline: Option<Instant>,
+        mut attempt: impl FnMut() -> Option<T>,
+    ) -> Option<T> {
+        // The work before the first attempt may be what another thread is waiting for.
+        let mut has_worked = true;
+        loop {
+            let found = attempt();
+            if found.is_some() || deadline.is_some_and(|deadline| self.now() >= deadline) {
+                return found;
+            }
+            let mut scheduler = self.scheduler.lock();
+            scheduler.progress += u64::from(std::mem::take(&mut has_worked));
+            let event = Event::Progress(what, scheduler.progress);
+            drop(scheduler);
+            self.wait(event, deadline);
+        }
+    }
+
+    pub(crate) fn notify(&self, event: Event, max: usize) {
+        self.scheduler.lock().notify(event, max);
+    }
+
+    pub(crate) fn park(&self, deadline: Option<Instant>) {
+        let take_token = || {
+            let threads = &mut self.scheduler.lock().threads;
+            threads.get_mut(&self.id).is_some_and(|it| std::mem::take(&mut it.is_unparked))
+        };
+        if !take_token() {
+            self.wait(Event::Unpark, deadline);
+            take_token();
+        }
+    }
+
+    pub(crate) fn unpark(&self) {
+        if let Some(entry) = self.scheduler.lock().threads.get_mut(&self.id) {
+            entry.is_unparked = true;
+            if entry.event == Event::Unpark {
+                entry.event = Event::Nothing;
+            }
+        }
+    }
+
+    pub(crate) fn is_finished(&self) -> bool {
+        !self.scheduler.lock().threads.contains_key(&self.id)
+    }
+
+    /// Has the calling thread wait until this one has ended.
+    pub(crate) fn join(&self) {
+        if let Some(caller) = current().filter(|_| !self.is_finished()) {
+            caller.wait(Event::Exit(self.id), None);
+        }
+    }
+
+    pub(super) fn record(&self, observation: impl Hash) {
+        observation.hash(&mut self.scheduler.lock().digest);
+    }
+
+    pub(super) fn digest(&self) -> u64 {
+        self.scheduler.lock().digest.finish()
+    }
+}

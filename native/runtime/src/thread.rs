@@ -1,0 +1,196 @@
+//! Replaces `std::thread`.
+#![allow(missing_docs, reason = "the items are those of std")]
+
+use std::cell::RefCell;
+use std::io;
+use std::sync::LazyLock;
+use std::thread::{self as os, Result};
+use std::time::Duration;
+
+pub use std::thread::{ThreadId, panicking};
+
+use crate::sim::task::{self, Event, Task};
+
+/// Virtual time that a yield takes, so that a loop which spins until a deadline ends.
+const YIELD_TIME: Duration = Duration::from_micros(20);
+const SIMULATED_PROCESSORS: usize = 2;
+
+pub fn sleep(time: Duration) {
+    match task::current() {
+        Some(task) => _ = task.wait(Event::Timer, task.now().checked_add(time)),
+        None => os::sleep(time),
+    }
+}
+
+pub fn yield_now() {
+    if crate::sim::is_active() { sleep(YIELD_TIME) } else { os::yield_now() }
+}
+
+/// The number of processors. It is fixed in a simulation, so that a seed repeats on any machine.
+pub fn parallelism() -> usize {
+    static PROCESSORS: LazyLock<usize> =
+        LazyLock::new(|| os::available_parallelism().map_or(1, usize::from));
+    if crate::sim::is_active() { SIMULATED_PROCESSORS } else { *PROCESSORS }
+}
+
+pub fn park() {
+    task::current().map_or_else(os::park, |task| task.park(None));
+}
+
+pub fn park_timeout(timeout: Duration) {
+    match task::current() {
+        Some(task) => task.park(task.now().checked_add(timeout)),
+        None => os::park_timeout(timeout),
+    }
+}
+
+pub fn current() -> Thread {
+    Thread { os: os::current(), task: task::current() }
+}
+
+#[derive(Clone)]
+pub struct Thread {
+    os: os::Thread,
+    task: Option<Task>,
+}
+
+impl Thread {
+    pub fn id(&self) -> ThreadId {
+        self.os.id()
+    }
+
+    #[inline]
+    pub fn unpark(&self) {
+        self.task.as_ref().map_or_else(|| self.os.unpark(), Task::unpark);
+    }
+}
+
+/// The settings of a thread. Unlike `std`'s, it needs a name.
+#[derive(Clone)]
+pub struct Builder {
+    name: String,
+    stack_bytes: Option<usize>,
+}
+
+impl Builder {
+    pub fn named(name: impl Into<String>) -> Builder {
+        Builder { name: name.into(), stack_bytes: None }
+    }
+
+    #[must_use]
+    pub fn stack_size(self, bytes: usize) -> Builder {
+        Builder { stack_bytes: Some(bytes), ..self }
+    }
+
+    /// # Errors
+    /// The system cannot start a thread.
+    pub fn spawn<T: Send + 'static>(
+        self,
+        run: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<JoinHandle<T>> {
+        let (builder, task, run) = self.prepare(run);
+        let os = builder.spawn(run).inspect_err(|_| task.iter().for_each(Task::discard))?;
+        Ok(JoinHandle { os, task })
+    }
+
+    /// # Errors
+    /// The system cannot start a thread.
+    pub fn spawn_scoped<'scope, T: Send + 'scope>(
+        self,
+        scope: &Scope<'scope, '_>,
+        run: impl FnOnce() -> T + Send + 'scope,
+    ) -> io::Result<ScopedJoinHandle<'scope, T>> {
+        let (builder, task, run) = self.prepare(run);
+        let os = builder.spawn_scoped(scope.os, run);
+        let os = os.inspect_err(|_| task.iter().for_each(Task::discard))?;
+        scope.tasks.borrow_mut().extend(task.clone());
+        Ok(ScopedJoinHandle { os, task })
+    }
+
+    fn os_builder(&self) -> os::Builder {
+        let builder = os::Builder::new().name(self.name.clone());
+        self.stack_bytes.into_iter().fold(builder, os::Builder::stack_size)
+    }
+
+    fn prepare<T: Send>(
+        self,
+        run: impl FnOnce() -> T + Send,
+    ) -> (os::Builder, Option<Task>, impl FnOnce() -> T + Send) {
+        let task = task::current().map(|parent| parent.add_sibling(&self.name));
+        let (builder, own) = (self.os_builder(), task.clone());
+        let run = move || match own {
+            Some(task) => task.run(self.os_builder(), run),
+            None => run(),
+        };
+        (builder, task, run)
+    }
+}
+
+/// # Panics
+/// If the system cannot start a thread.
+pub fn spawn<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    Builder::named("unnamed").spawn(run).expect("failed to start a thread")
+}
+
+pub struct JoinHandle<T> {
+    os: os::JoinHandle<T>,
+    task: Option<Task>,
+}
+
+impl<T> JoinHandle<T> {
+    /// # Errors
+    /// The thread has panicked.
+    pub fn join(self) -> Result<T> {
+        self.task.iter().for_each(Task::join);
+        self.os.join()
+    }
+
+    pub fn is_finished(&self) -> bool {
+        self.task.as_ref().map_or_else(|| self.os.is_finished(), Task::is_finished)
+    }
+}
+
+pub fn scope<'env, T>(run: impl for<'scope> FnOnce(&Scope<'scope, 'env>) -> T) -> T {
+    os::scope(|os| run(&Scope { os, tasks: RefCell::default() }))
+}
+
+pub struct Scope<'scope, 'env> {
+    os: &'scope os::Scope<'scope, 'env>,
+    tasks: RefCell<Vec<Task>>,
+}
+
+impl<'scope> Scope<'scope, '_> {
+    /// # Panics
+    /// If the system cannot start a thread.
+    pub fn spawn<T: Send + 'scope>(
+        &self,
+        run: impl FnOnce() -> T + Send + 'scope,
+    ) -> ScopedJoinHandle<'scope, T> {
+        Builder::named("ferric-scoped").spawn_scoped(self, run).expect("failed to start a thread")
+    }
+}
+
+impl Drop for Scope<'_, '_> {
+    /// `std` would wait for the threads without letting them run.
+    fn drop(&mut self) {
+        self.tasks.get_mut().iter().for_each(Task::join);
+    }
+}
+
+pub struct ScopedJoinHandle<'scope, T> {
+    os: os::ScopedJoinHandle<'scope, T>,
+    task: Option<Task>,
+}
+
+impl<T> ScopedJoinHandle<'_, T> {
+    /// # Errors
+    /// The thread has panicked.
+    pub fn join(self) -> Result<T> {
+        self.task.iter().for_each(Task::join);
+        self.os.join()
+    }
+
+    pub fn is_finished(&self) -> bool {
+        self.task.as_ref().map_or_else(|| self.os.is_finished(), Task::is_finished)
+    }
+}
