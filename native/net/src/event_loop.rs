@@ -65,9 +65,9 @@ pub(crate) struct EventLoop {
     /// The log position for which a durability notification is registered, or 0 if none is.
     awaited: Lsn,
     /// Whether this thread synced the log itself before the current round.
-    has_committed: bool,
+    has_synced: bool,
     /// The number of upcoming syncs that are left to the log's own thread.
-    leaves_commits: u32,
+    delegated_syncs: u32,
     timers: Timers,
     /// Relays clients that another node serves.
     relay: Option<Relay>,
@@ -107,8 +107,8 @@ impl EventLoop {
             held: Vec::new(),
             held_work: Duration::ZERO,
             awaited: 0,
-            has_committed: false,
-            leaves_commits: 0,
+            has_synced: false,
+            delegated_syncs: 0,
             timers: Timers::default(),
             relay: None,
             accepts_again: None,
@@ -132,7 +132,7 @@ impl EventLoop {
     /// Serves clients. Returns true when the caller must sync the log and then call again, and
     /// false when the loop has been stopped and has no clients left. `inboxes` are those of all
     /// loops.
-    pub(crate) fn run_until_commit(&mut self, inboxes: &[Arc<Inbox>]) -> bool {
+    pub(crate) fn run_until_sync(&mut self, inboxes: &[Arc<Inbox>]) -> bool {
         loop {
             self.release_replies();
             self.host.after_commands();
@@ -142,7 +142,7 @@ impl EventLoop {
             }
             self.run_round(inboxes);
             self.server.flush_forwarded();
-            if self.wants_commit() {
+            if self.wants_sync() {
                 // Notifications that the host has queued on this thread must not wait for the disk.
                 self.host.after_commands();
                 return true;
@@ -152,7 +152,7 @@ impl EventLoop {
 
     /// Prepares the loop to continue on another thread, because the disk has become slow.
     pub(crate) fn take_over(&mut self) {
-        self.leaves_commits = replies::LEFT_TO_OTHERS;
+        self.delegated_syncs = replies::LEFT_TO_OTHERS;
         self.load = LoadMeter::new(Instant::now());
     }
 
@@ -176,11 +176,11 @@ impl EventLoop {
                 _ => self.note_event(event),
             }
             left -= 1;
-            self.commit_meanwhile(left);
+            self.sync_meanwhile(left);
         }
         self.events = Some(events);
         self.inbox.take().into_iter().for_each(|news| self.hear(news, inboxes));
-        self.has_committed = false;
+        self.has_synced = false;
         self.look_at_timers();
         self.accept_again(inboxes);
         for _ in 0..self.going.len() {

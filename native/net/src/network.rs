@@ -158,11 +158,11 @@ impl Shared {
             Some(running)
         };
         while let Some(mut running) = own.or_else(take_over) {
-            if !running.event_loop.run_until_commit(&self.inboxes) {
+            if !running.event_loop.run_until_sync(&self.inboxes) {
                 return;
             }
             let server = Arc::clone(running.event_loop.server());
-            own = self.standby.park_during(running, move || server.engine().commit());
+            own = self.standby.park_during(running, move || server.engine().sync());
             if own.is_none() {
                 // The sync has run its waiters' callbacks on this thread.
                 self.host.after_commands();

@@ -111,7 +111,7 @@ pub fn put(engine: &Engine, key: u8, value: Option<(u8, usize)>) -> Result<(), W
 fn settle(engine: &Engine) {
     let deadline = Deadline::start();
     while engine.undurable() > 0 {
-        engine.commit();
+        engine.sync();
         deadline.check("the log is synced");
         deadline.pause();
     }
@@ -447,7 +447,7 @@ impl World {
         for Server { engine, .. } in &self.servers {
             let deadline = Deadline::start();
             while engine.undurable() > 0 {
-                engine.commit();
+                engine.sync();
                 self.replicate();
                 deadline.check("the log is committed");
                 deadline.pause();

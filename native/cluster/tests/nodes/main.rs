@@ -297,7 +297,7 @@ fn the_end_of_the_log_is_remembered_until_it_gives_up_frames() {
         let is_on_disk = || engine.stats().group_records > records;
         let deadline = Deadline::start();
         while written.is_ok() && !is_on_disk() && engine.failure().is_none() {
-            engine.commit();
+            engine.sync();
             deadline.check("the write is on the leader's disk");
             deadline.pause();
         }

@@ -51,7 +51,7 @@ fn node(is_finalized: bool) -> (Store, Arc<Cluster>) {
 fn replicate(leader: &Store, cluster: &Cluster, follower: &Store) -> usize {
     let (leader, follower, mut bytes) = (leader.engine(), follower.engine(), 0);
     while !leader.is_durable(leader.written()) {
-        leader.commit();
+        leader.sync();
         let written = cluster.written.load(Ordering::SeqCst);
         for frame in std::mem::take(&mut *cluster.sealed.lock()) {
             let frame = leader.read_frame(&frame).expect("it was just sealed");

@@ -22,7 +22,7 @@ use crate::format::version::Format;
 use crate::keyspace::missing::Missing;
 use crate::log::replication::LogEnd;
 use crate::log::settings::Durability;
-use crate::log::{Committer, Files, Waiter, commit_here, run_committer};
+use crate::log::{Committer, Files, Waiter, run_committer, sync_here};
 use crate::maintenance::disk::Disk;
 use crate::maintenance::maintain::{LogEnded, Maintainer, Start, Worker};
 use crate::maintenance::recovery::{Recovered, Report};
@@ -282,11 +282,11 @@ impl Engine {
 
     /// Syncs the writes so far on the calling thread, which waits for the disk, unless another
     /// thread is already syncing. For batches that leave syncing to their caller; see
-    /// [`Access::set_commits`]. If its writes are not durable afterwards, the caller waits for them
+    /// [`Access::set_caller_syncs`]. If its writes are not durable afterwards, the caller waits for them
     /// with [`Engine::wait_durable`].
-    pub fn commit(&self) {
+    pub fn sync(&self) {
         if let Some(committer) = self.committer.get() {
-            commit_here(committer);
+            sync_here(committer);
         }
     }
 

@@ -72,7 +72,7 @@ pub(crate) fn run(shared: &Mutex<Committer>) {
 
 /// Writes all appended records on the calling thread, which waits for the disk. Returns false if
 /// another thread is writing; a durability waiter then triggers the next write.
-pub(crate) fn commit_here(shared: &Mutex<Committer>) -> bool {
+pub(crate) fn sync_here(shared: &Mutex<Committer>) -> bool {
     let Some(mut committer) = shared.try_lock() else { return false };
     // Only the committer thread retries frames that lacked space, and writes the last frame.
     if !committer.waiting.is_empty() || committer.log.handover.is_stopping() {

@@ -47,7 +47,7 @@ use admission::Admission;
 pub(crate) use admission::{Grant, TIERS, Tier};
 use barrier::Barriers;
 pub(crate) use buffer::Buffer;
-pub(crate) use committer::{Committer, commit_here, run as run_committer};
+pub(crate) use committer::{Committer, run as run_committer, sync_here};
 use confirm::Confirmations;
 use counters::Counters;
 pub(crate) use extend::Extension;

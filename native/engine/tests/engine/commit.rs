@@ -21,7 +21,7 @@ fn name(writer: u64, n: u64) -> Vec<u8> {
 /// Writes without waking the engine's thread. Returns the position to wait for.
 fn put_quietly(engine: &Engine, name: &[u8], value: &[u8]) -> u64 {
     let put = |access: &mut Access<'_>| {
-        access.set_commits(true);
+        access.set_caller_syncs(true);
         let key = key(engine, access, 0, name);
         access.lock(&key).put(&key, Meta::default(), value)
     };
@@ -38,7 +38,7 @@ fn what_writers_have_synced_themselves_survives_a_power_cut() {
             scope.spawn(move || {
                 for n in 0..EACH {
                     let position = put_quietly(engine, &name(writer, n), &value(n, 100));
-                    engine.commit();
+                    engine.sync();
                     // Another thread may have been syncing.
                     assert!(engine.is_durable(position) || wait(engine, position));
                 }
@@ -65,7 +65,7 @@ fn what_writers_have_synced_themselves_survives_a_power_cut() {
 fn commit_all(engine: &Engine, position: u64) {
     let deadline = Deadline::start();
     while !engine.is_durable(position) && engine.failure().is_none() {
-        engine.commit();
+        engine.sync();
         deadline.check("the write is durable");
         deadline.pause();
     }
@@ -84,7 +84,7 @@ fn a_sync_that_fails_there_ends_the_log() {
     let segments = || segments(&io).iter().map(|file| bytes(&io, file)).collect::<Vec<_>>();
     let written = segments();
     io.fail_from(u64::MAX, Fault::Eio);
-    engine.commit();
+    engine.sync();
     assert!(engine.close().is_err() && segments() == written);
 }
 
@@ -95,7 +95,7 @@ fn a_frame_that_a_writer_found_no_space_for_is_written_without_further_writes() 
     commit_all(&engine, put_quietly(&engine, b"a", b"1"));
     io.fail_from(io.calls() + 1, Fault::Enospc);
     let position = put_quietly(&engine, b"b", b"2");
-    engine.commit();
+    engine.sync();
     assert!(!engine.is_durable(position));
     io.fail_from(u64::MAX, Fault::Enospc);
     engine.sync_soon();

@@ -90,7 +90,7 @@ impl Node {
         opened.max(self.told.written.load(Ordering::SeqCst))
     }
 
-    /// Writes a key to this store's disk only. `Engine::commit` returns at once while the engine's
+    /// Writes a key to this store's disk only. `Engine::sync` returns at once while the engine's
     /// own thread is writing, so only the store's callbacks show when the frame is on disk.
     fn write_alone(&self, name: &[u8], value: &[u8]) {
         let lsn = put(&self.engine, name, value).expect("put");
@@ -99,7 +99,7 @@ impl Node {
         let deadline = Deadline::start();
         while !self.told.newest.lock().is_some_and(has_it) {
             assert_eq!(self.engine.failure(), None);
-            self.engine.commit();
+            self.engine.sync();
             deadline.check("the frame is written");
             deadline.pause();
         }
@@ -162,7 +162,7 @@ impl Pair {
         let deadline = Deadline::start();
         while !self.leader.engine.is_durable(lsn) {
             assert_eq!(self.leader.engine.failure(), None);
-            self.leader.engine.commit();
+            self.leader.engine.sync();
             self.ship(most);
             deadline.check("the write is committed");
             deadline.pause();

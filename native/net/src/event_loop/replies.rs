@@ -30,9 +30,9 @@ impl EventLoop {
         let Progress { wait, next, missing, took, .. } = progress;
         self.ask_for(place, &next, missing);
         let durable = wait == 0 || self.server.engine().is_durable(wait);
-        if durable && self.has_committed && !replies.is_empty() {
+        if durable && self.has_synced && !replies.is_empty() {
             // This reply could have been sent while this thread waited for the disk.
-            self.leaves_commits = LEFT_TO_OTHERS;
+            self.delegated_syncs = LEFT_TO_OTHERS;
         }
         let Some(connection) = self.get(place) else { return };
         connection.next = next;
@@ -101,23 +101,23 @@ impl EventLoop {
     /// Starts a sync in mid-round if enough work is held. Call after each client, with the number
     /// of clients `left` in this round. With deep pipelines the CPU, the disk and the clients would
     /// otherwise take turns, each for milliseconds.
-    pub(super) fn commit_meanwhile(&mut self, left: usize) {
+    pub(super) fn sync_meanwhile(&mut self, left: usize) {
         if self.held_work >= LONG_WORK && left >= SEVERAL {
             // Delegate the sync at the end of the round too, because the first clients have sent
             // more by then.
-            self.leaves_commits = self.leaves_commits.max(1);
+            self.delegated_syncs = self.delegated_syncs.max(1);
             self.release_replies();
         }
     }
 
     /// Whether this thread should sync the log itself at the end of a round.
-    pub(super) fn wants_commit(&mut self) -> bool {
+    pub(super) fn wants_sync(&mut self) -> bool {
         if self.held.is_empty() {
             return false;
         }
-        self.has_committed = self.leaves_commits == 0;
-        self.leaves_commits = self.leaves_commits.saturating_sub(1);
-        self.has_committed
+        self.has_synced = self.delegated_syncs == 0;
+        self.delegated_syncs = self.delegated_syncs.saturating_sub(1);
+        self.has_synced
     }
 
     /// Sends the held replies whose log positions have become durable.

@@ -22,7 +22,7 @@ const ENTRY: usize = 40;
 /// Executes a command, and returns the position that its reply depends on.
 pub fn execute(engine: &Engine, write: Write) -> Result<Lsn, WriteError> {
     let command = |access: &mut Access<'_>| {
-        access.set_commits(true);
+        access.set_caller_syncs(true);
         access.begin(None).expect("nobody keeps a shard");
         execute_in(engine, access, &step_of(write.id))?;
         note(engine, access, write)?;

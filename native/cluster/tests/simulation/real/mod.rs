@@ -150,11 +150,11 @@ impl Engine for Real {
 
     fn force_frame(&mut self) {
         self.engine.force_frame();
-        self.engine.commit();
+        self.engine.sync();
     }
 
     fn flush(&mut self) -> bool {
-        self.engine.commit();
+        self.engine.sync();
         // The engine's thread repeats a short write in real time, which a run would outpace.
         let deadline = Deadline::start();
         while self.listener.is_writing.load(Ordering::Acquire) && self.failure().is_none() {
@@ -284,7 +284,7 @@ impl Engine for Real {
     }
 
     fn close(&mut self, _: &mut Rng) {
-        self.engine.commit();
+        self.engine.sync();
         // Closing would wait for the other nodes, which do not run meanwhile.
         if self.engine.undurable() > 0 {
             self.engine.abandon("the store is closed");

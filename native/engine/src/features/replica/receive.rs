@@ -47,7 +47,7 @@ impl Engine {
             }
             let mut records = frame::records(frames, at.address, *records);
             let mut access = self.enter(*written_ms);
-            access.set_commits(true);
+            access.set_caller_syncs(true);
             let large =
                 records.clone().next().and_then(|(_, it)| access.large_space(it.header.space));
             loop {

@@ -175,9 +175,9 @@ impl<'e> Access<'e> {
     }
 
     /// Sets whether the caller syncs this batch's writes, with
-    /// [`Engine::commit`](crate::Engine::commit) or by waiting for them. Otherwise the engine's own
+    /// [`Engine::sync`](crate::Engine::sync) or by waiting for them. Otherwise the engine's own
     /// thread is woken to sync them.
-    pub fn set_commits(&mut self, commits: bool) {
+    pub fn set_caller_syncs(&mut self, commits: bool) {
         self.commits = commits;
     }
 

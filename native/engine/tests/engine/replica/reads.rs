@@ -39,7 +39,7 @@ impl Pair {
         let known = self.frames.len();
         write(&self.leader.engine, 0, changes).expect("written");
         while self.frames.len() == known {
-            self.leader.engine.commit();
+            self.leader.engine.sync();
             self.gather();
         }
         let (frame, bytes) = &self.frames[known];

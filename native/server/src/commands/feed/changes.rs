@@ -96,7 +96,7 @@ fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     let Page { encoded, len, cursor, end } = page;
     server.feed().lease(ctx.access, cursor.position.address());
-    let text = Signer::of(server.engine()).sign(&cursor.position, cursor.owes_commit);
+    let text = Signer::of(server.engine()).sign(&cursor.position, cursor.owes_sync);
     if let (0, Some(end), Some(timeout_ms)) = (len, end, options.block_ms)
         && !has_timed_out(ctx)
     {
@@ -174,12 +174,12 @@ impl Page {
                 && events::write(&mut self.encoded, &event)
             {
                 (self.len, count) = (self.len + 1, count - 1);
-                self.cursor.owes_commit = true;
+                self.cursor.owes_sync = true;
             }
-            if self.cursor.owes_commit && reader.position().is_at_frame_end() {
+            if self.cursor.owes_sync && reader.position().is_at_frame_end() {
                 events::write_commit(&mut self.encoded, &signer.sign(reader.position(), false));
                 self.len += 1;
-                self.cursor.owes_commit = false;
+                self.cursor.owes_sync = false;
             }
         }
         Ok(())

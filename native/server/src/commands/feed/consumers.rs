@@ -26,14 +26,14 @@ fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Err(Fault::error("ERR a consumer's name must have 1 to 128 bytes"));
     }
     check_available(server)?;
-    let Cursor { position, owes_commit, .. } = Cursor::of_argument(ctx, args[3])?;
+    let Cursor { position, owes_sync, .. } = Cursor::of_argument(ctx, args[3])?;
     // A reader moves a cursor whose frame has been compacted to a position that can be pinned.
     let position = match server.engine().read_changes(position.clone(), None, ctx.long) {
         Ok(reader) => reader.position().clone(),
         Err(FeedError::Missing) => position,
         Err(error) => return Err(fault_of(error)),
     };
-    let cursor = Signer::of(server.engine()).sign(&position, owes_commit);
+    let cursor = Signer::of(server.engine()).sign(&position, owes_sync);
     let (account, updated_ms) = (ctx.caller.session.account(), ctx.now_ms());
     let key = ctx.access.reserved_key(KEY);
     let mut locked = ctx.access.acquire(&key)?;

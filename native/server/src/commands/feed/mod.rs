@@ -38,7 +38,7 @@ impl Cursor {
             // Writes that have been acknowledged are before the cursor, even if not yet synced.
             let after = if server.config().is_async() { engine.written() } else { 0 };
             let position = engine.feed_position(after, ctx.long).map_err(fault_of)?;
-            return Ok(Cursor { timeline: signer.timeline, owes_commit: false, position });
+            return Ok(Cursor { timeline: signer.timeline, owes_sync: false, position });
         }
         ctx.bound(text.len(), 16 << 10)?;
         signer.verify(text)

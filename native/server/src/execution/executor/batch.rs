@@ -89,7 +89,7 @@ impl<'c> Batch<'c> {
         };
         let mut access = server.engine().enter(now_us / 1000);
         access.set_blocking(long);
-        access.set_commits(session.has_own_thread() && !server.config().is_async());
+        access.set_caller_syncs(session.has_own_thread() && !server.config().is_async());
         access.set_patience(if long { LONG_PATIENCE } else { PATIENCE });
         let events = Events::new(server.config().events());
         if leads {

@@ -209,7 +209,7 @@ const FULL: &str = "-MISCONF Errors writing to the AOF file: No space left on de
 fn send_after_sync(fixture: &mut Fixture, words: &[&str]) -> String {
     let deadline = Deadline::start();
     while fixture.server.engine().undurable() > 0 {
-        fixture.server.engine().commit();
+        fixture.server.engine().sync();
         deadline.check("the log is synced");
         deadline.pause();
     }

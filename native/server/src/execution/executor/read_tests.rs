@@ -113,7 +113,7 @@ impl Pair {
         let engine = self.leader.server.engine();
         let deadline = Deadline::start();
         while !engine.is_durable(engine.written()) {
-            engine.commit();
+            engine.sync();
             engine.agree(self.node.written.load(SeqCst));
             deadline.check("the write is committed");
             deadline.pause();

@@ -30,7 +30,7 @@ const EXPIRED: Fault =
 pub(crate) struct Cursor {
     pub timeline: Timeline,
     /// Events of the current frame have been returned, so its commit marker is still due.
-    pub owes_commit: bool,
+    pub owes_sync: bool,
     pub position: Position,
 }
 
@@ -45,7 +45,7 @@ impl Cursor {
         let (flag, position) = rest.split_first()?;
         let (timeline, position) =
             (Timeline(u64::from_le_bytes(*timeline)), Position::decode(position)?);
-        Some(Cursor { timeline, owes_commit: *flag != 0, position })
+        Some(Cursor { timeline, owes_sync: *flag != 0, position })
     }
 }
 
@@ -62,9 +62,9 @@ impl Signer {
     }
 
     /// Returns the signed text of a cursor.
-    pub(crate) fn sign(&self, position: &Position, owes_commit: bool) -> Vec<u8> {
+    pub(crate) fn sign(&self, position: &Position, owes_sync: bool) -> Vec<u8> {
         let mut body = self.timeline.0.to_le_bytes().to_vec();
-        body.push(owes_commit.into());
+        body.push(owes_sync.into());
         position.encode(&mut body);
         let digits = |byte: u8| [byte >> 4, byte & 15].map(|it| b"0123456789abcdef"[it as usize]);
         self.signature(&body).into_iter().chain(body).flat_map(digits).collect()

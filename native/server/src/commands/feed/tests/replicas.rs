@@ -150,7 +150,7 @@ fn a_frame_that_only_the_leader_has_is_not_fed() {
     group.leader.say("SET a lost");
     let outbox = Arc::clone(&group.follower.as_ref().expect("replicated").outboxes[1]);
     while outbox.frames.lock().is_empty() {
-        group.leader.server.engine().commit();
+        group.leader.server.engine().sync();
     }
     assert_eq!(group.leader.events(&mut cursor, ""), "set 0 a string nil committed, |");
     assert_eq!(group.leader.cursor(), cursor);

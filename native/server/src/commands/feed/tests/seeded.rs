@@ -104,7 +104,7 @@ fn crash_with_lost_write(group: &mut Group, cursor: &str, seed: u64) {
     let is_lost = group.is_replicated();
     group.leader.say(&format!("SET k0 {}", if is_lost { LOST } else { "uncertain" }));
     if is_lost {
-        group.leader.server.engine().commit();
+        group.leader.server.engine().sync();
         assert!(!group.leader.events(&mut cursor.to_owned(), "").contains(LOST));
     }
     group.crash(seed);
