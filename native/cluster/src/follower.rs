@@ -69,7 +69,7 @@ impl Store for Follower {
     }
 
     fn commit(&mut self, number: u64) {
-        self.engine.agree(number);
+        self.engine.commit(number);
     }
 
     fn abandon(&mut self, reason: &str) {

@@ -32,7 +32,7 @@ pub struct Status {
     /// The last frame of its log.
     pub last: u64,
     /// The commit index.
-    pub agreed: u64,
+    pub committed: u64,
     /// The name of the leader.
     pub leader: Option<String>,
     /// The state of this node's disk.

@@ -21,7 +21,7 @@ pub struct Actions {
     /// Messages that may be sent at once, each with the frames that it lists.
     pub send: Vec<Message>,
     /// All frames up to this one are committed, and on this node's disk.
-    pub agreed: Option<u64>,
+    pub committed: Option<u64>,
     /// The members after a committed change, and the frame of that change. MEMBER must have them
     /// before compaction removes that frame.
     pub members: Option<(Members, FrameId)>,

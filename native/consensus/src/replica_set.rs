@@ -73,7 +73,7 @@ pub struct Log {
     pub frames: Vec<(Frame, Option<Change>)>,
     /// A lower bound of the commit index: the higher of the index recorded in the last frame and
     /// the end of the checkpoint.
-    pub agreed: u64,
+    pub committed: u64,
     /// A frame that the log once contained, according to MEMBER. If it is missing, other frames
     /// that this node has acknowledged may be missing too.
     pub expected: FrameId,
@@ -151,18 +151,18 @@ impl ReplicaSet {
         let changes = log.frames.iter().rev().filter(|(_, change)| change.is_some());
         let change_before = changes.skip(1).map(|(frame, _)| frame.id.number).next();
         // The frame of the current configuration was committed too.
-        let known_agreed = log.agreed.max(members_of).max(change_before.unwrap_or(0));
-        let agreed = known_agreed.clamp(log.before.number, last.number);
+        let known_committed = log.committed.max(members_of).max(change_before.unwrap_or(0));
+        let committed = known_committed.clamp(log.before.number, last.number);
         // A frame may reach the disk before its term does. No vote was cast in that term then.
         let known = ballot.max(Ballot { term: last.term, vote: 0 });
-        let hard = HardState { term: known.term, vote: known.vote, commit: agreed };
+        let hard = HardState { term: known.term, vote: known.vote, commit: committed };
         view.start(RaftState::new(hard, members.state()));
         let config = Config {
             id: settings.node,
             election_tick: settings.election_ticks,
             heartbeat_tick: settings.heartbeat_ticks,
             // Membership changes in committed frames after this one have yet to be applied.
-            applied: members_of.clamp(log.before.number, agreed),
+            applied: members_of.clamp(log.before.number, committed),
             max_size_per_msg: MESSAGE_SIZE,
             max_inflight_msgs: UNDER_WAY,
             check_quorum: true,
@@ -173,7 +173,7 @@ impl ReplicaSet {
             ..Config::default()
         };
         let logger = crate::logger::logger();
-        let missing = log.expected.is_after(last) || known_agreed > last.number;
+        let missing = log.expected.is_after(last) || known_committed > last.number;
         let mut this = ReplicaSet {
             raft: RawNode::new(&config, view, &logger)?,
             rng: Rng::with_seed(settings.seed),
@@ -532,10 +532,10 @@ impl ReplicaSet {
                 _ => step.messages.push(message),
             }
         }
-        let agreed = ready.take_committed_entries();
+        let committed = ready.take_committed_entries();
         self.raft.advance_append_async(ready);
         self.pending.add(step);
-        self.agree(&agreed, actions);
+        self.agree(&committed, actions);
     }
 
     fn address(&mut self, mut message: RaftMessage) -> Message {

@@ -22,8 +22,8 @@ pub(crate) struct Skew {
 impl Skew {
     /// For a reading of the bucket's clock between two of the server's. `None` if they agree.
     pub(crate) fn between(before_ms: u64, bucket_ms: u64, after_ms: u64) -> Option<Skew> {
-        let agree = bucket_ms + MAX_SKEW_MS >= before_ms && bucket_ms <= after_ms + MAX_SKEW_MS;
-        (!agree).then_some(Skew { server_ms: before_ms, bucket_ms })
+        let commit = bucket_ms + MAX_SKEW_MS >= before_ms && bucket_ms <= after_ms + MAX_SKEW_MS;
+        (!commit).then_some(Skew { server_ms: before_ms, bucket_ms })
     }
 
     /// Converts a server time to the bucket's clock, assuming that the skew has not changed.

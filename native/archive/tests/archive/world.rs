@@ -299,7 +299,9 @@ impl World {
         let mut copy = World { bucket, clock, settings, sealed, ..World::without_servers(0) };
         for server in &self.servers {
             copy.add(server.io.copy_of_files(), server.states.clone());
-            copy.servers.iter().for_each(|it| it.engine.agree(server.engine.committed().frame - 1));
+            copy.servers
+                .iter()
+                .for_each(|it| it.engine.commit(server.engine.committed().frame - 1));
         }
         copy.servers[0].engine.lead(3).expect("it leads");
         copy.commit();
@@ -309,7 +311,7 @@ impl World {
     /// Restarts a follower on a copy of its files.
     pub fn move_node(&mut self, at: usize) {
         self.reopen(at, self.servers[at].io.copy_of_files());
-        self.servers[at].engine.agree(self.servers[0].engine.committed().frame - 1);
+        self.servers[at].engine.commit(self.servers[0].engine.committed().frame - 1);
         self.restart(at);
     }
 
@@ -389,7 +391,7 @@ impl World {
         let io = self.servers[0].io.snapshot();
         io.remove(&Path::new("/store").join(TIMELINE_FILE)).expect("the leader has saved its pin");
         self.reopen(at, io);
-        self.servers[at].engine.agree(self.servers[0].engine.committed().frame - 1);
+        self.servers[at].engine.commit(self.servers[0].engine.committed().frame - 1);
     }
 
     /// Makes a node the only member of a new cluster.
@@ -439,7 +441,7 @@ impl World {
             let reached = self.servers.iter().enumerate().filter(|it| Some(it.0) != self.cut_off);
             let engines = reached.map(|(_, server)| &server.engine);
             engines.clone().skip(1).for_each(|engine| engine.receive(&bytes).expect("taken"));
-            engines.for_each(|engine| engine.agree(frame.number));
+            engines.for_each(|engine| engine.commit(frame.number));
         }
     }
 

@@ -91,7 +91,7 @@ impl<E: Environment> Machine<E> {
         match &self.open {
             Some(Open { set, .. }) => {
                 (status.last, status.term) = (set.last().number, set.last().term);
-                status.agreed = set.agreed();
+                status.committed = set.committed();
             }
             None if member.cluster == 0 => status.standing = Standing::Blank,
             None => status.standing = Standing::Seeking,
@@ -145,7 +145,7 @@ impl<E: Environment> Machine<E> {
         let matched = set.matched(greeting.node);
         let end = set.frame(matched).map_or(0, |frame| frame.address + frame.len);
         // After the last frame of a segment, the log's position is already in the next segment.
-        let committed = if matched >= set.agreed() { store.committed_position() } else { 0 };
+        let committed = if matched >= set.committed() { store.committed_position() } else { 0 };
         let synced = end.next_multiple_of(FRAME_ALIGNMENT).max(committed);
         let (address, announced) = (greeting.clients.clone(), greeting.announced.clone());
         Some(Replica { address, announced, synced, idle_ms })

@@ -115,7 +115,7 @@ impl<E: Environment> Machine<E> {
         let Some(open) = self.open.as_mut().filter(|it| it.standing == Standing::Leader) else {
             return;
         };
-        open.commits.push_back(open.set.agreed());
+        open.commits.push_back(open.set.committed());
         if open.commits.len() > ELECTION_TICKS as usize {
             open.commits.pop_front();
         }

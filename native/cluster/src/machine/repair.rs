@@ -142,7 +142,7 @@ impl<E: Environment> Machine<E> {
     fn newly_stuck(&self, now: u64) -> Option<(u64, u64)> {
         let set = &self.leading()?.set;
         let mut ends = self.repair.ends.iter().filter(|(id, (end, since))| {
-            *end < set.agreed()
+            *end < set.committed()
                 && now > since + STUCK_ELECTIONS * self.election_ms()
                 && self.repair.resigned_at.get(id) != Some(end)
                 && self.is_answering(**id, now)

@@ -167,8 +167,9 @@ impl<E: Environment> Machine<E> {
     }
 
     pub(super) fn act(&mut self, actions: Actions) {
-        let Actions { role, ballot, send, agreed, members, behind, confirmed, read_index, .. } =
-            actions;
+        let Actions {
+            role, ballot, send, committed, members, behind, confirmed, read_index, ..
+        } = actions;
         let steps_down = self.leading().is_some() && matches!(role, Some(Role::Follower { .. }));
         if steps_down {
             // Before MEMBER is written, which may hang.
@@ -213,7 +214,7 @@ impl<E: Environment> Machine<E> {
             self.send_snapshot(id);
         }
         let Some(open) = &mut self.open else { return };
-        if let Some(number) = agreed {
+        if let Some(number) = committed {
             open.store.commit(number);
         }
         if let Some(round) = confirmed {
@@ -292,7 +293,7 @@ fn log_of(end: &LogEnd) -> Log {
     Log {
         before: FrameId { number: end.before.0, term: end.before.1.into() },
         frames: end.frames.iter().map(|frame| (frame_of(frame), None)).collect(),
-        agreed: end.agreed,
+        committed: end.committed,
         expected: FrameId::default(),
     }
 }

@@ -130,7 +130,7 @@ impl Model {
         let end = LogEnd {
             before: before.map_or((0, 0), |entry| (entry.at().number, entry.at().incarnation)),
             frames: log.entries[log.compacted..].iter().map(Entry::at).collect(),
-            agreed: commit,
+            committed: commit,
         };
         drop(log);
         Ok(Model {

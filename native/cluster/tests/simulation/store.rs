@@ -98,7 +98,7 @@ pub struct Store {
 
 impl Store {
     pub fn new(engine: Box<dyn Engine>, fate: &Arc<Mutex<Fate>>) -> Store {
-        let LogEnd { before: (number, term), frames, agreed } = engine.log_end();
+        let LogEnd { before: (number, term), frames, committed } = engine.log_end();
         Store {
             engine,
             fate: Arc::clone(fate),
@@ -106,7 +106,7 @@ impl Store {
             frames: frames.iter().map(frame_of).collect(),
             before: FrameId { number, term: term.into() },
             arriving: Vec::new(),
-            commit: agreed,
+            commit: committed,
             checked: number,
             elected: None,
             is_prepared: false,

@@ -261,7 +261,7 @@ impl World {
                 it.standing,
                 it.problem.or(it.corruption),
                 it.term,
-                it.agreed,
+                it.committed,
                 it.last,
                 it.is_changing,
             )

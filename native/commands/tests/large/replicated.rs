@@ -58,7 +58,7 @@ fn replicate(leader: &Store, cluster: &Cluster, follower: &Store) -> usize {
             follower.receive(&frame).expect("the next frame");
             bytes += frame.len();
         }
-        [leader, follower].iter().for_each(|engine| engine.agree(written));
+        [leader, follower].iter().for_each(|engine| engine.commit(written));
     }
     bytes
 }

@@ -31,7 +31,7 @@ impl ReplicaSet {
     /// Rejects messages that would make `raft` panic, or confuse it.
     pub(super) fn check(&self, message: &Message) -> Result<(), Refused> {
         let (message, log) = (&message.raft, self.raft.store());
-        let agreed = self.raft.raft.raft_log.committed;
+        let committed = self.raft.raft.raft_log.committed;
         if message.to != self.settings.node {
             return Err(Refused::Odd("it is addressed to another node"));
         }
@@ -40,7 +40,7 @@ impl ReplicaSet {
         }
         let contradicts = |entry: &Entry| {
             entry.index > log.before().number
-                && entry.index <= agreed
+                && entry.index <= committed
                 && log.term_of(entry.index) != Some(entry.term)
         };
         if message.term >= self.raft.raft.term && message.entries.iter().any(contradicts) {

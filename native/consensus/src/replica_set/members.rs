@@ -46,7 +46,7 @@ impl ReplicaSet {
             }
         }
         self.raft.advance_apply_to(last.index);
-        actions.agreed = Some(last.index);
+        actions.committed = Some(last.index);
         if self.leads() && !self.raft.raft.prs().conf().voters().contains(self.settings.node) {
             self.leave();
         }

@@ -129,10 +129,10 @@ impl ReplicaSet {
 
     fn answer(&mut self, member: u64, request: u64, actions: &mut Actions) {
         if member == self.settings.node {
-            return self.complete(request, self.agreed(), actions);
+            return self.complete(request, self.committed(), actions);
         }
         let mut message = self.message(MessageType::MsgReadIndexResp, member, request);
-        message.index = self.agreed();
+        message.index = self.committed();
         actions.send.push(self.address(message));
     }
 

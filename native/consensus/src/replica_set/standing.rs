@@ -93,7 +93,7 @@ impl ReplicaSet {
 
     /// The commit index, as far as this member knows.
     #[must_use]
-    pub fn agreed(&self) -> u64 {
+    pub fn committed(&self) -> u64 {
         self.raft.raft.raft_log.committed
     }
 }

@@ -154,7 +154,7 @@ impl Group {
         frame
     }
 
-    fn agreed(&mut self, id: u64) -> u64 {
+    fn committed(&mut self, id: u64) -> u64 {
         self.set(id).raft.raft.raft_log.applied
     }
 }
@@ -165,7 +165,7 @@ fn who_is_alone_leads_at_once() {
     group.tick(&[7], 1);
     assert_eq!(group.leader(), Some(7));
     let frame = group.write(7);
-    assert_eq!(group.agreed(7), frame.id.number);
+    assert_eq!(group.committed(7), frame.id.number);
     let (ticket, actions) = group.set(7).read().unwrap();
     assert_eq!(actions.confirmed, Some(ticket));
     assert!(group.set(7).has_lease(0));
@@ -175,17 +175,21 @@ fn who_is_alone_leads_at_once() {
 fn a_majority_and_the_own_disk_agree() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
-    let before = group.agreed(leader);
+    let before = group.committed(leader);
     group.slow.push(leader);
     let frame = group.write(leader);
-    assert_eq!(group.agreed(leader), before, "all others have it, and this node's disk does not");
+    assert_eq!(
+        group.committed(leader),
+        before,
+        "all others have it, and this node's disk does not"
+    );
     group.slow.clear();
     group.sync(leader);
-    assert_eq!(group.agreed(leader), frame.id.number);
+    assert_eq!(group.committed(leader), frame.id.number);
     let followers: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
     group.away.clone_from(&followers);
     group.write(leader);
-    assert_eq!(group.agreed(leader), frame.id.number, "nobody else has it");
+    assert_eq!(group.committed(leader), frame.id.number, "nobody else has it");
 }
 
 #[test]
@@ -197,10 +201,10 @@ fn a_frame_written_during_a_hand_over_counts_when_that_fails() {
     let actions = group.set(leader).hand_over(heir).unwrap();
     group.act(leader, actions, &[]);
     let frame = group.write(leader);
-    assert!(group.agreed(leader) < frame.id.number, "it waits");
+    assert!(group.committed(leader) < frame.id.number, "it waits");
     let others: Vec<u64> = (1..=3).filter(|id| *id != heir).collect();
     group.tick(&others, ELECTION + 1);
-    assert_eq!(group.agreed(leader), frame.id.number);
+    assert_eq!(group.committed(leader), frame.id.number);
     assert!(!group.set(leader).has_lease(0), "the heir may still be elected by what is under way");
 }
 
@@ -340,7 +344,7 @@ fn a_member_is_replaced_while_the_group_goes_on() {
     group.away.push(removed);
     let frame = group.write(leader);
     group.tick(&[1, 2, 3, 4], 2);
-    assert_eq!((group.agreed(leader), group.agreed(4)), (frame.id.number, frame.id.number));
+    assert_eq!((group.committed(leader), group.committed(4)), (frame.id.number, frame.id.number));
     let members = group.set(4).raft.raft.prs().conf().to_conf_state();
     assert!(members.voters.contains(&4) && !members.voters.contains(&removed));
 
@@ -349,7 +353,7 @@ fn a_member_is_replaced_while_the_group_goes_on() {
     let mut frames: Vec<_> = log.map(|frame| (*frame, None)).collect();
     frames[2].1 = Some(begin);
     frames[3].1 = Some(Change::Finish);
-    let log = Log { agreed: frames.len() as u64, frames, ..Log::default() };
+    let log = Log { committed: frames.len() as u64, frames, ..Log::default() };
     let mut again = start(4, &log, &[1, 2, 3]);
     let (members, _) = again.tick(1).members.unwrap();
     assert!(members.voters.contains(&4) && members.leaving.is_empty());
@@ -454,7 +458,7 @@ fn a_leader_that_was_removed_has_another_one_lead() {
     let heir = group.leader().unwrap();
     assert_ne!(heir, leader, "without waiting for an election");
     let frame = group.write(heir);
-    assert_eq!(group.agreed(heir), frame.id.number);
+    assert_eq!(group.committed(heir), frame.id.number);
 }
 
 #[test]
@@ -487,9 +491,9 @@ fn a_change_of_members_proves_after_a_start_that_the_one_before_is_agreed() {
         frames: (1..=last).map(|number| (frame(number), change(number))).collect(),
         ..Log::default()
     };
-    assert_eq!(start(1, &log(2), &[1, 2, 3]).agreed(), 0);
+    assert_eq!(start(1, &log(2), &[1, 2, 3]).committed(), 0);
     // So 1 and 3 alone can no longer elect a leader: 2 may continue without them.
-    assert_eq!(start(1, &log(4), &[1, 2, 3]).agreed(), 2);
+    assert_eq!(start(1, &log(4), &[1, 2, 3]).committed(), 2);
 }
 
 #[test]
@@ -500,7 +504,7 @@ fn who_refuses_a_vote_in_an_older_term_tells_what_is_agreed() {
     let ballot = Ballot { term: 4, vote: 1 };
     let mut set = ReplicaSet::new(settings(1), &log, ballot, &Members::voting(&[1, 2]), 0).unwrap();
     (1..=2 * ELECTION as u64).for_each(|tick| drop(set.tick(tick * TICK)));
-    assert_eq!(set.agreed(), 0);
+    assert_eq!(set.committed(), 0);
     let raft = RaftMessage {
         msg_type: MessageType::MsgRequestPreVoteResponse,
         from: 2,
@@ -512,7 +516,7 @@ fn who_refuses_a_vote_in_an_older_term_tells_what_is_agreed() {
         ..RaftMessage::default()
     };
     let _ = set.receive(Message { raft, ..Message::default() }, 1).unwrap();
-    assert_eq!(set.agreed(), 2);
+    assert_eq!(set.committed(), 2);
 }
 
 #[test]

@@ -56,7 +56,7 @@ pub(crate) use files::{Files, Listing};
 pub(crate) use files::{merged_path, segment_path};
 pub(crate) use follow::Received;
 use handover::Handover;
-pub(crate) use publish::Unagreed;
+pub(crate) use publish::UncommittedFrames;
 use publish::{Advanced, Pending};
 use recycling::BufferPool;
 use reservation::{Claim, Reservation};

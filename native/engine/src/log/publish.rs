@@ -21,14 +21,14 @@ pub(super) struct Pending {
     /// The ends of frames.
     marks: VecDeque<Mark>,
     /// The last frame that a majority is known to have.
-    agreed: u64,
+    committed: u64,
     /// Segments that are full, provided that the frames in later ones are kept; and where they end.
     full: VecDeque<(u64, Lsn)>,
 }
 
 /// The end of a recovered log that is not known to be committed.
 #[derive(Default)]
-pub(crate) struct Unagreed {
+pub(crate) struct UncommittedFrames {
     /// The position before its first frame, and those after each frame.
     pub marks: Vec<Mark>,
     /// Segments that are followed only by such frames, and where they end.
@@ -57,15 +57,15 @@ impl Mark {
 impl Log {
     /// Makes recovered frames wait for a majority, like those written from now on. Call it before
     /// the log is used.
-    pub(crate) fn await_agreement(&self, unagreed: Unagreed) {
-        let mut marks = unagreed.marks.into_iter();
+    pub(crate) fn await_majority(&self, uncommitted: UncommittedFrames) {
+        let mut marks = uncommitted.marks.into_iter();
         if let Some(first) = marks.next() {
             self.set_durable(first);
             let mut pending = self.pending.lock();
             pending.marks.extend(marks);
             let end = pending.marks.back().map_or(0, |last| last.position);
             self.recovered_end.store(end, Ordering::Relaxed);
-            pending.full.extend(unagreed.full);
+            pending.full.extend(uncommitted.full);
         }
     }
 
@@ -106,23 +106,23 @@ impl Log {
     /// Records that everything before `mark` is on the local disk and applied to the index.
     pub(crate) fn entered(&self, mark: Mark, now_ms: u64) {
         self.pending.lock().marks.push_back(mark);
-        self.publish_agreed(now_ms);
+        self.publish_committed(now_ms);
     }
 
     /// Records that the cluster reports all frames up to `number` as committed.
-    pub(crate) fn agree(&self, number: u64, now_ms: u64) {
+    pub(crate) fn commit(&self, number: u64, now_ms: u64) {
         let mut pending = self.pending.lock();
-        pending.agreed = pending.agreed.max(number);
+        pending.committed = pending.committed.max(number);
         drop(pending);
-        self.publish_agreed(now_ms);
+        self.publish_committed(now_ms);
     }
 
     /// Publishes as durable the frames that are both committed and on the local disk.
-    fn publish_agreed(&self, now_ms: u64) {
+    fn publish_committed(&self, now_ms: u64) {
         let mut pending = self.pending.lock();
         let mut reached = None;
         while let Some(mark) = pending.marks.front().copied()
-            && mark.number - 1 <= pending.agreed
+            && mark.number - 1 <= pending.committed
         {
             pending.marks.pop_front();
             reached = Some(mark);

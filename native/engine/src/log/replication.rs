@@ -25,9 +25,9 @@ impl FrameAt {
 }
 
 /// Tracks which frames a majority of the log's stores has synced, and reports them to
-/// [`Engine::agree`].
+/// [`Engine::commit`].
 ///
-/// [`Engine::agree`]: crate::Engine::agree
+/// [`Engine::commit`]: crate::Engine::agree
 pub trait Agreement: Send + Sync + 'static {
     /// Called before the store writes a frame of its own. The frame is already readable; see
     /// [`Engine::read_frame`].
@@ -75,5 +75,5 @@ pub struct LogEnd {
     /// All frames after `before`.
     pub frames: Vec<FrameAt>,
     /// The highest frame number that the store knows a majority to have.
-    pub agreed: u64,
+    pub committed: u64,
 }

@@ -60,7 +60,7 @@ pub fn offload(
     (options.maintenance, options.spare_segments) = (true, false);
     (options.merge_rate, options.scrub_interval) = (0, Duration::ZERO);
     let engine = Engine::open(options).map_err(|error| error.to_string())?;
-    engine.agree(u64::MAX);
+    engine.commit(u64::MAX);
     let cloud = Cloud::of(engine.core()).ok_or("no cloud tier is configured");
     let local = cloud.map_err(String::from).and_then(|cloud| settle(&engine, cloud, check));
     engine.close().map_err(|error| error.to_string())?;

@@ -152,9 +152,9 @@ impl Pair {
             }
             self.follower.engine.receive(&bytes).expect("the next frames");
         }
-        let agreed = self.follower.last();
-        self.leader.engine.agree(agreed);
-        self.follower.engine.agree(agreed);
+        let committed = self.follower.last();
+        self.leader.engine.commit(committed);
+        self.follower.engine.commit(committed);
     }
 
     /// Makes everything before `lsn` durable on both stores.
@@ -180,7 +180,7 @@ impl Pair {
         let incarnation = before.map_or(0, |(frame, _)| frame.incarnation);
         assert_eq!(end.before.1, incarnation);
         let last = self.follower.last();
-        assert!(end.agreed <= last && (last == 0 || !end.frames.is_empty()));
+        assert!(end.committed <= last && (last == 0 || !end.frames.is_empty()));
     }
 
     /// Checks that both have these lists.
@@ -305,14 +305,14 @@ fn who_has_led_gives_up_what_others_lack() {
     let mut pair = Pair::new();
     let lsn = put(&pair.leader.engine, b"agreed", b"1").expect("put");
     pair.settle(lsn, 9);
-    let agreed = pair.leader.last();
+    let committed = pair.leader.last();
     // Frames that the follower never gets.
     for n in 0..5u8 {
         pair.leader.write_alone(b"lost", &vec![n; 20_000]);
     }
     assert!(!pair.leader.engine.is_durable(pair.leader.engine.written()));
-    let old = pair.leader.crash(1, Some(agreed));
-    assert_eq!((old.last(), get(&old.engine, b"lost")), (agreed, None));
+    let old = pair.leader.crash(1, Some(committed));
+    assert_eq!((old.last(), get(&old.engine, b"lost")), (committed, None));
     pair.follower.engine.lead(2).expect("lead");
     (pair.leader, pair.follower) = (pair.follower, old);
     for n in 0..3u8 {
@@ -393,11 +393,11 @@ fn a_follower_takes_no_writes_and_only_the_next_frames() {
 }
 
 #[test]
-fn what_others_may_lack_is_not_agreed_after_a_start() {
+fn frames_that_others_may_lack_are_uncommitted_after_a_start() {
     let mut pair = Pair::new();
     let lsn = put(&pair.leader.engine, b"agreed", b"1").expect("put");
     pair.settle(lsn, 9);
-    let agreed = pair.leader.last();
+    let committed = pair.leader.last();
     let mut node = pair.leader;
     for incarnation in 2..5 {
         // In several segments, none of which may be sealed.
@@ -407,17 +407,17 @@ fn what_others_may_lack_is_not_agreed_after_a_start() {
         let last = node.last();
         node = node.crash(u64::from(incarnation), None);
         // Only a later frame records that a frame is committed.
-        assert!(node.engine.log_end().agreed <= agreed);
+        assert!(node.engine.log_end().committed <= committed);
         assert_eq!(node.last(), last);
         assert!(!node.engine.is_durable(node.engine.written()));
         node.engine.lead(incarnation).expect("lead");
     }
     let last = node.last();
     node = node.crash(9, None);
-    node.engine.agree(last);
+    node.engine.commit(last);
     assert!(node.engine.is_durable(node.engine.written()));
-    let cut = node.crash(10, Some(agreed));
-    assert_eq!((cut.last(), get(&cut.engine, b"lost")), (agreed, None));
+    let cut = node.crash(10, Some(committed));
+    assert_eq!((cut.last(), get(&cut.engine, b"lost")), (committed, None));
 }
 
 #[test]
@@ -426,13 +426,13 @@ fn a_log_that_gives_up_a_segment_goes_on_in_the_one_before() {
     let large = vec![1; 40_000];
     let lsn = put(&pair.leader.engine, b"agreed", &large).expect("put");
     pair.settle(lsn, 9);
-    let agreed = pair.leader.last();
+    let committed = pair.leader.last();
     // Does not fit in the same segment.
     pair.leader.write_alone(b"lost", &large);
     // The commit position is also known after a restart, and compaction leaves that segment alone.
     let old = pair.leader.crash(1, None);
-    old.engine.agree(agreed);
-    let old = old.crash(2, Some(agreed));
+    old.engine.commit(committed);
+    let old = old.crash(2, Some(committed));
     pair.follower.engine.lead(2).expect("lead");
     (pair.leader, pair.follower) = (pair.follower, old);
     let lsn = put(&pair.leader.engine, b"new", b"1").expect("put");
@@ -564,7 +564,7 @@ fn a_backup_has_no_uncommitted_frames() {
         deadline.check("the backup has ended");
         let committed = leader.last();
         round();
-        leader.engine.agree(committed);
+        leader.engine.commit(committed);
         if let Ok(outcome) = recv_timeout(&done, Duration::from_millis(200)) {
             break outcome.expect("a backup");
         }

@@ -133,7 +133,7 @@ fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
         standing: if node.node.serves() { atoms::leader() } else { atom_of(status.standing) },
         term: status.term,
         last: status.last,
-        agreed: status.agreed,
+        agreed: status.committed,
         leader: status.leader,
         leader_address: node.node.leader(),
         disk: match status.disk {

@@ -166,7 +166,7 @@ impl Engine for Real {
     }
 
     fn commit(&mut self, number: u64) {
-        self.engine.agree(number);
+        self.engine.commit(number);
     }
 
     fn abandon(&mut self, reason: &str) {

@@ -64,7 +64,7 @@ fn a_vote_returns_only_with_the_whole_log_of_the_leader() {
     let actions = group.set(emptied).frames_written(part);
     group.act(emptied, actions, &[]);
     group.tick(&ALL, 4);
-    assert_eq!(group.agreed(emptied), part.number);
+    assert_eq!(group.committed(emptied), part.number);
     assert!(group.set(emptied).is_lossy());
     group.slow.clear();
     group.sync(emptied);
@@ -85,7 +85,7 @@ fn a_heartbeat_reveals_a_rolled_back_log() {
     group.slow.clear();
     group.sync(restored);
     group.tick(&ALL, 4);
-    assert_eq!((group.set(restored).is_lossy(), group.agreed(restored)), (false, 2));
+    assert_eq!((group.set(restored).is_lossy(), group.committed(restored)), (false, 2));
 }
 
 /// Cuts off the leader, and checks that its lease has ended when another one is elected.

@@ -20,17 +20,17 @@ fn request(group: &mut Group, id: u64) {
 fn a_follower_learns_the_commit_index_and_then_every_commit_at_once() {
     let (mut group, leader, follower) = group();
     let frame = group.write(leader).id.number;
-    assert!(group.agreed(follower) < frame);
+    assert!(group.committed(follower) < frame);
     request(&mut group, follower);
     group.deliver();
-    assert_eq!((group.agreed(follower), &group.read_indexes), (frame, &vec![(follower, frame)]));
+    assert_eq!((group.committed(follower), &group.read_indexes), (frame, &vec![(follower, frame)]));
     let next = group.write(leader).id.number;
-    assert_eq!(group.agreed(follower), next);
+    assert_eq!(group.committed(follower), next);
 
     // Commit notifications cost messages, so they stop when there are no reads.
     group.tick(&[1, 2, 3], 2 * ELECTION);
     let last = group.write(leader).id.number;
-    assert!(group.agreed(follower) < last);
+    assert!(group.committed(follower) < last);
 }
 
 #[test]

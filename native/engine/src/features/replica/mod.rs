@@ -108,8 +108,8 @@ impl Engine {
     }
 
     /// Reports that a majority has all frames up to `number`.
-    pub fn agree(&self, number: u64) {
-        self.core().log.agree(number, self.core().time.now_ms());
+    pub fn commit(&self, number: u64) {
+        self.core().log.commit(number, self.core().time.now_ms());
     }
 
     /// Begins a term, which must be higher than all earlier ones, and accepts writes from now on.

@@ -25,7 +25,7 @@ pub(crate) struct Chain {
     /// The header of the last frame that has been read.
     last_header: Option<Frame>,
     /// Everything before this was durable when the last frame was written, or a checkpoint taken.
-    pub agreed: u64,
+    pub committed: u64,
 }
 
 impl Chain {
@@ -39,7 +39,7 @@ impl Chain {
             incarnation,
             last_frame: None,
             last_header: None,
-            agreed: 0,
+            committed: 0,
         }
     }
 
@@ -47,7 +47,15 @@ impl Chain {
     pub(crate) fn from(log_id: u64, mark: &Mark) -> Chain {
         let number = Some(mark.number - 1);
         let Mark { position: end, incarnation, .. } = *mark;
-        Chain { log_id, end, number, incarnation, last_frame: None, last_header: None, agreed: end }
+        Chain {
+            log_id,
+            end,
+            number,
+            incarnation,
+            last_frame: None,
+            last_header: None,
+            committed: end,
+        }
     }
 
     /// Number of the last frame, or 0 if there is none, and its term.
@@ -97,7 +105,7 @@ impl Chain {
             self.incarnation = frame.incarnation();
             (self.last_frame, self.last_header) = (Some(self.end), Some(frame));
             self.end = frame.end();
-            self.agreed = self.agreed.max(frame.durable_before);
+            self.committed = self.committed.max(frame.durable_before);
         }
     }
 
@@ -114,7 +122,7 @@ impl Chain {
         if follows {
             self.end = frames.end;
             // Otherwise the segment would not have been sealed.
-            self.agreed = self.agreed.max(frames.end);
+            self.committed = self.committed.max(frames.end);
             self.number = Some(frames.last);
             // A hint does not record the format of the last frame.
             self.incarnation = Incarnation { number: frames.incarnation, is_exact: false };
@@ -170,7 +178,7 @@ impl Chain {
         let to = (self.end - last.start) as usize;
         let from = self.last_frame.filter(|at| *at >= last.start);
         // A segment is created only once the previous one's frames are durable.
-        let from = from.map(|at| at.min(self.agreed).max(last.start + BLOCK));
+        let from = from.map(|at| at.min(self.committed).max(last.start + BLOCK));
         let from = from.map_or(to, |at| (at - last.start) as usize);
         let mut copy = Vec::new();
         let frames = bytes.get(from..bytes.len().min(to)).unwrap_or_default();

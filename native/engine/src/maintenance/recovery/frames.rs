@@ -12,7 +12,7 @@ use crate::base::io::File;
 use crate::format::error::OpenError;
 use crate::format::record::frame::{BLOCK, Frame, HEADER};
 use crate::log::replication::{FrameAt, LogEnd};
-use crate::log::{Mark, Unagreed};
+use crate::log::{Mark, UncommittedFrames};
 
 /// Limits on the listed end of the log, in bytes and in frames. A store that lags by no more than
 /// this needs no snapshot.
@@ -47,7 +47,7 @@ impl Headers {
 pub(super) struct SharedEnd {
     pub log_end: LogEnd,
     /// Frames that may not be on any other store.
-    pub unagreed: Unagreed,
+    pub uncommitted: UncommittedFrames,
 }
 
 /// Lists the last frames of a log that has been followed to its end.
@@ -57,7 +57,7 @@ pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd
     let before = (last, if last == 0 { 0 } else { incarnation.number });
     let mut known = LogEnd { before, ..LogEnd::default() };
     let (log_id, end) = (chain.log_id, chain.end);
-    let (mut limit, mut unagreed) = (end, Unagreed::default());
+    let (mut limit, mut uncommitted) = (end, UncommittedFrames::default());
     for segment in log.iter().rev() {
         let headers = Headers {
             file: Arc::clone(&segment.file),
@@ -73,7 +73,7 @@ pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd
         {
             first.get_or_insert(frame);
             frames.push(FrameAt::of(&frame));
-            if frame.address >= chain.agreed {
+            if frame.address >= chain.committed {
                 let previous_end = segment.header.previous_end;
                 let behind = Mark::behind(&frame, previous_end);
                 marks.extend(marks.is_empty().then(|| Mark::before(&frame, previous_end)));
@@ -87,22 +87,23 @@ pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd
         {
             let before = if first.begins_incarnation() { first.body } else { first.incarnation };
             known.before = (first.number - 1, if first.number == 1 { 0 } else { before });
-            if !known.frames.is_empty() && address >= chain.agreed {
-                unagreed.full.insert(0, (segment.number, address));
+            if !known.frames.is_empty() && address >= chain.committed {
+                uncommitted.full.insert(0, (segment.number, address));
             }
             let next = known.frames.first().map(|next| next.number);
             frames.append(&mut known.frames);
             known.frames = frames;
             if marks.is_empty() {
                 // The position before a segment's first frame is in the previous segment.
-                if let Some(front) = unagreed.marks.first_mut().filter(|it| Some(it.number) == next)
+                if let Some(front) =
+                    uncommitted.marks.first_mut().filter(|it| Some(it.number) == next)
                 {
                     (front.position, front.previous_end) = (address, segment.header.previous_end);
                 }
             } else {
                 // The first mark is that same position.
-                marks.extend(unagreed.marks.drain(..).skip(1));
-                unagreed.marks = marks;
+                marks.extend(uncommitted.marks.drain(..).skip(1));
+                uncommitted.marks = marks;
             }
         } else if first.is_some() {
             break;
@@ -114,8 +115,8 @@ pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd
         }
         limit = segment.header.previous_end;
     }
-    let is_agreed = |frame: &&FrameAt| frame.address + frame.len <= chain.agreed;
-    let last = known.frames.iter().take_while(is_agreed).last();
-    known.agreed = last.map_or(known.before.0, |last| last.number);
-    Ok(SharedEnd { log_end: known, unagreed })
+    let is_committed = |frame: &&FrameAt| frame.address + frame.len <= chain.committed;
+    let last = known.frames.iter().take_while(is_committed).last();
+    known.committed = last.map_or(known.before.0, |last| last.number);
+    Ok(SharedEnd { log_end: known, uncommitted })
 }

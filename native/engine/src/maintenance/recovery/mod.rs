@@ -133,12 +133,12 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
         log.format.open();
     }
     let log = Arc::new(log);
-    let SharedEnd { log_end, unagreed } = match &options.agreement {
+    let SharedEnd { log_end, uncommitted } = match &options.agreement {
         Some(_) => frames::shared_end(&inventory.log, &index.chain)?,
         None => SharedEnd::default(),
     };
-    let unfinished: Vec<u64> = unagreed.full.iter().map(|(number, _)| *number).collect();
-    log.await_agreement(unagreed);
+    let unfinished: Vec<u64> = uncommitted.full.iter().map(|(number, _)| *number).collect();
+    log.await_majority(uncommitted);
     let marked_ms = index.state.expiry_marks.horizon(0);
     let core = Arc::new(make_core(options, &manifest, Arc::clone(&log), index.state)?);
     let now_ms = options.clock.now_ms();
@@ -324,7 +324,7 @@ fn read_end(
     let mut chain = Chain::from(files.log_id, &of.mark);
     let tail = replay::Tail { begin, segments: behind.iter().copied().zip(&mappings).collect() };
     replay::replay(context, &tail, &mut chain, &mut state)?;
-    chain.agreed = chain.agreed.max(of.end);
+    chain.committed = chain.committed.max(of.end);
     if chain.end < of.end {
         let missing = |segment: &&SegmentFile| {
             segment.corrupt(

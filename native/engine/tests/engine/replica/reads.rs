@@ -57,7 +57,7 @@ fn an_uncommitted_frame_is_not_shown_even_after_a_restart() {
 
     let follower = pair.follower.crash(1, None);
     assert_eq!([read(&follower, b"changed"), read(&follower, b"deleted")], [None, None]);
-    follower.engine.agree(number);
+    follower.engine.commit(number);
     assert_eq!(read(&follower, b"changed"), Some(Some(b"new".to_vec())));
     assert_eq!(read(&follower, b"deleted"), Some(None));
 }
@@ -69,7 +69,7 @@ fn a_committed_frame_is_not_shown_until_all_of_it_has_been_applied() {
     let mut pair = Pair::with(&[first, second]);
     let (number, bytes) = pair.next_frame(&[(first, Some(b"new")), (second, Some(b"new"))]);
     let engine = &*pair.follower.engine;
-    engine.agree(number);
+    engine.commit(number);
     thread::scope(|scope| {
         // This lock stops the frame between its two records.
         let mut access = engine.enter(NOW);
@@ -124,7 +124,7 @@ fn barriers_share_a_round_and_are_passed_when_its_frame_is_applied() {
     assert_eq!([engine.take_barrier(), engine.take_barrier()], [Some(1), None]);
     let late = barrier(engine).expect("taken");
     engine.grant_barrier(number);
-    engine.agree(number);
+    engine.commit(number);
     assert!(early.iter().all(|it| it.try_recv().is_err()) && engine.staleness_ms().is_none());
     engine.receive(&bytes).expect("the next frame");
     assert_eq!(early.map(|it| it.try_recv()), [Ok(true), Ok(true)]);
@@ -145,6 +145,6 @@ fn a_follower_that_lags_refuses_barriers_until_it_has_caught_up() {
     assert_eq!(overdue.try_recv(), Ok(false));
     assert!(barrier(engine).is_none());
     engine.receive(&bytes).expect("the next frame");
-    engine.agree(number);
+    engine.commit(number);
     assert!(barrier(engine).is_some());
 }

@@ -114,7 +114,7 @@ impl Pair {
         let deadline = Deadline::start();
         while !engine.is_durable(engine.written()) {
             engine.sync();
-            engine.agree(self.node.written.load(SeqCst));
+            engine.commit(self.node.written.load(SeqCst));
             deadline.check("the write is committed");
             deadline.pause();
         }
@@ -129,7 +129,7 @@ impl Pair {
     }
 
     fn commit(&self) {
-        self.follower.server.engine().agree(self.node.written.load(SeqCst));
+        self.follower.server.engine().commit(self.node.written.load(SeqCst));
     }
 
     /// Answers the follower's request for a read index.

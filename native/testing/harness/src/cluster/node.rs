@@ -40,7 +40,7 @@ pub(super) struct Log {
     pub(super) leads: bool,
     /// The node's last frame, and its last committed frame.
     pub(super) frames: u64,
-    pub(super) agreed: u64,
+    pub(super) committed: u64,
 }
 
 pub(super) struct Node {
@@ -273,7 +273,7 @@ impl Node {
         Some(Log {
             leads: figure("leader")? == 1,
             frames: figure("frames_total")?,
-            agreed: figure("agreed_frames_total")?,
+            committed: figure("agreed_frames_total")?,
         })
     }
 

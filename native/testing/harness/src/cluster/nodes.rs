@@ -189,7 +189,7 @@ impl Nodes {
             let logs: Vec<Option<Log>> = self.each.iter().map(Node::log).collect();
             let end = logs[0].map(|log| log.frames);
             let is_there = |log: &Option<Log>| {
-                log.is_some_and(|log| Some(log.frames) == end && log.agreed == log.frames)
+                log.is_some_and(|log| Some(log.frames) == end && log.committed == log.frames)
             };
             if logs.iter().all(is_there) {
                 return Ok(());

@@ -95,7 +95,7 @@ impl Group {
             let frames = std::mem::take(&mut *follower.outboxes[1].frames.lock());
             for frame in frames {
                 other.receive(&engine.read_frame(&frame).expect("a new frame")).expect("the next");
-                [engine, other].into_iter().for_each(|engine| engine.agree(frame.number));
+                [engine, other].into_iter().for_each(|engine| engine.commit(frame.number));
                 follower.committed = frame.number;
             }
             deadline.check("the write is committed");
