@@ -9,7 +9,7 @@ use std::sync::mpsc::{SyncSender, channel, sync_channel};
 use std::time::Duration;
 
 use ferric_engine::io::is_unreadable;
-use ferric_engine::replica::{Agreement, Identity};
+use ferric_engine::replica::{Identity, Replication};
 use ferric_engine::{CloudTier, Engine, OpenError};
 
 use crate::channel::Channel;
@@ -104,7 +104,7 @@ impl Node {
 
     /// The replication hooks to pass to the store when it is opened.
     #[must_use]
-    pub fn agreement(&self) -> Arc<dyn Agreement> {
+    pub fn replication(&self) -> Arc<dyn Replication> {
         Arc::clone(&self.shared) as _
     }
 

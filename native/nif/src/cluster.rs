@@ -195,7 +195,7 @@ impl ClusterNode {
         options.dir = place.dir;
         options.cloud =
             CloudTier::of(&options.cloud).map(|tier| self.node.use_cloud_tier(tier) as _);
-        options.agreement = Some(self.node.agreement());
+        options.replication = Some(self.node.replication());
         (options.identity, options.last_frame) = (Some(place.identity), place.last_frame);
         Ok(())
     }

@@ -14,7 +14,7 @@ use ferric_engine::history::{TIMELINE_FILE, Timeline};
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::origin::{ARCHIVE_MARKER, Marker};
-use ferric_engine::replica::{Agreement, FrameAt, Identity};
+use ferric_engine::replica::{FrameAt, Identity, Replication};
 use ferric_engine::{Clock, Engine, ManualClock, Meta, Observer, Options, ReadError, WriteError};
 use ferric_test_support::{Deadline, Receive, wait_for};
 use parking_lot::Mutex;
@@ -31,7 +31,7 @@ pub type State = BTreeMap<u8, (u8, usize)>;
 #[derive(Default)]
 pub struct Sealed(Mutex<Vec<FrameAt>>, AtomicU64);
 
-impl Agreement for Sealed {
+impl Replication for Sealed {
     fn sealed(&self, frame: FrameAt) {
         self.0.lock().push(frame);
     }
@@ -360,7 +360,7 @@ impl World {
         options.maintenance = self.compacts;
         options.observer = self.observer.clone().unwrap_or(options.observer);
         if let Some(sealed) = &self.sealed {
-            options.agreement = Some(Arc::clone(sealed) as _);
+            options.replication = Some(Arc::clone(sealed) as _);
         }
         // Not random, since the order of a compaction depends on it.
         let store = if self.is_cluster() { 0 } else { self.servers.len() as u64 };

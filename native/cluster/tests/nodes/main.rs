@@ -113,7 +113,7 @@ fn serve(node: &Node, store: &Mutex<Option<Arc<Engine>>>, io: &SimIo, reopen: &R
             }
         };
         let mut options = Options::new(place.dir, Arc::new(io.clone()));
-        options.agreement = Some(node.agreement());
+        options.replication = Some(node.replication());
         (options.identity, options.last_frame) = (Some(place.identity), place.last_frame);
         let engine = match Engine::open(options) {
             Err(error) if node.open_failed(&error) => continue,

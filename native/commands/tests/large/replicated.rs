@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ferric_commands::slot;
-use ferric_engine::replica::{Agreement, FrameAt, Identity};
+use ferric_engine::replica::{FrameAt, Identity, Replication};
 use ferric_engine::{Keep, PageError};
 use ferric_values::StoredValue;
 use ferric_values::list::{End, List};
@@ -23,7 +23,7 @@ struct Cluster {
     written: AtomicU64,
 }
 
-impl Agreement for Cluster {
+impl Replication for Cluster {
     fn sealed(&self, frame: FrameAt) {
         self.sealed.lock().push(frame);
     }
@@ -39,9 +39,9 @@ impl Agreement for Cluster {
 
 fn node(is_finalized: bool) -> (Store, Arc<Cluster>) {
     let cluster = Arc::new(Cluster { is_finalized, ..Cluster::default() });
-    let agreement = Arc::clone(&cluster);
+    let replication = Arc::clone(&cluster);
     let store = Store::with(move |options| {
-        options.agreement = Some(Arc::clone(&agreement) as _);
+        options.replication = Some(Arc::clone(&replication) as _);
         options.identity = Some(Identity::new(1, 2, 22));
     });
     (store, cluster)

@@ -104,7 +104,7 @@ impl Engine {
         // If a thread cannot be started, dropping the engine stops the others.
         engine.start_threads(committer, start, options)?;
         engine.find_source();
-        if options.agreement.is_some() {
+        if options.replication.is_some() {
             engine.core.read_lasting().map_err(OpenError::Config)?;
         } else if options.replayable
             && let Err(error) = engine.core.read_lasting()

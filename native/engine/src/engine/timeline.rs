@@ -133,7 +133,7 @@ impl History {
     /// does not list.
     pub(crate) fn open(files: &Files, options: &Options, core: &Core) -> Result<History> {
         let found = Stored::read(files)?;
-        let of_cluster = options.agreement.as_ref().map(|agreement| agreement.timeline());
+        let of_cluster = options.replication.as_ref().map(|replication| replication.timeline());
         let is_shared = of_cluster.is_some();
         let is_current = |it: &Stored| {
             it.is_shared == is_shared && of_cluster.is_none_or(|id| id == it.timeline)

@@ -51,7 +51,7 @@ impl Default for Barriers {
 impl Log {
     /// Returns false, and drops `waiter`, if the barrier would not be passed soon.
     pub(crate) fn request_barrier(&self, now_ms: u64, waiter: Option<Waiter>) -> bool {
-        let Some(agreement) = &self.agreement else { return false };
+        let Some(replication) = &self.replication else { return false };
         let mut state = self.barriers.state.lock();
         if state.granted.front().is_some_and(|(round, _)| round.number <= state.refused) {
             return false;
@@ -63,7 +63,7 @@ impl Log {
         }
         if state.wanted.is_none() {
             state.wanted = Some(Round { number, requested_ms: now_ms });
-            agreement.barrier_wanted();
+            replication.barrier_wanted();
         }
         true
     }

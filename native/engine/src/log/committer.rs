@@ -340,7 +340,7 @@ impl Committer {
     /// Raises the format if the cluster has been finalized, and returns the flag for the next
     /// frame.
     fn format_flag(&mut self) -> Result<u32> {
-        let is_finalized = || self.log.agreement.as_ref().is_some_and(|it| it.is_finalized());
+        let is_finalized = || self.log.replication.as_ref().is_some_and(|it| it.is_finalized());
         if self.log.format.get() == Format::V4 && is_finalized() {
             match self.raise_format() {
                 // The frame is of format 4, and the next one tries again.

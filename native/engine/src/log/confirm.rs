@@ -35,7 +35,8 @@ struct State {
 impl Log {
     /// The position or ticket that a reply must wait for if it depends on the log up to `position`.
     pub(crate) fn hold_reply(&self, position: Lsn) -> Lsn {
-        let (Some(confirmations), Some(agreement)) = (&self.confirmations, &self.agreement) else {
+        let (Some(confirmations), Some(replication)) = (&self.confirmations, &self.replication)
+        else {
             return position;
         };
         let mut state = confirmations.state.lock();
@@ -44,7 +45,7 @@ impl Log {
             Some((open, needed)) if *open == ticket => *needed = position.max(*needed),
             _ => {
                 state.held.push_back((ticket, position));
-                agreement.confirmation_wanted();
+                replication.confirmation_wanted();
             }
         }
         ticket

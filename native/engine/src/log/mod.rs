@@ -42,7 +42,7 @@ use crossbeam_epoch::Guard;
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::{Mutex, MutexGuard};
 
-use crate::log::replication::Agreement;
+use crate::log::replication::Replication;
 use admission::Admission;
 pub(crate) use admission::{Grant, TIERS, Tier};
 use barrier::Barriers;
@@ -172,7 +172,7 @@ pub(crate) struct Log {
     /// The durable position, with its frame number and term.
     mark: Mutex<Mark>,
     /// The replication that decides what is durable, if the local disk alone does not.
-    agreement: Option<Arc<dyn Agreement>>,
+    replication: Option<Arc<dyn Replication>>,
     pending: Mutex<Pending>,
     confirmations: Option<Confirmations>,
     barriers: Barriers,
@@ -215,7 +215,7 @@ impl Log {
     ) -> Log {
         let (position, previous_end) = (tail.frame_start, tail.previous_end);
         // One writer for each shard, and one without a shard.
-        tail.closed = settings.agreement.is_some();
+        tail.closed = settings.replication.is_some();
         let room = Reservation::new(usize::from(settings.shards) + 1, tail.end(), tail.closed);
         let numbering = numbering(tail.address, tail.sequence + 1);
         let durable = AtomicU64::new(position);
@@ -237,13 +237,13 @@ impl Log {
             durable,
             submitted,
             mark: Mutex::new(mark),
-            agreement: settings.agreement.clone(),
+            replication: settings.replication.clone(),
             pending: Mutex::default(),
-            confirmations: (settings.agreement.as_ref())
-                .and_then(|agreement| agreement.confirms_reads().then(Confirmations::default)),
+            confirmations: (settings.replication.as_ref())
+                .and_then(|replication| replication.confirms_reads().then(Confirmations::default)),
             barriers: Barriers::default(),
             recovered_end: AtomicU64::new(0),
-            follows: AtomicBool::new(settings.agreement.is_some()),
+            follows: AtomicBool::new(settings.replication.is_some()),
             sealed: OnceLock::new(),
             advanced: OnceLock::new(),
             failure: OnceLock::new(),

@@ -1,7 +1,7 @@
 //! Publishes the durable position and notifies its waiters. No other code does.
 //!
 //! A store by itself says so when its own disk has a frame. Where several stores have the same log, it takes most of
-//! them, this one included: then frames that are written here wait for an [`Agreement`](crate::log::replication::Agreement).
+//! them, this one included: then frames that are written here wait for an [`Replication`](crate::log::replication::Replication).
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -76,30 +76,30 @@ impl Log {
 
     /// Whether other stores have the same log.
     pub(crate) fn is_shared(&self) -> bool {
-        self.agreement.is_some()
+        self.replication.is_some()
     }
 
     /// Notifies replication that a frame is complete in memory and about to be written.
     pub(super) fn tell_frame(&self, frame: &Frame) {
-        if let Some(agreement) = &self.agreement {
-            agreement.sealed(FrameAt::of(frame));
+        if let Some(replication) = &self.replication {
+            replication.sealed(FrameAt::of(frame));
         }
     }
 
     /// Records that the local disk has everything before `mark`.
     pub(super) fn written_here(&self, mark: Mark, now_ms: u64) {
-        let Some(agreement) = &self.agreement else {
+        let Some(replication) = &self.replication else {
             self.set_durable(mark);
             return self.tell_durable(mark.position, now_ms);
         };
-        agreement.written(mark.number - 1, mark.incarnation.number);
+        replication.written(mark.number - 1, mark.incarnation.number);
         self.entered(mark, now_ms);
     }
 
     /// Notifies replication that the local disk has all received frames up to `last`.
     pub(super) fn tell_written(&self, last: &FrameAt) {
-        if let Some(agreement) = &self.agreement {
-            agreement.written(last.number, last.incarnation);
+        if let Some(replication) = &self.replication {
+            replication.written(last.number, last.incarnation);
         }
     }
 
@@ -174,7 +174,7 @@ impl Log {
 
     /// Records that a segment is full, and that its frames end at `end`.
     pub(super) fn segment_full(&self, number: u64, end: Lsn) {
-        if self.agreement.is_some() {
+        if self.replication.is_some() {
             self.pending.lock().full.push_back((number, end));
         } else {
             self.tell_sealed(number);

@@ -28,7 +28,7 @@ impl FrameAt {
 /// [`Engine::commit`].
 ///
 /// [`Engine::commit`]: crate::Engine::agree
-pub trait Agreement: Send + Sync + 'static {
+pub trait Replication: Send + Sync + 'static {
     /// Called before the store writes a frame of its own. The frame is already readable; see
     /// [`Engine::read_frame`].
     ///

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::log::replication::Agreement;
+use crate::log::replication::Replication;
 
 /// When a write counts as done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +26,6 @@ pub(crate) struct LogSettings {
     pub max_memory: u64,
     pub maintenance: bool,
     pub space_timeout: Duration,
-    pub agreement: Option<Arc<dyn Agreement>>,
+    pub replication: Option<Arc<dyn Replication>>,
     pub waiters_called: Arc<dyn Fn() + Send + Sync>,
 }

@@ -13,7 +13,7 @@ use ferric_runtime::thread;
 use crate::base::clock::Clock;
 use crate::engine::Engine;
 use crate::features::cloud::{Cloud, Placement};
-use crate::log::replication::{Agreement, FrameAt};
+use crate::log::replication::{FrameAt, Replication};
 use crate::store::options::Options;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -23,7 +23,7 @@ const OUTAGE_TIMEOUT_MS: u64 = 60_000;
 /// Archived frames are already committed, so the callbacks do nothing.
 struct Archived;
 
-impl Agreement for Archived {
+impl Replication for Archived {
     fn sealed(&self, _: FrameAt) {}
 
     fn written(&self, _: u64, _: u32) {}
@@ -55,7 +55,7 @@ pub fn offload(
     mut options: Options,
     check: &mut dyn FnMut() -> std::io::Result<()>,
 ) -> Result<u64, String> {
-    options.agreement = Some(Arc::new(Archived));
+    options.replication = Some(Arc::new(Archived));
     options.clock = Arc::new(BeforeExpiry(options.clock));
     (options.maintenance, options.spare_segments) = (true, false);
     (options.merge_rate, options.scrub_interval) = (0, Duration::ZERO);

@@ -13,7 +13,7 @@ use crate::format::record::manifest::Identity;
 use crate::keyspace::object::{Codec, NoObjects};
 use crate::keyspace::usage::Usage;
 use crate::log::remote_file::RemoteStorage;
-use crate::log::replication::Agreement;
+use crate::log::replication::Replication;
 use crate::log::settings::{Durability, LogSettings};
 use crate::store::observer::{Observer, Unobserved};
 use crate::store::pins::PinOptions;
@@ -78,7 +78,7 @@ pub struct Options {
     pub usage: Arc<Usage>,
     /// Decides what is durable where several stores have the same log; see [`crate::features::replica`]. `None`: this store by
     /// itself.
-    pub agreement: Option<Arc<dyn Agreement>>,
+    pub replication: Option<Arc<dyn Replication>>,
     /// If set, new keys are refused once the index has this many bytes, or exceeds the memory
     /// budget by a quarter.
     pub max_index_memory: Option<u64>,
@@ -135,7 +135,7 @@ impl Options {
             codec: Arc::new(NoObjects),
             observer: Arc::new(Unobserved),
             usage: Arc::default(),
-            agreement: None,
+            replication: None,
             max_index_memory: None,
             check_memory: None,
             identity: None,
@@ -159,7 +159,7 @@ impl Options {
             max_memory: self.max_memory,
             maintenance: self.maintenance,
             space_timeout: self.space_timeout,
-            agreement: self.agreement.clone(),
+            replication: self.replication.clone(),
             waiters_called: Arc::clone(&self.waiters_called),
         }
     }

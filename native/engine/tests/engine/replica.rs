@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ferric_engine::io::sim::{Fault, SimIo};
-use ferric_engine::replica::{Agreement, FrameAt, Identity, LogEnd, ReceiveError};
+use ferric_engine::replica::{FrameAt, Identity, LogEnd, ReceiveError, Replication};
 use ferric_engine::{Engine, Op, Options, SOURCE_KEY, WriteError};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::Mutex;
@@ -36,7 +36,7 @@ struct Told {
     is_finalized: std::sync::atomic::AtomicBool,
 }
 
-impl Agreement for Told {
+impl Replication for Told {
     fn sealed(&self, frame: FrameAt) {
         self.sealed.lock().push(frame);
         *self.newest.lock() = Some(frame);
@@ -73,7 +73,7 @@ impl Node {
         let told = Arc::new(Told::default());
         let options = Options {
             shards: SHARDS,
-            agreement: Some(Arc::clone(&told) as _),
+            replication: Some(Arc::clone(&told) as _),
             identity,
             last_frame,
             merge_rate: 0,

@@ -39,7 +39,7 @@ impl Server {
         let acl = open_users(Arc::clone(&engine.io), users, &options).map_err(OpenError::Config)?;
         let file = |name| File::new(Arc::clone(&engine.io), sidecar(&engine, &options, name));
         let files = (file(sidecars::SETTINGS), file(sidecars::STARTUP));
-        let is_single = engine.agreement.is_none();
+        let is_single = engine.replication.is_none();
         let config = Config::new(options, Arc::clone(&acl)).map_err(OpenError::Config)?;
         let observer = Arc::new(KeyspaceObserver::new(config));
         measure_runtime();

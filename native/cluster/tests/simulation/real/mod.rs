@@ -18,7 +18,7 @@ use ferric_consensus::Frame;
 use ferric_engine::Options;
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::SimIo;
-use ferric_engine::replica::{Agreement, FrameAt, Identity, LogEnd};
+use ferric_engine::replica::{FrameAt, Identity, LogEnd, Replication};
 use ferric_test_support::{Deadline, TIMEOUT};
 use parking_lot::Mutex;
 
@@ -50,7 +50,7 @@ impl Listener {
     }
 }
 
-impl Agreement for Listener {
+impl Replication for Listener {
     fn sealed(&self, frame: FrameAt) {
         self.is_writing.store(true, Ordering::Release);
         self.push(Event::Sealed(frame));
@@ -89,7 +89,7 @@ impl Real {
         let listener = Arc::new(Listener { fate, events: Mutex::default(), is_writing });
         let options = Options {
             dir: dir.to_owned(),
-            agreement: Some(Arc::clone(&listener) as _),
+            replication: Some(Arc::clone(&listener) as _),
             identity: Some(identity),
             last_frame,
             shards,

@@ -2,9 +2,9 @@
 //!
 //! The leader accepts writes as a standalone store does. *Followers* receive its frames, write them
 //! at the same addresses of their own logs, and index their records. Nothing is durable on any
-//! store until an [`Agreement`] reports that a majority has it. Leader election happens elsewhere.
+//! store until an [`Replication`] reports that a majority has it. Leader election happens elsewhere.
 //!
-//! A store that is opened with an [`Agreement`] follows until [`Engine::lead`] is called. A store
+//! A store that is opened with an [`Replication`] follows until [`Engine::lead`] is called. A store
 //! that has led, or has frames that the next leader lacks, is reopened without those frames: see
 //! [`Options::last_frame`].
 //!
@@ -17,7 +17,7 @@ use crossbeam_epoch as epoch;
 pub use crate::format::error::ReceiveError;
 pub use crate::format::names::OWNER_FILE;
 pub use crate::format::record::manifest::Identity;
-pub use crate::log::replication::{Agreement, FrameAt, LogEnd};
+pub use crate::log::replication::{FrameAt, LogEnd, Replication};
 pub use crate::store::access::FollowerRead;
 
 use crate::Lsn;
@@ -29,13 +29,13 @@ use crate::log::{Waiter, Write};
 
 impl Engine {
     /// The value to pass to [`Engine::wait_durable`] for a reply that depends on the log up to
-    /// `position`: that position, or a ticket if [`Agreement::confirms_reads`].
+    /// `position`: that position, or a ticket if [`Replication::confirms_reads`].
     #[inline]
     pub fn hold_reply(&self, position: Lsn) -> Lsn {
         self.core().log.hold_reply(position)
     }
 
-    /// See [`Agreement::confirms_reads`].
+    /// See [`Replication::confirms_reads`].
     #[inline]
     pub fn confirms_reads(&self) -> bool {
         self.core().log.confirms_reads()

@@ -23,7 +23,7 @@ pub(super) fn verify_files(files: &Files, options: &Options) -> Result<Lsn, Open
     let shortfalls = extent.shortfalls(io, (dir, files.shift), list.as_ref());
     let mut shortfalls = shortfalls.map_err(OpenError::io("read", dir))?.into_iter();
     // A cluster node keeps companion files elsewhere, and has verified them.
-    match shortfalls.find(|it| !it.is_companion || options.agreement.is_none()) {
+    match shortfalls.find(|it| !it.is_companion || options.replication.is_none()) {
         Some(shortfall) => Err(shortfall.into()),
         None => Ok(extent.log_end),
     }

@@ -87,12 +87,12 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     let started = time::now();
     check(options)?;
     let lock = lock(options)?;
-    let is_finalized = options.agreement.as_ref().is_none_or(|it| it.is_finalized());
+    let is_finalized = options.replication.as_ref().is_none_or(|it| it.is_finalized());
     let format = if is_finalized { Format::V5 } else { Format::V4 };
     let (manifest, stored_format) = open_manifest(options, format)?;
     options.codec.opening(manifest.hash_seed);
     let files = open_files(options, &manifest)?;
-    if options.agreement.is_none() {
+    if options.replication.is_none() {
         let owner = options.dir.join(crate::format::names::OWNER_FILE);
         files.remove_if_there(&owner).map_err(OpenError::io("remove", &owner))?;
     }
@@ -133,7 +133,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
         log.format.open();
     }
     let log = Arc::new(log);
-    let SharedEnd { log_end, uncommitted } = match &options.agreement {
+    let SharedEnd { log_end, uncommitted } = match &options.replication {
         Some(_) => frames::shared_end(&inventory.log, &index.chain)?,
         None => SharedEnd::default(),
     };
@@ -194,7 +194,7 @@ impl Found {
     fn useless_end(&self, options: &Options) -> Option<u64> {
         let [.., _, last] = &self.inventory.log[..] else { return None };
         let is_empty = self.index.chain.end == last.start + BLOCK;
-        (options.agreement.is_some() && is_empty).then_some(last.number)
+        (options.replication.is_some() && is_empty).then_some(last.number)
     }
 }
 
@@ -490,7 +490,7 @@ fn resume(
     options: &Options,
     trash: &Trash,
 ) -> Result<Resume, OpenError> {
-    let is_shared = options.agreement.is_some();
+    let is_shared = options.replication.is_some();
     let size = segments.size();
     let end = index.chain.end;
     let sequence = index.state.sequence;

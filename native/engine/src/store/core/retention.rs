@@ -29,7 +29,7 @@ pub(crate) struct Retention {
 impl Retention {
     pub(super) fn new(options: &Options) -> Retention {
         let (pins, segments, leaving) = Default::default();
-        let is_replayable = options.replayable || options.agreement.is_some();
+        let is_replayable = options.replayable || options.replication.is_some();
         Retention { required_from: u64::MAX.into(), pins, segments, is_replayable, leaving }
     }
 

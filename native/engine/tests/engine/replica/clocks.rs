@@ -62,7 +62,7 @@ fn open(io: SimIo, identity: Option<Identity>, last_frame: Option<u64>, clock: &
     let told = Arc::new(Told::default());
     let options = Options {
         shards: SHARDS,
-        agreement: Some(Arc::clone(&told) as _),
+        replication: Some(Arc::clone(&told) as _),
         identity,
         last_frame,
         merge_rate: 0,

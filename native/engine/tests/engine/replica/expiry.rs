@@ -47,7 +47,7 @@ fn open(io: SimIo, identity: Option<Identity>, clock: &Arc<ManualClock>) -> (Nod
     let (told, events) = (Arc::new(Told::default()), Arc::new(Events::default()));
     let options = Options {
         shards: SHARDS,
-        agreement: Some(Arc::clone(&told) as _),
+        replication: Some(Arc::clone(&told) as _),
         identity,
         clock: Arc::clone(clock) as _,
         observer: Arc::clone(&events) as _,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use ferric_engine::replica::{Agreement, FrameAt, Identity};
+use ferric_engine::replica::{FrameAt, Identity, Replication};
 use ferric_engine::{Clock, ManualClock};
 use ferric_test_support::Deadline;
 use parking_lot::Mutex;
@@ -27,7 +27,7 @@ struct Node {
     written: AtomicU64,
 }
 
-impl Agreement for Node {
+impl Replication for Node {
     fn sealed(&self, frame: FrameAt) {
         self.sealed.lock().push(frame);
     }
@@ -89,7 +89,7 @@ impl Pair {
         let clock = Arc::new(ManualClock::new(wall_clock_us() / 1000));
         let open = |node: &Arc<Node>| {
             let fixture = Fixture::with(ServerOptions::default(), |engine| {
-                engine.agreement = Some(Arc::clone(node) as _);
+                engine.replication = Some(Arc::clone(node) as _);
                 engine.identity = Some(Identity::new(1, 2, 20));
                 engine.clock = Arc::clone(&clock) as _;
             });

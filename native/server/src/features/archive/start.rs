@@ -80,7 +80,7 @@ impl Archiving {
             return Err("its parent directory does not exist; mount or create it".into());
         }
         let archive = self.archiver.archive();
-        let of_cluster = engine.identity.filter(|_| engine.agreement.is_some());
+        let of_cluster = engine.identity.filter(|_| engine.replication.is_some());
         let found = poll(engine, OUTAGE_TIMEOUT, || {
             let is_own = || of_cluster.map_or(Ok(false), |it| archive.belongs_to(&it.to_bytes()));
             Ok(Some(archive.is_in_use()? && !is_own()?))
@@ -105,7 +105,7 @@ impl Archiving {
                 "{dir} is empty, and the archive {location}, which may have its data, cannot be \
                  read: {why}"
             )),
-            Ok(true) if engine.agreement.is_some() => Err(format!(
+            Ok(true) if engine.replication.is_some() => Err(format!(
                 "this node has no data, but the archive {location} has another store than its \
                  cluster's. To restore that, empty the data directories of all nodes, and run \
                  `ferricstore restore {location} {dir}` on one. To start a new cluster, give it an \

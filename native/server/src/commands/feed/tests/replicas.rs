@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ferric_engine::replica::{Agreement, FrameAt, Identity};
+use ferric_engine::replica::{FrameAt, Identity, Replication};
 use ferric_test_support::Deadline;
 use parking_lot::Mutex;
 
@@ -15,7 +15,7 @@ struct Outbox {
     is_upgraded: bool,
 }
 
-impl Agreement for Outbox {
+impl Replication for Outbox {
     fn sealed(&self, frame: FrameAt) {
         self.frames.lock().push(frame);
     }
@@ -34,7 +34,7 @@ fn replica(
 ) -> Store {
     Store(Fixture::over_with(disk, settings, |options| {
         manual(options);
-        options.agreement = Some(Arc::clone(outbox) as _);
+        options.replication = Some(Arc::clone(outbox) as _);
         (options.identity, options.last_frame) = start;
     }))
 }

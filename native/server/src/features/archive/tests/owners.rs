@@ -73,7 +73,7 @@ fn snapshots_and_verifications_run_on_request() {
 #[test]
 fn an_empty_node_starts_only_on_an_archive_of_its_own_cluster() {
     struct Unconnected;
-    impl ferric_engine::replica::Agreement for Unconnected {
+    impl ferric_engine::replica::Replication for Unconnected {
         fn sealed(&self, _: ferric_engine::replica::FrameAt) {}
         fn written(&self, _: u64, _: u32) {}
     }
@@ -82,7 +82,7 @@ fn an_empty_node_starts_only_on_an_archive_of_its_own_cluster() {
     assert!(fixture.server.flush_archive(TIMEOUT));
     let open = |identity| {
         let mut engine = Options::new(DIR, Arc::new(SimIo::new()));
-        (engine.identity, engine.agreement) = (Some(identity), Some(Arc::new(Unconnected) as _));
+        (engine.identity, engine.replication) = (Some(identity), Some(Arc::new(Unconnected) as _));
         let options = ServerOptions { node: Some("a".into()), ..place.options(false) };
         Server::open(engine, options).map(drop).map_err(|error| error.to_string())
     };
