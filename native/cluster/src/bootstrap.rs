@@ -7,7 +7,7 @@
 use ferric_engine::replica::Identity;
 
 use crate::configuration::{Configuration, VERSION};
-use crate::greeting::Greeting;
+use crate::hello::Hello;
 
 /// The lowest bits of a cluster's ID encode the segment size of its stores.
 const SHIFT_BITS: u32 = 4;
@@ -39,21 +39,20 @@ pub(crate) fn identity(cluster: u128) -> Identity {
     Identity::new((cluster >> 64) as u64, (cluster >> SHIFT_BITS) as u64, shift)
 }
 
-pub(crate) fn next_step(own: &Greeting, others: &[&Greeting]) -> Step {
-    let members: Vec<&Greeting> = others.iter().copied().filter(|it| it.cluster != 0).collect();
+pub(crate) fn next_step(own: &Hello, others: &[&Hello]) -> Step {
+    let members: Vec<&Hello> = others.iter().copied().filter(|it| it.cluster != 0).collect();
     if let Some(first) = members.first() {
         let offer = members.iter().find_map(|member| offer(member, own));
         return offer.unwrap_or_else(|| Step::Wait(admission(first, own)));
     }
-    let greeting_of =
-        |name: &String| others.iter().copied().chain([own]).find(|it| it.name == *name);
-    let missing = own.nodes.iter().filter(|name| greeting_of(name).is_none());
+    let hello_of = |name: &String| others.iter().copied().chain([own]).find(|it| it.name == *name);
+    let missing = own.nodes.iter().filter(|name| hello_of(name).is_none());
     let missing: Vec<&str> = missing.map(String::as_str).collect();
     if !missing.is_empty() {
         return Step::Wait(format!("waiting for {}", missing.join(", ")));
     }
-    let all: Vec<&Greeting> = own.nodes.iter().filter_map(greeting_of).collect();
-    if let Some(Greeting { name, nodes, .. }) = all.iter().find(|other| other.nodes != own.nodes) {
+    let all: Vec<&Hello> = own.nodes.iter().filter_map(hello_of).collect();
+    if let Some(Hello { name, nodes, .. }) = all.iter().find(|other| other.nodes != own.nodes) {
         let nodes = nodes.join(", ");
         return Step::Wait(format!(
             "peer {name} has a different FERRICSTORE_CLUSTER_NODES: {nodes}"
@@ -80,7 +79,7 @@ pub(crate) fn next_step(own: &Greeting, others: &[&Greeting]) -> Step {
 }
 
 /// How `own` joins the cluster of `member` with an empty log, if it may.
-fn offer(member: &Greeting, own: &Greeting) -> Option<Step> {
+fn offer(member: &Hello, own: &Hello) -> Option<Step> {
     match &member.initial {
         _ if own.seed != 0 => None,
         Some(initial) if initial.is_initial_for(own.node) => Some(Step::Join(initial.clone())),
@@ -92,7 +91,7 @@ fn offer(member: &Greeting, own: &Greeting) -> Option<Step> {
 }
 
 /// Describes what has to happen before `own` can join the cluster of `member`.
-fn admission(member: &Greeting, own: &Greeting) -> String {
+fn admission(member: &Hello, own: &Hello) -> String {
     let (peer, name) = (&member.name, &own.name);
     if member.ids.contains(&own.node) {
         "waiting for a snapshot from the leader".into()
@@ -113,36 +112,36 @@ fn admission(member: &Greeting, own: &Greeting) -> String {
 mod tests {
     use super::*;
 
-    fn greetings() -> [Greeting; 3] {
-        [("a", 5), ("b", 3), ("c", 9)].map(|(name, node)| Greeting {
+    fn hellos() -> [Hello; 3] {
+        [("a", 5), ("b", 3), ("c", 9)].map(|(name, node)| Hello {
             name: name.into(),
             node,
             nodes: ["a", "b", "c"].map(String::from).to_vec(),
             version: VERSION,
-            ..Greeting::default()
+            ..Hello::default()
         })
     }
 
-    fn reason(own: &Greeting, others: &[&Greeting]) -> String {
+    fn reason(own: &Hello, others: &[&Hello]) -> String {
         let Step::Wait(reason) = next_step(own, others) else { panic!("it goes on") };
         reason
     }
 
     #[test]
     fn the_first_node_creates_the_cluster_when_all_others_are_blank() {
-        let [a, b, c] = greetings();
+        let [a, b, c] = hellos();
         assert_eq!(reason(&a, &[&b]), "waiting for c");
         assert_eq!(reason(&b, &[&a, &c]), "waiting for the cluster to bootstrap");
         assert_eq!(next_step(&a, &[&b, &c]), Step::Create);
-        let a = Greeting { cluster: 7, members: vec![3, 5, 9], ..a };
+        let a = Hello { cluster: 7, members: vec![3, 5, 9], ..a };
         assert_eq!(next_step(&b, &[&a]), Step::JoinFixed(7, vec![3, 5, 9]));
         // A node with a new disk is not mistaken for its predecessor.
-        assert!(reason(&Greeting { node: 4, ..b }, &[&a, &c]).contains("`cluster replace b`"));
+        assert!(reason(&Hello { node: 4, ..b }, &[&a, &c]).contains("`cluster replace b`"));
     }
 
     #[test]
     fn nodes_with_different_lists_create_nothing() {
-        let [a, b, mut c] = greetings();
+        let [a, b, mut c] = hellos();
         c.nodes.push("d".into());
         assert_eq!(
             reason(&a, &[&b, &c]),
@@ -152,15 +151,15 @@ mod tests {
 
     #[test]
     fn the_node_with_data_creates_the_cluster_unless_data_would_be_lost() {
-        let [a, mut b, mut c] = greetings();
+        let [a, mut b, mut c] = hellos();
         (b.seed, c.seed) = (1, 1);
         assert_eq!(reason(&a, &[&b, &c]), "waiting for the cluster to bootstrap");
         assert_eq!(next_step(&b, &[&a, &c]), Step::Create);
-        let other = Greeting { seed: 2, ..c.clone() };
+        let other = Hello { seed: 2, ..c.clone() };
         assert!(reason(&b, &[&a, &other]).starts_with("b and c hold different data"));
-        let old = Greeting { version: 1, ..a };
+        let old = Hello { version: 1, ..a };
         assert!(reason(&b, &[&old, &c]).starts_with("upgrade a"));
-        let created = Greeting { cluster: 7, members: vec![3, 5, 9], ..old };
+        let created = Hello { cluster: 7, members: vec![3, 5, 9], ..old };
         assert!(reason(&b, &[&created, &c]).contains("holds other data"));
     }
 }

@@ -6,12 +6,12 @@ use ferric_consensus::{FrameId, Message};
 use ferric_engine::replica::FrameAt;
 
 use crate::backlog::Charge;
-use crate::greeting::Greeting;
+use crate::hello::Hello;
 
 /// An input of the state machine.
 pub enum Event {
     /// A handshake with another node has completed.
-    Met(Box<Greeting>),
+    HandshakeDone(Box<Hello>),
     /// A Raft message has arrived.
     Message(Box<Received>),
     /// Replies wait for a majority to confirm that this node leads.

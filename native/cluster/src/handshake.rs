@@ -25,7 +25,7 @@ const NONCE: usize = 16;
 const OFFERS_TLS: &[u8; 6] = b"TLS1.3";
 const DIGEST: usize = 32;
 /// Enough for a hello message with a hundred long names.
-const MAX_GREETING: usize = 64 << 10;
+const MAX_HELLO_BYTES: usize = 64 << 10;
 /// How long another node may take for each step.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -84,15 +84,15 @@ impl Handshake {
         Ok(Handshake { stream, dials, mac, context })
     }
 
-    fn proof(&self, by_dialer: bool, greeting: &[u8]) -> Hmac<Sha256> {
+    fn proof(&self, by_dialer: bool, hello: &[u8]) -> Hmac<Sha256> {
         let mac = self.mac.clone().chain_update([u8::from(by_dialer)]);
-        mac.chain_update(&self.context).chain_update(greeting)
+        mac.chain_update(&self.context).chain_update(hello)
     }
 
-    pub(crate) fn send(&mut self, greeting: &[u8]) -> Result<()> {
-        let proof = self.proof(self.dials, greeting).finalize().into_bytes();
-        let len = (greeting.len() as u32).to_le_bytes();
-        self.stream.write_all(&[&len[..], greeting, &proof].concat())
+    pub(crate) fn send(&mut self, hello: &[u8]) -> Result<()> {
+        let proof = self.proof(self.dials, hello).finalize().into_bytes();
+        let len = (hello.len() as u32).to_le_bytes();
+        self.stream.write_all(&[&len[..], hello, &proof].concat())
     }
 
     /// Receives the peer's hello message.
@@ -103,15 +103,15 @@ impl Handshake {
         let mut len = [0; 4];
         self.stream.read_exact(&mut len)?;
         let len = u32::from_le_bytes(len) as usize;
-        if len > MAX_GREETING {
+        if len > MAX_HELLO_BYTES {
             return Err(refused("the peer's handshake is too long"));
         }
-        let mut greeting = vec![0; len + DIGEST];
-        self.stream.read_exact(&mut greeting)?;
-        let proof = greeting.split_off(len);
-        let proven = self.proof(!self.dials, &greeting).verify_slice(&proof);
+        let mut hello = vec![0; len + DIGEST];
+        self.stream.read_exact(&mut hello)?;
+        let proof = hello.split_off(len);
+        let proven = self.proof(!self.dials, &hello).verify_slice(&proof);
         proven.map_err(|_| refused("the peer has a different FERRICSTORE_COOKIE"))?;
-        Ok(greeting)
+        Ok(hello)
     }
 
     /// Returns the connection, after both hello messages have been exchanged.
@@ -148,11 +148,11 @@ mod tests {
             if dials {
                 handshake.send(b"the dialer")?;
             }
-            let greeting = handshake.receive()?;
+            let hello = handshake.receive()?;
             if !dials {
                 handshake.send(b"the acceptor")?;
             }
-            Ok((greeting, matches!(handshake.finish(), Stream::Tls(..))))
+            Ok((hello, matches!(handshake.finish(), Stream::Tls(..))))
         };
         spawn(|| run().map_err(|error: Error| error.to_string()))
     }
@@ -262,9 +262,9 @@ mod tests {
         pass_openings(&near, &far, |_| {});
         let mut near = Stream::encrypt(near, false).expect("a session");
         let mut far = Stream::encrypt(far, true).expect("a session");
-        let mut greeting = [0; 4 + "the dialer".len() + DIGEST];
-        near.read_exact(&mut greeting).expect("received");
-        far.write_all(&greeting).expect("sent");
+        let mut hello = [0; 4 + "the dialer".len() + DIGEST];
+        near.read_exact(&mut hello).expect("received");
+        far.write_all(&hello).expect("sent");
         assert_eq!(outcome(acceptor), Err(OTHER_COOKIE.into()));
         drop(near);
         assert!(outcome(dialer).is_err());

@@ -12,8 +12,8 @@ use ferric_engine::replica::FrameAt;
 use parking_lot::Mutex;
 
 use crate::event::Event;
-use crate::greeting::{Greeting, Purpose};
 use crate::handshake::{Handshake, refused};
+use crate::hello::{Hello, Purpose};
 use crate::machine::Peer;
 use crate::platform;
 use crate::shared::Shared;
@@ -203,24 +203,24 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
     let own = shared.own.read().clone();
     let mut handshake = Handshake::begin(socket, &shared.secret, true, shared.plaintext())?;
     own.send(&mut handshake, purpose)?;
-    let (greeting, _) = Greeting::receive(&mut handshake).map_err(|error| match error.kind() {
+    let (hello, _) = Hello::receive(&mut handshake).map_err(|error| match error.kind() {
         // A node closes the connection without a reply if the cookie is wrong.
         ErrorKind::UnexpectedEof => {
             refused("it rejected the handshake; check that FERRICSTORE_COOKIE is the same on both")
         }
         _ => error,
     })?;
-    let outcome = if greeting.name != peer.name {
+    let outcome = if hello.name != peer.name {
         // Addresses are reassigned, and names are cached.
-        Err(refused(&format!("that address belongs to {}", greeting.name)))
-    } else if greeting.cluster == own.cluster || purpose.admits(greeting.cluster) {
+        Err(refused(&format!("that address belongs to {}", hello.name)))
+    } else if hello.cluster == own.cluster || purpose.admits(hello.cluster) {
         Ok(handshake.finish())
-    } else if greeting.cluster == 0 || own.cluster == 0 {
+    } else if hello.cluster == 0 || own.cluster == 0 {
         Err(Error::new(ErrorKind::NotConnected, "it has not joined this cluster"))
     } else {
         Err(refused("it belongs to another cluster"))
     };
-    shared.tell(Event::Met(Box::new(greeting)));
+    shared.tell(Event::HandshakeDone(Box::new(hello)));
     outcome
 }
 

@@ -12,8 +12,8 @@ use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use crate::backlog::Backlog;
 use crate::channel::Channel;
 use crate::event::{Event, Received};
-use crate::greeting::{Greeting, Purpose};
 use crate::handshake::Handshake;
+use crate::hello::{Hello, Purpose};
 use crate::shared::Shared;
 use crate::stream::Stream;
 use crate::{request, snapshot_transfer};
@@ -83,12 +83,12 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     let node = shared.upgrade().ok_or(ErrorKind::NotConnected)?;
     let own = node.own.read().clone();
     let mut handshake = Handshake::begin(socket, &node.secret, false, node.plaintext())?;
-    let (greeting, purpose) = Greeting::receive(&mut handshake)?;
+    let (hello, purpose) = Hello::receive(&mut handshake)?;
     own.send(&mut handshake, Purpose::Control)?;
     let mut stream = handshake.finish();
-    let is_member = own.cluster != 0 && greeting.cluster == own.cluster;
-    let (name, key) = (greeting.name.clone(), (greeting.node, purpose));
-    node.tell(Event::Met(Box::new(greeting)));
+    let is_member = own.cluster != 0 && hello.cluster == own.cluster;
+    let (name, key) = (hello.name.clone(), (hello.node, purpose));
+    node.tell(Event::HandshakeDone(Box::new(hello)));
     if !is_member && !purpose.admits(own.cluster) {
         return Ok(());
     }

@@ -15,7 +15,7 @@ use ferric_engine::{CloudTier, Engine, OpenError};
 use crate::channel::Channel;
 use crate::driver::{self, Driver};
 use crate::event::{Command, Event, Refusal};
-use crate::greeting::Purpose;
+use crate::hello::Purpose;
 use crate::machine::{Machine, Peer};
 use crate::platform::now_ms;
 use crate::replicas::{Replica, Watcher};

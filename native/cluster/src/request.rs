@@ -5,7 +5,7 @@
 use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::time::Duration;
 
-use crate::greeting::Purpose;
+use crate::hello::Purpose;
 use crate::links::connect;
 use crate::machine::Peer;
 use crate::shared::Shared;

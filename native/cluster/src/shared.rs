@@ -15,8 +15,8 @@ use sha2::{Digest, Sha256};
 
 use crate::backlog::Backlog;
 use crate::event::Event;
-use crate::greeting::Purpose;
 use crate::handshake::Plaintext;
+use crate::hello::Purpose;
 use crate::machine::Board;
 use crate::resolver::Resolver;
 use crate::snapshot::Snapshots;

@@ -9,7 +9,7 @@ use ferric_engine::Engine;
 
 use crate::configuration::VERSION;
 use crate::event::{Event, Snapshot};
-use crate::greeting::Purpose;
+use crate::hello::Purpose;
 use crate::links::connect;
 use crate::machine::Peer;
 use crate::platform::now_ms;

@@ -2,7 +2,7 @@
 //!
 //! The accepting side presents a raw public key (RFC 7250) that its process generated, and the
 //! dialing side accepts any key. TLS alone therefore authenticates neither side:
-//! [`crate::greeting`] does, by including a value exported from the session in each side's proof of
+//! [`crate::hello`] does, by including a value exported from the session in each side's proof of
 //! the cookie. A relay that terminates TLS has two sessions with different values, so the proofs
 //! fail.
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use ferric_engine::replica::Identity;
 use parking_lot::{Condvar, Mutex, RwLock};
 
-use crate::greeting::Greeting;
+use crate::hello::Hello;
 use crate::replicas::Replicas;
 use crate::status::Status;
 use crate::warnings::Warnings;
@@ -33,7 +33,7 @@ pub struct Board {
     pub(super) is_finalized: AtomicBool,
     pub(super) awaits_second_voter: AtomicBool,
     /// This node's hello message.
-    pub own: RwLock<Greeting>,
+    pub own: RwLock<Hello>,
     /// The name of the store's directory.
     pub store: RwLock<String>,
     /// A write to MEMBER that switches to the other store directory failed, but may be on disk.

@@ -78,18 +78,18 @@ impl<E: Environment> Machine<E> {
     /// The ID of the node with this name, if it can join.
     fn blank_node(&self, name: &str) -> Outcome<u64> {
         let (now, member) = (self.env.now_ms(), self.member.member());
-        let Some(known @ Known { greeting, .. }) = self.known.get(name) else {
+        let Some(known @ Known { hello, .. }) = self.known.get(name) else {
             return not_yet(format!("{name} has not been reached"));
         };
         let empty = "stop it, and start it with an empty data directory";
-        match greeting.cluster {
+        match hello.cluster {
             0 if !known.is_blank(now) => not_yet(format!("{name} has not been reached")),
-            0 if greeting.version < VERSION => invalid(format!("{name} runs an older version")),
-            0 if greeting.seed != 0 => invalid(format!("{name} holds other data; {empty}")),
-            0 if member.members.contains(greeting.node) => {
+            0 if hello.version < VERSION => invalid(format!("{name} runs an older version")),
+            0 if hello.seed != 0 => invalid(format!("{name} holds other data; {empty}")),
+            0 if member.members.contains(hello.node) => {
                 invalid(format!("{name} is already joining the cluster"))
             }
-            0 => Ok(greeting.node),
+            0 => Ok(hello.node),
             cluster if cluster == member.cluster => {
                 invalid(format!("{name} still has its old data; {empty}"))
             }
@@ -151,12 +151,12 @@ impl<E: Environment> Machine<E> {
         for (name, address) in &self.settings.nodes {
             let id = match self.known.get(name) {
                 _ if *name == self.settings.name => self.id(),
-                Some(known) if known.greeting.version < VERSION => {
+                Some(known) if known.hello.version < VERSION => {
                     return invalid(format!("{name} has not been upgraded"));
                 }
                 // The node has lost its disk, and can only be replaced after finalizing.
                 Some(known) if known.is_blank(now) => 0,
-                Some(known) if self.is_active(known.greeting.node) => known.greeting.node,
+                Some(known) if self.is_active(known.hello.node) => known.hello.node,
                 _ => {
                     let reason = format!("{name} is not reachable, so its version is unknown");
                     return self.refuse_for_silence(reason);
@@ -217,7 +217,7 @@ impl<E: Environment> Machine<E> {
         let members = &self.member.member().members;
         let to = match name {
             Some(name) if name == self.settings.name => return Ok(()),
-            Some(name) => self.known.get(name).map(|known| known.greeting.node),
+            Some(name) => self.known.get(name).map(|known| known.hello.node),
             None if members.voters.len() == 1 => return invalid("there is no other voter"),
             None => self.leading().and_then(|open| open.set.heir()),
         };

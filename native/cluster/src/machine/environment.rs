@@ -27,7 +27,7 @@ pub trait Environment {
     fn random(&mut self) -> u64;
 
     /// Keeps connections to exactly these peers. Every handshake, in either direction, results in
-    /// [`crate::Event::Met`]. The handshake is repeated with a peer that belongs to another
+    /// [`crate::Event::HandshakeDone`]. The handshake is repeated with a peer that belongs to another
     /// cluster, or to none.
     fn connect(&mut self, peers: &[Peer]);
 

@@ -104,7 +104,7 @@ impl<E: Environment> Machine<E> {
         if ballot.vote == self.member.member().node {
             log::info!("standing for election in term {term}");
         } else if let Some(known) = self.known_by_id(ballot.vote) {
-            log::info!("voted for {} in term {term}", known.greeting.name);
+            log::info!("voted for {} in term {term}", known.hello.name);
         }
         Ok(())
     }

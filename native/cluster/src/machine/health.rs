@@ -130,7 +130,7 @@ impl<E: Environment> Machine<E> {
     fn follower(&self, peer: &Peer) -> Option<&Known> {
         let Open { set, .. } = self.leading()?;
         let known = self.known.get(&peer.name)?;
-        let id = known.greeting.node;
+        let id = known.hello.node;
         // `matched` is 0 until the peer has answered this leader; the previous leader may never do.
         (set.matched(id) != 0 && !set.is_peer_lossy(id)).then_some(known)
     }
@@ -138,16 +138,16 @@ impl<E: Environment> Machine<E> {
     fn replica(&self, peer: &Peer, now: u64) -> Option<Replica> {
         let Open { set, store, .. } = self.leading()?;
         let known = self.follower(peer)?;
-        let (greeting, idle_ms) = (&known.greeting, now.saturating_sub(known.heard_at));
+        let (hello, idle_ms) = (&known.hello, now.saturating_sub(known.heard_at));
         if idle_ms > self.election_ms() {
             return None;
         }
-        let matched = set.matched(greeting.node);
+        let matched = set.matched(hello.node);
         let end = set.frame(matched).map_or(0, |frame| frame.address + frame.len);
         // After the last frame of a segment, the log's position is already in the next segment.
         let committed = if matched >= set.committed() { store.committed_position() } else { 0 };
         let synced = end.next_multiple_of(FRAME_ALIGNMENT).max(committed);
-        let (address, announced) = (greeting.clients.clone(), greeting.announced.clone());
+        let (address, announced) = (hello.clients.clone(), hello.announced.clone());
         Some(Replica { address, announced, synced, idle_ms })
     }
 
@@ -155,7 +155,7 @@ impl<E: Environment> Machine<E> {
         let known = self.known.get(&peer.name);
         let heard_ms = known.map(|known| now.saturating_sub(known.heard_at));
         // No member has the ID 0.
-        let id = known.map_or(0, |known| known.greeting.node);
+        let id = known.map_or(0, |known| known.hello.node);
         let replica = self.leading().map(|Open { set, .. }| ReplicaStatus {
             is_silent: heard_ms.is_none_or(|ms| ms > self.election_ms()),
             lag: set.last().number.saturating_sub(set.matched(id)),
@@ -166,10 +166,10 @@ impl<E: Environment> Machine<E> {
         PeerStatus {
             name: peer.name.clone(),
             address: peer.address.clone(),
-            announced: known.map(|known| known.greeting.announced.clone()).unwrap_or_default(),
+            announced: known.map(|known| known.hello.announced.clone()).unwrap_or_default(),
             id: known.map(|_| id),
-            version: known.map(|known| known.greeting.version),
-            is_blank: known.is_some_and(|known| known.is_blank(now) && known.greeting.seed == 0),
+            version: known.map(|known| known.hello.version),
+            is_blank: known.is_some_and(|known| known.is_blank(now) && known.hello.seed == 0),
             heard_ms,
             snapshot: progress.map(|(_, sent, total)| (sent, total)),
             replica,

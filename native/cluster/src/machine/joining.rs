@@ -9,7 +9,7 @@ use ferric_consensus::member::{Member, MemberFile};
 use super::{Board, ELECTION_TICKS, Environment, Machine, health};
 use crate::bootstrap::{self, Step};
 use crate::configuration::{Entry, MAX_NAME, MAX_NODES, Membership, Roster, VERSION};
-use crate::greeting::Greeting;
+use crate::hello::Hello;
 use crate::seed::{self, Seed};
 use crate::{Settings, StartError, Syncs, ownership};
 
@@ -60,7 +60,7 @@ impl<E: Environment> Machine<E> {
         };
         ownership::check(io, dir, &mut member)?;
         let listed = settings.nodes.iter().find(|(name, _)| *name == settings.name);
-        *board.own.write() = Greeting {
+        *board.own.write() = Hello {
             name: settings.name.clone(),
             address: listed.map(|(_, address)| address.clone()).unwrap_or_default(),
             nodes,
@@ -68,7 +68,7 @@ impl<E: Environment> Machine<E> {
             announced: settings.announced.clone(),
             version: VERSION,
             acknowledged: member.member().acknowledged.clone(),
-            ..Greeting::default()
+            ..Hello::default()
         };
         let now = env.now_ms();
         let mut machine = Machine {
@@ -129,7 +129,7 @@ impl<E: Environment> Machine<E> {
 
     fn try_to_join(&mut self) -> Result<(), String> {
         let own = self.board.own.read().clone();
-        let others: Vec<&Greeting> = self.known.values().map(|known| &known.greeting).collect();
+        let others: Vec<&Hello> = self.known.values().map(|known| &known.hello).collect();
         let blank = self.member.member().clone();
         let member = match bootstrap::next_step(&own, &others) {
             Step::Wait(reason) => return Err(reason),
@@ -148,14 +148,14 @@ impl<E: Environment> Machine<E> {
     }
 
     /// MEMBER for a new cluster of all listed nodes.
-    fn create(&mut self, own: &Greeting) -> Result<Member, String> {
+    fn create(&mut self, own: &Hello) -> Result<Member, String> {
         let cluster = self.new_cluster_id();
-        let greeting = |name: &String| match self.known.get(name) {
-            Some(known) if *name != own.name => &known.greeting,
+        let hello = |name: &String| match self.known.get(name) {
+            Some(known) if *name != own.name => &known.hello,
             _ => own,
         };
         let nodes = self.settings.nodes.iter().map(|(name, address)| Entry {
-            id: greeting(name).node,
+            id: hello(name).node,
             name: name.clone(),
             address: address.clone(),
         });
@@ -172,7 +172,7 @@ impl<E: Environment> Machine<E> {
             members = Members { learners: ids, ..Members::voting(&[own.node]) };
             let (seed, membership) = (seed.fingerprint, Membership::new(seed.identity, roster));
             Membership { seed, is_seeding: true, ..membership }.encode()
-        } else if own.nodes.iter().all(|name| greeting(name).version >= VERSION) {
+        } else if own.nodes.iter().all(|name| hello(name).version >= VERSION) {
             Membership::new(bootstrap::identity(cluster), roster).encode()
         } else {
             Vec::new()

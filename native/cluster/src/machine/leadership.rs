@@ -90,12 +90,11 @@ impl<E: Environment> Machine<E> {
         };
         let leads = open.standing == Standing::Leader;
         let other = leader.filter(|leader| *leader != id).and_then(|it| self.known_by_id(it));
-        let clients = other.map(|known| known.greeting.clients.clone());
+        let clients = other.map(|known| known.hello.clients.clone());
         if *self.board.leader.read() != clients {
             *self.board.leader.write() = clients;
         }
-        let name =
-            if leads { Some(&self.settings.name) } else { other.map(|it| &it.greeting.name) };
+        let name = if leads { Some(&self.settings.name) } else { other.map(|it| &it.hello.name) };
         let mut status = self.board.status.lock();
         if (status.standing, status.leader.as_ref()) != (standing, name) {
             (status.standing, status.leader) = (standing, name.cloned());

@@ -139,7 +139,7 @@ impl<E: Environment> Machine<E> {
     /// Handles an event. A caller that asked for a reply may have stopped waiting for it.
     pub fn handle(&mut self, event: Event) {
         match event {
-            Event::Met(greeting) => self.meet(*greeting),
+            Event::HandshakeDone(hello) => self.handle_hello(*hello),
             Event::Message(received) => {
                 self.receive(*received);
                 self.publish_replicas(self.env.now_ms());

@@ -6,7 +6,7 @@ use ferric_consensus::Message;
 
 use super::{Environment, Machine, Peer};
 use crate::configuration::{Entry, Roster};
-use crate::greeting::Greeting;
+use crate::hello::Hello;
 
 /// A blank node repeats its handshake several times a second. After this long it counts as gone.
 const BLANK_MS: u64 = 3000;
@@ -17,8 +17,8 @@ const NEEDED_ELECTIONS: u64 = 10;
 
 /// A node that has completed a handshake.
 pub(super) struct Known {
-    pub greeting: Greeting,
-    met_at: u64,
+    pub hello: Hello,
+    handshake_at: u64,
     /// When its last message arrived. Handshakes do not count: they do not prove that it receives
     /// this node's messages.
     pub heard_at: u64,
@@ -29,40 +29,40 @@ pub(super) struct Known {
 impl Known {
     /// Whether it is running without a cluster.
     pub(super) fn is_blank(&self, now: u64) -> bool {
-        self.greeting.cluster == 0 && now < self.met_at + BLANK_MS
+        self.hello.cluster == 0 && now < self.handshake_at + BLANK_MS
     }
 }
 
 impl<E: Environment> Machine<E> {
-    pub(super) fn meet(&mut self, greeting: Greeting) {
-        self.check_own_log(&greeting);
+    pub(super) fn handle_hello(&mut self, hello: Hello) {
+        self.check_own_log(&hello);
         let (now, member) = (self.env.now_ms(), self.member.member());
         if !self.is_removed()
             && member.cluster != 0
-            && greeting.cluster == member.cluster
-            && greeting.members_of > member.members_of.number
-            && !greeting.ids.contains(&member.node)
+            && hello.cluster == member.cluster
+            && hello.members_of > member.members_of.number
+            && !hello.ids.contains(&member.node)
         {
             log::warn!("this node has been removed from the cluster");
-            self.removed_at = Some(greeting.members_of);
+            self.removed_at = Some(hello.members_of);
             self.publish_standing();
         }
-        let is_lost = |node: &Entry| node.name == greeting.name && node.id != greeting.node;
-        let is_joining = self.member.member().members.contains(greeting.node);
-        if greeting.cluster == 0 && !is_joining && self.roster().iter().any(is_lost) {
-            let name = &greeting.name;
+        let is_lost = |node: &Entry| node.name == hello.name && node.id != hello.node;
+        let is_joining = self.member.member().members.contains(hello.node);
+        if hello.cluster == 0 && !is_joining && self.roster().iter().any(is_lost) {
+            let name = &hello.name;
             self.board.warnings.warn(&format!("peer {name} has lost its data; replace it"));
         }
-        let before = self.known.get(&greeting.name).filter(|it| it.greeting.node == greeting.node);
+        let before = self.known.get(&hello.name).filter(|it| it.hello.node == hello.node);
         let heard_at = before.map_or(now, |known| known.heard_at);
         let is_disconnected = before.is_some_and(|known| known.is_disconnected);
-        let name = greeting.name.clone();
-        self.known.insert(name, Known { greeting, met_at: now, heard_at, is_disconnected });
+        let name = hello.name.clone();
+        self.known.insert(name, Known { hello, handshake_at: now, heard_at, is_disconnected });
         self.bootstrap();
     }
 
     pub(super) fn disconnected(&mut self, id: u64) {
-        if let Some(known) = self.known.values_mut().find(|known| known.greeting.node == id) {
+        if let Some(known) = self.known.values_mut().find(|known| known.hello.node == id) {
             known.is_disconnected = true;
         }
         // A leader of the previous release serves reads for most of an election timeout.
@@ -89,7 +89,7 @@ impl<E: Environment> Machine<E> {
     }
 
     pub(super) fn known_by_id(&self, id: u64) -> Option<&Known> {
-        self.known.values().find(|known| known.greeting.node == id)
+        self.known.values().find(|known| known.hello.node == id)
     }
 
     /// The members' names and addresses. Empty until the cluster is finalized.
@@ -101,7 +101,7 @@ impl<E: Environment> Machine<E> {
         let peers = self.wanted_peers(now);
         self.env.connect(&peers);
         self.known.retain(|name, known| {
-            now < known.met_at.max(known.heard_at) + FORGOTTEN_MS
+            now < known.handshake_at.max(known.heard_at) + FORGOTTEN_MS
                 || peers.iter().any(|peer| peer.name == *name)
         });
         self.peers = peers;
@@ -118,13 +118,13 @@ impl<E: Environment> Machine<E> {
             let nodes = self.roster().iter().cloned().chain(added);
             peers.extend(nodes.map(|node| (node.name, node.address)));
         }
-        for Known { greeting, met_at, heard_at, .. } in self.known.values() {
+        for Known { hello, handshake_at, heard_at, .. } in self.known.values() {
             // A node that lags may have to answer a leader that joined later.
-            let is_newer = greeting.members_of > member.members_of.number
-                && now < met_at.max(heard_at) + FORGOTTEN_MS;
-            let is_wanted = is_newer || peers.contains_key(&greeting.name);
-            if is_wanted && greeting.cluster == member.cluster && !greeting.address.is_empty() {
-                peers.insert(greeting.name.clone(), greeting.address.clone());
+            let is_newer = hello.members_of > member.members_of.number
+                && now < handshake_at.max(heard_at) + FORGOTTEN_MS;
+            let is_wanted = is_newer || peers.contains_key(&hello.name);
+            if is_wanted && hello.cluster == member.cluster && !hello.address.is_empty() {
+                peers.insert(hello.name.clone(), hello.address.clone());
             }
         }
         // Addresses in the settings take precedence.

@@ -133,7 +133,7 @@ impl<E: Environment> Machine<E> {
             let Some((stuck, end)) = self.newly_stuck(now) else { return };
             self.repair.resigned_at.insert(stuck, end);
         }
-        let name = self.known_by_id(to).map_or("another node", |known| &known.greeting.name);
+        let name = self.known_by_id(to).map_or("another node", |known| &known.hello.name);
         log::warn!("transferring leadership to {name}, because this node's store is corrupt");
         self.step(|set| set.resign(to).ok());
     }

@@ -77,7 +77,7 @@ impl<E: Environment> Machine<E> {
             self.note_election(&message, now);
         }
         let Some(open) = self.open.as_mut().filter(|_| is_current) else { return };
-        if let Some(sender) = self.known.values_mut().find(|it| it.greeting.node == message.from())
+        if let Some(sender) = self.known.values_mut().find(|it| it.hello.node == message.from())
             && !message.is_vote_request()
         {
             (sender.heard_at, sender.is_disconnected) = (now, false);
@@ -200,8 +200,8 @@ impl<E: Environment> Machine<E> {
             self.board.serve_until(0);
         }
         for message in send {
-            if let Some(known) = self.known.values().find(|it| it.greeting.node == message.to()) {
-                self.env.send(&known.greeting.name, message);
+            if let Some(known) = self.known.values().find(|it| it.hello.node == message.to()) {
+                self.env.send(&known.hello.name, message);
             }
         }
         if let Some(Role::Follower { end, .. }) = role

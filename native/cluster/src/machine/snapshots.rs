@@ -35,14 +35,14 @@ impl<E: Environment> Machine<E> {
         if self.sending.iter().any(is_obstacle) {
             return;
         }
-        let Some(Known { greeting, .. }) = self.known_by_id(to) else { return };
+        let Some(Known { hello, .. }) = self.known_by_id(to) else { return };
         if self.repair.corruption.is_some() {
-            let name = &greeting.name;
+            let name = &hello.name;
             let text = format!("{name} needs a snapshot, but this node's store is corrupt");
             return self.board.warnings.warn(&text);
         }
-        let version = greeting.version;
-        let peer = self.peers.iter().find(|peer| peer.name == greeting.name);
+        let version = hello.version;
+        let peer = self.peers.iter().find(|peer| peer.name == hello.name);
         let Some((peer, open)) = peer.zip(self.open.as_mut()) else { return };
         // Only committed frames: later ones may need this receiver to reach a majority.
         let last = open.set.applied();
@@ -93,7 +93,7 @@ impl<E: Environment> Machine<E> {
         let leading = self.leading().filter(|open| open.set.applied().term == open.set.term());
         let Some(membership) = leading.and(self.membership.as_ref()) else { return };
         let blank = self.known.values().filter(|known| known.is_blank(now));
-        let joining = blank.map(|known| known.greeting.node).filter(|id| {
+        let joining = blank.map(|known| known.hello.node).filter(|id| {
             member.members.contains(*id)
                 && !Configuration::of(member, membership).is_initial_for(*id)
                 && self.sending.iter().all(|sending| sending.to != *id)

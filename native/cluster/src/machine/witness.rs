@@ -9,7 +9,7 @@ use ferric_consensus::{Disk, FrameId};
 
 use super::{Environment, Machine};
 use crate::configuration::MAX_NODES;
-use crate::greeting::Greeting;
+use crate::hello::Hello;
 use crate::status::Standing;
 
 /// Minimum interval between saves to MEMBER. A crash loses what was learned since the last save.
@@ -46,10 +46,10 @@ impl<E: Environment> Machine<E> {
     }
 
     /// Gives up this node's vote if its log lacks a frame that a peer has seen it acknowledge.
-    pub(super) fn check_own_log(&mut self, greeting: &Greeting) {
+    pub(super) fn check_own_log(&mut self, hello: &Hello) {
         let member = self.member.member();
-        let witnessed = greeting.acknowledged.iter().find(|(id, _)| *id == member.node);
-        let Some(&(_, frame)) = witnessed.filter(|_| greeting.cluster == member.cluster) else {
+        let witnessed = hello.acknowledged.iter().find(|(id, _)| *id == member.node);
+        let Some(&(_, frame)) = witnessed.filter(|_| hello.cluster == member.cluster) else {
             return;
         };
         // While the store is closed, the frame is recorded in MEMBER and checked on opening.
@@ -70,7 +70,7 @@ impl<E: Environment> Machine<E> {
             log::warn!(
                 "{} has seen this node acknowledge frame {}, which its log lacks: was its data \
                  directory restored from an older copy? It does not vote until it has caught up",
-                greeting.name,
+                hello.name,
                 frame.number
             );
             self.reopen(None);

@@ -1,7 +1,7 @@
 //! Handshakes and messages, by the rules of `links.rs` and `listener.rs` in production.
 
 use ferric_cluster::configuration::FIRST_VERSION;
-use ferric_cluster::{Event, Greeting, Received};
+use ferric_cluster::{Event, Hello, Received};
 use ferric_consensus::Message;
 use ferric_consensus::wire::{self, Packet};
 
@@ -54,32 +54,23 @@ impl World {
         if !self.network.connects(from, to) {
             return Ok(None);
         }
-        let Some((own, other)) = self.greeting(from).zip(self.greeting(to)) else {
+        let Some((own, other)) = self.hello(from).zip(self.hello(to)) else {
             return Ok(None);
         };
         let clusters = (own.cluster, other.cluster);
-        self.tell(to, Event::Met(Box::new(own)))?;
-        self.tell(from, Event::Met(Box::new(other)))?;
+        self.tell(to, Event::HandshakeDone(Box::new(own)))?;
+        self.tell(from, Event::HandshakeDone(Box::new(other)))?;
         Ok(Some(clusters))
     }
 
-    fn greeting(&self, at: usize) -> Option<Greeting> {
+    fn hello(&self, at: usize) -> Option<Hello> {
         let process = self.nodes[at].process.as_ref().filter(|it| it.paused_until <= self.now)?;
         let own = process.board.own.read().clone();
         if own.version > FIRST_VERSION {
             return Some(own);
         }
-        let Greeting { name, node, cluster, members, nodes, clients, version, .. } = own;
-        Some(Greeting {
-            name,
-            node,
-            cluster,
-            members,
-            nodes,
-            clients,
-            version,
-            ..Greeting::default()
-        })
+        let Hello { name, node, cluster, members, nodes, clients, version, .. } = own;
+        Some(Hello { name, node, cluster, members, nodes, clients, version, ..Hello::default() })
     }
 
     pub fn disconnect_except(&mut self, at: usize, ids: &[u64]) {

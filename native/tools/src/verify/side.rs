@@ -66,11 +66,11 @@ impl<'e> Side<'e> {
         let (identity, features) = Default::default();
         let mut side =
             Side { endpoint, connection, identity, restarts: 0, retry, features, db: Some(0) };
-        side.greet().map_err(|error| error.text)?;
+        side.handshake().map_err(|error| error.text)?;
         Ok(side)
     }
 
-    fn greet(&mut self) -> Result<()> {
+    fn handshake(&mut self) -> Result<()> {
         // Keeps the comparison from changing what is evicted. Older servers refuse it.
         self.call(&[b"CLIENT", b"NO-TOUCH", b"ON"])?;
         let info = self.call(&[b"INFO"])?;

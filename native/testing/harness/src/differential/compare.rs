@@ -64,7 +64,7 @@ enum Rule {
     /// Delivery times and idle times of consumers: they depend on when the command ran.
     Deliveries,
     /// The fields of HELLO that name the server.
-    Greeting,
+    Hello,
     /// Everything but the type: the reply depends on the clock, randomness, identity or memory.
     Shape,
 }
@@ -87,7 +87,7 @@ fn rule(command: &[Vec<u8>]) -> Rule {
         (b"sort" | b"sort_ro", _) if leaves_ties(command) => Rule::Shape,
         (b"config", b"get") => Rule::UnorderedPairs,
         (b"command", b"info") if command.len() > 2 => Rule::Subcommands,
-        (b"hello", _) => Rule::Greeting,
+        (b"hello", _) => Rule::Hello,
         (b"xpending" | b"xreadgroup", _) | (b"xinfo", b"stream" | b"consumers") => Rule::Deliveries,
         (b"scan", b"all") => Rule::Exact,
         (b"scan" | b"randomkey" | b"time" | b"lastsave" | b"role" | b"info" | b"bgsave", _)
@@ -211,7 +211,7 @@ fn same_values(command: &[Vec<u8>], a: &Value, b: &Value) -> bool {
             let is_redis_8 = has_field(b, b"iids-added");
             same_deliveries(&comparable(a, is_redis_8), &comparable(b, is_redis_8))
         }
-        Rule::Greeting => greeting(a) == greeting(b),
+        Rule::Hello => hello_fields(a) == hello_fields(b),
         Rule::Shape => true,
     }
 }
@@ -411,7 +411,7 @@ fn without_subcommands(value: &Value) -> Option<Vec<Value>> {
 }
 
 /// HELLO's fields without the values that name the server, its version and the connection.
-fn greeting(value: &Value) -> Option<Vec<String>> {
+fn hello_fields(value: &Value) -> Option<Vec<String>> {
     let mut texts = texts(value)?;
     for index in (0..texts.len()).step_by(2) {
         let is =

@@ -43,7 +43,7 @@ impl Purpose {
 
 /// A node's hello message. Release 1eb4713 sends only the fields up to `clients`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Greeting {
+pub struct Hello {
     /// The node's name.
     pub name: String,
     /// Its Raft ID.
@@ -74,14 +74,14 @@ pub struct Greeting {
     pub initial: Option<Box<Configuration>>,
 }
 
-impl Greeting {
+impl Hello {
     pub(crate) fn send(&self, handshake: &mut Handshake, purpose: Purpose) -> Result<()> {
         handshake.send(&self.encode(purpose))
     }
 
-    pub(crate) fn receive(handshake: &mut Handshake) -> Result<(Greeting, Purpose)> {
-        let greeting = Greeting::decode(&handshake.receive()?);
-        greeting.ok_or_else(|| refused("the peer's handshake is malformed"))
+    pub(crate) fn receive(handshake: &mut Handshake) -> Result<(Hello, Purpose)> {
+        let hello = Hello::decode(&handshake.receive()?);
+        hello.ok_or_else(|| refused("the peer's handshake is malformed"))
     }
 
     fn encode(&self, purpose: Purpose) -> Vec<u8> {
@@ -106,7 +106,7 @@ impl Greeting {
         text.to_string().into_bytes()
     }
 
-    fn decode(text: &[u8]) -> Option<(Greeting, Purpose)> {
+    fn decode(text: &[u8]) -> Option<(Hello, Purpose)> {
         let value: Value = serde_json::from_slice(text).ok()?;
         let word = |name: &str| Some(value.get(name)?.as_str()?.to_owned());
         let list = |name: &str| value.get(name)?.as_array();
@@ -117,7 +117,7 @@ impl Greeting {
             let [id, number, term] = [0, 1, 2].map(|at| entry.get(at)?.as_u64());
             Some((id?, FrameId { number: number?, term: term? }))
         };
-        let greeting = Greeting {
+        let hello = Hello {
             name: word("name")?,
             node: value.get("node")?.as_u64()?,
             cluster: u128::from_str_radix(&word("cluster")?, 16).ok()?,
@@ -135,7 +135,7 @@ impl Greeting {
         };
         let purpose = word("purpose")?;
         let (purpose, _) = Purpose::NAMES.iter().find(|(_, name)| *name == purpose)?;
-        Some((greeting, *purpose))
+        Some((hello, *purpose))
     }
 }
 
@@ -143,8 +143,8 @@ impl Greeting {
 mod tests {
     use super::*;
 
-    fn greeting(name: &str) -> Greeting {
-        Greeting {
+    fn hello(name: &str) -> Hello {
+        Hello {
             name: name.into(),
             node: u64::MAX,
             cluster: 7 << 100,
@@ -155,13 +155,13 @@ mod tests {
             version: 2,
             ids: vec![1],
             acknowledged: vec![(1, FrameId { number: 9, term: 2 })],
-            ..Greeting::default()
+            ..Hello::default()
         }
     }
 
     #[test]
     fn a_greeting_survives_encoding() {
-        let decoded = Greeting::decode(&greeting("a").encode(Purpose::Frames));
-        assert_eq!(decoded, Some((greeting("a"), Purpose::Frames)));
+        let decoded = Hello::decode(&hello("a").encode(Purpose::Frames));
+        assert_eq!(decoded, Some((hello("a"), Purpose::Frames)));
     }
 }
