@@ -64,7 +64,7 @@ pub struct Snapshot {
     pub last: FrameId,
     /// The name of its subdirectory in the node's directory.
     pub store: &'static str,
-    /// The sender's [`crate::machine::Board::snapshot_header`], read after the snapshot was taken.
+    /// The sender's [`crate::machine::PublishedState::snapshot_header`], read after the snapshot was taken.
     pub header: Vec<u8>,
 }
 

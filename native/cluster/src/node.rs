@@ -68,7 +68,8 @@ impl Node {
         let sockets = sockets.collect::<Result<Vec<_>, _>>()?;
         let (sender, inputs) = channel();
         let shared = Arc::new(Shared::new(sender, &settings, host));
-        let machine = Machine::start(settings, Arc::clone(&shared.board), Driver::new(&shared))?;
+        let machine =
+            Machine::start(settings, Arc::clone(&shared.published), Driver::new(&shared))?;
         for socket in sockets {
             let shared = Arc::downgrade(&shared);
             let thread = std::thread::Builder::new().name("ferric-peers".into());
@@ -200,7 +201,7 @@ impl Node {
         self.shared.is_finalized()
     }
 
-    /// See [`crate::machine::Board::awaits_second_voter`].
+    /// See [`crate::machine::PublishedState::awaits_second_voter`].
     #[must_use]
     pub fn awaits_second_voter(&self) -> bool {
         self.shared.awaits_second_voter()

@@ -17,7 +17,7 @@ use crate::backlog::Backlog;
 use crate::event::Event;
 use crate::handshake::Plaintext;
 use crate::hello::Purpose;
-use crate::machine::Board;
+use crate::machine::PublishedState;
 use crate::resolver::Resolver;
 use crate::snapshot::Snapshots;
 use crate::{Host, Settings};
@@ -31,7 +31,7 @@ pub(crate) enum Input {
 }
 
 pub(crate) struct Shared {
-    pub board: Arc<Board>,
+    pub published: Arc<PublishedState>,
     inputs: Sender<Input>,
     pub host: Arc<dyn Host>,
     /// The open store, for the threads that send its frames.
@@ -52,7 +52,7 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(inputs: Sender<Input>, settings: &Settings, host: Arc<dyn Host>) -> Shared {
         Shared {
-            board: Arc::default(),
+            published: Arc::default(),
             inputs,
             host,
             engine: RwLock::new(None),
@@ -85,10 +85,10 @@ impl Shared {
 }
 
 impl Deref for Shared {
-    type Target = Board;
+    type Target = PublishedState;
 
-    fn deref(&self) -> &Board {
-        &self.board
+    fn deref(&self) -> &PublishedState {
+        &self.published
     }
 }
 
@@ -102,7 +102,7 @@ impl Replication for Shared {
     }
 
     fn is_finalized(&self) -> bool {
-        self.board.is_finalized()
+        self.published.is_finalized()
     }
 
     fn timeline(&self) -> Timeline {

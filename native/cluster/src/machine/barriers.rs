@@ -19,7 +19,7 @@ pub(super) struct Barriers {
 impl<E: Environment> Machine<E> {
     /// Requests a read index for all barriers that wait, unless a request is open.
     pub(super) fn begin_barrier(&mut self) {
-        let is_finalized = self.board.is_finalized();
+        let is_finalized = self.published.is_finalized();
         let Some(open) = self.open.as_mut().filter(|it| it.barriers.open.is_none()) else { return };
         let Some(round) = open.store.take_barrier() else { return };
         // A leader of the previous release would not understand the request.

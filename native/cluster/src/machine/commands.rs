@@ -35,12 +35,12 @@ impl<E: Environment> Machine<E> {
             _ if self.leading().is_none() => return not_yet("this node is not the leader"),
             Command::Transfer(name) => return self.transfer(name.as_deref()),
             _ if self.is_changing() => return not_yet("another membership change is in progress"),
-            Command::Finalize | Command::CheckFinalize if self.board.is_finalized() => {
+            Command::Finalize | Command::CheckFinalize if self.published.is_finalized() => {
                 return Ok(());
             }
             Command::CheckFinalize => return self.plan_finalizing().map(drop),
             Command::Finalize => self.plan_finalizing()?,
-            _ if !self.board.is_finalized() => {
+            _ if !self.published.is_finalized() => {
                 return invalid(
                     "members cannot change yet; upgrade all nodes and run `cluster finalize`",
                 );
@@ -247,7 +247,7 @@ impl<E: Environment> Machine<E> {
             return invalid("the cluster has a leader, so it needs no recovery");
         }
         let cluster = self.new_cluster_id();
-        let (member, own) = (self.member.member().clone(), self.board.own.read().clone());
+        let (member, own) = (self.member.member().clone(), self.published.own.read().clone());
         let identity = self.membership.as_ref().map(|membership| membership.identity);
         let identity = identity.unwrap_or_else(|| bootstrap::identity(member.cluster));
         let nodes = vec![Entry { id: own.node, name: own.name, address: own.address }];
@@ -258,7 +258,7 @@ impl<E: Environment> Machine<E> {
         // reopens.
         let acknowledged = Vec::new();
         let member = Member { cluster, members, extension, end: None, acknowledged, ..member };
-        self.board.own.write().acknowledged.clear();
+        self.published.own.write().acknowledged.clear();
         if let Err(error) = self.write_member(member) {
             self.suspend(&error);
             return invalid(error.to_string());

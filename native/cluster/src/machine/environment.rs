@@ -50,7 +50,7 @@ pub trait Environment {
     /// Removes the stores that were set aside because they did not open.
     fn remove_quarantined_stores(&mut self);
 
-    /// Asks the host to close the store and reopen it, as [`super::Board::opening`] specifies.
+    /// Asks the host to close the store and reopen it, as [`super::PublishedState::opening`] specifies.
     fn reopen(&mut self);
 
     /// Reports that the node's role or its leader has changed.

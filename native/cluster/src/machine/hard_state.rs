@@ -35,12 +35,12 @@ impl<E: Environment> Machine<E> {
         let member = self.member.member();
         let membership = self.membership.as_ref().filter(|it| it.roster.version >= VERSION);
         let configuration = membership.map(|membership| Configuration::of(member, membership));
-        self.board.is_finalized.store(configuration.is_some(), Ordering::Release);
-        *self.board.snapshot_header.write() =
+        self.published.is_finalized.store(configuration.is_some(), Ordering::Release);
+        *self.published.snapshot_header.write() =
             configuration.as_ref().map(Configuration::encode).unwrap_or_default();
-        self.board.awaits_second_voter.store(self.awaits_second_voter(), Ordering::Release);
-        self.board.store.write().clone_from(&member.store);
-        let mut own = self.board.own.write();
+        self.published.awaits_second_voter.store(self.awaits_second_voter(), Ordering::Release);
+        self.published.store.write().clone_from(&member.store);
+        let mut own = self.published.own.write();
         (own.node, own.cluster) = (member.node, member.cluster);
         own.seed =
             self.seed.as_ref().filter(|_| member.cluster == 0).map_or(0, |it| it.fingerprint);
@@ -83,7 +83,7 @@ impl<E: Environment> Machine<E> {
             Ok(false) => {}
             // The node can continue: without the file it would restart under a new ID, with no
             // vote.
-            Err(error) => self.board.warnings.warn(&error.to_string()),
+            Err(error) => self.published.warnings.warn(&error.to_string()),
         }
     }
 

@@ -76,7 +76,7 @@ impl<E: Environment> Machine<E> {
             is_voter: member.members.votes(node.id),
         });
         let problem = self.problem();
-        let mut status = self.board.status.lock();
+        let mut status = self.published.status.lock();
         (status.id, status.cluster) = (member.node, member.cluster);
         (status.peers, status.problem, status.disk) = (peers, problem, self.logged.disk);
         (status.members, status.is_changing) =
@@ -98,7 +98,7 @@ impl<E: Environment> Machine<E> {
         }
         status.corruption.clone_from(&self.repair.corruption);
         status.repairs = self.repair.completed;
-        self.board.status_at.store(now, Ordering::Relaxed);
+        self.published.status_at.store(now, Ordering::Relaxed);
     }
 
     fn problem(&self) -> Option<String> {
@@ -111,7 +111,7 @@ impl<E: Environment> Machine<E> {
                 problem => problem?,
             },
             (None, None) if member.cluster == 0 => {
-                return Some(self.board.opening.lock().lacking.clone());
+                return Some(self.published.opening.lock().lacking.clone());
             }
             (None, None) => self.repair.problem().unwrap_or("the store is not open"),
         };
@@ -123,7 +123,7 @@ impl<E: Environment> Machine<E> {
         let followers = self.peers.iter().filter_map(|peer| self.follower(peer));
         let connected = followers.filter(|known| !known.is_disconnected);
         let idle_ms = connected.map(|known| now.saturating_sub(known.heard_at));
-        self.board.replicas.publish(replicas.collect(), idle_ms);
+        self.published.replicas.publish(replicas.collect(), idle_ms);
     }
 
     /// The peer, if this node leads and replicates its log to it.
@@ -162,7 +162,7 @@ impl<E: Environment> Machine<E> {
             is_impaired: set.is_peer_impaired(id),
             is_recovering: set.is_peer_lossy(id),
         });
-        let progress = self.board.progress.lock().clone().filter(|(to, ..)| *to == peer.name);
+        let progress = self.published.progress.lock().clone().filter(|(to, ..)| *to == peer.name);
         PeerStatus {
             name: peer.name.clone(),
             address: peer.address.clone(),

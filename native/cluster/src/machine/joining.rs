@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ferric_consensus::Members;
 use ferric_consensus::member::{Member, MemberFile};
 
-use super::{Board, ELECTION_TICKS, Environment, Machine, health};
+use super::{ELECTION_TICKS, Environment, Machine, PublishedState, health};
 use crate::bootstrap::{self, Step};
 use crate::configuration::{Entry, MAX_NAME, MAX_NODES, Membership, Roster, VERSION};
 use crate::hello::Hello;
@@ -18,7 +18,11 @@ impl<E: Environment> Machine<E> {
     ///
     /// # Errors
     /// See [`StartError`].
-    pub fn start(settings: Settings, board: Arc<Board>, mut env: E) -> Result<Self, StartError> {
+    pub fn start(
+        settings: Settings,
+        published: Arc<PublishedState>,
+        mut env: E,
+    ) -> Result<Self, StartError> {
         let nodes = listed_names(&settings)?;
         let (io, dir) = (&*settings.io, &settings.dir);
         let failed = |what: &str| {
@@ -60,7 +64,7 @@ impl<E: Environment> Machine<E> {
         };
         ownership::check(io, dir, &mut member)?;
         let listed = settings.nodes.iter().find(|(name, _)| *name == settings.name);
-        *board.own.write() = Hello {
+        *published.own.write() = Hello {
             name: settings.name.clone(),
             address: listed.map(|(_, address)| address.clone()).unwrap_or_default(),
             nodes,
@@ -75,7 +79,7 @@ impl<E: Environment> Machine<E> {
             env,
             tick_ms: (settings.election.as_millis() as u64 / ELECTION_TICKS).max(1),
             settings,
-            board,
+            published,
             started_at: now,
             member,
             member_checked_at: now,
@@ -107,28 +111,28 @@ impl<E: Environment> Machine<E> {
         if self.member.member().cluster == 0
             && let Err(lacking) = self.try_to_join()
         {
-            self.board.opening.lock().lacking = lacking;
+            self.published.opening.lock().lacking = lacking;
             return;
         }
-        if self.board.opening.lock().identity.is_some() {
+        if self.published.opening.lock().identity.is_some() {
             return;
         }
         let (io, dir, member) = (&*self.settings.io, &self.settings.dir, self.member.member());
         if self.membership.as_ref().is_some_and(|it| it.is_seeding)
             && let Err(error) = seed::move_into(io, dir, &member.store)
         {
-            self.board.opening.lock().lacking = format!("cannot move its data: {error}");
+            self.published.opening.lock().lacking = format!("cannot move its data: {error}");
             return;
         }
         self.seed = None;
         let stored = self.membership.as_ref().map(|membership| membership.identity);
-        self.board.opening.lock().identity =
+        self.published.opening.lock().identity =
             Some(stored.unwrap_or_else(|| bootstrap::identity(member.cluster)));
-        self.board.joined.notify_all();
+        self.published.joined.notify_all();
     }
 
     fn try_to_join(&mut self) -> Result<(), String> {
-        let own = self.board.own.read().clone();
+        let own = self.published.own.read().clone();
         let others: Vec<&Hello> = self.known.values().map(|known| &known.hello).collect();
         let blank = self.member.member().clone();
         let member = match bootstrap::next_step(&own, &others) {

@@ -36,7 +36,7 @@ impl<E: Environment> Machine<E> {
         let now = self.env.now_ms();
         match &mut self.open {
             Some(open) if open.standing == Standing::Leader => {
-                self.board.serve_until(0);
+                self.published.serve_until(0);
                 open.handing_over = Some(HandOver { answer, until: now + HAND_OVER_MS });
                 self.continue_hand_over(now);
             }
@@ -65,8 +65,8 @@ impl<E: Environment> Machine<E> {
 
     /// Publishes that this node neither leads nor knows a leader.
     pub(super) fn withdraw(&self) {
-        self.board.serve_until(0);
-        let mut status = self.board.status.lock();
+        self.published.serve_until(0);
+        let mut status = self.published.status.lock();
         (status.standing, status.leader) = (Standing::Seeking, None);
     }
 
@@ -76,7 +76,7 @@ impl<E: Environment> Machine<E> {
         let Some(open) = &mut self.open else { return };
         let is_ready = open.handing_over.is_none() && open.prepared == open.set.term();
         let until = open.set.serves_until().filter(|_| is_ready);
-        self.board.serve_until(until.unwrap_or(0));
+        self.published.serve_until(until.unwrap_or(0));
         let leader = open.set.leader().filter(|_| !is_removed);
         let state = Some((leader, open.standing, until.is_some()));
         if std::mem::replace(&mut open.published, state) == state {
@@ -91,11 +91,11 @@ impl<E: Environment> Machine<E> {
         let leads = open.standing == Standing::Leader;
         let other = leader.filter(|leader| *leader != id).and_then(|it| self.known_by_id(it));
         let clients = other.map(|known| known.hello.clients.clone());
-        if *self.board.leader.read() != clients {
-            *self.board.leader.write() = clients;
+        if *self.published.leader.read() != clients {
+            *self.published.leader.write() = clients;
         }
         let name = if leads { Some(&self.settings.name) } else { other.map(|it| &it.hello.name) };
-        let mut status = self.board.status.lock();
+        let mut status = self.published.status.lock();
         if (status.standing, status.leader.as_ref()) != (standing, name) {
             (status.standing, status.leader) = (standing, name.cloned());
             drop(status);

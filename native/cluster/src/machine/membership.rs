@@ -72,7 +72,7 @@ impl<E: Environment> Machine<E> {
         self.update_peers(self.env.now_ms());
         if is_finished {
             // A removed node then reconnects, and learns of its removal from the hello message.
-            let ids = self.board.own.read().ids.clone();
+            let ids = self.published.own.read().ids.clone();
             self.env.disconnect_except(&ids);
             log::info!("the cluster's members are {}", self.describe_members());
         }
@@ -123,7 +123,9 @@ impl<E: Environment> Machine<E> {
             Some(proposal) if now < proposal.until => open.store.force_frame(),
             Some(_) => {
                 open.proposal = None;
-                self.board.warnings.warn("cannot change the membership: the log takes no writes");
+                self.published
+                    .warnings
+                    .warn("cannot change the membership: the log takes no writes");
             }
             None if open.set.can_change(&Change::Finish).is_ok() => self.propose(Change::Finish),
             None => {}

@@ -2,7 +2,6 @@
 //! out. It has no threads, sockets or clock, so that the simulation runs the code that ships.
 
 mod barriers;
-mod board;
 mod commands;
 mod environment;
 mod hard_state;
@@ -11,6 +10,7 @@ mod joining;
 mod leadership;
 mod membership;
 mod peers;
+mod published;
 mod reads;
 mod repair;
 mod replication;
@@ -23,8 +23,8 @@ use std::sync::Arc;
 use ferric_consensus::member::MemberFile;
 use ferric_consensus::{FrameId, ReplicaSet};
 
-pub use board::{Board, Opening};
 pub use environment::{Environment, Peer, Store};
+pub use published::{Opening, PublishedState};
 
 use crate::Settings;
 use crate::configuration::Membership;
@@ -40,7 +40,7 @@ const HEARTBEAT_TICKS: usize = 2;
 pub struct Machine<E: Environment> {
     env: E,
     settings: Settings,
-    board: Arc<Board>,
+    published: Arc<PublishedState>,
     tick_ms: u64,
     started_at: u64,
     member: MemberFile,
@@ -208,6 +208,6 @@ impl<E: Environment> Machine<E> {
 
 impl<E: Environment> Drop for Machine<E> {
     fn drop(&mut self) {
-        self.board.serve_until(0);
+        self.published.serve_until(0);
     }
 }

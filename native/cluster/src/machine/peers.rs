@@ -51,7 +51,7 @@ impl<E: Environment> Machine<E> {
         let is_joining = self.member.member().members.contains(hello.node);
         if hello.cluster == 0 && !is_joining && self.roster().iter().any(is_lost) {
             let name = &hello.name;
-            self.board.warnings.warn(&format!("peer {name} has lost its data; replace it"));
+            self.published.warnings.warn(&format!("peer {name} has lost its data; replace it"));
         }
         let before = self.known.get(&hello.name).filter(|it| it.hello.node == hello.node);
         let heard_at = before.map_or(now, |known| known.heard_at);
@@ -66,7 +66,7 @@ impl<E: Environment> Machine<E> {
             known.is_disconnected = true;
         }
         // A leader of the previous release serves reads for most of an election timeout.
-        if self.board.is_finalized() && !self.is_removed() {
+        if self.published.is_finalized() && !self.is_removed() {
             self.step(|set| Some(set.disconnected(id)));
         }
     }

@@ -205,7 +205,7 @@ impl<E: Environment> Machine<E> {
              without this node, see docs/operations/cluster-repair.md"
         );
         (self.repair.corruption, self.repair.is_unopenable) = (Some(place), true);
-        self.board.opening.lock().is_withheld = true;
+        self.published.opening.lock().is_withheld = true;
         self.publish_status(self.env.now_ms());
         true
     }
@@ -227,13 +227,13 @@ impl<E: Environment> Machine<E> {
             // The next heartbeat tries again.
             Err(error) => {
                 let text = format!("cannot set the corrupt store aside: {error}");
-                return self.board.warnings.warn(&text);
+                return self.published.warnings.warn(&text);
             }
         }
         self.repair.is_unopenable = false;
         self.repair.note_replaced();
-        let mut opening = self.board.opening.lock();
+        let mut opening = self.published.opening.lock();
         (opening.is_withheld, opening.last_frame) = (false, None);
-        self.board.joined.notify_all();
+        self.published.joined.notify_all();
     }
 }

@@ -35,9 +35,9 @@ impl<E: Environment> Machine<E> {
             Ok(set) => set,
             Err(error) => return self.suspend(&error),
         };
-        self.board.opening.lock().last_frame = None;
+        self.published.opening.lock().last_frame = None;
         self.release_old_store(set.is_lossy());
-        self.board.set_read_margin(set.read_lease_margin());
+        self.published.set_read_margin(set.read_lease_margin());
         let written = set.last();
         self.open = Some(Open {
             store,
@@ -86,7 +86,7 @@ impl<E: Environment> Machine<E> {
         let changes: Vec<_> = message.changes().collect();
         let actions = match open.set.receive(message, now) {
             Ok(actions) => actions,
-            Err(error) => return self.board.warnings.warn(&format!("ignored an {error}")),
+            Err(error) => return self.published.warnings.warn(&format!("ignored an {error}")),
         };
         if let Some(from) = actions.write {
             if from <= open.last {
@@ -197,7 +197,7 @@ impl<E: Environment> Machine<E> {
         }
         // A leadership transfer lets another node win at once, whatever is left of the lease.
         if self.open.as_ref().is_some_and(|open| open.set.serves_until().is_none()) {
-            self.board.serve_until(0);
+            self.published.serve_until(0);
         }
         for message in send {
             if let Some(known) = self.known.values().find(|it| it.hello.node == message.to()) {
@@ -246,7 +246,7 @@ impl<E: Environment> Machine<E> {
         if let Some(Err(error)) = last_frame.map(|last| self.forget_end(last)) {
             return self.suspend(&error);
         }
-        let mut opening = self.board.opening.lock();
+        let mut opening = self.published.opening.lock();
         opening.last_frame = last_frame.or(opening.last_frame);
         drop(opening);
         let is_ending =
@@ -274,7 +274,7 @@ impl<E: Environment> Machine<E> {
 
     pub(super) fn close(&mut self) {
         self.withdraw();
-        *self.board.leader.write() = None;
+        *self.published.leader.write() = None;
         if let Some(open) = self.open.take() {
             if let Some(HandOver { answer, .. }) = &open.handing_over {
                 let _ = answer.send(true);

@@ -39,7 +39,7 @@ impl<E: Environment> Machine<E> {
         if self.repair.corruption.is_some() {
             let name = &hello.name;
             let text = format!("{name} needs a snapshot, but this node's store is corrupt");
-            return self.board.warnings.warn(&text);
+            return self.published.warnings.warn(&text);
         }
         let version = hello.version;
         let peer = self.peers.iter().find(|peer| peer.name == hello.name);
@@ -108,7 +108,7 @@ impl<E: Environment> Machine<E> {
     }
 
     pub(super) fn snapshot_sent(&mut self, to: u64, is_installed: bool) {
-        *self.board.progress.lock() = None;
+        *self.published.progress.lock() = None;
         if let Some(sending) = self.sending.iter_mut().find(|sending| sending.to == to) {
             sending.outcome = Some((self.env.now_ms(), is_installed));
         }
@@ -123,9 +123,9 @@ impl<E: Environment> Machine<E> {
         let member = if is_blank { self.joined(last, sent) } else { self.updated(last, sent) };
         let Some(member) = member else { return false };
         if let Err(error) = self.write_member(Member { store: store.into(), stamp: 0, ..member }) {
-            self.board.is_store_uncertain.store(true, Ordering::Release);
+            self.published.is_store_uncertain.store(true, Ordering::Release);
             if is_blank {
-                self.board.warnings.warn(&format!("cannot install a snapshot: {error}"));
+                self.published.warnings.warn(&format!("cannot install a snapshot: {error}"));
             } else {
                 self.suspend(&error);
             }
@@ -144,8 +144,8 @@ impl<E: Environment> Machine<E> {
     /// Overwrites what a failed installation may have left in MEMBER.
     pub(super) fn settle_store_name(&mut self) {
         let (io, dir) = (&*self.settings.io, &self.settings.dir);
-        if !self.board.is_spare_store_free() && self.member.repair(io, dir).is_ok() {
-            self.board.is_store_uncertain.store(false, Ordering::Release);
+        if !self.published.is_spare_store_free() && self.member.repair(io, dir).is_ok() {
+            self.published.is_store_uncertain.store(false, Ordering::Release);
         }
     }
 
@@ -163,7 +163,7 @@ impl<E: Environment> Machine<E> {
             prepared = prepared.and_then(|()| moved().map_err(|error| error.to_string()));
         }
         if let Err(error) = prepared {
-            self.board.warnings.warn(&format!("cannot install a snapshot: {error}"));
+            self.published.warnings.warn(&format!("cannot install a snapshot: {error}"));
             return None;
         }
         // A blank voter may be an old image of a disk that has since acknowledged frames.

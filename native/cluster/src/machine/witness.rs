@@ -18,7 +18,7 @@ const SAVE_MS: u64 = 5000;
 impl<E: Environment> Machine<E> {
     /// The last frame that each other member is known to have acknowledged, saved or not.
     pub(super) fn witnessed(&self) -> Vec<(u64, FrameId)> {
-        let (member, own) = (self.member.member(), self.board.own.read());
+        let (member, own) = (self.member.member(), self.published.own.read());
         let recent = self.open.iter().flat_map(|open| open.set.acknowledged());
         let earlier = member.acknowledged.iter().chain(&own.acknowledged).copied();
         let mut all: Vec<_> = recent.chain(earlier).collect();
@@ -31,7 +31,7 @@ impl<E: Environment> Machine<E> {
 
     pub(super) fn record_witnessed(&mut self, now: u64) {
         let acknowledged = self.witnessed();
-        self.board.own.write().acknowledged.clone_from(&acknowledged);
+        self.published.own.write().acknowledged.clone_from(&acknowledged);
         // The write blocks this thread, which a leader cannot afford.
         let can_write = (self.open.as_ref())
             .is_some_and(|it| it.standing != Standing::Leader && it.set.disk() == Disk::Healthy);

@@ -28,7 +28,7 @@ use ferric_engine::io::Io;
 use parking_lot::Mutex;
 
 use crate::event::Snapshot;
-use crate::machine::Board;
+use crate::machine::PublishedState;
 use crate::ownership::STORES;
 use crate::platform::now_ms;
 use crate::stream::Stream;
@@ -170,7 +170,7 @@ impl Snapshots {
     pub(crate) fn receive(
         &self,
         stream: &mut Stream,
-        node: &Board,
+        node: &PublishedState,
         install: impl FnOnce(Snapshot) -> bool,
     ) -> Result<()> {
         let socket = stream.socket().try_clone()?;
@@ -191,7 +191,7 @@ impl Snapshots {
     pub(crate) fn receive_legacy(
         &self,
         stream: &mut Stream,
-        node: &Board,
+        node: &PublishedState,
         install: impl FnOnce(Snapshot) -> bool,
     ) -> Result<()> {
         self.receiving(stream.socket().try_clone()?, node, |partial, store| {
@@ -206,7 +206,7 @@ impl Snapshots {
     fn receiving(
         &self,
         socket: TcpStream,
-        node: &Board,
+        node: &PublishedState,
         receive: impl FnOnce(&Partial, &'static str) -> Result<()>,
     ) -> Result<()> {
         // The previous sender has given up or no longer leads, and may be unable to say so.
@@ -231,7 +231,7 @@ impl Snapshots {
     }
 
     /// The store directory that is not in use. Requires the lock `incoming`.
-    fn unused(&self, node: &Board) -> Result<(Partial, &'static str)> {
+    fn unused(&self, node: &PublishedState) -> Result<(Partial, &'static str)> {
         if !node.is_spare_store_free() {
             return Err(Error::MemberUnwritten);
         }
@@ -244,7 +244,7 @@ impl Snapshots {
     }
 
     /// Removes the replaced store, once the current store has opened.
-    pub(crate) fn remove_old_store(&self, node: &Board) -> Result<()> {
+    pub(crate) fn remove_old_store(&self, node: &PublishedState) -> Result<()> {
         let opened = node.store.read().clone();
         // A transfer that holds the lock for longer removes the old store itself.
         let Some(_idle) = self.incoming.try_lock_for(TAKEOVER) else { return Ok(()) };
@@ -258,7 +258,7 @@ impl Snapshots {
 
     /// Removes the remains of interrupted transfers: the outgoing backup, and a partial snapshot
     /// that has been abandoned or whose space is needed.
-    pub(crate) fn clean_up(&self, node: &Board, is_full: bool, now: u64) -> Result<()> {
+    pub(crate) fn clean_up(&self, node: &PublishedState, is_full: bool, now: u64) -> Result<()> {
         if let Some(_idle) = self.outgoing.try_lock() {
             let dir = self.dir.join(OUTGOING);
             remove_dir(&*self.io, &dir).map_err(Error::disk(&dir))?;

@@ -78,13 +78,13 @@ fn snapshots(io: &SimIo) -> Snapshots {
     Snapshots::new(&dynamic(io), Path::new("/node"))
 }
 
-fn node_with(store: &str) -> Board {
-    let board = Board::default();
-    *board.store.write() = store.into();
-    board
+fn node_with(store: &str) -> PublishedState {
+    let published = PublishedState::default();
+    *published.store.write() = store.into();
+    published
 }
 
-fn store() -> Board {
+fn store() -> PublishedState {
     node_with(FIRST_STORE)
 }
 

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 use std::time::Duration;
 
 use ferric_cluster::configuration::FIRST_VERSION;
-use ferric_cluster::machine::{Board, Machine};
+use ferric_cluster::machine::{Machine, PublishedState};
 use ferric_cluster::{Event, Settings, StartError};
 use ferric_consensus::{Ballot, FrameId};
 
@@ -61,10 +61,10 @@ impl World {
         if self.broken == Some(Broken::VotesAreForgotten) {
             node.disk.edit_member(|member| member.ballot = Ballot::default());
         }
-        let board = Arc::<Board>::default();
+        let published = Arc::<PublishedState>::default();
         let environment = Environment::new(node.now_ms(self.now), self.rng.fork(), &node.disk);
         log::debug!("n{at} starts, old: {}, timeout: {}", node.is_old, node.election_ms);
-        let machine = match Machine::start(settings, Arc::clone(&board), environment) {
+        let machine = match Machine::start(settings, Arc::clone(&published), environment) {
             _ if node.disk.is_off() => return self.kill(at),
             Ok(machine) => machine,
             Err(StartError::Config(_)) if node.record.displaced.is_some() => {
@@ -75,17 +75,17 @@ impl World {
             Err(error) => return Err(format!("failed start: {error} (n{at})")),
         };
         node.record.displaced = None;
-        if board.own.read().cluster == 0 {
+        if published.own.read().cluster == 0 {
             // It may have lost power while it joined a cluster.
             node.record.history = None;
         }
         if node.is_old && self.broken != Some(Broken::VersionIsMisreported) {
-            board.own.write().version = FIRST_VERSION;
+            published.own.write().version = FIRST_VERSION;
         }
         let tick_ms = machine.tick_ms();
         node.process = Some(Process {
             machine,
-            board,
+            published,
             inbox: Default::default(),
             host: Host::default(),
             store: None,
@@ -209,11 +209,11 @@ impl World {
         let Node { process: Some(process), disk, record, .. } = &mut self.nodes[at] else {
             return Ok(());
         };
-        let opening = process.board.opening.lock().clone();
+        let opening = process.published.opening.lock().clone();
         let Some(identity) = opening.identity.filter(|_| !opening.is_withheld) else {
             return Ok(());
         };
-        let dir = store_dir(&process.board.store.read());
+        let dir = store_dir(&process.published.store.read());
         let last_frame =
             opening.last_frame.filter(|_| self.broken != Some(Broken::LogIsNotTruncated));
         if let Some((last, old)) = last_frame.zip(process.store.take()) {
@@ -255,7 +255,7 @@ impl World {
             return Err(format!("lost frame: {synced:?} was synced, but n{at} ends at {last:?}"));
         }
         if let Some(history) = record.history {
-            self.histories[history].sync(process.board.own.read().node, last);
+            self.histories[history].sync(process.published.own.read().node, last);
         }
         process.store = Some(Rc::new(RefCell::new(store)));
         (process.host.phase, process.host.must_reopen) = (Phase::Opening, false);

@@ -65,7 +65,7 @@ impl World {
 
     fn hello(&self, at: usize) -> Option<Hello> {
         let process = self.nodes[at].process.as_ref().filter(|it| it.paused_until <= self.now)?;
-        let own = process.board.own.read().clone();
+        let own = process.published.own.read().clone();
         if own.version > FIRST_VERSION {
             return Some(own);
         }
@@ -75,7 +75,7 @@ impl World {
 
     pub fn disconnect_except(&mut self, at: usize, ids: &[u64]) {
         for process in self.nodes.iter_mut().filter_map(|node| node.process.as_mut()) {
-            if !ids.contains(&process.board.own.read().node) {
+            if !ids.contains(&process.published.own.read().node) {
                 process.connections[at] = None;
             }
         }

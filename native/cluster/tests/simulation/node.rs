@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 use ferric_cluster::configuration::{Configuration, Roster};
-use ferric_cluster::machine::{self, Board, Machine, Peer};
+use ferric_cluster::machine::{self, Machine, Peer, PublishedState};
 use ferric_cluster::{Event, Standing, Status};
 use ferric_consensus::{FrameId, Members, Message};
 use parking_lot::Mutex;
@@ -112,7 +112,7 @@ pub enum Input {
 /// A running server.
 pub struct Process {
     pub machine: Machine<Environment>,
-    pub board: Arc<Board>,
+    pub published: Arc<PublishedState>,
     pub inbox: VecDeque<Input>,
     pub host: Host,
     pub store: Option<Rc<RefCell<Store>>>,
@@ -173,7 +173,7 @@ impl Node {
     }
 
     pub fn status(&self) -> Option<Status> {
-        Some(self.process.as_ref()?.board.status.lock().clone())
+        Some(self.process.as_ref()?.published.status.lock().clone())
     }
 
     pub fn store(&self) -> Option<Rc<RefCell<Store>>> {
@@ -181,14 +181,16 @@ impl Node {
     }
 
     pub fn leads(&self) -> bool {
-        self.process.as_ref().is_some_and(|it| it.board.status.lock().standing == Standing::Leader)
+        self.process
+            .as_ref()
+            .is_some_and(|it| it.published.status.lock().standing == Standing::Leader)
     }
 }
 
 impl Process {
     /// The name of the directory that the store is not in.
     pub fn spare_store(&self) -> &'static str {
-        if *self.board.store.read() == "store" { "store-2" } else { "store" }
+        if *self.published.store.read() == "store" { "store-2" } else { "store" }
     }
 }
 
@@ -275,7 +277,8 @@ impl World {
                 Event::Written(number, term) => {
                     record.synced = FrameId { number, term: term.into() };
                     if let Some(history) = record.history {
-                        self.histories[history].sync(process.board.own.read().node, record.synced);
+                        self.histories[history]
+                            .sync(process.published.own.read().node, record.synced);
                     }
                     if self.broken == Some(Broken::LeaderCommitsAlone) && store.is_prepared {
                         store.commit = number;
@@ -370,7 +373,8 @@ impl World {
         };
         let (Some(store), Some(history)) = (&process.store, record.history) else { return Ok(()) };
         let (mut store, history) = (store.borrow_mut(), &mut self.histories[history]);
-        let (id, cluster) = (process.board.own.read().node, process.board.own.read().cluster);
+        let (id, cluster) =
+            (process.published.own.read().node, process.published.own.read().cluster);
         // A forced recovery has not taken effect yet.
         if cluster != history.cluster {
             return Ok(());
@@ -392,7 +396,7 @@ impl World {
             history.reply(reply, commit)?;
         }
         // A store may know of more committed frames than its node, until the node's first tick.
-        if process.board.status.lock().standing != Standing::Seeking {
+        if process.published.status.lock().standing != Standing::Seeking {
             history.check_applied(commit, record.members_of)?;
         }
         drop(store);
@@ -407,10 +411,10 @@ impl World {
     }
 
     fn check_configuration(&mut self, at: usize) -> Outcome {
-        let Some(Process { board, checked, .. }) = &mut self.nodes[at].process else {
+        let Some(Process { published, checked, .. }) = &mut self.nodes[at].process else {
             return Ok(());
         };
-        let (own, header) = (board.own.read(), board.snapshot_header.read());
+        let (own, header) = (published.own.read(), published.snapshot_header.read());
         if own.cluster == 0 || (own.cluster, &*header) == (checked.0, &checked.1) {
             return Ok(());
         }

@@ -117,7 +117,7 @@ impl World {
         for at in 0..self.nodes.len() {
             let node = &mut self.nodes[at];
             let was_old = std::mem::take(&mut node.is_old);
-            let disk = node.process.as_ref().map(|it| it.board.status.lock().disk);
+            let disk = node.process.as_ref().map(|it| it.published.status.lock().disk);
             // A leader with a failed store keeps leading if it is needed for a majority.
             if was_old || disk.is_none() || disk == Some(Disk::Failed) && node.leads() {
                 self.start(at)?;
@@ -165,7 +165,11 @@ impl World {
             }
         } else if is_member {
             // It waits for its snapshot.
-        } else if self.nodes[at].process.as_ref().is_some_and(|it| it.board.own.read().seed != 0) {
+        } else if self.nodes[at]
+            .process
+            .as_ref()
+            .is_some_and(|it| it.published.own.read().seed != 0)
+        {
             self.wipe(at)?;
         } else if cluster.members.iter().any(|member| member.name == name) {
             self.command(leader, Command::Replace(name))?;

@@ -52,7 +52,7 @@ impl Transfer {
 impl World {
     pub fn begin_transfer(&mut self, at: usize, transfer: Transfer) -> Outcome {
         let Some(process) = &mut self.nodes[at].process else { return Ok(()) };
-        let first_header = process.board.snapshot_header.read().clone();
+        let first_header = process.published.snapshot_header.read().clone();
         if process.transfer.replace(Transfer { first_header, ..transfer }).is_some() {
             return Err(format!("concurrent snapshots: from n{at}"));
         }
@@ -110,14 +110,14 @@ impl World {
                 }
             }
             Stage::BackingUp => {
-                let Some(Process { store: Some(store), board, .. }) = &self.nodes[at].process
+                let Some(Process { store: Some(store), published, .. }) = &self.nodes[at].process
                 else {
                     return Ok(failed);
                 };
                 let header = match self.broken {
                     _ if !transfer.has_header => Vec::new(),
                     Some(Broken::SnapshotHeaderIsStale) => transfer.first_header.clone(),
-                    _ => board.snapshot_header.read().clone(),
+                    _ => published.snapshot_header.read().clone(),
                 };
                 match store.borrow_mut().engine.backup() {
                     Ok(image) => Stage::Sending(image, header),
@@ -149,7 +149,7 @@ impl World {
         let Some(process) = self.nodes[at].process.as_ref().filter(|it| it.inbox.is_empty()) else {
             return Ok(Stage::Ended(false));
         };
-        if !process.board.is_spare_store_free() {
+        if !process.published.is_spare_store_free() {
             return Ok(Stage::Ended(false));
         }
         let store = process.spare_store();

@@ -319,7 +319,7 @@ impl World {
         let now_ms =
             if self.breaks(Broken::ReadsIgnoreTheLease) { 0 } else { node.now_ms(self.now) };
         let process = node.process.as_ref();
-        process.is_some_and(|it| it.paused_until <= self.now && it.board.serves(|| now_ms))
+        process.is_some_and(|it| it.paused_until <= self.now && it.published.serves(|| now_ms))
     }
 
     /// Sends commands to every node that serves, and more of them when several do.
@@ -342,7 +342,9 @@ impl World {
     fn may_read(&self, at: usize) -> bool {
         let node = &self.nodes[at];
         // In the last two cases, replies are confirmed or nodes never vote early.
-        node.process.as_ref().is_some_and(|it| it.board.has_read_lease(|| node.now_ms(self.now)))
+        node.process
+            .as_ref()
+            .is_some_and(|it| it.published.has_read_lease(|| node.now_ms(self.now)))
             || self.breaks(Broken::ReadsIgnoreTheReadLease)
             || self.habits.read_index
             || !self.habits.has_readers

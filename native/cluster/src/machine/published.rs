@@ -25,7 +25,7 @@ pub struct Opening {
 
 /// The published state of one node.
 #[derive(Default)]
-pub struct Board {
+pub struct PublishedState {
     /// The end of the leader's lease; 0 without one.
     serves_until: AtomicU64,
     /// How much earlier the read lease ends, in milliseconds.
@@ -56,7 +56,7 @@ pub struct Board {
     pub(crate) warnings: Warnings,
 }
 
-impl Board {
+impl PublishedState {
     /// Whether the node leads and a majority has responded recently. `now` is only called if it
     /// has a lease.
     pub fn serves(&self, now: impl FnOnce() -> u64) -> bool {
