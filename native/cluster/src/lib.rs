@@ -11,6 +11,7 @@
 mod backlog;
 mod bootstrap;
 mod channel;
+mod cluster_view;
 mod codec;
 pub mod configuration;
 mod driver;
@@ -28,7 +29,6 @@ mod quarantine;
 mod replicas;
 mod request;
 mod resolver;
-mod roll;
 mod seed;
 mod shared;
 mod snapshot;
@@ -47,12 +47,12 @@ use ferric_engine::io::Io;
 
 pub use backlog::Charge;
 pub use channel::Channel;
+pub use cluster_view::{ClusterView, ViewMember};
 pub use event::{Command, Event, Received, Refusal, Snapshot};
 pub use ferric_consensus::Disk;
 pub use hello::Hello;
 pub use node::{Node, Place};
 pub use replicas::{Replica, Watcher};
-pub use roll::{Listed, Roll};
 pub use status::{MemberStatus, PeerStatus, ReplicaStatus, Standing, Status, Syncs};
 
 /// The settings of a node.
@@ -67,7 +67,7 @@ pub struct Settings {
     pub listen: Vec<String>,
     /// This node's client address, `host:port`. Other nodes redirect clients to it while it leads.
     pub clients: String,
-    /// Opaque data that is passed on to the other nodes; see [`Node::roll`].
+    /// Opaque data that is passed on to the other nodes; see [`Node::cluster_view`].
     pub announced: String,
     /// The cluster's shared secret (the cookie).
     pub secret: Vec<u8>,

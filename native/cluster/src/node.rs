@@ -13,13 +13,13 @@ use ferric_engine::replica::{Identity, Replication};
 use ferric_engine::{CloudTier, Engine, OpenError};
 
 use crate::channel::Channel;
+use crate::cluster_view::ClusterView;
 use crate::driver::{self, Driver};
 use crate::event::{Command, Event, Refusal};
 use crate::hello::Purpose;
 use crate::machine::{Machine, Peer};
 use crate::platform::now_ms;
 use crate::replicas::{Replica, Watcher};
-use crate::roll::Roll;
 use crate::shared::{Input, Shared};
 use crate::status::{Standing, Status};
 use crate::{Host, Settings, StartError, links, listener, request, snapshot_transfer};
@@ -233,8 +233,8 @@ impl Node {
 
     /// The members that clients can be redirected to.
     #[must_use]
-    pub fn roll(&self) -> Roll {
-        Roll::of(&self.shared, self.status())
+    pub fn cluster_view(&self) -> ClusterView {
+        ClusterView::of(&self.shared, self.status())
     }
 
     /// The node's view of itself and its cluster.

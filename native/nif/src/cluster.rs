@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ferric_bucket::S3Options;
-use ferric_cluster::{Channel, Host, Listed, Node, Roll, Settings, Standing};
+use ferric_cluster::{Channel, ClusterView, Host, Node, Settings, Standing, ViewMember};
 use ferric_engine::io::{Backend, Io, open_backend};
 use ferric_engine::{CloudTier, Options};
 use ferric_net::Links;
@@ -159,8 +159,8 @@ impl Gate for Leads {
     }
 
     fn members(&self) -> Option<Members> {
-        let Roll { cluster, term, nodes } = self.0.roll();
-        let convert = |Listed { id, announced, is_leader, is_reachable }| {
+        let ClusterView { cluster, term, nodes } = self.0.cluster_view();
+        let convert = |ViewMember { id, announced, is_leader, is_reachable }| {
             let identity = [&cluster.to_le_bytes()[..], &id.to_le_bytes()].concat();
             Member { identity, announced, is_leader, is_reachable }
         };
