@@ -13,7 +13,7 @@ use crate::machine::{Environment, Machine, Peer};
 use crate::platform::now_ms;
 use crate::shared::{Input, Shared};
 use crate::snapshot_transfer;
-use crate::status::Standing;
+use crate::status::NodeRole;
 
 pub(crate) fn run(mut machine: Machine<Driver>, inputs: &Receiver<Input>) {
     let mut next_tick = now_ms() + machine.tick_ms();
@@ -131,7 +131,7 @@ impl Environment for Driver {
         self.shared.host.reopen();
     }
 
-    fn changed(&mut self, standing: Standing) {
-        self.shared.host.changed(standing);
+    fn changed(&mut self, role: NodeRole) {
+        self.shared.host.changed(role);
     }
 }

@@ -53,7 +53,7 @@ pub use ferric_consensus::Disk;
 pub use hello::Hello;
 pub use node::{Node, Place};
 pub use replicas::{Replica, Watcher};
-pub use status::{MemberStatus, PeerStatus, ReplicaStatus, Standing, Status, Syncs};
+pub use status::{MemberStatus, NodeRole, PeerStatus, ReplicaStatus, Status, Syncs};
 
 /// The settings of a node.
 #[derive(Clone)]
@@ -96,7 +96,7 @@ pub trait Host: Send + Sync + 'static {
     fn prepare(&self);
 
     /// Called when this node or another one becomes leader, or there is no leader any more.
-    fn changed(&self, standing: Standing);
+    fn changed(&self, role: NodeRole);
 
     /// Answers another node's [`Node::request`]. May block.
     fn answer(&self, _request: Vec<u8>) -> Option<Vec<u8>> {

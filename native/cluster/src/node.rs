@@ -21,7 +21,7 @@ use crate::machine::{Machine, Peer};
 use crate::platform::now_ms;
 use crate::replicas::{Replica, Watcher};
 use crate::shared::{Input, Shared};
-use crate::status::{Standing, Status};
+use crate::status::{NodeRole, Status};
 use crate::{Host, Settings, StartError, links, listener, request, snapshot_transfer};
 
 /// How long a caller waits for the node's thread.
@@ -243,8 +243,8 @@ impl Node {
         let mut status = self.shared.status.lock().clone();
         if now_ms() > self.shared.status_at.load(Ordering::Relaxed) + self.tick_ms + BLOCKED_MS {
             status.problem = Some("the node is blocked, probably by its disk".into());
-            if status.standing == Standing::Leader {
-                (status.standing, status.leader) = (Standing::Seeking, None);
+            if status.role == NodeRole::Leader {
+                (status.role, status.leader) = (NodeRole::Leaderless, None);
             }
         }
         status

@@ -4,12 +4,12 @@ use ferric_consensus::Disk;
 
 /// A node's role in its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Standing {
+pub enum NodeRole {
     /// The node does not belong to a cluster yet.
     #[default]
     Blank,
     /// No leader is known.
-    Seeking,
+    Leaderless,
     /// The node replicates another node's log.
     Follower,
     /// The node accepts writes.
@@ -26,7 +26,7 @@ pub struct Status {
     /// The cluster version, or 0.
     pub version: u32,
     /// The node's own role.
-    pub standing: Standing,
+    pub role: NodeRole,
     /// The term of the log's last frame.
     pub term: u64,
     /// The last frame of its log.

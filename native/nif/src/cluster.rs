@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ferric_bucket::S3Options;
-use ferric_cluster::{Channel, ClusterView, Host, Node, Settings, Standing, ViewMember};
+use ferric_cluster::{Channel, ClusterView, Host, Node, NodeRole, Settings, ViewMember};
 use ferric_engine::io::{Backend, Io, open_backend};
 use ferric_engine::{CloudTier, Options};
 use ferric_net::Links;
@@ -103,9 +103,9 @@ impl Host for Teller {
         }
     }
 
-    fn changed(&self, standing: Standing) {
+    fn changed(&self, role: NodeRole) {
         self.links.lock().upgrade().inspect(|links| links.review());
-        self.tell((atoms::ferric_standing(), atom_of(standing)));
+        self.tell((atoms::ferric_standing(), atom_of(role)));
     }
 
     fn answer(&self, request: Vec<u8>) -> Option<Vec<u8>> {
@@ -121,12 +121,12 @@ impl Host for Teller {
     }
 }
 
-fn atom_of(standing: Standing) -> Atom {
-    match standing {
-        Standing::Blank => atoms::blank(),
-        Standing::Seeking => atoms::seeking(),
-        Standing::Follower => atoms::follower(),
-        Standing::Leader => atoms::leader(),
+fn atom_of(role: NodeRole) -> Atom {
+    match role {
+        NodeRole::Blank => atoms::blank(),
+        NodeRole::Leaderless => atoms::seeking(),
+        NodeRole::Follower => atoms::follower(),
+        NodeRole::Leader => atoms::leader(),
     }
 }
 

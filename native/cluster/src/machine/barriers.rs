@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use super::{Environment, Machine, Store};
-use crate::status::Standing;
+use crate::status::NodeRole;
 
 #[derive(Default)]
 pub(super) struct Barriers {
@@ -23,7 +23,7 @@ impl<E: Environment> Machine<E> {
         let Some(open) = self.open.as_mut().filter(|it| it.barriers.open.is_none()) else { return };
         let Some(round) = open.store.take_barrier() else { return };
         // A leader of the previous release would not understand the request.
-        let can_ask = open.standing == Standing::Leader || is_finalized;
+        let can_ask = open.role == NodeRole::Leader || is_finalized;
         if !can_ask || open.set.leader().is_none() {
             return open.store.refuse_barrier(round);
         }
@@ -36,7 +36,7 @@ impl<E: Environment> Machine<E> {
         let Some(open) = &mut self.open else { return };
         if open.barriers.open.take().is_some() {
             // A leader's store shows every committed write, even if its own disk is behind.
-            let has_all = open.standing == Standing::Leader && open.prepared == open.set.term();
+            let has_all = open.role == NodeRole::Leader && open.prepared == open.set.term();
             open.store.grant_barrier(if has_all { 0 } else { read_index });
         }
         self.begin_barrier();

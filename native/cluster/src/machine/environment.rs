@@ -4,7 +4,7 @@ use ferric_consensus::{FrameId, Message};
 use ferric_engine::replica::LogEnd;
 
 use crate::backlog::Charge;
-use crate::status::Standing;
+use crate::status::NodeRole;
 
 /// Another node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,7 +54,7 @@ pub trait Environment {
     fn reopen(&mut self);
 
     /// Reports that the node's role or its leader has changed.
-    fn changed(&mut self, standing: Standing);
+    fn changed(&mut self, role: NodeRole);
 }
 
 /// A store with a replicated log. No method blocks. Dropping it ends the node's use of the store.

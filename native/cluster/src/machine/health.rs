@@ -8,7 +8,7 @@ use super::peers::Known;
 use super::{Environment, Machine, Open, Peer, Store};
 use crate::configuration::FIRST_VERSION;
 use crate::replicas::Replica;
-use crate::status::{MemberStatus, PeerStatus, ReplicaStatus, Standing};
+use crate::status::{MemberStatus, NodeRole, PeerStatus, ReplicaStatus};
 
 /// How long a former leader counts as full if its free space does not grow, as under a quota.
 const FULL_MS: u64 = 600_000;
@@ -39,7 +39,7 @@ impl<E: Environment> Machine<E> {
     pub(super) fn report_disk(&mut self, now: u64) {
         let Some(open) = self.open.as_mut().filter(|open| !open.closing) else { return };
         let free_bytes = || self.settings.io.free_space(&self.settings.dir).unwrap_or(0);
-        let leads = open.standing == Standing::Leader;
+        let leads = open.role == NodeRole::Leader;
         self.shortage = if open.store.is_full() {
             // The store keeps refusing writes for a moment after space has been freed.
             let least = self.shortage.map_or(u64::MAX, |last| last.free_bytes);
@@ -65,7 +65,7 @@ impl<E: Environment> Machine<E> {
             // The leader's hello message may have changed.
             open.published = None;
         }
-        self.publish_standing();
+        self.publish_role();
         self.publish_replicas(now);
         self.log_changes();
         let peers = self.peers.iter().map(|peer| self.peer_status(peer, now)).collect();
@@ -93,8 +93,8 @@ impl<E: Environment> Machine<E> {
                 (status.last, status.term) = (set.last().number, set.last().term);
                 status.committed = set.committed();
             }
-            None if member.cluster == 0 => status.standing = Standing::Blank,
-            None => status.standing = Standing::Seeking,
+            None if member.cluster == 0 => status.role = NodeRole::Blank,
+            None => status.role = NodeRole::Leaderless,
         }
         status.corruption.clone_from(&self.repair.corruption);
         status.repairs = self.repair.completed;

@@ -5,7 +5,7 @@ use std::sync::mpsc::SyncSender;
 use ferric_consensus::Role;
 
 use super::{Environment, Machine, Store};
-use crate::status::Standing;
+use crate::status::NodeRole;
 
 /// Timeout of the transfer before shutdown. It allows for all disks being slow for a while.
 const HAND_OVER_MS: u64 = 8000;
@@ -21,21 +21,21 @@ impl<E: Environment> Machine<E> {
     /// Assumes a role that does not require reopening the store.
     pub(super) fn take_role(&mut self, role: Role) {
         let Some(open) = &mut self.open else { return };
-        open.standing = match role {
+        open.role = match role {
             Role::Leader { opening } => {
                 // The log has 32 bits for terms: enough for more than one per second for a century.
                 open.store.lead(opening.term as u32);
-                Standing::Leader
+                NodeRole::Leader
             }
-            Role::Follower { leader: Some(_), .. } => Standing::Follower,
-            Role::Follower { leader: None, .. } => Standing::Seeking,
+            Role::Follower { leader: Some(_), .. } => NodeRole::Follower,
+            Role::Follower { leader: None, .. } => NodeRole::Leaderless,
         };
     }
 
     pub(super) fn hand_over(&mut self, answer: SyncSender<bool>) {
         let now = self.env.now_ms();
         match &mut self.open {
-            Some(open) if open.standing == Standing::Leader => {
+            Some(open) if open.role == NodeRole::Leader => {
                 self.published.serve_until(0);
                 open.handing_over = Some(HandOver { answer, until: now + HAND_OVER_MS });
                 self.continue_hand_over(now);
@@ -57,7 +57,7 @@ impl<E: Environment> Machine<E> {
             if let Some(HandOver { answer, .. }) = open.handing_over.take() {
                 let _ = answer.send(false);
             }
-            return self.publish_standing();
+            return self.publish_role();
         }
         // There may be no candidate for a moment, until one has answered a heartbeat.
         self.step(|set| set.heir().and_then(|heir| set.hand_over(heir).ok()));
@@ -67,28 +67,28 @@ impl<E: Environment> Machine<E> {
     pub(super) fn withdraw(&self) {
         self.published.serve_until(0);
         let mut status = self.published.status.lock();
-        (status.standing, status.leader) = (Standing::Seeking, None);
+        (status.role, status.leader) = (NodeRole::Leaderless, None);
     }
 
     /// Publishes whether clients may be served, and which node leads.
-    pub(super) fn publish_standing(&mut self) {
+    pub(super) fn publish_role(&mut self) {
         let (id, is_removed) = (self.id(), self.is_removed());
         let Some(open) = &mut self.open else { return };
         let is_ready = open.handing_over.is_none() && open.prepared == open.set.term();
         let until = open.set.serves_until().filter(|_| is_ready);
         self.published.serve_until(until.unwrap_or(0));
         let leader = open.set.leader().filter(|_| !is_removed);
-        let state = Some((leader, open.standing, until.is_some()));
+        let state = Some((leader, open.role, until.is_some()));
         if std::mem::replace(&mut open.published, state) == state {
             return;
         }
         // A leader serves once its first frame is committed.
-        let standing = match open.standing {
-            Standing::Leader if until.is_none() => Standing::Seeking,
-            Standing::Follower if leader.is_none() => Standing::Seeking,
-            standing => standing,
+        let role = match open.role {
+            NodeRole::Leader if until.is_none() => NodeRole::Leaderless,
+            NodeRole::Follower if leader.is_none() => NodeRole::Leaderless,
+            role => role,
         };
-        let leads = open.standing == Standing::Leader;
+        let leads = open.role == NodeRole::Leader;
         let other = leader.filter(|leader| *leader != id).and_then(|it| self.known_by_id(it));
         let clients = other.map(|known| known.hello.clients.clone());
         if *self.published.leader.read() != clients {
@@ -96,10 +96,10 @@ impl<E: Environment> Machine<E> {
         }
         let name = if leads { Some(&self.settings.name) } else { other.map(|it| &it.hello.name) };
         let mut status = self.published.status.lock();
-        if (status.standing, status.leader.as_ref()) != (standing, name) {
-            (status.standing, status.leader) = (standing, name.cloned());
+        if (status.role, status.leader.as_ref()) != (role, name) {
+            (status.role, status.leader) = (role, name.cloned());
             drop(status);
-            self.env.changed(standing);
+            self.env.changed(role);
         }
     }
 }

@@ -7,7 +7,7 @@ use ferric_consensus::{Change, FrameId, Log, Members};
 use super::{ELECTION_TICKS, Environment, Machine, Store};
 use crate::bootstrap;
 use crate::configuration::{FIRST_VERSION, Membership, Roster};
-use crate::status::Standing;
+use crate::status::NodeRole;
 
 /// How long a change waits for a frame. A store that accepts no writes seals no frames.
 const PROPOSAL_MS: u64 = 5000;
@@ -112,7 +112,7 @@ impl<E: Environment> Machine<E> {
 
     /// Completes a joint configuration that any leader began, and advances a pending proposal.
     pub(super) fn continue_change(&mut self, now: u64) {
-        let Some(open) = self.open.as_mut().filter(|it| it.standing == Standing::Leader) else {
+        let Some(open) = self.open.as_mut().filter(|it| it.role == NodeRole::Leader) else {
             return;
         };
         open.commits.push_back(open.set.committed());

@@ -30,7 +30,7 @@ use crate::Settings;
 use crate::configuration::Membership;
 use crate::event::Event;
 use crate::seed::Seed;
-use crate::status::{Standing, Syncs};
+use crate::status::{NodeRole, Syncs};
 
 /// The election timeout and the heartbeat interval, in ticks.
 const ELECTION_TICKS: u64 = 20;
@@ -82,9 +82,9 @@ struct Open<S> {
     /// The term in which the store accepts writes.
     prepared: u64,
     /// The role that the store has been given.
-    standing: Standing,
+    role: NodeRole,
     /// The leader, the role and whether the node served, as last published.
-    published: Option<(Option<u64>, Standing, bool)>,
+    published: Option<(Option<u64>, NodeRole, bool)>,
     handing_over: Option<leadership::HandOver>,
     /// The store is being closed.
     closing: bool,
@@ -153,7 +153,7 @@ impl<E: Environment> Machine<E> {
                 if let Some(open) = &mut self.open {
                     open.prepared = term.into();
                 }
-                self.publish_standing();
+                self.publish_role();
             }
             Event::Lost(reason) => self.lost(reason),
             Event::Unopenable(place, answer) => {
@@ -202,7 +202,7 @@ impl<E: Environment> Machine<E> {
 
     /// The open store, if this node leads.
     fn leading(&self) -> Option<&Open<E::Store>> {
-        self.open.as_ref().filter(|open| open.standing == Standing::Leader)
+        self.open.as_ref().filter(|open| open.role == NodeRole::Leader)
     }
 }
 

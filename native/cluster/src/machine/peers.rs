@@ -45,7 +45,7 @@ impl<E: Environment> Machine<E> {
         {
             log::warn!("this node has been removed from the cluster");
             self.removed_at = Some(hello.members_of);
-            self.publish_standing();
+            self.publish_role();
         }
         let is_lost = |node: &Entry| node.name == hello.name && node.id != hello.node;
         let is_joining = self.member.member().members.contains(hello.node);

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use ferric_consensus::Message;
 
 use super::{Environment, Machine, Open, Store};
-use crate::status::Standing;
+use crate::status::NodeRole;
 use crate::{ownership, quarantine};
 
 /// A follower whose log has not grown for this many election timeouts is stuck.
@@ -87,7 +87,7 @@ impl<E: Environment> Machine<E> {
             self.env.remove_old_store();
         }
         // Only a leader can confirm that the old stores are redundant. A forced recovery cannot.
-        if repair.keeps_old_stores && !is_lossy && open.standing == Standing::Follower {
+        if repair.keeps_old_stores && !is_lossy && open.role == NodeRole::Follower {
             repair.keeps_old_stores = false;
             self.env.remove_old_store();
             self.env.remove_quarantined_stores();

@@ -9,7 +9,7 @@ use super::barriers::Barriers;
 use super::leadership::HandOver;
 use super::{ELECTION_TICKS, Environment, HEARTBEAT_TICKS, Machine, Open, Store};
 use crate::event::Received;
-use crate::status::Standing;
+use crate::status::NodeRole;
 
 impl<E: Environment> Machine<E> {
     /// Attaches the store that the host has opened. The node participates from now on.
@@ -46,7 +46,7 @@ impl<E: Environment> Machine<E> {
             written,
             timed: None,
             prepared: 0,
-            standing: Standing::Seeking,
+            role: NodeRole::Leaderless,
             published: None,
             handing_over: None,
             closing: false,
@@ -94,7 +94,7 @@ impl<E: Environment> Machine<E> {
                 return self.reopen(Some(from - 1));
             }
             // A former leader's store accepts no frames until it has been reopened, which follows.
-            let follows = open.standing != Standing::Leader;
+            let follows = open.role != NodeRole::Leader;
             let last = open.set.last().number;
             if follows && let Err(error) = self.record_changes(from, changes) {
                 return self.suspend(&error);
@@ -152,8 +152,7 @@ impl<E: Environment> Machine<E> {
     /// waiting for those that it already has. A leader keeps a failed log only to serve reads.
     pub(super) fn reopen_failed_store(&mut self) {
         let is_idle = |set: &ReplicaSet| set.serves_until().is_none() && !set.is_handing_over();
-        let idle =
-            self.open.as_ref().filter(|it| it.standing != Standing::Leader || is_idle(&it.set));
+        let idle = self.open.as_ref().filter(|it| it.role != NodeRole::Leader || is_idle(&it.set));
         if let Some(reason) = idle.and_then(|open| open.store.failure()) {
             self.lost(reason);
         }
@@ -220,7 +219,7 @@ impl<E: Environment> Machine<E> {
         if let Some(round) = confirmed {
             open.end_confirmation(round);
         }
-        self.publish_standing();
+        self.publish_role();
         if let Some(read_index) = read_index {
             self.end_barrier(read_index);
         }
@@ -279,7 +278,7 @@ impl<E: Environment> Machine<E> {
             if let Some(HandOver { answer, .. }) = &open.handing_over {
                 let _ = answer.send(true);
             }
-            self.env.changed(Standing::Seeking);
+            self.env.changed(NodeRole::Leaderless);
         }
     }
 }

@@ -10,7 +10,7 @@ use super::{Environment, Machine, Store};
 use crate::configuration::Configuration;
 use crate::event::Snapshot;
 use crate::seed;
-use crate::status::Standing;
+use crate::status::NodeRole;
 
 /// How long a node may take to open a snapshot, and the pause after a transfer.
 const OPENING_MS: u64 = 600_000;
@@ -180,8 +180,7 @@ impl<E: Environment> Machine<E> {
         let is_newer = last.is_after(open.set.last());
         // A corrupt store has kept replicating while the current leader's snapshot was sent.
         let repairs = self.repair.corruption.is_some() && last.term == open.set.term();
-        if is_foreign || !(is_newer || repairs) || open.closing || open.standing == Standing::Leader
-        {
+        if is_foreign || !(is_newer || repairs) || open.closing || open.role == NodeRole::Leader {
             return None;
         }
         // A node that has lost frames may have acknowledged more than the snapshot has.

@@ -10,7 +10,7 @@ use ferric_consensus::{Disk, FrameId};
 use super::{Environment, Machine};
 use crate::configuration::MAX_NODES;
 use crate::hello::Hello;
-use crate::status::Standing;
+use crate::status::NodeRole;
 
 /// Minimum interval between saves to MEMBER. A crash loses what was learned since the last save.
 const SAVE_MS: u64 = 5000;
@@ -34,7 +34,7 @@ impl<E: Environment> Machine<E> {
         self.published.own.write().acknowledged.clone_from(&acknowledged);
         // The write blocks this thread, which a leader cannot afford.
         let can_write = (self.open.as_ref())
-            .is_some_and(|it| it.standing != Standing::Leader && it.set.disk() == Disk::Healthy);
+            .is_some_and(|it| it.role != NodeRole::Leader && it.set.disk() == Disk::Healthy);
         let is_due = now >= self.witnessed_at + SAVE_MS;
         if can_write && is_due && acknowledged != self.member.member().acknowledged {
             self.witnessed_at = now;

@@ -143,7 +143,7 @@ fn writes_resume_while_the_disk_of_the_leader_hangs() {
     put(&cluster.members, b"after", b"1");
     let node = &cluster.member(leader).node;
     assert!(!node.serves());
-    wait_for("its status says so", || (node.status().standing != Standing::Leader).then_some(()));
+    wait_for("its status says so", || (node.status().role != NodeRole::Leader).then_some(()));
     drop(release);
     cluster.await_ready_with(leader, b"after");
     cluster.stop();

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ferric_cluster::{Host, Node, Settings, Standing, StartError};
+use ferric_cluster::{Host, Node, NodeRole, Settings, StartError};
 use ferric_consensus::FrameId;
 use ferric_consensus::member::MemberFile;
 use ferric_engine::io::sim::SimIo;
@@ -34,7 +34,7 @@ impl Host for Reopener {
 
     fn prepare(&self) {}
 
-    fn changed(&self, _: Standing) {}
+    fn changed(&self, _: NodeRole) {}
 }
 
 /// A node with its store, which a thread opens and closes as a server would.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use fastrand::Rng;
 use ferric_cluster::configuration::{Configuration, Roster};
 use ferric_cluster::machine::{self, Machine, Peer, PublishedState};
-use ferric_cluster::{Event, Standing, Status};
+use ferric_cluster::{Event, NodeRole, Status};
 use ferric_consensus::{FrameId, Members, Message};
 use parking_lot::Mutex;
 
@@ -99,7 +99,7 @@ impl machine::Environment for Environment {
         self.push(Output::Reopen);
     }
 
-    fn changed(&mut self, _: Standing) {}
+    fn changed(&mut self, _: NodeRole) {}
 }
 
 /// An input of the node's thread.
@@ -181,9 +181,7 @@ impl Node {
     }
 
     pub fn leads(&self) -> bool {
-        self.process
-            .as_ref()
-            .is_some_and(|it| it.published.status.lock().standing == Standing::Leader)
+        self.process.as_ref().is_some_and(|it| it.published.status.lock().role == NodeRole::Leader)
     }
 }
 
@@ -396,7 +394,7 @@ impl World {
             history.reply(reply, commit)?;
         }
         // A store may know of more committed frames than its node, until the node's first tick.
-        if process.published.status.lock().standing != Standing::Seeking {
+        if process.published.status.lock().role != NodeRole::Leaderless {
             history.check_applied(commit, record.members_of)?;
         }
         drop(store);

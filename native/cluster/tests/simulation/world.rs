@@ -258,7 +258,7 @@ impl World {
                  {members:?}",
                 it.id % 1000,
                 node.record.history,
-                it.standing,
+                it.role,
                 it.problem.or(it.corruption),
                 it.term,
                 it.committed,

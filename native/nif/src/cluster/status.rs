@@ -1,6 +1,6 @@
 //! A node's status as an Elixir map.
 
-use ferric_cluster::{Disk, MemberStatus, PeerStatus, ReplicaStatus, Standing};
+use ferric_cluster::{Disk, MemberStatus, NodeRole, PeerStatus, ReplicaStatus};
 use rustler::{Atom, NifMap, NifUnitEnum, ResourceArc};
 
 use super::{ClusterNode, atom_of};
@@ -117,7 +117,7 @@ impl From<PeerStatus> for Peer {
 #[rustler::nif]
 fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
     let (status, server) = (node.node.status(), node.server());
-    let is_unlinked = status.standing == Standing::Follower
+    let is_unlinked = status.role == NodeRole::Follower
         && server.as_ref().is_some_and(|server| !server.can_reach_leader());
     let unlinked = is_unlinked.then_some("it cannot forward commands to the leader");
     let alone = node.node.awaits_second_voter().then_some(
@@ -130,7 +130,7 @@ fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
         cluster: (status.cluster != 0).then(|| format!("{:032x}", status.cluster)),
         cluster_version: status.version,
         finalized: node.node.is_finalized(),
-        standing: if node.node.serves() { atoms::leader() } else { atom_of(status.standing) },
+        standing: if node.node.serves() { atoms::leader() } else { atom_of(status.role) },
         term: status.term,
         last: status.last,
         agreed: status.committed,
