@@ -105,7 +105,7 @@ pub struct PeerStatus {
     /// It is running, and has neither data nor a cluster.
     pub is_blank: bool,
     /// Milliseconds since its last message.
-    pub heard_ms: Option<u64>,
+    pub idle_ms: Option<u64>,
     /// The bytes sent and the total bytes of a snapshot that this node is sending to it.
     pub snapshot: Option<(u64, u64)>,
     /// Its replication state. `None` unless this node leads.

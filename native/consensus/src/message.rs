@@ -12,7 +12,7 @@ pub struct Message {
     /// The sender's clock when it was sent.
     pub(crate) sent: u64,
     /// The latest `sent` that the sender has received from the receiver as its leader in this term.
-    pub(crate) heard: u64,
+    pub(crate) last_contact: u64,
     /// The last frame of the sender's log.
     pub(crate) end: u64,
     /// The sender may have lost acknowledged frames after `end`.

@@ -91,7 +91,7 @@ pub struct ReplicaSet {
     /// Ticks since the last contact with a leader, or since startup.
     silence: usize,
     /// The last contact with a leader: its ID, its term, and the send time of its message.
-    heard: (u64, u64, u64),
+    last_contact: (u64, u64, u64),
     role: Option<(Role, u64)>,
     /// The frame that opens this node's term, until it is sealed.
     opening: Option<FrameId>,
@@ -180,7 +180,7 @@ impl ReplicaSet {
             now: 0,
             patience: 0,
             silence: 0,
-            heard: (0, 0, 0),
+            last_contact: (0, 0, 0),
             role: None,
             opening: None,
             waiting: VecDeque::new(),
@@ -268,7 +268,8 @@ impl ReplicaSet {
             return Ok(self.receive_read_index(&message.raft));
         }
         let promise_ms = message.promise_ms();
-        let Message { raft: mut message, sent, heard, end, lossy, impaired, corrupt } = message;
+        let Message { raft: mut message, sent, last_contact, end, lossy, impaired, corrupt } =
+            message;
         if self.ignores(&message) || self.outranks(&message) {
             return Ok(self.drive());
         }
@@ -299,16 +300,19 @@ impl ReplicaSet {
             MessageType::MsgHeartbeat | MessageType::MsgAppend
                 if term == raft.term && from == raft.leader_id =>
             {
-                let earlier =
-                    if (from, term) == (self.heard.0, self.heard.1) { self.heard.2 } else { 0 };
-                self.heard = (from, term, sent.max(earlier));
+                let earlier = if (from, term) == (self.last_contact.0, self.last_contact.1) {
+                    self.last_contact.2
+                } else {
+                    0
+                };
+                self.last_contact = (from, term, sent.max(earlier));
                 (self.silence, self.suspicion) = (0, None);
                 self.note_leader_end(FrameId { number: end, term });
             }
             MessageType::MsgHeartbeatResponse | MessageType::MsgAppendResponse
-                if term == raft.term && self.leads() && heard != 0 =>
+                if term == raft.term && self.leads() && last_contact != 0 =>
             {
-                let until = heard.saturating_add(self.lease_length(promise_ms));
+                let until = last_contact.saturating_add(self.lease_length(promise_ms));
                 self.lease.extend(self.settings.node, from, until, raft.prs());
             }
             _ => {}
@@ -540,12 +544,12 @@ impl ReplicaSet {
 
     fn address(&mut self, mut message: RaftMessage) -> Message {
         self.name_member(&mut message);
-        let (leader, term, sent) = self.heard;
-        let heard = if (leader, term) == (message.to, message.term) { sent } else { 0 };
+        let (leader, term, sent) = self.last_contact;
+        let last_contact = if (leader, term) == (message.to, message.term) { sent } else { 0 };
         Message {
             raft: message,
             sent: self.now,
-            heard,
+            last_contact,
             end: self.last().number,
             lossy: self.lacking.is_some(),
             impaired: self.disk() != Disk::Healthy,

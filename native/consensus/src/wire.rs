@@ -162,7 +162,7 @@ pub fn push(out: &mut Vec<u8>, message: &Message) {
         raft.commit_term,
         raft.reject_hint,
         message.sent,
-        message.heard,
+        message.last_contact,
         message.end,
     ];
     for number in numbers {
@@ -296,7 +296,7 @@ fn read_message(
         reject_hint: fields.u64()?,
         ..RaftMessage::default()
     };
-    let (sent, heard, end) = (fields.u64()?, fields.u64()?, fields.u64()?);
+    let (sent, last_contact, end) = (fields.u64()?, fields.u64()?, fields.u64()?);
     raft.context = fields.bytes(MAX_CONTEXT)?.to_vec();
     let count = usize::from(fields.u16()?);
     if count > 2 * MAX_LISTED || count > 0 && msg_type != MessageType::MsgAppend {
@@ -311,7 +311,7 @@ fn read_message(
     Ok(Message {
         raft,
         sent,
-        heard,
+        last_contact,
         end,
         lossy: flags & LOSSY != 0,
         impaired: flags & IMPAIRED != 0,

@@ -199,7 +199,8 @@ impl<E: Environment> Machine<E> {
 
     /// Whether a member answers this leader and can vote.
     fn is_active(&self, id: u64) -> bool {
-        let is_recent = |known: &Known| self.env.now_ms() <= known.heard_at + self.election_ms();
+        let is_recent =
+            |known: &Known| self.env.now_ms() <= known.last_contact + self.election_ms();
         self.known_by_id(id).is_some_and(is_recent)
             && self.leading().is_some_and(|it| it.set.matched(id) > 0 && !it.set.is_peer_lossy(id))
     }

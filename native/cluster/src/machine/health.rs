@@ -122,7 +122,7 @@ impl<E: Environment> Machine<E> {
         let replicas = self.peers.iter().filter_map(|peer| self.replica(peer, now));
         let followers = self.peers.iter().filter_map(|peer| self.follower(peer));
         let connected = followers.filter(|known| !known.is_disconnected);
-        let idle_ms = connected.map(|known| now.saturating_sub(known.heard_at));
+        let idle_ms = connected.map(|known| now.saturating_sub(known.last_contact));
         self.published.replicas.publish(replicas.collect(), idle_ms);
     }
 
@@ -138,7 +138,7 @@ impl<E: Environment> Machine<E> {
     fn replica(&self, peer: &Peer, now: u64) -> Option<Replica> {
         let Open { set, store, .. } = self.leading()?;
         let known = self.follower(peer)?;
-        let (hello, idle_ms) = (&known.hello, now.saturating_sub(known.heard_at));
+        let (hello, idle_ms) = (&known.hello, now.saturating_sub(known.last_contact));
         if idle_ms > self.election_ms() {
             return None;
         }
@@ -153,11 +153,11 @@ impl<E: Environment> Machine<E> {
 
     fn peer_status(&self, peer: &Peer, now: u64) -> PeerStatus {
         let known = self.known.get(&peer.name);
-        let heard_ms = known.map(|known| now.saturating_sub(known.heard_at));
+        let idle_ms = known.map(|known| now.saturating_sub(known.last_contact));
         // No member has the ID 0.
         let id = known.map_or(0, |known| known.hello.node);
         let replica = self.leading().map(|Open { set, .. }| ReplicaStatus {
-            is_silent: heard_ms.is_none_or(|ms| ms > self.election_ms()),
+            is_silent: idle_ms.is_none_or(|ms| ms > self.election_ms()),
             lag: set.last().number.saturating_sub(set.matched(id)),
             is_impaired: set.is_peer_impaired(id),
             is_recovering: set.is_peer_lossy(id),
@@ -170,7 +170,7 @@ impl<E: Environment> Machine<E> {
             id: known.map(|_| id),
             version: known.map(|known| known.hello.version),
             is_blank: known.is_some_and(|known| known.is_blank(now) && known.hello.seed == 0),
-            heard_ms,
+            idle_ms,
             snapshot: progress.map(|(_, sent, total)| (sent, total)),
             replica,
         }

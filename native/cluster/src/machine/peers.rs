@@ -21,7 +21,7 @@ pub(super) struct Known {
     handshake_at: u64,
     /// When its last message arrived. Handshakes do not count: they do not prove that it receives
     /// this node's messages.
-    pub heard_at: u64,
+    pub last_contact: u64,
     /// Its connection has closed since that message.
     pub is_disconnected: bool,
 }
@@ -54,10 +54,10 @@ impl<E: Environment> Machine<E> {
             self.published.warnings.warn(&format!("peer {name} has lost its data; replace it"));
         }
         let before = self.known.get(&hello.name).filter(|it| it.hello.node == hello.node);
-        let heard_at = before.map_or(now, |known| known.heard_at);
+        let last_contact = before.map_or(now, |known| known.last_contact);
         let is_disconnected = before.is_some_and(|known| known.is_disconnected);
         let name = hello.name.clone();
-        self.known.insert(name, Known { hello, handshake_at: now, heard_at, is_disconnected });
+        self.known.insert(name, Known { hello, handshake_at: now, last_contact, is_disconnected });
         self.bootstrap();
     }
 
@@ -101,7 +101,7 @@ impl<E: Environment> Machine<E> {
         let peers = self.wanted_peers(now);
         self.env.connect(&peers);
         self.known.retain(|name, known| {
-            now < known.handshake_at.max(known.heard_at) + FORGOTTEN_MS
+            now < known.handshake_at.max(known.last_contact) + FORGOTTEN_MS
                 || peers.iter().any(|peer| peer.name == *name)
         });
         self.peers = peers;
@@ -118,10 +118,10 @@ impl<E: Environment> Machine<E> {
             let nodes = self.roster().iter().cloned().chain(added);
             peers.extend(nodes.map(|node| (node.name, node.address)));
         }
-        for Known { hello, handshake_at, heard_at, .. } in self.known.values() {
+        for Known { hello, handshake_at, last_contact, .. } in self.known.values() {
             // A node that lags may have to answer a leader that joined later.
             let is_newer = hello.members_of > member.members_of.number
-                && now < handshake_at.max(heard_at) + FORGOTTEN_MS;
+                && now < handshake_at.max(last_contact) + FORGOTTEN_MS;
             let is_wanted = is_newer || peers.contains_key(&hello.name);
             if is_wanted && hello.cluster == member.cluster && !hello.address.is_empty() {
                 peers.insert(hello.name.clone(), hello.address.clone());

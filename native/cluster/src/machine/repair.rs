@@ -153,7 +153,7 @@ impl<E: Environment> Machine<E> {
     }
 
     fn is_answering(&self, id: u64, now: u64) -> bool {
-        self.known_by_id(id).is_some_and(|known| now <= known.heard_at + self.election_ms())
+        self.known_by_id(id).is_some_and(|known| now <= known.last_contact + self.election_ms())
     }
 
     fn repair_a_peer(&mut self, now: u64) {

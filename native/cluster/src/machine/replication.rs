@@ -80,7 +80,7 @@ impl<E: Environment> Machine<E> {
         if let Some(sender) = self.known.values_mut().find(|it| it.hello.node == message.from())
             && !message.is_vote_request()
         {
-            (sender.heard_at, sender.is_disconnected) = (now, false);
+            (sender.last_contact, sender.is_disconnected) = (now, false);
         }
         let frames: Vec<Frame> = message.frames().collect();
         let changes: Vec<_> = message.changes().collect();

@@ -63,7 +63,7 @@ impl<E: Environment> Machine<E> {
     /// so if it still needs a snapshot, it needs a new one.
     fn awaits(&self, sending: &Sending, now: u64) -> bool {
         let Some((ended_at, is_installed)) = sending.outcome else { return true };
-        let is_silent = |known: &Known| known.heard_at < ended_at + RETRY_MS;
+        let is_silent = |known: &Known| known.last_contact < ended_at + RETRY_MS;
         now < ended_at + RETRY_MS
             || is_installed && self.known_by_id(sending.to).is_some_and(is_silent)
     }

@@ -259,7 +259,7 @@ fn a_leader_tells_a_silent_node_from_one_that_answers() {
     wait_for("one is silent for a second longer than the other", || {
         let peers =
             members.iter().flatten().find(|member| member.node.serves())?.node.status().peers;
-        (peers[1].heard_ms.unwrap_or(u64::MAX) > peers[0].heard_ms? + 1000).then_some(())
+        (peers[1].idle_ms.unwrap_or(u64::MAX) > peers[0].idle_ms? + 1000).then_some(())
     });
     for (member, disk) in members.into_iter().flatten().zip(&disks) {
         member.kill(disk);

@@ -32,12 +32,12 @@ prop_compose! {
         for (number, entry) in entries.iter_mut().enumerate() {
             entry.index = index + 1 + number as u64;
         }
-        let [to, from, term, log_term, commit, commit_term, reject_hint, sent, heard, end] = numbers;
+        let [to, from, term, log_term, commit, commit_term, reject_hint, sent, last_contact, end] = numbers;
         let raft = RaftMessage {
             msg_type, to, from, term, log_term, index, entries, commit, commit_term, reject,
             reject_hint, context, ..RaftMessage::default()
         };
-        Message { raft, sent, heard, end, lossy, impaired, corrupt }
+        Message { raft, sent, last_contact, end, lossy, impaired, corrupt }
     }
 }
 

@@ -106,7 +106,7 @@ impl From<PeerStatus> for Peer {
             id: peer.id.map(hex),
             max_cluster_version: peer.version,
             blank: peer.is_blank,
-            heard_ms: peer.heard_ms,
+            heard_ms: peer.idle_ms,
             snapshot: (peer.snapshot)
                 .map(|(sent_bytes, total_bytes)| Snapshot { sent_bytes, total_bytes }),
             replica,
