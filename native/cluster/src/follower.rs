@@ -152,11 +152,11 @@ fn work(engine: &Engine, shared: &Shared, queue: &Receiver<Job>) {
         }
         let outcome = if frames.is_empty() { Ok(()) } else { receive(engine, &frames) };
         let outcome = outcome.and_then(|()| match next {
-            Some(Job::Lead(incarnation)) => {
-                let begun = engine.lead(incarnation);
+            Some(Job::Lead(term)) => {
+                let begun = engine.lead(term);
                 begun.map_err(|error| ReceiveError::Damaged(error.to_string()))?;
                 shared.host.prepare();
-                shared.tell(Event::Prepared(incarnation));
+                shared.tell(Event::Prepared(term));
                 Ok(())
             }
             Some(Job::ForceFrame) => {

@@ -238,8 +238,8 @@ fn send(
     wire::push(out, message);
     let mut has_begun = false;
     for frame in message.frames() {
-        let (number, incarnation) = (frame.id.number, frame.id.term as u32);
-        let at = FrameAt { number, incarnation, address: frame.address, len: frame.len };
+        let (number, term) = (frame.id.number, frame.id.term as u32);
+        let at = FrameAt { number, term, address: frame.address, len: frame.len };
         let len = frame.len as usize;
         for from in (0..len).step_by(wire::PIECE) {
             let part = from..len.min(from + wire::PIECE);

@@ -97,8 +97,8 @@ impl Replication for Shared {
         self.tell(Event::Sealed(frame));
     }
 
-    fn written(&self, number: u64, incarnation: u32) {
-        self.tell(Event::Written(number, incarnation));
+    fn written(&self, number: u64, term: u32) {
+        self.tell(Event::Written(number, term));
     }
 
     fn is_finalized(&self) -> bool {

@@ -44,7 +44,7 @@ pub(crate) fn stat(report: &StatReport) -> String {
         "log_end": report.log_end,
         "keys": report.keys,
         "live_bytes": report.live_bytes,
-        "incarnation": report.incarnation,
+        "incarnation": report.term,
         "clean_close": report.clean_close,
         "notes": report.notes,
     });

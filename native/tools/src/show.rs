@@ -113,7 +113,7 @@ pub(crate) fn stat(report: &StatReport) -> String {
     }
     row(&mut out, "log ends at", format_args!("{:#x}", report.log_end));
     row(&mut out, "to replay", format_args!("{} bytes", report.replay_bytes));
-    row(&mut out, "incarnation", format_args!("{}", report.incarnation));
+    row(&mut out, "incarnation", format_args!("{}", report.term));
     row(&mut out, "last closed", format_args!("{}", closed(report.clean_close)));
     for (class, count) in report.sizes.iter().enumerate().filter(|(_, count)| **count > 0) {
         row(&mut out, &format!("below {}", size_class(class)), format_args!("{count} records"));

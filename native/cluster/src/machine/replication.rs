@@ -284,7 +284,7 @@ impl<E: Environment> Machine<E> {
 }
 
 fn frame_of(frame: &FrameAt) -> Frame {
-    let id = FrameId { number: frame.number, term: frame.incarnation.into() };
+    let id = FrameId { number: frame.number, term: frame.term.into() };
     Frame { id, address: frame.address, len: frame.len }
 }
 

@@ -37,8 +37,8 @@ impl Entry {
     }
 
     fn at(&self) -> FrameAt {
-        let (number, incarnation) = (word(&self.0, 0), word(&self.0, 1) as u32);
-        FrameAt { number, incarnation, address: number * STRIDE, len: self.0.len() as u64 }
+        let (number, term) = (word(&self.0, 0), word(&self.0, 1) as u32);
+        FrameAt { number, term, address: number * STRIDE, len: self.0.len() as u64 }
     }
 
     fn writes(&self) -> impl DoubleEndedIterator<Item = Write> {
@@ -128,7 +128,7 @@ impl Model {
             _ => log.entries.last().map_or(0, |last| word(&last.0, 2)).max(log.checkpoint),
         };
         let end = LogEnd {
-            before: before.map_or((0, 0), |entry| (entry.at().number, entry.at().incarnation)),
+            before: before.map_or((0, 0), |entry| (entry.at().number, entry.at().term)),
             frames: log.entries[log.compacted..].iter().map(Entry::at).collect(),
             committed: commit,
         };
@@ -216,7 +216,7 @@ impl Engine for Model {
         if self.synced < self.len() as usize {
             self.synced = self.len() as usize;
             let last = self.log.borrow().entries[self.synced - 1].at();
-            self.events.push_back(Event::Written(last.number, last.incarnation));
+            self.events.push_back(Event::Written(last.number, last.term));
         }
         let Some((term, writes)) = self.term.zip(self.unsealed.take()) else {
             return self.applies_slowly && self.term.is_none() && self.applied < self.synced;

@@ -260,6 +260,6 @@ impl machine::Store for Handle {
 }
 
 pub fn frame_of(at: &FrameAt) -> Frame {
-    let id = FrameId { number: at.number, term: at.incarnation.into() };
+    let id = FrameId { number: at.number, term: at.term.into() };
     Frame { id, address: at.address, len: at.len }
 }

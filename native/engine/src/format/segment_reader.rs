@@ -8,9 +8,7 @@ use crate::base::io::File;
 use crate::format::address::ALIGN;
 use crate::format::record::compressed::decompress;
 use crate::format::record::delta::{Base, DeltaHead};
-use crate::format::record::frame::{
-    BLOCK, Body, FLAG_CLOSE, Frame, HEADER as FRAME_HEADER, Incarnation,
-};
+use crate::format::record::frame::{BLOCK, Body, FLAG_CLOSE, Frame, HEADER as FRAME_HEADER, Term};
 use crate::format::record::hint::Frames;
 use crate::format::record::segment_header::LEN as HEADER_LEN;
 use crate::format::record::{HEADER, Header, Kind, MAX_VALUE, u32_at};
@@ -87,7 +85,7 @@ pub(crate) struct Run {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Chain {
     last: u64,
-    incarnation: Incarnation,
+    term: Term,
     /// Frames may be missing before the next one, because of corruption or compaction.
     pub gap: bool,
 }
@@ -96,12 +94,12 @@ impl Chain {
     fn follows(&self, frame: &Frame) -> bool {
         let next = frame.number.checked_sub(1) == Some(self.last);
         let next = next || self.gap && frame.number > self.last;
-        let is_exact = self.incarnation.is_exact && !self.gap;
-        next && frame.may_follow(Incarnation { is_exact, ..self.incarnation })
+        let is_exact = self.term.is_exact && !self.gap;
+        next && frame.may_follow(Term { is_exact, ..self.term })
     }
 
     fn take(&mut self, frame: &Frame) {
-        *self = Chain { last: frame.number, incarnation: frame.incarnation(), gap: false };
+        *self = Chain { last: frame.number, term: frame.term(), gap: false };
     }
 }
 
@@ -465,7 +463,7 @@ impl<'f> Reader<'f> {
         if walked.count == 0 {
             frames.first = frame.number;
         }
-        (frames.last, frames.incarnation) = (frame.number, frame.incarnation);
+        (frames.last, frames.term) = (frame.number, frame.term);
         walked.count += 1;
         walked.closed = frame.flags & FLAG_CLOSE != 0;
         visit.reached(to);
@@ -519,8 +517,8 @@ impl<'f> Reader<'f> {
             }
             chain.take(&frame);
             let first = if count == 0 { frame.number } else { frames.first };
-            let (end, last, incarnation) = (frame.end(), frame.number, frame.incarnation);
-            frames = Frames { end, first, last, incarnation };
+            let (end, last, term) = (frame.end(), frame.number, frame.term);
+            frames = Frames { end, first, last, term };
             (closed, count) = (frame.flags & FLAG_CLOSE != 0, count + 1);
             at = end - self.start;
         }

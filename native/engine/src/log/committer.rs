@@ -17,7 +17,7 @@ use super::{Files, Log, Mark, Memory};
 use crate::base::clock::Clock;
 use crate::base::io::{File, is_full, lacks_descriptors};
 use crate::format::error::{Failure, WriteError};
-use crate::format::record::frame::{self, BLOCK, Frame, Incarnation};
+use crate::format::record::frame::{self, BLOCK, Frame, Term};
 use crate::format::record::manifest::Manifest;
 use crate::format::record::{HEADER, Header, align_up, checksum};
 use crate::format::version::{Format, write_manifest};
@@ -41,7 +41,7 @@ pub(crate) struct Committer {
     pub current: Option<(u64, Arc<dyn File>)>,
     /// Number of the last frame written.
     pub number: u64,
-    pub incarnation: Incarnation,
+    pub term: Term,
 }
 
 /// Runs until the log is stopped; leaves everything durable then, unless the log has failed.
@@ -279,7 +279,7 @@ impl Committer {
     /// Publishes that everything below the position is on stable storage, and that the next frame
     /// has `number`.
     pub(super) fn publish(&self, Durable { position, previous_end }: Durable, number: u64) {
-        let mark = Mark { position, number, incarnation: self.incarnation, previous_end };
+        let mark = Mark { position, number, term: self.term, previous_end };
         self.log.written_here(mark, self.clock.now_ms());
     }
 
@@ -290,14 +290,14 @@ impl Committer {
         sealed: &Sealed,
         kind: FrameKind,
     ) -> Result<(u64, u32)> {
-        let before = self.incarnation.number;
-        let (incarnation, body, flags) = match kind {
+        let before = self.term.number;
+        let (term, body, flags) = match kind {
             FrameKind::Records if self.log.expiry_holds.cover(sealed.start) => {
                 (before, 0, frame::FLAG_HOLDS_EXPIRY)
             }
             FrameKind::Records => (before, 0, 0),
             FrameKind::Close => (before, 0, frame::FLAG_CLOSE),
-            FrameKind::Begin(incarnation) => (incarnation, before, frame::FLAG_BEGIN),
+            FrameKind::Begin(term) => (term, before, frame::FLAG_BEGIN),
         };
         let flags = flags | self.format_flag()?;
         let Some(memory) = self.log.segments.memory(sealed.segment) else {
@@ -318,7 +318,7 @@ impl Committer {
             number: self.number,
             records: 0,
             body,
-            incarnation,
+            term,
             flags: Frame::flags_at(flags, self.clock.now_ms()),
         };
         // SAFETY: the frame lies within the segment's buffer, which `memory` keeps alive. It is
@@ -333,7 +333,7 @@ impl Committer {
         self.log.tell_frame(&header);
         // A retried frame keeps its number.
         file.write_durable(bytes, offset).inspect_err(|_| self.number -= 1)?;
-        self.incarnation = header.incarnation();
+        self.term = header.term();
         Ok((len, records))
     }
 
@@ -421,7 +421,7 @@ unsafe fn finish_frame(start: *mut u8, header: Frame) -> u32 {
             at += head.total_len();
         }
     }
-    let body = if header.begins_incarnation() { header.body } else { body.finish() };
+    let body = if header.begins_term() { header.body } else { body.finish() };
     let bytes = Frame { records, body, ..header }.encode();
     // SAFETY: the frame's memory begins with space for its header.
     unsafe { std::ptr::copy_nonoverlapping(bytes.as_ptr(), start, bytes.len()) };

@@ -142,10 +142,10 @@ impl Committer {
         let unfit = |what: &str| ReceiveError::Unfit(what.into());
         let address = Frame::address_in(bytes).ok_or_else(|| unfit("it is truncated"))?;
         let (frame, records) = frame::read(bytes, self.files.log_id, address).map_err(unfit)?;
-        if frame.number != self.number + 1 || !frame.may_follow(self.incarnation) {
-            let (number, incarnation) = (frame.number, frame.incarnation);
+        if frame.number != self.number + 1 || !frame.may_follow(self.term) {
+            let (number, term) = (frame.number, frame.term);
             return Err(unfit(&format!(
-                "frame {number} of incarnation {incarnation} after {}",
+                "frame {number} of incarnation {term} after {}",
                 self.number
             )));
         }
@@ -171,7 +171,7 @@ impl Committer {
         });
         run.to = frame.end();
         self.log.pass(&frame, sequence);
-        (self.number, self.incarnation) = (frame.number, frame.incarnation());
+        (self.number, self.term) = (frame.number, frame.term());
         let mark = Mark::behind(&frame, place.previous_end);
         let written_ms = frame.time_ms(self.clock.now_ms()).unwrap_or_default();
         let (at, holds_expiry) = (FrameAt::of(&frame), frame.holds_expiry());
@@ -218,13 +218,13 @@ impl Committer {
     }
 
     /// Writes the frame that begins a term, and accepts writes from then on.
-    pub(crate) fn lead(&mut self, incarnation: u32) {
+    pub(crate) fn lead(&mut self, term: u32) {
         if self.log.failure().is_some() || self.log.is_stopping() || !self.log.follows() {
             return;
         }
         let outcome = self.log.empty_frame().map_err(std::io::Error::other).and_then(|place| {
             let file = self.file_of(&place)?;
-            self.write_frame(&*file, &place, FrameKind::Begin(incarnation))?;
+            self.write_frame(&*file, &place, FrameKind::Begin(term))?;
             self.publish(Durable::behind(&place), self.number + 1);
             Ok(())
         });

@@ -73,7 +73,7 @@ use crate::Lsn;
 use crate::base::deferred_free::Trash;
 use crate::format::address::{ALIGN, MAX_LOG, is_in_log};
 use crate::format::error::{Failure, WriteError};
-use crate::format::record::frame::{BLOCK, HEADER as FRAME_HEADER, Incarnation};
+use crate::format::record::frame::{BLOCK, HEADER as FRAME_HEADER, Term};
 use crate::format::record::segment_header::MAX_COVERED;
 use crate::format::record::{self, HEADER, Header, Kind, align_up};
 use crate::format::spaces::PAGES;
@@ -137,7 +137,7 @@ pub(crate) struct Mark {
     /// Number of that frame.
     pub number: u64,
     /// Term of the previous frame.
-    pub incarnation: Incarnation,
+    pub term: Term,
     /// Where the frames of the segment before that of `position` end; 0 if there is none.
     pub previous_end: u64,
 }
@@ -209,7 +209,7 @@ impl Log {
     pub(crate) fn new(
         segments: Segments,
         mut tail: Tail,
-        (number, incarnation): (u64, Incarnation),
+        (number, term): (u64, Term),
         settings: &LogSettings,
         trash: Trash,
     ) -> Log {
@@ -219,7 +219,7 @@ impl Log {
         let room = Reservation::new(usize::from(settings.shards) + 1, tail.end(), tail.closed);
         let numbering = numbering(tail.address, tail.sequence + 1);
         let durable = AtomicU64::new(position);
-        let mark = Mark { position, number, incarnation, previous_end };
+        let mark = Mark { position, number, term, previous_end };
         let submitted = AtomicU64::new(position);
         Log {
             segments,

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use super::{Log, Mark, Waiter};
 use crate::Lsn;
-use crate::format::record::frame::{Frame, Incarnation};
+use crate::format::record::frame::{Frame, Term};
 use crate::log::counters::Counters;
 use crate::log::replication::FrameAt;
 
@@ -38,19 +38,19 @@ pub(crate) struct UncommittedFrames {
 impl Mark {
     /// The position before a frame.
     pub(crate) fn before(frame: &Frame, previous_end: u64) -> Mark {
-        let incarnation = match frame.begins_incarnation() {
+        let term = match frame.begins_term() {
             // The first frame has no previous term, whatever its header says.
-            true if frame.number == 1 => Incarnation::default(),
-            true => Incarnation { number: frame.body, ..frame.incarnation() },
-            false => frame.incarnation(),
+            true if frame.number == 1 => Term::default(),
+            true => Term { number: frame.body, ..frame.term() },
+            false => frame.term(),
         };
-        Mark { position: frame.address, number: frame.number, incarnation, previous_end }
+        Mark { position: frame.address, number: frame.number, term, previous_end }
     }
 
     /// The position after a frame.
     pub(crate) fn behind(frame: &Frame, previous_end: u64) -> Mark {
         let (position, number) = (frame.end(), frame.number + 1);
-        Mark { position, number, incarnation: frame.incarnation(), previous_end }
+        Mark { position, number, term: frame.term(), previous_end }
     }
 }
 
@@ -92,14 +92,14 @@ impl Log {
             self.set_durable(mark);
             return self.tell_durable(mark.position, now_ms);
         };
-        replication.written(mark.number - 1, mark.incarnation.number);
+        replication.written(mark.number - 1, mark.term.number);
         self.entered(mark, now_ms);
     }
 
     /// Notifies replication that the local disk has all received frames up to `last`.
     pub(super) fn tell_written(&self, last: &FrameAt) {
         if let Some(replication) = &self.replication {
-            replication.written(last.number, last.incarnation);
+            replication.written(last.number, last.term);
         }
     }
 

@@ -10,7 +10,7 @@ pub struct FrameAt {
     /// Consecutive, from 1.
     pub number: u64,
     /// The term in which the frame was written.
-    pub incarnation: u32,
+    pub term: u32,
     /// The log address at which the frame begins.
     pub address: Lsn,
     /// Length in bytes, without the trailing padding.
@@ -19,8 +19,8 @@ pub struct FrameAt {
 
 impl FrameAt {
     pub(crate) fn of(frame: &Frame) -> FrameAt {
-        let Frame { number, incarnation, address, .. } = *frame;
-        FrameAt { number, incarnation, address, len: frame.len }
+        let Frame { number, term, address, .. } = *frame;
+        FrameAt { number, term, address, len: frame.len }
     }
 }
 
@@ -35,9 +35,9 @@ pub trait Replication: Send + Sync + 'static {
     /// [`Engine::read_frame`]: crate::Engine::read_frame
     fn sealed(&self, frame: FrameAt);
 
-    /// Called when all frames up to `number` are on the store's disk. `incarnation` is the term of
+    /// Called when all frames up to `number` are on the store's disk. `term` is the term of
     /// that frame.
-    fn written(&self, number: u64, incarnation: u32);
+    fn written(&self, number: u64, term: u32);
 
     /// Whether no store of this log can go back to a program that reads only format 4. Asked when
     /// the store is opened, and before each frame that it writes until the answer is true.

@@ -245,7 +245,7 @@ pub struct StatReport {
     /// Bytes of all records.
     pub record_bytes: u64,
     /// The term of the last frame; see FORMAT.md.
-    pub incarnation: u32,
+    pub term: u32,
     /// The last frame says that the store was closed.
     pub clean_close: bool,
     /// Further observations.

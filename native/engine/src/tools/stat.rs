@@ -73,7 +73,7 @@ fn add_segment(layout: &Layout, segment: &SegmentFile, report: &mut StatReport) 
     report.totals.frames += if frames.last == 0 { 0 } else { count };
     if !segment.merged {
         report.log_end = report.log_end.max(frames.end);
-        report.incarnation = report.incarnation.max(frames.incarnation);
+        report.term = report.term.max(frames.term);
         report.clean_close = closed;
     }
 }

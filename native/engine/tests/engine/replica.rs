@@ -177,8 +177,8 @@ impl Pair {
             of_leader.map(|(frame, _)| *frame).take(end.frames.len()).collect();
         assert_eq!(end.frames, known);
         let before = self.frames.iter().find(|(frame, _)| frame.number == end.before.0);
-        let incarnation = before.map_or(0, |(frame, _)| frame.incarnation);
-        assert_eq!(end.before.1, incarnation);
+        let term = before.map_or(0, |(frame, _)| frame.term);
+        assert_eq!(end.before.1, term);
         let last = self.follower.last();
         assert!(end.committed <= last && (last == 0 || !end.frames.is_empty()));
     }
@@ -399,18 +399,18 @@ fn frames_that_others_may_lack_are_uncommitted_after_a_start() {
     pair.settle(lsn, 9);
     let committed = pair.leader.last();
     let mut node = pair.leader;
-    for incarnation in 2..5 {
+    for term in 2..5 {
         // In several segments, none of which may be sealed.
         for n in 0..5u8 {
             node.write_alone(b"lost", &vec![n; 40_000]);
         }
         let last = node.last();
-        node = node.crash(u64::from(incarnation), None);
+        node = node.crash(u64::from(term), None);
         // Only a later frame records that a frame is committed.
         assert!(node.engine.log_end().committed <= committed);
         assert_eq!(node.last(), last);
         assert!(!node.engine.is_durable(node.engine.written()));
-        node.engine.lead(incarnation).expect("lead");
+        node.engine.lead(term).expect("lead");
     }
     let last = node.last();
     node = node.crash(9, None);

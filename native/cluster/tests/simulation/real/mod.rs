@@ -187,7 +187,7 @@ impl Engine for Real {
 
     fn read_frame(&self, frame: &Frame) -> Option<Vec<u8>> {
         let Frame { id, address, len } = *frame;
-        let at = FrameAt { number: id.number, incarnation: id.term as u32, address, len };
+        let at = FrameAt { number: id.number, term: id.term as u32, address, len };
         self.engine.read_frame(&at).ok()
     }
 

@@ -114,17 +114,9 @@ impl Engine {
         let mut source = Source::new(core, None, may_block);
         drop(shard);
         let (end, arranged) = (source.end, arranged.max(core.log.recovered_end()));
-        let (number, address, incarnation) = (end.number - 1, end.position, end.incarnation);
-        let mut position = Position {
-            number,
-            address,
-            len: 0,
-            incarnation,
-            digest: 0,
-            offset: 0,
-            part: 0,
-            spaces,
-        };
+        let (number, address, term) = (end.number - 1, end.position, end.term);
+        let mut position =
+            Position { number, address, len: 0, term, digest: 0, offset: 0, part: 0, spaces };
         if let Some(frame) = source.last_frame()? {
             position.enter(&frame);
             position.offset = frame.len;

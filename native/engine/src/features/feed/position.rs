@@ -2,7 +2,7 @@
 
 use crate::Lsn;
 use crate::format::record::align_up;
-use crate::format::record::frame::{BLOCK, Frame, HEADER, Incarnation};
+use crate::format::record::frame::{BLOCK, Frame, HEADER, Term};
 use crate::format::spaces::SpaceTable;
 
 /// A position between two events. It is the same on every store that shares the log.
@@ -17,7 +17,7 @@ pub struct Position {
     pub(super) address: Lsn,
     /// The frame's length. If 0, the frame is unknown and `address` is where the log continues.
     pub(super) len: u64,
-    pub(super) incarnation: Incarnation,
+    pub(super) term: Term,
     pub(super) digest: u32,
     /// Bytes of the frame that have been read.
     pub(super) offset: u64,
@@ -57,7 +57,7 @@ impl Position {
     /// Moves to the first record of a frame.
     pub(super) fn enter(&mut self, frame: &Frame) {
         (self.number, self.address, self.len) = (frame.number, frame.address, frame.len);
-        (self.incarnation, self.digest) = (frame.incarnation(), digest(frame));
+        (self.term, self.digest) = (frame.term(), digest(frame));
         (self.offset, self.part) = (HEADER, 0);
     }
 
@@ -68,7 +68,7 @@ impl Position {
             self.number,
             self.address / BLOCK,
             self.len,
-            u64::from(self.incarnation.number) << 1 | u64::from(self.incarnation.is_exact),
+            u64::from(self.term.number) << 1 | u64::from(self.term.is_exact),
             self.digest.into(),
             self.len - self.offset,
             self.part.into(),
@@ -91,7 +91,7 @@ impl Position {
         let bytes = &mut bytes;
         let (number, address, len) = (take(bytes)?, take(bytes)? << BLOCK.ilog2(), take(bytes)?);
         let word = take(bytes)?;
-        let incarnation = Incarnation { number: (word >> 1) as u32, is_exact: word & 1 == 1 };
+        let term = Term { number: (word >> 1) as u32, is_exact: word & 1 == 1 };
         let (digest, offset) = (take(bytes)? as u32, len.checked_sub(take(bytes)?)?);
         let (part, next) = (take(bytes)? as u32, take(bytes)? as u32);
         let mut ids: Vec<u32> = (0..u16::try_from(take(bytes)?).ok()?.into()).collect();
@@ -100,7 +100,7 @@ impl Position {
             *ids.get_mut(space)? = take(bytes)? as u32;
         }
         let spaces = SpaceTable { next, ids };
-        Some(Position { number, address, len, incarnation, digest, offset, part, spaces })
+        Some(Position { number, address, len, term, digest, offset, part, spaces })
     }
 }
 
@@ -126,7 +126,7 @@ mod tests {
         ) {
             let position = Position {
                 number, address: block * BLOCK, len, digest, offset: len / 2, part: 3,
-                incarnation: Incarnation { number: term, is_exact: digest & 1 == 0 },
+                term: Term { number: term, is_exact: digest & 1 == 0 },
                 spaces: SpaceTable { next: 9, ids },
             };
             let mut bytes = Vec::new();

@@ -83,7 +83,7 @@ impl<'a> Source<'a> {
     /// The frame after that of a position. It must be a committed one.
     pub(super) fn frame_after(&mut self, position: &Position) -> Result<Frame, FeedError> {
         let (number, address) = (position.number + 1, position.unread());
-        let is_next = |it: &Frame| it.number == number && it.may_follow(position.incarnation);
+        let is_next = |it: &Frame| it.number == number && it.may_follow(position.term);
         if let Some((frame, _)) = self.archived.and_then(|it| it.frame(number)) {
             let begins_segment = frame.address % self.core.log.segments.size() == BLOCK;
             let is_placed = frame.address == address || frame.address > address && begins_segment;

@@ -117,8 +117,8 @@ impl Engine {
     ///
     /// # Errors
     /// The frame could not be written: the log has failed.
-    pub fn lead(&self, incarnation: u32) -> Result<(), CloseError> {
-        let begun = self.with_committer(|committer| committer.lead(incarnation));
+    pub fn lead(&self, term: u32) -> Result<(), CloseError> {
+        let begun = self.with_committer(|committer| committer.lead(term));
         self.core().time.lead(self.core().expiry.marks().horizon_ms());
         self.core().log.expiry_holds.follow(false);
         match (begun, self.core().log.failure()) {

@@ -25,22 +25,22 @@ const TIME_SHIFT: u32 = 8;
 
 /// The term of a frame, which determines which frames may follow it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Incarnation {
+pub(crate) struct Term {
     pub number: u32,
     /// False before format 4, where the start of a term is not marked and any higher term may
     /// follow.
     pub is_exact: bool,
 }
 
-impl Incarnation {
+impl Term {
     /// As one word, for a checkpoint.
     pub(crate) fn encode(self) -> u64 {
         u64::from(self.is_exact) << 32 | u64::from(self.number)
     }
 
     /// Decodes that word; `None` if it is invalid.
-    pub(crate) fn decode(word: u64) -> Option<Incarnation> {
-        (word >> 33 == 0).then_some(Incarnation { number: word as u32, is_exact: word >> 32 == 1 })
+    pub(crate) fn decode(word: u64) -> Option<Term> {
+        (word >> 33 == 0).then_some(Term { number: word as u32, is_exact: word >> 32 == 1 })
     }
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct Frame {
     /// CRC-32C over the records' checksums, in order. With [`FLAG_BEGIN`], the previous term.
     pub body: u32,
     /// The term, which increases when another store of a cluster takes over the log.
-    pub incarnation: u32,
+    pub term: u32,
     /// `FLAG_*`.
     pub flags: u32,
 }
@@ -92,28 +92,28 @@ impl Frame {
         self.flags & FLAG_HOLDS_EXPIRY != 0
     }
 
-    pub(crate) fn begins_incarnation(&self) -> bool {
+    pub(crate) fn begins_term(&self) -> bool {
         self.flags & FLAG_BEGIN != 0
     }
 
     /// Whether the records' checksums match those that the frame was written with.
     pub(crate) fn has(&self, records: Body) -> bool {
-        if self.begins_incarnation() { self.records == 0 } else { records.finish() == self.body }
+        if self.begins_term() { self.records == 0 } else { records.finish() == self.body }
     }
 
     /// The term, which determines which frames may follow.
-    pub(crate) fn incarnation(&self) -> Incarnation {
-        Incarnation { number: self.incarnation, is_exact: self.flags & FLAG_TIMED != 0 }
+    pub(crate) fn term(&self) -> Term {
+        Term { number: self.term, is_exact: self.flags & FLAG_TIMED != 0 }
     }
 
     /// Whether this frame may follow a frame of term `before`. After a store has replaced the end
     /// of its log with another store's, its old frames may remain after the new end and have the
     /// right number. They are rejected because they do not name the term that now precedes them.
-    pub(crate) fn may_follow(&self, before: Incarnation) -> bool {
-        match (before.is_exact, self.begins_incarnation()) {
-            (true, true) => self.body == before.number && self.incarnation > before.number,
-            (true, false) => self.incarnation().is_exact && self.incarnation == before.number,
-            (false, _) => self.incarnation >= before.number,
+    pub(crate) fn may_follow(&self, before: Term) -> bool {
+        match (before.is_exact, self.begins_term()) {
+            (true, true) => self.body == before.number && self.term > before.number,
+            (true, false) => self.term().is_exact && self.term == before.number,
+            (false, _) => self.term >= before.number,
         }
     }
 
@@ -128,7 +128,7 @@ impl Frame {
         out[40..48].copy_from_slice(&self.number.to_le_bytes());
         out[48..52].copy_from_slice(&self.records.to_le_bytes());
         out[52..56].copy_from_slice(&self.body.to_le_bytes());
-        out[56..60].copy_from_slice(&self.incarnation.to_le_bytes());
+        out[56..60].copy_from_slice(&self.term.to_le_bytes());
         out[60..64].copy_from_slice(&self.flags.to_le_bytes());
         let crc = crc32c::crc32c(&out[8..]);
         out[4..8].copy_from_slice(&crc.to_le_bytes());
@@ -154,7 +154,7 @@ impl Frame {
             number: u64_at(bytes, 40),
             records: u32_at(bytes, 48),
             body: u32_at(bytes, 52),
-            incarnation: u32_at(bytes, 56),
+            term: u32_at(bytes, 56),
             flags: u32_at(bytes, 60),
         };
         (frame.log_id == log_id && frame.address == address && frame.len >= HEADER).then_some(frame)
@@ -268,32 +268,32 @@ mod tests {
             number: 3,
             records: 0,
             body: Body::default().finish(),
-            incarnation: 2,
+            term: 2,
             flags: FLAG_CLOSE,
         }
     }
 
     /// A frame of a term, which begins that term if `begins_after` is given.
-    fn of(incarnation: u32, begins_after: Option<u32>) -> Frame {
+    fn of(term: u32, begins_after: Option<u32>) -> Frame {
         let which = if begins_after.is_some() { FLAG_BEGIN } else { 0 };
         let body = begins_after.unwrap_or_default();
-        Frame { incarnation, body, flags: Frame::flags_at(which, 0), ..sample() }
+        Frame { term, body, flags: Frame::flags_at(which, 0), ..sample() }
     }
 
     #[test]
     fn an_incarnation_ends_only_where_the_next_one_says_so() {
-        let second = of(2, None).incarnation();
+        let second = of(2, None).term();
         assert!(of(2, None).may_follow(second) && of(3, Some(2)).may_follow(second));
         // Frames of a diverged log.
         for stale in [of(3, None), of(1, None), of(3, Some(1)), of(2, Some(2)), sample()] {
             assert!(!stale.may_follow(second), "{stale:?}");
         }
         // Before format 4, the start of a term was not marked.
-        let earlier = sample().incarnation();
+        let earlier = sample().term();
         assert!(of(3, None).may_follow(earlier) && sample().may_follow(earlier));
         assert!(!of(1, None).may_follow(earlier));
-        for it in [second, earlier, Incarnation::default()] {
-            assert_eq!(Incarnation::decode(it.encode()), Some(it));
+        for it in [second, earlier, Term::default()] {
+            assert_eq!(Term::decode(it.encode()), Some(it));
         }
     }
 

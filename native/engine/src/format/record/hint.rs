@@ -30,7 +30,7 @@ pub(crate) struct Frames {
     pub first: u64,
     pub last: u64,
     /// Term of the last frame.
-    pub incarnation: u32,
+    pub term: u32,
 }
 
 /// A hint's description of its segment.
@@ -69,7 +69,7 @@ impl HintHeader {
         out[0..8].copy_from_slice(&MAGIC.to_le_bytes());
         out[12..16].copy_from_slice(&VERSION.to_le_bytes());
         words.iter().for_each(|(at, word)| out[*at..at + 8].copy_from_slice(&word.to_le_bytes()));
-        out[56..60].copy_from_slice(&self.frames.incarnation.to_le_bytes());
+        out[56..60].copy_from_slice(&self.frames.term.to_le_bytes());
         out[112..116].copy_from_slice(&self.body_crc.to_le_bytes());
         let crc = crc32c::crc32c(&out[12..]);
         out[8..12].copy_from_slice(&crc.to_le_bytes());
@@ -94,7 +94,7 @@ impl HintHeader {
             end: u64_at(bytes, 32),
             first: u64_at(bytes, 40),
             last: u64_at(bytes, 48),
-            incarnation: u32_at(bytes, 56),
+            term: u32_at(bytes, 56),
         };
         let summary = Summary {
             end: frames.end,
@@ -333,8 +333,8 @@ pub(crate) fn each_record<'a>(
     {
         records.for_each(|(address, record)| visit(address, &record));
         let first = if frames.first == 0 { frame.number } else { frames.first };
-        let (last, incarnation) = (frame.number, frame.incarnation);
-        frames = Frames { end: frame.end(), first, last, incarnation };
+        let (last, term) = (frame.number, frame.term);
+        frames = Frames { end: frame.end(), first, last, term };
     }
     frames
 }
@@ -366,7 +366,7 @@ mod tests {
     }
 
     fn frames() -> Frames {
-        Frames { end: 77 << 12, first: 3, last: 9, incarnation: 2 }
+        Frames { end: 77 << 12, first: 3, last: 9, term: 2 }
     }
 
     fn block(records: &[(u64, Header, Vec<u8>)]) -> (Vec<u8>, Summary) {

@@ -7,7 +7,7 @@ use std::io::Result as IoResult;
 use std::sync::Arc;
 
 use crate::base::io::{File, SYNC_PIECE};
-use crate::format::record::frame::Incarnation;
+use crate::format::record::frame::Term;
 use crate::format::record::{u32_at, u64_at};
 use crate::format::spaces::SpaceTable;
 use crate::keyspace::index::{Slot, TableCopy};
@@ -91,7 +91,7 @@ impl Footer {
             of.id,
             of.mark.position,
             of.mark.number,
-            of.mark.incarnation.encode(),
+            of.mark.term.encode(),
             of.mark.previous_end,
             of.end,
             of.sequence,
@@ -122,7 +122,7 @@ impl Footer {
         let mark = Mark {
             position: word(2),
             number: word(3),
-            incarnation: Incarnation::decode(word(4))?,
+            term: Term::decode(word(4))?,
             previous_end: word(5),
         };
         let of = FooterOf {
@@ -342,8 +342,8 @@ mod tests {
     }
 
     fn of() -> FooterOf {
-        let incarnation = Incarnation { number: 2, is_exact: true };
-        let mark = Mark { position: 4096, number: 7, incarnation, previous_end: 8192 };
+        let term = Term { number: 2, is_exact: true };
+        let mark = Mark { position: 4096, number: 7, term, previous_end: 8192 };
         FooterOf {
             log_id: 5,
             id: 3,

@@ -141,7 +141,7 @@ impl Output {
             number: self.frames,
             records: self.records,
             body: self.body.finish(),
-            incarnation: 0,
+            term: 0,
             flags: 0,
         };
         self.frame[..FRAME_HEADER as usize].copy_from_slice(&header.encode());
@@ -164,7 +164,7 @@ impl Output {
     /// Makes the segment durable and gives it its name.
     pub(super) fn finish(&mut self, files: &Files) -> Result<Finished> {
         self.write_frame()?;
-        let frames = Frames { end: self.frame_start, first: 1, last: self.frames, incarnation: 0 };
+        let frames = Frames { end: self.frame_start, first: 1, last: self.frames, term: 0 };
         let hint = std::mem::take(&mut self.hint);
         let (block, summary) = hint.finish(self.log_id, self.start, frames);
         // The hint is stored after the address range. A file that is far from filling that range is

@@ -201,7 +201,7 @@ mod tests {
             records: 0,
             // The previous term.
             body: 4,
-            incarnation: 5,
+            term: 5,
             flags: Frame::flags_at(frame::FLAG_BEGIN, 0),
         };
         let io = SimIo::new();

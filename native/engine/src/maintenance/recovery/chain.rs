@@ -4,7 +4,7 @@
 use super::inventory::SegmentFile;
 use crate::format::error::OpenError;
 use crate::format::record::View;
-use crate::format::record::frame::{self, BLOCK, Frame, HEADER, Incarnation};
+use crate::format::record::frame::{self, BLOCK, Frame, HEADER, Term};
 use crate::format::record::hint::Frames;
 use crate::log::Mark;
 
@@ -19,7 +19,7 @@ pub(crate) struct Chain {
     pub end: u64,
     /// Number of the last frame; `None` if any number may come next.
     number: Option<u64>,
-    incarnation: Incarnation,
+    term: Term,
     /// Address where the last frame begins, if one has been read.
     last_frame: Option<u64>,
     /// The header of the last frame that has been read.
@@ -31,12 +31,12 @@ pub(crate) struct Chain {
 impl Chain {
     /// Starts at the first segment that is present.
     pub(crate) fn new(log_id: u64) -> Chain {
-        let incarnation = Incarnation::default();
+        let term = Term::default();
         Chain {
             log_id,
             end: 0,
             number: None,
-            incarnation,
+            term,
             last_frame: None,
             last_header: None,
             committed: 0,
@@ -46,21 +46,13 @@ impl Chain {
     /// Starts at a position that is known to have been durable.
     pub(crate) fn from(log_id: u64, mark: &Mark) -> Chain {
         let number = Some(mark.number - 1);
-        let Mark { position: end, incarnation, .. } = *mark;
-        Chain {
-            log_id,
-            end,
-            number,
-            incarnation,
-            last_frame: None,
-            last_header: None,
-            committed: end,
-        }
+        let Mark { position: end, term, .. } = *mark;
+        Chain { log_id, end, number, term, last_frame: None, last_header: None, committed: end }
     }
 
     /// Number of the last frame, or 0 if there is none, and its term.
-    pub(crate) fn last(&self) -> (u64, Incarnation) {
-        (self.number.unwrap_or(0), self.incarnation)
+    pub(crate) fn last(&self) -> (u64, Term) {
+        (self.number.unwrap_or(0), self.term)
     }
 
     /// The time of the last frame that has been read; see [`Frame::time_ms`].
@@ -83,7 +75,7 @@ impl Chain {
         }
         if previous.is_some() && adjacent.is_none() {
             // Compaction has removed the segments in between, so the next frame number is unknown.
-            (self.number, self.incarnation.is_exact) = (None, false);
+            (self.number, self.term.is_exact) = (None, false);
         }
         self.end = segment.start + BLOCK;
         Ok(())
@@ -102,7 +94,7 @@ impl Chain {
         {
             records.for_each(|(address, record)| visit(address, &record));
             self.number = Some(frame.number);
-            self.incarnation = frame.incarnation();
+            self.term = frame.term();
             (self.last_frame, self.last_header) = (Some(self.end), Some(frame));
             self.end = frame.end();
             self.committed = self.committed.max(frame.durable_before);
@@ -110,22 +102,21 @@ impl Chain {
     }
 
     fn follows(&self, frame: &Frame) -> bool {
-        self.number.is_none_or(|number| frame.number == number + 1)
-            && frame.may_follow(self.incarnation)
+        self.number.is_none_or(|number| frame.number == number + 1) && frame.may_follow(self.term)
     }
 
     /// Skips a segment's frames by relying on its hint; false if they do not continue the log.
     pub(crate) fn skip(&mut self, frames: &Frames) -> bool {
         let follows = frames.last != 0
             && self.number.is_none_or(|number| frames.first == number + 1)
-            && frames.incarnation >= self.incarnation.number;
+            && frames.term >= self.term.number;
         if follows {
             self.end = frames.end;
             // Otherwise the segment would not have been sealed.
             self.committed = self.committed.max(frames.end);
             self.number = Some(frames.last);
             // A hint does not record the format of the last frame.
-            self.incarnation = Incarnation { number: frames.incarnation, is_exact: false };
+            self.term = Term { number: frames.term, is_exact: false };
             self.last_frame = None;
         }
         follows

@@ -52,9 +52,9 @@ pub(super) struct SharedEnd {
 
 /// Lists the last frames of a log that has been followed to its end.
 pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd, OpenError> {
-    let (last, incarnation) = chain.last();
+    let (last, term) = chain.last();
     // There is no term before the first frame, even if a checkpoint of the empty store has one.
-    let before = (last, if last == 0 { 0 } else { incarnation.number });
+    let before = (last, if last == 0 { 0 } else { term.number });
     let mut known = LogEnd { before, ..LogEnd::default() };
     let (log_id, end) = (chain.log_id, chain.end);
     let (mut limit, mut uncommitted) = (end, UncommittedFrames::default());
@@ -85,7 +85,7 @@ pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd
         if let Some(first) = first
             && follows.is_none_or(|(next, last)| next.number == last.number + 1)
         {
-            let before = if first.begins_incarnation() { first.body } else { first.incarnation };
+            let before = if first.begins_term() { first.body } else { first.term };
             known.before = (first.number - 1, if first.number == 1 { 0 } else { before });
             if !known.frames.is_empty() && address >= chain.committed {
                 uncommitted.full.insert(0, (segment.number, address));

@@ -30,7 +30,7 @@ use crate::base::deferred_free::{Trash, TrashBin, trash};
 use crate::base::io::{File, LOCK_FILE, LockGuard, Mapping, OpenMode};
 use crate::format::error::OpenError;
 use crate::format::names::MANIFEST_FILE;
-use crate::format::record::frame::{BLOCK, Incarnation};
+use crate::format::record::frame::{BLOCK, Term};
 use crate::format::record::manifest::{Identity, LEN as MANIFEST_LEN, Manifest};
 use crate::format::version::{Format, write_manifest};
 use crate::keyspace::cache::chunks::Chunks;
@@ -124,11 +124,11 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     files.adopt_reserve().map_err(OpenError::io("list the reserve files in", &files.dir))?;
 
     let tail_segment = resume.tail.segment;
-    let (number, incarnation) = index.chain.last();
+    let (number, term) = index.chain.last();
     // Only a shared log has terms other than 1; see FORMAT.md.
-    let incarnation = Incarnation { number: incarnation.number.max(1), ..incarnation };
+    let term = Term { number: term.number.max(1), ..term };
     let settings = options.log_settings();
-    let log = Log::new(segments, resume.tail, (number + 1, incarnation), &settings, trash);
+    let log = Log::new(segments, resume.tail, (number + 1, term), &settings, trash);
     if format == Format::V5 {
         log.format.open();
     }
@@ -164,7 +164,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
         waiting: VecDeque::new(),
         current: resume.current,
         number,
-        incarnation,
+        term,
     };
     let recovery_ms = u64::try_from(time::since(started).as_millis()).unwrap_or(u64::MAX);
     core.log.counters.recovery_ms.store(recovery_ms, Ordering::Relaxed);

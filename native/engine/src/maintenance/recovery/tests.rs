@@ -115,7 +115,7 @@ fn write_merged(io: &SimIo, id: u64, records: &[Record<'_>], hint: bool) -> Vec<
         number: 1,
         records: records.len() as u32,
         body: sums.finish(),
-        incarnation: 0,
+        term: 0,
         flags: 0,
     };
     let (log_id, region) = (manifest.log_id, Region::Merged);
@@ -126,7 +126,7 @@ fn write_merged(io: &SimIo, id: u64, records: &[Record<'_>], hint: bool) -> Vec<
     bytes.resize(align_up(bytes.len() as u64, BLOCK) as usize, 0);
     let file = io.open(&path(id), OpenMode::Create).expect("create");
     file.write_durable(&bytes, 0).expect("write");
-    let frames = Frames { end: frame.end(), first: 1, last: 1, incarnation: 0 };
+    let frames = Frames { end: frame.end(), first: 1, last: 1, term: 0 };
     if hint {
         let (block, _) = writer.finish(log_id, start, frames);
         file.write_durable(&block, 1 << SHIFT).expect("write");
