@@ -33,7 +33,8 @@ pub(crate) fn check(io: &dyn Io, dir: &Path, file: &mut MemberFile) -> Result<()
     match io.open(&store.join(MANIFEST), OpenMode::Read) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             // A node in term 0 has never acknowledged anything.
-            let end = (member.ballot.term > 0).then(|| FrameId::end_of_term(member.ballot.term));
+            let end =
+                (member.hard_state.term > 0).then(|| FrameId::end_of_term(member.hard_state.term));
             if end.is_some() {
                 log::warn!("the store {} is missing; creating an empty one", store.display());
             }
@@ -134,7 +135,7 @@ fn read(io: &dyn Io, store: &Path) -> std::io::Result<Option<(u64, u64)>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ferric_consensus::Ballot;
+    use ferric_consensus::TermAndVote;
     use ferric_engine::io::sim::SimIo;
     use ferric_engine::{Engine, Options};
     use std::sync::Arc;
@@ -163,8 +164,8 @@ mod tests {
     fn node() -> (SimIo, Member) {
         let io = SimIo::new();
         open_alone(&io);
-        let ballot = Ballot { term: 3, vote: 7 };
-        let mut member = Member { node: 7, ballot, store: "store".into(), ..Member::default() };
+        let hard_state = TermAndVote { term: 3, vote: 7 };
+        let mut member = Member { node: 7, hard_state, store: "store".into(), ..Member::default() };
         for _ in 0..2 {
             member.stamp = claim(&io, Path::new(DIR), &member).expect("claimed");
         }
@@ -205,7 +206,7 @@ mod tests {
         let member = Member { store: "store-2".into(), ..member };
         let started = start(&io, member.clone()).expect("it starts");
         assert_eq!((started.end, started.stamp), (Some(FrameId::end_of_term(3)), 0));
-        let new = Member { ballot: Ballot::default(), ..member };
+        let new = Member { hard_state: TermAndVote::default(), ..member };
         assert_eq!(start(&io, new).expect("it starts").end, None);
     }
 }

@@ -4,9 +4,9 @@ use thiserror::Error;
 
 use crate::frame::{FrameId, Members};
 use crate::message::Message;
-use crate::pending::Ballot;
+use crate::pending::TermAndVote;
 
-/// Carry these out in the order of the fields. `write` and `ballot` may run concurrently.
+/// Carry these out in the order of the fields. `write` and `hard_state` may run concurrently.
 #[must_use]
 #[derive(Debug, Default)]
 pub struct Actions {
@@ -16,8 +16,8 @@ pub struct Actions {
     /// long, and write the message's frames from there on. Then call
     /// [`crate::ReplicaSet::frames_written`].
     pub write: Option<u64>,
-    /// The hard state to write to MEMBER. Then call [`crate::ReplicaSet::ballot_written`].
-    pub ballot: Option<Ballot>,
+    /// The hard state to write to MEMBER. Then call [`crate::ReplicaSet::hard_state_written`].
+    pub hard_state: Option<TermAndVote>,
     /// Messages that may be sent at once, each with the frames that it lists.
     pub send: Vec<Message>,
     /// All frames up to this one are committed, and on this node's disk.

@@ -20,5 +20,5 @@ pub mod wire;
 pub use actions::{Actions, Refused, Role};
 pub use frame::{Change, Frame, FrameId, Members};
 pub use message::Message;
-pub use pending::Ballot;
+pub use pending::TermAndVote;
 pub use replica_set::{Disk, Log, ReplicaSet, Settings};

@@ -15,7 +15,7 @@ use ferric_engine::io::{File, Io, OpenMode};
 use thiserror::Error;
 
 use crate::frame::{FrameId, Members};
-use crate::pending::Ballot;
+use crate::pending::TermAndVote;
 
 /// The file's name, beside the store's directory.
 pub const NAME: &str = "MEMBER";
@@ -45,7 +45,7 @@ pub struct Member {
     /// The Raft group within the cluster.
     pub group: u32,
     /// Term and vote.
-    pub ballot: Ballot,
+    pub hard_state: TermAndVote,
     /// The group's members.
     pub members: Members,
     /// The frame whose change resulted in `members`.
@@ -252,7 +252,7 @@ impl MemberFile {
 
 /// README.md describes the layout.
 fn encode(member: &Member, writes: u64) -> Result<Vec<u8>, MemberError> {
-    let Member { cluster, node, group, ballot, members, members_of, store, end, .. } = member;
+    let Member { cluster, node, group, hard_state, members, members_of, store, end, .. } = member;
     let extension = &member.extension;
     if extension.len() > MAX_EXTENSION {
         return Err(MemberError::NoRoom("this many membership changes"));
@@ -263,7 +263,7 @@ fn encode(member: &Member, writes: u64) -> Result<Vec<u8>, MemberError> {
     out.extend_from_slice(&cluster.to_le_bytes());
     let end = end.unwrap_or_default();
     let ids = [members_of.number, members_of.term, end.number, end.term];
-    for number in [writes, *node, ballot.term, ballot.vote].into_iter().chain(ids) {
+    for number in [writes, *node, hard_state.term, hard_state.vote].into_iter().chain(ids) {
         out.extend_from_slice(&number.to_le_bytes());
     }
     for list in [&members.voters, &members.learners, &members.leaving, &members.demoted] {
@@ -313,7 +313,7 @@ fn decode(block: &[u8]) -> Option<(u64, Member)> {
         Some(u64::from_le_bytes(*number))
     };
     let (writes, node) = (number()?, number()?);
-    let ballot = Ballot { term: number()?, vote: number()? };
+    let hard_state = TermAndVote { term: number()?, vote: number()? };
     let members_of = FrameId { number: number()?, term: number()? };
     let end = FrameId { number: number()?, term: number()? };
     let mut list = || {
@@ -341,7 +341,7 @@ fn decode(block: &[u8]) -> Option<(u64, Member)> {
         cluster,
         node,
         group,
-        ballot,
+        hard_state,
         members,
         members_of,
         store,

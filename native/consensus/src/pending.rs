@@ -8,7 +8,7 @@ use crate::storage::LogView;
 
 /// Raft's hard state: the term, and this node's vote in it. It never decreases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ballot {
+pub struct TermAndVote {
     /// The highest term this node knows of.
     pub term: u64,
     /// The member that got this node's vote, or 0 if it has not voted yet.
@@ -19,7 +19,7 @@ pub struct Ballot {
 pub(crate) struct Step {
     /// The number by which the step is reported to `raft` as persisted.
     pub number: u64,
-    pub ballot: Ballot,
+    pub hard_state: TermAndVote,
     /// The last frame that the step added.
     pub last: Option<FrameId>,
     pub messages: Vec<Message>,
@@ -33,39 +33,41 @@ pub(crate) struct Pending {
     steps: VecDeque<Step>,
     /// Responses to vote requests. They make no claim about frames, so they do not wait for them: a
     /// member with a full or slow disk still votes.
-    votes: Vec<(Ballot, Message)>,
+    votes: Vec<(TermAndVote, Message)>,
     /// The hard state that is in MEMBER.
-    ballot: Ballot,
+    hard_state: TermAndVote,
     /// All frames of the log up to this one are on disk.
     frames: u64,
 }
 
 impl Pending {
-    pub(crate) fn new(ballot: Ballot, frames: u64) -> Pending {
-        Pending { steps: VecDeque::new(), votes: Vec::new(), ballot, frames }
+    pub(crate) fn new(hard_state: TermAndVote, frames: u64) -> Pending {
+        Pending { steps: VecDeque::new(), votes: Vec::new(), hard_state, frames }
     }
 
     pub(crate) fn add(&mut self, step: Step) {
         self.steps.push_back(step);
     }
 
-    /// Queues a vote response until `ballot` is on disk.
-    pub(crate) fn add_vote(&mut self, ballot: Ballot, answer: Message) {
-        self.votes.push((ballot, answer));
+    /// Queues a vote response until `hard_state` is on disk.
+    pub(crate) fn add_vote(&mut self, hard_state: TermAndVote, answer: Message) {
+        self.votes.push((hard_state, answer));
     }
 
     /// Removes and returns the vote responses whose hard state is on disk.
     pub(crate) fn votes(&mut self) -> impl Iterator<Item = Message> {
-        let on_disk = self.ballot;
-        self.votes.extract_if(.., move |(ballot, _)| *ballot <= on_disk).map(|(_, answer)| answer)
+        let on_disk = self.hard_state;
+        self.votes
+            .extract_if(.., move |(hard_state, _)| *hard_state <= on_disk)
+            .map(|(_, answer)| answer)
     }
 
-    pub(crate) fn has(&self, ballot: Ballot) -> bool {
-        self.ballot >= ballot
+    pub(crate) fn has(&self, hard_state: TermAndVote) -> bool {
+        self.hard_state >= hard_state
     }
 
-    pub(crate) fn ballot_written(&mut self, ballot: Ballot) {
-        self.ballot = self.ballot.max(ballot);
+    pub(crate) fn hard_state_written(&mut self, hard_state: TermAndVote) {
+        self.hard_state = self.hard_state.max(hard_state);
     }
 
     /// Records that the log is overwritten from `number` on, so those frames are not on disk yet.
@@ -91,7 +93,7 @@ impl Pending {
             .map_or(0, |newest| newest + 1);
         let rest = self.steps.iter().skip(count).take_while(|step| step.last.is_none()).count();
         let may = self.steps.iter().take(count + rest);
-        let count = may.take_while(|step| self.ballot >= step.ballot).count();
+        let count = may.take_while(|step| self.hard_state >= step.hard_state).count();
         self.steps.drain(..count).collect()
     }
 }

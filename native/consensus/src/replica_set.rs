@@ -21,7 +21,7 @@ use raft::{Config, NO_LIMIT, RaftState, RawNode, Ready, StateRole};
 use crate::actions::{Actions, Refused, Role};
 use crate::frame::{Change, Frame, FrameId, Members};
 use crate::message::Message;
-use crate::pending::{Ballot, Pending, Step};
+use crate::pending::{Pending, Step, TermAndVote};
 use crate::reads::{Lease, Reads};
 use crate::storage::{LogView, proposal};
 use catch_up::CatchUp;
@@ -101,7 +101,7 @@ pub struct ReplicaSet {
     written: Option<FrameId>,
     pending: Pending,
     /// The newest hard state that the caller has been asked to write.
-    ballot: Ballot,
+    hard_state: TermAndVote,
     reads: Reads,
     lease: Lease,
     read_index: ReadIndex,
@@ -136,7 +136,7 @@ impl ReplicaSet {
     pub fn new(
         settings: Settings,
         log: &Log,
-        ballot: Ballot,
+        hard_state: TermAndVote,
         members: &Members,
         members_of: u64,
     ) -> Result<ReplicaSet, raft::Error> {
@@ -154,7 +154,7 @@ impl ReplicaSet {
         let known_committed = log.committed.max(members_of).max(change_before.unwrap_or(0));
         let committed = known_committed.clamp(log.before.number, last.number);
         // A frame may reach the disk before its term does. No vote was cast in that term then.
-        let known = ballot.max(Ballot { term: last.term, vote: 0 });
+        let known = hard_state.max(TermAndVote { term: last.term, vote: 0 });
         let hard = HardState { term: known.term, vote: known.vote, commit: committed };
         view.start(RaftState::new(hard, members.state()));
         let config = Config {
@@ -185,8 +185,8 @@ impl ReplicaSet {
             opening: None,
             waiting: VecDeque::new(),
             written: None,
-            pending: Pending::new(ballot, last.number),
-            ballot,
+            pending: Pending::new(hard_state, last.number),
+            hard_state,
             reads: Reads::default(),
             lease: Lease::default(),
             read_index: ReadIndex::new(settings.seed),
@@ -359,8 +359,8 @@ impl ReplicaSet {
     }
 
     /// Reports that this hard state is in MEMBER.
-    pub fn ballot_written(&mut self, ballot: Ballot) -> Actions {
-        self.pending.ballot_written(ballot);
+    pub fn hard_state_written(&mut self, hard_state: TermAndVote) -> Actions {
+        self.pending.hard_state_written(hard_state);
         self.drive()
     }
 
@@ -501,7 +501,7 @@ impl ReplicaSet {
     }
 
     fn take(&mut self, mut ready: Ready, actions: &mut Actions) {
-        let durable = self.keep_ballot(actions);
+        let durable = self.persist_hard_state(actions);
         let entries = ready.take_entries();
         if let Some(first) = entries.first() {
             if !self.leads() {
@@ -518,8 +518,12 @@ impl ReplicaSet {
             }
         }
         let last = entries.last().map(|last| FrameId { number: last.index, term: last.term });
-        let mut step =
-            Step { number: ready.number(), ballot: self.ballot, last, messages: Vec::new() };
+        let mut step = Step {
+            number: ready.number(),
+            hard_state: self.hard_state,
+            last,
+            messages: Vec::new(),
+        };
         let at_once = ready.take_messages().into_iter().map(|message| (durable, message));
         // A heartbeat response promises nothing about frames.
         let later = ready.take_persisted_messages().into_iter().map(|message| {
@@ -531,7 +535,7 @@ impl ReplicaSet {
             match kind {
                 _ if now => actions.send.push(message),
                 MessageType::MsgRequestVoteResponse | MessageType::MsgRequestPreVoteResponse => {
-                    self.pending.add_vote(self.ballot, message);
+                    self.pending.add_vote(self.hard_state, message);
                 }
                 _ => step.messages.push(message),
             }

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::sync::atomic::Ordering;
 
 use ferric_consensus::member::{Member, MemberError};
-use ferric_consensus::{Ballot, FrameId};
+use ferric_consensus::{FrameId, TermAndVote};
 
 use super::{Environment, Machine, Store};
 use crate::configuration::{Configuration, Membership, VERSION};
@@ -60,7 +60,7 @@ impl<E: Environment> Machine<E> {
         // The store was checked at startup, but may have been replaced before it was reopened.
         if let Some(reason) = ownership::mismatch(io, dir, &member).map_err(failed)? {
             log::warn!("this node's store {reason}");
-            member.end = Some(FrameId::end_of_term(member.ballot.term));
+            member.end = Some(FrameId::end_of_term(member.hard_state.term));
             self.member.write(member.clone()).map_err(|error| error.to_string())?;
         }
         member.stamp = ownership::claim(io, dir, &member).map_err(failed)?;
@@ -98,12 +98,12 @@ impl<E: Environment> Machine<E> {
         }
     }
 
-    pub(super) fn write_ballot(&mut self, ballot: Ballot) -> Result<(), MemberError> {
-        self.member.write(Member { ballot, ..self.member.member().clone() })?;
-        let term = ballot.term;
-        if ballot.vote == self.member.member().node {
+    pub(super) fn write_hard_state(&mut self, hard_state: TermAndVote) -> Result<(), MemberError> {
+        self.member.write(Member { hard_state, ..self.member.member().clone() })?;
+        let term = hard_state.term;
+        if hard_state.vote == self.member.member().node {
             log::info!("standing for election in term {term}");
-        } else if let Some(known) = self.known_by_id(ballot.vote) {
+        } else if let Some(known) = self.known_by_id(hard_state.vote) {
             log::info!("voted for {} in term {term}", known.hello.name);
         }
         Ok(())

@@ -31,7 +31,7 @@ impl<E: Environment> Machine<E> {
             trusts_lease: !self.settings.read_index,
         };
         let (members, members_of) = (&member.members, member.members_of.number);
-        let set = match ReplicaSet::new(settings, &log, member.ballot, members, members_of) {
+        let set = match ReplicaSet::new(settings, &log, member.hard_state, members, members_of) {
             Ok(set) => set,
             Err(error) => return self.suspend(&error),
         };
@@ -167,7 +167,15 @@ impl<E: Environment> Machine<E> {
 
     pub(super) fn act(&mut self, actions: Actions) {
         let Actions {
-            role, ballot, send, committed, members, behind, confirmed, read_index, ..
+            role,
+            hard_state,
+            send,
+            committed,
+            members,
+            behind,
+            confirmed,
+            read_index,
+            ..
         } = actions;
         let steps_down = self.leading().is_some() && matches!(role, Some(Role::Follower { .. }));
         if steps_down {
@@ -183,9 +191,9 @@ impl<E: Environment> Machine<E> {
         {
             return self.suspend(&error);
         }
-        if let Some(ballot) = ballot {
-            match self.write_ballot(ballot) {
-                Ok(()) => self.step(|set| Some(set.ballot_written(ballot))),
+        if let Some(hard_state) = hard_state {
+            match self.write_hard_state(hard_state) {
+                Ok(()) => self.step(|set| Some(set.hard_state_written(hard_state))),
                 // Its vote is withheld, and the reopening below repairs MEMBER.
                 Err(_) if steps_down => {}
                 Err(error) => return self.suspend(&error),

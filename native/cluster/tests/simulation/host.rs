@@ -9,7 +9,7 @@ use std::time::Duration;
 use ferric_cluster::configuration::FIRST_VERSION;
 use ferric_cluster::machine::{Machine, PublishedState};
 use ferric_cluster::{Event, Settings, StartError};
-use ferric_consensus::{Ballot, FrameId};
+use ferric_consensus::{FrameId, TermAndVote};
 
 use crate::broken::Broken;
 use crate::checks::Outcome;
@@ -59,7 +59,7 @@ impl World {
         node.clock.0 = self.rng.u64(1_000_000..2_000_000);
         node.record.was_stopped_gracefully = false;
         if self.broken == Some(Broken::VotesAreForgotten) {
-            node.disk.edit_member(|member| member.ballot = Ballot::default());
+            node.disk.edit_member(|member| member.hard_state = TermAndVote::default());
         }
         let published = Arc::<PublishedState>::default();
         let environment = Environment::new(node.now_ms(self.now), self.rng.fork(), &node.disk);

@@ -16,7 +16,7 @@ fn member(term: u64) -> Member {
         cluster: 7 << 100,
         node: u64::MAX,
         group: 3,
-        ballot: Ballot { term, vote: term + 1 },
+        hard_state: TermAndVote { term, vote: term + 1 },
         members: Members {
             voters: (1..=MAX_MEMBERS as u64).collect(),
             learners: vec![200],
@@ -66,7 +66,7 @@ fn a_power_cut_leaves_the_old_or_the_new_ballot() {
         }
         for (number, image) in io.crash_images(failing, 30).into_iter().enumerate() {
             let term = match MemberFile::open(&image, dir()) {
-                Ok(file) => file.map_or(0, |file| file.member().ballot.term),
+                Ok(file) => file.map_or(0, |file| file.member().hard_state.term),
                 Err(error) => panic!("{error} after call {failing}, image {number}"),
             };
             assert!(term == said || term == said + 1, "{term} where {said} was durable");
@@ -130,7 +130,7 @@ fn the_file_of_release_1eb4713_is_read_and_extended() {
     let mut expected = Member {
         cluster: 0xb8d3_e266_49e1_b2f6_f4a6_0825_e435_7118,
         node: voters[0],
-        ballot: Ballot { term: 1, vote: voters[1] },
+        hard_state: TermAndVote { term: 1, vote: voters[1] },
         members: Members::voting(&voters),
         store: "store".into(),
         end: Some(FrameId { number: 2, term: 1 }),

@@ -6,7 +6,7 @@ use super::ReplicaSet;
 use crate::actions::{Actions, Role};
 use crate::frame::{Frame, FrameId};
 use crate::message::encode_place;
-use crate::pending::Ballot;
+use crate::pending::TermAndVote;
 use crate::reads::Lease;
 
 impl ReplicaSet {
@@ -36,7 +36,7 @@ impl ReplicaSet {
             self.opening = Some(opening);
             // A sole voter is elected before its vote for itself is on disk. It waits for the
             // write, so that it never leads twice in the same term.
-            if !self.keep_ballot(actions) {
+            if !self.persist_hard_state(actions) {
                 return;
             }
         }
@@ -51,14 +51,14 @@ impl ReplicaSet {
 
     /// Asks the caller to write the term and vote if they have changed. Returns whether they are on
     /// disk.
-    pub(super) fn keep_ballot(&mut self, actions: &mut Actions) -> bool {
+    pub(super) fn persist_hard_state(&mut self, actions: &mut Actions) -> bool {
         let raft = &self.raft.raft;
-        let ballot = Ballot { term: raft.term, vote: raft.vote };
-        if ballot > self.ballot {
-            self.ballot = ballot;
-            actions.ballot = Some(ballot);
+        let hard_state = TermAndVote { term: raft.term, vote: raft.vote };
+        if hard_state > self.hard_state {
+            self.hard_state = hard_state;
+            actions.hard_state = Some(hard_state);
         }
-        self.pending.has(self.ballot)
+        self.pending.has(self.hard_state)
     }
 
     /// `raft` has created the term's first entry by itself, and messages that contain it. This

@@ -36,7 +36,8 @@ fn settings(node: u64) -> Settings {
 }
 
 fn start(node: u64, log: &Log, voters: &[u64]) -> ReplicaSet {
-    ReplicaSet::new(settings(node), log, Ballot::default(), &Members::voting(voters), 0).unwrap()
+    ReplicaSet::new(settings(node), log, TermAndVote::default(), &Members::voting(voters), 0)
+        .unwrap()
 }
 
 impl Group {
@@ -73,8 +74,8 @@ impl Group {
         }
         self.under_way.extend(actions.send);
         self.read_indexes.extend(actions.read_index.map(|index| (id, index)));
-        if let Some(ballot) = actions.ballot {
-            let actions = self.set(id).ballot_written(ballot);
+        if let Some(hard_state) = actions.hard_state {
+            let actions = self.set(id).hard_state_written(hard_state);
             self.act(id, actions, &[]);
         }
         if let Some(Role::Leader { opening }) = actions.role {
@@ -465,12 +466,12 @@ fn a_leader_that_was_removed_has_another_one_lead() {
 fn who_is_alone_leads_when_its_vote_is_on_disk() {
     let mut set = start(7, &Log::default(), &[7]);
     let actions = set.tick(1);
-    let ballot = actions.ballot.unwrap();
-    assert_eq!((ballot, actions.role), (Ballot { term: 1, vote: 7 }, None));
+    let hard_state = actions.hard_state.unwrap();
+    assert_eq!((hard_state, actions.role), (TermAndVote { term: 1, vote: 7 }, None));
     let opening = FrameId { number: 1, term: 1 };
     let frame = Frame { id: opening, address: 0, len: 64 };
     assert_eq!(set.sealed(frame, None).unwrap_err(), Refused::NotLeading);
-    assert_eq!(set.ballot_written(ballot).role, Some(Role::Leader { opening }));
+    assert_eq!(set.hard_state_written(hard_state).role, Some(Role::Leader { opening }));
     assert!(set.sealed(frame, None).is_ok());
 }
 
@@ -501,8 +502,9 @@ fn who_refuses_a_vote_in_an_older_term_tells_what_is_agreed() {
     let frame = |number| Frame { id: FrameId { number, term: 1 }, address: number * 64, len: 64 };
     let log =
         Log { frames: (1..=3).map(|number| (frame(number), None)).collect(), ..Log::default() };
-    let ballot = Ballot { term: 4, vote: 1 };
-    let mut set = ReplicaSet::new(settings(1), &log, ballot, &Members::voting(&[1, 2]), 0).unwrap();
+    let hard_state = TermAndVote { term: 4, vote: 1 };
+    let mut set =
+        ReplicaSet::new(settings(1), &log, hard_state, &Members::voting(&[1, 2]), 0).unwrap();
     (1..=2 * ELECTION as u64).for_each(|tick| drop(set.tick(tick * TICK)));
     assert_eq!(set.committed(), 0);
     let raft = RaftMessage {

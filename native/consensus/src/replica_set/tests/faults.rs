@@ -20,9 +20,9 @@ impl Group {
         let at = self.at(settings.node);
         let frames = self.logs[at].iter().map(|frame| (*frame, None)).collect();
         let log = Log { frames, expected, ..Log::default() };
-        let ballot = self.sets[at].1.ballot;
+        let hard_state = self.sets[at].1.hard_state;
         self.sets[at].1 =
-            ReplicaSet::new(settings, &log, ballot, &Members::voting(&ALL), 0).unwrap();
+            ReplicaSet::new(settings, &log, hard_state, &Members::voting(&ALL), 0).unwrap();
     }
 
     fn truncate(&mut self, id: u64, frames: usize) {
