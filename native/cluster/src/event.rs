@@ -40,7 +40,7 @@ pub enum Event {
     /// The store is closed. Answered when the node no longer uses it.
     Detach(SyncSender<()>),
     /// The node is shutting down. The reply says whether another node has taken over leadership.
-    HandOver(SyncSender<bool>),
+    LeadershipTransfer(SyncSender<bool>),
     /// An operator's command. Answered when it has been started or refused.
     Command(Command, SyncSender<Result<(), Refusal>>),
 }

@@ -143,8 +143,8 @@ impl Node {
 
     /// Transfers leadership before shutdown. False if this node does not lead, or no other node
     /// takes over.
-    pub fn hand_over(&self) -> bool {
-        self.ask(Event::HandOver).unwrap_or(false)
+    pub fn transfer_leadership(&self) -> bool {
+        self.ask(Event::LeadershipTransfer).unwrap_or(false)
     }
 
     /// Starts an operator's command. [`Node::status`] shows its effect.

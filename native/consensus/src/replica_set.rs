@@ -402,7 +402,7 @@ impl ReplicaSet {
     ///
     /// # Errors
     /// This node does not lead, or `to` cannot.
-    pub fn hand_over(&mut self, to: u64) -> Result<Actions, Refused> {
+    pub fn transfer_leadership(&mut self, to: u64) -> Result<Actions, Refused> {
         if !self.leads() || self.opening.is_some() {
             return Err(Refused::NotLeading);
         }
@@ -417,7 +417,7 @@ impl ReplicaSet {
     /// Whether a leadership transfer is in progress. If the transferee does not take over within an
     /// election timeout, this node resumes.
     #[must_use]
-    pub fn is_handing_over(&self) -> bool {
+    pub fn is_transferring(&self) -> bool {
         self.raft.raft.lead_transferee.is_some()
     }
 

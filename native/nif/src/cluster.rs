@@ -311,8 +311,8 @@ fn cluster_hand_over(env: Env<'_>, node: ResourceArc<ClusterNode>) -> bool {
     let server = node.server();
     // The node stops even if a command is still running.
     let drain = server.as_ref().map(|server| server.drain(DRAIN_TIMEOUT));
-    let is_handed_over = node.node.hand_over();
+    let is_transferred = node.node.transfer_leadership();
     drop(drain);
     waiting::deliver_here(env);
-    is_handed_over
+    is_transferred
 }

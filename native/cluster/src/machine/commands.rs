@@ -220,7 +220,7 @@ impl<E: Environment> Machine<E> {
             Some(name) if name == self.settings.name => return Ok(()),
             Some(name) => self.known.get(name).map(|known| known.hello.node),
             None if members.voters.len() == 1 => return invalid("there is no other voter"),
-            None => self.leading().and_then(|open| open.set.heir()),
+            None => self.leading().and_then(|open| open.set.transferee()),
         };
         match to {
             Some(to) if !members.voters.contains(&to) => {

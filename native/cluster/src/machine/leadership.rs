@@ -8,10 +8,10 @@ use super::{Environment, Machine, Store};
 use crate::status::NodeRole;
 
 /// Timeout of the transfer before shutdown. It allows for all disks being slow for a while.
-const HAND_OVER_MS: u64 = 8000;
+const TRANSFER_TIMEOUT_MS: u64 = 8000;
 
 /// A leadership transfer before shutdown.
-pub(super) struct HandOver {
+pub(super) struct LeadershipTransfer {
     /// Receives whether the transfer succeeded.
     pub answer: SyncSender<bool>,
     until: u64,
@@ -32,35 +32,38 @@ impl<E: Environment> Machine<E> {
         };
     }
 
-    pub(super) fn hand_over(&mut self, answer: SyncSender<bool>) {
+    pub(super) fn transfer_leadership(&mut self, answer: SyncSender<bool>) {
         let now = self.env.now_ms();
         match &mut self.open {
             Some(open) if open.role == NodeRole::Leader => {
                 self.published.serve_until(0);
-                open.handing_over = Some(HandOver { answer, until: now + HAND_OVER_MS });
-                self.continue_hand_over(now);
+                open.leader_transfer =
+                    Some(LeadershipTransfer { answer, until: now + TRANSFER_TIMEOUT_MS });
+                self.continue_transfer(now);
             }
             _ => drop(answer.send(false)),
         }
     }
 
     /// Starts a leadership transfer unless one is in progress. An earlier transferee may have died.
-    pub(super) fn continue_hand_over(&mut self, now: u64) {
+    pub(super) fn continue_transfer(&mut self, now: u64) {
         let (id, members) = (self.id(), &self.member.member().members);
         let is_alone = members.voters.iter().chain(&members.leaving).all(|voter| *voter == id);
         let Some(open) = &mut self.open else { return };
-        let Some(HandOver { until, .. }) = open.handing_over else { return };
-        if open.set.is_handing_over() {
+        let Some(LeadershipTransfer { until, .. }) = open.leader_transfer else { return };
+        if open.set.is_transferring() {
             return;
         }
         if now >= until || is_alone {
-            if let Some(HandOver { answer, .. }) = open.handing_over.take() {
+            if let Some(LeadershipTransfer { answer, .. }) = open.leader_transfer.take() {
                 let _ = answer.send(false);
             }
             return self.publish_role();
         }
         // There may be no candidate for a moment, until one has answered a heartbeat.
-        self.step(|set| set.heir().and_then(|heir| set.hand_over(heir).ok()));
+        self.step(|set| {
+            set.transferee().and_then(|transferee| set.transfer_leadership(transferee).ok())
+        });
     }
 
     /// Publishes that this node neither leads nor knows a leader.
@@ -74,7 +77,7 @@ impl<E: Environment> Machine<E> {
     pub(super) fn publish_role(&mut self) {
         let (id, is_removed) = (self.id(), self.is_removed());
         let Some(open) = &mut self.open else { return };
-        let is_ready = open.handing_over.is_none() && open.prepared == open.set.term();
+        let is_ready = open.leader_transfer.is_none() && open.prepared == open.set.term();
         let until = open.set.serves_until().filter(|_| is_ready);
         self.published.serve_until(until.unwrap_or(0));
         let leader = open.set.leader().filter(|_| !is_removed);

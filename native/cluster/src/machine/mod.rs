@@ -85,7 +85,7 @@ struct Open<S> {
     role: NodeRole,
     /// The leader, the role and whether the node served, as last published.
     published: Option<(Option<u64>, NodeRole, bool)>,
-    handing_over: Option<leadership::HandOver>,
+    leader_transfer: Option<leadership::LeadershipTransfer>,
     /// The store is being closed.
     closing: bool,
     /// ReadIndex rounds in progress, at most two, each with the last reply that it covers.
@@ -127,7 +127,7 @@ impl<E: Environment> Machine<E> {
         self.record_witnessed(now);
         self.watch_member_file(now);
         self.try_to_resume(now);
-        self.continue_hand_over(now);
+        self.continue_transfer(now);
         self.continue_change(now);
         self.send_snapshots_to_new_members(now);
         self.continue_repair(now);
@@ -182,7 +182,7 @@ impl<E: Environment> Machine<E> {
                 self.close();
                 let _ = answer.send(());
             }
-            Event::HandOver(answer) => self.hand_over(answer),
+            Event::LeadershipTransfer(answer) => self.transfer_leadership(answer),
             Event::Command(command, answer) => {
                 let outcome = self.run(command);
                 // The caller reads the status next.

@@ -107,10 +107,12 @@ impl<E: Environment> Machine<E> {
     pub(super) fn continue_repair(&mut self, now: u64) {
         // Corruption can keep a new leader from committing the frame that lets it serve.
         let is_corrupt = self.repair.corruption.is_some();
-        let is_free = self.leading().is_some_and(|Open { set, handing_over, closing, .. }| {
-            let is_settled = set.serves_until().is_some() || is_corrupt && !set.is_handing_over();
-            is_settled && handing_over.is_none() && !closing
-        });
+        let is_free =
+            self.leading().is_some_and(|Open { set, leader_transfer, closing, .. }| {
+                let is_settled =
+                    set.serves_until().is_some() || is_corrupt && !set.is_transferring();
+                is_settled && leader_transfer.is_none() && !closing
+            });
         if !is_free || !is_corrupt {
             self.repair.ends.clear();
         }

@@ -6,7 +6,7 @@ use ferric_consensus::{Actions, Frame, FrameId, Log, ReplicaSet, Role};
 use ferric_engine::replica::{FrameAt, LogEnd};
 
 use super::barriers::Barriers;
-use super::leadership::HandOver;
+use super::leadership::LeadershipTransfer;
 use super::{ELECTION_TICKS, Environment, HEARTBEAT_TICKS, Machine, Open, Store};
 use crate::event::Received;
 use crate::status::NodeRole;
@@ -48,7 +48,7 @@ impl<E: Environment> Machine<E> {
             prepared: 0,
             role: NodeRole::Leaderless,
             published: None,
-            handing_over: None,
+            leader_transfer: None,
             closing: false,
             rounds: VecDeque::new(),
             barriers: Barriers::default(),
@@ -151,7 +151,7 @@ impl<E: Environment> Machine<E> {
     /// A follower whose log has failed may get no further frames to reject: its leader may be
     /// waiting for those that it already has. A leader keeps a failed log only to serve reads.
     pub(super) fn reopen_failed_store(&mut self) {
-        let is_idle = |set: &ReplicaSet| set.serves_until().is_none() && !set.is_handing_over();
+        let is_idle = |set: &ReplicaSet| set.serves_until().is_none() && !set.is_transferring();
         let idle = self.open.as_ref().filter(|it| it.role != NodeRole::Leader || is_idle(&it.set));
         if let Some(reason) = idle.and_then(|open| open.store.failure()) {
             self.lost(reason);
@@ -257,7 +257,7 @@ impl<E: Environment> Machine<E> {
         opening.last_frame = last_frame.or(opening.last_frame);
         drop(opening);
         let is_ending =
-            self.open.as_ref().is_some_and(|open| open.closing || open.handing_over.is_some());
+            self.open.as_ref().is_some_and(|open| open.closing || open.leader_transfer.is_some());
         // A leader that has transferred leadership is closed before its host detaches the store.
         if let Some((open, last)) = self.open.as_mut().zip(last_frame).filter(|_| is_ending)
             && let Some(frame) = open.set.frame(last.min(open.written.number))
@@ -283,7 +283,7 @@ impl<E: Environment> Machine<E> {
         self.withdraw();
         *self.published.leader.write() = None;
         if let Some(open) = self.open.take() {
-            if let Some(HandOver { answer, .. }) = &open.handing_over {
+            if let Some(LeadershipTransfer { answer, .. }) = &open.leader_transfer {
                 let _ = answer.send(true);
             }
             self.env.changed(NodeRole::Leaderless);

@@ -237,7 +237,7 @@ fn a_leader_that_is_to_stop_has_another_one_lead() {
     // On a busy machine, leadership may have moved by itself meanwhile.
     let leader = wait_for("a leader hands over", || {
         let leader = members.iter().position(leads)?;
-        members[leader].as_ref()?.node.hand_over().then_some(leader)
+        members[leader].as_ref()?.node.transfer_leadership().then_some(leader)
     });
     members[dead] = Some(Member::start(dead, &ports, &disk));
     let next = wait_for("another one leads", || members.iter().position(leads));

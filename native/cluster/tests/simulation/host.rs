@@ -142,7 +142,7 @@ impl World {
         let (answer, answered) = sync_channel(1);
         process.host.stopping = Some(answered);
         self.plan_host(at);
-        self.tell(at, Event::HandOver(answer))
+        self.tell(at, Event::LeadershipTransfer(answer))
     }
 
     pub fn reopen(&mut self, at: usize) {

@@ -111,20 +111,20 @@ impl ReplicaSet {
             count(self.health.impaired_ticks, self.disk() != Disk::Healthy);
     }
 
-    /// Transfers leadership like [`ReplicaSet::hand_over`], but steps down if that fails, because
+    /// Transfers leadership like [`ReplicaSet::transfer_leadership`], but steps down if that fails, because
     /// a transfer costs the leader its lease for the rest of the term.
     ///
     /// # Errors
     /// This node does not lead, or `to` cannot.
     pub fn resign(&mut self, to: u64) -> Result<Actions, Refused> {
-        let actions = self.hand_over(to)?;
+        let actions = self.transfer_leadership(to)?;
         self.health.resigned = Some(self.term());
         Ok(actions)
     }
 
     /// Transfers leadership if this member cannot write and the others can continue without it.
     pub(super) fn resign_if_impaired(&mut self) {
-        if !self.leads() || self.opening.is_some() || self.is_handing_over() {
+        if !self.leads() || self.opening.is_some() || self.is_transferring() {
             return;
         }
         let term = self.term();
@@ -136,11 +136,11 @@ impl ReplicaSet {
         let has_lasted = self.health.impaired_ticks > self.settings.election_ticks;
         if (has_lasted || self.disk() == Disk::Failed)
             && self.others_are_a_healthy_majority()
-            && let Some(heir) = self.heir()
+            && let Some(transferee) = self.transferee()
         {
             self.health.resigned = Some(term);
             self.lease.end();
-            self.raft.transfer_leader(heir);
+            self.raft.transfer_leader(transferee);
         }
     }
 

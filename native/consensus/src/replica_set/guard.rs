@@ -64,11 +64,11 @@ impl ReplicaSet {
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
                 // This node may have responded to a leader just before it restarted, and that
                 // leader's lease must hold.
-                let handed_over = message.context == CAMPAIGN_TRANSFER;
+                let is_transfer = message.context == CAMPAIGN_TRANSFER;
                 let is_free =
                     self.promised_ticks == 0 && self.silence >= self.settings.election_ticks;
                 let silence = self.leads() || is_free || self.has_lost_leader();
-                self.lacking.is_some() || !handed_over && !silence
+                self.lacking.is_some() || !is_transfer && !silence
             }
             _ => false,
         }

@@ -57,9 +57,10 @@ impl ReplicaSet {
     pub(super) fn leave(&mut self) {
         let raft = &mut self.raft.raft;
         let voters = raft.prs().iter().filter(|(id, _)| raft.prs().conf().voters().contains(**id));
-        let heir = voters.max_by_key(|(id, progress)| (progress.matched, **id)).map(|(id, _)| *id);
-        if let Some(heir) = heir {
-            raft.send_timeout_now(heir);
+        let transferee =
+            voters.max_by_key(|(id, progress)| (progress.matched, **id)).map(|(id, _)| *id);
+        if let Some(transferee) = transferee {
+            raft.send_timeout_now(transferee);
         }
         raft.become_follower(raft.term, raft::INVALID_ID);
     }

@@ -77,7 +77,7 @@ impl ReplicaSet {
     /// The best transferee: among the electable members that have responded recently, the one with
     /// the most frames, preferably with a healthy disk and an intact store.
     #[must_use]
-    pub fn heir(&self) -> Option<u64> {
+    pub fn transferee(&self) -> Option<u64> {
         let progress = self.raft.raft.prs();
         let voters = progress.conf().voters();
         let others = progress.iter().filter(|(id, member)| {

@@ -197,13 +197,13 @@ fn a_majority_and_the_own_disk_agree() {
 fn a_frame_written_during_a_hand_over_counts_when_that_fails() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
-    let heir = leader % 3 + 1;
-    group.away.push(heir);
-    let actions = group.set(leader).hand_over(heir).unwrap();
+    let transferee = leader % 3 + 1;
+    group.away.push(transferee);
+    let actions = group.set(leader).transfer_leadership(transferee).unwrap();
     group.act(leader, actions, &[]);
     let frame = group.write(leader);
     assert!(group.committed(leader) < frame.id.number, "it waits");
-    let others: Vec<u64> = (1..=3).filter(|id| *id != heir).collect();
+    let others: Vec<u64> = (1..=3).filter(|id| *id != transferee).collect();
     group.tick(&others, ELECTION + 1);
     assert_eq!(group.committed(leader), frame.id.number);
     assert!(!group.set(leader).has_lease(0), "the heir may still be elected by what is under way");
@@ -213,13 +213,13 @@ fn a_frame_written_during_a_hand_over_counts_when_that_fails() {
 fn the_lead_is_handed_over_without_silence() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
-    let heir = leader % 3 + 1;
-    assert_eq!(group.set(heir).hand_over(leader).unwrap_err(), Refused::NotLeading);
-    assert_eq!(group.set(leader).hand_over(9).unwrap_err(), Refused::NoVoter(9));
-    let actions = group.set(leader).hand_over(heir).unwrap();
+    let transferee = leader % 3 + 1;
+    assert_eq!(group.set(transferee).transfer_leadership(leader).unwrap_err(), Refused::NotLeading);
+    assert_eq!(group.set(leader).transfer_leadership(9).unwrap_err(), Refused::NoVoter(9));
+    let actions = group.set(leader).transfer_leadership(transferee).unwrap();
     group.act(leader, actions, &[]);
     group.deliver();
-    assert_eq!(group.leader(), Some(heir));
+    assert_eq!(group.leader(), Some(transferee));
 }
 
 #[test]
@@ -238,9 +238,9 @@ fn nobody_who_misses_frames_is_asked_to_lead() {
         let end = group.set(leader).last().number;
         let message = Message { raft, end, lossy: true, ..Message::default() };
         let _ = group.set(leader).receive(message, 1).unwrap();
-        assert_ne!(group.set(leader).heir(), Some(lossy));
+        assert_ne!(group.set(leader).transferee(), Some(lossy));
     }
-    assert_eq!(group.set(leader).heir(), None);
+    assert_eq!(group.set(leader).transferee(), None);
 }
 
 #[test]
@@ -456,10 +456,10 @@ fn a_leader_that_was_removed_has_another_one_lead() {
     group.deliver();
     group.seal(leader, term, Some(&Change::Finish)).unwrap();
     group.deliver();
-    let heir = group.leader().unwrap();
-    assert_ne!(heir, leader, "without waiting for an election");
-    let frame = group.write(heir);
-    assert_eq!(group.committed(heir), frame.id.number);
+    let transferee = group.leader().unwrap();
+    assert_ne!(transferee, leader, "without waiting for an election");
+    let frame = group.write(transferee);
+    assert_eq!(group.committed(transferee), frame.id.number);
 }
 
 #[test]

@@ -286,10 +286,10 @@ fn a_follower_has_the_large_values_of_its_leader() {
         pair.settle(end, 4);
         pair.agree_with(&expected, seed);
         // The follower takes over where the leader left off.
-        let heir = pair.follower.crash(seed, None);
-        heir.engine.lead(2).expect("it has all frames");
+        let successor = pair.follower.crash(seed, None);
+        successor.engine.lead(2).expect("it has all frames");
         let step = chains::random_step(&mut rng, &expected, 1000);
-        pair.follower = std::mem::replace(&mut pair.leader, heir);
+        pair.follower = std::mem::replace(&mut pair.leader, successor);
         let last = pair.follower.last();
         pair.follower = pair.follower.crash(seed, Some(last));
         let engine = Arc::clone(&pair.leader.engine);

@@ -185,11 +185,11 @@ fn a_leader_steps_down_if_the_transfer_fails() {
     let (mut group, leader, followers) = running();
     group.set(leader).report_disk(Disk::Failed, false);
     // The transferee never receives the request.
-    while !group.set(leader).is_handing_over() {
+    while !group.set(leader).is_transferring() {
         group.tick(&followers, 1);
         let now = group.now;
         let actions = group.set(leader).tick(now);
-        if !group.set(leader).is_handing_over() {
+        if !group.set(leader).is_transferring() {
             group.act(leader, actions, &[]);
         }
     }
@@ -226,7 +226,7 @@ fn a_corrupt_member_votes_but_leads_only_if_no_other_can() {
         let set = group.set(leader);
         assert!(set.is_peer_corrupt(corrupt) && !set.is_peer_impaired(corrupt));
         assert_eq!(set.is_peer_corrupt(other), all_corrupt);
-        assert!(all_corrupt || set.heir() == Some(other));
+        assert!(all_corrupt || set.transferee() == Some(other));
         group.away = vec![leader];
         let next = group.elect();
         assert!(next != leader && (all_corrupt || next == other));

@@ -203,7 +203,7 @@ impl Nodes {
     }
 
     /// Transfers leadership to a node.
-    pub(super) fn have_lead(&mut self, node: usize) -> Result<(), Failure> {
+    pub(super) fn transfer_leadership(&mut self, node: usize) -> Result<(), Failure> {
         self.each[node].command(&["transfer-leader", &self.each[node].name])?;
         self.wait_until_serving().map(drop)
     }

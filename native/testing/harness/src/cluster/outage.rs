@@ -102,7 +102,7 @@ fn strike(
     })?;
     if kind == Kind::FullDisk {
         // Only the last node's disk can be filled.
-        nodes.have_lead(NODES - 1 - usize::from(at_follower))?;
+        nodes.transfer_leadership(NODES - 1 - usize::from(at_follower))?;
     }
     thread::sleep(CALM);
     let leader = nodes.await_leader()?;

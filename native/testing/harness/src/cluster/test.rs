@@ -161,7 +161,7 @@ pub(super) fn check_locks(clients: &mut [Client]) -> Result<usize, Failure> {
 pub(super) fn each_leads(nodes: &mut Nodes, clients: &mut [Client]) -> Result<(), Failure> {
     let mut first = None;
     for node in 0..nodes.each.len() {
-        nodes.have_lead(node)?;
+        nodes.transfer_leadership(node)?;
         let keys = check_keys(clients)?;
         nodes.wait_until_equal()?;
         let digest = nodes.each[node].digest()?;
