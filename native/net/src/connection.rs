@@ -6,10 +6,10 @@ use std::time::Instant;
 
 use ferric_resp::pool;
 use ferric_server::clients::Client;
-use ferric_server::{Lent, MailNews, Next, Server, Session};
+use ferric_server::{Lent, MailEvent, Next, Server, Session};
 
 use crate::byte_queue::ByteQueue;
-use crate::inbox::{Address, News, Place};
+use crate::inbox::{Address, LoopEvent, Place};
 use crate::stream::Stream;
 
 /// The execution state of a client. Its output is sent in any state.
@@ -108,10 +108,10 @@ impl Connection {
     pub(crate) fn attach(&mut self, mut session: Session) {
         let recipient = Arc::clone(&self.address);
         session.set_own_thread(true);
-        session.on_mail(Box::new(move |news| {
-            recipient.push(match news {
-                MailNews::Arrived => News::Mail,
-                MailNews::Overflow | MailNews::Dismissed => News::Dismissed,
+        session.on_mail(Box::new(move |event| {
+            recipient.push(match event {
+                MailEvent::Arrived => LoopEvent::Mail,
+                MailEvent::Overflow | MailEvent::Dismissed => LoopEvent::Dismissed,
             });
         }));
         self.client = Arc::clone(session.client());

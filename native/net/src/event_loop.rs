@@ -21,7 +21,7 @@ use slab::Slab;
 
 use crate::balance::{FREE, Move, moving};
 use crate::connection::{Connection, State};
-use crate::inbox::{Inbox, News, Place, Returned, loads};
+use crate::inbox::{Inbox, LoopEvent, Place, Returned, loads};
 use crate::listener::Listener;
 use crate::load::{Load, LoadMeter};
 use crate::network::{Host, Options};
@@ -89,7 +89,7 @@ impl EventLoop {
         let inbox = Inbox::new(poll.registry(), INBOX)?;
         let watcher = Arc::downgrade(&inbox);
         server.on_replaced(Box::new(move || {
-            watcher.upgrade().map(|it| it.push(News::Synced)).is_some()
+            watcher.upgrade().map(|it| it.push(LoopEvent::Synced)).is_some()
         }));
         Ok(EventLoop {
             current: server.current(),
@@ -179,7 +179,7 @@ impl EventLoop {
             self.sync_meanwhile(left);
         }
         self.events = Some(events);
-        self.inbox.take().into_iter().for_each(|news| self.hear(news, inboxes));
+        self.inbox.take().into_iter().for_each(|event| self.handle_event(event, inboxes));
         self.has_synced = false;
         self.look_at_timers();
         self.accept_again(inboxes);
@@ -221,7 +221,7 @@ impl EventLoop {
         let idle = self.connections.iter().filter(|(_, connection)| connection.is_idle());
         let idle: Vec<Place> = idle.map(|(_, connection)| connection.place).take(count).collect();
         for place in idle {
-            inboxes[other].push(News::Connected(Box::new(self.remove(place))));
+            inboxes[other].push(LoopEvent::Connected(Box::new(self.remove(place))));
         }
     }
 
@@ -246,12 +246,12 @@ impl EventLoop {
         find(&mut self.connections, place)
     }
 
-    fn hear(&mut self, news: News, inboxes: &[Arc<Inbox>]) {
-        match news {
-            News::Listen(listener) => self.listen(listener),
-            News::Secured(client) => self.admit(client.0, client.1, inboxes),
-            News::Connected(connection) => self.connect(*connection),
-            News::Mail(place) => {
+    fn handle_event(&mut self, event: LoopEvent, inboxes: &[Arc<Inbox>]) {
+        match event {
+            LoopEvent::Listen(listener) => self.listen(listener),
+            LoopEvent::Secured(client) => self.admit(client.0, client.1, inboxes),
+            LoopEvent::Connected(connection) => self.connect(*connection),
+            LoopEvent::Mail(place) => {
                 if let Some(connection) = self.get(place) {
                     connection.mail = true;
                     if matches!(connection.state, State::Open | State::Blocked(_)) {
@@ -260,9 +260,9 @@ impl EventLoop {
                     }
                 }
             }
-            News::Woken(place) => self.wake(place),
-            News::Dismissed(place) => self.close(place),
-            News::Returned(place, returned) => {
+            LoopEvent::Woken(place) => self.wake(place),
+            LoopEvent::Dismissed(place) => self.close(place),
+            LoopEvent::Returned(place, returned) => {
                 let Returned { server, session, mut replies, progress } = *returned;
                 // The store may have been reopened since the round began.
                 self.follow_store();
@@ -282,8 +282,8 @@ impl EventLoop {
                 }
                 pool::recycle(replies);
             }
-            News::Synced => self.awaited = 0,
-            News::Stop(end) => self.stop(end),
+            LoopEvent::Synced => self.awaited = 0,
+            LoopEvent::Stop(end) => self.stop(end),
         }
     }
 

@@ -24,7 +24,7 @@ pub(crate) struct Place {
 }
 
 /// An event for an event loop.
-pub(crate) enum News {
+pub(crate) enum LoopEvent {
     /// A new listening socket.
     Listen(Listener),
     /// A new client whose TLS handshake is complete.
@@ -58,7 +58,7 @@ pub(crate) struct Returned {
 
 /// The event queue of one event loop.
 pub(crate) struct Inbox {
-    news: Mutex<Vec<News>>,
+    events: Mutex<Vec<LoopEvent>>,
     /// The thread waits for sockets, or is about to, and has to be woken.
     asleep: AtomicBool,
     waker: Waker,
@@ -69,7 +69,7 @@ pub(crate) struct Inbox {
 impl Inbox {
     pub(crate) fn new(registry: &Registry, token: Token) -> io::Result<Arc<Inbox>> {
         Ok(Arc::new(Inbox {
-            news: Mutex::default(),
+            events: Mutex::default(),
             asleep: AtomicBool::new(false),
             waker: Waker::new(registry, token)?,
             load: Mutex::new(Some((Load::default(), Instant::now()))),
@@ -77,8 +77,8 @@ impl Inbox {
     }
 
     /// Adds an event. It does not block, so it may be called while locks are held.
-    pub(crate) fn push(&self, news: News) {
-        self.news.lock().push(news);
+    pub(crate) fn push(&self, events: LoopEvent) {
+        self.events.lock().push(events);
         // The thread sets `asleep` before it checks the queue a last time, so at least one side
         // sees the other.
         if self.asleep.load(Ordering::SeqCst) && self.asleep.swap(false, Ordering::SeqCst) {
@@ -88,14 +88,14 @@ impl Inbox {
     }
 
     /// Takes all queued events.
-    pub(crate) fn take(&self) -> Vec<News> {
-        std::mem::take(&mut *self.news.lock())
+    pub(crate) fn take(&self) -> Vec<LoopEvent> {
+        std::mem::take(&mut *self.events.lock())
     }
 
     /// Marks the thread as about to sleep. Returns false if it must not, because events are queued.
     pub(crate) fn fall_asleep(&self) -> bool {
         self.asleep.store(true, Ordering::SeqCst);
-        self.news.lock().is_empty()
+        self.events.lock().is_empty()
     }
 
     /// Marks the thread as awake.
@@ -134,9 +134,9 @@ impl Address {
     }
 
     /// Sends an event for the client.
-    pub(crate) fn push(&self, news: impl FnOnce(Place) -> News) {
+    pub(crate) fn push(&self, events: impl FnOnce(Place) -> LoopEvent) {
         if let Some((inbox, place)) = &*self.0.lock() {
-            inbox.push(news(*place));
+            inbox.push(events(*place));
         }
     }
 }

@@ -10,7 +10,7 @@ use ferric_server::Server;
 use parking_lot::Mutex;
 
 use crate::event_loop::EventLoop;
-use crate::inbox::{Inbox, News};
+use crate::inbox::{Inbox, LoopEvent};
 use crate::listener::Listener;
 use crate::standby::Standby;
 use crate::tls::TlsOptions;
@@ -99,7 +99,7 @@ impl Network {
     /// # Errors
     /// The descriptor is not a listening socket.
     pub fn listen(&self, socket: OwnedFd) -> io::Result<()> {
-        self.inboxes[0].push(News::Listen(Listener::new(socket)?));
+        self.inboxes[0].push(LoopEvent::Listen(Listener::new(socket)?));
         Ok(())
     }
 
@@ -137,7 +137,7 @@ impl Network {
     fn end_after(&self, patience: Duration) {
         *self.handshakes.lock() = None;
         let end = Instant::now() + patience;
-        self.inboxes.iter().for_each(|inbox| inbox.push(News::Stop(end)));
+        self.inboxes.iter().for_each(|inbox| inbox.push(LoopEvent::Stop(end)));
     }
 }
 

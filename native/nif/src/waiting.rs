@@ -11,7 +11,7 @@ use std::cell::RefCell;
 
 use ferric_engine::{Engine, Failure, Lsn, Missing};
 use ferric_server::listeners::{Ask, Request};
-use ferric_server::{MailNews, MailNotice, Session};
+use ferric_server::{MailCallback, MailEvent, Session};
 use rustler::env::SavedTerm;
 use rustler::thread::is_scheduler_thread;
 use rustler::types::LocalPid;
@@ -21,14 +21,14 @@ use crate::atoms;
 
 thread_local! {
     /// The notifications that this thread sends when its current batch is complete.
-    static NEWS: RefCell<News> = RefCell::default();
+    static PENDING: RefCell<Notifications> = RefCell::default();
     /// One environment for all messages of a thread: creating one costs more than sending.
     static MESSAGES: RefCell<OwnedEnv> = RefCell::new(OwnedEnv::new());
 }
 
 /// The pending notifications of one group commit, or of one batch of fetched records.
 #[derive(Default)]
-struct News {
+struct Notifications {
     durable: Lsn,
     waited: Vec<LocalPid>,
     room: Vec<LocalPid>,
@@ -39,7 +39,7 @@ struct News {
     single: Vec<(LocalPid, Message)>,
 }
 
-impl News {
+impl Notifications {
     fn is_empty(&self) -> bool {
         let groups = [&self.waited, &self.room, &self.resident, &self.done];
         self.single.is_empty()
@@ -99,8 +99,8 @@ impl Encoder for Outcome {
 
 /// Builds the message that asks a messenger to notify these callers.
 fn tell<'a>(env: Env<'a>, callers: &[(Caller, Outcome)]) -> Term<'a> {
-    let news: Vec<_> = callers.iter().map(|(it, what)| (it.reference(env), what)).collect();
-    (atoms::ferric_tell(), news).encode(env)
+    let pending: Vec<_> = callers.iter().map(|(it, what)| (it.reference(env), what)).collect();
+    (atoms::ferric_tell(), pending).encode(env)
 }
 
 /// A message to one process.
@@ -143,29 +143,29 @@ impl Encoder for Message {
 /// Waiters run on a scheduler when the store is closing or closed. The notifications are then left
 /// for [`deliver_here`].
 pub(crate) fn deliver(messenger: LocalPid) {
-    if NEWS.with(|news| news.borrow().is_empty()) || is_scheduler_thread() {
+    if PENDING.with(|pending| pending.borrow().is_empty()) || is_scheduler_thread() {
         return;
     }
-    let news = NEWS.take();
+    let pending = PENDING.take();
     let groups = [
-        (atoms::ferric_room(), news.room),
-        (atoms::ferric_resident(), news.resident),
-        (atoms::ferric_done(), news.done),
+        (atoms::ferric_room(), pending.room),
+        (atoms::ferric_resident(), pending.resident),
+        (atoms::ferric_done(), pending.done),
     ];
     MESSAGES.with(|messages| {
         let mut messages = messages.borrow_mut();
         // Messengers live as long as their store: an error means that the store is going down.
-        if !news.waited.is_empty() {
-            let message = (atoms::ferric_durable(), news.durable, news.waited);
+        if !pending.waited.is_empty() {
+            let message = (atoms::ferric_durable(), pending.durable, pending.waited);
             let _ = messages.send_and_clear(&messenger, |_| message);
         }
         for (name, pids) in groups.into_iter().filter(|(_, pids)| !pids.is_empty()) {
             let _ = messages.send_and_clear(&messenger, |_| (name, pids));
         }
-        if !news.callers.is_empty() {
-            let _ = messages.send_and_clear(&messenger, |env| tell(env, &news.callers));
+        if !pending.callers.is_empty() {
+            let _ = messages.send_and_clear(&messenger, |env| tell(env, &pending.callers));
         }
-        for (pid, message) in news.single {
+        for (pid, message) in pending.single {
             let _ = messages.send_and_clear(&pid, |_| message);
         }
     });
@@ -173,39 +173,39 @@ pub(crate) fn deliver(messenger: LocalPid) {
 
 /// Sends this scheduler's pending notifications, to each process individually.
 pub(crate) fn deliver_here(env: Env<'_>) {
-    if NEWS.with(|news| news.borrow().is_empty()) {
+    if PENDING.with(|pending| pending.borrow().is_empty()) {
         return;
     }
-    let news = NEWS.take();
+    let pending = PENDING.take();
     // An error means that the process has exited.
-    for pid in news.waited {
-        let _ = env.send(&pid, (atoms::ferric_durable(), news.durable));
+    for pid in pending.waited {
+        let _ = env.send(&pid, (atoms::ferric_durable(), pending.durable));
     }
     let groups = [
-        (atoms::ferric_room(), news.room),
-        (atoms::ferric_resident(), news.resident),
-        (atoms::ferric_done(), news.done),
+        (atoms::ferric_room(), pending.room),
+        (atoms::ferric_resident(), pending.resident),
+        (atoms::ferric_done(), pending.done),
     ];
     for (name, pids) in groups {
         for pid in pids {
             let _ = env.send(&pid, name);
         }
     }
-    for caller in news.callers {
+    for caller in pending.callers {
         let messenger = caller.0.messenger;
         let _ = env.send(&messenger, tell(env, &[caller]));
     }
-    for (pid, message) in news.single {
+    for (pid, message) in pending.single {
         let _ = env.send(&pid, message);
     }
 }
 
-fn note(change: impl FnOnce(&mut News)) {
-    NEWS.with(|news| change(&mut news.borrow_mut()));
+fn note(change: impl FnOnce(&mut Notifications)) {
+    PENDING.with(|pending| change(&mut pending.borrow_mut()));
 }
 
 fn note_single(pid: LocalPid, message: Message) {
-    note(|news| news.single.push((pid, message)));
+    note(|pending| pending.single.push((pid, message)));
 }
 
 /// Queues a client's shutdown request for the listener.
@@ -226,9 +226,9 @@ pub(crate) fn for_durability(env: Env<'_>, engine: &Engine, lsn: Lsn) -> Lsn {
     }
     let pid = env.pid();
     let tell = move |outcome: Result<Lsn, Failure>| match outcome {
-        Ok(durable) => note(|news| {
-            news.durable = durable;
-            news.waited.push(pid);
+        Ok(durable) => note(|pending| {
+            pending.durable = durable;
+            pending.waited.push(pid);
         }),
         Err(failure) => note_single(pid, Message::Failed(failure.0)),
     };
@@ -246,7 +246,7 @@ pub(crate) fn for_durability(env: Env<'_>, engine: &Engine, lsn: Lsn) -> Lsn {
 /// Notifies the calling process when a refused write may be retried.
 pub(crate) fn for_room(env: Env<'_>, engine: &Engine) {
     let pid = env.pid();
-    let tell = move |_| note(|news| news.room.push(pid));
+    let tell = move |_| note(|pending| pending.room.push(pid));
     if engine.wait_room(Box::new(tell)).is_some() {
         let _ = env.send(&pid, atoms::ferric_room());
     }
@@ -255,7 +255,7 @@ pub(crate) fn for_room(env: Env<'_>, engine: &Engine) {
 /// Fetches records into memory, and notifies the calling process after the attempt.
 pub(crate) fn for_records(env: Env<'_>, engine: &Engine, missing: Missing) {
     let pid = env.pid();
-    engine.fetch(missing, Box::new(move || note(|news| news.resident.push(pid))));
+    engine.fetch(missing, Box::new(move || note(|pending| pending.resident.push(pid))));
     // A closed store has already called the waiter.
     deliver_here(env);
 }
@@ -264,7 +264,7 @@ pub(crate) fn for_records(env: Env<'_>, engine: &Engine, missing: Missing) {
 pub(crate) fn for_job(env: Env<'_>, session: &Session, messenger: LocalPid) {
     let pid = env.pid();
     let tell = move || {
-        note(|news| news.done.push(pid));
+        note(|pending| pending.done.push(pid));
         // Jobs finish one at a time, so this batch is complete.
         deliver(messenger);
     };
@@ -276,11 +276,11 @@ pub(crate) fn for_job(env: Env<'_>, session: &Session, messenger: LocalPid) {
 /// Notifies the calling process of messages published to its client, and has it disconnected if it
 /// does not consume them. The publisher usually runs on a scheduler, and delivers the notification
 /// at the end of its call.
-pub(crate) fn for_mail(env: Env<'_>, messenger: LocalPid) -> MailNotice {
+pub(crate) fn for_mail(env: Env<'_>, messenger: LocalPid) -> MailCallback {
     let pid = env.pid();
     Box::new(move |event| match event {
-        MailNews::Arrived => note_single(pid, Message::Mail),
-        MailNews::Overflow | MailNews::Dismissed => {
+        MailEvent::Arrived => note_single(pid, Message::Mail),
+        MailEvent::Overflow | MailEvent::Dismissed => {
             note_single(messenger, Message::Dismissed(pid));
         }
     })
@@ -306,7 +306,7 @@ pub(crate) fn for_key(env: Env<'_>, session: &Session) {
 fn waiter_for(caller: Caller) -> Box<dyn FnOnce(Result<Lsn, Failure>) + Send> {
     Box::new(move |outcome| {
         let outcome = outcome.map_or_else(|failure| Outcome::Failed(failure.0), |_| Outcome::Done);
-        note(|news| news.callers.push((caller, outcome)));
+        note(|pending| pending.callers.push((caller, outcome)));
     })
 }
 
@@ -342,7 +342,7 @@ pub(crate) fn call_again<'a>(
     caller: Caller,
 ) -> Term<'a> {
     let messenger = caller.messenger;
-    let tell = move || note(|news| news.callers.push((caller, Outcome::Done)));
+    let tell = move || note(|pending| pending.callers.push((caller, Outcome::Done)));
     let at_once = match awaited {
         Awaited::Room => engine.wait_room(Box::new(move |_| tell())).is_some(),
         Awaited::Records(missing) => {

@@ -27,7 +27,7 @@ pub use features::archive;
 pub use node::server::Server;
 pub use node::session::Session;
 pub use node::{catalog, context, discovery, gate, opening, server, session};
-pub use state::pubsub::{MailNews, MailNotice};
+pub use state::pubsub::{MailCallback, MailEvent};
 pub use state::{acl, audit, clients, pubsub, sidecars, statistics, tracking};
 
 /// The running configuration, and the checks of a start.

@@ -344,9 +344,9 @@ fn an_observer_hears_of_changes_when_they_happen() {
     assert_eq!(access.take_changed(), noted);
     access.swap(0, 1).expect("room");
     access.flush(&[1]).expect("room");
-    let heard = std::mem::take(&mut *listener.0.lock());
+    let events = std::mem::take(&mut *listener.0.lock());
     let (swapped, emptied) = ("[Some(1), Some(0)]", "[Some(0), None]");
-    assert_eq!(heard[..3], ["0 b", "0 a", "0 a"], "in the order in which they were written");
-    assert_eq!(heard[3], format!("{swapped} [true, false, false]"));
-    assert_eq!(heard[4], format!("{emptied} [false, true, false]"));
+    assert_eq!(events[..3], ["0 b", "0 a", "0 a"], "in the order in which they were written");
+    assert_eq!(events[3], format!("{swapped} [true, false, false]"));
+    assert_eq!(events[4], format!("{emptied} [false, true, false]"));
 }

@@ -11,7 +11,7 @@ use mio::{Interest, Token};
 use super::{EventLoop, LISTENERS, MOST_LISTENERS};
 use crate::balance::receiving;
 use crate::connection::{Connection, State};
-use crate::inbox::{Inbox, News, Place, loads};
+use crate::inbox::{Inbox, LoopEvent, Place, loads};
 use crate::listener::{ACCEPT_RETRY, Listener};
 use crate::relay::{Forwarded, Relay};
 use crate::stream::Stream;
@@ -53,7 +53,7 @@ impl EventLoop {
                 Ok(session) => {
                     let connection = Box::new(Connection::new(stream, session));
                     if let Some(number) = receiving(&loads(inboxes, Instant::now())) {
-                        inboxes[number].push(News::Connected(connection));
+                        inboxes[number].push(LoopEvent::Connected(connection));
                     }
                 }
             },

@@ -8,13 +8,13 @@ use ferric_server::{Control, Next};
 
 use super::{EventLoop, find, unless_panicked};
 use crate::connection::State;
-use crate::inbox::{News, Place, Returned};
+use crate::inbox::{LoopEvent, Place, Returned};
 
 impl EventLoop {
     /// Registers a wake-up for the event that the command waits for.
     pub(super) fn ask_for(&mut self, place: Place, next: &Next, missing: Missing) {
         let inbox = Arc::clone(&self.inbox);
-        let wake = move || inbox.push(News::Woken(place));
+        let wake = move || inbox.push(LoopEvent::Woken(place));
         let engine = self.server.engine();
         let session = self.connections.get(place.slot).and_then(|c| c.session.as_ref());
         let Some(session) = session else { return };
@@ -29,7 +29,7 @@ impl EventLoop {
             _ => false,
         };
         if at_once {
-            self.inbox.push(News::Woken(place));
+            self.inbox.push(LoopEvent::Woken(place));
         }
     }
 
@@ -90,7 +90,7 @@ impl EventLoop {
             let progress =
                 unless_panicked(|| server.execute(&mut session, b"", &mut replies, true));
             host.after_commands();
-            inbox.push(News::Returned(
+            inbox.push(LoopEvent::Returned(
                 place,
                 Box::new(Returned { server, session, replies, progress }),
             ));

@@ -10,7 +10,7 @@ use mio::{Interest, Token};
 
 use super::{EventLoop, find};
 use crate::connection::State;
-use crate::inbox::{News, Place};
+use crate::inbox::{LoopEvent, Place};
 
 /// The number of syncs left to the log's own thread after a sync on this thread delayed a client
 /// that needed none.
@@ -144,14 +144,14 @@ impl EventLoop {
         }
         let inbox = Arc::clone(&self.inbox);
         self.awaited = next;
-        if engine.wait_durable(next, Box::new(move |_| inbox.push(News::Synced))).is_some() {
+        if engine.wait_durable(next, Box::new(move |_| inbox.push(LoopEvent::Synced))).is_some() {
             self.awaited = 0;
             if engine.wait_failure().is_some() && !engine.is_durable(next) {
                 // It is unknown which of the writes will survive a restart, so neither a success
                 // nor an error reply is safe.
                 self.fail_held();
             } else {
-                self.inbox.push(News::Synced);
+                self.inbox.push(LoopEvent::Synced);
             }
         }
     }

@@ -21,7 +21,7 @@ use rustls::{CertificateError, ServerConnection};
 use slab::Slab;
 use socket2::Socket;
 
-use crate::inbox::{Inbox, News};
+use crate::inbox::{Inbox, LoopEvent};
 use crate::listener::{ACCEPT_RETRY, Listener};
 use crate::network::Host;
 use crate::stream::{Stream, flush_tls, unless_blocked};
@@ -244,7 +244,7 @@ impl HandshakeThread {
             Ok(false) => {}
             Ok(true) => {
                 let Handshake { socket, peer, tls, .. } = self.pending.remove(slot);
-                self.inbox.push(News::Secured(Box::new((Stream::new(socket, tls), peer))));
+                self.inbox.push(LoopEvent::Secured(Box::new((Stream::new(socket, tls), peer))));
             }
             Err(error) => self.fail(slot, &error),
         }

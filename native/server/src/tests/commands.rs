@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use crate::base::control::Control;
 use crate::base::progress::Next;
 use crate::state::clients::Peer;
-use crate::state::pubsub::MailNews;
+use crate::state::pubsub::MailEvent;
 use crate::testing::{Fixture, encode, local_peer};
 
 fn expect(fixture: &mut Fixture, cases: &[(&str, &str)]) {
@@ -116,7 +116,7 @@ fn killed_clients_execute_nothing_more() {
     for session in &others {
         let (dismissed, id) = (Arc::clone(&dismissed), session.id());
         session.on_mail(Box::new(move |news| {
-            assert_eq!(news, MailNews::Dismissed);
+            assert_eq!(news, MailEvent::Dismissed);
             dismissed.lock().push(id);
         }));
     }

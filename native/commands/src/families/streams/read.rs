@@ -193,18 +193,18 @@ pub fn xread(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (lookup, may_wait) = (Lookup::new(ctx), ctx.may_wait());
     let mut budget = Budget::new(ctx).capped(request.caps);
     let mut locked = ctx.access.acquire_all(&keys)?;
-    let (mut after, mut has_news) = (Vec::with_capacity(keys.len()), false);
+    let (mut after, mut has_new) = (Vec::with_capacity(keys.len()), false);
     let mut any_paged = false;
     for (key, word) in keys.iter().zip(request.after) {
         let entry = lookup.read(&mut locked, key)?;
         any_paged |= entry.as_ref().is_some_and(has_pages);
         let held = entry.map(StoredValue::<Stream>::of).transpose()?;
         let from = start(word, held.as_ref().map(|held| &held.view))?;
-        has_news |= held.and_then(|held| held.view.last_id()).is_some_and(|top| top > from);
+        has_new |= held.and_then(|held| held.view.last_id()).is_some_and(|top| top > from);
         after.push(from);
     }
     if let Some(timeout_ms) = request.block_ms
-        && !has_news
+        && !has_new
         && may_wait
     {
         // Replace `$` with the resolved ID, because it would mean another entry on the rerun.

@@ -19,7 +19,7 @@ use crate::node::context::{Args, Handler};
 use crate::node::forward::drain::Permit;
 use crate::node::server::Server;
 use crate::node::session::{ReplyMode, Session};
-use crate::state::pubsub::MailNews;
+use crate::state::pubsub::MailEvent;
 use crate::state::refusal;
 use crate::state::transactions;
 
@@ -264,7 +264,7 @@ impl<'c> Batch<'c> {
         self.access.keep_locked(false);
         // Deliver the messages that the last command published to its own client.
         if !self.take_mail(MAX_REPLY) {
-            self.session.client().mailbox().tell(MailNews::Arrived);
+            self.session.client().mailbox().tell(MailEvent::Arrived);
         }
         if self.has_held_messages {
             self.server.release_messages_at(self.access.depends_on());

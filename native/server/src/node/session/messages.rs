@@ -5,13 +5,13 @@ use std::sync::Arc;
 use ferric_commands::table::CommandEntry;
 
 use super::Session;
-use crate::state::pubsub::{MailNotice, PubSub, Subscriptions, Topic};
+use crate::state::pubsub::{MailCallback, PubSub, Subscriptions, Topic};
 use crate::state::statistics::monitors::Watching;
 use crate::state::tracking::{Enabled, Tracking};
 
 impl Session {
     /// Sets the callback for the client's mailbox events. Only the first call has an effect.
-    pub fn on_mail(&self, notice: MailNotice) {
+    pub fn on_mail(&self, notice: MailCallback) {
         self.client.mailbox().set_notice(notice);
     }
 

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use crate::base::clock::steady_ms;
 use crate::state::acl::account::Account;
-use crate::state::pubsub::mailbox::{MailNews, Mailbox, Message, Put};
+use crate::state::pubsub::mailbox::{MailEvent, Mailbox, Message, Put};
 use crate::state::tracking::mode::Mode;
 use crate::state::uncommitted::{Commit, Hold, Holder};
 use output_limits::OutputLimit;
@@ -173,7 +173,7 @@ impl Client {
     pub(crate) fn dismiss(&self) {
         self.kill();
         self.draining.store(false, Relaxed);
-        self.mailbox.tell(MailNews::Dismissed);
+        self.mailbox.tell(MailEvent::Dismissed);
     }
 
     /// Undelivered messages.
@@ -219,7 +219,7 @@ impl Client {
         if !self.overflown.swap(true, Relaxed) {
             self.log_disconnect("its pending output exceeds client-output-buffer-limit");
         }
-        self.mailbox.tell(MailNews::Overflow);
+        self.mailbox.tell(MailEvent::Overflow);
     }
 
     /// Logs why the server disconnects the client.

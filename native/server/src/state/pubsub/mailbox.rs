@@ -24,7 +24,7 @@ const GROWTH: usize = 7;
 
 /// An event for a client's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MailNews {
+pub enum MailEvent {
     /// The mailbox is no longer empty: the client's next call takes the messages.
     Arrived,
     /// The client has exceeded its output limit and is disconnected: it executes nothing more.
@@ -35,7 +35,7 @@ pub enum MailNews {
 
 /// Notifies a client's process, on the publisher's thread. Called while locks are held, so it must
 /// not block.
-pub type MailNotice = Box<dyn Fn(MailNews) + Send + Sync>;
+pub type MailCallback = Box<dyn Fn(MailEvent) + Send + Sync>;
 
 /// The messages to one client, in order.
 #[derive(Default)]
@@ -43,7 +43,7 @@ pub(crate) struct Mailbox {
     state: Mutex<State>,
     /// Memory of the queued messages, in bytes.
     bytes: AtomicUsize,
-    notice: OnceLock<MailNotice>,
+    notice: OnceLock<MailCallback>,
 }
 
 #[derive(Default)]
@@ -169,7 +169,7 @@ impl State {
 
 impl Mailbox {
     /// Sets the callback for events; only the first call has an effect.
-    pub(crate) fn set_notice(&self, notice: MailNotice) {
+    pub(crate) fn set_notice(&self, notice: MailCallback) {
         let _ = self.notice.set(notice);
     }
 
@@ -212,10 +212,10 @@ impl Mailbox {
             return if must_register { Put::Held } else { Put::Accepted };
         }
         state.push(message);
-        let news = !std::mem::replace(&mut state.told, true);
+        let notification = !std::mem::replace(&mut state.told, true);
         drop(state);
-        if news {
-            self.tell(MailNews::Arrived);
+        if notification {
+            self.tell(MailEvent::Arrived);
         }
         Put::Accepted
     }
@@ -239,10 +239,10 @@ impl Mailbox {
         let mut state = self.state.lock();
         self.move_released(&mut state, commit);
         let stays = state.held.stays_registered();
-        let is_news = state.len > 0 && !std::mem::replace(&mut state.told, true);
+        let must_notify = state.len > 0 && !std::mem::replace(&mut state.told, true);
         drop(state);
-        if is_news {
-            self.tell(MailNews::Arrived);
+        if must_notify {
+            self.tell(MailEvent::Arrived);
         }
         stays
     }
@@ -265,9 +265,9 @@ impl Mailbox {
     }
 
     /// Notifies the client's process.
-    pub(crate) fn tell(&self, news: MailNews) {
+    pub(crate) fn tell(&self, notification: MailEvent) {
         if let Some(notice) = self.notice.get() {
-            notice(news);
+            notice(notification);
         }
     }
 

@@ -24,7 +24,7 @@ use crate::state::forward::mesh::{Interest, Mesh};
 use crate::state::uncommitted::Hold;
 use mailbox::Message;
 
-pub use mailbox::{MailNews, MailNotice};
+pub use mailbox::{MailCallback, MailEvent};
 pub(crate) use subscriptions::Subscriptions;
 
 /// The number of independently locked partitions of the channels.

@@ -89,8 +89,9 @@ fn who_does_not_take_messages_is_disconnected() {
         let overflown = Arc::new(AtomicUsize::new(0));
         let arrived = Arc::new(AtomicUsize::new(0));
         let counters = (Arc::clone(&arrived), Arc::clone(&overflown));
-        client.mailbox().set_notice(Box::new(move |news| {
-            let counter = if news == MailNews::Arrived { &counters.0 } else { &counters.1 };
+        client.mailbox().set_notice(Box::new(move |notification| {
+            let counter =
+                if notification == MailEvent::Arrived { &counters.0 } else { &counters.1 };
             counter.fetch_add(1, Ordering::Relaxed);
         }));
         let mut own = Subscriptions::new(&registry, &client);
