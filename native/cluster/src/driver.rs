@@ -98,11 +98,11 @@ impl Environment for Driver {
         let is_started = engine.is_some_and(|engine| {
             self.spawn("ferric-snapshot", move |shared| {
                 let is_installed = snapshot_transfer::send(shared, engine, &peer, version, last);
-                shared.tell(Event::SnapshotSent(id, is_installed));
+                shared.notify(Event::SnapshotSent(id, is_installed));
             })
         });
         if !is_started {
-            self.shared.tell(Event::SnapshotSent(id, false));
+            self.shared.notify(Event::SnapshotSent(id, false));
         }
     }
 

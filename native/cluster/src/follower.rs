@@ -156,7 +156,7 @@ fn work(engine: &Engine, shared: &Shared, queue: &Receiver<Job>) {
                 let begun = engine.lead(term);
                 begun.map_err(|error| ReceiveError::Damaged(error.to_string()))?;
                 shared.host.prepare();
-                shared.tell(Event::Prepared(term));
+                shared.notify(Event::Prepared(term));
                 Ok(())
             }
             Some(Job::ForceFrame) => {
@@ -167,7 +167,7 @@ fn work(engine: &Engine, shared: &Shared, queue: &Receiver<Job>) {
             _ => Ok(()),
         });
         if let Err(error) = outcome {
-            return shared.tell(Event::Lost(error.to_string()));
+            return shared.notify(Event::Lost(error.to_string()));
         }
     }
 }

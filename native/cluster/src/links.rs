@@ -220,7 +220,7 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
     } else {
         Err(refused("it belongs to another cluster"))
     };
-    shared.tell(Event::HandshakeDone(Box::new(hello)));
+    shared.notify(Event::HandshakeDone(Box::new(hello)));
     outcome
 }
 

@@ -88,7 +88,7 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     let mut stream = handshake.finish();
     let is_member = own.cluster != 0 && hello.cluster == own.cluster;
     let (name, key) = (hello.name.clone(), (hello.node, purpose));
-    node.tell(Event::HandshakeDone(Box::new(hello)));
+    node.notify(Event::HandshakeDone(Box::new(hello)));
     if !is_member && !purpose.admits(own.cluster) {
         return Ok(());
     }
@@ -113,7 +113,7 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     drop(node);
     let outcome = receive(stream, purpose, own.cluster, (shared, &backlog), &is_wanted);
     if let Some(node) = shared.upgrade().filter(|_| is_wanted()) {
-        node.tell(Event::Disconnected(key.0));
+        node.notify(Event::Disconnected(key.0));
     }
     outcome
 }
@@ -153,7 +153,7 @@ fn receive(
         let node = shared.upgrade().ok_or(ErrorKind::NotConnected)?;
         let charge = backlog.charge(frames.len());
         let received = Received { cluster, message: *message, frames, charge };
-        node.tell(Event::Message(Box::new(received)));
+        node.notify(Event::Message(Box::new(received)));
     }
     Ok(())
 }

@@ -133,7 +133,7 @@ impl Node {
     /// Call this before the store is closed. The node still participates, so that the last
     /// checkpoint covers everything that can be committed.
     pub fn begin_closing(&self) {
-        self.shared.tell(Event::Closing);
+        self.shared.notify(Event::Closing);
     }
 
     /// Returns when the node no longer uses the store.
@@ -176,7 +176,7 @@ impl Node {
     /// exited.
     fn ask<T>(&self, event: impl FnOnce(SyncSender<T>) -> Event) -> Option<T> {
         let (sender, answer) = sync_channel(1);
-        self.shared.tell(event(sender));
+        self.shared.notify(event(sender));
         answer.recv_timeout(ANSWER_TIMEOUT).ok()
     }
 

@@ -74,7 +74,7 @@ impl Shared {
     }
 
     /// Passes an event to the state machine.
-    pub(crate) fn tell(&self, event: Event) {
+    pub(crate) fn notify(&self, event: Event) {
         self.send(Input::Event(event));
     }
 
@@ -94,11 +94,11 @@ impl Deref for Shared {
 
 impl Replication for Shared {
     fn sealed(&self, frame: FrameAt) {
-        self.tell(Event::Sealed(frame));
+        self.notify(Event::Sealed(frame));
     }
 
     fn written(&self, number: u64, term: u32) {
-        self.tell(Event::Written(number, term));
+        self.notify(Event::Written(number, term));
     }
 
     fn is_finalized(&self) -> bool {
@@ -116,10 +116,10 @@ impl Replication for Shared {
     }
 
     fn confirmation_wanted(&self) {
-        self.tell(Event::ConfirmationWanted);
+        self.notify(Event::ConfirmationWanted);
     }
 
     fn barrier_wanted(&self) {
-        self.tell(Event::BarrierWanted);
+        self.notify(Event::BarrierWanted);
     }
 }

@@ -57,7 +57,7 @@ pub(crate) fn receive(shared: &Shared, stream: &mut Stream, purpose: Purpose, na
     log::info!("receiving a snapshot from {name}");
     let install = |snapshot: Snapshot| {
         let (sender, answer) = sync_channel(1);
-        shared.tell(Event::SnapshotReceived(snapshot, sender));
+        shared.notify(Event::SnapshotReceived(snapshot, sender));
         // There is no answer if the node has stopped.
         answer.recv().unwrap_or(false)
     };

@@ -233,21 +233,21 @@ impl<'s> Events<'s> {
     pub fn send(&self, changed: &[Changed], publish: &mut dyn FnMut(Post<'_>)) {
         let notes = std::mem::take(&mut *self.notes.borrow_mut());
         for Changed { space, key, change } in changed {
-            let told: &[_] = match change {
+            let reported: &[_] = match change {
                 Change::Expired => &[(Class::Expired, "expired")],
                 // Only hashes expire with their contents.
                 Change::Emptied => &[(Class::Hash, "hexpired"), (Class::Generic, "del")],
                 _ => &[],
             };
-            for (_, name) in told.iter().filter(|(class, _)| self.wanted.has(*class)) {
+            for (_, name) in reported.iter().filter(|(class, _)| self.wanted.has(*class)) {
                 self.publish(name, *space, key, publish);
             }
         }
         let created = || of(changed, Change::Created).filter(|_| self.wanted.has(Class::New));
-        let mut untold: HashSet<(u16, &[u8])> = created().collect();
+        let mut unreported: HashSet<(u16, &[u8])> = created().collect();
         // Within a transaction a key may be deleted and created again.
         let mut gone: HashSet<(u16, &[u8])> = HashSet::new();
-        let tells_new = self.wanted.has(Class::New);
+        let reports_new = self.wanted.has(Class::New);
         for note in &notes {
             match note {
                 Note::Message { shard, channel, message } => {
@@ -256,19 +256,19 @@ impl<'s> Events<'s> {
                 Note::Event { name, db, key } => {
                     let place = (*db, &key[..]);
                     let is_new =
-                        *name != "keymiss" && (untold.remove(&place) | gone.remove(&place));
+                        *name != "keymiss" && (unreported.remove(&place) | gone.remove(&place));
                     if is_new && *name != "new" {
                         self.publish("new", *db, key, publish);
                     }
                     self.publish(name, *db, key, publish);
-                    if tells_new && matches!(*name, "del" | "rename_from" | "move_from") {
+                    if reports_new && matches!(*name, "del" | "rename_from" | "move_from") {
                         gone.insert(place);
                     }
                 }
             }
         }
         for (db, key) in created() {
-            if untold.remove(&(db, key)) {
+            if unreported.remove(&(db, key)) {
                 self.publish("new", db, key, publish);
             }
         }
@@ -381,15 +381,15 @@ mod tests {
 
     #[test]
     fn what_xadd_trims_is_told_behind_it() {
-        let told = |trim: &str| {
+        let reported = |trim: &str| {
             let add = format!("XADD s {trim} 9-1 f v");
             events("Et", &["XADD s 1-1 f v", "XADD s 2-1 f v", &add]).split_off(2)
         };
         for trim in ["MAXLEN 0", "MAXLEN = 1", "MAXLEN ~ 0", "MINID 2"] {
-            assert_eq!(told(trim), ["0__:xadd s", "0__:xtrim s"], "{trim}");
+            assert_eq!(reported(trim), ["0__:xadd s", "0__:xtrim s"], "{trim}");
         }
         for trim in ["MAXLEN 3", "MAXLEN ~ 1", "MINID 1", "NOMKSTREAM"] {
-            assert_eq!(told(trim), ["0__:xadd s"], "{trim}");
+            assert_eq!(reported(trim), ["0__:xadd s"], "{trim}");
         }
     }
 

@@ -327,8 +327,8 @@ impl ReplicaSet {
     /// The frame was not added to the log, because this node no longer leads, or it and the engine
     /// disagree about the frame's number. The engine must truncate the frame.
     pub fn sealed(&mut self, frame: Frame, change: Option<&Change>) -> Result<Actions, Refused> {
-        let told = matches!(self.role, Some((Role::Leader { .. }, _)));
-        if !told || !self.leads() || frame.id.term != self.raft.raft.term {
+        let is_announced = matches!(self.role, Some((Role::Leader { .. }, _)));
+        if !is_announced || !self.leads() || frame.id.term != self.raft.raft.term {
             return Err(Refused::NotLeading);
         }
         let next = self.raft.raft.raft_log.last_index() + self.waiting.len() as u64;

@@ -75,23 +75,23 @@ impl NodeOptions {
 }
 
 /// Sends the node's events to the Erlang process that started it.
-struct Teller {
+struct ErlangHost {
     pid: LocalPid,
     responder: Arc<Responder>,
     server: Arc<Mutex<Weak<Server>>>,
     links: Arc<Mutex<Weak<Links>>>,
 }
 
-impl Teller {
-    fn tell(&self, message: impl Encoder) {
+impl ErlangHost {
+    fn notify(&self, message: impl Encoder) {
         // The process lives as long as the node, so an error means that both are stopping.
         let _ = OwnedEnv::new().send_and_clear(&self.pid, |_| message);
     }
 }
 
-impl Host for Teller {
+impl Host for ErlangHost {
     fn reopen(&self) {
-        self.tell(atoms::ferric_reopen());
+        self.notify(atoms::ferric_reopen());
     }
 
     fn prepare(&self) {
@@ -99,13 +99,13 @@ impl Host for Teller {
         if let Some(server) = server
             && let Err(why) = server.begin_leading()
         {
-            self.tell((atoms::error(), why));
+            self.notify((atoms::error(), why));
         }
     }
 
     fn changed(&self, role: NodeRole) {
         self.links.lock().upgrade().inspect(|links| links.review());
-        self.tell((atoms::ferric_standing(), atom_of(role)));
+        self.notify((atoms::ferric_standing(), atom_of(role)));
     }
 
     fn answer(&self, request: Vec<u8>) -> Option<Vec<u8>> {
@@ -248,7 +248,7 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
     let responder = Arc::<Responder>::default();
     let links: Arc<Mutex<Weak<Links>>> = Arc::default();
     let election = Duration::from_millis(options.election_ms);
-    let host = Teller {
+    let host = ErlangHost {
         pid: env.pid(),
         responder: Arc::clone(&responder),
         server: Arc::clone(&server),

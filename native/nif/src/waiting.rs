@@ -98,7 +98,7 @@ impl Encoder for Outcome {
 }
 
 /// Builds the message that asks a messenger to notify these callers.
-fn tell<'a>(env: Env<'a>, callers: &[(Caller, Outcome)]) -> Term<'a> {
+fn notify<'a>(env: Env<'a>, callers: &[(Caller, Outcome)]) -> Term<'a> {
     let pending: Vec<_> = callers.iter().map(|(it, what)| (it.reference(env), what)).collect();
     (atoms::ferric_tell(), pending).encode(env)
 }
@@ -163,7 +163,7 @@ pub(crate) fn deliver(messenger: LocalPid) {
             let _ = messages.send_and_clear(&messenger, |_| (name, pids));
         }
         if !pending.callers.is_empty() {
-            let _ = messages.send_and_clear(&messenger, |env| tell(env, &pending.callers));
+            let _ = messages.send_and_clear(&messenger, |env| notify(env, &pending.callers));
         }
         for (pid, message) in pending.single {
             let _ = messages.send_and_clear(&pid, |_| message);
@@ -193,7 +193,7 @@ pub(crate) fn deliver_here(env: Env<'_>) {
     }
     for caller in pending.callers {
         let messenger = caller.0.messenger;
-        let _ = env.send(&messenger, tell(env, &[caller]));
+        let _ = env.send(&messenger, notify(env, &[caller]));
     }
     for (pid, message) in pending.single {
         let _ = env.send(&pid, message);
@@ -225,14 +225,14 @@ pub(crate) fn for_durability(env: Env<'_>, engine: &Engine, lsn: Lsn) -> Lsn {
         return 0;
     }
     let pid = env.pid();
-    let tell = move |outcome: Result<Lsn, Failure>| match outcome {
+    let notify = move |outcome: Result<Lsn, Failure>| match outcome {
         Ok(durable) => note(|pending| {
             pending.durable = durable;
             pending.waited.push(pid);
         }),
         Err(failure) => note_single(pid, Message::Failed(failure.0)),
     };
-    if engine.wait_durable(lsn, Box::new(tell)).is_none() {
+    if engine.wait_durable(lsn, Box::new(notify)).is_none() {
         return lsn;
     }
     if engine.is_durable(lsn) {
@@ -246,8 +246,8 @@ pub(crate) fn for_durability(env: Env<'_>, engine: &Engine, lsn: Lsn) -> Lsn {
 /// Notifies the calling process when a refused write may be retried.
 pub(crate) fn for_room(env: Env<'_>, engine: &Engine) {
     let pid = env.pid();
-    let tell = move |_| note(|pending| pending.room.push(pid));
-    if engine.wait_room(Box::new(tell)).is_some() {
+    let notify = move |_| note(|pending| pending.room.push(pid));
+    if engine.wait_room(Box::new(notify)).is_some() {
         let _ = env.send(&pid, atoms::ferric_room());
     }
 }
@@ -263,12 +263,12 @@ pub(crate) fn for_records(env: Env<'_>, engine: &Engine, missing: Missing) {
 /// Notifies the calling process when the job that its command started has finished.
 pub(crate) fn for_job(env: Env<'_>, session: &Session, messenger: LocalPid) {
     let pid = env.pid();
-    let tell = move || {
+    let notify = move || {
         note(|pending| pending.done.push(pid));
         // Jobs finish one at a time, so this batch is complete.
         deliver(messenger);
     };
-    if session.wait_for_job(Box::new(tell)).is_some() {
+    if session.wait_for_job(Box::new(notify)).is_some() {
         let _ = env.send(&pid, atoms::ferric_done());
     }
 }
@@ -297,8 +297,8 @@ pub(crate) fn for_changes(env: Env<'_>) -> Ask {
 /// runs on a scheduler, and delivers the notification before it returns.
 pub(crate) fn for_key(env: Env<'_>, session: &Session) {
     let pid = env.pid();
-    let tell = move || note_single(pid, Message::Unblocked);
-    if session.on_unblocked(Box::new(tell)).is_some() {
+    let notify = move || note_single(pid, Message::Unblocked);
+    if session.on_unblocked(Box::new(notify)).is_some() {
         let _ = env.send(&pid, atoms::ferric_unblocked());
     }
 }
@@ -342,22 +342,22 @@ pub(crate) fn call_again<'a>(
     caller: Caller,
 ) -> Term<'a> {
     let messenger = caller.messenger;
-    let tell = move || note(|pending| pending.callers.push((caller, Outcome::Done)));
+    let notify = move || note(|pending| pending.callers.push((caller, Outcome::Done)));
     let at_once = match awaited {
-        Awaited::Room => engine.wait_room(Box::new(move |_| tell())).is_some(),
+        Awaited::Room => engine.wait_room(Box::new(move |_| notify())).is_some(),
         Awaited::Records(missing) => {
-            engine.fetch(missing, Box::new(tell));
+            engine.fetch(missing, Box::new(notify));
             false
         }
         Awaited::Job => {
-            let tell = move || {
-                tell();
+            let notify = move || {
+                notify();
                 // Jobs finish one at a time, so this batch is complete.
                 deliver(messenger);
             };
-            session.wait_for_job(Box::new(tell)).is_some()
+            session.wait_for_job(Box::new(notify)).is_some()
         }
-        Awaited::Key => session.on_unblocked(Box::new(tell)).is_some(),
+        Awaited::Key => session.on_unblocked(Box::new(notify)).is_some(),
     };
     // A closed store has already called the waiter.
     deliver_here(env);

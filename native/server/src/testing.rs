@@ -129,8 +129,8 @@ impl Fixture {
     pub fn fetch(&self, missing: Missing) {
         assert!(!missing.is_empty(), "a command that waits for nothing");
         let (sender, receiver) = mpsc::channel();
-        let tell = move || sender.send(()).expect("somebody waits");
-        self.server.engine().fetch(missing, Box::new(tell));
+        let callback = move || sender.send(()).expect("somebody waits");
+        self.server.engine().fetch(missing, Box::new(callback));
         receiver.receive("the fetch");
     }
 
@@ -153,10 +153,10 @@ impl Fixture {
     /// Waits until `lsn` is durable.
     pub fn settle(&self, lsn: u64) {
         let (sender, receiver) = mpsc::channel();
-        let tell = Box::new(move |outcome| {
+        let callback = Box::new(move |outcome| {
             let _ = sender.send(outcome);
         });
-        if self.server.engine().wait_durable(lsn, tell).is_none() {
+        if self.server.engine().wait_durable(lsn, callback).is_none() {
             let outcome = receiver.receive("the sync");
             outcome.expect("durable");
         }

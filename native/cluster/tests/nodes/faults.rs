@@ -220,7 +220,7 @@ fn the_leader_reports_which_followers_have_a_write() {
     assert_ne!(followers(&cluster), Some(vec![true, true]));
     wait_for("only one is listed", || followers(&cluster).filter(|it| *it == [true]));
 
-    let (sender, told) = channel();
+    let (sender, notified) = channel();
     for member in cluster.members.iter().flatten() {
         let sender = sender.clone();
         member.node.watch_replicas(Box::new(move |replicas| {
@@ -230,7 +230,7 @@ fn the_leader_reports_which_followers_have_a_write() {
     cluster.start(dead);
     let returned = &cluster.member(dead).node;
     returned.watch_replicas(Box::new(move |it| it.len() == 2 && sender.send(()).is_ok()));
-    told.receive("the leader to list both followers");
+    notified.receive("the leader to list both followers");
     cluster.stop();
 }
 

@@ -142,7 +142,7 @@ impl World {
         let (answer, answered) = sync_channel(1);
         process.host.stopping = Some(answered);
         self.plan_host(at);
-        self.tell(at, Event::LeadershipTransfer(answer))
+        self.notify(at, Event::LeadershipTransfer(answer))
     }
 
     pub fn reopen(&mut self, at: usize) {
@@ -185,7 +185,7 @@ impl World {
             }
             (Phase::Open, _) if is_stopping || host.must_reopen => {
                 (host.phase, host.must_reopen) = (Phase::Closing, false);
-                self.tell(at, Event::Closing)?;
+                self.notify(at, Event::Closing)?;
             }
             (Phase::Closing, Some(store)) => {
                 let (answer, answered) = sync_channel(1);
@@ -193,7 +193,7 @@ impl World {
                 let is_attached = machine.store().is_some() && process.inbox.is_empty();
                 record.was_stopped_gracefully |= is_stopping && is_attached;
                 store.borrow_mut().engine.close(&mut self.rng);
-                self.tell(at, Event::Detach(answer))?;
+                self.notify(at, Event::Detach(answer))?;
             }
             (Phase::Detaching(answered), _) if answered.try_recv() != Err(TryRecvError::Empty) => {
                 record.was_stopped_gracefully &= !disk.has_failed();
@@ -243,7 +243,7 @@ impl World {
             Err(error) if error == CORRUPT => {
                 let (answer, answered) = sync_channel(1);
                 process.host.phase = Phase::Unopenable(answered);
-                return self.tell(at, Event::Unopenable(error, answer));
+                return self.notify(at, Event::Unopenable(error, answer));
             }
             Err(_) if disk.has_failed() => return Ok(()),
             Err(error) => return Err(format!("failed start: {error} (n{at})")),

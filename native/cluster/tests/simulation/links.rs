@@ -58,8 +58,8 @@ impl World {
             return Ok(None);
         };
         let clusters = (own.cluster, other.cluster);
-        self.tell(to, Event::HandshakeDone(Box::new(own)))?;
-        self.tell(from, Event::HandshakeDone(Box::new(other)))?;
+        self.notify(to, Event::HandshakeDone(Box::new(own)))?;
+        self.notify(from, Event::HandshakeDone(Box::new(other)))?;
         Ok(Some(clusters))
     }
 
@@ -126,6 +126,6 @@ impl World {
         }
         log::trace!("n{at} receives from n{from}: {message:?}");
         let received = Received { cluster, message, frames, charge: Default::default() };
-        self.tell(at, Event::Message(Box::new(received)))
+        self.notify(at, Event::Message(Box::new(received)))
     }
 }

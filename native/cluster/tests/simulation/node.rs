@@ -198,7 +198,7 @@ pub fn store_dir(name: &str) -> PathBuf {
 
 impl World {
     /// Passes an event to a node, if it is running.
-    pub fn tell(&mut self, at: usize, event: Event) -> Outcome {
+    pub fn notify(&mut self, at: usize, event: Event) -> Outcome {
         self.enqueue(at, Input::Event(event))
     }
 
@@ -357,7 +357,7 @@ impl World {
             self.plan_work(at);
         }
         match event {
-            Some(event) => self.tell(at, event),
+            Some(event) => self.notify(at, event),
             None if self.habits.has_readers => self.check_node(at).and_then(|()| self.run_node(at)),
             None => self.run_node(at),
         }

@@ -47,7 +47,7 @@ impl World {
             return Ok(());
         }
         let (answer, answered) = sync_channel(1);
-        self.tell(at, Event::Command(command.clone(), answer))?;
+        self.notify(at, Event::Command(command.clone(), answer))?;
         log::debug!("{command:?}: {:?}", answered.try_recv());
         Ok(())
     }

@@ -77,7 +77,7 @@ impl World {
                 log::debug!("n{at} has sent n{} a snapshot: {is_installed}", transfer.to);
                 self.summary.snapshots += u64::from(is_installed);
                 if is_installed || !self.breaks(Broken::SnapshotFailureIsNotReported) {
-                    self.tell(at, Event::SnapshotSent(transfer.id, is_installed))?;
+                    self.notify(at, Event::SnapshotSent(transfer.id, is_installed))?;
                 }
                 return Ok(());
             }
@@ -158,7 +158,7 @@ impl World {
             return self.run_node(at).map(|()| Stage::Ended(false));
         }
         let (answer, answered) = sync_channel(1);
-        self.tell(at, Event::SnapshotReceived(Snapshot { last, store, header }, answer))?;
+        self.notify(at, Event::SnapshotReceived(Snapshot { last, store, header }, answer))?;
         Ok(Stage::Installing(answered))
     }
 }

@@ -380,6 +380,6 @@ impl World {
         let ticket = store.tickets[0];
         store.replies.push((position, ticket, reply));
         drop(store);
-        if is_confirmed { self.tell(at, Event::ConfirmationWanted) } else { self.check_node(at) }
+        if is_confirmed { self.notify(at, Event::ConfirmationWanted) } else { self.check_node(at) }
     }
 }

@@ -214,7 +214,7 @@ fn who_listens_or_tracks_is_told_of_keys_that_go() {
     fixture.run("SET key value");
     fixture.run("CONFIG SET notify-keyspace-events Ee");
     let mut listener = fixture.server.connect(local_peer(7)).expect("accepted");
-    let mut told = Vec::new();
+    let mut received = Vec::new();
     for words in [
         &["HELLO", "3"][..],
         &["CLIENT", "TRACKING", "ON"],
@@ -222,15 +222,15 @@ fn who_listens_or_tracks_is_told_of_keys_that_go() {
         &["SUBSCRIBE", "__keyevent@0__:evicted"],
     ] {
         let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-        fixture.server.execute(&mut listener, &encode(&words), &mut told, true);
+        fixture.server.execute(&mut listener, &encode(&words), &mut received, true);
     }
-    told.clear();
+    received.clear();
     fixture.run("CONFIG SET maxmemory-policy allkeys-lru maxmemory 1");
     sweep_until(&fixture, || {
-        fixture.server.execute(&mut listener, b"", &mut told, true);
-        let told = String::from_utf8_lossy(&told);
-        told.contains("evicted\r\n$3\r\nkey\r\n")
-            && told.contains("invalidate\r\n*1\r\n$3\r\nkey\r\n")
+        fixture.server.execute(&mut listener, b"", &mut received, true);
+        let received = String::from_utf8_lossy(&received);
+        received.contains("evicted\r\n$3\r\nkey\r\n")
+            && received.contains("invalidate\r\n*1\r\n$3\r\nkey\r\n")
     });
 }
 

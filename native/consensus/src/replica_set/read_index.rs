@@ -23,13 +23,13 @@ pub(super) struct ReadIndex {
     /// At most one for each member.
     waiting: Vec<Waiting>,
     /// For how many more ticks a leader notifies the followers of each commit at once.
-    notice_ticks: usize,
+    notify_ticks: usize,
 }
 
 impl ReadIndex {
     pub(super) fn new(seed: u64) -> ReadIndex {
         let request = fastrand::Rng::with_seed(!seed).u64(..);
-        ReadIndex { request, is_open: false, waiting: Vec::new(), notice_ticks: 0 }
+        ReadIndex { request, is_open: false, waiting: Vec::new(), notify_ticks: 0 }
     }
 
     /// Called when this member's role changes. The requesters repeat their requests.
@@ -57,8 +57,8 @@ impl ReplicaSet {
     }
 
     pub(super) fn tick_read_index(&mut self, actions: &mut Actions) {
-        self.read_index.notice_ticks = self.read_index.notice_ticks.saturating_sub(1);
-        self.raft.raft.skip_bcast_commit(self.read_index.notice_ticks == 0);
+        self.read_index.notify_ticks = self.read_index.notify_ticks.saturating_sub(1);
+        self.raft.raft.skip_bcast_commit(self.read_index.notify_ticks == 0);
         // Messages get lost, and leaders change.
         if self.read_index.is_open {
             self.send_request(actions);
@@ -91,16 +91,16 @@ impl ReplicaSet {
             }
             self.complete(request, message.index, &mut actions);
         } else if self.leads() && self.raft.raft.prs().get(message.from).is_some() {
-            self.begin_notices(message.from);
+            self.begin_notifying(message.from);
             self.serve(message.from, request, message.reject, &mut actions);
         }
         self.drive_on(actions)
     }
 
     /// A follower that serves reads must not have to wait for a heartbeat to learn of a commit.
-    fn begin_notices(&mut self, member: u64) {
+    fn begin_notifying(&mut self, member: u64) {
         let ticks = 2 * self.settings.election_ticks;
-        if std::mem::replace(&mut self.read_index.notice_ticks, ticks) == 0 {
+        if std::mem::replace(&mut self.read_index.notify_ticks, ticks) == 0 {
             self.raft.raft.skip_bcast_commit(false);
             if self.raft.raft.commit_to_current_term() {
                 self.raft.raft.send_append(member);

@@ -23,7 +23,7 @@ impl Engine {
     /// Begins a new pass of the scrub at its highest rate. It has ended when
     /// [`ScrubStatus::finished`] has reached the returned ticket.
     pub fn scrub_now(&self) -> u64 {
-        self.core().health.scrub().tell(|state| {
+        self.core().health.scrub().update(|state| {
             state.requested += 1;
             state.requested
         })

@@ -84,7 +84,7 @@ impl Log {
         state.granted.push_back((round, frame));
         drop(state);
         self.release_barriers();
-        self.tell_called();
+        self.notify_waiters_called();
     }
 
     pub(crate) fn refuse_barrier(&self, round: u64) {
@@ -92,7 +92,7 @@ impl Log {
         state.refused = state.refused.max(round);
         drop(state);
         self.barriers.waiters.fail_up_to(round, &Failure("no current read index".into()));
-        self.tell_called();
+        self.notify_waiters_called();
     }
 
     /// Fails the barriers of the rounds that were requested before this time.
@@ -103,7 +103,7 @@ impl Log {
         drop(state);
         if let Some(last) = last.filter(|_| !self.barriers.waiters.is_empty()) {
             self.barriers.waiters.fail_up_to(last, &Failure("no current read index".into()));
-            self.tell_called();
+            self.notify_waiters_called();
         }
     }
 

@@ -330,7 +330,7 @@ impl Committer {
             start.add(header.len as usize).write_bytes(0, (len - header.len) as usize);
             (finish_frame(start, header), std::slice::from_raw_parts(start, len as usize))
         };
-        self.log.tell_frame(&header);
+        self.log.notify_frame(&header);
         // A retried frame keeps its number.
         file.write_durable(bytes, offset).inspect_err(|_| self.number -= 1)?;
         self.term = header.term();

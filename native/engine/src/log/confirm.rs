@@ -66,7 +66,7 @@ impl Log {
         if let Some(confirmations) = &self.confirmations {
             confirmations.state.lock().confirmed = ticket;
             self.release_confirmed();
-            self.tell_called();
+            self.notify_waiters_called();
         }
     }
 

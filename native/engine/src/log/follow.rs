@@ -127,7 +127,7 @@ impl Committer {
             return (Vec::new(), written.and(Err(ReceiveError::NotFollowing)));
         }
         if let Some(last) = received.last() {
-            self.log.tell_written(&last.at);
+            self.log.notify_written(&last.at);
         }
         (received, outcome)
     }

@@ -418,7 +418,7 @@ impl Log {
     pub(crate) fn resume_writes(&self) {
         if self.is_paused.swap(false, Ordering::SeqCst) {
             self.release_room_waiters();
-            self.tell_called();
+            self.notify_waiters_called();
         }
     }
 
@@ -632,7 +632,7 @@ impl Log {
     fn file_made(&self) {
         self.tail.lock().making_file = false;
         self.release_room_waiters();
-        self.tell_called();
+        self.notify_waiters_called();
     }
 
     /// The location of the frame that ends the log, in a new segment if needed. Only for a log that
@@ -702,7 +702,7 @@ impl Log {
         // No further grant will release them.
         self.barriers.waiters.fail(&Failure("the store is closed".into()));
         self.release_room_waiters();
-        self.tell_called();
+        self.notify_waiters_called();
     }
 
     /// Marks the log as failed: no further write is acknowledged.
@@ -713,11 +713,11 @@ impl Log {
         self.room_waiters.fail(failure);
         self.barriers.waiters.fail(failure);
         self.confirmations.iter().for_each(|held| held.waiters.fail(failure));
-        self.tell_called();
+        self.notify_waiters_called();
     }
 
     /// Runs the callback after this thread has called waiters or notified the observer.
-    pub(crate) fn tell_called(&self) {
+    pub(crate) fn notify_waiters_called(&self) {
         (self.waiters_called)();
     }
 }

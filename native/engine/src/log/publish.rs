@@ -80,7 +80,7 @@ impl Log {
     }
 
     /// Notifies replication that a frame is complete in memory and about to be written.
-    pub(super) fn tell_frame(&self, frame: &Frame) {
+    pub(super) fn notify_frame(&self, frame: &Frame) {
         if let Some(replication) = &self.replication {
             replication.sealed(FrameAt::of(frame));
         }
@@ -90,14 +90,14 @@ impl Log {
     pub(super) fn written_here(&self, mark: Mark, now_ms: u64) {
         let Some(replication) = &self.replication else {
             self.set_durable(mark);
-            return self.tell_durable(mark.position, now_ms);
+            return self.notify_durable(mark.position, now_ms);
         };
         replication.written(mark.number - 1, mark.term.number);
         self.entered(mark, now_ms);
     }
 
     /// Notifies replication that the local disk has all received frames up to `last`.
-    pub(super) fn tell_written(&self, last: &FrameAt) {
+    pub(super) fn notify_written(&self, last: &FrameAt) {
         if let Some(replication) = &self.replication {
             replication.written(last.number, last.term);
         }
@@ -135,8 +135,8 @@ impl Log {
         let count = pending.full.iter().take_while(is_durable).count();
         let full: Vec<(u64, Lsn)> = pending.full.drain(..count).collect();
         drop(pending);
-        full.into_iter().for_each(|(number, _)| self.tell_sealed(number));
-        self.tell_durable(mark.position, now_ms);
+        full.into_iter().for_each(|(number, _)| self.notify_sealed(number));
+        self.notify_durable(mark.position, now_ms);
     }
 
     fn set_durable(&self, mark: Mark) {
@@ -163,13 +163,13 @@ impl Log {
         self.durability_waiters.add(end + 1, waiter, || self.durable() > end)
     }
 
-    fn tell_durable(&self, position: Lsn, now_ms: u64) {
+    fn notify_durable(&self, position: Lsn, now_ms: u64) {
         self.note_sync(now_ms);
         self.durability_waiters.release(position);
         self.release_confirmed();
         self.release_barriers();
         self.release_room_waiters();
-        self.tell_called();
+        self.notify_waiters_called();
     }
 
     /// Records that a segment is full, and that its frames end at `end`.
@@ -177,11 +177,11 @@ impl Log {
         if self.replication.is_some() {
             self.pending.lock().full.push_back((number, end));
         } else {
-            self.tell_sealed(number);
+            self.notify_sealed(number);
         }
     }
 
-    fn tell_sealed(&self, number: u64) {
+    fn notify_sealed(&self, number: u64) {
         if let Some(sealed) = self.sealed.get() {
             sealed(number);
         }

@@ -105,7 +105,7 @@ impl Log {
         self.runway.advance(end);
         if !self.room_waiters.is_empty() {
             self.release_room_waiters();
-            self.tell_called();
+            self.notify_waiters_called();
         }
     }
 
@@ -130,7 +130,7 @@ impl Log {
         } else {
             self.release_room_waiters();
         }
-        self.tell_called();
+        self.notify_waiters_called();
     }
 
     /// Why waits for durability currently fail. The frames are still written if space becomes

@@ -58,7 +58,7 @@ pub(crate) struct State {
 }
 
 impl Scrub {
-    pub(crate) fn tell<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
+    pub(crate) fn update<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
         let mut state = self.state.lock();
         state.is_woken = true;
         self.wake.notify_all();
@@ -67,7 +67,7 @@ impl Scrub {
 
     /// Wakes the thread so that it sees that the store is closing.
     pub(crate) fn stop(&self) {
-        self.tell(|_| {});
+        self.update(|_| {});
     }
 }
 
@@ -77,7 +77,7 @@ impl Core {
         if let Some(number) = self.log.segments.number_of(address) {
             let file = self.log.segments.file(number);
             file.as_deref().and_then(RemoteFile::of).inspect(|remote| remote.forget_cached());
-            self.health.scrub().tell(|state| state.suspects.insert(number));
+            self.health.scrub().update(|state| state.suspects.insert(number));
         }
     }
 
@@ -96,7 +96,7 @@ impl Core {
         is_news: bool,
     ) {
         let text = corruption.to_string();
-        let known = self.health.scrub().tell(|state| state.findings.insert(segment, corruption));
+        let known = self.health.scrub().update(|state| state.findings.insert(segment, corruption));
         if known.is_none() && is_news {
             self.health.notices().push(true, text);
         }
@@ -121,7 +121,7 @@ impl Core {
     pub(crate) fn report(&self, files: &Files, corruption: Corruption) {
         let name = corruption.file.file_name().unwrap_or_default().to_string_lossy();
         if name == LIST || name.starts_with(CHECKPOINT_PREFIX) {
-            return self.health.scrub().tell(|state| state.suspects_metadata = true);
+            return self.health.scrub().update(|state| state.suspects_metadata = true);
         }
         let segment = start_of(Path::new(&*name), files.shift).map(|it| it >> files.shift);
         let file = segment.map_or(corruption.file, |number| files.path_of(number));

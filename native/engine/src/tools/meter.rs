@@ -23,37 +23,39 @@ pub(super) struct Meter<'t> {
 
 struct State<'t> {
     progress: Progress,
-    told: u64,
-    tell: &'t mut dyn FnMut(Progress),
+    reported: u64,
+    report: &'t mut dyn FnMut(Progress),
 }
 
 impl<'t> Meter<'t> {
-    pub(super) fn new(tell: &'t mut dyn FnMut(Progress)) -> Meter<'t> {
+    pub(super) fn new(report: &'t mut dyn FnMut(Progress)) -> Meter<'t> {
         let progress = Progress { stage: "", done: 0, total: 0 };
-        Meter { state: RefCell::new(State { progress, told: 0, tell }) }
+        Meter { state: RefCell::new(State { progress, reported: 0, report }) }
     }
 
     /// Begins a stage of `total` bytes.
     pub(super) fn begin(&self, stage: &'static str, total: u64) {
         let mut state = self.state.borrow_mut();
         state.progress = Progress { stage, done: 0, total };
-        state.told = 0;
-        state.tell_now();
+        state.reported = 0;
+        state.report_now();
     }
 
     /// Sets the total bytes done in this stage. The count never decreases.
     pub(super) fn reach(&self, done: u64) {
         let mut state = self.state.borrow_mut();
         state.progress.done = state.progress.done.max(done.min(state.progress.total));
-        if state.progress.done >= state.told + STEP || state.progress.done == state.progress.total {
-            state.tell_now();
+        if state.progress.done >= state.reported + STEP
+            || state.progress.done == state.progress.total
+        {
+            state.report_now();
         }
     }
 }
 
 impl State<'_> {
-    fn tell_now(&mut self) {
-        self.told = self.progress.done;
-        (self.tell)(self.progress);
+    fn report_now(&mut self) {
+        self.reported = self.progress.done;
+        (self.report)(self.progress);
     }
 }

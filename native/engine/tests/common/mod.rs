@@ -97,10 +97,10 @@ pub fn run<T, E: MayBeCold>(
                 missing.set_attempts(attempts);
                 drop(access);
                 let (sender, receiver) = channel();
-                let told = move || {
+                let notify = move || {
                     let _ = sender.send(());
                 };
-                engine.fetch(missing, Box::new(told));
+                engine.fetch(missing, Box::new(notify));
                 receiver.receive("the fetch");
             }
             Err(error) => return Err(error),

@@ -89,13 +89,13 @@ fn named(engine: &Engine) -> Vec<Option<Vec<u8>>> {
 }
 
 /// Waits until a problem has been logged, and returns the lines.
-fn told(engine: &Engine) -> Vec<String> {
-    let mut told = Vec::new();
+fn logged_errors(engine: &Engine) -> Vec<String> {
+    let mut logged_errors = Vec::new();
     await_state(engine, |_| {
-        told.extend(engine.notices().into_iter().filter(|it| it.is_bad).map(|it| it.text));
-        !told.is_empty()
+        logged_errors.extend(engine.notices().into_iter().filter(|it| it.is_bad).map(|it| it.text));
+        !logged_errors.is_empty()
     });
-    told
+    logged_errors
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_damaged_value_is_named_and_everything_else_goes_on() {
     let record = flip(&io, b"k7");
     let engine = open(&io, LITTLE);
     assert_eq!(read(&engine, b"k7"), Err(ReadError::Damaged));
-    let lines = told(&engine);
+    let lines = logged_errors(&engine);
     let place = format!("damaged data in {} at offset {}: ", record.file.display(), record.offset);
     assert_eq!(lines.len(), 1, "{lines:?}");
     assert!(lines[0].starts_with(&place), "{lines:?}");
@@ -138,7 +138,7 @@ fn a_damaged_value_is_named_and_everything_else_goes_on() {
     // After a restart, a read finds the corruption again and it is logged again.
     let engine = open(&io, LITTLE);
     assert_eq!(read(&engine, b"k7"), Err(ReadError::Damaged));
-    assert_eq!(told(&engine).len(), 1);
+    assert_eq!(logged_errors(&engine).len(), 1);
     engine.close().expect("close");
 }
 
@@ -236,7 +236,7 @@ fn what_can_be_read_after_all_is_no_damage_any_more() {
     };
     let engine = Engine::open(options).expect("open");
     assert_eq!(read(&engine, b"k7"), Err(ReadError::Damaged));
-    told(&engine);
+    logged_errors(&engine);
     flip(&io, b"k7");
     assert_eq!(read(&engine, b"k7"), Err(ReadError::Damaged), "not yet");
     let now = AtomicU64::new(NOW);
@@ -290,7 +290,7 @@ fn a_segment_that_is_damaged_as_a_whole_costs_its_keys_and_no_others() {
             await_state(&engine, |_| named(&engine).iter().flatten().count() == lost.len());
             assert_eq!(keys(&engine), all_but(&[]));
         }
-        let lines = told(&engine).len();
+        let lines = logged_errors(&engine).len();
         assert!(lines <= 101, "{lines}");
         checkpoint(&engine).expect("a checkpoint");
         merge(&engine).expect("merging");

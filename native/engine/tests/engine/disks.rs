@@ -17,7 +17,7 @@ use ferric_test_support::{Receive, eventually};
 
 type Outcome = Result<(), String>;
 
-fn told(ask: impl FnOnce(Box<dyn FnOnce(Outcome) + Send>)) -> Outcome {
+fn await_outcome(ask: impl FnOnce(Box<dyn FnOnce(Outcome) + Send>)) -> Outcome {
     let (sender, receiver) = channel();
     ask(Box::new(move |outcome| drop(sender.send(outcome))));
     receiver.receive("the outcome")
@@ -27,13 +27,13 @@ fn backup(engine: &Engine, to: &str) -> Outcome {
     let done = |done: Box<dyn FnOnce(Outcome) + Send>| {
         engine.backup(Path::new(to), Vec::new(), Box::new(|outcome| done(outcome.map(drop))));
     };
-    told(done)
+    await_outcome(done)
 }
 
 /// Sealing, compaction, a checkpoint and a backup.
 fn maintain(engine: &Engine, to: &str) -> Outcome {
-    told(|done| engine.checkpoint(done))?;
-    told(|done| engine.merge_now(done))?;
+    await_outcome(|done| engine.checkpoint(done))?;
+    await_outcome(|done| engine.merge_now(done))?;
     backup(engine, to)
 }
 
@@ -134,8 +134,8 @@ fn a_store_that_is_open_goes_on_beside_a_lost_block() {
     // read, or uses links.
     fill(&engine, 100, 200);
     write(&engine, 0, &[(&name(150), None)]).expect("delete");
-    told(|done| engine.checkpoint(done)).expect("a checkpoint");
-    drop(told(|done| engine.merge_now(done)));
+    await_outcome(|done| engine.checkpoint(done)).expect("a checkpoint");
+    drop(await_outcome(|done| engine.merge_now(done)));
     drop(backup(&engine, "/backup"));
     assert!(has_all(&engine, 100, 150) && has_all(&engine, 151, 200));
     assert_eq!((0..100).filter(damaged).collect::<Vec<u64>>(), lost);
@@ -217,7 +217,7 @@ fn a_store_has_more_segments_than_descriptors() {
     for n in KEYS..KEYS + 50 {
         put(&engine, &name(n), &value(n, 3_000)).expect("put");
     }
-    assert!(told(|done| engine.checkpoint(done)).is_err());
+    assert!(await_outcome(|done| engine.checkpoint(done)).is_err());
     io.limit_descriptors(DESCRIPTORS);
     assert!(wait(&engine, engine.written()) && engine.failure().is_none());
     for (n, name) in (0..KEYS).map(|n| (n, name(n))).filter(|(n, _)| n % 3 > 0) {

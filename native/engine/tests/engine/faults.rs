@@ -356,9 +356,9 @@ fn everybody_who_waits_is_told_once() {
     }
     io.fail_from(1, Fault::Eio);
     gate.open();
-    let told: Vec<bool> =
+    let outcomes: Vec<bool> =
         (0..expected).map(|_| receiver.receive("the outcome of a write")).collect();
-    assert!(told.into_iter().all(|failed| failed));
+    assert!(outcomes.into_iter().all(|failed| failed));
     assert!(receiver.try_recv().is_err());
     let waiter = Box::new(|_: Result<u64, _>| panic!("not called"));
     assert!(

@@ -29,14 +29,14 @@ const SHARDS: u16 = 2;
 
 /// Records what a store reports about its frames.
 #[derive(Default)]
-struct Told {
+struct FrameEvents {
     sealed: Mutex<Vec<FrameAt>>,
     newest: Mutex<Option<FrameAt>>,
     written: AtomicU64,
     is_finalized: std::sync::atomic::AtomicBool,
 }
 
-impl Replication for Told {
+impl Replication for FrameEvents {
     fn sealed(&self, frame: FrameAt) {
         self.sealed.lock().push(frame);
         *self.newest.lock() = Some(frame);
@@ -55,7 +55,7 @@ impl Replication for Told {
 struct Node {
     io: SimIo,
     engine: Arc<Engine>,
-    told: Arc<Told>,
+    reported: Arc<FrameEvents>,
 }
 
 impl Node {
@@ -70,24 +70,24 @@ impl Node {
         identity: Option<Identity>,
         last_frame: Option<u64>,
     ) -> Node {
-        let told = Arc::new(Told::default());
+        let reported = Arc::new(FrameEvents::default());
         let options = Options {
             shards: SHARDS,
-            replication: Some(Arc::clone(&told) as _),
+            replication: Some(Arc::clone(&reported) as _),
             identity,
             last_frame,
             merge_rate: 0,
             max_memory,
             ..with_lists(quiet(Arc::new(io.clone())))
         };
-        Node { io, engine: Engine::open(options).expect("open"), told }
+        Node { io, engine: Engine::open(options).expect("open"), reported }
     }
 
     /// The number of its last frame.
     fn last(&self) -> u64 {
         let end = self.engine.log_end();
         let opened = end.frames.last().map_or(end.before.0, |frame| frame.number);
-        opened.max(self.told.written.load(Ordering::SeqCst))
+        opened.max(self.reported.written.load(Ordering::SeqCst))
     }
 
     /// Writes a key to this store's disk only. `Engine::sync` returns at once while the engine's
@@ -97,7 +97,7 @@ impl Node {
         let has_it =
             |frame: FrameAt| frame.address + frame.len >= lsn && frame.number <= self.last();
         let deadline = Deadline::start();
-        while !self.told.newest.lock().is_some_and(has_it) {
+        while !self.reported.newest.lock().is_some_and(has_it) {
             assert_eq!(self.engine.failure(), None);
             self.engine.sync();
             deadline.check("the frame is written");
@@ -132,7 +132,7 @@ impl Pair {
 
     /// Collects the leader's new frames.
     fn gather(&mut self) {
-        for frame in std::mem::take(&mut *self.leader.told.sealed.lock()) {
+        for frame in std::mem::take(&mut *self.leader.reported.sealed.lock()) {
             let bytes = self.leader.engine.read_frame(&frame).expect("it was just sealed");
             self.frames.retain(|(known, _)| known.number < frame.number);
             self.frames.push((frame, bytes));
@@ -556,8 +556,8 @@ fn a_backup_has_no_uncommitted_frames() {
     };
     round();
     let (sender, done) = std::sync::mpsc::channel();
-    let told = Box::new(move |outcome| sender.send(outcome).expect("the test waits"));
-    leader.engine.backup("/backup".as_ref(), Vec::new(), told);
+    let reported = Box::new(move |outcome| sender.send(outcome).expect("the test waits"));
+    leader.engine.backup("/backup".as_ref(), Vec::new(), reported);
     // The commit index stays a round behind, whenever the backup checks it.
     let deadline = Deadline::start();
     let summary = loop {
@@ -618,7 +618,7 @@ fn a_cluster_keeps_format_4_until_it_is_finalized() {
     let mut sent = 0;
     for (is_finalized, format) in [(false, Format::V4), (true, Format::V5)] {
         // The follower learns of the finalization from the frames alone.
-        pair.leader.told.is_finalized.store(is_finalized, Ordering::SeqCst);
+        pair.leader.reported.is_finalized.store(is_finalized, Ordering::SeqCst);
         pair.leader.write_alone(b"key", &[u8::from(is_finalized)]);
         pair.gather();
         for (_, frame) in &pair.frames[sent..] {

@@ -62,8 +62,8 @@ fn merge(engine: &Engine) -> Result<(), String> {
 
 fn backup(engine: &Engine) -> BackupSummary {
     let (sender, done) = channel();
-    let told = Box::new(move |outcome| drop(sender.send(outcome)));
-    engine.backup(Path::new("/backup"), Vec::new(), told);
+    let callback = Box::new(move |outcome| drop(sender.send(outcome)));
+    engine.backup(Path::new("/backup"), Vec::new(), callback);
     done.receive("the backup").expect("a backup")
 }
 

@@ -121,7 +121,7 @@ fn a_long_command_holds_up_nobody_else(setup: &Setup) {
 fn shutdown_does_not_wait_for_its_caller(setup: &Setup) {
     let mut client = setup.connect();
     client.ask("SHUTDOWN NOW BAD\nSHUTDOWN\n", "-ERR syntax error\n");
-    eventually("the host is told", || setup.node().told.shutdowns.load(Ordering::SeqCst) == 1);
+    eventually("the host is told", || setup.node().host.shutdowns.load(Ordering::SeqCst) == 1);
     setup.node().network.stop(Duration::from_secs(1_000_000));
     assert_eq!(client.rest(), "");
 }

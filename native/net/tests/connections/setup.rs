@@ -43,7 +43,7 @@ impl Host for Told {
 pub struct Node {
     pub network: Network,
     pub server: Arc<Server>,
-    pub told: Arc<Told>,
+    pub host: Arc<Told>,
     pub disk: SimIo,
     pub certifier: Arc<Trusting>,
 }
@@ -56,10 +56,10 @@ impl Node {
         if let Some(gate) = gate {
             server.set_gate(Arc::new(gate));
         }
-        let (server, told) = (Arc::new(server), Arc::new(Told::default()));
+        let (server, host) = (Arc::new(server), Arc::new(Told::default()));
         let options = Options { threads: 1, send_timeout: Duration::from_millis(100) };
-        let network = Network::start(Arc::clone(&server), Arc::clone(&told) as _, options).unwrap();
-        Node { network, server, told, disk, certifier: Arc::default() }
+        let network = Network::start(Arc::clone(&server), Arc::clone(&host) as _, options).unwrap();
+        Node { network, server, host, disk, certifier: Arc::default() }
     }
 
     pub fn listen(&self, address: &SockAddr, tls: bool) -> SockAddr {

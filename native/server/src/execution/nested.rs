@@ -88,7 +88,7 @@ pub(crate) fn nested(
     let calls = u64::from(!session.acts_for_waiter());
     let (failed, run) = (u64::from(text.is_some()), started.elapsed());
     server.stats().executed(entry.index, calls, failed, run);
-    notice(ctx, entry, args, run, place);
+    report(ctx, entry, args, run, place);
     Ok(())
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn refuse(ctx: &mut Context<'_, '_>, entry: &CommandEntry, text: &[u8
 
 /// Reports a finished command to the slow log, the latency monitor, HOTKEYS and MONITOR. Monitors
 /// see it once the outer command is done, before the commands that it ran itself.
-fn notice(
+fn report(
     ctx: &mut Context<'_, '_>,
     entry: &CommandEntry,
     args: Args<'_>,

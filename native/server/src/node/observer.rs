@@ -54,12 +54,12 @@ impl KeyspaceObserver {
         self.config.eviction().in_background(access, &events);
         let changed = access.take_changed();
         if !changed.is_empty() || !events.is_empty() {
-            self.tell(&events, &changed);
+            self.notify(&events, &changed);
         }
     }
 
     /// Notifies clients of key changes that no client caused.
-    fn tell(&self, events: &Events<'_>, changed: &[Changed]) {
+    fn notify(&self, events: &Events<'_>, changed: &[Changed]) {
         // Every replica drops expired keys, but only the leader notifies clients.
         if !self.gates.serves() {
             return;
@@ -78,7 +78,7 @@ impl KeyspaceObserver {
 impl Observer for KeyspaceObserver {
     #[inline]
     fn changed(&self, space: u16, key: &[u8], change: Change) -> bool {
-        let told = is_told(self.config.events(), change);
+        let is_published = has_event(self.config.events(), change);
         if change == Change::Tended {
             return self.blocked.waits_for(space, key);
         }
@@ -86,7 +86,7 @@ impl Observer for KeyspaceObserver {
         if !matches!(change, Change::Expired | Change::Emptied) {
             self.watches.changed(space, key);
         }
-        told || self.blocked.waits_for(space, key) || self.tracking.concerns(key)
+        is_published || self.blocked.waits_for(space, key) || self.tracking.concerns(key)
     }
 
     fn rearranged(&self, after: &[Option<u16>], has_key: &dyn Fn(u16, &[u8]) -> bool) {
@@ -95,7 +95,7 @@ impl Observer for KeyspaceObserver {
     }
 
     fn follows_expiry(&self, change: Change) -> bool {
-        is_told(self.config.events(), change) || self.tracking.is_wanted()
+        has_event(self.config.events(), change) || self.tracking.is_wanted()
     }
 
     fn can_report(&self) -> bool {
@@ -107,13 +107,13 @@ impl Observer for KeyspaceObserver {
     }
 
     fn expired(&self, keys: Vec<Changed>) {
-        self.tell(&Events::new(self.config.events()), &keys);
+        self.notify(&Events::new(self.config.events()), &keys);
     }
 }
 
 /// Whether keyspace events are enabled for a kind of change that the engine reports.
 #[inline]
-fn is_told(events: &Wanted, change: Change) -> bool {
+fn has_event(events: &Wanted, change: Change) -> bool {
     match change {
         Change::Created => events.has(Class::New),
         Change::Updated | Change::Tended | Change::Deleted => false,

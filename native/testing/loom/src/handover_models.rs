@@ -48,7 +48,7 @@ impl Log {
 /// An hour, because a timeout would only hide a lost wake-up.
 const LONG: Rest = Rest { left: Duration::from_secs(3600), interval: Duration::from_secs(3600) };
 
-fn with_writers(writers: u32, writes: u32, rest: Option<Rest>, tell: fn(&Handover)) {
+fn with_writers(writers: u32, writes: u32, rest: Option<Rest>, notify: fn(&Handover)) {
     explore(2, move || {
         let log = Arc::new(Log::default());
         let threads: Vec<_> = (0..writers)
@@ -57,7 +57,7 @@ fn with_writers(writers: u32, writes: u32, rest: Option<Rest>, tell: fn(&Handove
                 thread::spawn(move || {
                     (0..writes).for_each(|_| {
                         log.add();
-                        tell(&log.handover);
+                        notify(&log.handover);
                     });
                 })
             })

@@ -228,8 +228,8 @@ pub fn hpexpiretime(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     times(ctx, args, |expiry_ms| expiry_ms)
 }
 
-/// Replies with each field's expiry, converted by `tell`.
-fn times(ctx: &mut Context<'_, '_>, args: Args<'_>, tell: impl Fn(u64) -> u64) -> Outcome {
+/// Replies with each field's expiry, converted by `convert`.
+fn times(ctx: &mut Context<'_, '_>, args: Args<'_>, convert: impl Fn(u64) -> u64) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
     view(ctx, args[1], |live, reply, _| {
         let fields = parse_fields(&args[2..], NO_NUMBER)?;
@@ -238,7 +238,7 @@ fn times(ctx: &mut Context<'_, '_>, args: Args<'_>, tell: impl Fn(u64) -> u64) -
             reply.integer(match live.get(name) {
                 None => NO_FIELD,
                 Some(Field { expiry_ms: 0, .. }) => NO_EXPIRY,
-                Some(field) => tell(field.expiry_ms) as i64,
+                Some(field) => convert(field.expiry_ms) as i64,
             });
         }
         Ok(())

@@ -153,17 +153,17 @@ fn metadata(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Result<Option<About>, 
     Ok(about)
 }
 
-/// Applies `tell` to the key's entry. Replies with null if the key does not exist.
+/// Applies `describe` to the key's entry. Replies with null if the key does not exist.
 fn about<T>(
     ctx: &mut Context<'_, '_>,
     args: Args<'_>,
-    tell: impl FnOnce(&Entry<'_>) -> T,
+    describe: impl FnOnce(&Entry<'_>) -> T,
 ) -> Result<Option<T>, Fault> {
     let (key, lookup) = (ctx.key(args[2]), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;
-    let told = lookup.inspect(&mut locked, &key)?.map(|entry| tell(&entry));
-    if told.is_none() {
+    let description = lookup.inspect(&mut locked, &key)?.map(|entry| describe(&entry));
+    if description.is_none() {
         ctx.reply.null();
     }
-    Ok(told)
+    Ok(description)
 }

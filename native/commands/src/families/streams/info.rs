@@ -32,17 +32,17 @@ pub fn help(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     families::help(ctx.reply, "XINFO", HELP)
 }
 
-/// Calls `tell` to reply about the stream in `args`.
+/// Calls `describe` to reply about the stream in `args`.
 fn about(
     ctx: &mut Context<'_, '_>,
     args: Args<'_>,
-    tell: impl FnOnce(&mut Encoder, &Stream, &mut Budget<'_>, &mut dyn PageSource) -> Outcome,
+    describe: impl FnOnce(&mut Encoder, &Stream, &mut Budget<'_>, &mut dyn PageSource) -> Outcome,
 ) -> Outcome {
     let (key, lookup, mut budget) = (ctx.key(args[2]), Lookup::new(ctx), Budget::new(ctx));
     let Context { access, reply, .. } = ctx;
     lookup.view_paged_as::<Stream, _>(access, &key, |held, pages| {
         let held = held.ok_or(Fault::error("ERR no such key"))?;
-        tell(reply, &*held.view.to_stream()?, &mut budget, pages)
+        describe(reply, &*held.view.to_stream()?, &mut budget, pages)
     })
 }
 

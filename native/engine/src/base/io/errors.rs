@@ -73,19 +73,19 @@ mod tests {
 
     #[test]
     fn answers_are_told_apart() {
-        let told = |errno| {
+        let classify = |errno| {
             let error = Error::from_raw_os_error(errno);
             (is_full(&error), lacks_descriptors(&error), is_unreadable(&error))
         };
         for errno in [libc::ENOSPC, libc::EDQUOT, libc::EFBIG] {
-            assert_eq!(told(errno), (true, false, false), "{errno}");
+            assert_eq!(classify(errno), (true, false, false), "{errno}");
         }
         for errno in [libc::EMFILE, libc::ENFILE] {
-            assert_eq!(told(errno), (false, true, false), "{errno}");
+            assert_eq!(classify(errno), (false, true, false), "{errno}");
         }
         for errno in [libc::EIO, libc::EILSEQ, libc::EBADMSG] {
-            assert_eq!(told(errno), (false, false, true), "{errno}");
+            assert_eq!(classify(errno), (false, false, true), "{errno}");
         }
-        assert_eq!(told(libc::EACCES), (false, false, false));
+        assert_eq!(classify(libc::EACCES), (false, false, false));
     }
 }

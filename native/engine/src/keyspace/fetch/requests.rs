@@ -32,10 +32,10 @@ impl Request {
 pub(crate) fn after_all(times: usize, waiter: Waiter) -> Vec<Waiter> {
     let request =
         Arc::new(Request { missing: AtomicUsize::new(times), waiter: Mutex::new(Some(waiter)) });
-    let tell = |request: Arc<Request>| -> Waiter {
+    let countdown = |request: Arc<Request>| -> Waiter {
         Box::new(move || request.arrived().into_iter().for_each(|waiter| waiter()))
     };
-    (0..times).map(|_| tell(Arc::clone(&request))).collect()
+    (0..times).map(|_| countdown(Arc::clone(&request))).collect()
 }
 
 /// In-flight items and their waiters. An item that several callers request is loaded once.

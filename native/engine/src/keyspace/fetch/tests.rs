@@ -108,7 +108,7 @@ impl Setup {
     }
 
     fn fetch(&self, refs: Vec<ColdRef>) {
-        told_once(&self.ask(refs));
+        assert_called_once(&self.ask(refs));
     }
 
     fn landed(&self) -> Vec<u64> {
@@ -128,7 +128,7 @@ impl Setup {
     }
 }
 
-fn told_once(receiver: &Receiver<()>) {
+fn assert_called_once(receiver: &Receiver<()>) {
     receiver.receive("the fetch");
     let again = recv_timeout(receiver, TIMEOUT);
     assert_eq!(again, Err(std::sync::mpsc::RecvTimeoutError::Disconnected), "it is called once");
@@ -207,8 +207,8 @@ fn who_asks_for_what_is_on_its_way_joins() {
     let others: Vec<_> = (0..5).map(|_| setup.ask(vec![cold(1), cold(1)])).collect();
     assert!(first.try_recv().is_err());
     drop(closed);
-    told_once(&first);
-    others.iter().for_each(told_once);
+    assert_called_once(&first);
+    others.iter().for_each(assert_called_once);
     assert_eq!(setup.landed(), [RECORD]);
     assert_eq!((setup.counter(|c| &c.joined), setup.counter(|c| &c.reads)), (10, 1));
     setup.fetch(vec![cold(1)]);
@@ -271,10 +271,10 @@ fn stopping_leaves_nobody_waiting() {
     let stopper = thread::spawn(move || fetcher.stop());
     stopper.join().unwrap();
     drop(closed);
-    asked.iter().for_each(told_once);
-    told_once(&setup.ask(vec![cold(9)]));
+    asked.iter().for_each(assert_called_once);
+    assert_called_once(&setup.ask(vec![cold(9)]));
     let hooks = setup.hooks.load(Ordering::Relaxed);
-    told_once(&setup.ask(Vec::new()));
+    assert_called_once(&setup.ask(Vec::new()));
     assert_eq!(setup.hooks.load(Ordering::Relaxed), hooks + 1);
     assert!(setup.landed().len() < 600, "what was queued is not read any more");
     setup.finish();
@@ -287,7 +287,7 @@ fn a_fetcher_that_never_ran_stops_as_well() {
     let asked = setup.ask(vec![cold(1)]);
     assert!(recv_timeout(&asked, Duration::from_millis(20)).is_err());
     setup.fetcher.stop();
-    told_once(&asked);
+    assert_called_once(&asked);
     // A thread that starts after the stop ends at once.
     setup.start(&io);
     assert!(setup.finish().landed.lock().is_empty());
@@ -298,6 +298,6 @@ fn a_landing_that_panics_leaves_nobody_waiting() {
     let setup = on_sim(1);
     setup.landed.poison.store(2 * RECORD, Ordering::Relaxed);
     let asked: Vec<_> = (0..40).map(|n| setup.ask(vec![cold(n), cold(n + 1000)])).collect();
-    asked.iter().for_each(told_once);
+    asked.iter().for_each(assert_called_once);
     assert!(setup.threads.into_iter().all(|thread| thread.join().is_err()));
 }

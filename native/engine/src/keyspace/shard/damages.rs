@@ -33,7 +33,7 @@ pub(crate) struct Damage {
     /// Unix milliseconds.
     pub since_ms: u64,
     /// The corruption has been logged.
-    pub told: bool,
+    pub reported: bool,
     /// Number of rechecks so far, and the time of the next.
     pub looks: u32,
     pub next_look_ms: u64,
@@ -52,7 +52,7 @@ impl Damage {
             name: None,
             is_meta_doubtful: false,
             since_ms: now_ms,
-            told: false,
+            reported: false,
             looks: 0,
             next_look_ms: now_ms,
         }
@@ -174,10 +174,10 @@ mod tests {
     fn an_entry_is_noted_once_and_again_when_another_value_takes_its_place() {
         let mut damages = Damages::default();
         damages.note(8, damage(1));
-        damages.by_entry.values_mut().for_each(|damage| damage.told = true);
+        damages.by_entry.values_mut().for_each(|damage| damage.reported = true);
         damages.note(8, damage(1).lasting(true));
-        assert!(damages.get(8).is_some_and(|it| it.told && it.is_lasting));
+        assert!(damages.get(8).is_some_and(|it| it.reported && it.is_lasting));
         damages.note(8, damage(2));
-        assert!(damages.get(8).is_some_and(|it| !it.told && it.hash == 2));
+        assert!(damages.get(8).is_some_and(|it| !it.reported && it.hash == 2));
     }
 }

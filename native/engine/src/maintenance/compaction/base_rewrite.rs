@@ -143,10 +143,10 @@ fn are_in(inputs: &[Known], members: &[Member]) -> bool {
 /// Requests a base rewrite and waits for it; `None` if no thread serves such requests any more.
 fn fold(core: &Core, value: &ColdValue) -> Option<Folded> {
     let (sender, receiver) = sync_channel(1);
-    let told = move |outcome| {
+    let notify = move |outcome| {
         let _ = sender.send(outcome);
     };
-    core.collections.objects().fold(*value, Box::new(told));
+    core.collections.objects().fold(*value, Box::new(notify));
     recv(&receiver).ok()
 }
 

@@ -323,7 +323,7 @@ impl Merger {
         let outcome = if is_tight { round.fold_first(&inputs) } else { Ok(()) };
         let outcome = outcome.and_then(|()| inputs.iter().try_for_each(|input| round.merge(input)));
         let outcome = outcome.and_then(|()| round.finish(&inputs));
-        let outcome = outcome.and_then(|()| Ok(round.tell_others(&inputs)?));
+        let outcome = outcome.and_then(|()| Ok(round.log_compacted(&inputs)?));
         if outcome.is_err() {
             round.discard();
         }

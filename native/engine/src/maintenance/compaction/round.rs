@@ -324,7 +324,7 @@ impl<'m> Round<'m> {
     }
 
     /// Records in a replicated log that nothing refers to records of the `inputs` any more.
-    pub(super) fn tell_others(&mut self, inputs: &[Known]) -> Result<(), MergeError> {
+    pub(super) fn log_compacted(&mut self, inputs: &[Known]) -> Result<(), MergeError> {
         let log = &self.core.log;
         let gone: Vec<u64> = inputs.iter().map(|input| input.number).collect();
         // The restore of a tiered store compacts as a follower does.

@@ -67,8 +67,8 @@ fn get(engine: &Engine, name: &str) -> Option<String> {
 fn fetch(engine: &Engine, mut access: Access<'_>) {
     let (missing, (sender, receiver)) = (access.take_missing(), std::sync::mpsc::channel());
     drop(access);
-    let told = move || sender.send(()).expect("somebody waits");
-    engine.fetch(missing, Box::new(told));
+    let notify = move || sender.send(()).expect("somebody waits");
+    engine.fetch(missing, Box::new(notify));
     receiver.receive("the fetch");
 }
 

@@ -82,7 +82,7 @@ impl Expiry {
             let mut unnamed = Unnamed::new();
             self.expire(core, now_ms, &mut round, &mut unnamed);
             round.removed += unnamed.resolve(core, now_ms);
-            core.tell_expired();
+            core.notify_expired();
         }
         if core.expiry.marks().log_deferred(&core.log) || round.removed > 0 {
             core.log.kick();

@@ -199,7 +199,7 @@ impl Sweeper {
         access.set_adds_data(false);
         chore(&mut access);
         drop(access);
-        self.core.log.tell_called();
+        self.core.log.notify_waiters_called();
     }
 
     /// Failing to prepare a spare is harmless: the committer then creates the file itself, and

@@ -71,6 +71,6 @@ fn remove_marked(core: &Core) -> Option<bool> {
             }
         }
     }
-    core.tell_expired();
+    core.notify_expired();
     Some(true)
 }

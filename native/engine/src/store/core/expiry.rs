@@ -92,11 +92,11 @@ impl Core {
     }
 
     /// Reports expired keys to the observer. Called without locks.
-    pub(crate) fn tell_expired(&self) {
+    pub(crate) fn notify_expired(&self) {
         let keys = std::mem::take(&mut *self.expiry.unreported.lock());
         if !keys.is_empty() {
             self.expiry.observer().expired(keys);
-            self.log.tell_called();
+            self.log.notify_waiters_called();
         }
     }
 }

@@ -44,7 +44,7 @@ pub(crate) struct Attendant {
     wants_checkpoint: bool,
     /// How many corrupt records have been reported, and the count at which the next summary is
     /// logged.
-    told: u64,
+    reported: u64,
     next_line: u64,
 }
 
@@ -58,7 +58,7 @@ impl Attendant {
             inspected: HashSet::default(),
             inspection: None,
             wants_checkpoint: false,
-            told: 0,
+            reported: 0,
             next_line: 2 * LINES,
         }
     }
@@ -81,7 +81,7 @@ impl Attendant {
         }
         core.forget_mended();
         self.look_again(core);
-        self.tell(core);
+        self.report_new(core);
         self.inspect(core);
     }
 
@@ -98,8 +98,8 @@ impl Attendant {
     }
 
     /// Finds the keys of corrupt records that have not been reported yet, and logs them.
-    fn tell(&mut self, core: &Core) {
-        let new = Self::find(core, BATCH, |damage| !damage.told);
+    fn report_new(&mut self, core: &Core) {
+        let new = Self::find(core, BATCH, |damage| !damage.reported);
         let mut unnamed: BTreeMap<u64, HashSet<u64>> = BTreeMap::new();
         for (_, damage) in &new {
             if let Some(number) = core.log.segments.number_of(damage.record) {
@@ -123,21 +123,21 @@ impl Attendant {
             if name.is_some() {
                 core.note_name(damage, name, false);
             }
-            damage.told = true;
+            damage.reported = true;
             let space = (!is_reserved).then_some(space as u16);
-            self.told += 1;
-            if self.told <= LINES {
+            self.reported += 1;
+            if self.reported <= LINES {
                 let text = core.describe(&self.files, damage, space).to_string();
                 core.health.notices().push(true, text);
             }
         }
-        if self.told >= self.next_line {
-            self.next_line = 2 * self.told;
+        if self.reported >= self.next_line {
+            self.next_line = 2 * self.reported;
             core.health.notices().push(
                 true,
                 format!(
                     "{} damaged records found so far; FERRICSTORE.DAMAGED lists their keys",
-                    self.told
+                    self.reported
                 ),
             );
         }
@@ -189,8 +189,8 @@ impl Attendant {
         let shard = &mut *core.keyspace.shards()[number].write();
         let mut still = shard.damages.by_entry.values_mut().filter(|it| it.hash == hash);
         if let Some(still) = still.find(|it| (it.space, it.record) == (space, damage.record)) {
-            (still.is_lasting, still.told) = (true, damage.told);
-        } else if damage.told {
+            (still.is_lasting, still.reported) = (true, damage.reported);
+        } else if damage.reported {
             let segment = core.log.segments.number_of(damage.record).unwrap_or_default();
             let offset = damage.record - core.log.segments.start(segment);
             let file = self.files.path_of(segment).display().to_string();

@@ -119,8 +119,8 @@ impl Store {
                 }
                 Err(Stop::Busy) => {
                     drop(access);
-                    let told = Box::new(move |_: Result<u64, _>| sender.send(()).expect("heard"));
-                    if self.engine.wait_room(told).is_none() {
+                    let notify = Box::new(move |_: Result<u64, _>| sender.send(()).expect("heard"));
+                    if self.engine.wait_room(notify).is_none() {
                         receiver.receive("space in the log");
                     }
                 }

@@ -10,7 +10,7 @@ use ferric_engine::replica::Identity;
 use ferric_engine::{Access, Clock, Engine, Meta, Options, WriteError};
 use ferric_test_support::{Deadline, from_env};
 
-use super::{Node, Pair, SHARDS, Told};
+use super::{FrameEvents, Node, Pair, SHARDS};
 use crate::common::rng::Rng;
 use crate::common::watch::{checkpoint, merge};
 use crate::common::{first_seed, key, quiet, run};
@@ -59,17 +59,17 @@ struct World {
 }
 
 fn open(io: SimIo, identity: Option<Identity>, last_frame: Option<u64>, clock: &Arc<Wall>) -> Node {
-    let told = Arc::new(Told::default());
+    let reported = Arc::new(FrameEvents::default());
     let options = Options {
         shards: SHARDS,
-        replication: Some(Arc::clone(&told) as _),
+        replication: Some(Arc::clone(&reported) as _),
         identity,
         last_frame,
         merge_rate: 0,
         clock: Arc::clone(clock) as _,
         ..quiet(Arc::new(io.clone()))
     };
-    Node { io, engine: Engine::open(options).expect("open"), told }
+    Node { io, engine: Engine::open(options).expect("open"), reported }
 }
 
 fn read(engine: &Engine, number: u64, now_ms: u64) -> (Option<u64>, u64) {

@@ -10,7 +10,7 @@ use ferric_engine::{Change, Changed, Engine, ManualClock, Meta, Observer, Option
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 
-use super::{Node, Pair, SHARDS, Told};
+use super::{FrameEvents, Node, Pair, SHARDS};
 use crate::common::{key, quiet, run};
 
 /// A whole second, so that all frames of a test have the same time.
@@ -44,16 +44,16 @@ impl Observer for Events {
 }
 
 fn open(io: SimIo, identity: Option<Identity>, clock: &Arc<ManualClock>) -> (Node, Arc<Events>) {
-    let (told, events) = (Arc::new(Told::default()), Arc::new(Events::default()));
+    let (reported, events) = (Arc::new(FrameEvents::default()), Arc::new(Events::default()));
     let options = Options {
         shards: SHARDS,
-        replication: Some(Arc::clone(&told) as _),
+        replication: Some(Arc::clone(&reported) as _),
         identity,
         clock: Arc::clone(clock) as _,
         observer: Arc::clone(&events) as _,
         ..quiet(Arc::new(io.clone()))
     };
-    (Node { io, engine: Engine::open(options).expect("open"), told }, events)
+    (Node { io, engine: Engine::open(options).expect("open"), reported }, events)
 }
 
 #[test]

@@ -264,7 +264,7 @@ impl<'c> Batch<'c> {
         self.access.keep_locked(false);
         // Deliver the messages that the last command published to its own client.
         if !self.take_mail(MAX_REPLY) {
-            self.session.client().mailbox().tell(MailEvent::Arrived);
+            self.session.client().mailbox().notify(MailEvent::Arrived);
         }
         if self.has_held_messages {
             self.server.release_messages_at(self.access.depends_on());

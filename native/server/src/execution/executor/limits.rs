@@ -24,7 +24,7 @@ pub(super) const LONG_PATIENCE: Duration = Duration::from_secs(1);
 pub(super) const MAX_REPLY: usize = 1 << 20;
 /// Maximum product of a command's keys and the subscriptions for which keyspace events are
 /// published on a normal scheduler.
-const MAX_TOLD: usize = 5_000;
+const MAX_QUICK_EVENT_WORK: usize = 5_000;
 /// Bytes reserved for replies at the start of a call.
 pub(super) const FIRST_REPLY: usize = 512;
 /// Maximum arguments of a quick command that may leave its shard locked for the next one. With more
@@ -40,7 +40,7 @@ impl Server {
     pub(crate) fn may_take_long(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
         entry.command.long
             || self.config().events().are_any()
-                && args.len().saturating_mul(self.pubsub().total()) > MAX_TOLD
+                && args.len().saturating_mul(self.pubsub().total()) > MAX_QUICK_EVENT_WORK
     }
 
     /// Maximum bytes of pending replies for a client.

@@ -32,7 +32,7 @@ impl Batch<'_> {
     /// changed keys, in arrival order per key.
     #[cold]
     pub(super) fn follow_up(&mut self, client: Option<u64>) {
-        let mut ready = self.tell(client);
+        let mut ready = self.notify(client);
         ready.extend(self.server.blocked().take_changed());
         while let Some((db, key)) = ready.pop_front() {
             self.serve_key(db, &key, &mut ready);
@@ -41,7 +41,7 @@ impl Batch<'_> {
 
     /// Sends keyspace events and invalidations. Returns the changed keys that the observer asked
     /// for.
-    fn tell(&mut self, client: Option<u64>) -> Ready {
+    fn notify(&mut self, client: Option<u64>) -> Ready {
         let changed = self.access.take_changed();
         let limit = self.server.config().output_limits().pubsub();
         let hold = self.server.hold_until(self.access.depends_on());
@@ -75,7 +75,7 @@ impl Batch<'_> {
             loop {
                 match self.try_waiter(&waiter, name) {
                     Served::Ended(ending) => {
-                        ready.extend(self.tell(Some(waiter.client.id)));
+                        ready.extend(self.notify(Some(waiter.client.id)));
                         server.blocked().remove(&waiter);
                         waiter.finish(ending);
                         break;

@@ -448,13 +448,13 @@ fn readers_miss_no_key_during_a_second_full_sync() {
 
 #[test]
 fn a_source_that_restarts_empty_does_not_wipe_the_copy() {
-    for tells in [true, false] {
+    for reports_keys in [true, false] {
         let (rig, source) = Rig::following(&[("a", "1"), ("b", "1"), ("c", "1")]);
         drop(source);
         let snapshot = strings(&[("a", "new")]);
-        let (mut source, _) = rig.accept(if tells { "db0:keys=1,expires=0" } else { "" });
+        let (mut source, _) = rig.accept(if reports_keys { "db0:keys=1,expires=0" } else { "" });
         source.raw(format!("+FULLRESYNC {OTHER_ID} 0\r\n${}\r\n", snapshot.len()));
-        source.raw(if tells { &[] } else { &snapshot[..] });
+        source.raw(if reports_keys { &[] } else { &snapshot[..] });
         assert!(rig.until_stopped().error.contains("lost its data"));
         assert_eq!(rig.run("GET a") + &rig.run("DBSIZE"), "$1\r\n1\r\n:3\r\n");
 
@@ -497,8 +497,8 @@ fn a_restored_backup_follows_again_only_when_told_to() {
     let (rig, mut source) = Rig::following(&[]);
     let offset = source.commit("INCR n");
     let (sender, done) = mpsc::channel();
-    let tell = Box::new(move |outcome: Result<_, _>| _ = sender.send(outcome.is_ok()));
-    rig.server.engine().backup("/backup".as_ref(), Vec::new(), tell);
+    let notify = Box::new(move |outcome: Result<_, _>| _ = sender.send(outcome.is_ok()));
+    rig.server.engine().backup("/backup".as_ref(), Vec::new(), notify);
     assert_eq!(done.recv_timeout(TIMEOUT), Ok(true));
     rig.server.engine().close().expect("it closes");
     let rig = Rig::open_at("/backup", rig.disk, rig.listener);

@@ -158,7 +158,7 @@ fn take_mail(session: &Session, out: &mut Vec<u8>) {
     if mailbox.bytes() > 0 {
         let mut reply = Encoder::with_buffer(std::mem::take(out), session.protocol());
         if !mailbox.take(&mut reply, MAX_MAIL) {
-            mailbox.tell(crate::state::pubsub::MailEvent::Arrived);
+            mailbox.notify(crate::state::pubsub::MailEvent::Arrived);
         }
         *out = reply.into_inner();
     }

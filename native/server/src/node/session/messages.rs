@@ -12,7 +12,7 @@ use crate::state::tracking::{Enabled, Tracking};
 impl Session {
     /// Sets the callback for the client's mailbox events. Only the first call has an effect.
     pub fn on_mail(&self, notice: MailCallback) {
-        self.client.mailbox().set_notice(notice);
+        self.client.mailbox().set_callback(notice);
     }
 
     /// The client's subscriptions, created on first use.

@@ -18,7 +18,7 @@ use crate::testing::{Fixture, encode, local_peer};
 /// A blocked client.
 struct Waiting {
     session: Session,
-    told: Arc<AtomicBool>,
+    woken: Arc<AtomicBool>,
 }
 
 fn execute(server: &Server, session: &mut Session, input: &[u8]) -> (String, Next, Lsn) {
@@ -37,16 +37,16 @@ impl Waiting {
         let (out, next, _) = execute(&fixture.server, &mut session, &command(words));
         assert_eq!(out, "", "{words}");
         assert!(matches!(next, Next::Control(Control::Block(_))), "{words}: {next:?}");
-        let told = Arc::new(AtomicBool::new(false));
-        let tell = Arc::clone(&told);
+        let woken = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&woken);
         assert!(
-            session.on_unblocked(Box::new(move || tell.store(true, Ordering::Relaxed))).is_none()
+            session.on_unblocked(Box::new(move || flag.store(true, Ordering::Relaxed))).is_none()
         );
-        Waiting { session, told }
+        Waiting { session, woken }
     }
 
-    fn is_told(&self) -> bool {
-        self.told.load(Ordering::Relaxed)
+    fn is_woken(&self) -> bool {
+        self.woken.load(Ordering::Relaxed)
     }
 
     /// Polls the session and returns its output.
@@ -64,7 +64,7 @@ fn clients_are_served_in_the_order_in_which_they_came() {
     assert_eq!(fixture.run("RPUSH b 1 2"), ":2\r\n");
     // The waiters were served before any other command could see the elements.
     assert_eq!(fixture.run("EXISTS a b"), ":0\r\n");
-    assert_eq!(waiting.iter().map(Waiting::is_told).collect::<Vec<_>>(), [true, true, false]);
+    assert_eq!(waiting.iter().map(Waiting::is_woken).collect::<Vec<_>>(), [true, true, false]);
     assert_eq!(waiting[0].reply(&fixture), "*2\r\n$1\r\nb\r\n$1\r\n1\r\n");
     assert_eq!(waiting[1].reply(&fixture), "*2\r\n$1\r\nb\r\n$1\r\n2\r\n");
     assert_eq!(waiting[2].reply(&fixture), "");
@@ -99,7 +99,7 @@ fn a_transaction_is_done_before_anybody_is_served() {
     for words in ["MULTI", "RPUSH l 1", "DEL l", "EXEC"] {
         fixture.run(words);
     }
-    assert!(!waiting.is_told());
+    assert!(!waiting.is_woken());
     for words in ["MULTI", "RPUSH l 1", "LPUSH l 2", "EXEC"] {
         fixture.run(words);
     }
@@ -138,7 +138,7 @@ fn a_wait_ends_by_time_or_by_an_administrator_or_with_the_client() {
     let mut fixture = Fixture::new();
     let mut timed = Waiting::with(&fixture, "BLPOP l 0.01");
     timed.session.end_wait();
-    assert!(timed.is_told());
+    assert!(timed.is_woken());
     assert_eq!(timed.reply(&fixture), "*-1\r\n");
     let mut ended = Waiting::with(&fixture, "BZPOPMIN z 0");
     let id = ended.session.id();
@@ -177,7 +177,7 @@ fn a_stream_serves_everybody_and_a_group_one() {
         assert_eq!(reader.reply(&fixture), entry);
     }
     assert_eq!(members[0].reply(&fixture), entry);
-    assert!(!members[1].is_told());
+    assert!(!members[1].is_woken());
     fixture.run("FLUSHALL");
     assert_eq!(members[1].reply(&fixture), "-UNBLOCKED the stream key no longer exists\r\n");
 }
@@ -186,7 +186,7 @@ const OF_GROUP: &str = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >";
 const GONE: &str = "-UNBLOCKED the stream key no longer exists\r\n";
 
 /// Runs commands while a client is blocked on a consumer group, and returns that client's reply.
-fn told_after(lines: &[&str]) -> String {
+fn reply_after(lines: &[&str]) -> String {
     let mut fixture = Fixture::new();
     fixture.run("XGROUP CREATE s g $ MKSTREAM");
     let mut waiting = Waiting::with(&fixture, OF_GROUP);
@@ -197,12 +197,12 @@ fn told_after(lines: &[&str]) -> String {
 #[test]
 fn a_client_of_a_group_is_told_when_that_goes() {
     for line in ["DEL s", "SET s 1", "RENAME s t", "MOVE s 1", "SWAPDB 0 1", "PEXPIREAT s 1"] {
-        assert_eq!(told_after(&[line]), GONE, "{line}");
+        assert_eq!(reply_after(&[line]), GONE, "{line}");
     }
     let no_group = "-NOGROUP the consumer group this client was blocked on no longer exists\r\n";
-    assert_eq!(told_after(&["XGROUP DESTROY s g"]), no_group);
-    assert_eq!(told_after(&["XADD t 1-1 f v", "RENAME t s"]), no_group);
-    assert_eq!(told_after(&["XGROUP CREATE s h $", "XGROUP DESTROY s h", "PERSIST s"]), "");
+    assert_eq!(reply_after(&["XGROUP DESTROY s g"]), no_group);
+    assert_eq!(reply_after(&["XADD t 1-1 f v", "RENAME t s"]), no_group);
+    assert_eq!(reply_after(&["XGROUP CREATE s h $", "XGROUP DESTROY s h", "PERSIST s"]), "");
 }
 
 /// Nothing else accesses the expiring stream, so the client's process sets a timer.
@@ -212,7 +212,7 @@ fn a_client_of_a_group_is_told_when_its_stream_expires() {
     fixture.run("XGROUP CREATE s g $ MKSTREAM");
     let mut waiting = Waiting::with(&fixture, OF_GROUP);
     fixture.run("PEXPIRE s 60000");
-    assert!(waiting.is_told(), "it has to set another alarm");
+    assert!(waiting.is_woken(), "it has to set another alarm");
     let (out, next, _) = execute(&fixture.server, &mut waiting.session, b"");
     let Next::Control(Control::Block(Some(left))) = next else { panic!("{out} {next:?}") };
     assert!(left <= 60_001, "{left}");
@@ -230,7 +230,7 @@ fn a_client_of_a_group_is_told_when_its_stream_is_evicted() {
     fixture.run("XGROUP CREATE s g $ MKSTREAM");
     let mut waiting = Waiting::with(&fixture, OF_GROUP);
     fixture.run("CONFIG SET maxmemory-policy allkeys-random maxmemory 1");
-    eventually("the blocked client is woken", || waiting.is_told());
+    eventually("the blocked client is woken", || waiting.is_woken());
     assert_eq!(waiting.reply(&fixture), GONE);
 }
 
@@ -241,7 +241,7 @@ fn an_exchange_of_databases_serves() {
     let mut waiting = Waiting::with(&fixture, "BLPOP l 0");
     fixture.run("SELECT 5");
     fixture.run("RPUSH l 1");
-    assert!(!waiting.is_told());
+    assert!(!waiting.is_woken());
     fixture.run("SWAPDB 0 5");
     assert_eq!(waiting.reply(&fixture), "*2\r\n$1\r\nl\r\n$1\r\n1\r\n");
 }
@@ -253,7 +253,7 @@ fn who_asks_for_replicas_waits_for_nothing() {
     assert_eq!(fixture.run("WAITAOF 1 0 0"), "*2\r\n:1\r\n:0\r\n");
     for (words, reply) in [("WAIT 1 10", ":0\r\n"), ("WAITAOF 1 1 10", "*2\r\n:1\r\n:0\r\n")] {
         let mut waiting = Waiting::with(&fixture, words);
-        assert!(!waiting.is_told());
+        assert!(!waiting.is_woken());
         waiting.session.end_wait();
         assert_eq!(waiting.reply(&fixture), reply);
     }
@@ -318,9 +318,9 @@ fn wait_returns_once_enough_followers_have_the_earlier_writes() {
         fixture.run("SET later 1");
         let end = fixture.server.engine().written();
         leader.sync([end, position - 1]);
-        assert!(!waiting.is_told());
+        assert!(!waiting.is_woken());
         leader.sync([end, position]);
-        assert!(waiting.is_told());
+        assert!(waiting.is_woken());
         assert_eq!(waiting.reply(&fixture), reply);
     }
 }

@@ -173,7 +173,7 @@ impl Client {
     pub(crate) fn dismiss(&self) {
         self.kill();
         self.draining.store(false, Relaxed);
-        self.mailbox.tell(MailEvent::Dismissed);
+        self.mailbox.notify(MailEvent::Dismissed);
     }
 
     /// Undelivered messages.
@@ -219,7 +219,7 @@ impl Client {
         if !self.overflown.swap(true, Relaxed) {
             self.log_disconnect("its pending output exceeds client-output-buffer-limit");
         }
-        self.mailbox.tell(MailEvent::Overflow);
+        self.mailbox.notify(MailEvent::Overflow);
     }
 
     /// Logs why the server disconnects the client.

@@ -43,7 +43,7 @@ pub(crate) struct Mailbox {
     state: Mutex<State>,
     /// Memory of the queued messages, in bytes.
     bytes: AtomicUsize,
-    notice: OnceLock<MailCallback>,
+    callback: OnceLock<MailCallback>,
 }
 
 #[derive(Default)]
@@ -54,7 +54,7 @@ struct State {
     /// Later messages, which wait for a commit.
     held: HeldQueue<Arc<[u8]>>,
     /// The client's process has been notified of the messages.
-    told: bool,
+    is_notified: bool,
     /// When the size rose above the soft limit, in Unix milliseconds.
     over_since_ms: Option<u64>,
     /// The client is being disconnected.
@@ -169,8 +169,8 @@ impl State {
 
 impl Mailbox {
     /// Sets the callback for events; only the first call has an effect.
-    pub(crate) fn set_notice(&self, notice: MailCallback) {
-        let _ = self.notice.set(notice);
+    pub(crate) fn set_callback(&self, callback: MailCallback) {
+        let _ = self.callback.set(callback);
     }
 
     /// Memory of the queued messages, in bytes.
@@ -212,10 +212,10 @@ impl Mailbox {
             return if must_register { Put::Held } else { Put::Accepted };
         }
         state.push(message);
-        let notification = !std::mem::replace(&mut state.told, true);
+        let notification = !std::mem::replace(&mut state.is_notified, true);
         drop(state);
         if notification {
-            self.tell(MailEvent::Arrived);
+            self.notify(MailEvent::Arrived);
         }
         Put::Accepted
     }
@@ -239,10 +239,10 @@ impl Mailbox {
         let mut state = self.state.lock();
         self.move_released(&mut state, commit);
         let stays = state.held.stays_registered();
-        let must_notify = state.len > 0 && !std::mem::replace(&mut state.told, true);
+        let must_notify = state.len > 0 && !std::mem::replace(&mut state.is_notified, true);
         drop(state);
         if must_notify {
-            self.tell(MailEvent::Arrived);
+            self.notify(MailEvent::Arrived);
         }
         stays
     }
@@ -265,9 +265,9 @@ impl Mailbox {
     }
 
     /// Notifies the client's process.
-    pub(crate) fn tell(&self, notification: MailEvent) {
-        if let Some(notice) = self.notice.get() {
-            notice(notification);
+    pub(crate) fn notify(&self, notification: MailEvent) {
+        if let Some(callback) = self.callback.get() {
+            callback(notification);
         }
     }
 
@@ -297,7 +297,7 @@ impl Mailbox {
         self.bytes.store(self.bytes().saturating_sub(size), Ordering::Release);
         let all = state.pieces.is_empty();
         // A caller that takes only some messages calls again without a notification.
-        state.told &= !all;
+        state.is_notified &= !all;
         (taken, all)
     }
 
@@ -307,7 +307,7 @@ impl Mailbox {
         state.pieces.clear();
         state.held.clear();
         state.len = 0;
-        state.told = false;
+        state.is_notified = false;
         self.bytes.store(0, Ordering::Release);
     }
 }

@@ -82,14 +82,14 @@ fn who_does_not_take_messages_is_disconnected() {
     let registry = Arc::<PubSub>::default();
     let big = "x".repeat(1000);
     // Hard limit; soft limit, after its time.
-    for (text, times, told) in
+    for (text, times, expected_count) in
         [("10000 0 0", [0; 12], 10), ("0 2500 5", [0, 0, 0, 5_000, 5_001, 0, 0, 0, 0, 0, 0, 0], 5)]
     {
         let client = client(1);
         let overflown = Arc::new(AtomicUsize::new(0));
         let arrived = Arc::new(AtomicUsize::new(0));
         let counters = (Arc::clone(&arrived), Arc::clone(&overflown));
-        client.mailbox().set_notice(Box::new(move |notification| {
+        client.mailbox().set_callback(Box::new(move |notification| {
             let counter =
                 if notification == MailEvent::Arrived { &counters.0 } else { &counters.1 };
             counter.fetch_add(1, Ordering::Relaxed);
@@ -103,7 +103,7 @@ fn who_does_not_take_messages_is_disconnected() {
                 dead_after = Some(n + 1);
             }
         }
-        assert_eq!(dead_after, Some(told), "{text}");
+        assert_eq!(dead_after, Some(expected_count), "{text}");
         assert_eq!(client.mailbox().bytes(), 0);
         let counts = [&arrived, &overflown].map(|counter| counter.load(Ordering::Relaxed));
         assert_eq!(counts, [1, 1], "{text}");

@@ -128,8 +128,8 @@ fn a_transaction_knows_what_it_reads_after_writing() {
     let lines = "MULTI\nMSET new 1 old 2 again 1\nGET new\nGET old\nGET again\nSET again 2\nEXEC";
     let reply = run(&fixture.server, &mut reader, lines);
     let (_, messages) = reply.split_once("invalidate").expect("messages");
-    let told = ["new", "old", "again"].map(|key| messages.contains(&format!("\r\n{key}\r\n")));
-    assert_eq!(told, [false, true, true]);
+    let notified = ["new", "old", "again"].map(|key| messages.contains(&format!("\r\n{key}\r\n")));
+    assert_eq!(notified, [false, true, true]);
     run(&fixture.server, &mut fixture.server.connect(local_peer(9)).expect("accepted"), "DEL new");
     assert_eq!(forgotten(&fixture.server, &mut reader), [["new"]]);
 }

@@ -31,7 +31,7 @@ const DEFAULT_COUNT: u64 = 200;
 const REOPENED_EVERY: u64 = 200;
 
 /// Sessions between two progress reports.
-const TOLD_EVERY: u64 = 1000;
+const REPORT_EVERY: u64 = 1000;
 
 /// Random byte streams per session.
 const CASES_PER_SESSION: u64 = 1;
@@ -120,7 +120,7 @@ impl Test {
             && self.goes_on()
         {
             self.session(seed.wrapping_add(self.tally.sessions))?;
-            if self.tally.sessions.is_multiple_of(TOLD_EVERY) {
+            if self.tally.sessions.is_multiple_of(REPORT_EVERY) {
                 self.tally.show();
             }
         }
