@@ -11,7 +11,7 @@ use ferric_harness::server::free_port;
 use crate::Failure;
 
 /// Generous, because a program starts about fifty times slower under callgrind.
-const PATIENCE: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A server running under callgrind. Killed on drop.
 pub struct Observed {
@@ -49,7 +49,7 @@ impl Observed {
             .and_then(|mut client| client.call(&["PING"]).map_err(std::io::Error::other))
             .is_err()
         {
-            if observed.process.try_wait()?.is_some() || began.elapsed() > PATIENCE {
+            if observed.process.try_wait()?.is_some() || began.elapsed() > START_TIMEOUT {
                 let log = fs::read_to_string(dir.join("log"))?;
                 return Err(format!("{program} does not run in valgrind:\n{log}").into());
             }

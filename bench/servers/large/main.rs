@@ -42,7 +42,7 @@ const VALUED: [&str; 18] = [
 ];
 
 /// How long a server may take to stop: it may have gigabytes to sync.
-const STOP_PATIENCE: Duration = Duration::from_secs(300);
+const STOP_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The smallest memory limit that FerricStore accepts.
 const MIN_MEMORY: u64 = 16 << 20;
@@ -328,7 +328,7 @@ fn measure_server(
     ));
     report.table(&HEADING, &rows.iter().map(|row| row.cells(device)).collect::<Vec<_>>());
     server.terminate();
-    let (status, output) = server.wait(STOP_PATIENCE)?;
+    let (status, output) = server.wait(STOP_TIMEOUT)?;
     if !status.success() {
         return Err(format!("the server ended with {status}\n{output}").into());
     }

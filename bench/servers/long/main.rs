@@ -24,7 +24,7 @@ const HELP: &str =
 const KEYS: u64 = 1000;
 
 /// How long the reply to a long command may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Marker that follows the reply to a long command.
 const END: &[u8] = b"$16\r\nthe reply's end.\r\n";
@@ -153,7 +153,7 @@ fn get_for(port: u16, time: Duration) -> Result<Histogram, Failure> {
 /// Repeats a command until `stop` is set. Returns its mean duration.
 fn repeat(port: u16, words: &[&str], stop: &AtomicBool) -> std::io::Result<Duration> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
     let mut request = Vec::new();
     encode(&mut request, words);
     encode(&mut request, &["ECHO", "the reply's end."]);

@@ -30,7 +30,7 @@ const SETTLE: Duration = Duration::from_secs(3);
 const COMPACT: Duration = Duration::from_secs(7);
 
 /// How long a server may take to stop.
-const STOP_PATIENCE: Duration = Duration::from_secs(120);
+const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn main() -> ExitCode {
     program("memory", HELP, run)
@@ -214,6 +214,6 @@ fn measure(
     std::thread::sleep(SETTLE);
     let after = Figures::of(&server)?;
     server.terminate();
-    server.wait(STOP_PATIENCE)?;
+    server.wait(STOP_TIMEOUT)?;
     Ok(Growth { name, before, after })
 }

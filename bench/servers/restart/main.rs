@@ -22,7 +22,7 @@ const HELP: &str =
         [--memory BYTES (none)] [--only ferricstore|redis] [--server PATH|redis] [--dir DIR] [--out FILE]";
 
 /// How long a server may take to start, to stop, to save or to rewrite its files.
-const PATIENCE: Duration = Duration::from_secs(600);
+const SERVER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Time for acknowledged writes to reach the disk: each mode syncs at least once a second.
 const SETTLE: Duration = Duration::from_secs(3);
@@ -218,13 +218,13 @@ fn start(plan: &Plan, settings: Settings) -> Result<(Server, f64), Failure> {
 fn timed(settings: Settings) -> Result<(Server, f64), Failure> {
     let started = Instant::now();
     let mut server = Server::spawn(settings)?;
-    server.wait_for_ping(PATIENCE)?;
+    server.wait_for_ping(SERVER_TIMEOUT)?;
     Ok((server, started.elapsed().as_secs_f64()))
 }
 
 fn stop(server: Server) -> Result<(), Failure> {
     server.terminate();
-    let (status, output) = server.wait(PATIENCE)?;
+    let (status, output) = server.wait(SERVER_TIMEOUT)?;
     if status.success() { Ok(()) } else { Err(format!("ended with {status}\n{output}").into()) }
 }
 
@@ -250,7 +250,7 @@ fn check(plan: &Plan, server: &Server) -> Result<(), Failure> {
 /// Triggers a rewrite of Redis's append-only file and waits for it.
 fn rewrite(server: &Server) -> Result<(), Failure> {
     server.connect()?.call(&["BGREWRITEAOF"])?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + SERVER_TIMEOUT;
     loop {
         let info = Info::of(server)?;
         let pending = ["aof_rewrite_in_progress", "aof_rewrite_scheduled"]
@@ -271,7 +271,7 @@ fn rewrite(server: &Server) -> Result<(), Failure> {
 fn save(server: &Server) -> Result<(), Failure> {
     let mut client = server.connect()?;
     client.send(b"*1\r\n$4\r\nSAVE\r\n")?;
-    match client.reply_within(PATIENCE)?.value {
+    match client.reply_within(SERVER_TIMEOUT)?.value {
         Value::Simple(text) if text == b"OK" => Ok(()),
         other => Err(format!("SAVE: {other:?}").into()),
     }

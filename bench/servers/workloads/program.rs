@@ -9,7 +9,7 @@ use crate::Failure;
 
 /// Maximum time without output from a program. It is long because the first run installs
 /// dependencies.
-const PATIENCE: Duration = Duration::from_secs(300);
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Exit status of a program that cannot be installed on this machine.
 const SKIPPED: i32 = 77;
@@ -77,7 +77,7 @@ impl Workload {
             }
         });
         loop {
-            match lines.recv_timeout(PATIENCE) {
+            match lines.recv_timeout(OUTPUT_TIMEOUT) {
                 Ok(line) => match line.split_once(' ') {
                     Some(("begin", name)) => heard(Line::Begin(name))?,
                     Some(("end", operations)) => heard(Line::End(operations.parse()?))?,
@@ -85,7 +85,7 @@ impl Workload {
                 },
                 Err(mpsc::RecvTimeoutError::Disconnected) => break,
                 Err(mpsc::RecvTimeoutError::Timeout) => {
-                    return Err(format!("{} says nothing for {PATIENCE:?}", self.name).into());
+                    return Err(format!("{} says nothing for {OUTPUT_TIMEOUT:?}", self.name).into());
                 }
             }
         }

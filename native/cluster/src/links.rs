@@ -21,10 +21,10 @@ use crate::stream::Stream;
 
 /// Queue capacity of one connection. Further messages are dropped; Raft resends those it needs.
 const WAITING: usize = 512;
-const CONNECT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A connection is closed when sent data stays unacknowledged for this long. TCP would otherwise
 /// back off exponentially, and after an outage stay silent for about as long as the outage lasted.
-const LOST: Duration = Duration::from_secs(1);
+const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between checks of an idle connection.
 const LOOK: Duration = Duration::from_millis(100);
 /// After this idle time, the sender checks whether the peer has closed the connection.
@@ -193,13 +193,13 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
     let addresses = shared.resolver.resolve(&peer.address)?;
     let mut outcome = Err(Error::from(ErrorKind::NotFound));
     for address in addresses {
-        outcome = TcpStream::connect_timeout(&address, CONNECT);
+        outcome = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT);
         if outcome.is_ok() {
             break;
         }
     }
     let socket = outcome?;
-    platform::set_unacknowledged_timeout(&socket, LOST)?;
+    platform::set_unacknowledged_timeout(&socket, UNACKNOWLEDGED_TIMEOUT)?;
     let own = shared.own.read().clone();
     let mut handshake = Handshake::begin(socket, &shared.secret, true, shared.plaintext())?;
     own.send(&mut handshake, purpose)?;

@@ -129,7 +129,7 @@ fn receive(
     // The timeout lets an idle connection check `is_wanted` periodically.
     stream.set_timeout(LOOK)?;
     let size = if purpose == Purpose::Frames { wire::PIECE } else { 4 << 10 };
-    let mut source = Patient { stream: BufReader::with_capacity(size, stream), is_wanted };
+    let mut source = RetryingReader { stream: BufReader::with_capacity(size, stream), is_wanted };
     let mut buffer = Vec::new();
     while is_wanted() {
         while purpose == Purpose::Frames && !backlog.wait_for_space(LOOK) {
@@ -159,7 +159,7 @@ fn receive(
 }
 
 /// Reads the next packet into a buffer that only grows.
-fn read_packet<'b>(source: &mut Patient<'_>, buffer: &'b mut Vec<u8>) -> Result<&'b [u8]> {
+fn read_packet<'b>(source: &mut RetryingReader<'_>, buffer: &'b mut Vec<u8>) -> Result<&'b [u8]> {
     let mut header = [0; wire::HEADER];
     source.read_exact(&mut header)?;
     let len = wire::body_len(&header).map_err(Error::other)?;
@@ -173,12 +173,12 @@ fn read_packet<'b>(source: &mut Patient<'_>, buffer: &'b mut Vec<u8>) -> Result<
 }
 
 /// Retries reads that time out, until the node stops or a newer connection replaces this one.
-struct Patient<'s> {
+struct RetryingReader<'s> {
     stream: BufReader<Stream>,
     is_wanted: &'s dyn Fn() -> bool,
 }
 
-impl Read for Patient<'_> {
+impl Read for RetryingReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> Result<usize> {
         loop {
             match self.stream.read(buffer) {

@@ -27,7 +27,7 @@ use crate::{Host, Settings, StartError, links, listener, request, snapshot_trans
 /// How long a caller waits for the node's thread.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node that has just stopped may still hold its port.
-const RELEASE_MS: u64 = 1000;
+const BIND_TIMEOUT_MS: u64 = 1000;
 /// The node's thread counts as blocked when it is this late for a tick.
 const BLOCKED_MS: u64 = 3000;
 
@@ -258,7 +258,7 @@ impl Drop for Node {
 }
 
 fn bind(address: &str, only_v6: bool) -> std::io::Result<TcpListener> {
-    let deadline = now_ms() + RELEASE_MS;
+    let deadline = now_ms() + BIND_TIMEOUT_MS;
     loop {
         match listener::bind(address, only_v6) {
             Err(error) if error.kind() == ErrorKind::AddrInUse && now_ms() < deadline => {

@@ -67,20 +67,20 @@ pub struct BlockRequest<'a> {
     /// pending entries becomes claimable.
     pub expires_in_ms: Option<u64>,
     /// The reply on timeout.
-    pub in_vain: InVain,
+    pub timeout_reply: TimeoutReply,
 }
 
 impl<'a> BlockRequest<'a> {
     /// A request to wait until any of `keys` holds a value of `kind`.
     pub fn new(words: Args<'a>, keys: Args<'a>, kind: Kind, timeout_ms: u64) -> BlockRequest<'a> {
-        let (of_group, expires_in_ms, in_vain) = (false, None, InVain::Nil);
-        BlockRequest { words, keys, kind, timeout_ms, of_group, expires_in_ms, in_vain }
+        let (of_group, expires_in_ms, timeout_reply) = (false, None, TimeoutReply::Nil);
+        BlockRequest { words, keys, kind, timeout_ms, of_group, expires_in_ms, timeout_reply }
     }
 }
 
 /// The reply of a blocking command that timed out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InVain {
+pub enum TimeoutReply {
     /// A null reply.
     Nil,
     /// How many replicas have the log up to this position.

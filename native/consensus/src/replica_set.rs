@@ -87,7 +87,7 @@ pub struct ReplicaSet {
     /// The latest time that the caller has passed in.
     now: u64,
     /// The randomized election timeout: the ticks of silence after which this member campaigns.
-    patience: usize,
+    randomized_timeout: usize,
     /// Ticks since the last contact with a leader, or since startup.
     silence: usize,
     /// The last contact with a leader: its ID, its term, and the send time of its message.
@@ -178,7 +178,7 @@ impl ReplicaSet {
             raft: RawNode::new(&config, view, &logger)?,
             rng: Rng::with_seed(settings.seed),
             now: 0,
-            patience: 0,
+            randomized_timeout: 0,
             silence: 0,
             last_contact: (0, 0, 0),
             role: None,
@@ -205,7 +205,7 @@ impl ReplicaSet {
             catch_up: CatchUp::default(),
             settings,
         };
-        this.patience = this.draw();
+        this.randomized_timeout = this.draw_timeout();
         Ok(this)
     }
 
@@ -248,9 +248,9 @@ impl ReplicaSet {
             // of them may still have a lease.
             let _ = self.raft.campaign();
         }
-        self.raft.raft.set_randomized_election_timeout(self.patience);
+        self.raft.raft.set_randomized_election_timeout(self.randomized_timeout);
         if self.raft.tick() && !self.leads() {
-            self.patience = self.draw();
+            self.randomized_timeout = self.draw_timeout();
         }
         self.resign_if_impaired();
         self.drive_on(actions)
@@ -429,7 +429,7 @@ impl ReplicaSet {
         self.raft.raft.prs().is_singleton() && self.raft.raft.promotable()
     }
 
-    fn draw(&mut self) -> usize {
+    fn draw_timeout(&mut self) -> usize {
         let least = self.settings.election_ticks;
         self.rng.usize(least..2 * least)
     }

@@ -23,7 +23,7 @@ use replies::Replies;
 use request::Pipeline;
 
 /// The run fails if the server is silent for this long.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Size of the read buffer, in bytes.
 const READ: usize = 256 << 10;
@@ -75,12 +75,15 @@ pub fn run(sockets: Vec<OwnedFd>, load: &Load<'_>, length: Length) -> Result<Out
     let mut latency = Histogram::default();
     let (mut events, mut buffer, mut answered) = (Events::with_capacity(1024), vec![0; READ], 0);
     while active > 0 {
-        match poll.poll(&mut events, Some(PATIENCE)) {
+        match poll.poll(&mut events, Some(REPLY_TIMEOUT)) {
             Err(error) if error.kind() == ErrorKind::Interrupted => continue,
             outcome => outcome?,
         }
         if events.is_empty() {
-            return Err(Error::other(format!("no reply to {:?} within {PATIENCE:?}", load.words)));
+            return Err(Error::other(format!(
+                "no reply to {:?} within {REPLY_TIMEOUT:?}",
+                load.words
+            )));
         }
         for event in &events {
             let client = &mut clients[event.token().0];

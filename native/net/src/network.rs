@@ -120,9 +120,9 @@ impl Network {
     }
 
     /// Stops accepting clients, and closes each connection when its command is done, or after
-    /// `patience` at the latest. Returns when all are closed.
-    pub fn stop(&self, patience: Duration) {
-        self.end_after(patience);
+    /// `timeout` at the latest. Returns when all are closed.
+    pub fn stop(&self, timeout: Duration) {
+        self.end_after(timeout);
         for thread in self.threads.lock().drain(..) {
             // A panic has been reported, and has ended its connections.
             let _ = thread.join();
@@ -134,9 +134,9 @@ impl Network {
         self.end_after(Duration::ZERO);
     }
 
-    fn end_after(&self, patience: Duration) {
+    fn end_after(&self, timeout: Duration) {
         *self.handshakes.lock() = None;
-        let end = Instant::now() + patience;
+        let end = Instant::now() + timeout;
         self.inboxes.iter().for_each(|inbox| inbox.push(LoopEvent::Stop(end)));
     }
 }

@@ -300,8 +300,8 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
 
 /// Waits up to the timeout for the node to join a cluster. The error says what is missing.
 #[rustler::nif(schedule = "DirtyIo")]
-fn cluster_wait(node: ResourceArc<ClusterNode>, patience_ms: u64) -> Result<Atom, String> {
-    let joined = node.node.wait_for_cluster(Duration::from_millis(patience_ms));
+fn cluster_wait(node: ResourceArc<ClusterNode>, timeout_ms: u64) -> Result<Atom, String> {
+    let joined = node.node.wait_for_cluster(Duration::from_millis(timeout_ms));
     joined.map(|_| atoms::ok())
 }
 

@@ -85,7 +85,7 @@ pub(crate) fn duplicate(fd: RawFd) -> std::io::Result<OwnedFd> {
 
 /// Closes each connection once its command has finished, and returns when all are closed.
 #[rustler::nif(schedule = "DirtyIo")]
-fn network_stop(clients: ResourceArc<Clients>, patience_ms: u64) -> Atom {
-    clients.0.stop(Duration::from_millis(patience_ms));
+fn network_stop(clients: ResourceArc<Clients>, timeout_ms: u64) -> Atom {
+    clients.0.stop(Duration::from_millis(timeout_ms));
     atoms::ok()
 }

@@ -10,7 +10,7 @@ use ferric_engine::tools::Progress;
 const ON_TERMINAL: Duration = Duration::from_millis(200);
 const ELSEWHERE: Duration = Duration::from_secs(5);
 /// A stage shows no progress until it has run for this long.
-const PATIENCE: Duration = Duration::from_secs(1);
+const INITIAL_DELAY: Duration = Duration::from_secs(1);
 
 /// Shows progress towards a known total, if progress is enabled.
 pub(crate) struct Display {
@@ -40,7 +40,7 @@ impl Display {
             self.began.set(now);
         }
         let pause = if self.terminal { ON_TERMINAL } else { ELSEWHERE };
-        let due = now - self.shown.get() >= pause && now - self.began.get() >= PATIENCE;
+        let due = now - self.shown.get() >= pause && now - self.began.get() >= INITIAL_DELAY;
         if !self.wanted || !(due || done && self.shown.get() > self.began.get()) {
             return;
         }

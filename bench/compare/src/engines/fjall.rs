@@ -8,7 +8,7 @@ use crate::Failure;
 use crate::store::{Setup, Store};
 
 /// Maximum wait for compactions.
-const PATIENCE: Duration = Duration::from_secs(60);
+const COMPACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An open fjall database.
 pub struct Fjall {
@@ -59,7 +59,7 @@ impl Store for Fjall {
     fn settle(&self) -> Result<(), Failure> {
         self.database.persist(PersistMode::SyncAll)?;
         self.keys.rotate_memtable_and_wait()?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + COMPACTION_TIMEOUT;
         while self.database.active_compactions() > 0 && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(10));
         }

@@ -22,9 +22,9 @@ const VALUES: usize = 1000;
 const LOOK: Duration = Duration::from_millis(500);
 
 /// Background work counts as finished after this long without writes. The wait is limited to
-/// `PATIENCE`.
+/// `QUIET_TIMEOUT`.
 const QUIET: Duration = Duration::from_secs(3);
-const PATIENCE: Duration = Duration::from_secs(60);
+const QUIET_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Measures all stores, one after another.
 pub fn run(plan: &Plan, report: &mut Report) -> Result<(), Failure> {
@@ -116,7 +116,7 @@ fn check<S: Store>(store: &S, versions: &[u64], values: Values) -> Result<(), Fa
 
 /// Waits until this process has stopped writing.
 fn wait_until_quiet() -> Result<(), Failure> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + QUIET_TIMEOUT;
     let mut last = bytes_written()?;
     let mut since = Instant::now();
     while since.elapsed() < QUIET && Instant::now() < deadline {

@@ -10,7 +10,7 @@ use crate::configuration::{FIRST_VERSION, Membership, Roster};
 use crate::status::NodeRole;
 
 /// How long a change waits for a frame. A store that accepts no writes seals no frames.
-const PROPOSAL_MS: u64 = 5000;
+const PROPOSAL_TIMEOUT_MS: u64 = 5000;
 
 /// A change that the next frame will carry.
 pub(super) struct Proposal {
@@ -20,7 +20,7 @@ pub(super) struct Proposal {
 
 impl<E: Environment> Machine<E> {
     pub(super) fn propose(&mut self, change: Change) {
-        let until = self.env.now_ms() + PROPOSAL_MS;
+        let until = self.env.now_ms() + PROPOSAL_TIMEOUT_MS;
         if let Some(open) = &mut self.open {
             open.proposal = Some(Proposal { change, until });
             open.store.force_frame();

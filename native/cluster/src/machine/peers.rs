@@ -9,9 +9,9 @@ use crate::configuration::{Entry, Roster};
 use crate::hello::Hello;
 
 /// A blank node repeats its handshake several times a second. After this long it counts as gone.
-const BLANK_MS: u64 = 3000;
+const BLANK_TIMEOUT_MS: u64 = 3000;
 /// A node that is not a peer is forgotten after this long without contact.
-const FORGOTTEN_MS: u64 = 30_000;
+const FORGET_AFTER_MS: u64 = 30_000;
 /// For how many election timeouts a vote request keeps a removed node in the elections.
 const NEEDED_ELECTIONS: u64 = 10;
 
@@ -29,7 +29,7 @@ pub(super) struct Known {
 impl Known {
     /// Whether it is running without a cluster.
     pub(super) fn is_blank(&self, now: u64) -> bool {
-        self.hello.cluster == 0 && now < self.handshake_at + BLANK_MS
+        self.hello.cluster == 0 && now < self.handshake_at + BLANK_TIMEOUT_MS
     }
 }
 
@@ -101,7 +101,7 @@ impl<E: Environment> Machine<E> {
         let peers = self.wanted_peers(now);
         self.env.connect(&peers);
         self.known.retain(|name, known| {
-            now < known.handshake_at.max(known.last_contact) + FORGOTTEN_MS
+            now < known.handshake_at.max(known.last_contact) + FORGET_AFTER_MS
                 || peers.iter().any(|peer| peer.name == *name)
         });
         self.peers = peers;
@@ -121,7 +121,7 @@ impl<E: Environment> Machine<E> {
         for Known { hello, handshake_at, last_contact, .. } in self.known.values() {
             // A node that lags may have to answer a leader that joined later.
             let is_newer = hello.members_of > member.members_of.number
-                && now < handshake_at.max(last_contact) + FORGOTTEN_MS;
+                && now < handshake_at.max(last_contact) + FORGET_AFTER_MS;
             let is_wanted = is_newer || peers.contains_key(&hello.name);
             if is_wanted && hello.cluster == member.cluster && !hello.address.is_empty() {
                 peers.insert(hello.name.clone(), hello.address.clone());

@@ -13,7 +13,7 @@ use crate::seed;
 use crate::status::NodeRole;
 
 /// How long a node may take to open a snapshot, and the pause after a transfer.
-const OPENING_MS: u64 = 600_000;
+const OPEN_TIMEOUT_MS: u64 = 600_000;
 const RETRY_MS: u64 = 1_000;
 
 /// A snapshot whose receiver has not resumed replication yet. There is one transfer at a time.
@@ -81,7 +81,7 @@ impl<E: Environment> Machine<E> {
             let is_behind = open.set.matched(*to) < from.id.number
                 || open.set.is_peer_corrupt(*to)
                 || open.set.is_peer_lossy(*to);
-            let wait = if is_installed { OPENING_MS } else { RETRY_MS };
+            let wait = if is_installed { OPEN_TIMEOUT_MS } else { RETRY_MS };
             is_behind && members.contains(*to) && now < ended_at + wait
         });
     }

@@ -44,7 +44,7 @@ const OUTGOING: &str = "copy";
 /// A partial snapshot is removed if no transfer continues it for this long.
 const KEEP_PARTIAL_MS: u64 = 15 * 60_000;
 /// How long a new transfer waits for the one that it has interrupted.
-const TAKEOVER: Duration = Duration::from_secs(10);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The backoff after a failure other than a broken connection doubles between these bounds. Every
 /// attempt costs the leader a backup.
 const MIN_BACKOFF_MS: u64 = 1_000;
@@ -215,7 +215,7 @@ impl Snapshots {
         if let Some(previous) = previous.upgrade() {
             let _ = previous.shutdown(Shutdown::Both);
         }
-        let mut ended_at = self.incoming.try_lock_for(TAKEOVER).ok_or(Error::Busy)?;
+        let mut ended_at = self.incoming.try_lock_for(TAKEOVER_TIMEOUT).ok_or(Error::Busy)?;
         let (partial, name) = self.unused(node)?;
         let received = receive(&partial, name);
         if received.is_ok() {
@@ -247,7 +247,7 @@ impl Snapshots {
     pub(crate) fn remove_old_store(&self, node: &PublishedState) -> Result<()> {
         let opened = node.store.read().clone();
         // A transfer that holds the lock for longer removes the old store itself.
-        let Some(_idle) = self.incoming.try_lock_for(TAKEOVER) else { return Ok(()) };
+        let Some(_idle) = self.incoming.try_lock_for(TAKEOVER_TIMEOUT) else { return Ok(()) };
         let (unused, name) = self.unused(node)?;
         if name == opened || unused.exists()? {
             return Ok(());

@@ -8,7 +8,7 @@ use ferric_values::numbers::parse_i64;
 use crate::fault::Fault;
 
 pub use expiry::{Unit, invalid_expire_time};
-pub use timeout::{check_end, parse_timeout};
+pub use timeout::{check_deadline, parse_timeout};
 
 /// Parses an integer in the syntax that [`parse_i64`] accepts.
 ///

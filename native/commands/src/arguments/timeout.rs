@@ -18,13 +18,13 @@ pub fn parse_timeout(now_ms: u64, word: &[u8]) -> Result<u64, Fault> {
     if !(0.0..i64::MAX as f64).contains(&milliseconds) {
         return Err(Fault::error("ERR timeout is negative"));
     }
-    check_end(now_ms, milliseconds as u64)
+    check_deadline(now_ms, milliseconds as u64)
 }
 
 /// Checks that the deadline of a timeout fits in an `i64`, and returns the timeout.
 ///
 /// # Errors
 /// The deadline is out of range.
-pub fn check_end(now_ms: u64, milliseconds: u64) -> Result<u64, Fault> {
+pub fn check_deadline(now_ms: u64, milliseconds: u64) -> Result<u64, Fault> {
     if milliseconds > i64::MAX as u64 - now_ms { Err(OUT_OF_RANGE) } else { Ok(milliseconds) }
 }

@@ -125,7 +125,7 @@ fn a_long_read_of_pages_on_a_follower_does_not_block_replication() {
     let key = access.key(0, slot::shard_of(b"list", SHARDS), b"list");
     let read = access.lock(&key).read_pages(&key, Keep::Pages, |entry, pages| {
         let mut other = follower.engine().enter(0);
-        other.set_patience(Duration::from_secs(10));
+        other.set_lock_timeout(Duration::from_secs(10));
         assert!(other.acquire(&key).is_ok(), "replication would wait for the shard");
         drop(other);
         leader.run("DEL list");

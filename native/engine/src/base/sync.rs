@@ -38,9 +38,9 @@ impl Sleeper {
         thread::park();
     }
 
-    /// [`Sleeper::sleep`], but not longer than `most`.
-    pub(crate) fn sleep_for(&self, most: Duration) {
-        thread::park_timeout(most);
+    /// [`Sleeper::sleep`], but not longer than `timeout`.
+    pub(crate) fn sleep_for(&self, timeout: Duration) {
+        thread::park_timeout(timeout);
     }
 
     /// Wakes the thread, now or from its next sleep.

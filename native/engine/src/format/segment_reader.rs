@@ -18,7 +18,7 @@ use crate::format::window::{Unreadable, Window};
 const MAX_TABLE: u64 = 4 * 65_537;
 /// Maximum number of times that a segment's bytes are verified in the search for intact records. It
 /// suffices for any accidental corruption, and bounds the time that a crafted file can take.
-const PATIENCE: u64 = 16;
+const MAX_WORK_FACTOR: u64 = 16;
 
 /// A defect and its offset in the file.
 #[derive(Debug)]
@@ -197,7 +197,7 @@ pub(crate) struct Reader<'f> {
 impl<'f> Reader<'f> {
     /// For the segment of store `log_id` that begins at address `start`; `seed` keys the hashes.
     pub(crate) fn new(window: Window<'f>, log_id: u64, start: u64, seed: u64) -> Reader<'f> {
-        let work = window.len().saturating_mul(PATIENCE).saturating_add(1 << 26);
+        let work = window.len().saturating_mul(MAX_WORK_FACTOR).saturating_add(1 << 26);
         Reader { window, log_id, start, seed, work }
     }
 

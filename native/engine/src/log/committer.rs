@@ -26,7 +26,7 @@ use crate::log::settings::Durability;
 /// Time between attempts to write a frame that lacked disk space or a descriptor.
 const RETRY: Duration = Duration::from_millis(100);
 /// How long a stopping log waits for a descriptor.
-const LAST_WAIT: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The committer's state: its position in the log.
 pub(crate) struct Committer {
@@ -267,7 +267,7 @@ impl Committer {
             if self.log.admission.is_stuck() {
                 return Err(ErrorKind::StorageFull.into());
             }
-            if time::since(since) > LAST_WAIT {
+            if time::since(since) > SHUTDOWN_TIMEOUT {
                 return Err(Error::other("too many files are open"));
             }
             thread::sleep(RETRY);

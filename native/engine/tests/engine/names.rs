@@ -308,7 +308,7 @@ fn a_transaction_that_waits_for_the_disk_stays_isolated() {
         assert_eq!(engine.stats().keys, KEYS + 1, "nothing expires under its feet");
         assert_eq!(get(&engine, b"warm"), Some(b"before".to_vec()));
         let mut writer = engine.enter(NOW);
-        writer.set_patience(Duration::from_millis(1));
+        writer.set_lock_timeout(Duration::from_millis(1));
         let warm = key(&engine, &writer, 0, b"warm");
         assert!(writer.acquire(&warm).is_err());
         drop(writer);

@@ -41,7 +41,7 @@ fn list(n: u64, count: usize, len: usize) -> Strings {
     (0..count).map(|place| vec![(n as usize + place) as u8; len]).collect()
 }
 
-fn patiently<T>(
+fn retrying<T>(
     engine: &Engine,
     now: u64,
     mut command: impl FnMut(&mut Access<'_>) -> Result<T, WriteError>,
@@ -61,7 +61,7 @@ fn put(engine: &Engine, bytes: &[u8], strings: &Strings) {
         let key = key(engine, access, 0, bytes);
         access.lock(&key).put(&key, META, &image)
     };
-    patiently(engine, NOW, put).expect("room");
+    retrying(engine, NOW, put).expect("room");
 }
 
 fn get_at(engine: &Engine, now: u64, space: u16, bytes: &[u8]) -> Option<Strings> {
@@ -127,7 +127,7 @@ fn an_object_is_read_by_several_at_once_and_changed_by_nobody_meanwhile() {
     get(&engine, b"list");
     let other = || {
         let mut access = engine.enter(NOW);
-        access.set_patience(Duration::from_millis(1));
+        access.set_lock_timeout(Duration::from_millis(1));
         access
     };
     let read_twice = || {
@@ -447,7 +447,7 @@ fn patch_both(engine: &Engine, pair: u64, string: &[u8]) {
         }
         locked.write(&keys.map(|key| Op::Patch { key, meta: META, delta: &delta }))
     };
-    patiently(engine, NOW, change).expect("room");
+    retrying(engine, NOW, change).expect("room");
 }
 
 fn get_both(engine: &Engine, pair: u64) -> (Strings, Strings) {
@@ -643,7 +643,7 @@ fn changes_without_the_object_are_bounded() {
             let key = key(&engine, access, 0, &other);
             access.lock(&key).delete(&key)
         };
-        patiently(&engine, NOW, delete).expect("room");
+        retrying(&engine, NOW, delete).expect("room");
     }
     engine.sweep_now();
     let (bytes, before) = (name(n), engine.stats());
@@ -658,7 +658,7 @@ fn changes_without_the_object_are_bounded() {
             }
             locked.write(&[op])
         };
-        patiently(&engine, NOW, patch).expect("room");
+        retrying(&engine, NOW, patch).expect("room");
         // So that the next change has a record of its own.
         put(&engine, &name(expiry_ms), &list(0, 1, 8));
     }

@@ -29,7 +29,7 @@ fn a_busy_shard_turns_the_impatient_away_and_keeps_the_patient_waiting() {
     release.receive("the lock to be held");
     {
         let mut access = engine.enter(1_000_000);
-        access.set_patience(Duration::from_millis(1));
+        access.set_lock_timeout(Duration::from_millis(1));
         let key = key(&engine, &access, 0, b"k");
         assert!(access.acquire(&key).is_err());
         assert!(access.acquire_all([&key]).is_err());
@@ -61,7 +61,7 @@ fn a_kept_shard_is_free_once_its_keeper_wants_another_one_or_lets_go() {
     let is_free_within = |ms| {
         let find_out = || {
             let mut access = engine.enter(NOW);
-            access.set_patience(Duration::from_millis(ms));
+            access.set_lock_timeout(Duration::from_millis(ms));
             access.acquire(&one).is_ok()
         };
         thread::scope(|scope| scope.spawn(find_out).join().expect("no panic"))
@@ -119,7 +119,7 @@ fn a_look_waits_for_a_busy_shard_within_its_patience() {
         });
         is_held.receive("the lock to be held");
         let mut impatient = engine.enter(NOW);
-        impatient.set_patience(Duration::from_millis(100));
+        impatient.set_lock_timeout(Duration::from_millis(100));
         let keys = [&cold, &other].map(|bytes| key(&engine, &impatient, 0, bytes));
         let began = time::now();
         // A timeout for each key, instead of one for all, would add up to over a quarter of an

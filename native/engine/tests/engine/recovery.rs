@@ -159,12 +159,12 @@ fn everything_is_durable_once_closed() {
 }
 
 /// A clock that cancels opening after it has been read a given number of times.
-struct Impatient {
+struct CancellingClock {
     looks: AtomicU64,
     cancelled: Arc<AtomicBool>,
 }
 
-impl Clock for Impatient {
+impl Clock for CancellingClock {
     fn now_ms(&self) -> u64 {
         let left = self.looks.fetch_sub(1, Ordering::Relaxed);
         self.cancelled.fetch_or(left == 0, Ordering::Relaxed);
@@ -188,7 +188,7 @@ fn an_opening_can_be_cancelled_anywhere() {
         let image = crashed.snapshot();
         let mut options = quiet(Arc::new(image.clone()));
         let clock =
-            Impatient { looks: AtomicU64::new(looks), cancelled: options.cancelled.clone() };
+            CancellingClock { looks: AtomicU64::new(looks), cancelled: options.cancelled.clone() };
         options.clock = Arc::new(clock);
         match Engine::open(options) {
             Err(OpenError::Cancelled(_)) => cancelled += 1,

@@ -4,13 +4,13 @@
 
 use std::sync::Arc;
 
-use ferric_commands::arguments::{check_end, parse_i64_or_fault};
+use ferric_commands::arguments::{check_deadline, parse_i64_or_fault};
 use ferric_engine::Lsn;
 use ferric_values::Kind;
 use ferric_values::numbers::parse_i64;
 
 use crate::node::context::{
-    Args, BlockRequest, Caller, Context, Fault, Functions, InVain, Outcome,
+    Args, BlockRequest, Caller, Context, Fault, Functions, Outcome, TimeoutReply,
 };
 use crate::state::blocked::WakeReason;
 
@@ -32,7 +32,7 @@ fn wait(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         // With `async` durability the writes may not have been sent yet.
         server.engine().sync_soon();
     }
-    Err(block(ctx, request(args, timeout_ms, InVain::Replicas(position)), position, replicas))
+    Err(block(ctx, request(args, timeout_ms, TimeoutReply::Replicas(position)), position, replicas))
 }
 
 /// `WAITAOF numlocal numreplicas timeout`
@@ -46,7 +46,7 @@ fn waitaof(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let count = ctx.caller.server.replicas_with(position);
     ctx.caller.server.engine().sync_soon();
     if count < replicas && ctx.may_wait() {
-        let request = request(args, timeout_ms, InVain::LocalAndReplicas(position));
+        let request = request(args, timeout_ms, TimeoutReply::LocalAndReplicas(position));
         return Err(block(ctx, request, position, replicas));
     }
     ctx.access.depend_on_tail();
@@ -84,10 +84,10 @@ fn parse_timeout(now_ms: u64, word: &[u8]) -> Result<u64, Fault> {
     let timeout =
         parse_i64(word).ok_or(Fault::error("ERR timeout is not an integer or out of range"))?;
     let timeout = u64::try_from(timeout).map_err(|_| Fault::error("ERR timeout is negative"))?;
-    check_end(now_ms, timeout)
+    check_deadline(now_ms, timeout)
 }
 
 /// A block request without keys, so that no key change ends the wait.
-fn request(words: Args<'_>, timeout_ms: u64, in_vain: InVain) -> BlockRequest<'_> {
-    BlockRequest { in_vain, ..BlockRequest::new(words, &[], Kind::String, timeout_ms) }
+fn request(words: Args<'_>, timeout_ms: u64, timeout_reply: TimeoutReply) -> BlockRequest<'_> {
+    BlockRequest { timeout_reply, ..BlockRequest::new(words, &[], Kind::String, timeout_ms) }
 }

@@ -8,7 +8,7 @@ use crate::base::clock::wall_clock_us;
 use crate::node::server::Server;
 
 /// How long a version lookup waits for the key's shard lock. A slow lookup is useless.
-const PATIENCE: Duration = Duration::from_micros(20);
+const LOCK_TIMEOUT: Duration = Duration::from_micros(20);
 
 impl Server {
     /// A number that identifies the key's current value; see [`ferric_engine::Access::version`].
@@ -33,7 +33,7 @@ impl Server {
             return None;
         }
         let mut access = engine.enter(wall_clock_us() / 1000);
-        access.set_patience(PATIENCE);
+        access.set_lock_timeout(LOCK_TIMEOUT);
         // A shard's number has 16 bits.
         let key = access.key(database, shard_of(name, engine.shards() as u16), name);
         // A follower has no version for a key that the leader may have shown as expired.

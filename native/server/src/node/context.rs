@@ -11,7 +11,7 @@ use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::statistics::Others;
 
-pub use ferric_commands::context::{Args, BlockRequest, Caller, InVain};
+pub use ferric_commands::context::{Args, BlockRequest, Caller, TimeoutReply};
 pub use ferric_commands::fault::{Fault, Outcome, Rerun, WRONG_TYPE};
 
 /// The handler of a server or client command.

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use crate::client::{Client, PATIENCE};
+use crate::client::{Client, REPLY_TIMEOUT};
 use crate::server::Server;
 
 type Failure = Box<dyn std::error::Error>;
@@ -58,7 +58,7 @@ fn connect(port: u16, request: Vec<u8>) -> Result<Connection, Failure> {
     }
     let stream = client.sender()?;
     // Replaces the timeout left over from the client's last read.
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
     Ok(Connection { stream, request, reply })
 }
 

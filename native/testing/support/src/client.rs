@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use ferric_resp::{ParseError, Value};
 
 /// How long a reply may take before the server counts as hung.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum bytes per read from the socket.
 const READ_SIZE: usize = 64 * 1024;
@@ -60,12 +60,12 @@ impl Client {
         Client::new(TcpStream::connect(("127.0.0.1", port))?)
     }
 
-    /// Connects to `address` within `patience`.
+    /// Connects to `address` within `timeout`.
     ///
     /// # Errors
     /// The connection attempt fails or times out.
-    pub fn connect_to(address: SocketAddr, patience: Duration) -> io::Result<Client> {
-        Client::new(TcpStream::connect_timeout(&address, patience)?)
+    pub fn connect_to(address: SocketAddr, timeout: Duration) -> io::Result<Client> {
+        Client::new(TcpStream::connect_timeout(&address, timeout)?)
     }
 
     fn new(stream: TcpStream) -> io::Result<Client> {
@@ -95,12 +95,12 @@ impl Client {
         let _ = self.stream.shutdown(Shutdown::Write);
     }
 
-    /// Receives the next reply within `patience`, together with push messages before it.
+    /// Receives the next reply within `timeout`, together with push messages before it.
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub fn reply_within(&mut self, patience: Duration) -> Result<Reply, ClientError> {
-        let deadline = Instant::now() + patience;
+    pub fn reply_within(&mut self, timeout: Duration) -> Result<Reply, ClientError> {
+        let deadline = Instant::now() + timeout;
         loop {
             if let Some(reply) = parse(&self.input[self.taken..])? {
                 self.taken += reply.bytes.len();
@@ -108,7 +108,7 @@ impl Client {
             }
             match self.receive(deadline.saturating_duration_since(Instant::now()))? {
                 Received::Bytes => {}
-                Received::Nothing => return Err(ClientError::Timeout(patience)),
+                Received::Nothing => return Err(ClientError::Timeout(timeout)),
                 Received::End => return Err(ClientError::Closed),
             }
         }
@@ -119,7 +119,7 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub fn reply(&mut self) -> Result<Reply, ClientError> {
-        self.reply_within(PATIENCE)
+        self.reply_within(REPLY_TIMEOUT)
     }
 
     /// Sends a command and receives its reply.
@@ -131,14 +131,14 @@ impl Client {
         Ok(self.reply()?.value)
     }
 
-    /// Receives until the connection is closed, `enough` accepts the bytes so far, or `patience`
+    /// Receives until the connection is closed, `enough` accepts the bytes so far, or `timeout`
     /// has elapsed. Returns the bytes and whether the connection was closed.
     pub fn drain(
         &mut self,
-        patience: Duration,
+        timeout: Duration,
         mut enough: impl FnMut(&[u8]) -> bool,
     ) -> (Vec<u8>, bool) {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         let mut closed = false;
         while !closed && !enough(&self.input[self.taken..]) {
             match self.receive(deadline.saturating_duration_since(Instant::now())) {
@@ -153,14 +153,14 @@ impl Client {
         (bytes, closed)
     }
 
-    fn receive(&mut self, patience: Duration) -> Result<Received, ClientError> {
-        if patience.is_zero() {
+    fn receive(&mut self, timeout: Duration) -> Result<Received, ClientError> {
+        if timeout.is_zero() {
             return Ok(Received::Nothing);
         }
         self.input.drain(..self.taken);
         self.taken = 0;
         let before = self.input.len();
-        let mut received = self.read(patience)?;
+        let mut received = self.read(timeout)?;
         while matches!(received, Received::Bytes)
             && self.input.len() - before < before / LOOKED_THROUGH
         {
@@ -170,8 +170,8 @@ impl Client {
     }
 
     /// Reads once.
-    fn read(&mut self, patience: Duration) -> Result<Received, ClientError> {
-        self.stream.set_read_timeout(Some(patience)).map_err(ClientError::Io)?;
+    fn read(&mut self, timeout: Duration) -> Result<Received, ClientError> {
+        self.stream.set_read_timeout(Some(timeout)).map_err(ClientError::Io)?;
         let result = self.stream.read(&mut self.buffer);
         self.input.extend_from_slice(&self.buffer[..result.as_ref().copied().unwrap_or(0)]);
         match result {

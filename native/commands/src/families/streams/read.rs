@@ -10,7 +10,7 @@ use ferric_values::{Kind, StoredValue};
 
 use super::ids::{is_sign, parse};
 use super::reply::{Budget, Caps, Selection, put_entries};
-use crate::arguments::{check_end, parse_i64_or_fault};
+use crate::arguments::{check_deadline, parse_i64_or_fault};
 use crate::context::{Args, BlockRequest, Context};
 use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, has_pages};
@@ -146,7 +146,7 @@ fn parse_timeout(now_ms: u64, word: &[u8]) -> Result<u64, Fault> {
     let refusal = Fault::error("ERR timeout is not an integer or out of range");
     let timeout = parse_i64_or_fault(word).map_err(|_| refusal)?;
     let timeout = u64::try_from(timeout).map_err(|_| Fault::error("ERR timeout is negative"))?;
-    check_end(now_ms, timeout)
+    check_deadline(now_ms, timeout)
 }
 
 /// The reply under construction: the key and entries of each stream that has any.

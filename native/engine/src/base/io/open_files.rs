@@ -22,7 +22,7 @@ const FEWEST: u64 = 16;
 const MOST: u64 = 4096;
 
 /// How long opening a file waits for a descriptor when all are in use.
-const PATIENCE: Duration = Duration::from_secs(2);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Marks a length that is not cached.
@@ -110,11 +110,11 @@ impl OpenFiles {
         }
     }
 
-    fn open_patiently(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
+    fn open_with_retry(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         let since = time::now();
         loop {
             match self.make_room(|io| io.open(path, mode)) {
-                Err(error) if lacks_descriptors(&error) && time::since(since) < PATIENCE => {
+                Err(error) if lacks_descriptors(&error) && time::since(since) < OPEN_TIMEOUT => {
                     thread::sleep(PAUSE);
                 }
                 outcome => return outcome,
@@ -130,7 +130,7 @@ impl OpenFiles {
             entry.recent = true;
             return Ok(Arc::clone(&entry.file));
         }
-        let file = self.open_patiently(path, mode)?;
+        let file = self.open_with_retry(path, mode)?;
         let entry = Entry { file: Arc::clone(&file), writable, recent: true };
         let mut state = self.state.lock();
         let mut closed = vec![state.remove(id)];

@@ -25,7 +25,7 @@ const SLACK_TO_WAIT: u64 = 8 << 30;
 /// A store whose log has not grown for this long is idle.
 const IDLE_MS: u64 = 2000;
 /// Some file systems show the space of removed files late. Nothing is refused for this long.
-const LATE_SPACE: Duration = Duration::from_secs(3);
+const LATE_SPACE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The poll interval while writers wait for work that is in progress.
 const PENDING_PAUSE: Duration = Duration::from_millis(10);
 /// Writes are refused after this many fruitless checks in a row, even if clients wrote during each.
@@ -338,7 +338,7 @@ impl Worker {
         let expected = level + retired / 4;
         if budget.is_tight() && self.disk.level() < expected {
             self.checkpointer.settle_removals();
-            self.reclaim.awaited = Some((expected, time::now() + LATE_SPACE));
+            self.reclaim.awaited = Some((expected, time::now() + LATE_SPACE_TIMEOUT));
         }
         Ok(())
     }

@@ -152,7 +152,7 @@ impl Access<'_> {
         let table = SpaceTable::decode(value);
         let table = table.ok_or_else(|| Inconsistent("a table of key spaces".into()))?;
         let numbers = self.every_shard();
-        let shards = self.without_limit(|access| access.take_locks(&numbers));
+        let shards = self.without_timeout(|access| access.take_locks(&numbers));
         let Ok(shards) = shards else { return Err(Inconsistent("locks".into())) };
         let mut locked = Locked { access: self, shards };
         let before: Vec<u32> = locked.shards[0].1.spaces.iter().map(|space| space.id).collect();

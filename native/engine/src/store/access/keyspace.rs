@@ -61,7 +61,7 @@ impl Access<'_> {
     /// Number of keys, expired ones that are not yet removed included.
     pub fn len(&mut self, space: u16) -> u64 {
         // A transaction that has not locked all shards is run again.
-        self.without_limit(|access| access.try_len(space)).unwrap_or(0)
+        self.without_timeout(|access| access.try_len(space)).unwrap_or(0)
     }
 
     /// [`Access::len`], subject to the lock timeout.
@@ -85,7 +85,7 @@ impl Access<'_> {
 
     /// Number of keys that were given an expiry, without the pending writes of a transaction.
     pub fn expires(&mut self, space: u16) -> u64 {
-        self.without_limit(|access| access.sum(space, |space| space.ends.given)).unwrap_or(0)
+        self.without_timeout(|access| access.sum(space, |space| space.ends.given)).unwrap_or(0)
     }
 
     /// Sums a statistic of a key space over all shards.
@@ -365,7 +365,7 @@ impl Access<'_> {
             let mut mixed = (dice ^ (dice >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
             mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
             let further = mixed ^ (mixed >> 31);
-            let stored = self.without_limit(|access| access.stored_len(pending)).unwrap_or(0);
+            let stored = self.without_timeout(|access| access.stored_len(pending)).unwrap_or(0);
             if stored + live == 0 {
                 return Ok(None);
             }

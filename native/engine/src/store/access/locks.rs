@@ -79,8 +79,8 @@ impl Deref for Held<'_> {
 impl<'e> Access<'e> {
     /// Sets how long [`Access::acquire`] waits for one lock; by default there is no limit. Locks
     /// are held only for memory copies, but a copy can be half a gigabyte.
-    pub fn set_patience(&mut self, patience: Duration) {
-        self.patience = Some(patience);
+    pub fn set_lock_timeout(&mut self, lock_timeout: Duration) {
+        self.lock_timeout = Some(lock_timeout);
     }
 
     /// Returns this batch's lock usage so far.
@@ -127,14 +127,14 @@ impl<'e> Access<'e> {
     /// Locks the key's shard, however long it takes. In a transaction it must be one of those that
     /// are locked.
     pub fn lock(&mut self, key: &Key<'_>) -> Locked<'_, 'e> {
-        let shards = self.without_limit(|access| access.take_locks(&[key.shard]));
+        let shards = self.without_timeout(|access| access.take_locks(&[key.shard]));
         Locked { access: self, shards: shards.expect("locked by the transaction") }
     }
 
     /// [`Access::lock`] for several keys.
     pub fn lock_all<'k>(&mut self, keys: impl IntoIterator<Item = &'k Key<'k>>) -> Locked<'_, 'e> {
         let numbers = shards_of(keys);
-        let shards = self.without_limit(|access| access.take_locks(&numbers));
+        let shards = self.without_timeout(|access| access.take_locks(&numbers));
         Locked { access: self, shards: shards.expect("locked by the transaction") }
     }
 
@@ -194,7 +194,7 @@ impl<'e> Access<'e> {
             // The transaction waits for threads that need these locks, and the epoch to advance.
             drop(shard);
             shards.clear();
-            deadline = deadline.or_else(|| Some(time::now() + self.patience?));
+            deadline = deadline.or_else(|| Some(time::now() + self.lock_timeout?));
             let reservation = &self.core.keyspace.views()[usize::from(number)].reservation;
             if !self.guard.repin_after(|| reservation.wait(deadline)) {
                 return Err(Contended);
@@ -241,7 +241,7 @@ impl<'e> Access<'e> {
         match &mut self.transaction {
             // A long scan that may block must not have to start again.
             None if self.blocking => {
-                self.without_limit(|access| access.wait_to_read(number)).map(Held::Own)
+                self.without_timeout(|access| access.wait_to_read(number)).map(Held::Own)
             }
             None => self.wait_to_read(number).map(Held::Own),
             Some(transaction) => {
@@ -265,20 +265,20 @@ impl<'e> Access<'e> {
     }
 
     /// Runs `act` without a lock timeout.
-    pub(super) fn without_limit<R>(&mut self, act: impl FnOnce(&mut Self) -> R) -> R {
-        let patience = self.patience.take();
+    pub(super) fn without_timeout<R>(&mut self, act: impl FnOnce(&mut Self) -> R) -> R {
+        let lock_timeout = self.lock_timeout.take();
         let result = act(self);
-        self.patience = patience;
+        self.lock_timeout = lock_timeout;
         result
     }
 
     pub(super) fn wait_for(&self, shard: u16) -> Result<RwLockWriteGuard<'e, Shard>, Contended> {
         let core: &'e Core = self.core;
         let shard = &core.keyspace.shards()[usize::from(shard)];
-        match self.patience {
+        match self.lock_timeout {
             None => Ok(shard.write()),
-            Some(patience) => within(
-                patience,
+            Some(lock_timeout) => lock_with_timeout(
+                lock_timeout,
                 || shard.is_locked(),
                 || shard.try_write(),
                 |deadline| shard.try_write_until(deadline),
@@ -297,10 +297,10 @@ impl<'e> Access<'e> {
         }
         let core: &'e Core = self.core;
         let shard = &core.keyspace.shards()[usize::from(shard)];
-        match self.patience {
+        match self.lock_timeout {
             None => Ok(shard.read()),
-            Some(patience) => within(
-                patience,
+            Some(lock_timeout) => lock_with_timeout(
+                lock_timeout,
                 || shard.is_locked_exclusive(),
                 || shard.try_read(),
                 |deadline| shard.try_read_until(deadline),
@@ -315,12 +315,12 @@ impl<'e> Access<'e> {
     ) -> Result<RwLockWriteGuard<'e, Shard>, Contended> {
         let core: &'e Core = self.core;
         self.release_kept();
-        let Some(patience) = self.patience else { return self.wait_for(shard) };
+        let Some(lock_timeout) = self.lock_timeout else { return self.wait_for(shard) };
         let shard = &core.keyspace.shards()[usize::from(shard)];
         if let Some(shard) = shard.try_write() {
             return Ok(shard);
         }
-        let left = patience.saturating_sub(self.looked_for);
+        let left = lock_timeout.saturating_sub(self.looked_for);
         let began = time::now();
         let locked = if left.is_zero() { None } else { shard.try_write_for(left) };
         self.looked_for += time::since(began);
@@ -331,8 +331,8 @@ impl<'e> Access<'e> {
 /// Takes a lock within the timeout: spins for a while, then sleeps. While the lock `is_taken` it is
 /// only read, which leaves its cache line with the thread that holds it.
 #[inline]
-fn within<G>(
-    patience: Duration,
+fn lock_with_timeout<G>(
+    lock_timeout: Duration,
     is_taken: impl Fn() -> bool,
     try_lock: impl Fn() -> Option<G>,
     lock_until: impl Fn(Instant) -> Option<G>,
@@ -340,7 +340,7 @@ fn within<G>(
     if let Some(locked) = try_lock() {
         return Ok(locked);
     }
-    let deadline = time::now() + patience;
+    let deadline = time::now() + lock_timeout;
     for number in 1..=TRIES {
         if !is_taken()
             && let Some(locked) = try_lock()

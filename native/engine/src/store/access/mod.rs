@@ -102,7 +102,7 @@ pub struct Access<'e> {
     met_expired: Cell<bool>,
     /// The second with which accesses to keys are recorded.
     now_s: u32,
-    patience: Option<Duration>,
+    lock_timeout: Option<Duration>,
     /// How long [`Access::look`] has waited for locks.
     looked_for: Duration,
     depends: Lsn,
@@ -147,7 +147,7 @@ impl<'e> Access<'e> {
             margin_ms: 0,
             met_expired: Cell::new(false),
             now_s: core.time.steady_s(now_ms),
-            patience: None,
+            lock_timeout: None,
             looked_for: Duration::ZERO,
             depends: 0,
             wrote: false,

@@ -11,7 +11,7 @@ impl Access<'_> {
     /// The mean time to live of the keys that were given an expiry, in milliseconds, estimated from
     /// a sample of the index; 0 if there are none.
     pub fn mean_ttl_ms(&mut self, space: u16) -> u64 {
-        self.without_limit(|access| access.sample_ttl_ms(space)).unwrap_or(0)
+        self.without_timeout(|access| access.sample_ttl_ms(space)).unwrap_or(0)
     }
 
     fn sample_ttl_ms(&mut self, space: u16) -> Result<u64, Contended> {

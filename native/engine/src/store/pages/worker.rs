@@ -41,7 +41,7 @@ pub(super) fn with_retries<R>(
             break;
         }
         let mut access = Access::new(core, core.time.now_ms());
-        access.set_patience(LOCK_TIMEOUT);
+        access.set_lock_timeout(LOCK_TIMEOUT);
         access.set_blocking(true);
         match step(&mut access) {
             Err(WriteError::Cold) => access.wait_for_missing(attempts),

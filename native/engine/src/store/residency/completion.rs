@@ -26,7 +26,7 @@ const PROMPT_TRIES: u32 = 8;
 /// The next attempts each wait `PAUSE` for readers. On a busy machine a reader may be descheduled,
 /// and without the wait other commands would repeat their fetches uselessly. The last attempts
 /// allocate more memory.
-const PATIENT_TRIES: u32 = 40;
+const SLEEP_TRIES: u32 = 40;
 const PAUSE: Duration = Duration::from_millis(1);
 /// Beyond this bound on its length, a remote record's exact length is looked up before it is read.
 const LONG_REMOTE_RECORD: u32 = 64 << 10;
@@ -219,7 +219,7 @@ impl Core {
         match tries {
             0..PROMPT_TRIES => thread::yield_now(),
             _ if !self.residency.chunks().is_clogged() => {}
-            PROMPT_TRIES..PATIENT_TRIES => thread::sleep(PAUSE),
+            PROMPT_TRIES..SLEEP_TRIES => thread::sleep(PAUSE),
             _ => self.residency.chunks().concede(),
         }
         epoch::pin().flush();

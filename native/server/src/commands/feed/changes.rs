@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ferric_commands::arguments::{check_end, parse_i64_or_fault};
+use ferric_commands::arguments::{check_deadline, parse_i64_or_fault};
 use ferric_engine::Lsn;
 use ferric_engine::feed::{Archived, FeedError, Reader};
 use ferric_resp::Encoder;
@@ -12,7 +12,7 @@ use ferric_values::pattern::{self, is_option};
 use super::{archive, check_available, events};
 use crate::base::clock::steady_ms;
 use crate::node::context::{
-    Args, BlockRequest, Caller, Context, Fault, Functions, InVain, Outcome,
+    Args, BlockRequest, Caller, Context, Fault, Functions, Outcome, TimeoutReply,
 };
 use crate::node::server::Server;
 use crate::state::blocked::Waiter;
@@ -48,7 +48,7 @@ impl<'a> Options<'a> {
             } else if is_option(name, "block") {
                 let timeout_ms = u64::try_from(parse_i64_or_fault(value)?);
                 let timeout_ms = timeout_ms.map_err(|_| Fault::error("ERR timeout is negative"))?;
-                options.block_ms = Some(check_end(now_ms, timeout_ms)?);
+                options.block_ms = Some(check_deadline(now_ms, timeout_ms)?);
             } else if is_option(name, "match") {
                 options.pattern = Some(value);
             } else {
@@ -104,7 +104,8 @@ fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         // then.
         let words = [&[args[0], &text][..], &args[2..]].concat();
         let request = BlockRequest::new(&words, &[], Kind::String, timeout_ms);
-        let fault = ctx.caller.wait(BlockRequest { in_vain: InVain::NoChanges, ..request });
+        let fault =
+            ctx.caller.wait(BlockRequest { timeout_reply: TimeoutReply::NoChanges, ..request });
         if let Some(waiter) = ctx.caller.session.blocked() {
             wake_after_commit(server, waiter, cursor.position.address(), end);
         }

@@ -36,12 +36,12 @@ impl Request {
     }
 }
 
-/// Sends a request and waits for the replies. `patience` applies to each step, not to the total.
-pub(super) fn exchange(host: &str, port: u16, patience: Duration, request: &Request) -> Answers {
-    let mut stream = connect(host, port, patience)?;
+/// Sends a request and waits for the replies. `io_timeout` applies to each step, not to the total.
+pub(super) fn exchange(host: &str, port: u16, io_timeout: Duration, request: &Request) -> Answers {
+    let mut stream = connect(host, port, io_timeout)?;
     let settings = [
-        stream.set_write_timeout(Some(patience)),
-        stream.set_read_timeout(Some(patience)),
+        stream.set_write_timeout(Some(io_timeout)),
+        stream.set_read_timeout(Some(io_timeout)),
         stream.set_nodelay(true),
     ];
     if settings.iter().any(Result::is_err) {
@@ -54,11 +54,11 @@ pub(super) fn exchange(host: &str, port: u16, patience: Duration, request: &Requ
 
 /// Connects to the first address of `host` that accepts. A refused connection is reported as a
 /// write error, as in Redis.
-fn connect(host: &str, port: u16, patience: Duration) -> Result<TcpStream, &'static str> {
+fn connect(host: &str, port: u16, io_timeout: Duration) -> Result<TcpStream, &'static str> {
     let addresses = (host, port).to_socket_addrs().map_err(|_| NO_CONNECTION)?;
     let mut failure = NO_CONNECTION;
     for address in addresses {
-        match TcpStream::connect_timeout(&address, patience) {
+        match TcpStream::connect_timeout(&address, io_timeout) {
             Ok(stream) => return Ok(stream),
             Err(error) if error.kind() == ErrorKind::TimedOut => failure = NO_CONNECTION,
             Err(_) => failure = NOT_WRITTEN,

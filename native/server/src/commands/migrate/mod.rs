@@ -45,7 +45,7 @@ struct Options<'a> {
     host: &'a [u8],
     port: &'a [u8],
     db: i64,
-    patience: Duration,
+    io_timeout: Duration,
     copy: bool,
     replace: bool,
     /// The arguments of AUTH.
@@ -82,8 +82,8 @@ impl<'a> Options<'a> {
         }
         let timeout = parse_i64_or_fault(args[5])?;
         let db = parse_i64_or_fault(args[4])?;
-        let patience = Duration::from_millis(if timeout <= 0 { 1000 } else { timeout as u64 });
-        Ok(Options { host: args[1], port: args[2], db, patience, copy, replace, login, keys })
+        let io_timeout = Duration::from_millis(if timeout <= 0 { 1000 } else { timeout as u64 });
+        Ok(Options { host: args[1], port: args[2], db, io_timeout, copy, replace, login, keys })
     }
 }
 
@@ -225,10 +225,10 @@ fn start(
     let host = from_utf8(options.host).unwrap_or_default().to_owned();
     // An invalid port becomes 0, to which connecting fails.
     let port = from_utf8(options.port).ok().and_then(|port| port.parse().ok()).unwrap_or(0);
-    let (patience, answers) = (options.patience, Arc::clone(answers));
+    let (io_timeout, answers) = (options.io_timeout, Arc::clone(answers));
     let work = move || {
         // Only this thread sets the cell, so this cannot fail.
-        let _ = answers.set(exchange(&host, port, patience, &request));
+        let _ = answers.set(exchange(&host, port, io_timeout, &request));
         drop((request, connection));
         done(Ok(()));
     };

@@ -7,7 +7,8 @@ use ferric_engine::{Access, Lsn};
 use ferric_resp::{ArgSlices, Encoder, Feed, Limits, Step};
 
 use super::limits::{
-    CLOCK_BYTES, FIRST_REPLY, LONG_PATIENCE, MAX_REPLY, OWN_SLICE, PATIENCE, SLICE, wants_quick,
+    CLOCK_BYTES, FIRST_REPLY, LOCK_TIMEOUT, LONG_LOCK_TIMEOUT, MAX_REPLY, OWN_SLICE, SLICE,
+    wants_quick,
 };
 use super::lookahead::Lookahead;
 use super::meter::Meter;
@@ -90,7 +91,7 @@ impl<'c> Batch<'c> {
         let mut access = server.engine().enter(now_us / 1000);
         access.set_blocking(long);
         access.set_caller_syncs(session.has_own_thread() && !server.config().is_async());
-        access.set_patience(if long { LONG_PATIENCE } else { PATIENCE });
+        access.set_lock_timeout(if long { LONG_LOCK_TIMEOUT } else { LOCK_TIMEOUT });
         let events = Events::new(server.config().events());
         if leads {
             server.field_expiry().remove_due(&mut access, server.shards(), &events);

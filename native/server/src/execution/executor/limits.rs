@@ -17,9 +17,9 @@ pub(super) const SLICE: Duration = Duration::from_micros(400);
 pub(super) const OWN_SLICE: Duration = Duration::from_millis(2);
 /// How long a normal scheduler waits for a lock: enough for a few runs of quick commands on the
 /// same key. Then the command moves to a dirty scheduler.
-pub(super) const PATIENCE: Duration = Duration::from_micros(300);
+pub(super) const LOCK_TIMEOUT: Duration = Duration::from_micros(300);
 /// How long a dirty scheduler waits for a lock before it checks for a busy script.
-pub(super) const LONG_PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const LONG_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Reply bytes after which a call stops.
 pub(super) const MAX_REPLY: usize = 1 << 20;
 /// Maximum product of a command's keys and the subscriptions for which keyspace events are

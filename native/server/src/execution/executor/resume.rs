@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ferric_commands::Args;
-use ferric_commands::context::InVain;
+use ferric_commands::context::TimeoutReply;
 use ferric_commands::table::Trait;
 
 use super::Ran;
@@ -51,11 +51,14 @@ impl Batch<'_> {
                 // Only the leader can count replicas.
                 WakeReason::Timeout
                     if !self.leads
-                        && !matches!(waiter.in_vain, InVain::Nil | InVain::NoChanges) =>
+                        && !matches!(
+                            waiter.timeout_reply,
+                            TimeoutReply::Nil | TimeoutReply::NoChanges
+                        ) =>
                 {
                     self.session.resume(Some(Arc::clone(&waiter)));
                 }
-                WakeReason::Timeout => self.reply_in_vain(&waiter),
+                WakeReason::Timeout => self.reply_to_timeout(&waiter),
                 WakeReason::Error => {
                     const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
                     self.reply.error(UNBLOCKED);
@@ -100,20 +103,22 @@ impl Batch<'_> {
     }
 
     /// Replies to a blocked command that has timed out.
-    fn reply_in_vain(&mut self, waiter: &Waiter) {
-        match waiter.in_vain {
-            InVain::Replicas(position) => self.reply.integer(self.server.replicas_with(position)),
-            InVain::LocalAndReplicas(position) => {
+    fn reply_to_timeout(&mut self, waiter: &Waiter) {
+        match waiter.timeout_reply {
+            TimeoutReply::Replicas(position) => {
+                self.reply.integer(self.server.replicas_with(position))
+            }
+            TimeoutReply::LocalAndReplicas(position) => {
                 self.access.depend_on_tail();
                 self.sync = true;
                 self.reply.array(2);
                 self.reply.integer(1);
                 self.reply.integer(self.server.replicas_with(position));
             }
-            InVain::NoChanges => {
+            TimeoutReply::NoChanges => {
                 feed::reply_without_events(&mut self.reply, waiter.command.words()[1])
             }
-            InVain::Nil => self.reply.null_array(),
+            TimeoutReply::Nil => self.reply.null_array(),
         }
     }
 

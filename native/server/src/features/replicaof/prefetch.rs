@@ -41,7 +41,7 @@ impl Reads {
     /// [`fetch`]. Also returns the database that is selected after the commands.
     pub(super) fn start(server: &Server, db: u16, commands: &Multi) -> (Reads, u16) {
         let mut access = server.engine().enter(wall_clock_us() / 1000);
-        access.set_patience(TIMEOUT);
+        access.set_lock_timeout(TIMEOUT);
         access.set_replaying(true);
         let db = note(server, &mut access, db, commands.queue(), |_| ());
         let (sender, receiver) = mpsc::channel();

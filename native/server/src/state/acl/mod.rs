@@ -170,12 +170,12 @@ impl Acl {
     /// Returns the user if the name and password are valid.
     ///
     /// # Errors
-    /// [`Rerun::Long`] if verification needs a slow hash and `patient` is false.
+    /// [`Rerun::Long`] if verification needs a slow hash and `may_block` is false.
     pub(crate) fn log_in(
         &self,
         name: &[u8],
         word: &[u8],
-        patient: bool,
+        may_block: bool,
     ) -> Result<Option<Arc<Account>>, Fault> {
         // Hash first, so that timing does not reveal whether the user exists.
         let given = Given::new(word);
@@ -185,7 +185,7 @@ impl Acl {
             true
         } else if !self.has_slow_passwords() {
             false
-        } else if patient {
+        } else if may_block {
             User::admits_slowly(user.as_deref(), &given)
         } else {
             return Err(Fault::Rerun(Rerun::Long));

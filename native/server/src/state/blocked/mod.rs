@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use ferric_commands::BlockRequest;
-use ferric_commands::context::InVain;
+use ferric_commands::context::TimeoutReply;
 use ferric_commands::table::CommandEntry;
 use ferric_engine::Lsn;
 use ferric_resp::Protocol;
@@ -65,7 +65,7 @@ pub(crate) struct Waiter {
     expiry_ms: Option<u64>,
     of_group: bool,
     /// The reply on timeout.
-    pub(crate) in_vain: InVain,
+    pub(crate) timeout_reply: TimeoutReply,
     /// The reply is suppressed (CLIENT REPLY).
     pub(crate) silent: bool,
     keys: Vec<Box<[u8]>>,
@@ -284,7 +284,7 @@ impl Blocked {
             deadline_ms,
             expiry_ms: request.expires_in_ms.map(|left| steady_ms.saturating_add(left)),
             of_group: request.of_group,
-            in_vain: request.in_vain,
+            timeout_reply: request.timeout_reply,
             silent,
             keys: request.keys.iter().map(|&key| key.into()).collect(),
             state: Mutex::new(State { phase: Phase::Waiting, waker: None }),

@@ -45,8 +45,8 @@ impl OutputLimit {
     /// since `since_ms`.
     pub(crate) fn is_exceeded(&self, bytes: usize, since_ms: Option<u64>, now_ms: u64) -> bool {
         let over_hard = self.hard > 0 && bytes as u64 > self.hard;
-        let patience_ms = self.soft_seconds.saturating_mul(1000);
-        over_hard || since_ms.is_some_and(|since| now_ms.saturating_sub(since) > patience_ms)
+        let soft_limit_ms = self.soft_seconds.saturating_mul(1000);
+        over_hard || since_ms.is_some_and(|since| now_ms.saturating_sub(since) > soft_limit_ms)
     }
 }
 

@@ -15,7 +15,7 @@ use ferric_harness::options::Options;
 use ferric_harness::server::{Durability, Product, Scratch, Server, Settings, free_port};
 
 /// How long the server may take to stop.
-const STOP_PATIENCE: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn main() -> ExitCode {
     match run() {
@@ -57,7 +57,7 @@ fn run() -> Result<u8, Box<dyn std::error::Error>> {
         .env("SERVER_PRODUCT", name)
         .status()?;
     server.terminate();
-    let (stopped, output) = server.wait(STOP_PATIENCE)?;
+    let (stopped, output) = server.wait(STOP_TIMEOUT)?;
     if !status.success() || !stopped.success() {
         eprintln!("{output}");
     }

@@ -10,11 +10,11 @@ use ferric_resp::Value;
 use crate::client::{Client, encode};
 use crate::rng::Rng;
 
-const CONNECT: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Range of reply timeouts: both shorter and longer than a leader election.
 const REPLY_MS: (u64, u64) = (500, 4000);
 /// How long a cluster without faults may take to answer.
-const READ: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Range of the pause after a failed request, in milliseconds.
 const PAUSE_MS: (u64, u64) = (5, 50);
 /// One in this many requests switches to another node even though the last one succeeded.
@@ -62,7 +62,7 @@ impl Caller {
     }
 
     /// A caller with short timeouts, so that it finds a new leader as soon as there is one.
-    pub(super) fn impatient(nodes: &[SocketAddr], rng: Rng) -> Caller {
+    pub(super) fn with_short_timeouts(nodes: &[SocketAddr], rng: Rng) -> Caller {
         Caller { reply_ms: (100, 200), pause_ms: (1, 3), ..Caller::new(nodes, rng) }
     }
 
@@ -92,16 +92,16 @@ impl Caller {
     /// Sends a read to a cluster without faults, retrying if a connection is lost.
     ///
     /// # Errors
-    /// No node answered within `READ`.
+    /// No node answered within `READ_TIMEOUT`.
     pub(super) fn read<W: AsRef<[u8]>>(&mut self, words: Vec<W>) -> Result<Value, String> {
         let (began, commands) = (Instant::now(), [words]);
-        while began.elapsed() < READ {
+        while began.elapsed() < READ_TIMEOUT {
             if let Answer::Done(mut values) = self.ask(&commands) {
                 return values.pop().ok_or_else(|| "no reply".into());
             }
         }
         let command = String::from_utf8_lossy(commands[0][0].as_ref()).into_owned();
-        Err(format!("{command} was not answered for {READ:?}, without any fault"))
+        Err(format!("{command} was not answered for {READ_TIMEOUT:?}, without any fault"))
     }
 
     fn move_on(&mut self) {
@@ -112,7 +112,7 @@ impl Caller {
     fn try_to_ask<W: AsRef<[u8]>>(&mut self, commands: &[Vec<W>]) -> Answer {
         let client = match &mut self.client {
             Some(client) => client,
-            None => match Client::connect_to(self.nodes[self.at], CONNECT) {
+            None => match Client::connect_to(self.nodes[self.at], CONNECT_TIMEOUT) {
                 Ok(client) => self.client.insert(client),
                 Err(_) => return Answer::Refused,
             },
@@ -123,10 +123,10 @@ impl Caller {
         if client.send(&request).is_err() {
             return Answer::Unknown;
         }
-        let patience = Duration::from_millis(self.rng.between(self.reply_ms.0, self.reply_ms.1));
+        let timeout = Duration::from_millis(self.rng.between(self.reply_ms.0, self.reply_ms.1));
         let mut values = Vec::new();
         for _ in commands {
-            match client.reply_within(patience) {
+            match client.reply_within(timeout) {
                 Ok(reply) => values.push(reply.value),
                 Err(_) => return Answer::Unknown,
             }

@@ -23,7 +23,7 @@ const CASES: [(&str, Case); 4] = [
     ("huge-frame", huge_frame),
 ];
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs the cases with these names, separated by commas, or `all`.
 ///
@@ -141,7 +141,7 @@ fn ask(client: &mut Client, words: &[&str]) -> Outcome<Value> {
     let mut request = Vec::new();
     encode(&mut request, words);
     client.send(&request)?;
-    match client.reply_within(PATIENCE)?.value {
+    match client.reply_within(REPLY_TIMEOUT)?.value {
         Value::Error(text) => Err(format!("{}: {}", words[0], text.escape_ascii()).into()),
         value => Ok(value),
     }

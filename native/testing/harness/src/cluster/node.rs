@@ -13,9 +13,9 @@ use super::network::Place;
 use crate::server::process::Process;
 
 /// Timeout of an HTTP request to a node.
-const PATIENCE: Duration = Duration::from_secs(2);
+const HTTP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a node may take to stop when it was asked to.
-const STOP_PATIENCE: Duration = Duration::from_secs(100);
+const STOP_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// How long a `cluster` command may take. Most give up by themselves after 60 s without progress.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(900);
@@ -233,13 +233,13 @@ impl Node {
     pub(super) fn wait(&mut self) -> Result<(), Failure> {
         self.state = State::Down;
         let Some(mut process) = self.process.take() else { return Ok(()) };
-        let status = process.wait(STOP_PATIENCE).map_err(Failure::io("a node"))?;
+        let status = process.wait(STOP_TIMEOUT).map_err(Failure::io("a node"))?;
         match status {
             Some(status) if status.success() => Ok(()),
             // The signal arrived while the start script was still running.
             Some(status) if !self.is_up && status.code() == Some(TERMINATED) => Ok(()),
             Some(status) => Err(self.broken(&format!("ended with {status} after SIGTERM"))),
-            None => Err(self.broken(&format!("is there {STOP_PATIENCE:?} after SIGTERM"))),
+            None => Err(self.broken(&format!("is there {STOP_TIMEOUT:?} after SIGTERM"))),
         }
     }
 
@@ -334,8 +334,8 @@ impl Node {
 
 /// Sends an HTTP GET and returns the whole response.
 fn get(address: SocketAddr, path: &str) -> io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    let mut stream = TcpStream::connect_timeout(&address, HTTP_TIMEOUT)?;
+    stream.set_read_timeout(Some(HTTP_TIMEOUT))?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes())?;
     let mut reply = Vec::new();

@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 /// Interval between two polls.
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long one request of the test itself may take.
-const REQUEST: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A cluster.
 pub(super) struct Nodes {
@@ -232,9 +232,10 @@ fn serves(address: SocketAddr) -> Result<(), String> {
 }
 
 fn ask(address: SocketAddr, words: &[&str]) -> Result<Value, String> {
-    let mut client = Client::connect_to(address, REQUEST).map_err(|error| error.to_string())?;
+    let mut client =
+        Client::connect_to(address, REQUEST_TIMEOUT).map_err(|error| error.to_string())?;
     let mut request = Vec::new();
     encode(&mut request, words);
-    let reply = client.send(&request).and_then(|()| client.reply_within(REQUEST));
+    let reply = client.send(&request).and_then(|()| client.reply_within(REQUEST_TIMEOUT));
     reply.map(|reply| reply.value).map_err(|error| error.to_string())
 }

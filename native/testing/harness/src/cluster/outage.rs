@@ -73,7 +73,7 @@ pub fn run(
     let mut rng = Rng::new(0);
     let outages = thread::scope(|scope| {
         for number in 0..CLIENTS {
-            let caller = Caller::impatient(&addresses, rng.fork());
+            let caller = Caller::with_short_timeouts(&addresses, rng.fork());
             let served = &served;
             scope.spawn(move || served.write(number, caller, clock));
         }

@@ -16,7 +16,7 @@ use crate::rng::Rng;
 use crate::server::{Durability, Product, Server, ServerError, Settings};
 
 /// How long a clean stop may take.
-const STOP_PATIENCE: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The window of acknowledged writes that may be lost when replies do not wait for the disk.
 const ASYNC_LOSS: Duration = Duration::from_secs(1);
@@ -285,7 +285,7 @@ pub(super) fn end(server: Server, stop: Stop) -> Result<(), Failure> {
         }
         Stop::Terminate => {
             server.terminate();
-            let (status, output) = server.wait(STOP_PATIENCE)?;
+            let (status, output) = server.wait(STOP_TIMEOUT)?;
             if status.success() {
                 return Ok(());
             }

@@ -7,7 +7,7 @@ use super::session::{Session, Step};
 use super::{Mismatch, Pair};
 
 /// Time limit for shrinking one session.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIME_LIMIT: Duration = Duration::from_secs(20);
 
 /// Removes the steps that are not needed for the servers to differ. Returns the shorter session and
 /// its difference.
@@ -19,7 +19,7 @@ pub fn minimise(
     session: Session,
     mismatch: Mismatch,
 ) -> Result<(Session, Mismatch), PairError> {
-    let mut search = Search { pair, deadline: Instant::now() + PATIENCE, session, mismatch };
+    let mut search = Search { pair, deadline: Instant::now() + TIME_LIMIT, session, mismatch };
     search.session.steps.truncate(search.mismatch.step + 1);
     search.without_cuts()?;
     search.split_pipelines()?;

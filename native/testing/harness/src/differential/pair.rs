@@ -6,7 +6,7 @@ use super::Command;
 use super::compare::{Mismatch, compare};
 use super::run::Runner;
 use super::session::{PASSWORD, Session, Step};
-use crate::client::{Client, ClientError, PATIENCE};
+use crate::client::{Client, ClientError, REPLY_TIMEOUT};
 use crate::server::{Server, ServerError};
 
 /// The configuration that is restored before every session.
@@ -212,7 +212,7 @@ impl Side {
     /// Waits until the previous run's connections are gone: a server may still execute their
     /// commands after they were closed.
     fn wait_until_alone(&mut self) -> Result<(), PairError> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + REPLY_TIMEOUT;
         loop {
             let clients = self.ask(&["CLIENT", "LIST"])?;
             let others = matches!(&clients, ferric_resp::Value::Bulk(list)

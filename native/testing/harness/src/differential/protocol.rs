@@ -19,7 +19,7 @@ use crate::text::{quote, quote_difference};
 const QUIET: Duration = Duration::from_millis(12);
 
 /// Time for the other server to send as much, and extra time for both when they seem to differ.
-const PATIENCE: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time to wait for unexpected extra bytes.
 const SURPLUS: Duration = Duration::from_millis(2);
@@ -296,13 +296,13 @@ impl Pair {
         let mut expected = drain_until_quiet(&mut theirs);
         let (bytes, closed) = &expected;
         let complete = |got: &[u8]| got.len() >= bytes.len() && !closed;
-        let mut got = ours.drain(PATIENCE, complete);
+        let mut got = ours.drain(RESPONSE_TIMEOUT, complete);
         more(&mut ours, &mut got, SURPLUS);
         if is_same(&got, &expected) {
             return Ok(None);
         }
         // On a loaded machine either server may simply have been slow.
-        more(&mut theirs, &mut expected, PATIENCE);
+        more(&mut theirs, &mut expected, RESPONSE_TIMEOUT);
         more(&mut ours, &mut got, SURPLUS);
         let differ = !is_same(&got, &expected);
         Ok(differ.then(|| difference(case, &got, &expected)))
@@ -336,9 +336,9 @@ fn drain_until_quiet(client: &mut Client) -> Received {
     }
 }
 
-fn more(client: &mut Client, received: &mut Received, patience: Duration) {
+fn more(client: &mut Client, received: &mut Received, timeout: Duration) {
     if !received.1 {
-        let (bytes, closed) = client.drain(patience, |_| false);
+        let (bytes, closed) = client.drain(timeout, |_| false);
         received.0.extend_from_slice(&bytes);
         received.1 = closed;
     }

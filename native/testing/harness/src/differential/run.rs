@@ -9,7 +9,7 @@ use ferric_resp::Value;
 
 use super::Command;
 use super::session::CONNECTIONS;
-use crate::client::{Client, ClientError, PATIENCE, Reply, encode};
+use crate::client::{Client, ClientError, REPLY_TIMEOUT, Reply, encode};
 
 /// An invalid HELLO option, whose error reply marks the end of a pipeline's replies. HELLO is
 /// allowed on unauthenticated connections, and an error changes nothing.
@@ -159,7 +159,7 @@ impl Runner {
     ) -> Result<Option<Reply>, ClientError> {
         let mut request = Vec::new();
         encode(&mut request, &["CLIENT", "LIST", "ID", id]);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + REPLY_TIMEOUT;
         while Instant::now() < deadline {
             let observer = self.client(observer)?;
             observer.send(&request)?;
@@ -171,7 +171,7 @@ impl Runner {
                 reply => return reply.map(Some),
             }
         }
-        Err(ClientError::Timeout(PATIENCE))
+        Err(ClientError::Timeout(REPLY_TIMEOUT))
     }
 
     /// Runs a full SCAN. Returns the keys sorted and without duplicates, as one reply.

@@ -4,7 +4,7 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
 
-use crate::client::{ClientError, PATIENCE};
+use crate::client::{ClientError, REPLY_TIMEOUT};
 
 /// Minimum buffer space for one read from the socket, in bytes.
 const READ_SIZE: usize = 64 * 1024;
@@ -52,7 +52,7 @@ impl Wire {
     pub fn connect(port: u16) -> io::Result<Wire> {
         let stream = TcpStream::connect(("127.0.0.1", port))?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
         Ok(Wire { stream, output: Vec::new(), input: Vec::new(), start: 0, end: 0 })
     }
 
@@ -119,7 +119,7 @@ impl Wire {
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => Ok(()),
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                Err(ClientError::Timeout(PATIENCE).into())
+                Err(ClientError::Timeout(REPLY_TIMEOUT).into())
             }
             Err(error) => Err(ClientError::Io(error).into()),
         }

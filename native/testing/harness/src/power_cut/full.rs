@@ -25,7 +25,7 @@ const DEPTH: u64 = 64;
 const MORE_PIPELINES: u32 = 8;
 
 /// How long writes may still be refused after space was freed.
-const PATIENCE: Duration = Duration::from_secs(10);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Writes that must succeed after that.
 const WRITES_AFTER: u64 = 2_000;
@@ -144,8 +144,10 @@ impl Keys {
             if let Written::All = self.write(1, &mut 0)? {
                 return Ok(began.elapsed());
             }
-            if began.elapsed() > PATIENCE {
-                return Err(format!("writes are still refused {PATIENCE:?} after there was room"));
+            if began.elapsed() > RECOVERY_TIMEOUT {
+                return Err(format!(
+                    "writes are still refused {RECOVERY_TIMEOUT:?} after there was room"
+                ));
             }
             thread::sleep(Duration::from_millis(20));
         }

@@ -18,7 +18,7 @@ use process::Process;
 use crate::client::{Client, ClientError};
 
 /// How long a server may take to start.
-const START_PATIENCE: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Where `mix release` puts the script that starts FerricStore.
 const RELEASE: &str = "_build/prod/rel/ferricstore/bin/ferricstore";
@@ -162,24 +162,24 @@ impl Server {
     /// # Errors
     /// When it ends or does not answer.
     pub fn wait_until_ready(&mut self) -> Result<(), ServerError> {
-        self.wait_until(START_PATIENCE, Duration::from_millis(10), Server::check_ready)
+        self.wait_until(START_TIMEOUT, Duration::from_millis(10), Server::check_ready)
     }
 
     /// Waits until a started server answers PING. Polls often, so that the start can be timed.
     ///
     /// # Errors
-    /// The server exits, or does not answer within `patience`.
-    pub fn wait_for_ping(&mut self, patience: Duration) -> Result<(), ServerError> {
-        self.wait_until(patience, Duration::from_millis(2), Server::check_ping)
+    /// The server exits, or does not answer within `timeout`.
+    pub fn wait_for_ping(&mut self, timeout: Duration) -> Result<(), ServerError> {
+        self.wait_until(timeout, Duration::from_millis(2), Server::check_ping)
     }
 
     fn wait_until(
         &mut self,
-        patience: Duration,
+        timeout: Duration,
         pause: Duration,
         check: fn(&Server) -> Result<(), String>,
     ) -> Result<(), ServerError> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             if let Some(status) = self.process.ended().map_err(|e| self.lost(e))? {
                 return Err(self.not_ready(format!("it ended with {status}")));
@@ -189,7 +189,7 @@ impl Server {
                 Err(missing) => missing,
             };
             if Instant::now() > deadline {
-                return Err(self.not_ready(format!("{missing} after {patience:?}")));
+                return Err(self.not_ready(format!("{missing} after {timeout:?}")));
             }
             std::thread::sleep(pause);
         }
@@ -287,11 +287,11 @@ impl Server {
     /// Waits for a server to exit after it has been asked to stop.
     ///
     /// # Errors
-    /// It is still running after `patience`.
-    pub fn wait(mut self, patience: Duration) -> Result<(ExitStatus, String), ServerError> {
-        match self.process.wait(patience).map_err(|e| self.lost(e))? {
+    /// It is still running after `timeout`.
+    pub fn wait(mut self, timeout: Duration) -> Result<(ExitStatus, String), ServerError> {
+        match self.process.wait(timeout).map_err(|e| self.lost(e))? {
             Some(status) => Ok((status, self.output())),
-            None => Err(ServerError::NotStopped(patience, self.output())),
+            None => Err(ServerError::NotStopped(timeout, self.output())),
         }
     }
 }

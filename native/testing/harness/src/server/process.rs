@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 const POLL: Duration = Duration::from_millis(5);
 
 /// How long stopping all threads may take; one that is writing stops after that.
-const PAUSE_PATIENCE: Duration = Duration::from_secs(10);
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A command that runs `program` so that the kernel kills it when the thread that spawned it ends:
 /// an interrupted test leaves no server behind. setpriv(1) becomes the program and keeps its
@@ -48,8 +48,8 @@ impl Process {
     }
 
     /// Waits for the child to exit; `None` on timeout.
-    pub(crate) fn wait(&mut self, patience: Duration) -> io::Result<Option<ExitStatus>> {
-        let deadline = Instant::now() + patience;
+    pub(crate) fn wait(&mut self, timeout: Duration) -> io::Result<Option<ExitStatus>> {
+        let deadline = Instant::now() + timeout;
         loop {
             let status = self.ended()?;
             if status.is_some() || Instant::now() > deadline {
@@ -68,7 +68,7 @@ impl Process {
     /// Stops the whole group with SIGSTOP and waits until the child has stopped.
     pub(crate) fn pause(&self) -> io::Result<()> {
         signal(-(self.child.id() as libc::pid_t), libc::SIGSTOP);
-        let deadline = Instant::now() + PAUSE_PATIENCE;
+        let deadline = Instant::now() + PAUSE_TIMEOUT;
         while !self.is_paused()? {
             if Instant::now() > deadline {
                 return Err(io::Error::other("it goes on after SIGSTOP"));

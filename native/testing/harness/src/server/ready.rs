@@ -9,7 +9,7 @@ use ferric_resp::Value;
 use crate::client::Client;
 
 /// How long one probe may take.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether PING is answered; the error says what happened instead.
 pub(super) fn answers_ping(port: u16, password: Option<&str>) -> Result<(), String> {
@@ -17,7 +17,7 @@ pub(super) fn answers_ping(port: u16, password: Option<&str>) -> Result<(), Stri
     let mut ask = |words: &[&str]| {
         let mut request = Vec::new();
         crate::client::encode(&mut request, words);
-        client.send(&request).and_then(|()| client.reply_within(PATIENCE))
+        client.send(&request).and_then(|()| client.reply_within(PROBE_TIMEOUT))
     };
     if let Some(password) = password {
         ask(&["AUTH", password]).map_err(|error| format!("no reply to AUTH ({error})"))?;
@@ -42,7 +42,7 @@ pub(super) fn leads(port: u16) -> bool {
 
 fn http_status(port: u16, check: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(PROBE_TIMEOUT))?;
     let request =
         format!("GET /health/{check} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes())?;

@@ -13,7 +13,7 @@ use crate::rng::Rng;
 const PAUSE_MS: (u64, u64) = (20, 400);
 
 /// How long a checkpoint or a compaction may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends requests until the server is gone or the load is stopped.
 ///
@@ -50,5 +50,5 @@ fn call(client: &mut Client, words: &[&str]) -> Result<Value, ClientError> {
     let mut request = Vec::new();
     crate::client::encode(&mut request, words);
     client.send(&request)?;
-    Ok(client.reply_within(PATIENCE)?.value)
+    Ok(client.reply_within(REPLY_TIMEOUT)?.value)
 }
