@@ -26,7 +26,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// back off exponentially, and after an outage stay silent for about as long as the outage lasted.
 const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between checks of an idle connection.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// After this idle time, the sender checks whether the peer has closed the connection.
 const QUIET: Duration = Duration::from_millis(5);
 /// Interval between connection attempts, and between hello messages while there is no cluster.
@@ -170,7 +170,7 @@ fn serve(
     loop {
         let message = match first.pop_front() {
             Some(message) => Ok(message),
-            None => queue.recv_timeout(LOOK),
+            None => queue.recv_timeout(POLL_INTERVAL),
         };
         // A write to a connection that the peer has closed is lost without an error. A connection
         // in steady use is not checked.

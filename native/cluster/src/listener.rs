@@ -19,7 +19,7 @@ use crate::stream::Stream;
 use crate::{request, snapshot_transfer};
 
 /// Interval between checks whether the node has stopped.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Short, because a leader whose connections were reset has little time to show that it is alive.
 const ACCEPT_INTERVAL: Duration = Duration::from_millis(20);
 /// Limit on concurrent connections: three for each node, plus those that are being replaced.
@@ -72,7 +72,7 @@ pub(crate) fn listen(listener: &TcpListener, shared: &Weak<Shared>) {
             }
         });
         if served.is_err() {
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
@@ -127,12 +127,12 @@ fn receive(
     is_wanted: &dyn Fn() -> bool,
 ) -> Result<()> {
     // The timeout lets an idle connection check `is_wanted` periodically.
-    stream.set_timeout(LOOK)?;
+    stream.set_timeout(POLL_INTERVAL)?;
     let size = if purpose == Purpose::Frames { wire::PIECE } else { 4 << 10 };
     let mut source = RetryingReader { stream: BufReader::with_capacity(size, stream), is_wanted };
     let mut buffer = Vec::new();
     while is_wanted() {
-        while purpose == Purpose::Frames && !backlog.wait_for_space(LOOK) {
+        while purpose == Purpose::Frames && !backlog.wait_for_space(POLL_INTERVAL) {
             if !is_wanted() {
                 return Ok(());
             }

@@ -33,11 +33,11 @@ impl<'s> Growth<'s> {
         if len < self.next && self.values < VALUES {
             return Ok(());
         }
-        self.look(len)
+        self.check_limits(len)
     }
 
     #[cold]
-    fn look(&mut self, len: usize) -> Result<(), Thrown> {
+    fn check_limits(&mut self, len: usize) -> Result<(), Thrown> {
         (self.next, self.values) = (len + BYTES, 0);
         let runtime = self.stack.runtime;
         if let Some(why) = runtime.watch.check() {

@@ -390,7 +390,7 @@ unsafe extern "C-unwind" fn load(state: *mut ffi::lua_State) -> c_int {
 }
 
 /// The hook that checks the deadline and the kill flag every `STEP` instructions.
-pub(crate) unsafe extern "C-unwind" fn look_at_clock(
+pub(crate) unsafe extern "C-unwind" fn check_deadline(
     state: *mut ffi::lua_State,
     _: *mut ffi::lua_Debug,
 ) {

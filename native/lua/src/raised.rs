@@ -96,7 +96,7 @@ pub(crate) fn annotate(stack: Stack<'_>) -> Result<c_int, Thrown> {
 
 /// Source and line of the function that raised the error, or of its caller if it is a C function.
 fn place(stack: Stack<'_>) -> Option<(Vec<u8>, c_int)> {
-    let look = |level| {
+    let frame_at = |level| {
         stack.inspect(level, c"Sl", |frame: &ffi::lua_Debug| {
             // SAFETY: Lua has set both fields to NUL-terminated strings.
             let (source, what) =
@@ -105,14 +105,14 @@ fn place(stack: Stack<'_>) -> Option<(Vec<u8>, c_int)> {
         })
     };
     let mut level = 1;
-    let mut found = look(level)?;
+    let mut found = frame_at(level)?;
     if found.2 {
         level += 1;
-        found = look(level)?;
+        found = frame_at(level)?;
     }
     while found.0 == SANDBOX.to_bytes() {
         level += 1;
-        found = look(level)?;
+        found = frame_at(level)?;
     }
     Some((found.0, found.1))
 }

@@ -5,7 +5,7 @@ use std::ffi::{CString, c_int};
 use mlua_sys as ffi;
 
 use crate::memory::allocate;
-use crate::natives::look_at_clock;
+use crate::natives::check_deadline;
 use crate::raised::annotate;
 use crate::runtime::Runtime;
 use crate::stack::{Stack, native};
@@ -55,7 +55,7 @@ impl State {
                 ffi::lua_pushstring_(raw, c"".as_ptr());
                 ffi::lua_call(raw, 1, 0);
             }
-            ffi::lua_sethook(raw, Some(look_at_clock), ffi::LUA_MASKCOUNT, STEP as c_int);
+            ffi::lua_sethook(raw, Some(check_deadline), ffi::LUA_MASKCOUNT, STEP as c_int);
             state
         };
         let stack = state.stack();

@@ -181,7 +181,7 @@ impl EventLoop {
         self.events = Some(events);
         self.inbox.take().into_iter().for_each(|event| self.handle_event(event, inboxes));
         self.has_synced = false;
-        self.look_at_timers();
+        self.fire_timers();
         self.accept_again(inboxes);
         for _ in 0..self.going.len() {
             let Some(place) = self.going.pop_front() else { break };
@@ -202,7 +202,7 @@ impl EventLoop {
     /// Moves clients to another thread if the load calls for it.
     fn balance(&mut self, inboxes: &[Arc<Inbox>]) {
         let now = Instant::now();
-        let Some(load) = self.load.look(now).filter(|_| self.stop.is_none()) else { return };
+        let Some(load) = self.load.sample(now).filter(|_| self.stop.is_none()) else { return };
         self.inbox.set_load(load, now);
         let own = inboxes.iter().position(|inbox| Arc::ptr_eq(inbox, &self.inbox));
         let (other, count) = match own.and_then(|own| moving(own, &loads(inboxes, now))) {
@@ -353,7 +353,7 @@ impl EventLoop {
         }
     }
 
-    fn look_at_timers(&mut self) {
+    fn fire_timers(&mut self) {
         let now = Instant::now();
         while let Some((at, place)) = self.timers.take(now) {
             let Some(connection) = self.get(place) else { continue };

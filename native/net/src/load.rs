@@ -50,7 +50,7 @@ impl LoadMeter {
 
     /// Call frequently. Returns the load once a window is over, unless the thread has just woken
     /// from a long sleep.
-    pub(crate) fn look(&mut self, now: Instant) -> Option<Load> {
+    pub(crate) fn sample(&mut self, now: Instant) -> Option<Load> {
         let window = now.saturating_duration_since(self.since);
         if window < WINDOW {
             return None;
@@ -86,15 +86,15 @@ mod tests {
     fn a_window_says_what_was_used() {
         let mut meter = LoadMeter::new(Instant::now());
         meter.add(Exclusive { shard: 5, time: 2 * WINDOW });
-        assert_eq!(meter.look(meter.since + WINDOW / 2), None);
-        let load = meter.look(meter.since + STALE).expect("it is over");
+        assert_eq!(meter.sample(meter.since + WINDOW / 2), None);
+        let load = meter.sample(meter.since + STALE).expect("it is over");
         assert!(load.percent < BUSY && load.hot_shard == Some(5), "{load:?}");
-        assert_eq!(meter.look(meter.since + WINDOW).expect("the next one").hot_shard, None);
+        assert_eq!(meter.sample(meter.since + WINDOW).expect("the next one").hot_shard, None);
     }
 
     #[test]
     fn a_long_sleep_says_nothing_of_the_work_that_ends_it() {
         let mut meter = LoadMeter::new(Instant::now());
-        assert_eq!(meter.look(meter.since + 100 * WINDOW), None);
+        assert_eq!(meter.sample(meter.since + 100 * WINDOW), None);
     }
 }

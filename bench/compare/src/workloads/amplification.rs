@@ -19,7 +19,7 @@ use crate::{Failure, Plan};
 const VALUES: usize = 1000;
 
 /// Interval between samples of the size on disk.
-const LOOK: Duration = Duration::from_millis(500);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Background work counts as finished after this long without writes. The wait is limited to
 /// `QUIET_TIMEOUT`.
@@ -57,14 +57,14 @@ fn measure<S: Store>(plan: &Plan, name: &str, results: &mut Results) -> Result<(
     let mut versions = vec![0u64; keys as usize];
     let mut rng = Rng::new(keys);
     let mut most = 0;
-    let mut looked = Instant::now();
+    let mut sampled_at = Instant::now();
     let started = Instant::now();
     let calls = (keys * plan.overwrites).div_ceil(BATCH as u64);
     for _ in 0..calls {
         overwrite(&store, &mut rng, &mut versions, values)?;
-        if looked.elapsed() > LOOK {
+        if sampled_at.elapsed() > SAMPLE_INTERVAL {
             most = most.max(disk_usage(scratch.path())?);
-            looked = Instant::now();
+            sampled_at = Instant::now();
         }
     }
     let puts = calls * BATCH as u64;

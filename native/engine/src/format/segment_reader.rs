@@ -64,7 +64,7 @@ pub(crate) fn key_hash(seed: u64, space: u32, key: &[u8]) -> u128 {
 
 /// How thoroughly a record is checked.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Look {
+pub(crate) enum Depth {
     /// Verify the checksum and decode the value.
     Verify,
     /// Verify only the checksum.
@@ -151,7 +151,7 @@ pub(crate) fn verify_frames(
             Ok(frame) => return Err((at, format!("frame {} is out of order", frame.number))),
             Err(trouble) => return Err(describe(trouble)),
         };
-        reader.frame_records(at, &frame, Look::Checksum, &mut |_, _| {}).map_err(describe)?;
+        reader.frame_records(at, &frame, Depth::Checksum, &mut |_, _| {}).map_err(describe)?;
         chain.take(&frame);
         at = frame.end() - start;
     }
@@ -205,7 +205,12 @@ impl<'f> Reader<'f> {
     ///
     /// # Errors
     /// There is no intact one.
-    pub(crate) fn record(&mut self, offset: u64, limit: u64, look: Look) -> Result<Seen, Trouble> {
+    pub(crate) fn record(
+        &mut self,
+        offset: u64,
+        limit: u64,
+        depth: Depth,
+    ) -> Result<Seen, Trouble> {
         if limit.saturating_sub(offset) < HEADER as u64 {
             return Err(Trouble::at(offset, "truncated record header"));
         }
@@ -226,8 +231,8 @@ impl<'f> Reader<'f> {
         })?;
         let checksum = u32_at(&head, 0);
         let mut seen = Seen { header, checksum, hash: hash.digest128(), table: None };
-        if look != Look::Key {
-            self.verify_value(offset, &mut seen, crc, look)?;
+        if depth != Depth::Key {
+            self.verify_value(offset, &mut seen, crc, depth)?;
         }
         Ok(seen)
     }
@@ -238,14 +243,14 @@ impl<'f> Reader<'f> {
         offset: u64,
         seen: &mut Seen,
         mut crc: u32,
-        look: Look,
+        depth: Depth,
     ) -> Result<(), Trouble> {
         let header = &seen.header;
         let value_at = offset + HEADER as u64 + u64::from(header.key_len);
         let end = value_at + u64::from(header.value_len);
         let is_table = header.kind == Kind::Spaces && u64::from(header.value_len) <= MAX_TABLE;
         let most = match header.kind {
-            _ if look == Look::Checksum => 0,
+            _ if depth == Depth::Checksum => 0,
             Kind::PutCompressed | Kind::Base | Kind::Shared => MAX_VALUE,
             Kind::Delta => DeltaHead::LEN,
             _ if is_table => MAX_TABLE as usize,
@@ -268,7 +273,7 @@ impl<'f> Reader<'f> {
             return Err(Trouble::at(end, "record padding is not zero"));
         }
         let wrong = match header.kind {
-            _ if look == Look::Checksum => None,
+            _ if depth == Depth::Checksum => None,
             Kind::PutCompressed => decompress(&kept, MAX_VALUE).err(),
             Kind::Delta if DeltaHead::decode(&kept).is_none() => Some("malformed delta"),
             Kind::Base | Kind::Shared if Base::decode(&kept).is_none() => {
@@ -298,7 +303,7 @@ impl<'f> Reader<'f> {
     /// It cannot be read any more.
     pub(crate) fn content(&mut self, offset: u64) -> Result<(Header, Vec<u8>, Vec<u8>), Trouble> {
         let limit = self.window.len();
-        let seen = self.record(offset, limit, Look::Verify)?;
+        let seen = self.record(offset, limit, Depth::Verify)?;
         let key_at = offset + HEADER as u64;
         let value_at = key_at + u64::from(seen.header.key_len);
         let (mut key, mut value) = (Vec::new(), Vec::new());
@@ -330,13 +335,13 @@ impl<'f> Reader<'f> {
         &mut self,
         offset: u64,
         frame: &Frame,
-        look: Look,
+        depth: Depth,
         visit: &mut dyn FnMut(u64, &Seen),
     ) -> Result<(), Trouble> {
         let (mut at, end) = (offset + FRAME_HEADER, offset + frame.len);
         let mut body = Body::default();
         for _ in 0..frame.records {
-            let seen = self.record(at, end, look)?;
+            let seen = self.record(at, end, depth)?;
             body.add(seen.checksum);
             visit(at, &seen);
             at += seen.header.total_len();
@@ -353,7 +358,7 @@ impl<'f> Reader<'f> {
     /// The frame at `offset`, if all of it is intact.
     fn whole_frame(&mut self, offset: u64, limit: u64) -> Result<Frame, Trouble> {
         let frame = self.frame(offset, limit)?;
-        self.frame_records(offset, &frame, Look::Verify, &mut |_, _| {})?;
+        self.frame_records(offset, &frame, Depth::Verify, &mut |_, _| {})?;
         Ok(frame)
     }
 
@@ -446,7 +451,7 @@ impl<'f> Reader<'f> {
         walked: &mut Walked,
     ) -> u64 {
         let mut record = |offset: u64, seen: &Seen| visit.record(offset, seen);
-        if let Err(trouble) = self.frame_records(at, frame, Look::Verify, &mut record) {
+        if let Err(trouble) = self.frame_records(at, frame, Depth::Verify, &mut record) {
             // The frame was intact when it was read a moment ago.
             visit.damage(trouble.offset..trouble.offset, trouble.what);
         }
@@ -491,7 +496,7 @@ impl<'f> Reader<'f> {
     fn search(&mut self, range: Range<u64>, visit: &mut dyn FnMut(u64, &Seen)) {
         let mut at = range.start;
         while at + HEADER as u64 <= range.end && self.work > 0 {
-            match self.record(at, range.end, Look::Verify) {
+            match self.record(at, range.end, Depth::Verify) {
                 Ok(seen) => {
                     visit(at, &seen);
                     at += seen.header.total_len();
@@ -512,7 +517,7 @@ impl<'f> Reader<'f> {
             && chain.follows(&frame)
         {
             let each = &mut |_: u64, seen: &Seen| visit(&seen.header);
-            if self.frame_records(at, &frame, Look::Key, each).is_err() {
+            if self.frame_records(at, &frame, Depth::Key, each).is_err() {
                 break;
             }
             chain.take(&frame);
@@ -538,7 +543,7 @@ impl<'f> Reader<'f> {
         let mut at = run.range.start;
         while at < run.range.end {
             let frame = self.frame(at, run.range.end)?;
-            self.frame_records(at, &frame, Look::Key, visit)?;
+            self.frame_records(at, &frame, Depth::Key, visit)?;
             at = frame.end() - self.start;
         }
         Ok(())

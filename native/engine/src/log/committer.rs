@@ -132,7 +132,7 @@ impl Durable {
 
 impl Log {
     fn has_work(&self) -> bool {
-        let tail = self.look();
+        let tail = self.lock_tail();
         let is_due = tail.has_records() || !tail.sealed.is_empty() || tail.wants_file;
         is_due || self.has_unwritten_frames.load(Ordering::SeqCst)
     }

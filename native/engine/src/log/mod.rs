@@ -91,7 +91,7 @@ const SHORT: u64 = 4 << 10;
 /// Data that is not durable yet takes at most the memory budget divided by this.
 const UNDURABLE_PART: u64 = 8;
 /// How often a thread that waits for durability checks for a full disk or a stopping log.
-const ROOM_PATIENCE: Duration = Duration::from_secs(3);
+const SPACE_POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// In async mode the committer is woken early when this many bytes are unsynced.
 const ASYNC_WAKE: u64 = 8 << 20;
 
@@ -280,7 +280,7 @@ impl Log {
 
     /// No record that was written until now has a higher sequence number.
     pub(crate) fn sequence(&self) -> u64 {
-        self.sequence_of(self.look().records_end()) - 1
+        self.sequence_of(self.lock_tail().records_end()) - 1
     }
 
     /// The sequence number of the record at `address`. It is derived from the address, so that
@@ -309,7 +309,7 @@ impl Log {
     pub(crate) fn written(&self) -> Lsn {
         // Not `durable` when no record waits: the committer may have taken some and be writing
         // them.
-        self.look().frames_end()
+        self.lock_tail().frames_end()
     }
 
     /// Why the log has failed. Writes are already refused when a caller sees this.
@@ -447,7 +447,7 @@ impl Log {
     }
 
     /// Locks the tail for reading. Writers may still advance the real `address`.
-    fn look(&self) -> MutexGuard<'_, Tail> {
+    fn lock_tail(&self) -> MutexGuard<'_, Tail> {
         let mut tail = self.tail.lock();
         if let Some(next) = self.room.next() {
             tail.address = next;
@@ -542,7 +542,7 @@ impl Log {
 
     /// The segment that is written to, how many segment sizes it covers, and its used bytes.
     pub(crate) fn open_segment(&self) -> (u64, u32, u64) {
-        let tail = self.look();
+        let tail = self.lock_tail();
         (tail.segment, tail.span, tail.frames_end() - self.segments.start(tail.segment))
     }
 
@@ -587,7 +587,7 @@ impl Log {
         let (sender, receiver) = channel();
         let waiter = Box::new(move |outcome: Result<Lsn, _>| drop(sender.send(outcome.map(drop))));
         if self.wait_durable(lsn, waiter).is_none() {
-            while recv_timeout(&receiver, ROOM_PATIENCE) == Err(RecvTimeoutError::Timeout) {
+            while recv_timeout(&receiver, SPACE_POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 if self.admission.is_stuck() {
                     return Err(space::NO_SPACE.into());
                 }
@@ -667,7 +667,7 @@ impl Log {
 
     /// Bytes written and not yet durable.
     pub(crate) fn undurable(&self) -> u64 {
-        let tail = self.look();
+        let tail = self.lock_tail();
         let end = if tail.has_records() { tail.address } else { tail.frame_start };
         end.saturating_sub(self.durable())
     }
@@ -677,7 +677,7 @@ impl Log {
         match self.durability {
             Durability::Quorum => self.handover.wake(),
             Durability::Async { .. } => {
-                let next = self.room.next().unwrap_or_else(|| self.look().address);
+                let next = self.room.next().unwrap_or_else(|| self.lock_tail().address);
                 if next.saturating_sub(self.durable()) > ASYNC_WAKE {
                     self.kick_now();
                 }

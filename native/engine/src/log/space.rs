@@ -27,7 +27,7 @@ pub(super) struct Standstill {
 impl Log {
     /// The end of the log, where the next record goes.
     pub(crate) fn position(&self) -> u64 {
-        self.look().address
+        self.lock_tail().address
     }
 
     /// Writes since the store was opened, without those that compaction has caused.

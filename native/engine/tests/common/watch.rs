@@ -66,13 +66,13 @@ impl Watch {
         let watch = Arc::clone(self);
         io.on_call(Box::new(move |io, number| {
             if number.is_multiple_of(one_in) {
-                watch.look(io, seed << 32 | number);
+                watch.check_images(io, seed << 32 | number);
             }
         }));
     }
 
     /// Checks crash images of the disk as it is before an I/O call.
-    pub fn look(&self, io: &SimIo, seed: u64) {
+    pub fn check_images(&self, io: &SimIo, seed: u64) {
         let from = self.acked.load(Ordering::SeqCst);
         let images = io.crash_images(seed, IMAGES_A_CALL);
         let to = self.history.lock().len() - 1;

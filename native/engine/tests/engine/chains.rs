@@ -61,7 +61,7 @@ fn run(seed: u64, steps: u64) -> Arc<Watch> {
     assert!(Model::read(&engine) == Ok(model), "seed {seed}");
     watch.close(&engine);
     watch.acked.store(steps as usize, Ordering::SeqCst);
-    watch.look(&io, seed);
+    watch.check_images(&io, seed);
     assert_none(&watch, &format!("seed {seed}"));
     watch
 }

@@ -31,7 +31,7 @@ fn put_until(engine: &Engine, name: &str, expiry_ms: u64) {
 }
 
 /// Whether the key exists at `now_ms`, and the position that this answer depends on.
-fn look(engine: &Engine, name: &str, now_ms: u64) -> (bool, u64) {
+fn lookup(engine: &Engine, name: &str, now_ms: u64) -> (bool, u64) {
     let read = |access: &mut Access<'_>| {
         let key = key(engine, access, 0, name.as_bytes());
         access.read(&key, false, |entry| entry.is_some())
@@ -41,7 +41,7 @@ fn look(engine: &Engine, name: &str, now_ms: u64) -> (bool, u64) {
 
 /// The answer that a client gets.
 fn exists(engine: &Engine, name: &str, now_ms: u64) -> bool {
-    let (exists, position) = look(engine, name, now_ms);
+    let (exists, position) = lookup(engine, name, now_ms);
     assert!(wait(engine, position));
     exists
 }
@@ -94,7 +94,7 @@ fn a_reply_that_shows_an_expiry_waits_until_that_is_durable() {
             clock.set(NOW + 1_000);
             engine.sweep_now();
         }
-        let answers = [(); 2].map(|()| look(&engine, "token", NOW + 1_000));
+        let answers = [(); 2].map(|()| lookup(&engine, "token", NOW + 1_000));
         let durable = engine.durable();
         gate.open();
         assert!(answers.iter().all(|&(exists, position)| !exists && position > durable));

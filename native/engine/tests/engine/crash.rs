@@ -45,7 +45,7 @@ struct Watch {
 
 impl Watch {
     /// Checks crash images of the disk as it is before an I/O call.
-    fn look(&self, io: &SimIo, seed: u64, steps: Range) {
+    fn check_images(&self, io: &SimIo, seed: u64, steps: Range) {
         let images = io.crash_images(seed, IMAGES_A_CALL);
         let steps = Range { to: self.issued.load(Ordering::SeqCst), ..steps };
         for (number, image) in images.iter().enumerate() {
@@ -172,7 +172,7 @@ fn run(seed: u64, steps: u64, durability: Durability) -> Arc<Watch> {
     let hook = Arc::clone(&watch);
     io.on_call(Box::new(move |io, number| {
         let from = hook.acked.load(Ordering::SeqCst);
-        hook.look(io, seed << 32 | number, Range { from, to: from });
+        hook.check_images(io, seed << 32 | number, Range { from, to: from });
     }));
     let mut rng = Rng(seed);
     let mut engine = Engine::open(settings(&watch, &io, &mut rng, durability)).expect("open");
@@ -206,7 +206,7 @@ fn run(seed: u64, steps: u64, durability: Durability) -> Arc<Watch> {
     }
     engine.close().expect("close");
     watch.acked.store(steps as usize, Ordering::SeqCst);
-    watch.look(&io, seed, Range { from: steps as usize, to: 0 });
+    watch.check_images(&io, seed, Range { from: steps as usize, to: 0 });
     let failures = watch.failures.lock();
     assert!(failures.is_empty(), "seed {seed}: {}", failures.join("\n"));
     drop(failures);

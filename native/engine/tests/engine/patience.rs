@@ -125,13 +125,13 @@ fn a_look_waits_for_a_busy_shard_within_its_patience() {
         // A timeout for each key, instead of one for all, would add up to over a quarter of an
         // hour.
         for n in 0..10_000 {
-            impatient.look(&keys[n % 2]);
+            impatient.look_for_value(&keys[n % 2]);
             assert!(time::since(began) < Duration::from_secs(120), "one timeout covers all keys");
         }
         assert!(impatient.take_missing().is_empty());
         let_go.send(()).expect("the holder waits");
         let mut patient = engine.enter(NOW);
-        patient.look(&keys[0]);
+        patient.look_for_value(&keys[0]);
         assert!(!patient.take_missing().is_empty());
     });
     engine.close().expect("close");

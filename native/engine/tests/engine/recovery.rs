@@ -160,13 +160,13 @@ fn everything_is_durable_once_closed() {
 
 /// A clock that cancels opening after it has been read a given number of times.
 struct CancellingClock {
-    looks: AtomicU64,
+    reads: AtomicU64,
     cancelled: Arc<AtomicBool>,
 }
 
 impl Clock for CancellingClock {
     fn now_ms(&self) -> u64 {
-        let left = self.looks.fetch_sub(1, Ordering::Relaxed);
+        let left = self.reads.fetch_sub(1, Ordering::Relaxed);
         self.cancelled.fetch_or(left == 0, Ordering::Relaxed);
         NOW
     }
@@ -184,11 +184,11 @@ fn an_opening_can_be_cancelled_anywhere() {
     let crashed = io.snapshot();
     let expected = dump(&engine, 0);
     let mut cancelled = 0;
-    for looks in (0..300).step_by(25) {
+    for reads in (0..300).step_by(25) {
         let image = crashed.snapshot();
         let mut options = quiet(Arc::new(image.clone()));
         let clock =
-            CancellingClock { looks: AtomicU64::new(looks), cancelled: options.cancelled.clone() };
+            CancellingClock { reads: AtomicU64::new(reads), cancelled: options.cancelled.clone() };
         options.clock = Arc::new(clock);
         match Engine::open(options) {
             Err(OpenError::Cancelled(_)) => cancelled += 1,
@@ -196,7 +196,7 @@ fn an_opening_can_be_cancelled_anywhere() {
             // The last segment was being read already.
             Ok(engine) => assert_eq!(dump(&engine, 0), expected),
         }
-        assert_eq!(dump(&open(&image), 0), expected, "after {looks} looks");
+        assert_eq!(dump(&open(&image), 0), expected, "after {reads} looks");
     }
     assert!(cancelled >= 9, "{cancelled}");
 }

@@ -218,7 +218,7 @@ fn segments_may_be_put_out_while_their_keys_are_looked_up() {
                     let name = name(rng.below(2_000));
                     let mut access = engine.enter(NOW);
                     let key = key(&engine, &access, 0, name.as_bytes());
-                    access.look(&key);
+                    access.look_for_value(&key);
                     // Cold or not: what matters is that there is an answer.
                     let _ = access.lock(&key).get(&key).map(drop);
                 }

@@ -130,8 +130,8 @@ fn an_object_is_patched_several_times_in_one_batch() {
                 let key = key(&engine, access, 0, b"list");
                 let mut locked = access.acquire(&key).expect("locked");
                 // In every second round the object is read between patches.
-                let looked = round % 2 == 0 || number == 0;
-                let len = if looked {
+                let is_read = round % 2 == 0 || number == 0;
+                let len = if is_read {
                     locked.get(&key)?.map(|entry| strings(&entry).len())
                 } else {
                     None
@@ -274,7 +274,7 @@ fn run_groups_with_crashes(seed: u64, groups: u64) -> (u64, Arc<Watch>) {
                 watch.close(&engine);
                 (engine, durable) = (open(), true);
             }
-            3 => watch.look(&io, seed ^ number),
+            3 => watch.check_images(&io, seed ^ number),
             _ => {}
         }
         if durable {

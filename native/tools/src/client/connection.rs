@@ -143,9 +143,9 @@ impl Connection {
     /// Whether the server is known to have closed the connection.
     pub(crate) fn has_ended(&mut self) -> bool {
         let socket = &self.sender.socket;
-        let looked = socket.set_nonblocking(true).and_then(|()| self.receiver.0.fill_buf());
+        let peeked = socket.set_nonblocking(true).and_then(|()| self.receiver.0.fill_buf());
         let has_ended =
-            looked.map_or_else(|error| error.kind() != ErrorKind::WouldBlock, <[u8]>::is_empty);
+            peeked.map_or_else(|error| error.kind() != ErrorKind::WouldBlock, <[u8]>::is_empty);
         has_ended || socket.set_nonblocking(false).is_err()
     }
 

@@ -234,7 +234,7 @@ impl<'s, 'a, 'e> Sources<'s, 'a, 'e> {
         mut visit: impl FnMut(&[u8]) -> bool,
     ) -> Outcome {
         let (mut cursor, mut count) = (0, *PIECES.start());
-        let (mut looks, mut bytes) = (0, 0);
+        let (mut lookups, mut bytes) = (0, 0);
         loop {
             let mut piece: Vec<SmallVec<[u8; 32]>> = Vec::with_capacity(count);
             let Some(held) = self.set(set)? else { return Ok(()) };
@@ -242,9 +242,9 @@ impl<'s, 'a, 'e> Sources<'s, 'a, 'e> {
                 piece.push(member.with(SmallVec::from_slice));
             });
             count = (count * 2).min(*PIECES.end());
-            looks += piece.len() * (1 + others.len());
+            lookups += piece.len() * (1 + others.len());
             bytes += piece.iter().map(|member| member.len()).sum::<usize>();
-            self.lookup.bound(looks, MAX_KEYS)?;
+            self.lookup.bound(lookups, MAX_KEYS)?;
             self.lookup.bound(bytes, MAX_COPY)?;
             for &other in others {
                 match self.set(other)? {

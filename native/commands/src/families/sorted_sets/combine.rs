@@ -323,14 +323,14 @@ impl Inputs<'_, '_> {
     fn count_common(&mut self, values: &mut Values<'_, '_, '_>) -> Result<usize, Fault> {
         let limit = if self.options.limit == 0 { usize::MAX } else { self.options.limit };
         let order = self.by_size();
-        let (mut cursor, mut found, mut looks, mut count) = (0, 0, 0, *PIECES.start());
+        let (mut cursor, mut found, mut lookups, mut count) = (0, 0, 0, *PIECES.start());
         loop {
             let mut piece: Vec<SmallVec<[u8; 32]>> = Vec::with_capacity(count);
             let smallest = self.source(values, order[0])?;
             cursor =
                 smallest.scan(cursor, count, |member| piece.push(SmallVec::from_slice(member)));
-            looks += piece.len() * order.len();
-            self.lookup.bound(looks, MAX_KEYS)?;
+            lookups += piece.len() * order.len();
+            self.lookup.bound(lookups, MAX_KEYS)?;
             for &at in &order[1..] {
                 let source = self.source(values, at)?;
                 piece.retain(|member| source.score(member).is_some());

@@ -30,7 +30,7 @@ use crate::store::disk_budget::Budget;
 use crate::store::offload::Offload;
 
 /// Time between two checks for work.
-const ROUND: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The pause after a failure doubles between these.
 const MIN_BACKOFF: Duration = Duration::from_millis(25);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
@@ -86,7 +86,11 @@ impl Mover<'_> {
             let owner = cloud.tier.id.load(Ordering::Relaxed);
             let pause = retry_at.saturating_duration_since(time::now());
             if owner == 0 || cloud.tier.client.outage().is_some() || !pause.is_zero() {
-                cloud.work.wait(if pause.is_zero() { ROUND } else { pause.min(ROUND) });
+                cloud.work.wait(if pause.is_zero() {
+                    POLL_INTERVAL
+                } else {
+                    pause.min(POLL_INTERVAL)
+                });
                 continue;
             }
             let outcome = mover.step(owner);
@@ -95,7 +99,7 @@ impl Mover<'_> {
             mover.report(failures, outcome.as_ref().err());
             match outcome {
                 Ok(true) => _ = disk.refresh(),
-                Ok(false) => _ = cloud.work.wait(ROUND),
+                Ok(false) => _ = cloud.work.wait(POLL_INTERVAL),
                 Err(_) => {
                     let backoff = MIN_BACKOFF * (1 << failures.min(10));
                     retry_at = time::now() + backoff.min(MAX_BACKOFF);

@@ -38,7 +38,7 @@ const PARTLY_USED: u64 = 2;
 /// lookups, some tens of microseconds.
 const WORK: u64 = 256 << 10;
 /// Cost of one index lookup (CPU cache misses), in bytes that could be copied instead.
-const LOOK: u64 = 1 << 10;
+const LOOKUP_COST_BYTES: u64 = 1 << 10;
 
 /// The index update for an entry that is moved or evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -259,7 +259,7 @@ impl Cache {
             let may_stay = which == Which::Probation || done < work / 2;
             let awaited = which == Which::Probation && oldest.head.is_unread();
             let stays = may_stay && (awaited || oldest.head.reuse() > 0);
-            done += LOOK;
+            done += LOOKUP_COST_BYTES;
             if oldest.head.is_dead() {
                 self.counts.stale += 1;
                 self.queue(which).pass(&oldest, guard);

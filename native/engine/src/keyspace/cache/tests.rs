@@ -358,7 +358,7 @@ fn work_is_bounded_even_when_everything_has_been_used() {
         }
     }
     assert!(model.cache.counts().rounds > 0 && most > 1);
-    assert!(most <= WORK / LOOK, "{most} looks");
+    assert!(most <= WORK / LOOKUP_COST_BYTES, "{most} looks");
     model.check();
 }
 

@@ -35,8 +35,8 @@ pub(crate) struct Damage {
     /// The corruption has been logged.
     pub reported: bool,
     /// Number of rechecks so far, and the time of the next.
-    pub looks: u32,
-    pub next_look_ms: u64,
+    pub rechecks: u32,
+    pub next_check_ms: u64,
 }
 
 impl Damage {
@@ -53,8 +53,8 @@ impl Damage {
             is_meta_doubtful: false,
             since_ms: now_ms,
             reported: false,
-            looks: 0,
-            next_look_ms: now_ms,
+            rechecks: 0,
+            next_check_ms: now_ms,
         }
     }
 

@@ -9,7 +9,7 @@ use super::statistics::Known;
 use crate::format::address::Region;
 
 /// Minimum time between two samples of a segment.
-const LOOK: Duration = Duration::from_millis(900);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(900);
 /// Compaction waits while a segment loses more than its live bytes divided by this between samples.
 const QUICK: u64 = 4;
 /// It stops waiting when the live bytes fall to the segment's bytes divided by this: after at most
@@ -18,10 +18,10 @@ const LITTLE: u64 = 1000;
 
 /// The last sample of each log segment.
 #[derive(Default)]
-pub(super) struct Decay(HashMap<u64, Look>);
+pub(super) struct Decay(HashMap<u64, Sample>);
 
 #[derive(Clone, Copy)]
-struct Look {
+struct Sample {
     at: Instant,
     live: u64,
     /// The segment lost many live bytes since the previous sample, or this is the first.
@@ -35,15 +35,15 @@ impl Decay {
         let mut waiting = Vec::new();
         for segment in segments.iter().filter(|segment| segment.region == Region::Log) {
             let live = segment.live.bytes;
-            let look = match before.get(&segment.number) {
-                Some(last) if now - last.at < LOOK => *last,
+            let sample = match before.get(&segment.number) {
+                Some(last) if now - last.at < SAMPLE_INTERVAL => *last,
                 Some(last) => {
-                    Look { at: now, live, is_quick: live < last.live - last.live / QUICK }
+                    Sample { at: now, live, is_quick: live < last.live - last.live / QUICK }
                 }
-                None => Look { at: now, live, is_quick: true },
+                None => Sample { at: now, live, is_quick: true },
             };
-            self.0.insert(segment.number, look);
-            if look.is_quick && live > segment.summary.bytes / LITTLE {
+            self.0.insert(segment.number, sample);
+            if sample.is_quick && live > segment.summary.bytes / LITTLE {
                 waiting.push(segment.number);
             }
         }
@@ -73,17 +73,20 @@ mod tests {
 
     #[test]
     fn a_segment_is_waited_for_until_it_loses_little() {
-        assert_eq!(waits(LOOK, [600_000, 300_000, 280_000, 280_000]), [true, true, false, false]);
+        assert_eq!(
+            waits(SAMPLE_INTERVAL, [600_000, 300_000, 280_000, 280_000]),
+            [true, true, false, false]
+        );
     }
 
     #[test]
     fn next_to_nothing_is_not_waited_for() {
-        assert_eq!(waits(LOOK, [8000, 2000, 500]), [true, true, false]);
-        assert_eq!(waits(LOOK, [0]), [false]);
+        assert_eq!(waits(SAMPLE_INTERVAL, [8000, 2000, 500]), [true, true, false]);
+        assert_eq!(waits(SAMPLE_INTERVAL, [0]), [false]);
     }
 
     #[test]
     fn rounds_that_follow_each_other_closely_are_one_look() {
-        assert_eq!(waits(LOOK / 2, [600_000, 590_000, 580_000]), [true, true, false]);
+        assert_eq!(waits(SAMPLE_INTERVAL / 2, [600_000, 590_000, 580_000]), [true, true, false]);
     }
 }

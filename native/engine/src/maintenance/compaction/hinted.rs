@@ -19,7 +19,7 @@ use crate::log::Place;
 const GROUP: usize = 4096;
 /// Maximum entries scanned per group, so that a pause does not wait for a long run that needs no
 /// decision.
-const LOOKED_AT: usize = 64 * GROUP;
+const MAX_SCANNED_ENTRIES: usize = 64 * GROUP;
 /// Maximum bytes per read, except for longer records.
 const PIECE: u64 = 1 << 20;
 /// Gaps of up to this many bytes are read through rather than starting another read.
@@ -88,10 +88,10 @@ impl Hinted {
     ) -> Result<bool, ReadFailure> {
         found.clear();
         let Some(hint) = &self.hint else { return Ok(false) };
-        for looked_at in 0..LOOKED_AT {
+        for scanned in 0..MAX_SCANNED_ENTRIES {
             let entry = hint.next(&mut self.cursor);
             let entry = entry.map_err(|what| self.damage(self.start, what))?;
-            let Some(entry) = entry else { return Ok(looked_at > 0) };
+            let Some(entry) = entry else { return Ok(scanned > 0) };
             let end = entry.offset.checked_add(entry.header.total_len());
             if end.is_none_or(|end| end > self.end - self.start) {
                 return Err(self

@@ -33,9 +33,9 @@ use gather::Gather;
 use reclaim::{Manual, Reclaim};
 
 /// Time between two checks for due work.
-const ROUND: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The same interval while disk space is tight.
-const TIGHT_ROUND: Duration = Duration::from_millis(100);
+const TIGHT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Delay before the retry after a failure. It doubles with each further one, up to the maximum.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const LAST_RETRY: Duration = Duration::from_secs(60);
@@ -400,7 +400,9 @@ impl Worker {
         };
         if idle(&state) {
             let is_tight = self.shared.core.log.admission.is_tight();
-            self.shared.wake.wait_for(&mut state, if is_tight { TIGHT_ROUND } else { ROUND });
+            self.shared
+                .wake
+                .wait_for(&mut state, if is_tight { TIGHT_POLL_INTERVAL } else { POLL_INTERVAL });
         }
         state.space_wanted = false;
         self.unsealed.append(&mut state.sealed);

@@ -29,7 +29,7 @@ const LATE_SPACE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The poll interval while writers wait for work that is in progress.
 const PENDING_PAUSE: Duration = Duration::from_millis(10);
 /// Writes are refused after this many fruitless checks in a row, even if clients wrote during each.
-const DISTURBED_LOOKS: u32 = 3;
+const MAX_DISTURBED_CHECKS: u32 = 3;
 /// When space is tight, a checkpoint is only worth it for this many times its size in segments.
 const CHECKPOINT_GAIN: u64 = 4;
 /// Manual compaction releases its inputs when they are this many segments, and as large as the
@@ -107,7 +107,7 @@ impl Worker {
             && self.shared.core.log.client_writes() != writes;
         self.reclaim.disturbed =
             if is_disturbed { self.reclaim.disturbed.saturating_add(1) } else { 0 };
-        if is_disturbed && self.reclaim.disturbed < DISTURBED_LOOKS {
+        if is_disturbed && self.reclaim.disturbed < MAX_DISTURBED_CHECKS {
             progress = Progress::Pending;
         }
         self.more_to_merge = progress == Progress::Worked;

@@ -28,7 +28,7 @@ const SLOTS_A_ROUND: usize = 1 << 19;
 /// The same limit for tables in which nothing is known to have expired.
 const EARLY_SLOTS_A_ROUND: usize = 1 << 16;
 /// Tables whose due time is checked per lock hold: 64 KiB.
-const LOOKS_A_HOLD: usize = 1 << 14;
+const TABLES_PER_HOLD: usize = 1 << 14;
 /// Rounds within which every table is scanned for old access times: half the time that the oldest
 /// retained access time needs to wrap around.
 const AGEING_ROUNDS: usize =
@@ -130,9 +130,9 @@ impl Expiry {
             if shard.spaces[space].ends.all() == 0 || core.log.expiry_holds.any() {
                 break;
             }
-            let looks_early = round.early_slots < EARLY_SLOTS_A_ROUND;
-            let before_s = past_s.saturating_add(if looks_early { EXPIRY_UNIT_S } else { 0 });
-            match shard.spaces[space].index.next_due(*cursor, LOOKS_A_HOLD, before_s) {
+            let checks_early = round.early_slots < EARLY_SLOTS_A_ROUND;
+            let before_s = past_s.saturating_add(if checks_early { EXPIRY_UNIT_S } else { 0 });
+            match shard.spaces[space].index.next_due(*cursor, TABLES_PER_HOLD, before_s) {
                 Due::Table(table, due_s) => {
                     let part = (number / usize::from(core.keyspace.spaces().count)) as u16;
                     let (slots, removed) = sweep_table(

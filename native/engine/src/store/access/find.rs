@@ -122,21 +122,21 @@ impl Access<'_> {
                 self.note_missing(shard, &key, part);
             }
             self.transaction = Some(transaction);
-        } else if let Ok(shard) = self.wait_to_look(key.shard) {
+        } else if let Ok(shard) = self.lock_for_lookahead(key.shard) {
             // If the lock is not available in time, the command finds what is missing itself.
             self.note_missing(&shard, key, part);
         }
     }
 
     /// [`Access::look_for`] the value.
-    pub fn look(&mut self, key: &Key<'_>) {
+    pub fn look_for_value(&mut self, key: &Key<'_>) {
         self.look_for(key, Part::Value);
     }
 
-    /// [`Access::look`] for a value that may not be needed: a long one is left on disk.
+    /// [`Access::look_for_value`] for a value that may not be needed: a long one is left on disk.
     pub fn look_for_short_value(&mut self, key: &Key<'_>) {
         self.missing.max_len = Some(SHORT_VALUE);
-        self.look(key);
+        self.look_for_value(key);
         self.missing.max_len = None;
     }
 

@@ -308,8 +308,8 @@ impl<'e> Access<'e> {
         }
     }
 
-    /// [`Access::wait_for`] for [`Access::look`], whose calls share one timeout.
-    pub(super) fn wait_to_look(
+    /// [`Access::wait_for`] for [`Access::look_for_value`], whose calls share one timeout.
+    pub(super) fn lock_for_lookahead(
         &mut self,
         shard: u16,
     ) -> Result<RwLockWriteGuard<'e, Shard>, Contended> {
@@ -320,10 +320,10 @@ impl<'e> Access<'e> {
         if let Some(shard) = shard.try_write() {
             return Ok(shard);
         }
-        let left = lock_timeout.saturating_sub(self.looked_for);
+        let left = lock_timeout.saturating_sub(self.lookahead_wait);
         let began = time::now();
         let locked = if left.is_zero() { None } else { shard.try_write_for(left) };
-        self.looked_for += time::since(began);
+        self.lookahead_wait += time::since(began);
         locked.ok_or(Contended)
     }
 }

@@ -103,8 +103,8 @@ pub struct Access<'e> {
     /// The second with which accesses to keys are recorded.
     now_s: u32,
     lock_timeout: Option<Duration>,
-    /// How long [`Access::look`] has waited for locks.
-    looked_for: Duration,
+    /// How long [`Access::look_for_value`] has waited for locks.
+    lookahead_wait: Duration,
     depends: Lsn,
     wrote: bool,
     missing: Missing,
@@ -148,7 +148,7 @@ impl<'e> Access<'e> {
             met_expired: Cell::new(false),
             now_s: core.time.steady_s(now_ms),
             lock_timeout: None,
-            looked_for: Duration::ZERO,
+            lookahead_wait: Duration::ZERO,
             depends: 0,
             wrote: false,
             missing: Missing::default(),

@@ -75,7 +75,7 @@ impl<'e> Access<'e> {
         if self.is_in_transaction() {
             return;
         }
-        let Ok(shard) = self.wait_to_look(key.shard) else { return };
+        let Ok(shard) = self.lock_for_lookahead(key.shard) else { return };
         let space = &shard.spaces[usize::from(key.space)];
         let mut page = None;
         space.index.find(key.hash, |slot| {

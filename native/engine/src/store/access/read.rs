@@ -18,7 +18,7 @@ use crate::keyspace::missing::Part;
 use crate::keyspace::shard::NO_BATCH;
 
 /// Result of a lookup without the lock.
-enum Look<'a> {
+enum Lookup<'a> {
     /// The value, and the address of its record.
     Entry(Entry<'a>, u64),
     Absent,
@@ -58,19 +58,19 @@ impl Access<'_> {
     ) -> Result<R, ReadError> {
         // If the lock is held already, a lookup without it would gain nothing, and would miss a
         // transaction's pending writes.
-        let (look, depends) = if self.has_locked(key.shard) {
-            (Look::Unclear, 0)
+        let (lookup, depends) = if self.has_locked(key.shard) {
+            (Lookup::Unclear, 0)
         } else {
-            self.look_at(key, Purpose { touch, value: true })
+            self.look_up_unlocked(key, Purpose { touch, value: true })
         };
-        match look {
-            Look::Unclear => {}
-            Look::Absent => {
+        match lookup {
+            Lookup::Unclear => {}
+            Lookup::Absent => {
                 let result = use_entry(None);
                 self.depends = self.depends.max(depends);
                 return Ok(result);
             }
-            Look::Entry(entry, _) => {
+            Lookup::Entry(entry, _) => {
                 let result = use_entry(Some(entry));
                 self.depends = self.depends.max(depends);
                 return Ok(result);
@@ -148,14 +148,14 @@ impl Access<'_> {
     /// # Errors
     /// As for [`Access::read`].
     pub fn about(&mut self, key: &Key<'_>) -> Result<Option<About>, ReadError> {
-        let (look, depends) = match self.has_locked(key.shard) {
-            true => (Look::Unclear, 0),
-            false => self.look_at(key, Purpose { touch: false, value: false }),
+        let (lookup, depends) = match self.has_locked(key.shard) {
+            true => (Lookup::Unclear, 0),
+            false => self.look_up_unlocked(key, Purpose { touch: false, value: false }),
         };
-        let about = match look {
-            Look::Unclear => return self.acquire(key)?.about(key),
-            Look::Absent => None,
-            Look::Entry(Entry { meta, idle_seconds, .. }, _) => {
+        let about = match lookup {
+            Lookup::Unclear => return self.acquire(key)?.about(key),
+            Lookup::Absent => None,
+            Lookup::Entry(Entry { meta, idle_seconds, .. }, _) => {
                 Some(About { meta, is_object: false, idle_seconds })
             }
         };
@@ -171,10 +171,10 @@ impl Access<'_> {
     /// change is submitted to the disk, further ones may replace it in place. Contents that expire
     /// by themselves, such as fields of a hash, do not change the version.
     pub fn version(&mut self, key: &Key<'_>) -> Option<u64> {
-        match self.look_at(key, Purpose { touch: true, value: true }).0 {
-            Look::Entry(_, address) => return Some(number([0, 0, address])),
-            Look::Absent => return None,
-            Look::Unclear => {}
+        match self.look_up_unlocked(key, Purpose { touch: true, value: true }).0 {
+            Lookup::Entry(_, address) => return Some(number([0, 0, address])),
+            Lookup::Absent => return None,
+            Lookup::Unclear => {}
         }
         let shard = self.wait_to_read(key.shard).ok()?;
         let space = &shard.spaces[usize::from(key.space)];
@@ -197,16 +197,20 @@ impl Access<'_> {
     /// The key's value if it is in a record that no longer changes, and the log position that it
     /// depends on.
     pub(super) fn find_settled(&self, key: &Key<'_>) -> Option<(Entry<'_>, u64)> {
-        match self.look_at(key, Purpose { touch: false, value: true }) {
-            (Look::Entry(entry, _), depends) => Some((entry, depends)),
+        match self.look_up_unlocked(key, Purpose { touch: false, value: true }) {
+            (Lookup::Entry(entry, _), depends) => Some((entry, depends)),
             _ => None,
         }
     }
 
     /// Looks a key up without the lock. Also returns the log position that the answer depends on.
     #[inline]
-    fn look_at(&self, key: &Key<'_>, Purpose { touch, value }: Purpose) -> (Look<'_>, u64) {
-        const UNCLEAR: (Look<'_>, u64) = (Look::Unclear, 0);
+    fn look_up_unlocked(
+        &self,
+        key: &Key<'_>,
+        Purpose { touch, value }: Purpose,
+    ) -> (Lookup<'_>, u64) {
+        const UNCLEAR: (Lookup<'_>, u64) = (Lookup::Unclear, 0);
         let (core, guard) = (self.core, &self.guard);
         let view = &core.keyspace.views()[usize::from(key.shard)];
         let below = view.settled_below();
@@ -229,7 +233,7 @@ impl Access<'_> {
             let unchanged = current.is_some_and(|current| std::ptr::eq(current, space));
             // A multi-key change that is still in progress may have deleted the key.
             let unchanged = unchanged && below == NO_BATCH && view.settled_below() == NO_BATCH;
-            return if unchanged { (Look::Absent, deleted) } else { UNCLEAR };
+            return if unchanged { (Lookup::Absent, deleted) } else { UNCLEAR };
         };
         let Some(record) = record else { return UNCLEAR };
         let is_old = !is_in_log(slot.address()) || slot.address() < below;
@@ -258,7 +262,7 @@ impl Access<'_> {
         // entry borrows it.
         let (_, value) = unsafe { record.content(&header) };
         let entry = Entry { meta, value, object: None, idle_seconds };
-        (Look::Entry(entry, address), depends.max(space.lsn))
+        (Lookup::Entry(entry, address), depends.max(space.lsn))
     }
 }
 

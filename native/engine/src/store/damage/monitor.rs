@@ -26,11 +26,11 @@ const BATCH: usize = 4096;
 /// number has doubled.
 const LINES: u64 = 100;
 /// Maximum records rechecked in one round, and the approximate time limit for that.
-const LOOKS: usize = 64;
-const LOOKING: Duration = Duration::from_millis(100);
+const MAX_RECHECKS: usize = 64;
+const MAX_RECHECK_TIME: Duration = Duration::from_millis(100);
 /// Delay before an unreadable record is retried. It doubles each time, up to the maximum.
-const FIRST_LOOK_MS: u64 = 1_000;
-const LAST_LOOK_MS: u64 = 300_000;
+const MIN_RECHECK_MS: u64 = 1_000;
+const MAX_RECHECK_MS: u64 = 300_000;
 /// Longest part of a key that is shown, in bytes.
 const SHOWN: usize = 100;
 
@@ -80,7 +80,7 @@ impl Attendant {
             return;
         }
         core.forget_mended();
-        self.look_again(core);
+        self.recheck(core);
         self.report_new(core);
         self.inspect(core);
     }
@@ -144,13 +144,13 @@ impl Attendant {
     }
 
     /// Retries unreadable records: the device may have been busy or offline.
-    fn look_again(&self, core: &Core) {
+    fn recheck(&self, core: &Core) {
         let (now_ms, began) = (core.time.now_ms(), time::now());
-        let due = |damage: &Damage| !damage.is_lasting && damage.next_look_ms <= now_ms;
+        let due = |damage: &Damage| !damage.is_lasting && damage.next_check_ms <= now_ms;
         // One failed request covers all records of an object that is still lost.
         let mut lost_objects = HashSet::default();
-        for (at, damage) in Self::find(core, LOOKS, due) {
-            if time::since(began) > LOOKING || core.is_closed() {
+        for (at, damage) in Self::find(core, MAX_RECHECKS, due) {
+            if time::since(began) > MAX_RECHECK_TIME || core.is_closed() {
                 return;
             }
             let object = core.log.segments.number_of(damage.record);
@@ -165,8 +165,8 @@ impl Attendant {
                 core.keyspace.shards()[at.0].write().damages.by_entry.get_mut(&at.1)
             {
                 let wait =
-                    FIRST_LOOK_MS.saturating_mul(1 << damage.looks.min(20)).min(LAST_LOOK_MS);
-                (damage.looks, damage.next_look_ms) = (damage.looks + 1, now_ms + wait);
+                    MIN_RECHECK_MS.saturating_mul(1 << damage.rechecks.min(20)).min(MAX_RECHECK_MS);
+                (damage.rechecks, damage.next_check_ms) = (damage.rechecks + 1, now_ms + wait);
             }
         }
     }

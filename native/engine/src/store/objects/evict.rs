@@ -22,8 +22,8 @@ const TINY_IMAGE: u64 = 4 << 10;
 const WORTH: u64 = 8;
 /// Maximum chains examined to find some without an object: in total, and per hold of a shard's
 /// lock.
-const LOOKS: usize = 1 << 14;
-const LOOKS_A_HOLD: usize = 1 << 10;
+const MAX_SCANNED_CHAINS: usize = 1 << 14;
+const CHAINS_PER_LOCK: usize = 1 << 10;
 /// The last object of each table is not evicted for this many seconds after its use. Otherwise an
 /// object that exceeds the limit would be evicted before the command that needs it runs.
 const SPARED_S: u32 = 2;
@@ -164,18 +164,18 @@ impl Core {
 
     /// Up to `most` values with a small image whose chains have no object, from the cursor on.
     pub(super) fn idle_values(&self, from: &mut IdleCursor, most: usize) -> Vec<ColdValue> {
-        let (mut values, mut looks) = (Vec::new(), 0);
+        let (mut values, mut scanned) = (Vec::new(), 0);
         let spaces = usize::from(self.keyspace.spaces().count);
         for _ in 0..=self.keyspace.shards().len() * spaces {
             loop {
-                if looks >= LOOKS || values.len() >= most {
+                if scanned >= MAX_SCANNED_CHAINS || values.len() >= most {
                     return values;
                 }
-                looks += LOOKS_A_HOLD;
+                scanned += CHAINS_PER_LOCK;
                 let (number, space) = (from.part / spaces, from.part % spaces);
                 let shard = self.keyspace.shards()[number].read();
                 let Space { id, chains, .. } = &shard.spaces[space];
-                let range = from.handle..from.handle.saturating_add(LOOKS_A_HOLD as u32);
+                let range = from.handle..from.handle.saturating_add(CHAINS_PER_LOCK as u32);
                 from.handle = range.end;
                 let idle = |handle: u32| {
                     let is_idle =

@@ -10,8 +10,8 @@ use crate::keyspace::chains::Chain;
 use crate::store::core::Core;
 
 /// Chains examined per round, and per hold of a shard's lock.
-const LOOKS: usize = 2048;
-const LOOKS_A_HOLD: usize = 256;
+const MAX_SCANNED_CHAINS: usize = 2048;
+const CHAINS_PER_LOCK: usize = 256;
 /// Time that a round spends on writing pages, so that collecting is not held up.
 const WRITING: Duration = Duration::from_millis(200);
 /// Bytes spilled per hold of a shard's lock, and the unsynced bytes above which a step waits for
@@ -34,12 +34,13 @@ impl Cursor {
         if all {
             *self = Cursor::default();
         }
-        let (mut looks, mut parts) = (0, 0);
-        while parts < core.keyspace.shards().len() * spaces && (all || looks < LOOKS) {
+        let (mut scanned, mut parts) = (0, 0);
+        while parts < core.keyspace.shards().len() * spaces && (all || scanned < MAX_SCANNED_CHAINS)
+        {
             let (number, space) = (self.part / spaces, self.part % spaces);
             let shard = core.keyspace.shards()[number].read();
             let chains = &shard.spaces[space].chains;
-            let handles = self.handle..chains.handles().min(self.handle + LOOKS_A_HOLD);
+            let handles = self.handle..chains.handles().min(self.handle + CHAINS_PER_LOCK);
             let is_last = handles.end == chains.handles();
             // A table has fewer than 2^32 chains.
             let found = handles.clone().filter_map(|handle| chains.get(handle as u32));
@@ -54,7 +55,7 @@ impl Cursor {
                     }
                 }
             }
-            looks += handles.len() + 1;
+            scanned += handles.len() + 1;
             self.handle = handles.end;
             if is_last {
                 (self.part, self.handle) =

@@ -32,7 +32,7 @@ pub(super) struct Lookahead<'d, 'b> {
     /// Number of commands that the executor has begun.
     begun: usize,
     /// The value of `begun` at which to prefetch next.
-    next_look: usize,
+    next_prefetch: usize,
     /// There are no further keys, or the key space fits the processor's caches.
     skips_keys: bool,
 }
@@ -40,15 +40,15 @@ pub(super) struct Lookahead<'d, 'b> {
 impl<'d, 'b> Lookahead<'d, 'b> {
     /// `feed` decodes `input`.
     pub(super) fn new(feed: Feed<'d, 'b>, input: &'b [u8]) -> Lookahead<'d, 'b> {
-        let next_look = if input.len() < MIN_INPUT { NEVER } else { 0 };
-        Lookahead { feed, input, begun: 0, next_look, skips_keys: false }
+        let next_prefetch = if input.len() < MIN_INPUT { NEVER } else { 0 };
+        Lookahead { feed, input, begun: 0, next_prefetch, skips_keys: false }
     }
 
     /// To be called before each command, with the bytes of input that are left.
     #[inline]
     pub(super) fn step(&mut self, access: &mut Access<'_>, db: u16, shards: u16, left: usize) {
-        if self.begun == self.next_look {
-            self.look(access, db, shards, left);
+        if self.begun == self.next_prefetch {
+            self.prefetch(access, db, shards, left);
         }
         self.begun += 1;
     }
@@ -60,15 +60,15 @@ impl<'d, 'b> Lookahead<'d, 'b> {
 
     /// Prefetches keys before the first command of a window, and elements after it: only then is it
     /// known whether the pipeline uses a large collection, and only then is that collection locked.
-    fn look(&mut self, access: &mut Access<'_>, db: u16, shards: u16, left: usize) {
+    fn prefetch(&mut self, access: &mut Access<'_>, db: u16, shards: u16, left: usize) {
         if self.begun.is_multiple_of(WINDOW) {
-            self.next_look = self.begun + 1;
+            self.next_prefetch = self.begun + 1;
             self.skips_keys = self.skips_keys || !access.is_large(db);
             if !self.skips_keys {
                 self.prefetch_keys(access, db, shards);
             }
         } else {
-            self.next_look = self.begun.next_multiple_of(WINDOW);
+            self.next_prefetch = self.begun.next_multiple_of(WINDOW);
             if access.has_large_object() {
                 prefetch_elements(access, &self.input[self.input.len().saturating_sub(left)..]);
             }

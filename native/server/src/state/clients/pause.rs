@@ -14,7 +14,7 @@ use crate::base::job::Waker;
 
 /// How often a paused client polls, in milliseconds, in case the client that should wake it has
 /// gone.
-const LOOK_AGAIN_MS: u64 = 1_000;
+const POLL_INTERVAL_MS: u64 = 1_000;
 
 /// The commands that a pause suspends. The greater value includes the lesser.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -141,7 +141,7 @@ impl Pause {
                 client.postponed.store(true, Ordering::Relaxed);
                 *turn = Some(Turn { pause: Arc::clone(self), client: Arc::clone(client), ticket });
             }
-            return Err((until - now_ms).min(LOOK_AGAIN_MS));
+            return Err((until - now_ms).min(POLL_INTERVAL_MS));
         }
         let Some(Turn { ticket, .. }) = turn else {
             self.call_next(&mut state);
@@ -151,7 +151,7 @@ impl Pause {
         match state.queue.get_mut(ticket) {
             Some(waiting) if !first && !waiting.overdue => {
                 waiting.overdue = true;
-                Err(LOOK_AGAIN_MS)
+                Err(POLL_INTERVAL_MS)
             }
             _ => Ok(()),
         }

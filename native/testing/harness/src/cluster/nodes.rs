@@ -16,7 +16,7 @@ use crate::client::{Client, encode};
 /// machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// Interval between two polls.
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long one request of the test itself may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -113,7 +113,7 @@ impl Nodes {
             if let Some(found) = probe()? {
                 return Ok(found);
             }
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
         Err(Failure::Broken(format!("timed out waiting until {what}; {}", self.describe())))
     }
@@ -176,7 +176,7 @@ impl Nodes {
                 let what = format!("no service {TIMEOUT:?} after the last fault: {who}");
                 return Err(Failure::Broken(format!("{what}; {}", self.describe())));
             }
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -198,7 +198,7 @@ impl Nodes {
                 let what = format!("the nodes' logs differ {TIMEOUT:?} after the last write");
                 return Err(Failure::Broken(format!("{what}; {}", self.describe())));
             }
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 

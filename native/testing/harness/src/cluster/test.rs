@@ -16,7 +16,7 @@ use crate::rng::Rng;
 /// A round's longest time under faults.
 const ROUND: Duration = Duration::from_secs(20);
 /// Interval at which faults that are due are started and ended.
-const PAUSE: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The size of the disk that is filled, in bytes.
 const DISK: u64 = 1 << 30;
 
@@ -102,7 +102,7 @@ fn round(
     let load = Load::start(clients, shared);
     while Instant::now() < end && !load.has_failed() {
         faults.go_on(nodes, shared.answered())?;
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
     faults.heal(nodes)?;
     let healed = nodes.wait_until_serving();

@@ -215,12 +215,12 @@ impl Generator {
             2 => vec![b"SET".into(), key.clone(), words::value(&mut self.rng), b"PX".into(), ttl],
             _ => vec![b"SET".into(), key.clone(), b"x".into(), b"EXAT".into(), b"1".into()],
         };
-        let look = *self.rng.pick(&["EXISTS", "GET", "TTL", "TYPE", "PERSIST", "STRLEN", "INCR"]);
+        let lookup = *self.rng.pick(&["EXISTS", "GET", "TTL", "TYPE", "PERSIST", "STRLEN", "INCR"]);
         let pipeline = |commands| Step::Pipeline { connection, commands, cuts: Vec::new() };
         [
             pipeline(vec![words]),
             Step::Pause(EXPIRY_PAUSE),
-            pipeline(vec![vec![look.into(), key.clone()], vec![b"EXISTS".into(), key]]),
+            pipeline(vec![vec![lookup.into(), key.clone()], vec![b"EXISTS".into(), key]]),
         ]
     }
 }
