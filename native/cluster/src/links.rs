@@ -30,7 +30,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// After this idle time, the sender checks whether the peer has closed the connection.
 const QUIET: Duration = Duration::from_millis(5);
 /// Interval between connection attempts, and between hello messages while there is no cluster.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The outgoing connections to one peer.
 pub(crate) struct Link {
@@ -150,7 +150,7 @@ fn keep(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiver<Q
         }
         unsent = None;
         // Messages queued meanwhile are stale. They are dropped here and after the next handshake.
-        let ends = Instant::now() + AGAIN;
+        let ends = Instant::now() + RETRY_INTERVAL;
         while let Some(left) = ends.checked_duration_since(Instant::now()) {
             if matches!(queue.recv_timeout(left), Err(RecvTimeoutError::Disconnected)) {
                 return;

@@ -61,11 +61,11 @@ fn pass_on(held: SigSet) {
 /// failure, with the reason.
 #[rustler::nif(schedule = "DirtyIo")]
 fn run_anew() -> String {
-    let Err(error) = try_to_run_anew();
+    let Err(error) = try_to_restart();
     error.to_string()
 }
 
-fn try_to_run_anew() -> std::io::Result<std::convert::Infallible> {
+fn try_to_restart() -> std::io::Result<std::convert::Infallible> {
     let (arguments, environment) = platform::start_strings()?;
     let mut arguments = words(&arguments);
     let program = arguments.next().ok_or_else(|| std::io::Error::other("no program"))?;

@@ -311,7 +311,7 @@ impl<R: BufRead> Reader<R> {
             }
             Err(Stop::Limit) => {
                 let id = Input(&mut &bytes[..]).count()?;
-                self.input.again(bytes);
+                self.input.unread(bytes);
                 let mut input = Input(&mut self.input);
                 input.count()?;
                 module::skip_data(&mut input)?;
@@ -351,7 +351,7 @@ impl<R: BufRead> Reader<R> {
             Ok(()) => Ok(Some(bytes)),
             Err(Stop::Error(error)) => Err(error),
             Err(Stop::Limit) => {
-                self.input.again(bytes[1..].to_vec());
+                self.input.unread(bytes[1..].to_vec());
                 self.next_value = Some(Next::Stored(value_type));
                 Ok(None)
             }

@@ -19,13 +19,13 @@ pub(super) struct Tap<R> {
     /// The decompressed stream of the current compressed part (Dragonfly).
     part: Option<BufReader<Box<dyn Read + Send>>>,
     /// Bytes that were pushed back to be read again, and how many of them have been.
-    again: (Vec<u8>, usize),
+    unread: (Vec<u8>, usize),
 }
 
 impl<R: BufRead> Tap<R> {
     pub(super) fn new(file: R) -> Tap<R> {
-        let again = (Vec::new(), 0);
-        Tap { file, taken: 0, digest: CRC.digest(), start: 0, part: None, again }
+        let unread = (Vec::new(), 0);
+        Tap { file, taken: 0, digest: CRC.digest(), start: 0, part: None, unread }
     }
 
     /// Bytes of the file read so far.
@@ -57,8 +57,8 @@ impl<R: BufRead> Tap<R> {
     }
 
     /// Pushes back bytes that were read, so that they are read next.
-    pub(super) fn again(&mut self, bytes: Vec<u8>) {
-        self.again = (bytes, 0);
+    pub(super) fn unread(&mut self, bytes: Vec<u8>) {
+        self.unread = (bytes, 0);
     }
 
     fn hand_back(&mut self) -> io::Result<()> {
@@ -78,9 +78,9 @@ impl<R: BufRead> BufRead for Tap<R> {
         if self.taken > 0 && self.taken == self.file.fill_buf()?.len() {
             self.hand_back()?;
         }
-        let (again, used) = &self.again;
-        if *used < again.len() {
-            return Ok(&again[*used..]);
+        let (unread, used) = &self.unread;
+        if *used < unread.len() {
+            return Ok(&unread[*used..]);
         }
         if let Some(part) = &mut self.part {
             return part.fill_buf();
@@ -90,11 +90,11 @@ impl<R: BufRead> BufRead for Tap<R> {
 
     #[inline]
     fn consume(&mut self, count: usize) {
-        let (again, used) = &mut self.again;
-        if *used < again.len() {
+        let (unread, used) = &mut self.unread;
+        if *used < unread.len() {
             *used += count;
-            if *used == again.len() {
-                self.again = (Vec::new(), 0);
+            if *used == unread.len() {
+                self.unread = (Vec::new(), 0);
             }
         } else if let Some(part) = &mut self.part {
             part.consume(count);

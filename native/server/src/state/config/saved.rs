@@ -55,7 +55,7 @@ impl Config {
             return Ok(());
         }
         let text = file.read().map_err(|error| error.to_string());
-        text.and_then(|text| self.change_again(&text))
+        text.and_then(|text| self.apply_saved(&text))
             .map_err(|why| format!("{}: {why}", file.path().display()))
     }
 
@@ -63,7 +63,7 @@ impl Config {
     ///
     /// # Errors
     /// The line that cannot be applied, and why.
-    fn change_again(&self, text: &[u8]) -> Result<(), String> {
+    fn apply_saved(&self, text: &[u8]) -> Result<(), String> {
         self.each_change(text, |name, before| {
             let is_initial = |(known, value): &(&str, Vec<u8>)| {
                 known.eq_ignore_ascii_case(name) && value == before.as_bytes()
@@ -122,12 +122,12 @@ mod tests {
         assert_eq!(text, "maxclients 100 -> 7\ntimeout 0 -> 9\n");
         for (started_with, expected) in [(100, 7), (200, 200)] {
             let after = config(started_with);
-            after.change_again(text.as_bytes()).expect("carried out");
+            after.apply_saved(text.as_bytes()).expect("carried out");
             assert_eq!((after.max_clients(), after.tunables().timeout_s.get()), (expected, 9));
         }
-        let error = config(100).change_again(b"timeout 0 -> 9\nmaxclients 100 -> x\n");
+        let error = config(100).apply_saved(b"timeout 0 -> 9\nmaxclients 100 -> x\n");
         assert!(error.expect_err("refused").starts_with("line 2: ERR CONFIG SET failed"));
-        assert!(config(100).change_again(b"nonsense").is_err());
+        assert!(config(100).apply_saved(b"nonsense").is_err());
     }
     #[test]
     fn a_file_that_somebody_has_edited_is_understood() {
@@ -137,11 +137,11 @@ mod tests {
             "maxclients 7  \n  timeout 0 -> 9\nnotify-keyspace-events -> KEA\n",
             "notify-keyspace-events  ->\n",
         ] {
-            changed.change_again(text.as_bytes()).expect("carried out");
+            changed.apply_saved(text.as_bytes()).expect("carried out");
             assert_eq!((changed.max_clients(), changed.tunables().timeout_s.get()), (7, 9));
         }
         assert!(changed.changes().lines().all(|line| !line.starts_with("notify")));
-        let error = config(100).change_again(b"timeout 9\n# Gr\xfc\xdfe\nmaxclients \xfc\n");
+        let error = config(100).apply_saved(b"timeout 9\n# Gr\xfc\xdfe\nmaxclients \xfc\n");
         assert!(error.expect_err("refused").starts_with("line 3: it is not in UTF-8"));
     }
 }
