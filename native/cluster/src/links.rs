@@ -28,7 +28,7 @@ const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between checks of an idle connection.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// After this idle time, the sender checks whether the peer has closed the connection.
-const QUIET: Duration = Duration::from_millis(5);
+const IDLE_THRESHOLD: Duration = Duration::from_millis(5);
 /// Interval between connection attempts, and between hello messages while there is no cluster.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -174,7 +174,7 @@ fn serve(
         };
         // A write to a connection that the peer has closed is lost without an error. A connection
         // in steady use is not checked.
-        if sent.elapsed() > QUIET && stream.has_ended() {
+        if sent.elapsed() > IDLE_THRESHOLD && stream.has_ended() {
             return message.ok();
         }
         match message {

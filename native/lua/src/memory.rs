@@ -9,9 +9,9 @@ use std::ptr::{self, NonNull};
 
 use crate::runtime::Runtime;
 
-/// Small blocks are multiples of this many bytes, up to `SMALL`.
+/// Small blocks are multiples of this many bytes, up to `MAX_SMALL_BYTES`.
 const GRAIN: usize = 16;
-const SMALL: usize = 256;
+const MAX_SMALL_BYTES: usize = 256;
 /// Size of the chunks that small blocks are carved from, in bytes.
 const CHUNK: usize = 16 << 10;
 const CHUNK_LAYOUT: Layout = match Layout::from_size_align(CHUNK, GRAIN) {
@@ -32,7 +32,7 @@ pub(crate) struct Memory {
     /// The running script's limit.
     of_script: Cell<usize>,
     /// One free list per size class.
-    free: [Cell<Option<NonNull<Link>>>; SMALL / GRAIN],
+    free: [Cell<Option<NonNull<Link>>>; MAX_SMALL_BYTES / GRAIN],
     /// The list of chunks. The unused part of the first one starts at offset `cut`.
     chunks: Cell<Option<NonNull<Link>>>,
     cut: Cell<usize>,
@@ -41,7 +41,7 @@ pub(crate) struct Memory {
 /// The size class for `len` bytes, or `None` for a large block. `len` must be at least 1.
 #[inline]
 fn size_of_small(len: usize) -> Option<usize> {
-    (len <= SMALL).then_some((len - 1) / GRAIN)
+    (len <= MAX_SMALL_BYTES).then_some((len - 1) / GRAIN)
 }
 
 fn layout_of_large(len: usize) -> Option<Layout> {
@@ -254,13 +254,14 @@ mod tests {
     #[test]
     fn small_blocks_are_used_again() {
         let runtime = Runtime::new();
-        for len in 1..=SMALL {
+        for len in 1..=MAX_SMALL_BYTES {
             let blocks: Vec<_> = (0..100).map(|_| ask(&runtime, ptr::null_mut(), 0, len)).collect();
             for block in blocks {
                 assert!(ask(&runtime, block, len, 0).is_null());
             }
         }
-        let of_each_size: usize = (GRAIN..=SMALL).step_by(GRAIN).map(|len| len * 100).sum();
+        let of_each_size: usize =
+            (GRAIN..=MAX_SMALL_BYTES).step_by(GRAIN).map(|len| len * 100).sum();
         assert!(runtime.memory.held() <= of_each_size * 5 / 4 + CHUNK);
     }
 

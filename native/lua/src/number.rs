@@ -5,8 +5,8 @@ use std::io::Write as _;
 /// Appends a number with at most `digits` significant digits (up to 17), as `%.*g` prints it.
 pub(crate) fn write_general(out: &mut Vec<u8>, number: f64, digits: usize) {
     /// Integers below this are written in full if at least 14 digits are allowed.
-    const SMALL: f64 = 1e14;
-    if number.fract() == 0.0 && number.abs() < SMALL && digits >= 14 {
+    const PLAIN_INTEGER_LIMIT: f64 = 1e14;
+    if number.fract() == 0.0 && number.abs() < PLAIN_INTEGER_LIMIT && digits >= 14 {
         return write_integer(out, number as i64, number.is_sign_negative());
     }
     if !number.is_finite() {

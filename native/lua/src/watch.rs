@@ -97,8 +97,8 @@ impl Watch {
     /// half the stack of a dirty one.
     pub(crate) fn check_depth(&self, depth: usize) -> Option<Stop> {
         /// A depth that fits on any stack.
-        const SHALLOW: usize = 100;
-        if depth > SHALLOW { self.check_work(f64::INFINITY) } else { None }
+        const SAFE_DEPTH: usize = 100;
+        if depth > SAFE_DEPTH { self.check_work(f64::INFINITY) } else { None }
     }
 
     /// Stops a short run if `amount` of uninterruptible work exceeds its allowance.

@@ -4,13 +4,13 @@
 //! ready at a time, syncs the log once for all of them, and waits for no lock. Threads are
 //! identified by index. A load of `None` marks a thread that has ended.
 
-use crate::load::{BUSY, Load};
+use crate::load::{BUSY_PERCENT, Load};
 
 /// CPU use, in percent, from which a thread gets no new clients if another active thread uses less.
-const MUCH: u8 = 70;
+const LOADED_PERCENT: u8 = 70;
 /// CPU use, in percent, below which a thread may take clients from another. Two threads whose
 /// combined use is below it are consolidated into one.
-pub(crate) const FREE: u8 = 50;
+pub(crate) const FREE_PERCENT: u8 = 50;
 
 /// How many clients to move, and the index of the target thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,16 +26,16 @@ pub(crate) fn moving(own: usize, loads: &[Option<Load>]) -> Option<Move> {
         // Threads that mostly need the same lock only take turns, and the data bounces between
         // their caches.
         let same_shard = load.hot_shard.is_some() && other.hot_shard == load.hot_shard;
-        same_shard || load.percent + other.percent < FREE
+        same_shard || load.percent + other.percent < FREE_PERCENT
     };
     if let Some((earlier, _)) = running(&loads[..own]).find(|(_, other)| does_as_well(other)) {
         return Some(Move::All(earlier));
     }
-    if load.percent < BUSY || !load.has_idle_processor || load.hot_shard.is_some() {
+    if load.percent < BUSY_PERCENT || !load.has_idle_processor || load.hot_shard.is_some() {
         return None;
     }
     let (other, least) = running(loads).min_by_key(|(_, load)| load.percent)?;
-    (least.percent < FREE).then_some(Move::Half(other))
+    (least.percent < FREE_PERCENT).then_some(Move::Half(other))
 }
 
 /// The thread that gets the next client. An idle thread is not woken for it, because only
@@ -43,7 +43,7 @@ pub(crate) fn moving(own: usize, loads: &[Option<Load>]) -> Option<Move> {
 pub(crate) fn receiving(loads: &[Option<Load>]) -> Option<usize> {
     let first = running(loads).next()?.0;
     let serving = || running(loads).filter(|(number, load)| *number == first || load.percent > 0);
-    let free = serving().find(|(_, load)| load.percent < MUCH);
+    let free = serving().find(|(_, load)| load.percent < LOADED_PERCENT);
     free.or_else(|| serving().min_by_key(|(_, load)| load.percent)).map(|(number, _)| number)
 }
 

@@ -19,7 +19,7 @@ use mio::unix::SourceFd;
 use mio::{Events, Poll, Token};
 use slab::Slab;
 
-use crate::balance::{FREE, Move, moving};
+use crate::balance::{FREE_PERCENT, Move, moving};
 use crate::connection::{Connection, State};
 use crate::inbox::{Inbox, LoopEvent, Place, Returned, loads};
 use crate::listener::Listener;
@@ -214,7 +214,7 @@ impl EventLoop {
             Some(Move::Half(other)) => {
                 // Until the target reports its real load, this value lets it get new clients, but
                 // not those of yet another thread.
-                inboxes[other].set_load(Load { percent: FREE, ..Load::default() }, now);
+                inboxes[other].set_load(Load { percent: FREE_PERCENT, ..Load::default() }, now);
                 (other, self.connections.len() / 2)
             }
         };

@@ -12,11 +12,11 @@ const WINDOW: Duration = Duration::from_millis(100);
 /// A thread that has not measured its load for this long is taken to be asleep.
 pub(crate) const STALE: Duration = WINDOW.saturating_mul(3);
 /// CPU use, in percent, from which a thread has too many clients.
-pub(crate) const BUSY: u8 = 90;
+pub(crate) const BUSY_PERCENT: u8 = 90;
 /// Idle time, in percent of one processor, that another thread needs. If clients on the same
 /// machine leave less, threads would preempt each other for milliseconds, even while they hold
 /// locks.
-const IDLE: u64 = 30;
+const MIN_IDLE_PERCENT: u64 = 30;
 
 /// A thread's load during one window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,14 +58,14 @@ impl LoadMeter {
         let over = std::mem::replace(self, LoadMeter::new(now));
         let used = self.used.saturating_sub(over.used);
         let percent = (used.as_nanos() * 100 / window.as_nanos()).min(100) as u8;
-        if window > STALE && percent < BUSY {
+        if window > STALE && percent < BUSY_PERCENT {
             return None;
         }
-        if percent >= BUSY {
+        if percent >= BUSY_PERCENT {
             self.idle_before = Os::idle_ticks();
         }
         // A tick is 10 ms everywhere.
-        let wanted = window.as_millis() as u64 * IDLE / 1000;
+        let wanted = window.as_millis() as u64 * MIN_IDLE_PERCENT / 1000;
         let idle = over.idle_before.zip(self.idle_before);
         let has_idle_processor = idle.is_some_and(|(before, idle)| idle >= before + wanted);
         let hot_shard = (0..).zip(over.exclusive).find(|(_, time)| *time > used / 2);
@@ -88,7 +88,7 @@ mod tests {
         meter.add(Exclusive { shard: 5, time: 2 * WINDOW });
         assert_eq!(meter.sample(meter.since + WINDOW / 2), None);
         let load = meter.sample(meter.since + STALE).expect("it is over");
-        assert!(load.percent < BUSY && load.hot_shard == Some(5), "{load:?}");
+        assert!(load.percent < BUSY_PERCENT && load.hot_shard == Some(5), "{load:?}");
         assert_eq!(meter.sample(meter.since + WINDOW).expect("the next one").hot_shard, None);
     }
 

@@ -7,12 +7,12 @@ use smallvec::SmallVec;
 use super::table::Keyed;
 
 /// Maximum number of elements that are searched linearly. More go into a hash map.
-const FEW: usize = 16;
+const MAX_LINEAR_SEARCH: usize = 16;
 
 /// Element states by name. Nothing is recorded for a command that names only one element.
 pub struct PendingEdits<'a, T> {
-    few: SmallVec<[(&'a [u8], T); 1]>,
-    many: HashMap<&'a [u8], T, Keyed>,
+    linear: SmallVec<[(&'a [u8], T); 1]>,
+    hashed: HashMap<&'a [u8], T, Keyed>,
     names: usize,
 }
 
@@ -20,21 +20,22 @@ impl<'a, T: Copy> PendingEdits<'a, T> {
     /// For a command that names `names` elements.
     #[inline]
     pub fn new(names: usize) -> PendingEdits<'a, T> {
-        let few = if (2..=FEW).contains(&names) {
+        let linear = if (2..=MAX_LINEAR_SEARCH).contains(&names) {
             SmallVec::with_capacity(names)
         } else {
             SmallVec::new()
         };
-        PendingEdits { few, many: HashMap::default(), names }
+        PendingEdits { linear, hashed: HashMap::default(), names }
     }
 
     /// The state of an element that has been touched.
     #[inline]
     pub fn get(&self, name: &[u8]) -> Option<T> {
-        let mut few = self.few.iter();
-        few.find(|(other, _)| *other == name)
+        let mut linear = self.linear.iter();
+        linear
+            .find(|(other, _)| *other == name)
             .map(|(_, state)| *state)
-            .or_else(|| if self.many.is_empty() { None } else { self.many.get(name).copied() })
+            .or_else(|| if self.hashed.is_empty() { None } else { self.hashed.get(name).copied() })
     }
 
     /// Notes the state of an element.
@@ -43,13 +44,13 @@ impl<'a, T: Copy> PendingEdits<'a, T> {
         if self.names <= 1 {
             return;
         }
-        if self.names > FEW {
-            self.many.insert(name, state);
+        if self.names > MAX_LINEAR_SEARCH {
+            self.hashed.insert(name, state);
             return;
         }
-        match self.few.iter_mut().find(|(other, _)| *other == name) {
+        match self.linear.iter_mut().find(|(other, _)| *other == name) {
             Some((_, old)) => *old = state,
-            None => self.few.push((name, state)),
+            None => self.linear.push((name, state)),
         }
     }
 }
@@ -61,7 +62,7 @@ mod tests {
     #[test]
     fn the_last_state_counts() {
         let names: Vec<Vec<u8>> = (0..20u8).map(|n| vec![n]).collect();
-        for count in [2, FEW, FEW + 4] {
+        for count in [2, MAX_LINEAR_SEARCH, MAX_LINEAR_SEARCH + 4] {
             let mut touched = PendingEdits::new(count);
             for state in [1, 2] {
                 names[..count].iter().for_each(|name| touched.set(name, state));

@@ -8,7 +8,7 @@ use crate::arguments::parse_i64_or_fault;
 use crate::fault::{Fault, Outcome};
 
 /// Up to this many elements are drawn one by one. For more, all elements may be collected first.
-const FEW: usize = 8;
+const MAX_SINGLE_DRAWS: usize = 8;
 
 /// Maximum bytes of a reply with repeated elements, equal to the maximum string length.
 const MAX_REPEATED: usize = 512 << 20;
@@ -111,7 +111,7 @@ fn repeat<E: Copy, U: Urn<E>>(
     mut visit: impl FnMut(E) -> usize,
 ) -> Outcome {
     let mut all = Vec::new();
-    if count > FEW && urn.size() / 3 < count {
+    if count > MAX_SINGLE_DRAWS && urn.size() / 3 < count {
         urn.for_each(|element| all.push(element));
     }
     let mut written = 0;

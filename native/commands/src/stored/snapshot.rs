@@ -8,7 +8,7 @@ use ferric_engine::{Entry, Key, Locked, Meta, Object, ReadError};
 
 /// Maximum image size, in bytes, that even a long command reads under the lock. Reading it can be
 /// faster than making and freeing a snapshot.
-const SHORT: usize = 64 << 10;
+const MAX_LOCKED_READ_BYTES: usize = 64 << 10;
 
 /// The number of bytes to read of a value. A string can be much longer than its image.
 fn read_len(entry: &Entry<'_>) -> usize {
@@ -30,7 +30,7 @@ enum Contents {
 impl Snapshot {
     /// A snapshot of the value, if reading all of it takes long.
     pub fn of_large(entry: &Entry<'_>) -> Option<Snapshot> {
-        let object = entry.object.filter(|_| read_len(entry) > SHORT)?;
+        let object = entry.object.filter(|_| read_len(entry) > MAX_LOCKED_READ_BYTES)?;
         Some(Snapshot::new(entry, Contents::Object(object.snapshot()?)))
     }
 
@@ -92,7 +92,7 @@ pub(super) fn keep_all(
     for key in keys {
         bytes += locked.peek(key)?.map_or(0, |entry| read_len(&entry));
     }
-    if bytes <= SHORT {
+    if bytes <= MAX_LOCKED_READ_BYTES {
         return Ok(None);
     }
     let mut all = Vec::with_capacity(keys.len());

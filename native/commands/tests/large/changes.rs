@@ -7,8 +7,8 @@ use crate::{bulk, noise};
 /// Shorter than a string that gets a mapping, whose copy the allocator would not see.
 const LEN: usize = 900_000;
 /// Bytes of log for a few commands, each of which may be in a frame of its own.
-const FEW_FRAMES: u64 = 48 << 10;
-const FEW_ALLOCATIONS: usize = 64 << 10;
+const MAX_LOGGED_BYTES: u64 = 48 << 10;
+const MAX_ALLOCATED_BYTES: usize = 64 << 10;
 
 fn with_string() -> (Store, Vec<u8>) {
     let (mut store, value) = (Store::new(), noise(LEN));
@@ -28,7 +28,7 @@ fn the_first_change_of_a_string_that_was_set_does_not_log_it_again() {
     let _shared = meter::shared();
     for commands in [&["SETRANGE key 5 ab"][..], &["SETRANGE key 5 a", "SETRANGE key 6 b"]] {
         let (mut store, mut value) = with_string();
-        assert!(store.logged(|store| drop(transaction(store, commands))) < FEW_FRAMES);
+        assert!(store.logged(|store| drop(transaction(store, commands))) < MAX_LOGGED_BYTES);
         value[5..7].copy_from_slice(b"ab");
         assert!(store.reopened().call(&[b"GET", b"key"]) == bulk(&value));
     }
@@ -54,9 +54,9 @@ fn changes_and_reads_in_a_transaction_do_not_copy_a_string() {
     let logged = store.logged(|store| {
         let reply = "*9 :900001 $2 bc :0 :1 :900003 :900003 *3 :98 :121 :120 :1 $3 cAc";
         let bytes = allocated(|| assert_eq!(transaction(store, &commands), reply));
-        assert!(bytes < FEW_ALLOCATIONS, "{bytes}");
+        assert!(bytes < MAX_ALLOCATED_BYTES, "{bytes}");
     });
-    assert!(logged < FEW_FRAMES, "{logged}");
+    assert!(logged < MAX_LOGGED_BYTES, "{logged}");
     assert_eq!(store.engine().stats().objects_loaded, 0, "the object was returned");
     assert_eq!(store.reopened().run("GETRANGE key -3 -1"), "$3 axB");
 }
@@ -108,7 +108,7 @@ fn zeros_are_neither_logged_nor_kept_in_memory() {
             true => drop(transaction(store, &far)),
             false => far.iter().for_each(|command| drop(store.run(command))),
         });
-        assert!(logged < FEW_FRAMES, "{logged}");
+        assert!(logged < MAX_LOGGED_BYTES, "{logged}");
         let check = |store: &mut Store, key: &str| {
             assert_eq!(store.run(&format!("STRLEN {key}")), ":500000001");
             let fields = "GET u8 #400000000 GET u8 #9000000 GET u2 4000000000 GET u8 #2";
@@ -169,7 +169,7 @@ fn a_transaction_does_not_copy_a_large_collection() {
         store.run(&format!("MEMORY USAGE {}", commands[0].split(' ').nth(1).expect("a key")));
         let bytes = allocated(|| assert_eq!(transaction(&mut store, commands), reply));
         // A filter touches a chunk for each of its hashes.
-        let limit = FEW_ALLOCATIONS * if commands[0].starts_with("BF") { 8 } else { 3 };
+        let limit = MAX_ALLOCATED_BYTES * if commands[0].starts_with("BF") { 8 } else { 3 };
         assert!(bytes < limit, "{commands:?}: {bytes}");
     }
 }

@@ -10,7 +10,7 @@ const MAX_MISSING_BYTES: u64 = 4 << 20;
 /// Maximum names fetched at a time.
 const MAX_NAMES: usize = 1 << 16;
 /// Attempts of a command before the read cache is made larger for it.
-const PATIENT_ATTEMPTS: u32 = 3;
+const ATTEMPTS_BEFORE_BOOST: u32 = 3;
 
 /// How much of a key a command needs in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,7 +87,7 @@ impl Missing {
 
     fn beyond(&self, bytes: u64) -> u64 {
         match self.attempts {
-            0..PATIENT_ATTEMPTS => 0,
+            0..ATTEMPTS_BEFORE_BOOST => 0,
             attempts => bytes.saturating_mul(u64::from(attempts)),
         }
     }

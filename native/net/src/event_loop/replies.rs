@@ -17,10 +17,10 @@ use crate::inbox::{LoopEvent, Place};
 pub(super) const LEFT_TO_OTHERS: u32 = 100;
 /// Held work that justifies waking the log's own thread, which then writes it while the event loop
 /// continues.
-const LONG_WORK: Duration = Duration::from_micros(700);
+const EARLY_SYNC_MIN_WORK: Duration = Duration::from_micros(700);
 /// Clients that must remain in the round for such an early sync. With a single long pipeline, as
 /// job queues send, there is no other work to overlap it with.
-const SEVERAL: usize = 4;
+const EARLY_SYNC_MIN_CLIENTS: usize = 4;
 const BOTH: Interest = Interest::READABLE.add(Interest::WRITABLE);
 
 impl EventLoop {
@@ -102,7 +102,7 @@ impl EventLoop {
     /// of clients `left` in this round. With deep pipelines the CPU, the disk and the clients would
     /// otherwise take turns, each for milliseconds.
     pub(super) fn sync_meanwhile(&mut self, left: usize) {
-        if self.held_work >= LONG_WORK && left >= SEVERAL {
+        if self.held_work >= EARLY_SYNC_MIN_WORK && left >= EARLY_SYNC_MIN_CLIENTS {
             // Delegate the sync at the end of the round too, because the first clients have sent
             // more by then.
             self.delegated_syncs = self.delegated_syncs.max(1);

@@ -13,7 +13,7 @@ use crate::state::clients::{Client, Transport};
 const LEAST_FOR_CLIENTS: usize = 128 << 10;
 /// A client that uses more than this fraction (1/n) of the limit triggers a check before the next
 /// round.
-const LARGE_PART: usize = 8;
+const LARGE_CLIENT_DIVISOR: usize = 8;
 
 impl Server {
     /// Enforces `maxmemory-clients` after a client's commands if that client has grown large.
@@ -24,7 +24,7 @@ impl Server {
             return None;
         }
         let limit = self.clients_memory_limit();
-        let is_large = limit > 0 && client.memory() > limit / LARGE_PART;
+        let is_large = limit > 0 && client.memory() > limit / LARGE_CLIENT_DIVISOR;
         if is_large { self.dismiss_now(client, now_ms) } else { None }
     }
 
@@ -32,7 +32,7 @@ impl Server {
     /// of it, so that many small clients cannot overshoot it between two rounds.
     pub(crate) fn after_buffer_growth(&self, bytes: usize, now_ms: u64) {
         let (limit, growth) = (self.clients_memory_limit(), &self.clients().growth);
-        if limit > 0 && growth.fetch_add(bytes, Relaxed) + bytes > limit / LARGE_PART {
+        if limit > 0 && growth.fetch_add(bytes, Relaxed) + bytes > limit / LARGE_CLIENT_DIVISOR {
             growth.store(0, Relaxed);
             self.dismiss(now_ms);
         }

@@ -14,7 +14,7 @@ use crate::{Collection, StoredValue, ValueChange};
 const SWEPT: usize = 32;
 
 /// Maximum number of fields for which delta space is preallocated.
-const MANY: usize = 16;
+const MAX_RESERVED_FIELDS: usize = 16;
 
 /// An edit in progress.
 pub struct Edit<'h, 'a> {
@@ -48,7 +48,7 @@ impl<'h, 'a> Edit<'h, 'a> {
             flags: held.as_ref().map_or(0, |held| held.meta.flags),
             held,
             live,
-            delta: Vec::with_capacity(SHORT_DELTA * names.clamp(1, MANY)),
+            delta: Vec::with_capacity(SHORT_DELTA * names.clamp(1, MAX_RESERVED_FIELDS)),
             touched: PendingEdits::new(names),
             swept: SmallVec::new(),
             len: live.stored(),

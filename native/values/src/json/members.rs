@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::Json;
 
 /// Maximum number of members that are searched linearly. Larger objects get a hash index.
-const FEW: usize = 16;
+const MAX_LINEAR_SEARCH: usize = 16;
 
 /// Random per process, so that an attacker cannot prepare colliding names.
 static SEED: LazyLock<u64> = LazyLock::new(|| RandomState::new().hash_one(0u8));
@@ -74,7 +74,7 @@ impl Members {
             return Some(std::mem::replace(old, value));
         }
         self.entries.push((Arc::from(name), value));
-        if self.entries.len() > FEW || !self.places.is_empty() {
+        if self.entries.len() > MAX_LINEAR_SEARCH || !self.places.is_empty() {
             self.note_places();
         }
         None
@@ -120,7 +120,7 @@ impl Members {
     }
 
     /// Adds the members that are missing from the hash index: all of them when the object first
-    /// exceeds `FEW`, afterwards only the new last one.
+    /// exceeds `MAX_LINEAR_SEARCH`, afterwards only the new last one.
     fn note_places(&mut self) {
         let Members { entries, places } = self;
         for place in places.len()..entries.len() {

@@ -13,7 +13,7 @@ use crate::wire::{Reader, put_number};
 
 /// Maximum removals from one array that are undone one by one. Above that the whole array is saved,
 /// as removing them took a pass over it too.
-const FEW_REMOVALS: usize = 16;
+const MAX_SINGLE_UNDOS: usize = 16;
 
 /// Undo records for the changes so far, oldest first.
 #[derive(Clone, Default)]
@@ -84,7 +84,7 @@ impl Trial {
                 // These are removed together with it.
                 let before = |index: &usize| removal_before(&mut rest, parent, *index);
                 let gone: Vec<usize> = std::iter::successors(Some(index), before).collect();
-                if gone.len() > FEW_REMOVALS {
+                if gone.len() > MAX_SINGLE_UNDOS {
                     self.put_back(parent, array);
                     return Ok(());
                 }

@@ -93,7 +93,7 @@ impl Clone for CachedTime {
 pub const UNKNOWN: i64 = -1;
 
 /// Cost of looking up one entry, in scanned entries.
-const FEW: usize = 8;
+const LOOKUP_COST: usize = 8;
 
 impl Group {
     /// A group without consumers.
@@ -211,7 +211,7 @@ impl Group {
         let Some(consumer) = self.consumers.get_mut(number as usize).and_then(Option::take) else {
             return;
         };
-        if consumer.pending.len() < self.pending.len() / FEW {
+        if consumer.pending.len() < self.pending.len() / LOOKUP_COST {
             for id in consumer.pending.iter() {
                 self.pending.remove(*id);
             }

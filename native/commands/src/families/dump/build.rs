@@ -16,7 +16,7 @@ use crate::families::sorted_sets::limits::stored;
 
 const TWICE: Error = Error::Malformed("the value has something twice");
 /// Maximum size of a sorted set that may be kept without a member index.
-const FEW: usize = 1024;
+const MAX_UNINDEXED_MEMBERS: usize = 1024;
 
 const EMPTY: Error = Error::Malformed("the value has nothing in it");
 
@@ -182,7 +182,7 @@ impl Members {
         });
         let mut entries: Vec<(f64, &[u8])> = entries.collect();
         // A larger set detects duplicates itself.
-        if entries.len() <= FEW {
+        if entries.len() <= MAX_UNINDEXED_MEMBERS {
             entries.sort_unstable_by_key(|(_, member)| *member);
             if entries.windows(2).any(|two| two[0].1 == two[1].1) {
                 return Err(TWICE);

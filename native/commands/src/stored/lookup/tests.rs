@@ -24,7 +24,7 @@ const TYPES: [(&str, &str, &str); 5] = [
     ("stream", "XADD k #-1 f", "XDEL k 5-1"),
 ];
 
-/// Enough elements that a value's image is longer than `SHORT` in `snapshot.rs`.
+/// Enough elements that a value's image is longer than `MAX_LOCKED_READ_BYTES` in `snapshot.rs`.
 const ELEMENTS: usize = 20_000;
 
 fn fill(fixture: &mut Fixture, add: &str) {

@@ -24,7 +24,7 @@ const MIN_BYTES_IDLE: u64 = 1 << 20;
 /// Share of all records that may be tombstones which compaction could not drop, in percent.
 const MAX_PINNED: u64 = 3;
 /// Shares of garbage that differ by less than this many thousandths count as the same.
-const SIMILAR: u64 = 20;
+const SIMILAR_PERMILLE: u64 = 20;
 /// This many merged segments that are less than a quarter full are combined.
 const FRAGMENTS: usize = 8;
 
@@ -118,7 +118,9 @@ fn by_garbage(survey: &Survey, usable: &[Known], min_garbage: u64, is_blocked: b
         .collect();
     // Among similar segments the oldest comes first: it needs no tombstones, and lets those of
     // others be dropped.
-    scored.sort_by_key(|(it, known)| (Reverse(it.garbage() / SIMILAR), known.summary.min_sequence));
+    scored.sort_by_key(|(it, known)| {
+        (Reverse(it.garbage() / SIMILAR_PERMILLE), known.summary.min_sequence)
+    });
     // One value that cannot get a new base must not fail a round for other segments.
     let alone = scored.first().is_some_and(|(_, known)| known.has_chains());
     let chosen = scored.into_iter().map(|(_, known)| known);

@@ -11,10 +11,10 @@ use crate::format::address::Region;
 /// Minimum time between two samples of a segment.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(900);
 /// Compaction waits while a segment loses more than its live bytes divided by this between samples.
-const QUICK: u64 = 4;
+const QUICK_LOSS_DIVISOR: u64 = 4;
 /// It stops waiting when the live bytes fall to the segment's bytes divided by this: after at most
 /// 25 samples.
-const LITTLE: u64 = 1000;
+const MIN_LIVE_DIVISOR: u64 = 1000;
 
 /// The last sample of each log segment.
 #[derive(Default)]
@@ -37,13 +37,15 @@ impl Decay {
             let live = segment.live.bytes;
             let sample = match before.get(&segment.number) {
                 Some(last) if now - last.at < SAMPLE_INTERVAL => *last,
-                Some(last) => {
-                    Sample { at: now, live, is_quick: live < last.live - last.live / QUICK }
-                }
+                Some(last) => Sample {
+                    at: now,
+                    live,
+                    is_quick: live < last.live - last.live / QUICK_LOSS_DIVISOR,
+                },
                 None => Sample { at: now, live, is_quick: true },
             };
             self.0.insert(segment.number, sample);
-            if sample.is_quick && live > segment.summary.bytes / LITTLE {
+            if sample.is_quick && live > segment.summary.bytes / MIN_LIVE_DIVISOR {
                 waiting.push(segment.number);
             }
         }

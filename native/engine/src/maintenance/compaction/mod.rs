@@ -60,7 +60,7 @@ use statistics::{Known, Survey};
 
 /// Compaction ignores its rate limit when sealed segments hold more than this multiple of the live
 /// bytes.
-const BEHIND: u64 = 3;
+const UNTHROTTLED_RATIO: u64 = 3;
 
 /// The initial and maximum backoff for an unreadable segment. It doubles with each failure.
 const FIRST_RETRY: Duration = Duration::from_secs(60);
@@ -353,7 +353,7 @@ impl Merger {
     /// write has to be copied and the rate would cap the writers.
     fn rate_for(&self, survey: &Survey) -> u64 {
         let (live, all) = survey.live_and_all();
-        if all > BEHIND * live || self.core.storage.remote().is_over_limit() {
+        if all > UNTHROTTLED_RATIO * live || self.core.storage.remote().is_over_limit() {
             0
         } else {
             self.rate

@@ -37,7 +37,7 @@ const SPARE_PAUSE: u32 = 50;
 
 /// A file filled with zeros spares each sync the metadata update for new blocks. Above this average
 /// frame size in bytes, that update costs the disk less than writing the bytes twice.
-const LARGE_FRAME: u64 = 96 << 10;
+const LARGE_FRAME_BYTES: u64 = 96 << 10;
 
 /// A callback that is run in each round.
 pub(crate) type Chore = Box<dyn Fn(&mut Access<'_>) + Send + Sync>;
@@ -144,7 +144,7 @@ impl Sweeper {
         loop {
             let mut rounds = self.rounds.lock();
             let (frames, bytes) = std::mem::replace(&mut written, self.frames_written());
-            if written.1 - bytes <= (written.0 - frames) * LARGE_FRAME {
+            if written.1 - bytes <= (written.0 - frames) * LARGE_FRAME_BYTES {
                 self.prepare_spare();
             }
             self.core.keep_to_budget(&mut uses, &|| *self.stopping.lock());

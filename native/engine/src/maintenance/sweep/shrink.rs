@@ -60,9 +60,9 @@ impl HeapTrimmer {
 
     fn is_due(&mut self, used: u64, released: u64) -> bool {
         self.peak = self.peak.max(used);
-        let much = MIN_TRIM_BYTES.max(self.peak / 8);
-        let is_low = self.peak - used >= much;
-        self.churn_rounds += u32::from(released - self.released >= much);
+        let threshold = MIN_TRIM_BYTES.max(self.peak / 8);
+        let is_low = self.peak - used >= threshold;
+        self.churn_rounds += u32::from(released - self.released >= threshold);
         self.low_rounds = if is_low { self.low_rounds + 1 } else { 0 };
         let is_due = self.low_rounds > TRIM_DELAY_ROUNDS || self.churn_rounds > CHURN_DELAY_ROUNDS;
         if is_due {

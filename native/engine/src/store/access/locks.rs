@@ -26,7 +26,7 @@ const TRIES: usize = 10_000;
 const TRIES_A_TURN: usize = 250;
 
 /// A command with more keys than this prefetches them.
-const FEW_KEYS: usize = 2;
+const PREFETCH_THRESHOLD: usize = 2;
 /// Maximum keys prefetched. With more, the first would be evicted from the CPU caches before use.
 const MOST_WARMED: usize = 256;
 
@@ -106,8 +106,9 @@ impl<'e> Access<'e> {
         &mut self,
         keys: impl IntoIterator<Item = &'k Key<'k>>,
     ) -> Result<Locked<'_, 'e>, Contended> {
-        let hints: SmallVec<[Hint; FEW_KEYS]> = keys.into_iter().map(|key| (*key).into()).collect();
-        if hints.len() > FEW_KEYS && self.is_large(hints[0].space) {
+        let hints: SmallVec<[Hint; PREFETCH_THRESHOLD]> =
+            keys.into_iter().map(|key| (*key).into()).collect();
+        if hints.len() > PREFETCH_THRESHOLD && self.is_large(hints[0].space) {
             self.warm_up(&hints[..hints.len().min(MOST_WARMED)]);
         }
         let shards = self.take_locks(&ascending(hints.iter().map(|hint| hint.shard)))?;

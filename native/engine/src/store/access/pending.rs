@@ -13,14 +13,14 @@ use crate::keyspace::object::{Codec, Malformed, Object};
 type Text = SmallVec<[u8; 64]>;
 
 /// Up to this many keys are searched linearly; more are found by their hashes.
-const FEW: usize = 16;
+const MAX_LINEAR_KEYS: usize = 16;
 
 /// The pending writes. Keys are addressed by the numbers that their spaces had before the
 /// transaction.
 #[derive(Default)]
 pub(super) struct Pending {
     changes: Vec<Change>,
-    /// The indexes of all changes, once there are more than `FEW`.
+    /// The indexes of all changes, once there are more than `MAX_LINEAR_KEYS`.
     places: HashTable<usize>,
     /// How many times a key was given a value or deleted.
     made: u64,
@@ -210,7 +210,7 @@ impl Pending {
     /// The index of a key's change.
     #[inline]
     pub(super) fn find(&self, key: &Key<'_>) -> Option<usize> {
-        if self.changes.len() <= FEW {
+        if self.changes.len() <= MAX_LINEAR_KEYS {
             return self.changes.iter().position(|change| change.is_about(key));
         }
         let is_it = |&place: &usize| self.changes[place].is_about(key);
@@ -252,16 +252,16 @@ impl Pending {
         let (key, came) = (Text::from_slice(bytes), self.made);
         if self.changes.len() == 4 {
             // A transaction with this many keys likely writes more, and changes are costly to move.
-            self.changes.reserve(FEW - 4);
+            self.changes.reserve(MAX_LINEAR_KEYS - 4);
         }
         self.changes.push(Change { space, shard, hash, key, meta, stored, value, came, update });
         self.note_places();
     }
 
-    /// Adds new changes to the hash table, once there are more than `FEW`.
+    /// Adds new changes to the hash table, once there are more than `MAX_LINEAR_KEYS`.
     fn note_places(&mut self) {
         let Pending { changes, places, .. } = self;
-        if changes.len() > FEW {
+        if changes.len() > MAX_LINEAR_KEYS {
             let hash_of = |&place: &usize| spread(changes[place].hash);
             for place in places.len()..changes.len() {
                 places.insert_unique(hash_of(&place), place, hash_of);

@@ -19,7 +19,7 @@ const WRITTEN: u64 = 256 << 10;
 /// An image up to this length costs less to write than its chain costs to keep.
 const TINY_IMAGE: u64 = 4 << 10;
 /// A longer image is rewritten if its deltas amount to its length divided by this.
-const WORTH: u64 = 8;
+const REWRITE_DIVISOR: u64 = 8;
 /// Maximum chains examined to find some without an object: in total, and per hold of a shard's
 /// lock.
 const MAX_SCANNED_CHAINS: usize = 1 << 14;
@@ -50,7 +50,7 @@ impl Chain {
     fn end(&self, save: bool, is_done_with: bool) -> End {
         let (image, deltas) = (self.records.image_len, self.records.deltas);
         let now = self.object.as_ref().map_or(0, |object| object.image_len() as u64);
-        let worth = save || now <= TINY_IMAGE || deltas.bytes >= image / WORTH;
+        let worth = save || now <= TINY_IMAGE || deltas.bytes >= image / REWRITE_DIVISOR;
         // The chain of a large object remembers its eviction, see [`super::keep`].
         if self.folding || self.is_large() && !is_done_with {
             End::Stays

@@ -8,7 +8,7 @@ use crate::base::platform::{Os, Platform};
 
 /// With this many cores or fewer, the server shares them with its clients, and binding was measured
 /// to cost up to half of the throughput.
-const FEW: usize = 2;
+const MAX_SHARED_CORES: usize = 2;
 
 const CPU: Controller =
     Controller { name: "cpu", files: &["cpu.max"], files_of_v1: &["cpu.cfs_quota_us"] };
@@ -16,7 +16,7 @@ const CPU: Controller =
 /// Whether a server that starts now has, as far as is known, the cores to itself.
 pub fn are_for_one_server() -> bool {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    cores > FEW && !is_limited(&Os::read_system_file) && Os::may_bind_schedulers()
+    cores > MAX_SHARED_CORES && !is_limited(&Os::read_system_file) && Os::may_bind_schedulers()
 }
 
 /// Whether the process's control groups have a CPU quota. They then take turns on all cores.

@@ -9,7 +9,7 @@ pub(crate) const FUNCTIONS: Functions =
     &[("acl|deluser", deluser), ("acl|load", load), ("acl|save", save), ("acl|setuser", setuser)];
 
 /// Maximum rule bytes plus subscribed channels processed on a normal scheduler.
-const MANY: usize = 2 << 10;
+const MAX_QUICK_WORK: usize = 2 << 10;
 
 /// `ACL SETUSER name [rule …]`
 fn setuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -23,7 +23,7 @@ fn setuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Ok(());
     }
     let subscriptions = ctx.caller.server.pubsub().names();
-    ctx.bound(rules.iter().map(|rule| rule.len()).sum::<usize>() + subscriptions, MANY)?;
+    ctx.bound(rules.iter().map(|rule| rule.len()).sum::<usize>() + subscriptions, MAX_QUICK_WORK)?;
     let has_password = |rule: &&[u8]| matches!(rule, [b'>' | b'<', ..]);
     if !ctx.long && rules.iter().any(has_password) && ctx.caller.server.acl().has_slow_passwords() {
         return Err(Fault::Rerun(Rerun::Long));

@@ -32,7 +32,7 @@ const MAX_BITS: i64 = 4096;
 /// Default number of entries that ACL LOG shows.
 const SHOWN: i64 = 10;
 /// Maximum number of users listed on a normal scheduler.
-const MANY: usize = 200;
+const MAX_QUICK_USERS: usize = 200;
 
 const HELP: &[&str] = &[
     "CAT [<category>]",
@@ -178,7 +178,7 @@ fn describe(ctx: &mut Context<'_, '_>, selector: &Selector) {
 /// `ACL LIST`
 fn list(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let users = ctx.caller.server.acl().users();
-    ctx.bound(users.len(), MANY)?;
+    ctx.bound(users.len(), MAX_QUICK_USERS)?;
     ctx.reply.array(users.len());
     for account in users {
         let mut line = Vec::new();

@@ -14,7 +14,7 @@ use crate::state::clients::Client;
 pub(crate) const FUNCTIONS: Functions = &[("client|info", info), ("client|list", list)];
 
 /// Maximum number of connections listed on a normal scheduler.
-const MANY: usize = 200;
+const MAX_QUICK_CLIENTS: usize = 200;
 
 /// The client types of CLIENT LIST and CLIENT KILL.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,7 +58,7 @@ fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    ctx.bound(ctx.caller.server.clients().connected(), MANY)?;
+    ctx.bound(ctx.caller.server.clients().connected(), MAX_QUICK_CLIENTS)?;
     let clients = match args[2..] {
         [] => ctx.caller.server.clients().list(),
         [option, word] if is_option(option, "type") => {

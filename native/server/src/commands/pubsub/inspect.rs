@@ -2,7 +2,7 @@
 
 use ferric_commands::families::help;
 
-use super::MANY;
+use super::MAX_QUICK_ITEMS;
 use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 use crate::node::discovery::Service;
 use crate::state::pubsub::{Scope, Topic};
@@ -54,7 +54,7 @@ fn channels(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     let registry = ctx.caller.server.pubsub();
     let topic = if shard { Topic::Shard } else { Topic::Channel };
-    ctx.bound(registry.len(topic) + ctx.caller.server.mesh().len(topic.into()), MANY)?;
+    ctx.bound(registry.len(topic) + ctx.caller.server.mesh().len(topic.into()), MAX_QUICK_ITEMS)?;
     let names = registry.active(scope(ctx), shard, pattern);
     ctx.reply.array(names.len());
     names.iter().for_each(|name| ctx.reply.bulk(name));
@@ -62,7 +62,7 @@ fn channels(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 fn patterns(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    ctx.bound(ctx.caller.server.mesh().len(Topic::Pattern.into()), MANY)?;
+    ctx.bound(ctx.caller.server.mesh().len(Topic::Pattern.into()), MAX_QUICK_ITEMS)?;
     let count = ctx.caller.server.pubsub().active_patterns(scope(ctx));
     ctx.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
     Ok(())
@@ -70,7 +70,7 @@ fn patterns(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 
 /// `PUBSUB NUMSUB [channel ...]` and `PUBSUB SHARDNUMSUB [channel ...]`
 fn subscribers(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    ctx.bound(args.len(), MANY)?;
+    ctx.bound(args.len(), MAX_QUICK_ITEMS)?;
     let shard = ctx.name == "shardnumsub";
     ctx.reply.array(2 * (args.len() - 2));
     for channel in &args[2..] {

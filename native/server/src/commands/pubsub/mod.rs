@@ -15,7 +15,7 @@ use crate::node::session::ReplyMode;
 pub(crate) const FUNCTIONS: Functions = &[("publish", publish), ("spublish", publish)];
 
 /// Maximum subscribers and patterns that are processed on a normal scheduler.
-const MANY: usize = 1000;
+const MAX_QUICK_ITEMS: usize = 1000;
 
 /// `PUBLISH channel message` and `SPUBLISH channel message`
 ///
@@ -24,7 +24,7 @@ fn publish(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let shard = ctx.name == "spublish";
     let post = Post { shard, channel: args[1], message: args[2] };
     let registry = ctx.caller.server.pubsub();
-    ctx.bound(registry.work(post, MANY), MANY)?;
+    ctx.bound(registry.work(post, MAX_QUICK_ITEMS), MAX_QUICK_ITEMS)?;
     let receivers = if ctx.access.is_in_transaction() {
         ctx.events.publish_later(post);
         registry.receivers(post)

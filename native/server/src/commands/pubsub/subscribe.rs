@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ferric_resp::Protocol;
 
-use super::MANY;
+use super::MAX_QUICK_ITEMS;
 use crate::node::context::{Args, Context, Functions, Outcome};
 use crate::state::pubsub::Topic;
 
@@ -48,7 +48,7 @@ fn add(ctx: &mut Context<'_, '_>, topic: Topic, args: Args<'_>) -> Outcome {
         let name = ctx.name.to_uppercase();
         return Err(format!("ERR {name} isn't allowed for a DENY BLOCKING client").into());
     }
-    ctx.bound(args.len(), MANY)?;
+    ctx.bound(args.len(), MAX_QUICK_ITEMS)?;
     let server = ctx.caller.server;
     let is_sentinel = ctx.caller.session.service.is_sentinel();
     let registry = if is_sentinel { server.discovery().channels() } else { server.pubsub() };
@@ -63,12 +63,12 @@ fn add(ctx: &mut Context<'_, '_>, topic: Topic, args: Args<'_>) -> Outcome {
 /// are no subscriptions.
 fn remove(ctx: &mut Context<'_, '_>, topic: Topic, args: Args<'_>) -> Outcome {
     if args.len() > 1 {
-        ctx.bound(args.len(), MANY)?;
+        ctx.bound(args.len(), MAX_QUICK_ITEMS)?;
         args[1..].iter().for_each(|name| remove_one(ctx, topic, name));
         return Ok(());
     }
     let names: Vec<Arc<[u8]>> = ctx.caller.session.subscribed(topic);
-    ctx.bound(names.len(), MANY)?;
+    ctx.bound(names.len(), MAX_QUICK_ITEMS)?;
     if names.is_empty() {
         confirm(ctx, topic, None);
     }

@@ -118,7 +118,7 @@ pub(crate) trait Message {
     fn share(&self) -> Arc<[u8]>;
 
     /// Whether the message has few receivers, so that copying is cheaper than reference counting.
-    fn is_for_few(&self) -> bool;
+    fn prefers_copy(&self) -> bool;
 }
 
 impl Message for Arc<[u8]> {
@@ -130,7 +130,7 @@ impl Message for Arc<[u8]> {
         Arc::clone(self)
     }
 
-    fn is_for_few(&self) -> bool {
+    fn prefers_copy(&self) -> bool {
         false
     }
 }
@@ -150,7 +150,7 @@ impl State {
         self.len += 1;
         let bytes = message.bytes();
         let length = match u8::try_from(bytes.len().wrapping_sub(1)) {
-            Ok(length) if message.is_for_few() => length,
+            Ok(length) if message.prefers_copy() => length,
             _ => return self.pieces.push_back(Piece::Shared(message.share())),
         };
         if !matches!(self.pieces.back(), Some(Piece::Short(_, piece)) if piece.len() < PIECE) {

@@ -32,7 +32,7 @@ const PARTS: usize = 16;
 /// This many bytes at the end of a name select its partition.
 const HASHED: usize = 16;
 /// A message to more clients than this is shared instead of copied.
-const FEW: usize = 4;
+const MAX_COPIED_RECEIVERS: usize = 4;
 /// Maximum capacity that a message buffer keeps.
 const KEPT: usize = 16 << 10;
 
@@ -194,8 +194,8 @@ impl PubSub {
     ) -> usize {
         self.each(post, |clients, pattern, buffer| {
             encode(post, pattern, buffer);
-            let is_for_few = clients.len() <= FEW;
-            let message = Encoded { bytes: buffer, shared: OnceCell::new(), is_for_few };
+            let prefers_copy = clients.len() <= MAX_COPIED_RECEIVERS;
+            let message = Encoded { bytes: buffer, shared: OnceCell::new(), prefers_copy };
             clients.values().for_each(|client| client.deliver(&message, hold, limit, now_ms));
             buffer.clear();
             buffer.shrink_to(KEPT);
@@ -214,11 +214,11 @@ impl PubSub {
     }
 
     /// Estimates how many subscribers and patterns publishing has to visit. The estimate costs
-    /// nothing while there are at most `few` subscriptions in total.
-    pub fn work(&self, post: Post<'_>, few: usize) -> usize {
+    /// nothing while there are at most `threshold` subscriptions in total.
+    pub fn work(&self, post: Post<'_>, threshold: usize) -> usize {
         let remote_patterns = self.mesh.len(Interest::Pattern);
         let total = self.total() + remote_patterns;
-        if total <= few {
+        if total <= threshold {
             return total;
         }
         self.pattern_names.load(Ordering::Acquire) + remote_patterns + self.each(post, |_, _, _| {})
@@ -333,7 +333,7 @@ impl PubSub {
 struct Encoded<'a> {
     bytes: &'a [u8],
     shared: OnceCell<Arc<[u8]>>,
-    is_for_few: bool,
+    prefers_copy: bool,
 }
 
 impl Message for Encoded<'_> {
@@ -345,8 +345,8 @@ impl Message for Encoded<'_> {
         Arc::clone(self.shared.get_or_init(|| self.bytes.into()))
     }
 
-    fn is_for_few(&self) -> bool {
-        self.is_for_few
+    fn prefers_copy(&self) -> bool {
+        self.prefers_copy
     }
 }
 

@@ -9,7 +9,7 @@ use super::rng::Rng;
 const SECTOR: u64 = 512;
 
 /// Up to this many sectors, a tear is tried at every boundary, or each sector is drawn separately.
-const FEW_SECTORS: u64 = 16;
+const MAX_EXHAUSTIVE_SECTORS: u64 = 16;
 
 /// Tears drawn at random for the last write, beside those at borders.
 const RANDOM_TEARS: usize = 8;
@@ -158,18 +158,18 @@ impl Planner<'_> {
     /// Sector borders inside `extent`: all if they are few, else the outer ones and some between.
     fn borders(&mut self, extent: &Range<u64>) -> Vec<u64> {
         let (first, end) = inner_borders(extent);
-        if end - first <= FEW_SECTORS {
+        if end - first <= MAX_EXHAUSTIVE_SECTORS {
             return (first..end).map(|sector| sector * SECTOR).collect();
         }
         let mut sectors = vec![first, first + 1, end - 2, end - 1];
-        sectors.extend((4..FEW_SECTORS).map(|_| self.rng.within(first..end)));
+        sectors.extend((4..MAX_EXHAUSTIVE_SECTORS).map(|_| self.rng.within(first..end)));
         sectors.into_iter().map(|sector| sector * SECTOR).collect()
     }
 
     /// Some sectors of `extent`: each by the toss of a coin if they are few, else a few runs.
     fn random_tear(&mut self, extent: &Range<u64>) -> Fate {
         let (first, end) = inner_borders(extent);
-        let mut cuts = if end - first <= FEW_SECTORS {
+        let mut cuts = if end - first <= MAX_EXHAUSTIVE_SECTORS {
             (first..end).filter(|_| self.rng.one_in(2)).map(|sector| sector * SECTOR).collect()
         } else {
             self.borders(extent)
