@@ -36,10 +36,10 @@ fn run() -> Result<(), Failure> {
     let idle = options.number("idle")?.unwrap_or(10_000);
     let busy = options.number("busy")?.unwrap_or(5_000);
     let time = Duration::from_secs(options.number("seconds")?.unwrap_or(3).max(1));
-    let (scratch, most) = (Scratch::new("clients")?, (idle.max(busy) + SPARE).to_string());
+    let (scratch, max_clients) = (Scratch::new("clients")?, (idle.max(busy) + SPARE).to_string());
     let start = |product, durability, name: &str, limit: &str| {
         let mut settings = Settings::new(product, durability, scratch.path().join(name));
-        settings.more.push((limit.to_owned(), most.clone()));
+        settings.more.push((limit.to_owned(), max_clients.clone()));
         Server::start(settings)
     };
     let ours = options.product("server");

@@ -296,7 +296,7 @@ fn measure_server(
     let empty = Resident::of(server.pid())?;
     let sampler = Sampler::start(server.pid());
     let took = load(server.port(), keys, plan.values)?;
-    let most = sampler.finish();
+    let peak = sampler.finish();
     let disk = machine::disk_usage(&server.settings().data_dir)?;
     let versions = Versions::new(keys);
     let mut rows = Vec::new();
@@ -317,8 +317,8 @@ fn measure_server(
         took.as_secs_f64(),
         short(keys as f64 / took.as_secs_f64()),
         size(disk),
-        size(most.anonymous),
-        size(most.file),
+        size(peak.anonymous),
+        size(peak.file),
         size(empty.anonymous),
         match server.settings().durability {
             Durability::Synced => "when synced",

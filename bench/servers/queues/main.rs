@@ -137,13 +137,13 @@ fn measure(plan: &Plan, kind: Kind, settings: Settings) -> Result<Vec<String>, F
 
 /// The size of a directory once it has stopped shrinking.
 fn settled_disk_usage(dir: &Path) -> Result<u64, Failure> {
-    let (mut least, mut since) = (u64::MAX, Instant::now());
+    let (mut smallest, mut since) = (u64::MAX, Instant::now());
     while since.elapsed() < DISK_SETTLED {
         let now = machine::disk_usage(dir)?;
-        if now < least {
-            (least, since) = (now, Instant::now());
+        if now < smallest {
+            (smallest, since) = (now, Instant::now());
         }
         std::thread::sleep(Duration::from_millis(200));
     }
-    Ok(least)
+    Ok(smallest)
 }

@@ -35,7 +35,7 @@ const HELP: &str = "bench-workloads [--only NAME,NAME… | --replay NAME,NAME…
 const TRACES: &str = "target/workloads";
 
 /// Maximum number of commands listed per workload.
-const COMMANDS: usize = 12;
+const MAX_LISTED_COMMANDS: usize = 12;
 
 /// Option value, section title, FerricStore's durability and Redis's durability.
 const CONTESTS: [(&str, &str, Durability, Durability); 2] = [
@@ -237,5 +237,5 @@ fn compare_calls(phase: &str, ours: &[Calls], theirs: &[Calls]) -> Vec<Vec<Strin
             short(other.map_or(f64::NAN, |other| other.time)),
         ]
     };
-    ours.iter().take(COMMANDS).map(row).collect()
+    ours.iter().take(MAX_LISTED_COMMANDS).map(row).collect()
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 
 /// Another message of any size is read while the backlog is below this many bytes.
-const LIMIT: usize = 16 << 20;
+const MAX_BACKLOG_BYTES: usize = 16 << 20;
 
 #[derive(Default)]
 pub(crate) struct Backlog {
@@ -33,10 +33,10 @@ impl Backlog {
     /// Waits until more may be received. Returns false after `timeout`.
     pub(crate) fn wait_for_space(&self, timeout: Duration) -> bool {
         let mut bytes = self.bytes.lock();
-        if *bytes >= LIMIT {
-            self.shrunk.wait_while_for(&mut bytes, |bytes| *bytes >= LIMIT, timeout);
+        if *bytes >= MAX_BACKLOG_BYTES {
+            self.shrunk.wait_while_for(&mut bytes, |bytes| *bytes >= MAX_BACKLOG_BYTES, timeout);
         }
-        *bytes < LIMIT
+        *bytes < MAX_BACKLOG_BYTES
     }
 }
 
@@ -54,9 +54,9 @@ mod tests {
     #[test]
     fn there_is_space_again_when_frames_have_been_written() {
         let backlog = Arc::<Backlog>::default();
-        let _first = backlog.charge(LIMIT - 1);
+        let _first = backlog.charge(MAX_BACKLOG_BYTES - 1);
         assert!(backlog.wait_for_space(Duration::ZERO));
-        let huge = backlog.charge(10 * LIMIT);
+        let huge = backlog.charge(10 * MAX_BACKLOG_BYTES);
         assert!(!backlog.wait_for_space(Duration::ZERO));
         drop(huge);
         assert!(backlog.wait_for_space(Duration::ZERO));

@@ -11,7 +11,7 @@ use crate::hello::Hello;
 
 /// The lowest bits of a cluster's ID encode the segment size of its stores.
 const SHIFT_BITS: u32 = 4;
-const LEAST_SHIFT: u32 = 16;
+const MIN_SHIFT: u32 = 16;
 
 /// The next action of a blank node, which is one that belongs to no cluster.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,14 +28,14 @@ pub(crate) enum Step {
 
 /// A new cluster's ID.
 pub(crate) fn cluster_id(random: u128, segment_shift: u32) -> u128 {
-    let shift = segment_shift.saturating_sub(LEAST_SHIFT).min((1 << SHIFT_BITS) - 1);
+    let shift = segment_shift.saturating_sub(MIN_SHIFT).min((1 << SHIFT_BITS) - 1);
     // The top bit is set because 0 means no cluster.
     random >> SHIFT_BITS << SHIFT_BITS | u128::from(shift) | 1 << 127
 }
 
 /// The identity that all stores of a cluster share, unless the cluster was seeded.
 pub(crate) fn identity(cluster: u128) -> Identity {
-    let shift = LEAST_SHIFT + (cluster as u32 & ((1 << SHIFT_BITS) - 1));
+    let shift = MIN_SHIFT + (cluster as u32 & ((1 << SHIFT_BITS) - 1));
     Identity::new((cluster >> 64) as u64, (cluster >> SHIFT_BITS) as u64, shift)
 }
 

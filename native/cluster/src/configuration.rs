@@ -20,8 +20,8 @@ pub const MAX_NODES: usize = 15;
 /// The longest name or address of a node, in bytes.
 pub const MAX_NAME: usize = 300;
 /// Applied changes are forgotten beyond these limits. A node that lacks them gets a snapshot.
-const KEPT_CHANGES: usize = 32;
-const KEPT_BYTES: usize = 48 << 10;
+const MAX_RETAINED_CHANGES: usize = 32;
+const MAX_RETAINED_BYTES: usize = 48 << 10;
 
 /// A member's name and address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,7 +128,8 @@ impl Membership {
         self.roster.nodes.retain(|node| members.contains(node.id));
         while let Some((oldest, _)) = self.changes.first()
             && oldest.number <= last
-            && (self.changes.len() > KEPT_CHANGES || self.encode().len() > KEPT_BYTES)
+            && (self.changes.len() > MAX_RETAINED_CHANGES
+                || self.encode().len() > MAX_RETAINED_BYTES)
         {
             self.horizon = self.changes.remove(0).0.number;
         }
@@ -234,7 +235,7 @@ mod tests {
         for number in 1..100 {
             membership.changes.push((FrameId { number, term: 1 }, adding(2, &largest)));
             membership.apply(number - 1, number, &Members::voting(&ids[1..]));
-            assert!(membership.encode().len() <= KEPT_BYTES);
+            assert!(membership.encode().len() <= MAX_RETAINED_BYTES);
             assert_eq!(membership.changes[0].0.number, membership.horizon + 1);
         }
         assert_eq!(membership.roster.nodes, largest.nodes[1..]);

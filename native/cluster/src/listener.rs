@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Short, because a leader whose connections were reset has little time to show that it is alive.
 const ACCEPT_INTERVAL: Duration = Duration::from_millis(20);
 /// Limit on concurrent connections: three for each node, plus those that are being replaced.
-const MOST: usize = 256;
+const MAX_CONNECTIONS: usize = 256;
 /// Without keepalive, a socket that only reads never learns that its peer gave up in a partition.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(5))
@@ -43,7 +43,7 @@ pub(crate) fn bind(address: &str, only_v6: bool) -> Result<TcpListener> {
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
-    socket.listen(MOST as i32)?;
+    socket.listen(MAX_CONNECTIONS as i32)?;
     Ok(socket.into())
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn listen(listener: &TcpListener, shared: &Weak<Shared>) {
             std::thread::sleep(ACCEPT_INTERVAL);
             continue;
         };
-        if Arc::strong_count(&count) > MOST {
+        if Arc::strong_count(&count) > MAX_CONNECTIONS {
             continue;
         }
         let (shared, counted) = (shared.clone(), Arc::clone(&count));

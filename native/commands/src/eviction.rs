@@ -15,7 +15,7 @@ use crate::fault::{Fault, Rerun};
 use crate::notifications::{Class, Events};
 
 /// Maximum number of evictions per command, which take about 0.1 ms.
-const AT_ONCE: usize = 32;
+const MAX_EVICTIONS: usize = 32;
 /// Number of key names read from disk in one batch.
 const NAMES: usize = 32;
 /// Time budget of each background round. The engine thread runs ten rounds per second.
@@ -26,7 +26,7 @@ const ROUND: Duration = Duration::from_millis(50);
 const ENTRIES_A_SAMPLE: usize = 16;
 /// A limit below this many bytes always counts as exceeded, because an empty redis-server uses
 /// more.
-const LEAST: u64 = 1 << 10;
+const MIN_LIMIT_BYTES: u64 = 1 << 10;
 
 /// An eviction policy: which keys may be evicted, and in what order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,7 +157,7 @@ impl Eviction {
     fn is_exceeded(&self, access: &Access<'_>) -> bool {
         let limit = self.limit();
         // A store that replicates another server keeps all keys, as a Redis replica does.
-        limit != 0 && (limit < LEAST || access.exceeds(limit)) && !access.has_source()
+        limit != 0 && (limit < MIN_LIMIT_BYTES || access.exceeds(limit)) && !access.has_source()
     }
 
     /// Number of keys evicted since startup.
@@ -190,7 +190,7 @@ impl Eviction {
     /// Evicts some keys if the limit is exceeded. `may_wait` allows reading their names from disk.
     pub fn make_room(&self, access: &mut Access<'_>, events: &Events<'_>, may_wait: bool) -> Room {
         let mut room = Room::Soon;
-        for _ in 0..AT_ONCE {
+        for _ in 0..MAX_EVICTIONS {
             if !self.is_exceeded(access) {
                 room = Room::Enough;
                 break;

@@ -29,7 +29,7 @@ use crate::stored::commit_as;
 const MAX_NOTED: usize = 1 << 20;
 
 /// Maximum number of hashes per call. Each loses at most a few tens of fields at a time.
-const AT_ONCE: usize = 32;
+const MAX_HASHES_PER_CALL: usize = 32;
 
 /// Delay before a removal that could not run is retried, in milliseconds.
 const RETRY_MS: u64 = 500;
@@ -113,7 +113,7 @@ impl FieldExpiry {
             return;
         }
         let now_ms = access.now_ms();
-        for _ in 0..AT_ONCE {
+        for _ in 0..MAX_HASHES_PER_CALL {
             let Some((database, key)) = self.take(now_ms) else { return };
             match tidy(access, (database, &key), shards, events) {
                 Ok(Some(next_ms)) => self.note(database, &key, next_ms),

@@ -31,9 +31,9 @@ use failover::Suspicion;
 use read_index::ReadIndex;
 
 /// Limit on the bytes of frames in one message. A single longer frame is still sent.
-const MESSAGE_SIZE: u64 = 1 << 20;
+const MAX_MESSAGE_BYTES: u64 = 1 << 20;
 /// Limit on the messages with frames that are in flight to one member: 256 MiB in total.
-const UNDER_WAY: usize = 256;
+const MAX_IN_FLIGHT: usize = 256;
 
 /// The settings of a member.
 #[derive(Clone, Debug)]
@@ -163,8 +163,8 @@ impl ReplicaSet {
             heartbeat_tick: settings.heartbeat_ticks,
             // Membership changes in committed frames after this one have yet to be applied.
             applied: members_of.clamp(log.before.number, committed),
-            max_size_per_msg: MESSAGE_SIZE,
-            max_inflight_msgs: UNDER_WAY,
+            max_size_per_msg: MAX_MESSAGE_BYTES,
+            max_inflight_msgs: MAX_IN_FLIGHT,
             check_quorum: true,
             pre_vote: true,
             max_uncommitted_size: NO_LIMIT,
@@ -430,8 +430,8 @@ impl ReplicaSet {
     }
 
     fn draw_timeout(&mut self) -> usize {
-        let least = self.settings.election_ticks;
-        self.rng.usize(least..2 * least)
+        let min_ticks = self.settings.election_ticks;
+        self.rng.usize(min_ticks..2 * min_ticks)
     }
 
     /// Advances `raft` after an event, and collects the resulting actions.

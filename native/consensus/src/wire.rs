@@ -360,9 +360,9 @@ impl<'a> Fields<'a> {
         self.array().map(u64::from_le_bytes)
     }
 
-    fn bytes(&mut self, most: usize) -> Result<&'a [u8], Malformed> {
+    fn bytes(&mut self, max_len: usize) -> Result<&'a [u8], Malformed> {
         let len = usize::from(self.u16()?);
-        if len > most {
+        if len > max_len {
             return Err(Malformed::Nonsense("field too long"));
         }
         self.take(len)

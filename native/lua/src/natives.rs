@@ -178,12 +178,12 @@ fn sort(stack: Stack<'_>) -> Guard {
 /// nonexistent elements.
 fn insert(stack: Stack<'_>) -> Guard {
     /// Well below any position that real scripts use.
-    const LOWEST: f64 = -65_536.0;
+    const MIN_POSITION: f64 = -65_536.0;
     unless_shown(stack)?;
     if stack.kind(1) == Kind::Table
         && stack.len() == 3
         && let Some(position) = stack.to_number(2)
-        && !(LOWEST..=f64::from(i32::MAX)).contains(&position)
+        && !(MIN_POSITION..=f64::from(i32::MAX)).contains(&position)
     {
         return Err(stack.bad(2, "position out of bounds"));
     }

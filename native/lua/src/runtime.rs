@@ -83,8 +83,8 @@ impl Runtime {
     /// Returns the buffer for reuse.
     pub(crate) fn put_buffer(&self, mut buffer: Vec<u8>) {
         /// Largest capacity that is kept for reuse, in bytes.
-        const KEPT: usize = 64 << 10;
-        if buffer.capacity() <= KEPT {
+        const MAX_KEPT_BYTES: usize = 64 << 10;
+        if buffer.capacity() <= MAX_KEPT_BYTES {
             buffer.clear();
             self.buffer.set(buffer);
         }

@@ -210,8 +210,13 @@ impl<'s> Stack<'s> {
     #[inline]
     pub(crate) fn push_table(self, elements: usize, fields: usize) {
         /// Caps the preallocation, because the sizes are not trusted.
-        const MOST: usize = 1 << 16;
-        lua!(self, lua_createtable, elements.min(MOST) as c_int, fields.min(MOST) as c_int);
+        const MAX_PREALLOCATED: usize = 1 << 16;
+        lua!(
+            self,
+            lua_createtable,
+            elements.min(MAX_PREALLOCATED) as c_int,
+            fields.min(MAX_PREALLOCATED) as c_int
+        );
     }
 
     /// Pushes a userdata of `len` bytes. Its memory lives as long as the value.

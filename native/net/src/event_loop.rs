@@ -36,12 +36,12 @@ const INBOX: Token = Token(usize::MAX);
 /// The token of the first listener.
 const LISTENERS: usize = usize::MAX - 1;
 /// Maximum number of listeners. Their tokens are not slots.
-const MOST_LISTENERS: usize = 1 << 16;
+const MAX_LISTENERS: usize = 1 << 16;
 /// Maximum socket events per round, after which the log is synced for all of them and the inbox is
 /// read.
-const AT_ONCE: usize = 1024;
+const MAX_EVENTS: usize = 1024;
 /// A reply buffer larger than this many bytes is not kept.
-const KEPT_REPLIES: usize = 256 << 10;
+const MAX_KEPT_REPLY_BYTES: usize = 256 << 10;
 
 pub(crate) struct EventLoop {
     server: Arc<Server>,
@@ -158,7 +158,7 @@ impl EventLoop {
 
     /// Waits for events, and gives each client that has something to do its turn.
     fn run_round(&mut self, inboxes: &[Arc<Inbox>]) {
-        let mut events = self.events.take().unwrap_or_else(|| Events::with_capacity(AT_ONCE));
+        let mut events = self.events.take().unwrap_or_else(|| Events::with_capacity(MAX_EVENTS));
         let timeout = self.timeout();
         if let Err(error) = self.poll.poll(&mut events, timeout) {
             // No other error is documented once the poll exists.
@@ -170,7 +170,7 @@ impl EventLoop {
         for event in &events {
             match event.token() {
                 INBOX => {}
-                Token(token) if token > LISTENERS - MOST_LISTENERS => {
+                Token(token) if token > LISTENERS - MAX_LISTENERS => {
                     self.accept(LISTENERS - token, inboxes);
                 }
                 _ => self.note_event(event),
@@ -334,7 +334,7 @@ impl EventLoop {
             None => self.close(place),
         }
         replies.clear();
-        if replies.capacity() <= KEPT_REPLIES {
+        if replies.capacity() <= MAX_KEPT_REPLY_BYTES {
             self.replies = replies;
         } else {
             pool::recycle(replies);

@@ -13,7 +13,7 @@ use crate::waiting::{Awaited, Caller};
 use crate::{atoms, json, terms, waiting};
 
 /// Reply buffers larger than this are not kept for the next call.
-const KEPT_REPLY: usize = 64 << 10;
+const MAX_KEPT_REPLY_BYTES: usize = 64 << 10;
 /// The number of a command's arguments that fit without a heap allocation.
 const WORDS: usize = 8;
 /// A scheduler's time slice in microseconds.
@@ -160,7 +160,7 @@ fn run<'a>(env: Env<'a>, client: &Client, data: &[u8], long: bool) -> NifResult<
         charge(env, progress.took);
     }
     let result = finish(env, (client, &server), session, terms::binary(env, replies), progress);
-    if replies.capacity() > KEPT_REPLY {
+    if replies.capacity() > MAX_KEPT_REPLY_BYTES {
         *replies = Vec::new();
     }
     Ok(result)
@@ -217,7 +217,7 @@ fn run_arguments<'a>(
     // Wakes the clients whose wait for a key this call has ended.
     waiting::deliver_here(env);
     let result = (reply, wait, next_term(env, session, &progress.next)).encode(env);
-    if replies.capacity() > KEPT_REPLY {
+    if replies.capacity() > MAX_KEPT_REPLY_BYTES {
         *replies = Vec::new();
     }
     Ok(result)

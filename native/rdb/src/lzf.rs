@@ -114,11 +114,11 @@ impl Compression<'_> {
         }
         // liblzf leaves the input's last two bytes as literals, except that it takes its first
         // steps without checking for the end: one step, or 17 if that many bytes are sure to exist.
-        let most = match here.len() - 2 {
+        let max_len = match here.len() - 2 {
             short @ 0..=16 => short.max(3),
             long => long.clamp(19, MAX_MATCH),
         };
-        let same = here.iter().zip(there).take(most).take_while(|(a, b)| a == b).count();
+        let same = here.iter().zip(there).take(max_len).take_while(|(a, b)| a == b).count();
         Some((distance, same))
     }
 

@@ -87,7 +87,7 @@ impl std::fmt::Debug for Args<'_> {
 }
 
 /// Maximum capacity that [`ArgSlices`] keeps between commands.
-const KEPT_SLICES: usize = 4096;
+const MAX_KEPT_SLICES: usize = 4096;
 
 /// A reusable array of slices, for callers that want arguments as `&[&[u8]]`. It allocates only
 /// when a command has more arguments than any before it.
@@ -109,7 +109,7 @@ impl ArgSlices {
         let mut slices = recycle(std::mem::take(&mut self.slices));
         args.append_to(&mut slices);
         let result = run(&slices);
-        if slices.capacity() <= KEPT_SLICES {
+        if slices.capacity() <= MAX_KEPT_SLICES {
             self.slices = recycle(slices);
         }
         result

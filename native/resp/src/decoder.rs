@@ -8,7 +8,7 @@ use crate::multibulk::{self, Outcome, Progress};
 use crate::{pool, work};
 
 /// Maximum capacity that an empty buffer keeps, in bytes.
-const KEPT_CAPACITY: usize = 64 * 1024;
+const MAX_KEPT_BYTES: usize = 64 * 1024;
 /// Minimum number of bytes copied to complete a command. Any surplus is returned to the input.
 const COPY_STEP: usize = 64;
 /// Maximum spare capacity in an unauthenticated client's buffer, in bytes. Such a client may send
@@ -123,10 +123,10 @@ impl Decoder {
     fn clear_args(&mut self) {
         self.spans.clear();
         self.words.clear();
-        if self.spans.capacity() > KEPT_CAPACITY / std::mem::size_of::<Span>() {
+        if self.spans.capacity() > MAX_KEPT_BYTES / std::mem::size_of::<Span>() {
             self.spans = Vec::new();
         }
-        if self.words.capacity() > KEPT_CAPACITY {
+        if self.words.capacity() > MAX_KEPT_BYTES {
             self.words = Vec::new();
         }
     }
@@ -152,15 +152,15 @@ impl Decoder {
         if self.head == self.buffer.len() {
             self.buffer.clear();
             self.head = 0;
-            if self.buffer.capacity() > KEPT_CAPACITY {
+            if self.buffer.capacity() > MAX_KEPT_BYTES {
                 pool::recycle(std::mem::take(&mut self.buffer));
             }
         } else if self.head > self.buffer.len() / 2 {
             work::add(self.buffered());
             self.buffer.drain(..self.head);
             self.head = 0;
-            if self.buffer.capacity() / 4 > self.buffer.len().max(KEPT_CAPACITY / 4) {
-                self.buffer.shrink_to(KEPT_CAPACITY);
+            if self.buffer.capacity() / 4 > self.buffer.len().max(MAX_KEPT_BYTES / 4) {
+                self.buffer.shrink_to(MAX_KEPT_BYTES);
             }
         }
     }

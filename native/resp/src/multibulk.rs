@@ -8,7 +8,7 @@ use crate::line::{Line, find_line, parse_integer, short_length};
 use crate::work;
 
 /// Minimum size of an argument, in bytes: `$0`, CR LF, CR LF.
-const SMALLEST_ARG: usize = 6;
+const MIN_ARG_BYTES: usize = 6;
 
 /// How far the command at the start of the data has been parsed. Offsets count from the command's
 /// first byte, so that they stay true when the bytes move from one buffer to another.
@@ -103,7 +103,7 @@ fn arguments(
         missing -= 1;
     };
     *progress = Progress { pos, scanned: progress.scanned, missing, bulk };
-    Outcome::Need(need.saturating_add((missing - 1).saturating_mul(SMALLEST_ARG)))
+    Outcome::Need(need.saturating_add((missing - 1).saturating_mul(MIN_ARG_BYTES)))
 }
 
 /// Reads `*<count>`. Returns the number of arguments, 0 if it is negative, and their offset.
@@ -175,7 +175,7 @@ fn long_bulk_header(
 ) -> Result<(usize, usize), Outcome> {
     let fail = |error| Err(Outcome::Failed(error));
     if pos == data.len() {
-        return Err(Outcome::Need(SMALLEST_ARG));
+        return Err(Outcome::Need(MIN_ARG_BYTES));
     }
     let (end, next) = match find_line(data, pos, &mut progress.scanned, limits.line_bytes()) {
         Line::Whole { end, next } => (end, next),

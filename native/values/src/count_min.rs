@@ -163,14 +163,14 @@ impl<'s> Increments<'s> {
     /// saturated.
     pub fn add(&mut self, item: &[u8], by: u64) -> Option<u32> {
         let by = u32::try_from(by).unwrap_or(u32::MAX);
-        let mut least = u32::MAX;
+        let mut min_count = u32::MAX;
         for place in self.shape.places(item) {
             let counter = u32::from_le_bytes(self.draft.get(place)).saturating_add(by);
             self.draft.set(place, counter.to_le_bytes());
-            least = least.min(counter);
+            min_count = min_count.min(counter);
         }
         self.total = self.total.wrapping_add(i64::from(by));
-        (least != u32::MAX).then_some(least)
+        (min_count != u32::MAX).then_some(min_count)
     }
 
     /// The delta.

@@ -10,7 +10,7 @@ use crate::store::{Setup, Store};
 const MAP_BYTES: usize = 64 << 30;
 
 /// Maximum number of concurrent readers.
-const READERS: u32 = 256;
+const MAX_READERS: u32 = 256;
 
 /// An open LMDB environment.
 pub struct Lmdb {
@@ -21,7 +21,7 @@ pub struct Lmdb {
 impl Store for Lmdb {
     fn open(setup: &Setup<'_>) -> Result<Self, Failure> {
         let mut options = EnvOpenOptions::new();
-        options.map_size(MAP_BYTES).max_readers(READERS);
+        options.map_size(MAP_BYTES).max_readers(MAX_READERS);
         if !setup.synced {
             // SAFETY: the flag only gives up the guarantees for a machine crash, and no benchmark
             // directory outlives such a crash; within the process nothing changes.

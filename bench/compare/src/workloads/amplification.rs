@@ -56,14 +56,14 @@ fn measure<S: Store>(plan: &Plan, name: &str, results: &mut Results) -> Result<(
     let before = bytes_written()?;
     let mut versions = vec![0u64; keys as usize];
     let mut rng = Rng::new(keys);
-    let mut most = 0;
+    let mut peak = 0;
     let mut sampled_at = Instant::now();
     let started = Instant::now();
     let calls = (keys * plan.overwrites).div_ceil(BATCH as u64);
     for _ in 0..calls {
         overwrite(&store, &mut rng, &mut versions, values)?;
         if sampled_at.elapsed() > SAMPLE_INTERVAL {
-            most = most.max(disk_usage(scratch.path())?);
+            peak = peak.max(disk_usage(scratch.path())?);
             sampled_at = Instant::now();
         }
     }
@@ -77,7 +77,7 @@ fn measure<S: Store>(plan: &Plan, name: &str, results: &mut Results) -> Result<(
     results.add(name, "puts/s", rate);
     results.add(name, "write amplification", written as f64 / (puts as f64 * pair));
     results.add(name, "space amplification", space as f64 / (keys as f64 * pair));
-    results.add(name, "the same, at most", most.max(space) as f64 / (keys as f64 * pair));
+    results.add(name, "the same, at most", peak.max(space) as f64 / (keys as f64 * pair));
     check(&store, &versions, values)?;
     store.close()
 }

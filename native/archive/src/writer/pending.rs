@@ -74,8 +74,8 @@ impl Session {
         // An upper bound, because frames are padded.
         let bytes = committed.address.saturating_sub(end.position.address);
         let limit = engine.cloud().and_then(|tier| tier.local_limit()).unwrap_or(u64::MAX);
-        let most = (settings.max_backlog / 2).min(limit / LOCAL_LIMIT_PART);
-        let is_full = bytes >= most.min(settings.chunk_bytes as u64);
+        let max_bytes = (settings.max_backlog / 2).min(limit / LOCAL_LIMIT_PART);
+        let is_full = bytes >= max_bytes.min(settings.chunk_bytes as u64);
         let interval_ms = settings.interval_ms.min(shared.max_chunk_interval_ms());
         Ok(is_full || self.cut_ms.is_none_or(|at| shared.steady_ms() >= at + interval_ms))
     }

@@ -58,8 +58,8 @@ impl Session {
         let is_restorable = state.has_snapshot();
         let is_asked = state.snapshots.is_pending() || state.verifications.is_pending();
         drop(state);
-        let most_ms = if is_flushing { FLUSH_POLL_MS } else { u64::MAX };
-        let poll_ms = shared.settings.interval_ms.min(most_ms);
+        let max_poll_ms = if is_flushing { FLUSH_POLL_MS } else { u64::MAX };
+        let poll_ms = shared.settings.interval_ms.min(max_poll_ms);
         let is_ahead = self.end.is_some_and(|end| end.position.frame > committed.frame);
         if is_asked && !is_ahead {
             // Only the writer takes snapshots and verifies.

@@ -15,8 +15,8 @@ const STEPS: u32 = 120;
 pub const FAULTS: Faults = Faults { lost_request: 0.02, lost_reply: 0.06, late_write: 0.04 };
 
 pub fn value(random: &mut fastrand::Rng) -> Option<(u8, usize)> {
-    let most = [0, 100, 9000, 30_000, 30_000, 2 * SEGMENT as usize][random.usize(..6)];
-    (most > 0).then(|| (random.u8(..), random.usize(1..=most)))
+    let max_len = [0, 100, 9000, 30_000, 30_000, 2 * SEGMENT as usize][random.usize(..6)];
+    (max_len > 0).then(|| (random.u8(..), random.usize(1..=max_len)))
 }
 
 /// Invariant 2: nothing is archived that is not committed.

@@ -42,9 +42,9 @@ impl<E: Environment> Machine<E> {
         let leads = open.role == NodeRole::Leader;
         self.shortage = if open.store.is_full() {
             // The store keeps refusing writes for a moment after space has been freed.
-            let least = self.shortage.map_or(u64::MAX, |last| last.free_bytes);
+            let min_free = self.shortage.map_or(u64::MAX, |last| last.free_bytes);
             let has_led = leads || self.shortage.is_some_and(|last| last.has_led);
-            Some(Shortage { free_bytes: free_bytes().min(least), at: now, has_led })
+            Some(Shortage { free_bytes: free_bytes().min(min_free), at: now, has_led })
         } else {
             let segment = 1 << self.settings.segment_shift;
             self.shortage.filter(|last| {

@@ -155,8 +155,8 @@ impl World {
     fn plan_host(&mut self, at: usize) {
         let Some(Process { host, .. }) = &mut self.nodes[at].process else { return };
         if !host.is_settled() && !std::mem::replace(&mut host.is_due, true) {
-            let most = if self.rng.u8(..8) == 0 { 400 } else { 30 };
-            let delay = self.rng.u64(1..most);
+            let max = if self.rng.u8(..8) == 0 { 400 } else { 30 };
+            let delay = self.rng.u64(1..max);
             self.plan(at, delay, Due::Host);
         }
     }

@@ -336,8 +336,8 @@ impl Engine for Model {
             corruption.is_known = true;
         }
         log.checkpoint = self.commit.min(self.synced as u64);
-        let most = log.checkpoint.min((kept / STRIDE).saturating_sub(1)) as usize;
-        log.compacted = log.compacted.max(most.saturating_sub(rng.usize(..3)));
+        let max = log.checkpoint.min((kept / STRIDE).saturating_sub(1)) as usize;
+        log.compacted = log.compacted.max(max.saturating_sub(rng.usize(..3)));
         Ok(())
     }
 

@@ -20,7 +20,7 @@ pub struct Network {
 
 impl Network {
     pub fn new(rng: &mut Rng) -> Network {
-        let mut rate = |most: f64| if rng.u8(..3) == 0 { rng.f64() * most } else { 0.0 };
+        let mut rate = |max: f64| if rng.u8(..3) == 0 { rng.f64() * max } else { 0.0 };
         Network { lost: rate(0.2), duplicated: rate(0.2), late: rate(0.3), ..Network::default() }
     }
 

@@ -47,10 +47,10 @@ impl ReplicaSet {
         self.raft.raft.prs().get(member).map_or(0, |progress| progress.matched)
     }
 
-    /// The first frame that some member may still lack, but no more than `most` bytes before the
+    /// The first frame that some member may still lack, but no more than `max_bytes` bytes before the
     /// end of the log. Earlier frames may be forgotten; see [`ReplicaSet::merged`].
     #[must_use]
-    pub fn wanted_from(&self, most: u64) -> Option<Frame> {
+    pub fn wanted_from(&self, max_bytes: u64) -> Option<Frame> {
         let (log, progress) = (self.raft.store(), self.raft.raft.prs());
         let last = log.frame(log.last().number)?;
         // A follower may become leader soon, and does not know which frames the others have.
@@ -58,7 +58,7 @@ impl ReplicaSet {
             progress.iter().map(|(_, member)| member.matched).min().filter(|_| self.leads());
         let oldest = log.before().number + 1;
         let mut from = matched.map_or(oldest, |matched| matched.max(oldest));
-        let is_near = |frame: &Frame| frame.address + most >= last.address;
+        let is_near = |frame: &Frame| frame.address + max_bytes >= last.address;
         if !log.frame(from).as_ref().is_some_and(is_near) {
             // Binary search: addresses increase with frame numbers.
             let (mut far, mut near) = (from, last.id.number);

@@ -6,7 +6,7 @@ use ferric_runtime::random::HashSet;
 use ferric_runtime::sync::Mutex;
 
 /// Maximum queued messages. Further ones are dropped.
-const MOST: usize = 200;
+const MAX_QUEUED_MESSAGES: usize = 200;
 
 /// A log message for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(crate) struct Notices {
 impl Notices {
     pub(crate) fn push(&self, is_bad: bool, text: String) {
         let mut waiting = self.waiting.lock();
-        if waiting.len() < MOST {
+        if waiting.len() < MAX_QUEUED_MESSAGES {
             waiting.push_back(Notice { is_bad, text });
         }
     }
@@ -36,7 +36,7 @@ impl Notices {
     /// Like `push`, unless this text has been pushed before.
     pub(crate) fn push_once(&self, is_bad: bool, text: &str) {
         let mut known = self.known.lock();
-        if known.len() < MOST && known.insert(text.to_owned()) {
+        if known.len() < MAX_QUEUED_MESSAGES && known.insert(text.to_owned()) {
             self.push(is_bad, text.to_owned());
         }
     }

@@ -341,9 +341,9 @@ impl Engine {
         self.maintainer.request(done);
     }
 
-    /// Up to `most` keys whose values are known to be unreadable. Locks each shard briefly.
-    pub fn damaged(&self, most: usize) -> Vec<DamagedKey> {
-        self.core.list_damaged(&self.files, most)
+    /// Up to `limit` keys whose values are known to be unreadable. Locks each shard briefly.
+    pub fn damaged(&self, limit: usize) -> Vec<DamagedKey> {
+        self.core.list_damaged(&self.files, limit)
     }
 
     /// New messages for operators; each is returned once.

@@ -357,7 +357,7 @@ impl Backup {
         &mut self,
         from: &Path,
         file: Arc<dyn File>,
-        most: u64,
+        max_len: u64,
         copies: &mut Vec<Copy>,
     ) -> IoResult<()> {
         let to = self.path.join(from.file_name().unwrap_or_default());
@@ -370,7 +370,7 @@ impl Backup {
             // The causes include another file system, one without links, and too many links. In
             // each case try a copy, which reports its own error if it fails too.
             Err(_) => {
-                let len = len.min(most);
+                let len = len.min(max_len);
                 copies.push(Copy { file, to, bytes: len, len, may_have_gaps: true });
             }
         }

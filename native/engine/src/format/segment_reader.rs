@@ -249,7 +249,7 @@ impl<'f> Reader<'f> {
         let value_at = offset + HEADER as u64 + u64::from(header.key_len);
         let end = value_at + u64::from(header.value_len);
         let is_table = header.kind == Kind::Spaces && u64::from(header.value_len) <= MAX_TABLE;
-        let most = match header.kind {
+        let max_len = match header.kind {
             _ if depth == Depth::Checksum => 0,
             Kind::PutCompressed | Kind::Base | Kind::Shared => MAX_VALUE,
             Kind::Delta => DeltaHead::LEN,
@@ -259,7 +259,7 @@ impl<'f> Reader<'f> {
         let mut kept = Vec::new();
         self.window.each_piece(value_at, end, |piece| {
             crc = crc32c::crc32c_append(crc, piece);
-            let more = most.saturating_sub(kept.len()).min(piece.len());
+            let more = max_len.saturating_sub(kept.len()).min(piece.len());
             kept.extend_from_slice(&piece[..more]);
         })?;
         if crc != seen.checksum {

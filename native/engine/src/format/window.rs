@@ -55,17 +55,17 @@ impl<'f> Window<'f> {
         self.len
     }
 
-    /// Between 1 and `most` bytes at `offset`.
+    /// Between 1 and `max_len` bytes at `offset`.
     ///
     /// # Errors
     /// There are none, or the device says so.
-    pub(crate) fn piece(&mut self, offset: u64, most: u64) -> Result<&[u8], Unreadable> {
+    pub(crate) fn piece(&mut self, offset: u64, max_len: u64) -> Result<&[u8], Unreadable> {
         let held = self.at..self.at + self.buffer.len() as u64;
         if !held.contains(&offset) {
             self.fill(offset)?;
         }
         let from = (offset - self.at) as usize;
-        let to = self.buffer.len().min(from.saturating_add(most as usize));
+        let to = self.buffer.len().min(from.saturating_add(max_len as usize));
         Ok(&self.buffer[from..to])
     }
 

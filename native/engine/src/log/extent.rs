@@ -139,7 +139,7 @@ impl Extent {
                 Err(error) if error.kind() == ErrorKind::NotFound => None,
                 len => Some(len?),
             };
-            let least = match role {
+            let min_len = match role {
                 // An operator may edit users and settings, but a truncated file rarely ends with a
                 // whole line.
                 Role::Companion if ends_with_line(io, &file, len)? => 1,
@@ -148,7 +148,7 @@ impl Extent {
                 Role::Segment(_) | Role::Checkpoint(_) | Role::Companion => *expected,
             };
             let what = match len {
-                Some(len) if len >= least => continue,
+                Some(len) if len >= min_len => continue,
                 Some(len) => format!("the file has {len} of {expected} bytes"),
                 None => "the file is missing".into(),
             };

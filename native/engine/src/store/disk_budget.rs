@@ -29,7 +29,7 @@ const COMFORTABLE_PART: u64 = 32;
 const COMFORTABLE_UNITS: u64 = 6;
 /// Garbage that makes a segment worth compacting, in thousandths: with ample space, and with none.
 pub(crate) const USUAL_GARBAGE: u64 = 250;
-const LEAST_GARBAGE: u64 = 10;
+const MIN_GARBAGE_PERMILLE: u64 = 10;
 /// This fraction (1/n) of the last segment is kept for flushes, up to the space for 16 frames.
 const FLUSH_PART: u64 = 32;
 const MAX_FLUSH_BYTES: u64 = 16 * BLOCK;
@@ -242,11 +242,12 @@ impl Budget {
     /// The share of a segment that must be garbage for it to be compacted, in thousandths.
     pub(crate) fn min_garbage(&self) -> u64 {
         match self.blocked() {
-            Some(Tier::Write) => LEAST_GARBAGE,
+            Some(Tier::Write) => MIN_GARBAGE_PERMILLE,
             Some(_) => 0,
             None => {
                 let slack = self.spare_slack().min(self.comfortable);
-                LEAST_GARBAGE + scale(USUAL_GARBAGE - LEAST_GARBAGE, slack, self.comfortable)
+                MIN_GARBAGE_PERMILLE
+                    + scale(USUAL_GARBAGE - MIN_GARBAGE_PERMILLE, slack, self.comfortable)
             }
         }
     }
@@ -409,7 +410,7 @@ mod tests {
     fn less_garbage_is_enough_as_space_shrinks() {
         let garbage = [40, 9, 7, 5, 4].map(|pool| Budget::of(with_pool(pool * SEGMENT)));
         let garbage = garbage.map(|budget| budget.min_garbage());
-        assert_eq!((garbage[0], garbage[4]), (USUAL_GARBAGE, LEAST_GARBAGE));
+        assert_eq!((garbage[0], garbage[4]), (USUAL_GARBAGE, MIN_GARBAGE_PERMILLE));
         assert!(garbage.is_sorted_by(|a, b| a > b), "{garbage:?}");
     }
 

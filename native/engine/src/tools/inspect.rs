@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::chains;
 use super::checkpoint::verify_all;
-use super::layout::{Layout, SMALLEST_RECORD, SegmentFile};
+use super::layout::{Layout, MIN_RECORD_BYTES, SegmentFile};
 use super::meter::Meter;
 use super::report::{CheckReport, Meaning};
 use crate::base::io::Io;
@@ -71,7 +71,7 @@ pub(super) fn inspect(
         report,
         seed: random_u64(),
         keys: Some(HashMap::default()),
-        most_keys: memory / COUNTED_KEY,
+        max_keys: memory / COUNTED_KEY,
         key_records: 0,
         log_end: 0,
         table: None,
@@ -115,7 +115,7 @@ struct Inspector {
     seed: u64,
     /// `None` once there are too many.
     keys: Option<HashMap<u128, Newest>>,
-    most_keys: u64,
+    max_keys: u64,
     key_records: u64,
     /// The log was durable up to here when the newest checkpoint, or the backup, was taken.
     log_end: u64,
@@ -233,7 +233,7 @@ impl Inspector {
 
     /// Adds to the loss. With an intact hint, the number of lost records is exact.
     fn note_loss(&mut self, (ranges, bytes): (u64, u64), entries: Option<u64>, records: u64) {
-        let by_size = bytes / SMALLEST_RECORD;
+        let by_size = bytes / MIN_RECORD_BYTES;
         let loss = &mut self.report.loss;
         loss.ranges += ranges;
         loss.bytes += bytes;
@@ -368,7 +368,7 @@ impl Inspector {
             }
             Entry::Occupied(_) => {}
         }
-        if keys.len() as u64 > self.most_keys {
+        if keys.len() as u64 > self.max_keys {
             self.keys = None;
         }
     }

@@ -233,7 +233,7 @@ impl Layout {
                     let bytes = (1u64 << self.shift).saturating_sub(len);
                     report.loss.ranges += 1;
                     report.loss.bytes += bytes;
-                    report.loss.records += bytes / SMALLEST_RECORD;
+                    report.loss.records += bytes / MIN_RECORD_BYTES;
                 }
                 let meaning = if is_segment { Meaning::Records } else { Meaning::Store };
                 report.damage(&file, (len, 0), what, meaning);
@@ -326,7 +326,7 @@ impl Layout {
                 let bytes = (segment.id - missing) << self.shift;
                 report.loss.ranges += 1;
                 report.loss.bytes += bytes;
-                report.loss.records += bytes / SMALLEST_RECORD;
+                report.loss.records += bytes / MIN_RECORD_BYTES;
             }
             expected = segment.next_id();
         }
@@ -334,7 +334,7 @@ impl Layout {
 }
 
 /// Size in bytes of the smallest record with a key.
-pub(super) const SMALLEST_RECORD: u64 = 40;
+pub(super) const MIN_RECORD_BYTES: u64 = 40;
 
 /// The identity and segment size that most segments name.
 fn majority(segments: &[SegmentFile]) -> Option<(u64, u32)> {

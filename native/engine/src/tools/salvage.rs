@@ -211,9 +211,9 @@ struct Broken {
 
 impl Copier<'_, '_> {
     fn run(&mut self, memory: u64) -> Result<(), OpenError> {
-        let most = (memory / size_of::<Entry>() as u64).max(1024) as usize;
+        let max_entries = (memory / size_of::<Entry>() as u64).max(1024) as usize;
         // Twice as many passes as needed, since the hash ranges differ in size.
-        let passes = (2 * self.inspection.key_records).div_ceil(most as u64).max(1);
+        let passes = (2 * self.inspection.key_records).div_ceil(max_entries as u64).max(1);
         self.report.passes = 1;
         let lost = Lost::find(self.inspection, self.layout);
         self.report.unnamed = lost.unnamed;
@@ -222,7 +222,7 @@ impl Copier<'_, '_> {
         for pass in 0..passes {
             let is_wanted = |hash| part_of(hash, passes) == pass;
             let is_key = |seen: &Seen| !knows_pages || seen.header.space != PAGES;
-            let mut newest = self.find(most, |seen| is_wanted(seen.hash) && is_key(seen));
+            let mut newest = self.find(max_entries, |seen| is_wanted(seen.hash) && is_key(seen));
             keep_newest(&mut newest);
             self.note_lost(&lost, &newest, is_wanted);
             newest.retain(Entry::has_value);
@@ -234,7 +234,7 @@ impl Copier<'_, '_> {
             // A page never changes, so any record of it will do, even if the page was deleted.
             let is_needed =
                 |seen: &Seen| seen.header.kind != Kind::Delete && needed.contains(&seen.hash);
-            let mut pages = self.find(most, is_needed);
+            let mut pages = self.find(max_entries, is_needed);
             keep_newest(&mut pages);
             self.write_all(pages)?;
         }
@@ -243,9 +243,9 @@ impl Copier<'_, '_> {
         Ok(())
     }
 
-    /// Reads the store once for the wanted key records. Beyond `most`, only the newest record of
+    /// Reads the store once for the wanted key records. Beyond `max_entries`, only the newest record of
     /// each key is kept.
-    fn find(&mut self, most: usize, is_wanted: impl Fn(&Seen) -> bool) -> Vec<Entry> {
+    fn find(&mut self, max_entries: usize, is_wanted: impl Fn(&Seen) -> bool) -> Vec<Entry> {
         let mut entries: Vec<Entry> = Vec::new();
         let sizes = self.layout.segments.iter().map(|segment| segment.file_len);
         self.meter.begin("finding keys", sizes.sum());
@@ -258,7 +258,7 @@ impl Copier<'_, '_> {
                     if !is_about_key(&seen.header) || !is_wanted(seen) {
                         return;
                     }
-                    if entries.len() >= most {
+                    if entries.len() >= max_entries {
                         keep_newest(&mut entries);
                     }
                     let live = u64::from(seen.header.kind != Kind::Delete);

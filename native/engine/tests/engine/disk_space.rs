@@ -206,10 +206,10 @@ impl Store {
     }
 
     fn new_value(&mut self, expiry_ms: u64) -> Stored {
-        let (least, most) = self.lens;
+        let (min_len, max_len) = self.lens;
         // Short values are the most common.
-        let bound = self.rng.below(most - least + 1) + 1;
-        Stored { seed: self.rng.next(), len: (least + self.rng.below(bound)) as usize, expiry_ms }
+        let bound = self.rng.below(max_len - min_len + 1) + 1;
+        Stored { seed: self.rng.next(), len: (min_len + self.rng.below(bound)) as usize, expiry_ms }
     }
 
     /// How many keys a batch has, so that it is a few KiB.

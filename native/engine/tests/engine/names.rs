@@ -125,8 +125,8 @@ fn assert_names_suffice(
     assert!(engine.enter(NOW).is_empty(0));
     let stats = engine.stats();
     assert!(stats.names_fetched > count / 2 && stats.fetched == 0, "{stats:?}");
-    let most = stats.names_fetched * NAME_BYTES + without_hint * 2 * VALUE as u64;
-    assert!(stats.fetch_bytes <= most, "{stats:?}");
+    let max_bytes = stats.names_fetched * NAME_BYTES + without_hint * 2 * VALUE as u64;
+    assert!(stats.fetch_bytes <= max_bytes, "{stats:?}");
 }
 
 #[test]

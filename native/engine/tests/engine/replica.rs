@@ -139,14 +139,15 @@ impl Pair {
         }
     }
 
-    /// Sends the follower its missing frames, up to `most` at a time, then commits them on both
+    /// Sends the follower its missing frames, up to `max_frames` at a time, then commits them on both
     /// stores.
-    fn ship(&mut self, most: usize) {
+    fn ship(&mut self, max_frames: usize) {
         self.gather();
         loop {
             let last = self.follower.last();
             let lacking = self.frames.iter().filter(|(frame, _)| frame.number > last);
-            let bytes: Vec<u8> = lacking.take(most).flat_map(|(_, bytes)| bytes).copied().collect();
+            let bytes: Vec<u8> =
+                lacking.take(max_frames).flat_map(|(_, bytes)| bytes).copied().collect();
             if bytes.is_empty() {
                 break;
             }
@@ -158,12 +159,12 @@ impl Pair {
     }
 
     /// Makes everything before `lsn` durable on both stores.
-    fn settle(&mut self, lsn: u64, most: usize) {
+    fn settle(&mut self, lsn: u64, max_frames: usize) {
         let deadline = Deadline::start();
         while !self.leader.engine.is_durable(lsn) {
             assert_eq!(self.leader.engine.failure(), None);
             self.leader.engine.sync();
-            self.ship(most);
+            self.ship(max_frames);
             deadline.check("the write is committed");
             deadline.pause();
         }

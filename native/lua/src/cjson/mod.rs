@@ -117,9 +117,9 @@ fn expect_one(stack: Stack<'_>) -> Result<(), Thrown> {
 const MAX_INT: i64 = i32::MAX as i64;
 
 /// # Errors
-/// There are more arguments than `most`.
-fn at_most(stack: Stack<'_>, most: c_int) -> Result<(), Thrown> {
-    if stack.len() <= most { Ok(()) } else { Err(stack.bad(most + 1, "found too many arguments")) }
+/// There are more arguments than `max`.
+fn at_most(stack: Stack<'_>, max: c_int) -> Result<(), Thrown> {
+    if stack.len() <= max { Ok(()) } else { Err(stack.bad(max + 1, "found too many arguments")) }
 }
 
 /// Updates an integer setting if the argument is given, and pushes the setting's value.

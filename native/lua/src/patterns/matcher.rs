@@ -132,9 +132,9 @@ impl<'m> Matcher<'m> {
                 _ => {
                     let end = self.end_of_class(p)?;
                     match self.pattern.get(end) {
-                        Some(b'*') => return self.most(s, p..end, 0),
-                        Some(b'+') => return self.most(s, p..end, 1),
-                        Some(b'-') => return self.least(s, p..end),
+                        Some(b'*') => return self.max_expand(s, p..end, 0),
+                        Some(b'+') => return self.max_expand(s, p..end, 1),
+                        Some(b'-') => return self.min_expand(s, p..end),
                         Some(b'?') => {
                             if self.is_one(s, p..end)
                                 && let Some(found) = self.matches(s + 1, end + 1)?
@@ -261,13 +261,18 @@ impl<'m> Matcher<'m> {
     }
 
     /// Greedy repetition: takes as many bytes as possible, then backtracks until the rest matches.
-    fn most(&mut self, s: usize, class: Range<usize>, least: usize) -> Result<Option<usize>> {
+    fn max_expand(
+        &mut self,
+        s: usize,
+        class: Range<usize>,
+        min_expand: usize,
+    ) -> Result<Option<usize>> {
         let mut count = 0;
         while self.is_one(s + count, class.clone()) {
             count += 1;
             self.count_step()?;
         }
-        while count >= least {
+        while count >= min_expand {
             if let Some(end) = self.matches(s + count, class.end + 1)? {
                 return Ok(Some(end));
             }
@@ -280,7 +285,7 @@ impl<'m> Matcher<'m> {
     }
 
     /// Lazy repetition: takes as few bytes as possible for the rest to match.
-    fn least(&mut self, mut s: usize, class: Range<usize>) -> Result<Option<usize>> {
+    fn min_expand(&mut self, mut s: usize, class: Range<usize>) -> Result<Option<usize>> {
         loop {
             if let Some(end) = self.matches(s, class.end + 1)? {
                 return Ok(Some(end));

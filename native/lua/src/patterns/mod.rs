@@ -162,7 +162,7 @@ struct Progress {
     at: usize,
     matches: i64,
     /// Maximum number of replacements.
-    most: i64,
+    max_matches: i64,
     output: Output,
 }
 
@@ -206,10 +206,10 @@ unsafe extern "C-unwind" fn substitute(state: *mut ffi::lua_State) -> c_int {
 fn begin(stack: Stack<'_>) -> Result<Option<(Progress, bool)>, Thrown> {
     let (text, by) = (stack.text(1)?, stack.kind(BY));
     let pattern = pattern(stack)?;
-    let most = i64::from(stack.integer_or(4, text.len() as i64 + 1)? as i32);
+    let max_matches = i64::from(stack.integer_or(4, text.len() as i64 + 1)? as i32);
     match by {
         Kind::Text | Kind::Number => {
-            by_template(stack, most)?;
+            by_template(stack, max_matches)?;
             return Ok(None);
         }
         Kind::Function | Kind::Table => {}
@@ -219,7 +219,7 @@ fn begin(stack: Stack<'_>) -> Result<Option<(Progress, bool)>, Thrown> {
     stack.push_text(pattern);
     stack.replace(2);
     let output = Output::new(stack, text.len() + text.len() / 4);
-    Ok(Some((Progress { at: 0, matches: 0, most, output }, by == Kind::Function)))
+    Ok(Some((Progress { at: 0, matches: 0, max_matches, output }, by == Kind::Function)))
 }
 
 /// Finds the next match and pushes the operands for its replacement: the function and the captures,
@@ -235,7 +235,7 @@ fn step(
     {
         return Err(raised::stop(stack, why));
     }
-    let is_done = progress.matches >= progress.most || progress.at > text.len();
+    let is_done = progress.matches >= progress.max_matches || progress.at > text.len();
     if is_done || anchored && progress.matches > 0 {
         return Ok(None);
     }
@@ -280,12 +280,12 @@ fn put(
 }
 
 /// `gsub` with a string as replacement.
-fn by_template(stack: Stack<'_>, most: i64) -> Result<(), Thrown> {
+fn by_template(stack: Stack<'_>, max_matches: i64) -> Result<(), Thrown> {
     let (text, (pattern, anchored)) = (stack.text(1)?, anchor(pattern(stack)?));
     let mut matcher = Matcher::new(text, pattern, &stack.runtime.watch);
     let mut by = Template { stack, text, template: stack.text(BY)?, growth: Growth::new(stack) };
     let (mut out, mut at, mut matches) = (stack.runtime.take_buffer(), 0, 0);
-    while matches < most && at <= text.len() {
+    while matches < max_matches && at <= text.len() {
         let found = matcher.find(at, anchored).map_err(|error| error.throw(stack))?;
         let Some(range) = found else { break };
         matches += 1;

@@ -8,7 +8,7 @@ use ferric_server::gate::Place as Served;
 use mio::unix::SourceFd;
 use mio::{Interest, Token};
 
-use super::{EventLoop, LISTENERS, MOST_LISTENERS};
+use super::{EventLoop, LISTENERS, MAX_LISTENERS};
 use crate::balance::receiving;
 use crate::connection::{Connection, State};
 use crate::inbox::{Inbox, LoopEvent, Place, loads};
@@ -22,7 +22,7 @@ impl EventLoop {
     pub(super) fn listen(&mut self, listener: Listener) {
         let number = self.listeners.len();
         let registered = || listener.register(self.poll.registry(), Token(LISTENERS - number));
-        if self.stop.is_none() && number < MOST_LISTENERS && registered().is_ok() {
+        if self.stop.is_none() && number < MAX_LISTENERS && registered().is_ok() {
             self.listeners.push(listener);
         }
     }

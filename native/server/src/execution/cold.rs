@@ -42,12 +42,12 @@ pub(crate) fn limit_restarts(ctx: &mut Context<'_, '_>) -> Outcome {
     Ok(())
 }
 
-/// Records what a command needs from disk, for at most `most` of its keys.
+/// Records what a command needs from disk, for at most `max_keys` of its keys.
 pub(crate) fn note_command(
     access: &mut Access<'_>,
     keyspace: Keyspace,
     (entry, args): (&CommandEntry, Args<'_>),
-    most: usize,
+    max_keys: usize,
 ) {
     let (entry, args) = table::wrapped(entry, args).unwrap_or((entry, args));
     let names_only = entry.is(Trait::ReadsNoValue) || is_plain_set(entry, args);
@@ -56,7 +56,7 @@ pub(crate) fn note_command(
     let guesses = entry.is(Trait::RunsScript).then(|| access.misses_values());
     let mut end = end_read(entry, args);
     // Without keys, or with wrong arguments, there is nothing to fetch.
-    for at in table::keys_of(entry, args).unwrap_or_default().iter().take(most) {
+    for at in table::keys_of(entry, args).unwrap_or_default().iter().take(max_keys) {
         if access.is_note_full() {
             break;
         }

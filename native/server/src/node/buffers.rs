@@ -40,7 +40,7 @@ impl Server {
         if growth == 0 {
             return;
         }
-        if client.output_bytes() > self.output_limit_of(client).most() {
+        if client.output_bytes() > self.output_limit_of(client).max_bytes() {
             client.overflow();
         }
         self.after_buffer_growth(growth, steady_ms());

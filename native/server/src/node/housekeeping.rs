@@ -10,7 +10,7 @@ use crate::state::clients::{Client, Transport};
 
 /// The minimum of `maxmemory-clients`, as in Redis, so that an operator can still connect and
 /// change it.
-const LEAST_FOR_CLIENTS: usize = 128 << 10;
+const MIN_CLIENTS_MEMORY: usize = 128 << 10;
 /// A client that uses more than this fraction (1/n) of the limit triggers a check before the next
 /// round.
 const LARGE_CLIENT_DIVISOR: usize = 8;
@@ -99,7 +99,7 @@ impl Server {
             (Err(_), 0) => self.engine().max_memory() / 100 * limit.unsigned_abs(),
             (Err(_), max_memory) => max_memory.saturating_mul(limit.unsigned_abs()) / 100,
         };
-        usize::try_from(bytes).unwrap_or(usize::MAX).max(LEAST_FOR_CLIENTS)
+        usize::try_from(bytes).unwrap_or(usize::MAX).max(MIN_CLIENTS_MEMORY)
     }
 }
 

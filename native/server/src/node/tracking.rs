@@ -47,9 +47,9 @@ impl Server {
 
     /// Keeps the table to `tracking-table-max-keys`.
     pub(crate) fn limit_tracking(&self) {
-        let most = self.config().max_tracked();
-        if self.tracking().is_over(most) {
-            self.tracking().shrink(most, Sending::now(self.config()));
+        let max_keys = self.config().max_tracked();
+        if self.tracking().is_over(max_keys) {
+            self.tracking().shrink(max_keys, Sending::now(self.config()));
         }
     }
 }

@@ -17,9 +17,9 @@ use crate::state::clients::Client;
 
 /// Maximum number of queued events. Further ones are only counted, so that a client cannot fill a
 /// disk with them.
-const MOST: usize = 1_000;
+const MAX_QUEUED_EVENTS: usize = 1_000;
 /// Maximum bytes shown of a command's arguments.
-const SHOWN: usize = 200;
+const MAX_SHOWN_BYTES: usize = 200;
 
 /// The queue of audit events.
 #[derive(Default)]
@@ -70,7 +70,7 @@ impl Audit {
     /// Records an ACL denial.
     #[cold]
     pub(crate) fn denied(&self, what: &str, object: &[u8], user: &[u8], client: &Client) {
-        let object = object[..object.len().min(SHOWN)].escape_ascii();
+        let object = object[..object.len().min(MAX_SHOWN_BYTES)].escape_ascii();
         self.note(format!("denied {what} \"{object}\""), user, client);
     }
 
@@ -85,11 +85,11 @@ impl Audit {
     }
 
     fn note(&self, what: String, user: &[u8], client: &Client) {
-        let user = user[..user.len().min(SHOWN)].escape_ascii();
+        let user = user[..user.len().min(MAX_SHOWN_BYTES)].escape_ascii();
         let text = format!("{what} user=\"{user}\" client={} addr={}", client.id, client.address());
         let event = Event { time_ms: wall_clock_us() / 1000, text };
         let mut waiting = self.waiting.lock();
-        if waiting.events.len() < MOST {
+        if waiting.events.len() < MAX_QUEUED_EVENTS {
             waiting.events.push_back(event);
         } else {
             waiting.dropped += 1;
@@ -114,7 +114,7 @@ fn shown(entry: &CommandEntry, args: Args<'_>) -> String {
     };
     let mut text = name.replace('|', " ");
     for word in shown {
-        let room = SHOWN.saturating_sub(text.len());
+        let room = MAX_SHOWN_BYTES.saturating_sub(text.len());
         text.push_str(&format!(" \"{}\"", word[..word.len().min(room)].escape_ascii()));
         if word.len() > room {
             return text + " …";
@@ -125,7 +125,7 @@ fn shown(entry: &CommandEntry, args: Args<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::MOST;
+    use super::MAX_QUEUED_EVENTS;
     use crate::testing::Fixture;
 
     fn texts(fixture: &Fixture) -> Vec<String> {
@@ -174,9 +174,9 @@ mod tests {
         fixture.run("ACL SETUSER bob on nopass");
         fixture.run("AUTH bob x");
         fixture.server.audit().take();
-        (0..MOST + 7).for_each(|_| drop(fixture.run("GET a")));
+        (0..MAX_QUEUED_EVENTS + 7).for_each(|_| drop(fixture.run("GET a")));
         let texts = texts(&fixture);
-        assert_eq!(texts.len(), MOST + 1);
-        assert!(texts[MOST].starts_with("7 further events"));
+        assert_eq!(texts.len(), MAX_QUEUED_EVENTS + 1);
+        assert!(texts[MAX_QUEUED_EVENTS].starts_with("7 further events"));
     }
 }

@@ -6,7 +6,7 @@ use ferric_commands::table::{self, CommandEntry, Flag, Trait};
 use crate::state::acl::CommandSet;
 
 /// Maximum bytes that an error quotes of a command's name, and again of its arguments.
-const QUOTED: usize = 128;
+const MAX_QUOTED_BYTES: usize = 128;
 
 /// The description of a full disk in error replies: the system's text for ENOSPC.
 pub(crate) const NO_SPACE: &str = "No space left on device";
@@ -135,11 +135,11 @@ pub(crate) fn disabled(disabled: &CommandSet, args: Args<'_>) -> Vec<u8> {
 pub(crate) fn unknown(args: Args<'_>) -> Refusal {
     let name = args.first().copied().unwrap_or_default();
     let mut text = b"ERR unknown command '".to_vec();
-    text.extend_from_slice(quoted(name, QUOTED));
+    text.extend_from_slice(quoted(name, MAX_QUOTED_BYTES));
     text.extend_from_slice(b"', with args beginning with: ");
     let start = text.len();
     for arg in args.iter().skip(1) {
-        let room = QUOTED.saturating_sub(text.len() - start);
+        let room = MAX_QUOTED_BYTES.saturating_sub(text.len() - start);
         if room == 0 {
             break;
         }
@@ -153,7 +153,7 @@ pub(crate) fn unknown(args: Args<'_>) -> Refusal {
 #[cold]
 pub(crate) fn unknown_subcommand(container: &CommandEntry, given: &[u8]) -> Refusal {
     let mut text = b"ERR unknown subcommand '".to_vec();
-    text.extend_from_slice(quoted(given, QUOTED));
+    text.extend_from_slice(quoted(given, MAX_QUOTED_BYTES));
     let name = container.command.name.to_uppercase();
     text.extend_from_slice(format!("'. Try {name} HELP.").as_bytes());
     Refusal { index: None, text }

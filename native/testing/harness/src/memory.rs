@@ -62,16 +62,16 @@ impl Sampler {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let thread = std::thread::spawn(move || {
-            let mut most = Resident::default();
+            let mut peak = Resident::default();
             while !stopped.load(Ordering::Relaxed) {
                 // A process that has ended has nothing resident.
-                most = most.max(Resident::of(pid).unwrap_or_default());
+                peak = peak.max(Resident::of(pid).unwrap_or_default());
                 let next = Instant::now() + PERIOD;
                 while Instant::now() < next && !stopped.load(Ordering::Relaxed) {
                     std::thread::sleep(POLL);
                 }
             }
-            most.max(Resident::of(pid).unwrap_or_default())
+            peak.max(Resident::of(pid).unwrap_or_default())
         });
         Sampler { stop, thread }
     }
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn a_sampler_sees_this_process() {
-        let most = Sampler::start(std::process::id()).finish();
-        assert!(most.anonymous > 0 && most.file > 0);
+        let peak = Sampler::start(std::process::id()).finish();
+        assert!(peak.anonymous > 0 && peak.file > 0);
     }
 }

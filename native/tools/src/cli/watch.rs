@@ -70,9 +70,9 @@ pub(super) fn latency(connection: &mut Connection, options: &Options) -> Outcome
                 break;
             }
         }
-        let [least, p50, p99, most] =
+        let [min, p50, p99, max] =
             [0.0, 0.5, 0.99, 1.0].map(|share| times.quantile(share).as_secs_f64() * 1e3);
-        writeln!(stdout(), "min {least:.3}  p50 {p50:.3}  p99 {p99:.3}  max {most:.3} ms")?;
+        writeln!(stdout(), "min {min:.3}  p50 {p50:.3}  p99 {p99:.3}  max {max:.3} ms")?;
     }
     Ok(())
 }

@@ -125,11 +125,11 @@ impl List {
     /// The position of the first element of a resident run that is worth a page of `len` bytes.
     fn run_to_spill(&self, len: usize) -> Option<usize> {
         let directory = &self.directory;
-        // Bytes and element count of the resident run at an end; `None` if it exceeds `most` bytes.
-        let run_at = |end: End, most: usize| {
+        // Bytes and element count of the resident run at an end; `None` if it exceeds `max_bytes` bytes.
+        let run_at = |end: End, max_bytes: usize| {
             let mut run = directory.nodes(end).take_while(|node| node.slice().is_none());
             run.try_fold((0, 0), |(bytes, count), node| {
-                Some((bytes + node.bytes(), count + node.len)).filter(|_| bytes <= most)
+                Some((bytes + node.bytes(), count + node.len)).filter(|_| bytes <= max_bytes)
             })
         };
         if run_at(End::Left, len).is_none_or(|(bytes, _)| bytes >= len) {

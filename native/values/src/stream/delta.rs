@@ -275,15 +275,15 @@ fn replace(stream: &mut Stream, reader: &mut Reader<'_>) -> Result<(), Malformed
         return Err(Malformed);
     }
     // The new chunks must be in order and within the ID range of the old ones.
-    let (mut least, top) = (first, old.iter().map(|head| head.tail).max().unwrap_or(first));
+    let (mut min_id, top) = (first, old.iter().map(|head| head.tail).max().unwrap_or(first));
     old.iter().for_each(|head| stream.take_chunk(head.first));
     for _ in 0..reader.number()? {
         let piece = Chunk::check(image::read_chunk(reader)?)?;
         let head = piece.head();
-        if head.first < least || head.tail > top || !stream.accepts(&piece) {
+        if head.first < min_id || head.tail > top || !stream.accepts(&piece) {
             return Err(Malformed);
         }
-        least = head.tail.next().unwrap_or(Id::MAX);
+        min_id = head.tail.next().unwrap_or(Id::MAX);
         stream.state.length += u64::from(head.live);
         stream.add_chunk(piece);
     }

@@ -171,12 +171,12 @@ impl Trim {
     fn open(&self, candidate: &Candidate<'_>, length: u64, plan: &mut Plan) {
         let Some(chunk) = candidate.entries.filter(|it| it.page.is_none()) else { return };
         let (mut through, mut count) = (Id::MIN, 0);
-        let most = match self.bound {
+        let max_count = match self.bound {
             Bound::Length(max) => length - max,
             Bound::From(_) => u64::MAX,
         };
         for entry in chunk.entries() {
-            if count == most || matches!(self.bound, Bound::From(id) if entry.id >= id) {
+            if count == max_count || matches!(self.bound, Bound::From(id) if entry.id >= id) {
                 break;
             }
             (through, count) = (entry.id, count + 1);

@@ -160,11 +160,11 @@ impl TopK {
     /// Applies one change of a delta.
     fn step(&mut self, reader: &mut Reader<'_>) -> Result<(), Malformed> {
         self.table.apply::<CELL>(reader)?;
-        let most = self.shape.kept;
+        let max_kept = self.shape.kept;
         let kept = Arc::make_mut(&mut self.kept);
         for _ in 0..reader.size()? {
             let place = reader.size()?;
-            if place as u64 >= most {
+            if place as u64 >= max_kept {
                 return Err(Malformed);
             }
             put(kept, place, read_kept(reader)?);
@@ -281,9 +281,10 @@ impl Parts<'_> {
     pub fn count(&self, item: &[u8]) -> u32 {
         let fingerprint = fingerprint(item);
         // A cell of an item that is kept may have decayed below the lowest of them.
-        let least = self.kept.first().filter(|_| self.contains(item)).map_or(0, |kept| kept.count);
+        let min_count =
+            self.kept.first().filter(|_| self.contains(item)).map_or(0, |kept| kept.count);
         let cells = self.shape.places(item).map(|place| Cell::read(self.table.get(place)));
-        let own = cells.filter(|cell| cell.fingerprint == fingerprint && cell.count >= least);
+        let own = cells.filter(|cell| cell.fingerprint == fingerprint && cell.count >= min_count);
         own.map(|cell| cell.count).max().unwrap_or(0)
     }
 

@@ -117,9 +117,9 @@ pub(super) fn index(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// The range that JSON.ARRINDEX searches: from `start` to before `stop`, where a `stop` of 0 means
 /// the end. Both are clamped to the array.
 fn search_range(len: usize, start: i64, stop: i64) -> std::ops::Range<usize> {
-    let round = |at: i64, most: usize| {
+    let round = |at: i64, max_index: usize| {
         let at = if at < 0 { at.saturating_add(len as i64) } else { at };
-        usize::try_from(at).unwrap_or(0).min(most)
+        usize::try_from(at).unwrap_or(0).min(max_index)
     };
     let stop = if stop == 0 { len } else { round(stop, len) };
     round(start, len.saturating_sub(1)).min(stop)..stop

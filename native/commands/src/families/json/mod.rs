@@ -385,8 +385,8 @@ impl Limit {
 
     /// The limit for text printed from a document of `bytes` bytes.
     fn of_document(self, bytes: usize) -> Limit {
-        let most = FREE_REPLY.saturating_add(bytes.saturating_mul(REPLY_PER_BYTE));
-        Limit { bytes: self.bytes.min(most), ..self }
+        let max_bytes = FREE_REPLY.saturating_add(bytes.saturating_mul(REPLY_PER_BYTE));
+        Limit { bytes: self.bytes.min(max_bytes), ..self }
     }
 
     fn check(self, bytes: usize) -> Result<(), Fault> {

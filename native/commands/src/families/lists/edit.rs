@@ -91,7 +91,7 @@ fn equal(
     let wanted = if count == 0 { u64::MAX } else { count.unsigned_abs() };
     // An image can only be read forwards, so find all matches and keep the last ones.
     let is_image = matches!(view, View::Image(..));
-    let most = if count < 0 && is_image { u64::MAX } else { wanted };
+    let max_matches = if count < 0 && is_image { u64::MAX } else { wanted };
     let from = if count < 0 && !is_image { End::Right } else { End::Left };
     let (mut positions, len, mut compared) = (Vec::new(), view.len(), 0);
     view.visit::<Fault>(0..len, from, pages, |other| {
@@ -100,7 +100,7 @@ fn equal(
             positions.push(if from == End::Left { compared } else { len - 1 - compared });
         }
         compared += 1;
-        let is_done = positions.len() as u64 == most;
+        let is_done = positions.len() as u64 == max_matches;
         Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })?;
     if from == End::Right {

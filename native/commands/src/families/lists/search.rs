@@ -103,9 +103,12 @@ fn search(
     mut found: impl FnMut(usize),
 ) -> Result<usize, Fault> {
     let len = view.len();
-    let most = if options.max_len == 0 { len } else { options.max_len.min(len) };
-    let (range, from) =
-        if options.backward { (len - most..len, End::Right) } else { (0..most, End::Left) };
+    let max_compared = if options.max_len == 0 { len } else { options.max_len.min(len) };
+    let (range, from) = if options.backward {
+        (len - max_compared..len, End::Right)
+    } else {
+        (0..max_compared, End::Left)
+    };
     let wanted = match options.count {
         Some(count) if count > 0 && options.rank > 0 => count,
         Some(_) => usize::MAX,

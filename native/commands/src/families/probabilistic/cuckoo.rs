@@ -160,10 +160,10 @@ fn default_shape(capacity: u64) -> Result<Shape, Fault> {
 /// Parses a capacity, which must be at least two buckets.
 fn parse_capacity(word: &[u8], bucket_size: u8) -> Result<u64, Fault> {
     let capacity = parse_i64(word).ok_or(Fault::error("Bad capacity"))?;
-    let least = 2 * u64::from(bucket_size);
+    let min = 2 * u64::from(bucket_size);
     u64::try_from(capacity)
         .ok()
-        .filter(|capacity| *capacity >= least)
+        .filter(|capacity| *capacity >= min)
         .ok_or(Fault::error("Capacity must be at least (BucketSize * 2)"))
 }
 
@@ -171,18 +171,18 @@ fn parse_capacity(word: &[u8], bucket_size: u8) -> Result<u64, Fault> {
 fn setting<N: TryFrom<i64>>(
     words: Args<'_>,
     option: &str,
-    least: i64,
-    most: u64,
+    min: i64,
+    max: u64,
 ) -> Result<Option<N>, Fault> {
     let (pairs, _) = words.as_chunks::<2>();
     let Some([_, value]) = pairs.iter().find(|[name, _]| is_option(name, option)) else {
         return Ok(None);
     };
     let number = parse_i64(value).ok_or_else(|| format!("Couldn't parse {option}"))?;
-    let number = Some(number).filter(|number| *number >= least).and_then(|n| N::try_from(n).ok());
+    let number = Some(number).filter(|number| *number >= min).and_then(|n| N::try_from(n).ok());
     match number {
         Some(number) => Ok(Some(number)),
-        None => Err(format!("{option}: value must be in the range [{least}, {most}]").into()),
+        None => Err(format!("{option}: value must be in the range [{min}, {max}]").into()),
     }
 }
 

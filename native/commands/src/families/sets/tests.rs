@@ -142,10 +142,10 @@ fn a_scan_sees_all_members_that_stay() {
 fn sscan_returns_about_as_many_as_asked_for() {
     let mut fixture = Fixture::new();
     let numbers = |count: u32| (0..count).map(|n| format!(" {n}")).collect::<String>();
-    for (members, least, most) in [(numbers(600), 10, 20), (numbers(500), 500, 500)] {
+    for (members, min, max) in [(numbers(600), 10, 20), (numbers(500), 500, 500)] {
         fixture.run(&format!("SADD s{members}"));
         let found = bulks(&fixture.run("SSCAN s 0")).len() - 1;
-        assert!((least..=most).contains(&found), "{found}");
+        assert!((min..=max).contains(&found), "{found}");
         fixture.run("DEL s");
     }
 }

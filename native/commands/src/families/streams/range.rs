@@ -46,7 +46,7 @@ fn reply_range(
             (None, _) => reply.array(0),
             (Some(_), Some(0)) => reply.null_array(),
             (Some(held), count) => {
-                let wanted = Selection { range, order, most: count.unwrap_or(0) };
+                let wanted = Selection { range, order, max_count: count.unwrap_or(0) };
                 put_entries(reply, &mut budget, (held.view, pages), wanted)?;
             }
         }

@@ -211,8 +211,8 @@ impl Delivery<'_, '_> {
         let mark = self.reply.begin_deferred();
         let mut count = self.claim((view, pages), group, idle, &mut delta)?;
         if has_new && count < limit(self.request.count) && !self.budget.is_full(self.reply) {
-            let most = self.request.count.saturating_sub(count as u64);
-            count += self.new_ones((view, pages), group, most, &mut delta)?;
+            let max_count = self.request.count.saturating_sub(count as u64);
+            count += self.new_ones((view, pages), group, max_count, &mut delta)?;
         }
         self.reply.end_deferred_array(mark, count);
         Ok(delta)
@@ -292,20 +292,20 @@ impl Delivery<'_, '_> {
         Ok(count)
     }
 
-    /// Delivers up to `most` (0 for all) entries that are new to the group, and returns their
+    /// Delivers up to `max_count` (0 for all) entries that are new to the group, and returns their
     /// number.
     fn new_ones(
         &mut self,
         (view, pages): (View<'_>, &mut dyn PageSource),
         group: &Group,
-        most: u64,
+        max_count: u64,
         delta: &mut Delta,
     ) -> Result<usize, Fault> {
         let counting = Counting::new(view.state(), view.first_id());
         let from = group.last.next().unwrap_or(Id::MAX);
         let mut read = group.read;
         let mut ids = Vec::new();
-        let (wanted, claims) = (Selection::from(from, most), self.request.claim_ms.is_some());
+        let (wanted, claims) = (Selection::from(from, max_count), self.request.claim_ms.is_some());
         put_each(self.reply, &mut self.budget, (view, pages), wanted, |reply, entry| {
             if claims {
                 put_claimed(reply, entry, 0, 0)

@@ -108,13 +108,13 @@ pub struct Selection {
     /// The direction of the reply.
     pub order: Order,
     /// Maximum number of entries; 0 for no limit.
-    pub most: u64,
+    pub max_count: u64,
 }
 
 impl Selection {
-    /// The first `most` entries from an ID on.
-    pub fn from(id: Id, most: u64) -> Selection {
-        Selection { range: (id, Id::MAX), order: Order::Ascending, most }
+    /// The first `max_count` entries from an ID on.
+    pub fn from(id: Id, max_count: u64) -> Selection {
+        Selection { range: (id, Id::MAX), order: Order::Ascending, max_count }
     }
 }
 
@@ -142,7 +142,7 @@ pub fn put_each(
     reply: &mut Encoder,
     budget: &mut Budget<'_>,
     (view, pages): (View<'_>, &mut dyn PageSource),
-    Selection { range, order, most }: Selection,
+    Selection { range, order, max_count }: Selection,
     mut put: impl FnMut(&mut Encoder, &Entry<'_>),
 ) -> Result<usize, Fault> {
     let mut count = 0;
@@ -150,15 +150,15 @@ pub fn put_each(
         put(reply, &entry);
         budget.spend(reply)?;
         count += 1;
-        let is_done = count == limit(most) || budget.is_full(reply);
+        let is_done = count == limit(max_count) || budget.is_full(reply);
         Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })?;
     Ok(count)
 }
 
 /// A number of elements where 0 is no limit.
-pub fn limit(most: u64) -> usize {
-    if most == 0 { usize::MAX } else { usize::try_from(most).unwrap_or(usize::MAX) }
+pub fn limit(max_count: u64) -> usize {
+    if max_count == 0 { usize::MAX } else { usize::try_from(max_count).unwrap_or(usize::MAX) }
 }
 
 /// Concatenates an error from fixed text and client arguments.

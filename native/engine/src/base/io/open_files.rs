@@ -18,8 +18,8 @@ use super::{Descriptors, File, Io, Mapping, OpenMode};
 /// The descriptor limit divided by this is the maximum number of open files. Each takes up to two
 /// descriptors.
 const SHARE: u64 = 16;
-const FEWEST: u64 = 16;
-const MOST: u64 = 4096;
+const MIN_OPEN_FILES: u64 = 16;
+const MAX_OPEN_FILES: u64 = 4096;
 
 /// How long opening a file waits for a descriptor when all are in use.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -75,7 +75,7 @@ impl OpenFiles {
     /// Keeps files of `io` open up to a small share of the process's descriptor limit.
     #[must_use]
     pub fn new(io: Arc<dyn Io>) -> Arc<OpenFiles> {
-        let limit = (descriptor_limit() / SHARE).clamp(FEWEST, MOST) as usize;
+        let limit = (descriptor_limit() / SHARE).clamp(MIN_OPEN_FILES, MAX_OPEN_FILES) as usize;
         Arc::new(OpenFiles { io, limit, next: AtomicU64::new(0), state: Mutex::default() })
     }
 

@@ -22,7 +22,7 @@ const ZSTD: u8 = 2;
 /// Zstandard's own default.
 const ZSTD_LEVEL: i32 = 3;
 /// Maximum number of bytes that one byte of an LZ4 block expands to.
-const LZ4_MOST: usize = 255;
+const LZ4_MAX_RATIO: usize = 255;
 
 /// The codec with which compaction stores compressible values. Reads use the codec in each record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -64,11 +64,11 @@ impl Compressor {
         if value.len() < MIN_VALUE {
             return None;
         }
-        let most = value.len() - value.len() / 10;
+        let max_len = value.len() - value.len() / 10;
         let bound = match self.codec {
             Codec::Lz4 => lz4_flex::block::get_maximum_output_size(value.len()),
             // Output that does not fit in this bound would save too little.
-            Codec::Zstd(_) => most,
+            Codec::Zstd(_) => max_len,
         };
         self.out.resize(PREFIX + bound, 0);
         let room = &mut self.out[PREFIX..];
@@ -76,7 +76,7 @@ impl Compressor {
             Codec::Lz4 => (LZ4, lz4_flex::block::compress_into(value, room).ok()?),
             Codec::Zstd(zstd) => (ZSTD, zstd.compress_to_buffer(value, room).ok()?),
         };
-        if PREFIX + len > most {
+        if PREFIX + len > max_len {
             return None;
         }
         self.out[..4].copy_from_slice(&raw_len.to_le_bytes());
@@ -100,7 +100,7 @@ pub(crate) fn decompress(stored: &[u8], cap: usize) -> Result<Vec<u8>, &'static 
         return Err("compressed value has an unknown format");
     }
     let value = match prefix[4] {
-        LZ4 if len / LZ4_MOST > packed.len() => return Err("compressed value is too short"),
+        LZ4 if len / LZ4_MAX_RATIO > packed.len() => return Err("compressed value is too short"),
         LZ4 => {
             lz4_flex::block::decompress(packed, len).map_err(|_| "compressed value is damaged")?
         }

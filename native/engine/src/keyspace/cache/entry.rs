@@ -16,7 +16,7 @@ const UNREAD: u8 = 0;
 /// Read once, by the command that requested the record.
 const READ: u8 = 1;
 /// The read count saturates here, at three reuses.
-const MOST: u8 = 4;
+const MAX_READS: u8 = 4;
 /// No slot points to the entry any more.
 const DEAD: u8 = u8::MAX;
 
@@ -49,7 +49,7 @@ impl Head {
 
     /// How often the entry was reused, up to 3.
     pub(super) fn reuse(&self) -> u8 {
-        self.reads.load(Ordering::Relaxed).saturating_sub(READ).min(MOST - READ)
+        self.reads.load(Ordering::Relaxed).saturating_sub(READ).min(MAX_READS - READ)
     }
 
     /// Whether the command that asked for it has not read it yet.
@@ -81,7 +81,7 @@ impl Chunks {
     pub(crate) fn touch(&self, address: u64, guard: &Guard) {
         let reads = &self.head(address, guard).reads;
         let now = reads.load(Ordering::Relaxed);
-        if now < MOST {
+        if now < MAX_READS {
             // A lost race means two nearly simultaneous reads, and one count serves both.
             let _ = reads.compare_exchange(now, now + 1, Ordering::Relaxed, Ordering::Relaxed);
         }

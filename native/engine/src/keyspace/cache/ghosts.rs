@@ -4,7 +4,7 @@
 /// Fingerprints in a bucket, newest first: each bucket is a queue of its own.
 const WAYS: usize = 8;
 /// Buckets of the smallest table.
-const FEWEST: usize = 8;
+const MIN_BUCKETS: usize = 8;
 
 /// Remembers about as many keys as `fit` last asked for, each for about that many additions. A key
 /// is stored as 4 bytes of its hash, so the false positive rate is about one in 500 million per
@@ -15,7 +15,7 @@ pub(super) struct Ghosts {
 
 impl Ghosts {
     pub(super) fn new() -> Ghosts {
-        Ghosts { buckets: Self::table(FEWEST) }
+        Ghosts { buckets: Self::table(MIN_BUCKETS) }
     }
 
     fn table(buckets: usize) -> Box<[[u32; WAYS]]> {
@@ -30,7 +30,7 @@ impl Ghosts {
     /// Sizes the table for at least `keys` keys, and not many more. A resize loses the contents,
     /// and happens only when the size doubles or drops to a quarter.
     pub(super) fn fit(&mut self, keys: u64) {
-        let wanted = (keys as usize).div_ceil(WAYS).next_power_of_two().max(FEWEST);
+        let wanted = (keys as usize).div_ceil(WAYS).next_power_of_two().max(MIN_BUCKETS);
         if wanted > self.buckets.len() || wanted * 4 <= self.buckets.len() {
             self.buckets = Self::table(wanted);
         }
@@ -90,6 +90,6 @@ mod tests {
         ghosts.fit(40_000);
         assert!(ghosts.remove(0, 1), "no new table");
         ghosts.fit(0);
-        assert_eq!(ghosts.bytes(), 4 * (WAYS * FEWEST) as u64);
+        assert_eq!(ghosts.bytes(), 4 * (WAYS * MIN_BUCKETS) as u64);
     }
 }

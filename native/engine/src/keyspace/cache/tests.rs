@@ -202,8 +202,8 @@ impl Model {
 
     fn check_bound(&mut self) {
         let two = 2 * self.chunks.size() as u64;
-        let most = self.limit.max(self.largest) + two;
-        assert!(self.cache.bytes() <= most, "{} of {most}", self.cache.bytes());
+        let max = self.limit.max(self.largest) + two;
+        assert!(self.cache.bytes() <= max, "{} of {max}", self.cache.bytes());
         assert!(self.cache.bytes() <= self.chunks.allocated());
         self.bin.empty();
     }
@@ -321,7 +321,7 @@ fn work_is_bounded_even_when_everything_has_been_used() {
     let mut model = Model::new(1 << 24);
     (0..40_000).for_each(|key| model.write(key, 600, false));
     (0..24_000).for_each(|key| (0..5).for_each(|_| model.read(key)));
-    let (chunks, mut most) = (Arc::clone(&model.chunks), 0);
+    let (chunks, mut max) = (Arc::clone(&model.chunks), 0);
     for key in 24_000..40_000 {
         if key == 30_000 {
             (0..24_000).filter(|key| model.index[key].address & CACHE != 0).for_each(|key| {
@@ -340,7 +340,7 @@ fn work_is_bounded_even_when_everything_has_been_used() {
                 Model::repoint(index, moved)
             };
             let inserted = model.cache.insert(candidate, &mut repoint, &epoch::pin());
-            most = most.max(calls);
+            max = max.max(calls);
             match inserted {
                 Ok(address) => {
                     model.index.get_mut(&key).expect("present").address = address;
@@ -357,8 +357,8 @@ fn work_is_bounded_even_when_everything_has_been_used() {
             model.bin.empty();
         }
     }
-    assert!(model.cache.counts().rounds > 0 && most > 1);
-    assert!(most <= WORK / LOOKUP_COST_BYTES, "{most} looks");
+    assert!(model.cache.counts().rounds > 0 && max > 1);
+    assert!(max <= WORK / LOOKUP_COST_BYTES, "{max} looks");
     model.check();
 }
 

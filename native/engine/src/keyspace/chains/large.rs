@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Smaller chains are not counted: their class is 0.
-const SMALLEST: u64 = 64 << 10;
+const MIN_COUNTED_BYTES: u64 = 64 << 10;
 /// Each doubling of the size has 2^3 classes.
 const STEP_BITS: u32 = 3;
 const CLASSES: usize = 256;
@@ -36,7 +36,7 @@ impl LargeChains {
         let class = self.0.iter().rposition(|count| count.load(Ordering::Relaxed) > 0);
         class.map_or(0, |class| {
             let (doublings, step) = (class >> STEP_BITS, class as u64 % (1 << STEP_BITS));
-            (SMALLEST + (SMALLEST >> STEP_BITS) * step) << doublings
+            (MIN_COUNTED_BYTES + (MIN_COUNTED_BYTES >> STEP_BITS) * step) << doublings
         })
     }
 }
@@ -44,11 +44,11 @@ impl LargeChains {
 /// The first class whose bound is above `bytes`.
 #[inline]
 fn class_of(bytes: u64) -> u8 {
-    if bytes < SMALLEST {
+    if bytes < MIN_COUNTED_BYTES {
         return 0;
     }
     let step = (bytes >> (bytes.ilog2() - STEP_BITS)) as u32 % (1 << STEP_BITS);
-    let class = ((bytes.ilog2() - SMALLEST.ilog2()) << STEP_BITS) + step + 1;
+    let class = ((bytes.ilog2() - MIN_COUNTED_BYTES.ilog2()) << STEP_BITS) + step + 1;
     u8::try_from(class).unwrap_or(u8::MAX)
 }
 
@@ -59,13 +59,13 @@ mod tests {
     #[test]
     fn the_bound_follows_the_largest_chain() {
         let (large, mut one, mut other) = (LargeChains::default(), 0, 0);
-        large.update(&mut other, SMALLEST);
-        for bytes in (1..40).map(|n| SMALLEST + n * n * n * 7_919) {
+        large.update(&mut other, MIN_COUNTED_BYTES);
+        for bytes in (1..40).map(|n| MIN_COUNTED_BYTES + n * n * n * 7_919) {
             large.update(&mut one, bytes);
             assert!((bytes..=bytes + bytes / 8).contains(&large.largest()), "{bytes}");
         }
         large.update(&mut one, 0);
-        assert_eq!(large.largest(), SMALLEST + SMALLEST / 8);
+        assert_eq!(large.largest(), MIN_COUNTED_BYTES + MIN_COUNTED_BYTES / 8);
         large.update(&mut other, 100);
         assert_eq!(large.largest(), 0);
     }

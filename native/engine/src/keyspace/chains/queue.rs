@@ -14,9 +14,9 @@ use super::{ColdValue, HeapGauge};
 use crate::keyspace::fetch::{Flights, Waiter};
 
 /// Bytes being loaded at once are limited to this fraction (1/n) of the object budget, and to
-/// `MOST_LOADING`, unless a single object is larger.
+/// `MAX_LOADING_BYTES`, unless a single object is larger.
 const LOADING_PART: u64 = 4;
-const MOST_LOADING: u64 = 64 << 20;
+const MAX_LOADING_BYTES: u64 = 64 << 20;
 /// Chains without an object may take this fraction (1/n) of the object budget. Beyond that, small
 /// images are always rewritten.
 const IDLE_PART: u64 = 8;
@@ -357,8 +357,8 @@ impl Objects {
         if let Some(load) = state.landed.pop_front() {
             return Some(Job::Finish(load));
         }
-        let most = (self.limit() / LOADING_PART).min(MOST_LOADING);
-        if state.bytes < most.max(1)
+        let max_bytes = (self.limit() / LOADING_PART).min(MAX_LOADING_BYTES);
+        if state.bytes < max_bytes.max(1)
             && let Some(value) = state.wanted.pop_front()
         {
             return Some(Job::Begin(value));

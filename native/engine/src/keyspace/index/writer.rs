@@ -312,10 +312,10 @@ impl Index {
     }
 
     /// The next table from `from` on that may have an entry that expires before `before_s`, in Unix
-    /// seconds. Checks one number per table, for at most `most` tables, and otherwise returns where
+    /// seconds. Checks one number per table, for at most `max` tables, and otherwise returns where
     /// to resume.
-    pub(crate) fn next_due(&self, from: usize, most: usize, before_s: u32) -> Due {
-        let end = self.due.len().min(from.saturating_add(most));
+    pub(crate) fn next_due(&self, from: usize, max: usize, before_s: u32) -> Due {
+        let end = self.due.len().min(from.saturating_add(max));
         match self.due.get(from..end).and_then(|due| due.iter().position(|&due| due < before_s)) {
             Some(step) => Due::Table(from + step, self.due[from + step]),
             None if end < self.due.len() => Due::GoOn(end),
@@ -355,10 +355,10 @@ impl Index {
         table.cells().len()
     }
 
-    /// Visits up to `most` adjacent entries of one table, from a position chosen by `dice`. With
+    /// Visits up to `max` adjacent entries of one table, from a position chosen by `dice`. With
     /// `expiring`, it visits only keys that have their own expiry, and may miss them if they are
     /// rare.
-    pub(crate) fn sample(&self, dice: u64, most: usize, expiring: bool, visit: impl FnMut(Slot)) {
+    pub(crate) fn sample(&self, dice: u64, max: usize, expiring: bool, visit: impl FnMut(Slot)) {
         let Some(directory) = self.directory() else { return };
         let from = directory.prefix((dice >> 33) as u32);
         let from = self.table_at(directory, from).number() as usize;
@@ -373,7 +373,7 @@ impl Index {
             .map(|number| {
                 let cells = self.leaves[number].table().cells();
                 let (before, behind) = cells.split_at(dice as usize % cells.len());
-                behind.iter().chain(before).map(Cell::load).filter(is_wanted).take(most)
+                behind.iter().chain(before).map(Cell::load).filter(is_wanted).take(max)
             })
             .find_map(|entries| {
                 let mut entries = entries.peekable();

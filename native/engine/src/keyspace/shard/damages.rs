@@ -11,7 +11,7 @@ use crate::keyspace::index::Slot;
 
 /// Maximum number of corrupt entries that a shard remembers. Beyond that the oldest are forgotten,
 /// and found again when they are read.
-const MOST: usize = 1 << 15;
+const MAX_ENTRIES: usize = 1 << 15;
 
 /// A value that cannot be read.
 #[derive(Clone, Debug)]
@@ -113,12 +113,12 @@ impl Damages {
             known.is_lasting |= damage.is_lasting;
             return;
         }
-        while self.by_entry.len() >= MOST
+        while self.by_entry.len() >= MAX_ENTRIES
             && let Some(oldest) = self.order.pop_front()
         {
             self.by_entry.remove(&oldest);
         }
-        if self.order.len() >= 2 * MOST {
+        if self.order.len() >= 2 * MAX_ENTRIES {
             self.order.retain(|at| self.by_entry.contains_key(at));
         }
         self.by_entry.insert(at, damage);
@@ -158,16 +158,16 @@ mod tests {
     #[test]
     fn the_newest_damage_is_known_however_much_there_is() {
         let mut damages = Damages::default();
-        for n in 1..=3 * MOST as u32 {
+        for n in 1..=3 * MAX_ENTRIES as u32 {
             damages.note(u64::from(n) * 8, damage(n));
             assert!(damages.get(u64::from(n) * 8).is_some());
             if n % 3 == 0 {
                 damages.forget(u64::from(n) * 8);
             }
-            assert!(damages.len() <= MOST && damages.order.len() <= 2 * MOST);
+            assert!(damages.len() <= MAX_ENTRIES && damages.order.len() <= 2 * MAX_ENTRIES);
         }
         // Of the others, the newest remain.
-        assert!(damages.get(8).is_none() && damages.get(3 * MOST as u64 * 8 - 8).is_some());
+        assert!(damages.get(8).is_none() && damages.get(3 * MAX_ENTRIES as u64 * 8 - 8).is_some());
     }
 
     #[test]

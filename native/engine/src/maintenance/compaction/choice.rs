@@ -109,11 +109,12 @@ fn by_garbage(survey: &Survey, usable: &[Known], min_garbage: u64, is_blocked: b
         .filter(|(estimate, known)| {
             // New bases can be far larger than the segment, so they are not written for a small
             // gain.
-            let least = if known.has_chains() && !is_blocked { USUAL_GARBAGE } else { min_garbage };
+            let threshold =
+                if known.has_chains() && !is_blocked { USUAL_GARBAGE } else { min_garbage };
             let has_garbage = known.dead_values() > 0
                 || known.summary.tombstones > 0 && estimate.pinned == 0
                 || known.region == Region::Log && estimate.gain > 0;
-            has_garbage && estimate.garbage() >= least
+            has_garbage && estimate.garbage() >= threshold
         })
         .collect();
     // Among similar segments the oldest comes first: it needs no tombstones, and lets those of

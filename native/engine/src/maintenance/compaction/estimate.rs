@@ -25,7 +25,7 @@ impl Estimate {
     pub(super) fn of(survey: &Survey, known: &Known) -> Estimate {
         let Known { summary, live, .. } = known;
         let counted = survey.record_bytes.get(&known.number).copied();
-        let records = counted.unwrap_or_else(|| Estimate::most_records(known));
+        let records = counted.unwrap_or_else(|| Estimate::max_record_bytes(known));
         let part = |part: u64, whole: u64| (records as f64 * part as f64 / whole as f64) as u64;
         // Values in the read cache count with their uncompressed size, so the live bytes can exceed
         // the total.
@@ -53,7 +53,7 @@ impl Estimate {
     }
 
     /// A bound on the bytes of a segment's records: weights are at least three quarters of lengths.
-    pub(super) fn most_records(known: &Known) -> u64 {
+    pub(super) fn max_record_bytes(known: &Known) -> u64 {
         known.size().saturating_sub(BLOCK).min(known.summary.bytes / 3 * 4)
     }
 

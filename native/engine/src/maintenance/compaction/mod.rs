@@ -294,7 +294,7 @@ impl Merger {
             let mut bytes = 0;
             let counted =
                 hint.is_some_and(|it| it.each(|entry| bytes += entry.header.total_len()).is_ok());
-            let bytes = if counted { bytes } else { Estimate::most_records(known) };
+            let bytes = if counted { bytes } else { Estimate::max_record_bytes(known) };
             self.record_bytes.insert(known.number, bytes);
         }
         self.record_bytes.len() > survey.record_bytes.len()

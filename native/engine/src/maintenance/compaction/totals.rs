@@ -43,7 +43,7 @@ impl Totals {
         let (size, weight) = (known.size().saturating_sub(BLOCK), known.summary.bytes);
         // If the records fill the segment, its size gives their length; otherwise the difference is
         // padding.
-        let is_dense = Estimate::most_records(known) == size;
+        let is_dense = Estimate::max_record_bytes(known) == size;
         let by_size = if is_dense { size as f64 / weight.max(1) as f64 } else { 1.0 };
         let by_live = match plain.weight {
             0 => by_size,

@@ -10,13 +10,13 @@ use crate::store::disk_budget::{AMPLE, Budget, Measurement};
 use crate::store::options::DEFAULT_SEGMENT_SIZE;
 
 /// A new store's segment takes at most this fraction (1/n) of the disk, since the reserve is a few
-/// segments. A small disk never reduces the size below `SMALLEST`.
+/// segments. A small disk never reduces the size below `MIN_SEGMENT_BYTES`.
 const DISK_PART: u64 = 200;
-const SMALLEST: u64 = 1 << 20;
+const MIN_SEGMENT_BYTES: u64 = 1 << 20;
 
 /// The largest segment size that a new store on this file system gets.
 pub(crate) fn largest_segment(volume: &Volume) -> u64 {
-    1 << (volume.total / DISK_PART).max(SMALLEST).ilog2()
+    1 << (volume.total / DISK_PART).max(MIN_SEGMENT_BYTES).ilog2()
 }
 
 /// The default length of the log's runway: the size of a default segment on this file system, so

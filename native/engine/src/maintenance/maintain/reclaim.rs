@@ -270,8 +270,8 @@ impl Worker {
         let (number, _, used, live) = self.open_segment();
         // Live bytes are estimated by size class: between 3/4 and 3/2 of the real value.
         let garbage = used.saturating_sub(BLOCK + live.bytes / 3 * 2);
-        let least = if budget.blocked() == Some(Tier::Write) { budget.unit / 8 } else { 0 };
-        garbage > least
+        let threshold = if budget.blocked() == Some(Tier::Write) { budget.unit / 8 } else { 0 };
+        garbage > threshold
             // Its unused end would be lost until these values have new bases.
             && !live.has_chains()
             && log.segments.start(number) + BLOCK < self.reclaim.horizon

@@ -16,8 +16,8 @@ use crate::log::{Mark, UncommittedFrames};
 
 /// Limits on the listed end of the log, in bytes and in frames. A store that lags by no more than
 /// this needs no snapshot.
-const LISTED: u64 = 1 << 30;
-const MOST_FRAMES: usize = 1 << 18;
+const MAX_LISTED_BYTES: u64 = 1 << 30;
+const MAX_LISTED_FRAMES: usize = 1 << 18;
 
 /// The headers of a segment's frames.
 pub(super) struct Headers {
@@ -109,7 +109,8 @@ pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd
             break;
         }
         // Segments that compaction has removed leave a gap.
-        let is_enough = end - segment.start > LISTED || known.frames.len() > MOST_FRAMES;
+        let is_enough =
+            end - segment.start > MAX_LISTED_BYTES || known.frames.len() > MAX_LISTED_FRAMES;
         if is_enough || segment.header.previous_end == 0 {
             break;
         }

@@ -408,12 +408,14 @@ fn check(options: &Options) -> Result<(), OpenError> {
 
 /// A new store's segments are smaller than requested if they are too large for its memory or disk.
 fn segment_shift(options: &Options) -> u32 {
-    let most = (options.max_memory / SEGMENT_PART).max(1 << SEGMENT_SHIFTS.start()).ilog2();
+    let max_shift = (options.max_memory / SEGMENT_PART).max(1 << SEGMENT_SHIFTS.start()).ilog2();
     let volume = options.io.volume(&options.dir);
-    let most = volume.map_or(most, |volume| most.min(largest_segment(&volume).ilog2()));
+    let max_shift =
+        volume.map_or(max_shift, |volume| max_shift.min(largest_segment(&volume).ilog2()));
     let limit = options.cloud.as_ref().and_then(|tier| tier.local_limit()).unwrap_or(u64::MAX);
-    let most = most.min((limit / LOCAL_LIMIT_PART).max(1 << SEGMENT_SHIFTS.start()).ilog2());
-    options.segment_size.trailing_zeros().min(most)
+    let max_shift =
+        max_shift.min((limit / LOCAL_LIMIT_PART).max(1 << SEGMENT_SHIFTS.start()).ilog2());
+    options.segment_size.trailing_zeros().min(max_shift)
 }
 
 /// Locks the directory, creating it if necessary.

@@ -87,10 +87,10 @@ impl Subject {
         })
     }
 
-    /// Reads the first `most` bytes, or fewer if the file is shorter.
-    fn head(&self, most: u64) -> Result<Vec<u8>, VerifyError> {
+    /// Reads the first `max_len` bytes, or fewer if the file is shorter.
+    fn head(&self, max_len: u64) -> Result<Vec<u8>, VerifyError> {
         let len = self.len().map_err(|error| self.fault(0, error))?;
-        let mut bytes = vec![0; len.min(most) as usize];
+        let mut bytes = vec![0; len.min(max_len) as usize];
         self.read_exact_at(&mut bytes, 0).map_err(|error| self.fault(0, error))?;
         Ok(bytes)
     }

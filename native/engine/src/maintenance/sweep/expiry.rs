@@ -59,7 +59,7 @@ pub(super) struct Round {
     /// Of these, slots in tables where nothing was known to have expired.
     pub early_slots: usize,
     /// Maximum number of slots scanned in one lock hold.
-    pub most_slots: usize,
+    pub max_slots: usize,
     /// Entries removed.
     pub removed: u64,
 }
@@ -146,7 +146,7 @@ impl Expiry {
                     unnamed.swept((part, space), table);
                     round.slots += slots;
                     round.early_slots += if due_s < past_s { 0 } else { slots };
-                    round.most_slots = round.most_slots.max(slots);
+                    round.max_slots = round.max_slots.max(slots);
                     round.removed += removed;
                     *cursor = table + 1;
                 }
@@ -276,7 +276,7 @@ mod tests {
             });
             while len(&core) > 2 {
                 let round = expiry.round(&core);
-                assert!(round.most_slots <= 4096, "{round:?}");
+                assert!(round.max_slots <= 4096, "{round:?}");
                 assert!(round.slots < SLOTS_A_ROUND + 4096, "{round:?}");
                 assert!(round.holds as usize <= round.slots / 4096 + 8, "{round:?}");
                 rounds += 1;

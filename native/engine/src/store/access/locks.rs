@@ -17,7 +17,7 @@ use crate::keyspace::shard::Shard;
 use crate::store::core::Core;
 
 /// Commands in a row that may reuse a lock before it is released for other threads.
-const LONGEST_RUN: u32 = 64;
+const MAX_LOCK_REUSES: u32 = 64;
 
 /// Tries of a spinning thread before it sleeps. They take some hundred microseconds, since sleeping
 /// and waking can take as long, especially on a virtual machine.
@@ -28,7 +28,7 @@ const TRIES_A_TURN: usize = 250;
 /// A command with more keys than this prefetches them.
 const PREFETCH_THRESHOLD: usize = 2;
 /// Maximum keys prefetched. With more, the first would be evicted from the CPU caches before use.
-const MOST_WARMED: usize = 256;
+const MAX_PREFETCHED_KEYS: usize = 256;
 
 /// Exclusively locked shards with their numbers, ascending.
 pub(super) type LockedShards<'e> = SmallVec<[(u16, RwLockWriteGuard<'e, Shard>); 1]>;
@@ -109,7 +109,7 @@ impl<'e> Access<'e> {
         let hints: SmallVec<[Hint; PREFETCH_THRESHOLD]> =
             keys.into_iter().map(|key| (*key).into()).collect();
         if hints.len() > PREFETCH_THRESHOLD && self.is_large(hints[0].space) {
-            self.warm_up(&hints[..hints.len().min(MOST_WARMED)]);
+            self.warm_up(&hints[..hints.len().min(MAX_PREFETCHED_KEYS)]);
         }
         let shards = self.take_locks(&ascending(hints.iter().map(|hint| hint.shard)))?;
         Ok(Locked { access: self, shards })
@@ -150,7 +150,7 @@ impl<'e> Access<'e> {
     pub fn keep_locked(&mut self, keep: bool) {
         self.keeps = keep;
         self.run += 1;
-        if !keep || self.run > LONGEST_RUN {
+        if !keep || self.run > MAX_LOCK_REUSES {
             self.release_kept();
             self.run = 0;
         }

@@ -23,7 +23,7 @@ pub(super) const DECODED_AT_ONCE: usize = 64 << 10;
 /// Deltas that a value may collect while its object is not in memory. The next one loads the
 /// object, so that its image can be rewritten when that is due. Since format 5 such deltas replace
 /// each other instead.
-const MOST_WITHOUT_OBJECT: u32 = 64;
+const MAX_COLD_DELTAS: u32 = 64;
 
 /// The preparation that a value needs before use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,7 +174,7 @@ impl Locked<'_, '_> {
         let deltas = self.space(key).chains.get(handle).map_or(0, |it| it.records.deltas.count);
         let format = self.format();
         if found.handle().is_some()
-            && (len > 0 || deltas >= MOST_WITHOUT_OBJECT && format == Format::V4)
+            && (len > 0 || deltas >= MAX_COLD_DELTAS && format == Format::V4)
         {
             let position = self.position(key);
             self.access.check_object(&self.shards[position].1, key, found)?;

@@ -241,22 +241,22 @@ impl<'e> Locked<'_, 'e> {
         if self.shards.is_empty() || self.access.is_in_transaction() || thread::panicking() {
             return self.access.spills.clear();
         }
-        let most = if self.access.blocking { LONG_SPILL } else { QUICK_SPILL };
+        let max_bytes = if self.access.blocking { LONG_SPILL } else { QUICK_SPILL };
         for Due { space, shard, name } in std::mem::take(&mut self.access.spills) {
             if self.shards.iter().any(|(locked, _)| *locked == shard)
                 && let Some(space) = self.space_with(space)
             {
-                let _ = self.spill(&self.key(space, shard, &name), most);
+                let _ = self.spill(&self.key(space, shard, &name), max_bytes);
             }
         }
         self.access.spills.clear();
     }
 
-    /// Moves up to about `most` bytes from a root to pages. False if there was nothing to move.
-    pub(crate) fn spill(&mut self, key: &Key<'_>, most: usize) -> Result<bool, WriteError> {
+    /// Moves up to about `max_bytes` bytes from a root to pages. False if there was nothing to move.
+    pub(crate) fn spill(&mut self, key: &Key<'_>, max_bytes: usize) -> Result<bool, WriteError> {
         let core = self.access.core;
         let mut written = 0;
-        while written < most {
+        while written < max_bytes {
             let len = self.add_page(key, |object, paged, request| {
                 Ok(core.is_spill_due(object).then(|| paged.spill(request)).flatten())
             })?;

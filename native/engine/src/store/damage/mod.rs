@@ -50,8 +50,8 @@ impl Core {
         self.keyspace.shards().iter().map(|shard| shard.read().damages.len() as u64).sum()
     }
 
-    /// Up to `most` damaged keys, by file and offset.
-    pub(crate) fn list_damaged(&self, files: &Files, most: usize) -> Vec<DamagedKey> {
+    /// Up to `limit` damaged keys, by file and offset.
+    pub(crate) fn list_damaged(&self, files: &Files, limit: usize) -> Vec<DamagedKey> {
         let mut listed = Vec::new();
         for shard in self.keyspace.shards() {
             let shard = shard.read();
@@ -63,7 +63,7 @@ impl Core {
             }
         }
         listed.sort_by(|a, b| (&a.file, a.offset, &a.key).cmp(&(&b.file, b.offset, &b.key)));
-        listed.truncate(most);
+        listed.truncate(limit);
         listed
     }
 

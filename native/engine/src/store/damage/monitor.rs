@@ -85,14 +85,14 @@ impl Attendant {
         self.inspect(core);
     }
 
-    /// Up to `most` damaged entries that `wanted` accepts.
-    fn find(core: &Core, most: usize, wanted: impl Fn(&Damage) -> bool) -> Vec<(At, Damage)> {
+    /// Up to `limit` damaged entries that `wanted` accepts.
+    fn find(core: &Core, limit: usize, wanted: impl Fn(&Damage) -> bool) -> Vec<(At, Damage)> {
         let mut found = Vec::new();
         for (number, shard) in core.keyspace.shards().iter().enumerate() {
             let shard = shard.read();
             let some = shard.damages.by_entry.iter().filter(|(_, damage)| wanted(damage));
             let some = some.map(|(at, damage)| ((number, *at), damage.clone()));
-            found.extend(some.take(most - found.len()));
+            found.extend(some.take(limit - found.len()));
         }
         found
     }

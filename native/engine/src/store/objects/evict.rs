@@ -162,13 +162,13 @@ impl Core {
         }
     }
 
-    /// Up to `most` values with a small image whose chains have no object, from the cursor on.
-    pub(super) fn idle_values(&self, from: &mut IdleCursor, most: usize) -> Vec<ColdValue> {
+    /// Up to `max` values with a small image whose chains have no object, from the cursor on.
+    pub(super) fn idle_values(&self, from: &mut IdleCursor, max: usize) -> Vec<ColdValue> {
         let (mut values, mut scanned) = (Vec::new(), 0);
         let spaces = usize::from(self.keyspace.spaces().count);
         for _ in 0..=self.keyspace.shards().len() * spaces {
             loop {
-                if scanned >= MAX_SCANNED_CHAINS || values.len() >= most {
+                if scanned >= MAX_SCANNED_CHAINS || values.len() >= max {
                     return values;
                 }
                 scanned += CHAINS_PER_LOCK;
@@ -185,7 +185,7 @@ impl Core {
                     let address = ChainPlace::Handle(handle).address();
                     Some(ColdValue { shard: number as u16, space: *id, hash, address, stamp })
                 };
-                values.extend(range.filter_map(idle).take(most - values.len()));
+                values.extend(range.filter_map(idle).take(max - values.len()));
                 if from.handle as usize >= chains.handles() {
                     break;
                 }

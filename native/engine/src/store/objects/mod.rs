@@ -25,9 +25,9 @@ pub(crate) use base_rewrite::{SMALL_IMAGE, place_of};
 pub(crate) use resolve::{Settling, follow_one, settle_one};
 
 /// Maximum loads of an object for one base rewrite, if it keeps being evicted.
-const MOST_LOADS: u32 = 3;
+const MAX_LOADS: u32 = 3;
 /// Maximum chains without an object that are flattened at a time, when there are too many.
-const MOST_TIDIED: usize = 32;
+const MAX_TIDIED: usize = 32;
 
 /// Works until [`crate::keyspace::chains::Objects::stop`].
 pub(crate) fn run(core: &Arc<Core>) {
@@ -80,7 +80,7 @@ fn tidy(core: &Arc<Core>) {
     if core.log.follows() {
         return;
     }
-    for value in core.collections.objects().tidy(|from| core.idle_values(from, MOST_TIDIED)) {
+    for value in core.collections.objects().tidy(|from| core.idle_values(from, MAX_TIDIED)) {
         let shared = Arc::clone(core);
         let tidied = move |outcome| {
             if outcome == Folded::Done {
@@ -95,7 +95,7 @@ fn tidy(core: &Arc<Core>) {
 fn begin_fold(core: &Arc<Core>, mut job: FoldJob) -> Option<(Fold, FoldJob)> {
     match Fold::begin(core, job.value, job.is_asked_for()) {
         Ok(fold) => return Some((fold, job)),
-        Err(Folded::NotInMemory) if job.is_asked_for() && job.loads < MOST_LOADS => {
+        Err(Folded::NotInMemory) if job.is_asked_for() && job.loads < MAX_LOADS => {
             job.loads += 1;
             let (shared, value) = (Arc::clone(core), job.value);
             core.collections

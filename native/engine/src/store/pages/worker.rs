@@ -15,7 +15,7 @@ use crate::store::core::Core;
 
 /// The minimum and maximum pause between two rounds.
 const ROUND: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+const MAX_PAUSE: Duration = Duration::from_secs(2);
 /// The pause is this many times as long as marking took, which bounds its share of a processor.
 const PAUSE_FACTOR: u32 = 30;
 /// Families examined in an ordinary round.
@@ -111,14 +111,14 @@ impl Worker {
         let follows = core.log.follows();
         let works = core.knows_pages() && !follows;
         let has_more = works && (all || !is_urgent) && progress.chains.advance(core, all);
-        let most = if all || is_urgent { usize::MAX } else { FAMILIES };
-        if progress.family == 0 || most == usize::MAX {
+        let max = if all || is_urgent { usize::MAX } else { FAMILIES };
+        if progress.family == 0 || max == usize::MAX {
             (progress.family, progress.dropped) = (0, pages.dropped.load(Ordering::Acquire));
             (progress.released, progress.has_failed) = (core.released_bytes(), false);
         }
         let mut marking = Duration::ZERO;
         if works && collect::complete_registry(core).is_ok() {
-            for _ in 0..most {
+            for _ in 0..max {
                 progress.family = pages.registry.lock().after(progress.family).unwrap_or(0);
                 if progress.family == 0 || core.is_closed() {
                     break;
@@ -144,6 +144,6 @@ impl Worker {
                 }
             }
         }
-        if has_more { Duration::ZERO } else { (marking * PAUSE_FACTOR).clamp(ROUND, LONGEST_PAUSE) }
+        if has_more { Duration::ZERO } else { (marking * PAUSE_FACTOR).clamp(ROUND, MAX_PAUSE) }
     }
 }

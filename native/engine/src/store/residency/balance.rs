@@ -15,7 +15,7 @@ const WARM_PART: u64 = 4;
 const HYSTERESIS: u64 = 16;
 
 /// Objects and records each get at least their joint budget divided by this, if they can use it.
-const LEAST_PART: u64 = 8;
+const MIN_SHARE_DIVISOR: u64 = 8;
 /// Objects may grow by their size divided by this before the next round, without evicting others.
 const GROWTH: u64 = 8;
 /// Each round, the use counts decay by their value divided by this.
@@ -50,18 +50,18 @@ pub(super) fn divide(bytes: u64, objects: u64, stored: u64, uses: Uses) -> (u64,
         return (bytes - stored, bytes - wanted);
     }
     let all = uses.objects + uses.records;
-    let least = bytes / LEAST_PART;
+    let min_share = bytes / MIN_SHARE_DIVISOR;
     let by_use = match all {
         0 => bytes / 2,
         _ => (u128::from(bytes) * u128::from(uses.objects) / u128::from(all)) as u64,
     };
-    let part = by_use.clamp(least, bytes - least).max(bytes.saturating_sub(stored));
+    let part = by_use.clamp(min_share, bytes - min_share).max(bytes.saturating_sub(stored));
     (part, bytes - part.min(wanted))
 }
 
 /// The bytes left for records beside `objects` that cannot be evicted.
 pub(super) fn beside(bytes: u64, objects: u64) -> u64 {
-    bytes.saturating_sub(objects).max(bytes / LEAST_PART)
+    bytes.saturating_sub(objects).max(bytes / MIN_SHARE_DIVISOR)
 }
 
 /// A sealed segment that may be kept in memory or evicted.

@@ -21,7 +21,7 @@ const TRIM_WORK: u64 = 64 << 10;
 /// Bytes needed besides index and segments: buffers for reads in flight, queues, stacks.
 const OVERHEAD: u64 = 4 << 20;
 /// Minimum capacity of a shard's cache in chunks, however small the budget is.
-const LEAST_CHUNKS: u64 = 4;
+const MIN_CHUNKS: u64 = 4;
 /// Each round, the boost decays by its value divided by this.
 const BOOST_DECAY: u64 = 8;
 /// Bytes per read when a segment is copied into memory.
@@ -52,9 +52,9 @@ impl Core {
         }
         let taken = |segment: &SegmentState| u64::from(segment.span) * size - segment.released;
         // Besides the window there is the data that is not durable yet, which has the same bound.
-        let most = window.map_or(u64::MAX, |window| 2 * window);
+        let max_open = window.map_or(u64::MAX, |window| 2 * window);
         let idle = self.log.buffers.trim(self.residency.memory().max(), size, time::now());
-        let open = open.iter().map(taken).sum::<u64>().min(most) + idle;
+        let open = open.iter().map(taken).sum::<u64>().min(max_open) + idle;
         let (index, object_uses, fetched) = self.measure_shards();
         if index > self.residency.memory().max() {
             self.health.notices().push_once(true, INDEX_TOO_LARGE);
@@ -211,7 +211,7 @@ impl Core {
         self.residency.chunks().set_budget(bytes);
         let boost = self.residency.memory().cache_boost.load(Ordering::Relaxed);
         let shards = self.keyspace.shards().len() as u64;
-        let part = (bytes / shards).max(LEAST_CHUNKS * self.residency.chunks().size() as u64);
+        let part = (bytes / shards).max(MIN_CHUNKS * self.residency.chunks().size() as u64);
         // If a command has set a larger boost meanwhile, that one stays.
         let less = boost - boost.div_ceil(BOOST_DECAY);
         let _ = self.residency.memory().cache_boost.compare_exchange(

@@ -208,9 +208,9 @@ fn count_keys_in_slot(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 fn get_keys_in_slot(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     check_enabled(ctx)?;
-    let most = parse_i64(args[3]).and_then(|count| usize::try_from(count).ok());
-    let most = most.ok_or(Fault::error("ERR Invalid slot or number of keys"))?;
-    let keys = keys_in_slot(ctx, args[2], most)?;
+    let max_keys = parse_i64(args[3]).and_then(|count| usize::try_from(count).ok());
+    let max_keys = max_keys.ok_or(Fault::error("ERR Invalid slot or number of keys"))?;
+    let keys = keys_in_slot(ctx, args[2], max_keys)?;
     ctx.reply.array(keys.len());
     keys.iter().for_each(|key| ctx.reply.bulk(key));
     Ok(())
@@ -220,7 +220,7 @@ fn get_keys_in_slot(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn keys_in_slot(
     ctx: &mut Context<'_, '_>,
     slot: &[u8],
-    most: usize,
+    max_keys: usize,
 ) -> Result<BTreeSet<Vec<u8>>, Fault> {
     check_enabled(ctx)?;
     let slot = parse_i64(slot).and_then(|slot| u16::try_from(slot).ok()).filter(|it| *it < SLOTS);
@@ -235,11 +235,11 @@ fn keys_in_slot(
     let (mut keys, mut cursor) = (BTreeSet::new(), 0);
     loop {
         cursor = ctx.access.scan_names(0, cursor, SCAN_BATCH, &mut |key, _| {
-            if keys.len() < most && slot_of(key) == slot {
+            if keys.len() < max_keys && slot_of(key) == slot {
                 keys.insert(key.to_vec());
             }
         })?;
-        if cursor == 0 || keys.len() == most {
+        if cursor == 0 || keys.len() == max_keys {
             return Ok(keys);
         }
     }

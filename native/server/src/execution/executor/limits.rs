@@ -47,7 +47,7 @@ impl Server {
     pub(super) fn largest_reply(&self, session: &Session) -> usize {
         match session.client().peer.transport {
             Transport::Embedded => usize::MAX,
-            _ if session.is_subscriber() => self.config().output_limits().pubsub().most(),
+            _ if session.is_subscriber() => self.config().output_limits().pubsub().max_bytes(),
             _ => self.config().largest_reply(),
         }
     }

@@ -137,8 +137,8 @@ pub(super) fn note_keys(
         if access.is_note_full() || !matches!(feed.next(), Step::Command) {
             break;
         }
-        let most = if number == 0 { usize::MAX } else { MAX_KEYS };
-        slices.with(feed.args(), |args| note_command(access, keyspace, args, most));
+        let max_keys = if number == 0 { usize::MAX } else { MAX_KEYS };
+        slices.with(feed.args(), |args| note_command(access, keyspace, args, max_keys));
         if feed.args().get(0).is_some_and(cold::selects) {
             break;
         }
@@ -146,14 +146,14 @@ pub(super) fn note_keys(
     feed.discard();
 }
 
-/// Like `note_keys`, for one command and up to `most` of its keys.
+/// Like `note_keys`, for one command and up to `max_keys` of its keys.
 pub(super) fn note_command(
     access: &mut Access<'_>,
     keyspace: Keyspace,
     args: Args<'_>,
-    most: usize,
+    max_keys: usize,
 ) {
     if let Ok(entry) = find(args) {
-        cold::note_command(access, keyspace, (entry, args), most);
+        cold::note_command(access, keyspace, (entry, args), max_keys);
     }
 }

@@ -16,11 +16,11 @@ const FREE: u32 = 10;
 const FIRST_MS: u64 = 10;
 /// The maximum delay. A client with the right password must still get in while others at the same
 /// address are guessing.
-const LONGEST_MS: u64 = 1_000;
+const MAX_DELAY_MS: u64 = 1_000;
 /// An address's count is reset after this many milliseconds without a failure.
 const FORGOTTEN_MS: u64 = 60_000;
 /// Maximum number of tracked addresses.
-const ADDRESSES: usize = 10_000;
+const MAX_ADDRESSES: usize = 10_000;
 
 /// Failed logins by address.
 #[derive(Default)]
@@ -45,7 +45,7 @@ impl Attempts {
         match self.0.lock().get(&address) {
             Some(failures) if failures.count > FREE && !failures.is_forgotten(now_ms) => {
                 let doubled = (failures.count - FREE - 1).min(10);
-                LONGEST_MS.min(FIRST_MS << doubled)
+                MAX_DELAY_MS.min(FIRST_MS << doubled)
             }
             _ => 0,
         }
@@ -55,10 +55,10 @@ impl Attempts {
     pub(crate) fn failed(&self, peer: &Peer, now_ms: u64) {
         let Some(address) = address(peer) else { return };
         let mut addresses = self.0.lock();
-        if addresses.len() >= ADDRESSES && !addresses.contains_key(&address) {
+        if addresses.len() >= MAX_ADDRESSES && !addresses.contains_key(&address) {
             addresses.retain(|_, failures| !failures.is_forgotten(now_ms));
             // Per-address throttling is useless against an attacker with this many addresses.
-            if addresses.len() >= ADDRESSES {
+            if addresses.len() >= MAX_ADDRESSES {
                 addresses.clear();
             }
         }
@@ -126,10 +126,10 @@ mod tests {
     #[test]
     fn a_bounded_number_of_addresses_is_remembered() {
         let attempts = Attempts::default();
-        for n in 0..ADDRESSES as u32 + 5 {
+        for n in 0..MAX_ADDRESSES as u32 + 5 {
             let address = std::net::Ipv4Addr::from(n);
             attempts.failed(&peer(&format!("{address}:1")), 0);
         }
-        assert!(attempts.0.lock().len() <= ADDRESSES);
+        assert!(attempts.0.lock().len() <= MAX_ADDRESSES);
     }
 }

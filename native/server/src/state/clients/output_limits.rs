@@ -24,7 +24,7 @@ pub struct OutputLimit {
 
 impl OutputLimit {
     /// The hard limit in bytes, or `usize::MAX` if there is none.
-    pub(crate) fn most(&self) -> usize {
+    pub(crate) fn max_bytes(&self) -> usize {
         match usize::try_from(self.hard) {
             Ok(0) | Err(_) => usize::MAX,
             Ok(bytes) => bytes,

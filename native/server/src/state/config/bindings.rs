@@ -171,7 +171,7 @@ fn output_limits(value: &[u8]) -> Result<Change, String> {
     Ok(Box::new(move |config| {
         let mut limits = config.output_limits.write();
         *limits = limits.changed(&value, size).unwrap_or(*limits);
-        config.largest_reply.store(limits.normal().most(), Relaxed);
+        config.largest_reply.store(limits.normal().max_bytes(), Relaxed);
     }))
 }
 

@@ -130,8 +130,8 @@ impl Recent {
     pub(super) fn add(&self, script: &Arc<Script>) {
         /// Maximum bytes of a text. Longer scripts would retain too much memory here after their
         /// eviction.
-        const LONGEST: usize = 64 << 10;
-        if script.source.len() <= LONGEST {
+        const MAX_SOURCE_BYTES: usize = 64 << 10;
+        if script.source.len() <= MAX_SOURCE_BYTES {
             self.place(&script.source).store(Some(Arc::clone(script)));
         }
     }

@@ -98,7 +98,7 @@ impl Observation {
                 &tunables.large_reply_max_len,
             ),
         ] {
-            let is_large = u64::try_from(threshold.get()).is_ok_and(|least| bytes >= least);
+            let is_large = u64::try_from(threshold.get()).is_ok_and(|min| bytes >= min);
             if is_large && limit.size() > 0 && !call.0.has(Flag::SkipSlowlog) {
                 log.add(client, call, bytes, now_us, limit.size());
             }

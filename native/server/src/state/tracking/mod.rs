@@ -274,17 +274,17 @@ impl Tracking {
         }
     }
 
-    /// Whether there are more than `most` keys (0: any number).
+    /// Whether there are more than `max_keys` keys (0: any number).
     #[inline]
-    pub(crate) fn is_over(&self, most: usize) -> bool {
-        most > 0 && self.keys.load(Ordering::Acquire) > most
+    pub(crate) fn is_over(&self, max_keys: usize) -> bool {
+        max_keys > 0 && self.keys.load(Ordering::Acquire) > max_keys
     }
 
-    /// Evicts keys until there are at most `most` (0: no limit). Their clients are notified as if
+    /// Evicts keys until there are at most `max_keys` (0: no limit). Their clients are notified as if
     /// the keys had changed.
-    pub(crate) fn shrink(&self, most: usize, sending: Sending<'_>) {
+    pub(crate) fn shrink(&self, max_keys: usize, sending: Sending<'_>) {
         let mut dice = sending.now_ms;
-        while self.is_over(most) {
+        while self.is_over(max_keys) {
             dice = self.random.hash_one(dice);
             // Take from the first non-empty partition, starting at a random one.
             let parts = (0..PARTS).map(|step| &self.parts[(dice as usize + step) % PARTS]);

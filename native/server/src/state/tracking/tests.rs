@@ -259,12 +259,12 @@ fn read_through_cache(
     while !is_last {
         is_last = writing.load(Ordering::SeqCst) == 0;
         for (key, newest) in written.iter().enumerate() {
-            let least = newest.load(Ordering::SeqCst);
+            let min = newest.load(Ordering::SeqCst);
             take(&mut cache, key, &run(server, session, ""));
             match cache[key] {
                 Some(number) => {
                     uses += 1;
-                    assert!(number >= least, "k{key}: {number} < {least}");
+                    assert!(number >= min, "k{key}: {number} < {min}");
                 }
                 None => take(&mut cache, key, &run(server, session, &format!("GET k{key}"))),
             }

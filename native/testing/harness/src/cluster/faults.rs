@@ -84,7 +84,7 @@ const OVERLAP: u64 = 3;
 /// Time without a new fault, in milliseconds.
 const PAUSE: (u64, u64) = (500, 6000);
 /// Minimum number of successful requests between two faults, however slow the machine is.
-const BETWEEN: u64 = 500;
+const MIN_REQUESTS_BETWEEN: u64 = 500;
 /// Percentage of faults aimed at the leader.
 const AT_LEADER: u64 = 50;
 
@@ -153,7 +153,9 @@ impl Faults {
         if !is_calm {
             self.answered = answered;
         }
-        if Instant::now() < self.next || (is_calm && answered < self.answered + BETWEEN) {
+        if Instant::now() < self.next
+            || (is_calm && answered < self.answered + MIN_REQUESTS_BETWEEN)
+        {
             return Ok(());
         }
         let pause = self.rng.between(PAUSE.0, PAUSE.1);
@@ -306,10 +308,10 @@ fn fill(dir: &Path) -> Result<(), Failure> {
     /// File sizes. Files of each size are created until no more fit.
     const SIZES: [&str; 6] = ["64M", "16M", "4M", "1M", "64K", "4K"];
     /// Upper bound on the number of files of one size.
-    const MOST: usize = 64;
+    const MAX_FILES: usize = 64;
     fs::create_dir(dir).map_err(Failure::io("ballast"))?;
     for size in SIZES {
-        for number in 0..MOST {
+        for number in 0..MAX_FILES {
             let file = dir.join(format!("{size}-{number}"));
             let made = Command::new("fallocate").args(["-l", size]).arg(&file).output();
             if !made.map_err(Failure::io("fallocate"))?.status.success() {

@@ -6,7 +6,7 @@ use super::caller::{Answer, Caller};
 use crate::rng::Rng;
 
 /// Maximum padding after a value's prefix: enough to make the log roll over to new segments.
-const MOST_BYTES: u64 = 3000;
+const MAX_PADDING_BYTES: u64 = 3000;
 /// Keys per MGET.
 const TOGETHER: usize = 200;
 
@@ -57,7 +57,7 @@ impl Keys {
 
     fn value(&self, number: usize) -> String {
         let mut rng = Rng::new((self.client as u64) << 40 | number as u64);
-        let len = rng.below(MOST_BYTES) as usize;
+        let len = rng.below(MAX_PADDING_BYTES) as usize;
         format!("{}:{number}:{}", self.client, "x".repeat(len))
     }
 

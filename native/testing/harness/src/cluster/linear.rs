@@ -46,7 +46,7 @@ pub(super) enum Verdict {
 }
 
 /// Limits the memoized states to about 100 MB.
-const MOST_STATES: usize = 1_000_000;
+const MAX_STATES: usize = 1_000_000;
 
 /// Searches for a valid order of `operations`, on a register that is initially empty.
 pub(super) fn check(operations: &[Operation]) -> Verdict {
@@ -69,7 +69,7 @@ pub(super) fn check(operations: &[Operation]) -> Verdict {
                 if seen.insert((search.taken.clone(), search.value)) {
                     path.push((found, before));
                     (next, best) = (0, best.max(search.replies));
-                    if seen.len() > MOST_STATES {
+                    if seen.len() > MAX_STATES {
                         return Verdict::Undecided;
                     }
                 } else {

@@ -12,7 +12,7 @@ use super::op::{self, Op};
 use crate::text::quote;
 
 /// Maximum number of differences listed for one failure.
-const LISTED: usize = 6;
+const MAX_LISTED: usize = 6;
 
 /// The writes that must have survived.
 #[derive(Debug, Clone, Copy)]
@@ -71,7 +71,7 @@ fn check_writer(
 ) -> Result<RangeInclusive<usize>, String> {
     let mut model = journal.base.clone();
     journal.sent[..needed].iter().for_each(|sent| drop(model.apply(&sent.op)));
-    let least = model.clone();
+    let min = model.clone();
     let mut first = None;
     let mut last = needed;
     for count in needed..=journal.sent.len() {
@@ -85,7 +85,7 @@ fn check_writer(
     }
     match first {
         Some(first) => Ok(first..=last),
-        None => Err(explain(journal, actual, needed, &least)),
+        None => Err(explain(journal, actual, needed, &min)),
     }
 }
 
@@ -94,7 +94,7 @@ fn explain(
     journal: &Journal,
     actual: &BTreeMap<Place, Entry>,
     needed: usize,
-    least: &Model,
+    min: &Model,
 ) -> String {
     let mut text = format!(
         "writer {}: no state of its keys between command {needed}, up to which all are promised, \
@@ -110,12 +110,12 @@ fn explain(
     } else if each_key_is_possible(journal, actual, needed) {
         text += "; each key by itself could be as it is, but not all at once";
     }
-    let places = least.entries().keys().chain(actual.keys());
+    let places = min.entries().keys().chain(actual.keys());
     let differing = places.filter(|place| {
-        let (a, b) = (least.entries().get(*place), actual.get(*place));
+        let (a, b) = (min.entries().get(*place), actual.get(*place));
         !matches!((a, b), (Some(a), Some(b)) if a.matches(b))
     });
-    for place in differing.take(LISTED) {
+    for place in differing.take(MAX_LISTED) {
         let show = |entry: Option<&Entry>| match entry {
             Some(entry) => format!("{} {:?}", quote(&entry.value), entry.expiry),
             None => "nothing".to_owned(),
@@ -124,7 +124,7 @@ fn explain(
             "\n  {}/{}: at least {}, now {}",
             place.0,
             quote(&place.1),
-            show(least.entries().get(place)),
+            show(min.entries().get(place)),
             show(actual.get(place))
         );
     }
@@ -184,16 +184,16 @@ fn check_counter(
         parts.filter(|op| **op == Op::SharedIncr(index)).count() as u64
     };
     let before = counter(shared, index);
-    let least: u64 = journals.iter().zip(survived).map(|(j, s)| count(&j.sent[..*s.start()])).sum();
-    let most: u64 = journals.iter().zip(survived).map(|(j, s)| count(&j.sent[..*s.end()])).sum();
+    let min: u64 = journals.iter().zip(survived).map(|(j, s)| count(&j.sent[..*s.start()])).sum();
+    let max: u64 = journals.iter().zip(survived).map(|(j, s)| count(&j.sent[..*s.end()])).sum();
     let value = counter(&dump.shared, index);
-    if (before + least..=before + most).contains(&value) {
+    if (before + min..=before + max).contains(&value) {
         return Ok(());
     }
     Err(format!(
         "shared counter {index} is {value}, but must be between {} and {}",
-        before + least,
-        before + most
+        before + min,
+        before + max
     ))
 }
 

@@ -207,8 +207,8 @@ fn together(rng: &mut Rng, writer: usize, sequence: u64, db: u8) -> Op {
     for _ in 0..rng.below(5) {
         let op = single(rng, writer, sequence, db);
         // An MSET goes first: it may write the same group, whose keys must be equal afterwards.
-        let most = if matches!(op, Op::SetAll(..)) { 0 } else { ops.len() as u64 };
-        ops.insert(rng.between(0, most) as usize, op);
+        let last_index = if matches!(op, Op::SetAll(..)) { 0 } else { ops.len() as u64 };
+        ops.insert(rng.between(0, last_index) as usize, op);
     }
     if way == Way::Transaction && rng.chance(5) {
         ops.push(Op::LoadLibrary(library::name(writer), library::code(writer, sequence)));

@@ -180,7 +180,7 @@ impl Sleeper {
         *token = false;
     }
 
-    pub(crate) fn sleep_for(&self, _most: Duration) {
+    pub(crate) fn sleep_for(&self, _timeout: Duration) {
         self.sleep();
     }
 

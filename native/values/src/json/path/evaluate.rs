@@ -164,8 +164,9 @@ fn search<'j>(
     budget: &mut Budget,
 ) -> Result<Matches<'j>, Stop> {
     budget.spend(1)?;
-    let most = FREE_NODES.saturating_sub(kept);
-    let mut search = Search { root, budget, nodes: Vec::new(), kept, most, found: Vec::new() };
+    let node_limit = FREE_NODES.saturating_sub(kept);
+    let mut search =
+        Search { root, budget, nodes: Vec::new(), kept, node_limit, found: Vec::new() };
     search.nodes.push(Node { value: start, parent: 0, step: Step::Index(0) });
     let mut found = vec![0];
     for segment in segments {
@@ -185,7 +186,7 @@ struct Search<'j, 'b> {
     /// Nodes retained by the command's other paths.
     kept: usize,
     /// Node count above which the limit is recomputed from the document's size.
-    most: usize,
+    node_limit: usize,
     /// The current segment's matches so far.
     found: Vec<usize>,
 }
@@ -310,7 +311,7 @@ impl<'j> Search<'j, '_> {
     }
 
     fn push(&mut self, parent: usize, step: Step<'j>, value: &'j Json) -> Result<usize, Stop> {
-        if self.nodes.len() >= self.most {
+        if self.nodes.len() >= self.node_limit {
             self.allow_more()?;
         }
         self.nodes.push(Node { value, parent, step });
@@ -325,9 +326,9 @@ impl<'j> Search<'j, '_> {
     fn allow_more(&mut self) -> Result<(), Stop> {
         let values = self.root.count_up_to(MAX_NODES).unwrap_or(MAX_NODES);
         self.budget.spend(values / COUNTED_PER_STEP)?;
-        let most = MAX_NODES.min(FREE_NODES + NODES_PER_VALUE * values);
-        self.most = most.saturating_sub(self.kept);
-        if self.nodes.len() < self.most { Ok(()) } else { Err(Stop::TooLong) }
+        let node_limit = MAX_NODES.min(FREE_NODES + NODES_PER_VALUE * values);
+        self.node_limit = node_limit.saturating_sub(self.kept);
+        if self.nodes.len() < self.node_limit { Ok(()) } else { Err(Stop::TooLong) }
     }
 }
 

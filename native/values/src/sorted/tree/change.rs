@@ -23,8 +23,8 @@ struct New<'m> {
 /// The entries to remove.
 #[derive(Clone, Copy)]
 enum Removed<'m> {
-    /// Up to `most` entries from a rank on, also from the index.
-    Ranks { from: usize, most: usize },
+    /// Up to `max_count` entries from a rank on, also from the index.
+    Ranks { from: usize, max_count: usize },
     /// An existing entry, at position `at` of its leaf. The index keeps it.
     Entry { score: f64, member: &'m [u8], at: usize },
 }
@@ -57,9 +57,9 @@ impl Tree {
 
     /// Removes the entries with these ranks, which exist.
     pub fn remove_range(&mut self, ranks: Range<usize>) {
-        let mut most = ranks.len();
-        while most > 0 {
-            most -= self.remove_from(Removed::Ranks { from: ranks.start, most });
+        let mut max_count = ranks.len();
+        while max_count > 0 {
+            max_count -= self.remove_from(Removed::Ranks { from: ranks.start, max_count });
         }
     }
 
@@ -165,9 +165,9 @@ impl Tree {
             return self.remove_from_leaf(id, removed);
         }
         let (at, below) = match removed {
-            Removed::Ranks { from, most } => {
+            Removed::Ranks { from, max_count } => {
                 let (at, ranks) = self.branches[id as usize].child_of(from);
-                (at, Removed::Ranks { from: from - ranks.start, most })
+                (at, Removed::Ranks { from: from - ranks.start, max_count })
             }
             Removed::Entry { score, member, .. } => {
                 let bound = Bound::Entry { score, member, behind: true };
@@ -190,7 +190,7 @@ impl Tree {
     fn remove_from_leaf(&mut self, id: u32, removed: Removed<'_>) -> usize {
         let leaf = Arc::make_mut(&mut self.leaves[id as usize]);
         let places = match removed {
-            Removed::Ranks { from, most } => from..leaf.len().min(from + most),
+            Removed::Ranks { from, max_count } => from..leaf.len().min(from + max_count),
             Removed::Entry { at, .. } => at..at + 1,
         };
         if let Removed::Ranks { .. } = removed {

@@ -11,13 +11,13 @@ use super::owner::Owner;
 pub(super) fn check(owner: &Owner, found: &Model) -> Result<(), String> {
     let mut model = owner.base.clone();
     let mut earlier = None;
-    let mut least = None;
+    let mut min = None;
     for count in 0..=owner.sent.len() {
         if let Some((sequence, op)) = count.checked_sub(1).and_then(|at| owner.sent.get(at)) {
             model.apply(op, *sequence);
         }
         if count == owner.acknowledged {
-            least = Some(model.clone());
+            min = Some(model.clone());
         }
         // A full comparison after every command is slow, and most states already differ in length.
         let equal = model.len() == found.len() && model == *found;
@@ -26,10 +26,10 @@ pub(super) fn check(owner: &Owner, found: &Model) -> Result<(), String> {
         }
         earlier = if equal { Some(count) } else { earlier };
     }
-    Err(explain(owner, found, earlier, &least.unwrap_or(model)))
+    Err(explain(owner, found, earlier, &min.unwrap_or(model)))
 }
 
-fn explain(owner: &Owner, found: &Model, earlier: Option<usize>, least: &Model) -> String {
+fn explain(owner: &Owner, found: &Model, earlier: Option<usize>, min: &Model) -> String {
     let (writer, acknowledged, sent) = (owner.writer, owner.acknowledged, owner.sent.len());
     let mut text = format!(
         "writer {writer}: no state of its collections between its command {acknowledged}, the last one \
@@ -41,10 +41,10 @@ fn explain(owner: &Owner, found: &Model, earlier: Option<usize>, least: &Model) 
     }
     for number in 0..super::model::SETS {
         let differ = [
-            ("list", least.lists[number] != found.lists[number]),
-            ("hash", least.hashes[number] != found.hashes[number]),
-            ("sorted set", least.sorted[number] != found.sorted[number]),
-            ("string", least.texts[number] != found.texts[number]),
+            ("list", min.lists[number] != found.lists[number]),
+            ("hash", min.hashes[number] != found.hashes[number]),
+            ("sorted set", min.sorted[number] != found.sorted[number]),
+            ("string", min.texts[number] != found.texts[number]),
         ];
         for (kind, _) in differ.iter().filter(|(_, differs)| *differs) {
             text += &format!("\n  {kind} {number} is not as after the last one acknowledged");

@@ -52,9 +52,9 @@ pub(super) fn key(writer: usize, kind: &str, number: usize) -> Vec<u8> {
     format!("w{writer}:{kind}:{number}").into_bytes()
 }
 
-fn names(rng: &mut Rng, most: u64) -> Vec<Name> {
+fn names(rng: &mut Rng, max: u64) -> Vec<Name> {
     let mut names: Vec<Name> =
-        (0..rng.between(1, most)).map(|_| rng.below(u64::from(NAMES)) as Name).collect();
+        (0..rng.between(1, max)).map(|_| rng.below(u64::from(NAMES)) as Name).collect();
     names.sort_unstable();
     names.dedup();
     names

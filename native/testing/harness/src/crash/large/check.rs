@@ -7,7 +7,7 @@ use super::owner::Owner;
 use crate::text::quote;
 
 /// Maximum number of differences listed for one failure.
-const LISTED: usize = 6;
+const MAX_LISTED: usize = 6;
 
 /// Searches for a prefix of at least `needed` commands that produces all of the observed keys.
 ///
@@ -19,7 +19,7 @@ const LISTED: usize = 6;
 pub(super) fn check(owner: &Owner, seen: &Observed, needed: usize) -> Result<(), String> {
     let mut replay = Replay::new(owner, seen);
     owner.sent[..needed].iter().for_each(|sent| drop(replay.model.apply(&sent.op, sent.sequence)));
-    let least = replay.model.clone();
+    let min = replay.model.clone();
     replay.compare_all();
     for sent in &owner.sent[needed..] {
         if replay.differing == 0 {
@@ -30,7 +30,7 @@ pub(super) fn check(owner: &Owner, seen: &Observed, needed: usize) -> Result<(),
     if replay.differing == 0 {
         return Ok(());
     }
-    Err(explain(owner, seen, needed, &least, &replay))
+    Err(explain(owner, seen, needed, &min, &replay))
 }
 
 /// Replays a writer's commands on a model and compares it with the observed keys.
@@ -83,7 +83,7 @@ fn explain(
     owner: &Owner,
     seen: &Observed,
     needed: usize,
-    least: &Model,
+    min: &Model,
     replay: &Replay<'_>,
 ) -> String {
     let writer = owner.writer;
@@ -101,16 +101,16 @@ fn explain(
             needed - count
         );
     }
-    let wrong: Vec<Index> = (0..least.keys()).filter(|i| !replay.possible[*i as usize]).collect();
+    let wrong: Vec<Index> = (0..min.keys()).filter(|i| !replay.possible[*i as usize]).collect();
     if wrong.is_empty() {
         return text + "; each key by itself could be as it is, but not all at once";
     }
-    text += &format!("; {} of {} keys are never so", wrong.len(), least.keys());
-    for index in wrong.into_iter().take(LISTED) {
+    text += &format!("; {} of {} keys are never so", wrong.len(), min.keys());
+    for index in wrong.into_iter().take(MAX_LISTED) {
         text += &format!(
             "\n  {}: at least {}, now {}",
             quote(&op::key(writer, index)),
-            show(least.entry(index)),
+            show(min.entry(index)),
             show(seen.entries[index as usize].as_ref())
         );
     }

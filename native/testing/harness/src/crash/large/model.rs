@@ -36,7 +36,7 @@ impl Answer {
         match (self, reply) {
             (Answer::Ok, Value::Simple(text)) => text == b"OK",
             (Answer::Number(expected), Value::Integer(number)) => expected == number,
-            (Answer::AtMost(most), Value::Integer(number)) => (0..=*most).contains(number),
+            (Answer::AtMost(max), Value::Integer(number)) => (0..=*max).contains(number),
             (Answer::Old(None), Value::Null) => true,
             (Answer::Old(Some(pieces)), Value::Bulk(bytes)) => value::parse(bytes)
                 .is_ok_and(|origin| origin.writer == writer && origin.pieces == *pieces),
