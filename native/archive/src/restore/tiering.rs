@@ -14,7 +14,7 @@ use ferric_engine::{CloudTier, Lsn, Options};
 use crate::Result;
 
 /// A portion of the log is at least the limit divided by this, unless the disk is smaller.
-const USUAL_PORTION_PART: u64 = 8;
+const DEFAULT_PORTION_DIVISOR: u64 = 8;
 /// Divisor for the smallest portion. If no space can be freed, ever smaller portions would only
 /// delay the error.
 const MIN_PORTION_PART: u64 = 64;
@@ -67,7 +67,8 @@ impl Tiering {
 
     /// Begins a portion of the log. Half of the free space is left for compacting it.
     pub(super) fn begin_portion(&mut self, io: &dyn Io, dir: &Path, address: Lsn) {
-        let allowed = self.limit.saturating_sub(self.local).max(self.limit / USUAL_PORTION_PART);
+        let allowed =
+            self.limit.saturating_sub(self.local).max(self.limit / DEFAULT_PORTION_DIVISOR);
         let free = io.settle_removals(dir).and_then(|()| io.free_space(dir)).unwrap_or(u64::MAX);
         let portion = allowed.min(free / 2).max(self.limit / MIN_PORTION_PART);
         self.portion_end = address.saturating_add(portion);

@@ -67,7 +67,7 @@ const OPTIONAL: [(Fault, u32); 23] = [
     (Fault::Recover, 1),
     (Fault::RollBackRelease, 2),
 ];
-const USUAL: [(Fault, u32); 5] = [
+const ALWAYS_ENABLED: [(Fault, u32); 5] = [
     (Fault::HealNetwork, 12),
     (Fault::RepairDisk, 12),
     (Fault::Compact, 50),
@@ -87,7 +87,7 @@ impl World {
     pub fn inject_fault(&mut self) -> Outcome {
         let optional = draw(&OPTIONAL, self.rng.u32(..self.habits.calm));
         let optional = optional.filter(|(index, _)| self.habits.faults >> index & 1 == 1);
-        for (_, fault) in optional.into_iter().chain(draw(&USUAL, self.rng.u32(..300))) {
+        for (_, fault) in optional.into_iter().chain(draw(&ALWAYS_ENABLED, self.rng.u32(..300))) {
             let leader = self.leader().filter(|_| self.rng.u8(..3) == 0);
             let at = leader.unwrap_or_else(|| self.rng.usize(..self.nodes.len()));
             self.trace(at);

@@ -51,9 +51,9 @@ impl log::Log for Trace {
 }
 
 /// The number of seeds that the variable `count` gives, starting at `FERRIC_TEST_SEED`.
-fn seeds(count: &str, usual: u64) -> Range<u64> {
+fn seeds(count: &str, default_count: u64) -> Range<u64> {
     let first = first_seed();
-    first..first.saturating_add(from_env(count).unwrap_or(usual))
+    first..first.saturating_add(from_env(count).unwrap_or(default_count))
 }
 
 fn run(seed: u64, kind: Kind, broken: Option<Broken>, summary: &mut Summary) -> Outcome {

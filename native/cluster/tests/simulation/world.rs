@@ -151,13 +151,13 @@ impl World {
         let count = rng.usize(3..=MAX_NODES);
         let has_readers = seed >= READER_SEEDS || broken.is_some_and(Broken::needs_readers);
         let habits = Habits::new(&mut rng, count, kind, has_readers);
-        let (usual_ms, is_upgrade) = (ELECTION_MS[rng.usize(..4)], rng.u8(..4) == 0);
+        let (default_ms, is_upgrade) = (ELECTION_MS[rng.usize(..4)], rng.u8(..4) == 0);
         let nodes = (0..count).map(|at| Node {
             disk: Disk::new(),
             process: None,
             life: 0,
             clock: (0, rng.u64(960..=1040)),
-            election_ms: usual_ms,
+            election_ms: default_ms,
             // A single node creates its cluster before the simulation can lower its version.
             is_old: is_upgrade && habits.founders > 1 && at < habits.founders && rng.u8(..4) > 0,
             was_rolled_back: false,

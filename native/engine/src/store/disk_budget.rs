@@ -28,7 +28,7 @@ const COMPACTION_UNITS: u64 = 3;
 const COMFORTABLE_PART: u64 = 32;
 const COMFORTABLE_UNITS: u64 = 6;
 /// Garbage that makes a segment worth compacting, in thousandths: with ample space, and with none.
-pub(crate) const USUAL_GARBAGE: u64 = 250;
+pub(crate) const DEFAULT_GARBAGE_PERMILLE: u64 = 250;
 const MIN_GARBAGE_PERMILLE: u64 = 10;
 /// This fraction (1/n) of the last segment is kept for flushes, up to the space for 16 frames.
 const FLUSH_PART: u64 = 32;
@@ -247,7 +247,11 @@ impl Budget {
             None => {
                 let slack = self.spare_slack().min(self.comfortable);
                 MIN_GARBAGE_PERMILLE
-                    + scale(USUAL_GARBAGE - MIN_GARBAGE_PERMILLE, slack, self.comfortable)
+                    + scale(
+                        DEFAULT_GARBAGE_PERMILLE - MIN_GARBAGE_PERMILLE,
+                        slack,
+                        self.comfortable,
+                    )
             }
         }
     }
@@ -259,9 +263,9 @@ impl Budget {
         let space = |more: i64| at_hand.min(own + more.max(0));
         // The last hint may describe tombstones, and so be no guide to the segments of the deleted
         // values. It must not rule out all of those segments.
-        let usual = scale(space(self.beside_compaction()).max(0) as u64, 4, 5);
+        let typical = scale(space(self.beside_compaction()).max(0) as u64, 4, 5);
         let single = self.records_in(space(self.beside_compaction()));
-        (self.records_in(space(self.slack() / 2)), single.max(usual))
+        (self.records_in(space(self.slack() / 2)), single.max(typical))
     }
 
     /// Whether a new segment can be begun and `live` bytes of the current one be copied.
@@ -410,7 +414,7 @@ mod tests {
     fn less_garbage_is_enough_as_space_shrinks() {
         let garbage = [40, 9, 7, 5, 4].map(|pool| Budget::of(with_pool(pool * SEGMENT)));
         let garbage = garbage.map(|budget| budget.min_garbage());
-        assert_eq!((garbage[0], garbage[4]), (USUAL_GARBAGE, MIN_GARBAGE_PERMILLE));
+        assert_eq!((garbage[0], garbage[4]), (DEFAULT_GARBAGE_PERMILLE, MIN_GARBAGE_PERMILLE));
         assert!(garbage.is_sorted_by(|a, b| a > b), "{garbage:?}");
     }
 

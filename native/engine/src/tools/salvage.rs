@@ -36,7 +36,7 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// Bits of a place that are the offset in its file: `MAX_COVERED` fits.
 const OFFSET_BITS: u32 = 37;
 /// Key spaces that a store without a table can be expected to have.
-const USUAL_SPACES: u32 = 16;
+const DEFAULT_SPACES: u32 = 16;
 
 /// Copies the newest intact version of each key in the data directory `dir` to a new store in
 /// `out`, which is absent or empty. The new store appears when it is complete.
@@ -143,7 +143,7 @@ impl<'i> Numbering<'i> {
         let numbers = spaces().filter_map(|space| numbering.number(space));
         let count = numbers.map(|number| usize::from(number) + 1).max().unwrap_or(1);
         numbering.count = u16::try_from(count.max(named).max(1)).unwrap_or(u16::MAX - 2);
-        let next = table.map_or(USUAL_SPACES, |table| table.next);
+        let next = table.map_or(DEFAULT_SPACES, |table| table.next);
         let newest = spaces().next_back().unwrap_or(0);
         numbering.uncertain = inspection.report.loss.ranges > 0 && newest >= next;
         numbering

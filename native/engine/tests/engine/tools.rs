@@ -494,13 +494,13 @@ fn crc32c(bytes: &[u8]) -> u32 {
 fn sectors_that_cannot_be_read_are_damage_and_cost_what_is_in_them() {
     let (io, ever, content) = sample(9, true);
     let mut unreadable = 0;
-    let usual = {
+    let total_calls = {
         let image = io.snapshot();
         let before = image.calls();
         check_it(&image);
         image.calls() - before
     };
-    for call in 1..usual {
+    for call in 1..total_calls {
         let image = io.snapshot();
         // Fail the full-size read and then the small retry.
         image.fail_at(image.calls() + call, Fault::Eio);

@@ -10,7 +10,7 @@ const MAX_KEYS: usize = 128;
 const MAX_BYTES: usize = 16 << 10;
 
 /// The initial buffer capacity in bytes, enough for a typical group.
-const USUAL: usize = 8 << 10;
+const INITIAL_CAPACITY: usize = 8 << 10;
 
 /// The maximum length in bytes of a key and its value for which batching pays off.
 pub(super) const MAX_STRING: usize = 1024;
@@ -28,7 +28,7 @@ impl Group {
     /// Adds a key. Returns whether the group is now full.
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) -> bool {
         if self.pairs.is_empty() {
-            self.words.reserve(USUAL);
+            self.words.reserve(INITIAL_CAPACITY);
             self.pairs.reserve(MAX_KEYS);
         }
         let start = self.words.len();

@@ -9,14 +9,14 @@ use super::estimate::Estimate;
 use super::remote::coldest_of_log;
 use super::statistics::{Known, Survey};
 use crate::format::address::Region;
-use crate::store::disk_budget::USUAL_GARBAGE;
+use crate::store::disk_budget::DEFAULT_GARBAGE_PERMILLE;
 
 /// Limits of one round: its inputs, and the data copied and read, in segment sizes.
 const MAX_INPUTS: usize = 8;
 const MAX_COPIED: u64 = 4;
 const MAX_READ: u64 = 16;
 /// Share of a segment that must be garbage, in percent.
-const MIN_DEAD: u64 = USUAL_GARBAGE / 10;
+const MIN_DEAD: u64 = DEFAULT_GARBAGE_PERMILLE / 10;
 /// The same while the store is idle and garbage takes memory, and the minimum bytes of garbage
 /// then.
 const MIN_DEAD_IDLE: u64 = 10;
@@ -32,8 +32,8 @@ const FRAGMENTS: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effort {
     /// The default garbage threshold.
-    Usual,
-    /// Like `Usual`, but waits for segments that are turning into garbage quickly.
+    Normal,
+    /// Like `Normal`, but waits for segments that are turning into garbage quickly.
     Patient,
     /// Nothing is being written and all segments are in memory, so less garbage is worth a round.
     Idle,
@@ -109,8 +109,11 @@ fn by_garbage(survey: &Survey, usable: &[Known], min_garbage: u64, is_blocked: b
         .filter(|(estimate, known)| {
             // New bases can be far larger than the segment, so they are not written for a small
             // gain.
-            let threshold =
-                if known.has_chains() && !is_blocked { USUAL_GARBAGE } else { min_garbage };
+            let threshold = if known.has_chains() && !is_blocked {
+                DEFAULT_GARBAGE_PERMILLE
+            } else {
+                min_garbage
+            };
             let has_garbage = known.dead_values() > 0
                 || known.summary.tombstones > 0 && estimate.pinned == 0
                 || known.region == Region::Log && estimate.gain > 0;

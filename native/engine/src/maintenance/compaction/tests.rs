@@ -867,7 +867,7 @@ fn random_merge(store: &mut Store, rng: &mut Rng) {
     if rng.below(3) == 0 {
         store.io.fail_from(store.io.calls() + 1 + rng.below(20), Fault::Enospc);
     }
-    let effort = if rng.below(2) == 0 { Effort::Everything } else { Effort::Usual };
+    let effort = if rng.below(2) == 0 { Effort::Everything } else { Effort::Normal };
     let _ = store.round(effort);
     store.io.fail_from(u64::MAX, Fault::Enospc);
     assert_eq!(store.core.log.failure(), None, "only merging met the fault");

@@ -21,7 +21,7 @@ pub(crate) fn largest_segment(volume: &Volume) -> u64 {
 
 /// The default length of the log's runway: the size of a default segment on this file system, so
 /// that smaller segments do not make writers wait sooner.
-pub(super) fn usual_runway(volume: &Volume, segment_size: u64) -> u64 {
+pub(super) fn default_runway(volume: &Volume, segment_size: u64) -> u64 {
     let default = 1 << (volume.total / DISK_PART).clamp(1, DEFAULT_SEGMENT_SIZE).ilog2();
     segment_size.max(default)
 }

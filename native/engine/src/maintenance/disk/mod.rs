@@ -23,9 +23,9 @@ use crate::store::core::Core;
 use crate::store::disk_budget::{AMPLE, Budget, Measurement};
 use crate::store::options::Options;
 use crate::store::stats::Stats;
+use estimate::default_runway;
 pub(crate) use estimate::largest_segment;
 pub use estimate::usable_space;
-use estimate::usual_runway;
 
 /// Segments that a probe tries to allocate.
 const PROBED_SEGMENTS: u64 = 16;
@@ -151,7 +151,7 @@ impl Disk {
         });
         let runway = match self.files_to_hold(&budget) {
             0 => u64::MAX,
-            _ => usual_runway(&state.volume, log.segments.size()).max(budget.measured.runway),
+            _ => default_runway(&state.volume, log.segments.size()).max(budget.measured.runway),
         };
         log.runway.grant(budget.measured.allocated_end, runway);
         budget.measured.blocked = log.admission.blocked();
@@ -169,7 +169,7 @@ impl Disk {
         let is_unused = || self.layout().allocated_end >= log.position();
         state.long_runway.take_if(|(_, at)| time::since(*at) > LONG_RUNWAY && is_unused());
         let before = state.long_runway.map_or(0, |(len, _)| len);
-        if longest > usual_runway(&state.volume, log.segments.size()) && longest >= before {
+        if longest > default_runway(&state.volume, log.segments.size()) && longest >= before {
             state.long_runway = Some((longest, time::now()));
             if longest > before {
                 let budget = self.measure(state);
@@ -247,7 +247,7 @@ impl Disk {
             used: layout.used,
             runway: match state.long_runway {
                 Some((len, _)) => len,
-                None => usual_runway(&state.volume, size).min(RUNWAY_FILES * size),
+                None => default_runway(&state.volume, size).min(RUNWAY_FILES * size),
             },
             unhinted: layout.unhinted,
             hint: state.hint,

@@ -16,7 +16,7 @@ use crate::format::record::frame::BLOCK;
 use crate::keyspace::live::Share;
 use crate::log::Tier;
 use crate::maintenance::compaction::{Effort, Goal, MergeError, Plan, Planned};
-use crate::store::disk_budget::{Budget, USUAL_GARBAGE};
+use crate::store::disk_budget::{Budget, DEFAULT_GARBAGE_PERMILLE};
 use crate::store::seal::seal_corrupt;
 
 /// With less slack than this, compaction does not wait for more garbage: a fast writer would fill
@@ -116,7 +116,9 @@ impl Worker {
         }
         if !budget.is_tight() {
             self.shared.lacks_garbage.store(false, Ordering::Relaxed);
-        } else if progress == Progress::Finished && budget.min_garbage() < USUAL_GARBAGE / 2 {
+        } else if progress == Progress::Finished
+            && budget.min_garbage() < DEFAULT_GARBAGE_PERMILLE / 2
+        {
             self.shared.lacks_garbage.store(true, Ordering::Relaxed);
         }
         match (progress, budget.blocked()) {
@@ -161,10 +163,10 @@ impl Worker {
         let frees_memory =
             self.is_idle() && self.shared.core.residency.memory().all_fits.load(Ordering::Relaxed);
         let effort = match budget.blocked() {
-            _ if !budget.is_tight() && demand.is_over_limit => Effort::Usual,
+            _ if !budget.is_tight() && demand.is_over_limit => Effort::Normal,
             _ if !budget.is_tight() && frees_memory => Effort::Idle,
             _ if !budget.is_tight() && budget.affords(SLACK_TO_WAIT) => Effort::Patient,
-            _ if !budget.is_tight() => Effort::Usual,
+            _ if !budget.is_tight() => Effort::Normal,
             blocked => Effort::Tight {
                 min_garbage: budget.min_garbage(),
                 is_blocked: blocked.is_some(),

@@ -27,10 +27,10 @@ pub(crate) const FUNCTIONS: Functions = &[
 ];
 
 /// Default and maximum number of random bits for ACL GENPASS.
-const BITS: i64 = 256;
+const DEFAULT_BITS: i64 = 256;
 const MAX_BITS: i64 = 4096;
 /// Default number of entries that ACL LOG shows.
-const SHOWN: i64 = 10;
+const DEFAULT_LOG_COUNT: i64 = 10;
 /// Maximum number of users listed on a normal scheduler.
 const MAX_QUICK_USERS: usize = 200;
 
@@ -115,7 +115,7 @@ fn dryrun(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `ACL GENPASS [bits]`
 fn genpass(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let bits = match args[2..] {
-        [] => BITS,
+        [] => DEFAULT_BITS,
         [bits] => parse_i64_or_fault(bits)?,
         _ => return Err(wrong_arguments(args[1])),
     };
@@ -206,7 +206,7 @@ fn whoami(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 fn log(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let log = ctx.caller.server.acl().log();
     let count = match args[2..] {
-        [] => SHOWN,
+        [] => DEFAULT_LOG_COUNT,
         [word] if is_option(word, "reset") => {
             log.clear();
             ctx.reply.ok();

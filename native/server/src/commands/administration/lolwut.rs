@@ -24,8 +24,8 @@ fn lolwut(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
         sizes => sizes,
     };
-    let size = |at: usize, (usual, max): (usize, usize)| match sizes.get(at) {
-        None => Ok(usual),
+    let size = |at: usize, (default, max): (usize, usize)| match sizes.get(at) {
+        None => Ok(default),
         Some(word) => parse_i64_or_fault(word).map(|size| size.clamp(1, max as i64) as usize),
     };
     let mut text = wall(size(0, COLUMNS)?, size(1, ROWS)?, ctx.seed);

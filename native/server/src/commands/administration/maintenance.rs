@@ -27,9 +27,9 @@ pub(crate) const FUNCTIONS: Functions = &[
 ];
 
 /// Default number of damaged keys listed.
-const DAMAGED_SHOWN: usize = 1_000;
+const DEFAULT_DAMAGED_COUNT: usize = 1_000;
 /// Default number of hot keys listed.
-const HOT_SHOWN: usize = 10;
+const DEFAULT_HOT_COUNT: usize = 10;
 
 const MERGE_HELP: &[&str] = &[
     "NOW",
@@ -96,8 +96,12 @@ fn count(args: Args<'_>, default: usize) -> Result<usize, Fault> {
 
 /// `FERRICSTORE.HOTKEYS [COUNT count]`: each key with its database and commands per second.
 fn hot_keys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let hottest =
-        ctx.caller.server.observation().hot_keys.hottest(count(args, HOT_SHOWN)?, steady_ms());
+    let hottest = ctx
+        .caller
+        .server
+        .observation()
+        .hot_keys
+        .hottest(count(args, DEFAULT_HOT_COUNT)?, steady_ms());
     ctx.reply.array(hottest.len());
     for ((db, key), rate) in hottest {
         ctx.reply.array(3);
@@ -110,7 +114,7 @@ fn hot_keys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `FERRICSTORE.DAMAGED [COUNT count]`
 fn damaged(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let damaged = ctx.caller.server.engine().damaged(count(args, DAMAGED_SHOWN)?);
+    let damaged = ctx.caller.server.engine().damaged(count(args, DEFAULT_DAMAGED_COUNT)?);
     ctx.reply.array(damaged.len());
     for DamagedKey { space, key, file, offset, what, since_ms } in damaged {
         ctx.reply.map(6);

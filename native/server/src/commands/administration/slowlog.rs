@@ -22,7 +22,7 @@ pub(crate) const FUNCTIONS: Functions = &[
 ];
 
 /// Default number of entries that SLOWLOG GET shows.
-const SHOWN: usize = 10;
+const DEFAULT_COUNT: usize = 10;
 
 const HELP: &[&str] = &[
     "GET [<count>]",
@@ -40,7 +40,7 @@ fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 
 fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let count = match args[2..] {
-        [] => SHOWN,
+        [] => DEFAULT_COUNT,
         [word] => parse_count(word)?,
         _ => {
             let text =
