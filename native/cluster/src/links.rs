@@ -241,16 +241,16 @@ fn send(
         let (number, term) = (frame.id.number, frame.id.term as u32);
         let at = FrameAt { number, term, address: frame.address, len: frame.len };
         let len = frame.len as usize;
-        for from in (0..len).step_by(wire::PIECE) {
-            let part = from..len.min(from + wire::PIECE);
-            let read = wire::push_piece(out, frame.id, from as u64, |out| {
+        for from in (0..len).step_by(wire::MAX_CHUNK_BYTES) {
+            let part = from..len.min(from + wire::MAX_CHUNK_BYTES);
+            let read = wire::push_chunk(out, frame.id, from as u64, |out| {
                 let node = shared.upgrade().ok_or(ErrorKind::NotFound)?;
                 let engine = node.engine.read().clone().ok_or(ErrorKind::NotFound)?;
                 engine.read_frame_part(&at, part, out)
             });
             // After a partial message the connection is unusable and must be reopened.
             read.map_err(|error| if has_begun { Error::other(error) } else { error })?;
-            if out.len() >= wire::PIECE {
+            if out.len() >= wire::MAX_CHUNK_BYTES {
                 stream.write_all(out)?;
                 out.clear();
                 has_begun = true;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ferric_consensus::wire::{self, Awaited, Packet};
+use ferric_consensus::wire::{self, ExpectedChunks, Packet};
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 
 use crate::backlog::Backlog;
@@ -128,7 +128,7 @@ fn receive(
 ) -> Result<()> {
     // The timeout lets an idle connection check `is_wanted` periodically.
     stream.set_timeout(POLL_INTERVAL)?;
-    let size = if purpose == Purpose::Frames { wire::PIECE } else { 4 << 10 };
+    let size = if purpose == Purpose::Frames { wire::MAX_CHUNK_BYTES } else { 4 << 10 };
     let mut source = RetryingReader { stream: BufReader::with_capacity(size, stream), is_wanted };
     let mut buffer = Vec::new();
     while is_wanted() {
@@ -141,14 +141,14 @@ fn receive(
         let Packet::Message(message) = wire::decode(packet).map_err(Error::other)? else {
             return Err(Error::other("received a frame fragment without its message"));
         };
-        let (mut awaited, mut frames) = (Awaited::new(&message), Vec::new());
+        let (mut awaited, mut frames) = (ExpectedChunks::new(&message), Vec::new());
         while !awaited.is_empty() {
             let packet = read_packet(&mut source, &mut buffer)?;
-            let Packet::Piece(piece) = wire::decode(packet).map_err(Error::other)? else {
+            let Packet::Chunk(chunk) = wire::decode(packet).map_err(Error::other)? else {
                 return Err(Error::other("received a message while expecting a frame fragment"));
             };
-            awaited.place(&piece).map_err(Error::other)?;
-            frames.extend_from_slice(piece.bytes);
+            awaited.place(&chunk).map_err(Error::other)?;
+            frames.extend_from_slice(chunk.bytes);
         }
         let node = shared.upgrade().ok_or(ErrorKind::NotConnected)?;
         let charge = backlog.charge(frames.len());

@@ -27,7 +27,7 @@ const OTHER_PREFIXES: [&str; 9] = [
     "TIMELINE",
 ];
 /// Size of the read buffer.
-const PIECE: u64 = 1 << 20;
+const BUFFER_BYTES: u64 = 1 << 20;
 
 pub(crate) struct Seed {
     pub identity: Identity,
@@ -59,7 +59,7 @@ impl Seed {
             _ => error,
         })?;
         let mut manifest = Vec::new();
-        read(io, &dir.join(MANIFEST), |piece| manifest.extend_from_slice(piece))?;
+        read(io, &dir.join(MANIFEST), |chunk| manifest.extend_from_slice(chunk))?;
         let identity = Identity::from_bytes(&manifest).map_err(|reason| {
             Error::new(ErrorKind::InvalidData, format!("{MANIFEST}: {reason}"))
         })?;
@@ -73,7 +73,7 @@ impl Seed {
             digest.update(name);
         }
         if let Some(last) = files.iter().rfind(|path| name(path).starts_with(LOG_PREFIX)) {
-            read(io, last, |piece| digest.update(piece))?;
+            read(io, last, |chunk| digest.update(chunk))?;
         }
         let fingerprint = digest.finalize().first_chunk().copied().map_or(0, u64::from_le_bytes);
         Ok(Some(Seed { identity, fingerprint: fingerprint.max(1), _lock: lock }))
@@ -103,7 +103,7 @@ impl Seed {
         io.list(store).unwrap_or_default().iter().all(|path| {
             let mut manifest = Vec::new();
             name(path) == MANIFEST
-                && read(io, path, |piece| manifest.extend_from_slice(piece)).is_ok()
+                && read(io, path, |chunk| manifest.extend_from_slice(chunk)).is_ok()
                 && Identity::from_bytes(&manifest).is_ok_and(|it| it == self.identity)
         })
     }
@@ -146,11 +146,11 @@ fn name(path: &Path) -> &str {
 fn read(io: &dyn Io, path: &Path, mut take: impl FnMut(&[u8])) -> Result<()> {
     let file = io.open(path, OpenMode::Read)?;
     let len = file.len()?;
-    let mut buffer = vec![0; len.min(PIECE) as usize];
-    for offset in (0..len).step_by(PIECE as usize) {
-        let piece = &mut buffer[..(len - offset).min(PIECE) as usize];
-        file.read_exact_at(piece, offset)?;
-        take(piece);
+    let mut buffer = vec![0; len.min(BUFFER_BYTES) as usize];
+    for offset in (0..len).step_by(BUFFER_BYTES as usize) {
+        let chunk = &mut buffer[..(len - offset).min(BUFFER_BYTES) as usize];
+        file.read_exact_at(chunk, offset)?;
+        take(chunk);
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ use crate::storage::MAX_LISTED;
 /// Bytes of the header: the body's length, a checksum of all that follows, version, kind and flags.
 pub const HEADER: usize = 12;
 /// The maximum number of a frame's bytes in one packet.
-pub const PIECE: usize = 256 << 10;
+pub const MAX_CHUNK_BYTES: usize = 256 << 10;
 
 /// The protocol version. Others are refused: nodes learn each other's versions before they connect.
 const VERSION: u16 = 1;
@@ -30,7 +30,7 @@ const MAX_CONTEXT: usize = 32;
 /// The maximum bytes of a membership change: 256 members, and its context.
 const MAX_CHANGE: usize = 2 + 256 * 9 + Change::MAX_CONTEXT;
 
-const KIND_PIECE: u8 = 0xff;
+const KIND_CHUNK: u8 = 0xff;
 
 const REJECT: u8 = 1;
 const LOSSY: u8 = 2;
@@ -76,12 +76,12 @@ pub enum Packet<'a> {
     /// A message. The frames that it lists follow in chunks.
     Message(Box<Message>),
     /// A chunk of a frame.
-    Piece(Piece<'a>),
+    Chunk(Chunk<'a>),
 }
 
 /// A chunk of a frame's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Piece<'a> {
+pub struct Chunk<'a> {
     /// The frame that the chunk belongs to.
     pub frame: FrameId,
     /// The chunk's offset within the frame.
@@ -120,8 +120,8 @@ pub fn decode(packet: &[u8]) -> Result<Packet<'_>, Malformed> {
     }
     let [.., kind, flags] = *header;
     let mut fields = Fields(body);
-    let read = if kind == KIND_PIECE {
-        Packet::Piece(read_piece(&mut fields)?)
+    let read = if kind == KIND_CHUNK {
+        Packet::Chunk(read_chunk(&mut fields)?)
     } else {
         let kind = KINDS.get(usize::from(kind)).ok_or(Malformed::Nonsense("unknown kind"))?;
         Packet::Message(Box::new(read_message(&mut fields, *kind, flags)?))
@@ -181,25 +181,25 @@ pub fn push(out: &mut Vec<u8>, message: &Message) {
 }
 
 /// The packets that carry a frame with these bytes.
-pub fn pieces(frame: FrameId, bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
-    bytes.chunks(PIECE).enumerate().map(move |(number, piece)| {
+pub fn chunks(frame: FrameId, bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    bytes.chunks(MAX_CHUNK_BYTES).enumerate().map(move |(number, chunk)| {
         let mut out = Vec::new();
-        let fill = |out: &mut Vec<u8>| out.extend_from_slice(piece);
-        push_piece(&mut out, frame, (number * PIECE) as u64, fill);
+        let fill = |out: &mut Vec<u8>| out.extend_from_slice(chunk);
+        push_chunk(&mut out, frame, (number * MAX_CHUNK_BYTES) as u64, fill);
         out
     })
 }
 
 /// Appends one packet to `out`. `fill` appends the frame's bytes from `offset` on, at most
-/// [`PIECE`] of them.
-pub fn push_piece<T>(
+/// [`MAX_CHUNK_BYTES`] of them.
+pub fn push_chunk<T>(
     out: &mut Vec<u8>,
     frame: FrameId,
     offset: u64,
     fill: impl FnOnce(&mut Vec<u8>) -> T,
 ) -> T {
     let at = out.len();
-    start(out, KIND_PIECE, 0);
+    start(out, KIND_CHUNK, 0);
     for number in [frame.number, frame.term, offset] {
         out.extend_from_slice(&number.to_le_bytes());
     }
@@ -210,17 +210,17 @@ pub fn push_piece<T>(
 
 /// Tracks the chunks that are still expected after a message.
 #[derive(Debug)]
-pub struct Awaited {
+pub struct ExpectedChunks {
     frames: VecDeque<Frame>,
     /// Bytes of the first frame that have arrived.
     offset: u64,
 }
 
-impl Awaited {
+impl ExpectedChunks {
     /// Expects all frames that `message` lists.
     #[must_use]
-    pub fn new(message: &Message) -> Awaited {
-        Awaited { frames: message.frames().collect(), offset: 0 }
+    pub fn new(message: &Message) -> ExpectedChunks {
+        ExpectedChunks { frames: message.frames().collect(), offset: 0 }
     }
 
     /// Whether all chunks have arrived.
@@ -233,10 +233,10 @@ impl Awaited {
     ///
     /// # Errors
     /// The chunk is not the next one expected.
-    pub fn place(&mut self, piece: &Piece<'_>) -> Result<u64, Malformed> {
+    pub fn place(&mut self, chunk: &Chunk<'_>) -> Result<u64, Malformed> {
         let frame = self.frames.front().ok_or(Malformed::Nonsense("fragment without a frame"))?;
-        let end = self.offset + piece.bytes.len() as u64;
-        if piece.frame != frame.id || piece.offset != self.offset || end > frame.len {
+        let end = self.offset + chunk.bytes.len() as u64;
+        if chunk.frame != frame.id || chunk.offset != self.offset || end > frame.len {
             return Err(Malformed::Nonsense("fragment out of order"));
         }
         let address = frame.address + self.offset;
@@ -268,14 +268,14 @@ fn push_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-fn read_piece<'a>(fields: &mut Fields<'a>) -> Result<Piece<'a>, Malformed> {
+fn read_chunk<'a>(fields: &mut Fields<'a>) -> Result<Chunk<'a>, Malformed> {
     let frame = FrameId { number: fields.u64()?, term: fields.u64()? };
     let offset = fields.u64()?;
     let bytes = std::mem::take(&mut fields.0);
-    if bytes.is_empty() || bytes.len() > PIECE {
+    if bytes.is_empty() || bytes.len() > MAX_CHUNK_BYTES {
         return Err(Malformed::Nonsense("invalid fragment length"));
     }
-    Ok(Piece { frame, offset, bytes })
+    Ok(Chunk { frame, offset, bytes })
 }
 
 fn read_message(

@@ -13,8 +13,8 @@ use crate::runtime::Runtime;
 const GRAIN: usize = 16;
 const MAX_SMALL_BYTES: usize = 256;
 /// Size of the chunks that small blocks are carved from, in bytes.
-const CHUNK: usize = 16 << 10;
-const CHUNK_LAYOUT: Layout = match Layout::from_size_align(CHUNK, GRAIN) {
+const CHUNK_BYTES: usize = 16 << 10;
+const CHUNK_LAYOUT: Layout = match Layout::from_size_align(CHUNK_BYTES, GRAIN) {
     Ok(layout) => layout,
     Err(_) => panic!("no layout"),
 };
@@ -115,7 +115,7 @@ impl Memory {
 
     /// Carves a small block from a chunk.
     fn cut(&self, len: usize) -> *mut u8 {
-        if self.chunks.get().is_none() || self.cut.get() + len > CHUNK {
+        if self.chunks.get().is_none() || self.cut.get() + len > CHUNK_BYTES {
             let chunk = self.take(CHUNK_LAYOUT).cast::<Link>();
             let Some(chunk) = NonNull::new(chunk) else { return ptr::null_mut() };
             // SAFETY: the chunk is newly allocated, and large enough for a link.
@@ -248,7 +248,7 @@ mod tests {
             assert_eq!(unsafe { block.cast::<u8>().read() }, 7, "{new}");
         }
         assert!(ask(&runtime, block, len, 0).is_null());
-        assert_eq!(runtime.memory.held(), CHUNK);
+        assert_eq!(runtime.memory.held(), CHUNK_BYTES);
     }
 
     #[test]
@@ -262,16 +262,16 @@ mod tests {
         }
         let of_each_size: usize =
             (GRAIN..=MAX_SMALL_BYTES).step_by(GRAIN).map(|len| len * 100).sum();
-        assert!(runtime.memory.held() <= of_each_size * 5 / 4 + CHUNK);
+        assert!(runtime.memory.held() <= of_each_size * 5 / 4 + CHUNK_BYTES);
     }
 
     #[test]
     fn no_more_is_held_than_allowed() {
         let runtime = Runtime::new();
-        runtime.memory.allow(Some(10 * CHUNK));
+        runtime.memory.allow(Some(10 * CHUNK_BYTES));
         let blocks = (0..).take_while(|_| !ask(&runtime, ptr::null_mut(), 0, 64).is_null()).count();
         // The link of each chunk costs one block.
-        assert_eq!(blocks, 10 * (CHUNK / 64 - 1));
+        assert_eq!(blocks, 10 * (CHUNK_BYTES / 64 - 1));
         assert!(ask(&runtime, ptr::null_mut(), 0, 1 << 20).is_null());
         runtime.memory.allow(None);
         assert!(!ask(&runtime, ptr::null_mut(), 0, 64).is_null());

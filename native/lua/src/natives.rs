@@ -326,7 +326,7 @@ fn load_string(stack: Stack<'_>) -> Outcome {
 
 /// `load`, which gets the source text in parts from a reader function.
 unsafe extern "C-unwind" fn load(state: *mut ffi::lua_State) -> c_int {
-    const PIECES: c_int = 3;
+    const PARTS: c_int = 3;
     // SAFETY: Lua calls this with the running state, and nothing here has a destructor.
     unsafe {
         enter(state, |stack| {
@@ -352,16 +352,16 @@ unsafe extern "C-unwind" fn load(state: *mut ffi::lua_State) -> c_int {
                 if stack.is_nothing(-1) {
                     return Ok(Some(false));
                 }
-                let Some(piece) = stack.to_text(-1) else {
+                let Some(part) = stack.to_text(-1) else {
                     stack.fail("reader function must return a string");
                     return Ok(None);
                 };
-                len += piece.len();
+                len += part.len();
                 if len > MAX_SOURCE {
                     return Err(raised::no_memory(stack));
                 }
-                let is_end = piece.is_empty();
-                stack.set_element(PIECES, count + 1);
+                let is_end = part.is_empty();
+                stack.set_element(PARTS, count + 1);
                 Ok(Some(!is_end))
             });
             match more {
@@ -379,7 +379,7 @@ unsafe extern "C-unwind" fn load(state: *mut ffi::lua_State) -> c_int {
         enter(state, |stack| {
             let mut text = Vec::with_capacity(len);
             for at in 1..=count {
-                stack.get_element(PIECES, at);
+                stack.get_element(PARTS, at);
                 text.extend_from_slice(stack.to_text(-1).unwrap_or_default());
                 stack.pop(1);
             }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use ferric_resp::pool;
 
 /// Small additions are gathered into chunks of up to this many bytes.
-const CHUNK: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
 pub(crate) struct ByteQueue {
@@ -29,7 +29,7 @@ impl ByteQueue {
         self.len += bytes.len();
         match self.chunks.back_mut() {
             _ if bytes.is_empty() => {}
-            Some(last) if last.len() + bytes.len() <= CHUNK => last.extend_from_slice(bytes),
+            Some(last) if last.len() + bytes.len() <= CHUNK_BYTES => last.extend_from_slice(bytes),
             _ => self.chunks.push_back(bytes.to_vec()),
         }
     }
@@ -37,7 +37,7 @@ impl ByteQueue {
     /// Appends `buffer[start..]`. A large buffer is taken instead of copied.
     pub(crate) fn push_from(&mut self, buffer: &mut Vec<u8>, start: usize) {
         let len = buffer.len() - start;
-        if len <= CHUNK || (start > 0 && !self.is_empty()) {
+        if len <= CHUNK_BYTES || (start > 0 && !self.is_empty()) {
             return self.push(&buffer[start..]);
         }
         self.offset += start;
@@ -80,13 +80,13 @@ mod tests {
 
     #[test]
     fn bytes_come_out_in_order_however_they_went_in() {
-        let bytes: Vec<u8> = (0..5 * CHUNK).map(|n| (n % 251) as u8).collect();
+        let bytes: Vec<u8> = (0..5 * CHUNK_BYTES).map(|n| (n % 251) as u8).collect();
         let mut queue = ByteQueue::default();
-        let mut first = [b"sent", &bytes[..2 * CHUNK]].concat();
+        let mut first = [b"sent", &bytes[..2 * CHUNK_BYTES]].concat();
         queue.push_from(&mut first, 4);
         assert!(first.is_empty(), "a large buffer is not copied");
-        bytes[2 * CHUNK..3 * CHUNK].chunks(1000).for_each(|piece| queue.push(piece));
-        queue.push_from(&mut [b"sent", &bytes[3 * CHUNK..]].concat(), 4);
+        bytes[2 * CHUNK_BYTES..3 * CHUNK_BYTES].chunks(1000).for_each(|piece| queue.push(piece));
+        queue.push_from(&mut [b"sent", &bytes[3 * CHUNK_BYTES..]].concat(), 4);
         assert_eq!((queue.len(), queue.chunks.len()), (bytes.len(), 3));
 
         let mut taken = queue.front()[..7].to_vec();

@@ -49,11 +49,11 @@ fn encode(words: &[&[u8]]) -> Words {
 
 /// The limits of a chunk, in bytes and in arguments. The server syncs each chunk before it reads
 /// the next, and other clients wait for the key while it applies one.
-const PIECE_BYTES: usize = 256 << 10;
-const PIECE_ELEMENTS: usize = 16 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
+const CHUNK_ELEMENTS: usize = 16 << 10;
 
 /// Writes a value in chunks. Nothing is sent until the first chunk is full.
-pub struct Pieces<'p, O> {
+pub struct ChunkedWriter<'p, O> {
     output: &'p mut O,
     key: &'p Key,
     state: State,
@@ -89,10 +89,10 @@ struct Stream {
     consumer: Vec<u8>,
 }
 
-impl<'p, O: Output> Pieces<'p, O> {
+impl<'p, O: Output> ChunkedWriter<'p, O> {
     /// A sink for the value of `key`.
-    pub fn new(output: &'p mut O, key: &'p Key) -> Pieces<'p, O> {
-        Pieces {
+    pub fn new(output: &'p mut O, key: &'p Key) -> ChunkedWriter<'p, O> {
+        ChunkedWriter {
             output,
             key,
             state: State::Gathering,
@@ -117,10 +117,10 @@ impl<'p, O: Output> Pieces<'p, O> {
     /// # Errors
     /// The output fails.
     pub fn finish(mut self) -> Result<bool, O::Error> {
-        self.send_piece()?;
+        self.send_chunk()?;
         if self.key.value_type.shape() == Shape::Stream {
             self.add_state();
-            self.send_piece()?;
+            self.send_chunk()?;
         }
         if let (State::Writing, Some(time)) = (&self.state, self.key.expiry_ms) {
             let time = time.max(1).to_string();
@@ -153,12 +153,12 @@ impl<'p, O: Output> Pieces<'p, O> {
 
     fn send_if_large(&mut self) -> Result<(), O::Error> {
         let elements = self.count.max(self.commands.len());
-        let full = elements >= PIECE_ELEMENTS || self.gathered >= PIECE_BYTES;
-        if full && self.state != State::Existing { self.send_piece() } else { Ok(()) }
+        let full = elements >= CHUNK_ELEMENTS || self.gathered >= CHUNK_BYTES;
+        if full && self.state != State::Existing { self.send_chunk() } else { Ok(()) }
     }
 
     /// Sends the buffered chunk and commands.
-    fn send_piece(&mut self) -> Result<(), O::Error> {
+    fn send_chunk(&mut self) -> Result<(), O::Error> {
         if self.state == State::Gathering {
             self.begin_writing()?;
         }
@@ -197,7 +197,7 @@ impl<'p, O: Output> Pieces<'p, O> {
     }
 }
 
-impl<O: Output> Sink for Pieces<'_, O> {
+impl<O: Output> Sink for ChunkedWriter<'_, O> {
     type Error = O::Error;
 
     fn begin(&mut self, shape: Shape, _len: u64) -> Result<(), O::Error> {
@@ -215,7 +215,7 @@ impl<O: Output> Sink for Pieces<'_, O> {
     }
 
     fn string(&mut self, value: Vec<u8>) -> Result<(), O::Error> {
-        if value.len() <= PIECE_BYTES {
+        if value.len() <= CHUNK_BYTES {
             return self.add(&[&value]);
         }
         self.begin_writing()?;

@@ -13,11 +13,11 @@ fn command<A: AsRef<[u8]>>(args: &[A]) -> Vec<u8> {
 
 /// Feeds `stream`, which holds one command, in chunks. Returns its number of arguments and the
 /// bytes of work done.
-fn decode_in_pieces(stream: &[u8], piece: usize) -> (usize, u64) {
+fn decode_in_chunks(stream: &[u8], chunk: usize) -> (usize, u64) {
     let mut decoder = Decoder::new();
     let mut args = 0;
     work::take();
-    for bytes in stream.chunks(piece) {
+    for bytes in stream.chunks(chunk) {
         let mut feed = decoder.feed(bytes, &Limits::authenticated());
         loop {
             match feed.next() {
@@ -35,7 +35,7 @@ fn decode_in_pieces(stream: &[u8], piece: usize) -> (usize, u64) {
 #[test]
 fn a_large_bulk_string_in_small_pieces_is_linear() {
     let stream = command(&[b"SET".as_slice(), b"key", &vec![b'x'; 8 << 20]]);
-    let (args, work) = decode_in_pieces(&stream, 1024);
+    let (args, work) = decode_in_chunks(&stream, 1024);
     assert_eq!(args, 3);
     assert!(work < 2 * stream.len() as u64, "{work} bytes of work for {}", stream.len());
 }
@@ -44,12 +44,12 @@ fn a_large_bulk_string_in_small_pieces_is_linear() {
 fn a_command_of_many_arguments_in_small_pieces_is_linear() {
     let args: Vec<String> = (0..100_000).map(|number| format!("argument:{number}")).collect();
     let stream = command(&args);
-    for piece in [1, 7, 100, 1500, 65536] {
-        let (count, work) = decode_in_pieces(&stream, piece);
+    for chunk in [1, 7, 100, 1500, 65536] {
+        let (count, work) = decode_in_chunks(&stream, chunk);
         assert_eq!(count, args.len());
-        let pieces = stream.len() / piece;
-        let bound = 3 * stream.len() + 4 * pieces;
-        assert!(work < bound as u64, "{work} bytes of work for {} by {piece}", stream.len());
+        let chunks = stream.len() / chunk;
+        let bound = 3 * stream.len() + 4 * chunks;
+        assert!(work < bound as u64, "{work} bytes of work for {} by {chunk}", stream.len());
     }
 }
 
@@ -58,7 +58,7 @@ fn an_inline_command_byte_by_byte_is_linear() {
     let mut stream = b"PING ".to_vec();
     stream.resize(60_000, b'x');
     stream.push(b'\n');
-    let (args, work) = decode_in_pieces(&stream, 1);
+    let (args, work) = decode_in_chunks(&stream, 1);
     assert_eq!(args, 2);
     assert!(work < 5 * stream.len() as u64, "{work} bytes of work for {}", stream.len());
 }
@@ -100,14 +100,14 @@ fn stopping_after_each_command_is_linear() {
 fn a_stranger_costs_what_it_has_sent() {
     let stream = command(&vec![vec![b'x'; 16 << 10]; 10]);
     let half_sent = &stream[..stream.len() - 1];
-    for piece in [1, 1500, 65536, half_sent.len()] {
+    for chunk in [1, 1500, 65536, half_sent.len()] {
         let mut decoder = Decoder::new();
-        for bytes in half_sent.chunks(piece) {
+        for bytes in half_sent.chunks(chunk) {
             let mut feed = decoder.feed(bytes, &Limits::unauthenticated());
             assert!(matches!(feed.next(), Step::Incomplete { .. }));
         }
         assert_eq!(decoder.buffered(), half_sent.len());
         let spare = decoder.allocated() - half_sent.len();
-        assert!(spare <= 9 << 10, "{spare} bytes too much in pieces of {piece}");
+        assert!(spare <= 9 << 10, "{spare} bytes too much in pieces of {chunk}");
     }
 }

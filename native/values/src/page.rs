@@ -110,14 +110,14 @@ impl<'p> Page<'p> {
 /// If there is none, the parts average more than a quarter of a page.
 pub(crate) fn short_run(lens: impl Iterator<Item = usize>, len: usize) -> Option<Range<usize>> {
     let (mut run, mut sum) = (0..0, 0);
-    for (at, piece) in lens.enumerate() {
-        if sum + piece > len || run.len() == MAX_MERGED {
+    for (at, part_len) in lens.enumerate() {
+        if sum + part_len > len || run.len() == MAX_MERGED {
             if run.len() >= 3 {
                 break;
             }
             (run.start, sum) = (at, 0);
         }
-        (run.end, sum) = (at + 1, sum + piece);
+        (run.end, sum) = (at + 1, sum + part_len);
     }
     (run.len() >= 3).then_some(run)
 }
@@ -127,8 +127,8 @@ pub(crate) fn short_run(lens: impl Iterator<Item = usize>, len: usize) -> Option
 /// its own.
 pub(crate) fn next_page(lens: impl Iterator<Item = usize>, len: usize) -> (usize, usize) {
     let (mut all, mut enough) = ((0, 0), None);
-    for piece in lens {
-        all = (all.0 + 1, all.1 + piece);
+    for part_len in lens {
+        all = (all.0 + 1, all.1 + part_len);
         if all.1 >= len {
             let enough = *enough.get_or_insert(all);
             if all.1 > len + len / 4 {

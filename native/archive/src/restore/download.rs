@@ -258,10 +258,10 @@ impl Job<'_, '_> {
             let names: Vec<_> =
                 parts.iter().map(|part| self.source.folder.part_name(part.id)).collect();
             for (part, object) in parts.iter().zip(self.source.folder.get_all(&names)) {
-                for piece in self.source.folder.decode_part(part, &object?)?.chunks(HOLE) {
-                    let end = offset + piece.len() as u64;
-                    if end == len || piece != &[0; HOLE][..piece.len()] {
-                        file.write_all_at(piece, offset)?;
+                for block in self.source.folder.decode_part(part, &object?)?.chunks(HOLE) {
+                    let end = offset + block.len() as u64;
+                    if end == len || block != &[0; HOLE][..block.len()] {
+                        file.write_all_at(block, offset)?;
                     }
                     offset = end;
                 }

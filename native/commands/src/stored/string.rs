@@ -33,13 +33,13 @@ pub fn overwritten(
 pub fn overwritten_at(
     lookup: &Lookup<'_>,
     old: Option<Entry<'_>>,
-    pieces: &[(usize, impl AsRef<[u8]>)],
+    writes: &[(usize, impl AsRef<[u8]>)],
 ) -> Result<ValueChange, Fault> {
-    let pieces = || pieces.iter().map(|(offset, bytes)| (*offset, bytes.as_ref()));
+    let writes = || writes.iter().map(|(offset, bytes)| (*offset, bytes.as_ref()));
     let value = old.map_or(&b""[..], |old| old.value);
     let expiry_ms = old.map_or(0, |old| old.meta.expiry_ms);
-    let len = pieces().map(|(offset, bytes)| offset + bytes.len()).fold(value.len(), usize::max);
-    let written: usize = pieces().map(|(_, bytes)| bytes.len()).sum();
+    let len = writes().map(|(offset, bytes)| offset + bytes.len()).fold(value.len(), usize::max);
+    let written: usize = writes().map(|(_, bytes)| bytes.len()).sum();
     let zeros = (len - value.len()).saturating_sub(written);
     let skips_zeros = lookup.format() >= Format::V5;
     let object = old.and_then(|old| old.object);
@@ -48,7 +48,7 @@ pub fn overwritten_at(
         let copied = object.map_or(value.len(), shared_bytes);
         lookup.bound(copied + written + if skips_zeros { 0 } else { zeros }, MAX_COPY)?;
         let (mut delta, mut end) = (Vec::new(), value.len());
-        for (offset, bytes) in pieces() {
+        for (offset, bytes) in writes() {
             match value.get(offset..) {
                 Some(old) => put_difference(&mut delta, offset, old, bytes),
                 None if skips_zeros => put_overwrite(&mut delta, offset, 0, bytes),
@@ -61,7 +61,7 @@ pub fn overwritten_at(
     if skips_zeros && zeros >= PAGE {
         lookup.bound(written, MAX_COPY)?;
         let mut image = Vec::new();
-        for (offset, bytes) in [(len, &[][..]), (0, value)].into_iter().chain(pieces()) {
+        for (offset, bytes) in [(len, &[][..]), (0, value)].into_iter().chain(writes()) {
             put_overwrite(&mut image, offset, 0, bytes);
         }
         return Ok(ValueChange::put_image(meta_with(RAW | SPARSE, expiry_ms), image));
@@ -69,7 +69,7 @@ pub fn overwritten_at(
     lookup.bound(len, MAX_COPY)?;
     // Memory pages that stay zero are never allocated, so they cost no time.
     let mut image = vec![0; len];
-    for (offset, bytes) in std::iter::once((0, value)).chain(pieces()) {
+    for (offset, bytes) in std::iter::once((0, value)).chain(writes()) {
         image[offset..offset + bytes.len()].copy_from_slice(bytes);
     }
     Ok(ValueChange::put_image(meta_with(RAW, expiry_ms), image))

@@ -58,19 +58,19 @@ proptest! {
     }
 
     #[test]
-    fn frames_come_in_pieces(len in 1..3 * PIECE, from in any::<u8>()) {
+    fn frames_come_in_pieces(len in 1..3 * MAX_CHUNK_BYTES, from in any::<u8>()) {
         let bytes: Vec<u8> = (0..len).map(|at| (at / 999) as u8 ^ from).collect();
         let id = FrameId { number: 1, term: 5 };
         let entry = Entry { index: 1, term: 5, context: encode_place(4096, len as u64), ..Entry::default() };
         let raft = RaftMessage { entries: vec![entry], ..RaftMessage::default() };
-        let mut awaited = Awaited::new(&Message { raft, ..Message::default() });
+        let mut awaited = ExpectedChunks::new(&Message { raft, ..Message::default() });
         let mut log = vec![0; 4096];
-        for packet in pieces(id, &bytes) {
+        for packet in chunks(id, &bytes) {
             prop_assert!(!awaited.is_empty());
-            let Ok(Packet::Piece(piece)) = decode(&packet) else { panic!("no piece") };
-            prop_assert_eq!(awaited.place(&piece), Ok(log.len() as u64));
-            log.extend_from_slice(piece.bytes);
-            prop_assert!(awaited.place(&piece).is_err(), "never twice");
+            let Ok(Packet::Chunk(chunk)) = decode(&packet) else { panic!("no piece") };
+            prop_assert_eq!(awaited.place(&chunk), Ok(log.len() as u64));
+            log.extend_from_slice(chunk.bytes);
+            prop_assert!(awaited.place(&chunk).is_err(), "never twice");
         }
         prop_assert!(awaited.is_empty());
         prop_assert_eq!(&log[4096..], bytes);

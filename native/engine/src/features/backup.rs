@@ -37,7 +37,7 @@ use crate::store::capture::Capture;
 use crate::store::core::Core;
 
 /// Bytes copied at once, and between two syncs. A sync of the log waits for at most that much.
-const PIECE: u64 = 1 << 20;
+const COPY_BUFFER_BYTES: u64 = 1 << 20;
 const SYNC_EVERY: u64 = 16 << 20;
 
 /// Called once with a backup's summary, or the reason why it failed.
@@ -381,16 +381,16 @@ impl Backup {
         let failed = |error: std::io::Error| format!("{}: {error}", copy.to.display());
         let to = self.files.open(&copy.to, OpenMode::Create).map_err(failed)?;
         self.names.push(copy.to.clone());
-        let mut buffer = vec![0; PIECE.min(copy.bytes) as usize];
+        let mut buffer = vec![0; COPY_BUFFER_BYTES.min(copy.bytes) as usize];
         let mut at = 0;
         while at < copy.bytes {
             if self.core.is_closed() {
                 return Err("the store is being closed".into());
             }
-            let piece = &mut buffer[..PIECE.min(copy.bytes - at) as usize];
-            match copy.file.read_exact_at(piece, at) {
+            let chunk = &mut buffer[..COPY_BUFFER_BYTES.min(copy.bytes - at) as usize];
+            match copy.file.read_exact_at(chunk, at) {
                 Err(error) if copy.may_have_gaps => {
-                    let missing = read_around_gaps(&*copy.file, piece, at);
+                    let missing = read_around_gaps(&*copy.file, chunk, at);
                     self.summary.unreadable_bytes += missing;
                     if missing > 0 {
                         let (file, what) = (copy.to.clone(), error.to_string());
@@ -399,8 +399,8 @@ impl Backup {
                 }
                 read => read.map_err(failed)?,
             }
-            to.write_all_at(piece, at).map_err(failed)?;
-            at += piece.len() as u64;
+            to.write_all_at(chunk, at).map_err(failed)?;
+            at += chunk.len() as u64;
             if at.is_multiple_of(SYNC_EVERY) {
                 to.sync_data().map_err(failed)?;
             }

@@ -225,9 +225,9 @@ impl<'f> Reader<'f> {
         let mut hash = begin_hash(self.seed, header.space);
         let mut crc = crc32c::crc32c(&(self.start + offset).to_le_bytes());
         crc = crc32c::crc32c_append(crc, &head[4..]);
-        self.window.each_piece(offset + HEADER as u64, key_end, |piece| {
-            hash.update(piece);
-            crc = crc32c::crc32c_append(crc, piece);
+        self.window.each_chunk(offset + HEADER as u64, key_end, |chunk| {
+            hash.update(chunk);
+            crc = crc32c::crc32c_append(crc, chunk);
         })?;
         let checksum = u32_at(&head, 0);
         let mut seen = Seen { header, checksum, hash: hash.digest128(), table: None };
@@ -257,17 +257,17 @@ impl<'f> Reader<'f> {
             _ => 0,
         };
         let mut kept = Vec::new();
-        self.window.each_piece(value_at, end, |piece| {
-            crc = crc32c::crc32c_append(crc, piece);
-            let more = max_len.saturating_sub(kept.len()).min(piece.len());
-            kept.extend_from_slice(&piece[..more]);
+        self.window.each_chunk(value_at, end, |chunk| {
+            crc = crc32c::crc32c_append(crc, chunk);
+            let more = max_len.saturating_sub(kept.len()).min(chunk.len());
+            kept.extend_from_slice(&chunk[..more]);
         })?;
         if crc != seen.checksum {
             return Err(Trouble::at(offset, "record checksum mismatch"));
         }
         let mut zero = true;
-        self.window.each_piece(end, offset + header.total_len(), |piece| {
-            zero &= piece.iter().all(|&byte| byte == 0);
+        self.window.each_chunk(end, offset + header.total_len(), |chunk| {
+            zero &= chunk.iter().all(|&byte| byte == 0);
         })?;
         if !zero {
             return Err(Trouble::at(end, "record padding is not zero"));
@@ -307,9 +307,9 @@ impl<'f> Reader<'f> {
         let key_at = offset + HEADER as u64;
         let value_at = key_at + u64::from(seen.header.key_len);
         let (mut key, mut value) = (Vec::new(), Vec::new());
-        self.window.each_piece(key_at, value_at, |piece| key.extend_from_slice(piece))?;
+        self.window.each_chunk(key_at, value_at, |chunk| key.extend_from_slice(chunk))?;
         let end = value_at + u64::from(seen.header.value_len);
-        self.window.each_piece(value_at, end, |piece| value.extend_from_slice(piece))?;
+        self.window.each_chunk(value_at, end, |chunk| value.extend_from_slice(chunk))?;
         if seen.header.kind == Kind::PutCompressed {
             value = decompress(&value, MAX_VALUE).map_err(|what| Trouble::at(value_at, what))?;
         }
@@ -553,8 +553,8 @@ impl<'f> Reader<'f> {
     fn is_zero(&mut self, range: Range<u64>) -> bool {
         let end = range.end.min(self.window.len());
         let mut zero = true;
-        let outcome = self.window.each_piece(range.start, end, |piece| {
-            zero &= piece.iter().all(|&byte| byte == 0);
+        let outcome = self.window.each_chunk(range.start, end, |chunk| {
+            zero &= chunk.iter().all(|&byte| byte == 0);
         });
         outcome.is_ok() && zero
     }

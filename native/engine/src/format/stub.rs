@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Result};
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::base::io::{File, Io, OpenMode, write_in_pieces};
+use crate::base::io::{File, Io, OpenMode, write_in_chunks};
 use crate::format::address::{MERGED, Region};
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{HintHeader, HintWriter, each_record};
@@ -169,8 +169,8 @@ impl Contents {
     /// Writes the stub to an empty file, durably.
     pub(crate) fn write_stub(&self, file: &dyn File, object: ObjectName) -> Result<()> {
         file.write_all_at(&self.stub_header(object).encode(), 0)?;
-        write_in_pieces(file, &self.hint, HEADER_LEN)?;
-        write_in_pieces(file, &self.kept, HEADER_LEN + self.hint.len() as u64)
+        write_in_chunks(file, &self.hint, HEADER_LEN)?;
+        write_in_chunks(file, &self.kept, HEADER_LEN + self.hint.len() as u64)
     }
 }
 

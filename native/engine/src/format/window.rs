@@ -7,8 +7,8 @@ use crate::base::io::File;
 
 /// Bytes per read, and the smaller size used after a failed read so that one bad sector does not
 /// hide its neighbors.
-const PIECE: u64 = 1 << 20;
-const SMALL: u64 = 4096;
+const CHUNK_BYTES: u64 = 1 << 20;
+const RETRY_BYTES: u64 = 4096;
 
 /// A failed read.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ impl<'f> Window<'f> {
     ///
     /// # Errors
     /// There are none, or the device says so.
-    pub(crate) fn piece(&mut self, offset: u64, max_len: u64) -> Result<&[u8], Unreadable> {
+    pub(crate) fn chunk(&mut self, offset: u64, max_len: u64) -> Result<&[u8], Unreadable> {
         let held = self.at..self.at + self.buffer.len() as u64;
         if !held.contains(&offset) {
             self.fill(offset)?;
@@ -72,14 +72,14 @@ impl<'f> Window<'f> {
     /// The `N` bytes at `offset`.
     ///
     /// # Errors
-    /// As [`Window::piece`].
+    /// As [`Window::chunk`].
     pub(crate) fn array<const N: usize>(&mut self, offset: u64) -> Result<[u8; N], Unreadable> {
         let mut out = [0; N];
         let mut filled = 0;
         while filled < N {
-            let piece = self.piece(offset + filled as u64, (N - filled) as u64)?;
-            out[filled..filled + piece.len()].copy_from_slice(piece);
-            filled += piece.len();
+            let chunk = self.chunk(offset + filled as u64, (N - filled) as u64)?;
+            out[filled..filled + chunk.len()].copy_from_slice(chunk);
+            filled += chunk.len();
         }
         Ok(out)
     }
@@ -87,8 +87,8 @@ impl<'f> Window<'f> {
     /// Passes the bytes from `from` to `to` to `visit`, in chunks.
     ///
     /// # Errors
-    /// As [`Window::piece`].
-    pub(crate) fn each_piece(
+    /// As [`Window::chunk`].
+    pub(crate) fn each_chunk(
         &mut self,
         from: u64,
         to: u64,
@@ -96,9 +96,9 @@ impl<'f> Window<'f> {
     ) -> Result<(), Unreadable> {
         let mut at = from;
         while at < to {
-            let piece = self.piece(at, to - at)?;
-            visit(piece);
-            at += piece.len() as u64;
+            let chunk = self.chunk(at, to - at)?;
+            visit(chunk);
+            at += chunk.len() as u64;
         }
         Ok(())
     }
@@ -108,8 +108,8 @@ impl<'f> Window<'f> {
         if left == 0 {
             return Err(Unreadable { offset, error: ErrorKind::UnexpectedEof.into() });
         }
-        let small = left.min(SMALL - offset % SMALL);
-        self.load(offset, left.min(PIECE))
+        let small = left.min(RETRY_BYTES - offset % RETRY_BYTES);
+        self.load(offset, left.min(CHUNK_BYTES))
             .or_else(|_| self.load(offset, small))
             .inspect_err(|_| self.failed = offset..offset + small)
             .map_err(|error| Unreadable { offset, error })
@@ -145,12 +145,12 @@ mod tests {
         io.fail_at(io.calls() + 1, Fault::Eio);
         io.fail_at(io.calls() + 2, Fault::Eio);
         window = Window::new(&*file, 20_000);
-        assert_eq!(window.piece(100, 5).unwrap_err().offset, 100);
-        assert_eq!(window.piece(100, 5).unwrap(), &bytes[100..105]);
-        assert!(window.piece(20_000, 1).unwrap_err().what().contains("ends here"));
+        assert_eq!(window.chunk(100, 5).unwrap_err().offset, 100);
+        assert_eq!(window.chunk(100, 5).unwrap(), &bytes[100..105]);
+        assert!(window.chunk(20_000, 1).unwrap_err().what().contains("ends here"));
         assert!(window.array::<8>(19_995).is_err());
         let mut all = Vec::new();
-        window.each_piece(0, 20_000, |piece| all.extend_from_slice(piece)).unwrap();
+        window.each_chunk(0, 20_000, |chunk| all.extend_from_slice(chunk)).unwrap();
         assert_eq!(all, bytes);
     }
 }

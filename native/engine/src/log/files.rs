@@ -11,7 +11,7 @@ use ferric_runtime::{thread, time};
 use memmap2::MmapMut;
 
 use crate::Lsn;
-use crate::base::io::{File, Io, OpenFiles, OpenMode, is_full, write_in_pieces};
+use crate::base::io::{File, Io, OpenFiles, OpenMode, is_full, write_in_chunks};
 use crate::base::platform::{Os, Platform};
 use crate::format::address::{MERGED, Region, position, region};
 use crate::format::names::{
@@ -23,7 +23,7 @@ use crate::format::record::segments_file::SegmentsFile;
 use crate::log::remote_file::RemoteStorage;
 
 /// Bytes of the spare file that are written per call.
-const SPARE_PIECE: u64 = 4 << 20;
+const SPARE_CHUNK_BYTES: u64 = 4 << 20;
 
 /// On a file system mounted with `discard`, removing a file keeps the disk busy for a long time. A
 /// pause after such a removal leaves the disk to the log: a new segment or an election takes
@@ -188,7 +188,7 @@ impl Files {
             return Ok(true);
         }
         let path = self.dir.join(UNFINISHED);
-        let outcome = self.fill_piece(&path, &mut unfinished);
+        let outcome = self.fill_chunk(&path, &mut unfinished);
         if outcome.is_err() {
             // A full disk needs the space for writes. The first error is the more useful one to
             // return.
@@ -203,22 +203,22 @@ impl Files {
     }
 
     /// Adds a chunk to the unfinished file, and makes it the spare when it is complete.
-    fn fill_piece(&self, path: &Path, unfinished: &mut Option<Unfinished>) -> Result<bool> {
+    fn fill_chunk(&self, path: &Path, unfinished: &mut Option<Unfinished>) -> Result<bool> {
         let size = 1u64 << self.shift;
         let file = match unfinished.take() {
             Some(unfinished) => unfinished,
             None => {
                 self.remove_if_there(path)?;
-                let zeros = MmapMut::map_anon(size.min(SPARE_PIECE) as usize)?;
+                let zeros = MmapMut::map_anon(size.min(SPARE_CHUNK_BYTES) as usize)?;
                 // A device writes a few huge pages much faster than many small ones. This is only a
                 // hint.
                 Os::prefer_huge_pages(&zeros);
                 Unfinished { file: self.open(path, OpenMode::Create)?, filled: 0, zeros }
             }
         };
-        let piece = (size - file.filled).min(SPARE_PIECE);
-        write_in_pieces(&*file.file, &file.zeros[..piece as usize], file.filled)?;
-        let filled = file.filled + piece;
+        let chunk = (size - file.filled).min(SPARE_CHUNK_BYTES);
+        write_in_chunks(&*file.file, &file.zeros[..chunk as usize], file.filled)?;
+        let filled = file.filled + chunk;
         if filled < size {
             *unfinished = Some(Unfinished { filled, ..file });
             return Ok(false);

@@ -239,7 +239,7 @@ impl RemoteFile {
         for start in (0..len).step_by(REMAINS_BYTES as usize) {
             match self.download(start..len.min(start + REMAINS_BYTES), time::now(), &|| false) {
                 Err(error) if crate::base::io::is_loss(&error) => break,
-                piece => bytes.extend(piece?),
+                chunk => bytes.extend(chunk?),
             }
         }
         bytes.resize(len as usize, 0);

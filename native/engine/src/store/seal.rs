@@ -2,7 +2,7 @@
 
 use crossbeam_epoch as epoch;
 
-use crate::base::io::{File, Mapping, is_full, write_in_pieces};
+use crate::base::io::{File, Mapping, is_full, write_in_chunks};
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{Frames, Hint, HintWriter, each_record};
 use crate::format::record::segment_header::SegmentHeader;
@@ -54,7 +54,7 @@ pub(crate) fn seal(
         segments.set_summary(number, summary);
         return Ok(false);
     }
-    write_in_pieces(&*place.file, &block, place.end).map_err(|error| {
+    write_in_chunks(&*place.file, &block, place.end).map_err(|error| {
         if is_full(&error) {
             // Compaction frees space, and needs the summary for that.
             segments.set_summary(number, summary);
@@ -93,7 +93,7 @@ pub(crate) fn rewrite_hint(core: &Core, number: u64, summary: Summary) -> std::i
     if frames.end != summary.end {
         return Err(std::io::Error::other("its frames changed while the hint was rebuilt"));
     }
-    write_in_pieces(&*place.file, &writer.finish(log_id, start, frames).0, place.end)
+    write_in_chunks(&*place.file, &writer.finish(log_id, start, frames).0, place.end)
 }
 
 /// The entries of a hint for the frames before the offset `end`, and which frames these are.

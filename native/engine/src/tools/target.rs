@@ -38,7 +38,7 @@ impl Target {
 
     /// Copies those of the named files that exist.
     pub(super) fn add(&self, from: &Path, names: &[&str]) -> Result<(), OpenError> {
-        const PIECE: u64 = 1 << 20;
+        const CHUNK_BYTES: u64 = 1 << 20;
         for name in names {
             let path = from.join(name);
             let failed = |error| OpenError::io("copy", &path)(error);
@@ -48,10 +48,10 @@ impl Target {
             };
             let to = self.io.open(&self.unfinished.join(name), OpenMode::Create).map_err(failed)?;
             let len = file.len().map_err(failed)?;
-            for at in (0..len).step_by(PIECE as usize) {
-                let mut piece = vec![0; PIECE.min(len - at) as usize];
-                file.read_exact_at(&mut piece, at).map_err(failed)?;
-                to.write_all_at(&piece, at).map_err(failed)?;
+            for at in (0..len).step_by(CHUNK_BYTES as usize) {
+                let mut chunk = vec![0; CHUNK_BYTES.min(len - at) as usize];
+                file.read_exact_at(&mut chunk, at).map_err(failed)?;
+                to.write_all_at(&chunk, at).map_err(failed)?;
             }
             to.sync_data().map_err(failed)?;
         }

@@ -9,7 +9,7 @@ use crate::file::{AUX, DATABASE, END, EXPIRY_MS, RESIZE};
 use crate::kind::VALKEY;
 
 /// Bytes that are buffered before they are written to the sink.
-const PIECE: usize = 128 << 10;
+const BUFFER_BYTES: usize = 128 << 10;
 
 /// Longer strings in a file are not compressed, because that would require a copy.
 pub(super) const MAX_COMPRESSED: usize = 4 << 20;
@@ -115,10 +115,10 @@ impl Writer {
     /// Appends bytes. For a file, flushes the buffer to the sink when it is full.
     pub(super) fn put_raw(&mut self, bytes: &[u8]) {
         match &mut self.file {
-            Some(file) if self.out.len() + bytes.len() >= PIECE => {
+            Some(file) if self.out.len() + bytes.len() >= BUFFER_BYTES => {
                 file.write(&self.out);
                 self.out.clear();
-                if bytes.len() < PIECE {
+                if bytes.len() < BUFFER_BYTES {
                     self.out.extend_from_slice(bytes);
                 } else {
                     file.write(bytes);

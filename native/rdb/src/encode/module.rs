@@ -43,18 +43,18 @@ impl ModuleWriter<'_> {
     }
 
     /// A string of `len` bytes. `append` is given the offset and length of each chunk.
-    pub fn string_in_pieces(&mut self, len: usize, append: impl Fn(usize, usize, &mut Vec<u8>)) {
-        let mut piece = Vec::new();
+    pub fn string_in_chunks(&mut self, len: usize, append: impl Fn(usize, usize, &mut Vec<u8>)) {
+        let mut chunk = Vec::new();
         if self.0.file.is_none() || len <= MAX_COMPRESSED {
-            append(0, len, &mut piece);
-            return self.string(&piece);
+            append(0, len, &mut chunk);
+            return self.string(&chunk);
         }
         self.0.put_count(module::STRING);
         self.0.put_count(len as u64);
         for at in (0..len).step_by(MAX_COMPRESSED) {
-            piece.clear();
-            append(at, MAX_COMPRESSED.min(len - at), &mut piece);
-            self.0.put_raw(&piece);
+            chunk.clear();
+            append(at, MAX_COMPRESSED.min(len - at), &mut chunk);
+            self.0.put_raw(&chunk);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Properties of the decoder that hold however its input is cut and its caller behaves.
 
 use crate::common;
-use crate::common::{Command, cut, decode, decode_pieces, encode, owned};
+use crate::common::{Command, cut, decode, decode_chunks, encode, owned};
 use ferric_resp::{Decoder, Limits, Step};
 use proptest::prelude::*;
 
@@ -21,15 +21,15 @@ fn acts() -> impl Strategy<Value = Vec<Act>> {
     prop::collection::vec(act, 1..40)
 }
 
-/// Decodes `pieces` for a caller that stops and puts commands back as `acts` says, over and over.
+/// Decodes `chunks` for a caller that stops and puts commands back as `acts` says, over and over.
 /// A command counts when it is not put back; none is put back twice in a row, so decoding ends.
-fn decode_with_acts(pieces: &[&[u8]], acts: &[Act]) -> Vec<Command> {
+fn decode_with_acts(chunks: &[&[u8]], acts: &[Act]) -> Vec<Command> {
     let mut decoder = Decoder::new();
     let mut commands = Vec::new();
     let mut acts = acts.iter().cycle();
     let mut put_back = None;
-    for piece in pieces {
-        let mut rest = *piece;
+    for chunk in chunks {
+        let mut rest = *chunk;
         loop {
             let mut feed = decoder.feed(std::mem::take(&mut rest), &LIMITS);
             let more = loop {
@@ -78,7 +78,7 @@ proptest! {
         let stream: Vec<u8> = commands.iter().flat_map(encode).collect();
         for at in 0..=stream.len() {
             let (first, second) = stream.split_at(at);
-            let decoded = decode_pieces([first, second].into_iter(), &LIMITS);
+            let decoded = decode_chunks([first, second].into_iter(), &LIMITS);
             prop_assert_eq!(&decoded.0, &commands);
             prop_assert_eq!(decoded.1, None);
         }
@@ -90,7 +90,7 @@ proptest! {
         positions in prop::collection::vec(any::<usize>(), 0..40),
     ) {
         let stream: Vec<u8> = commands.iter().flat_map(encode).collect();
-        let decoded = decode_pieces(cut(&stream, &positions).into_iter(), &LIMITS);
+        let decoded = decode_chunks(cut(&stream, &positions).into_iter(), &LIMITS);
         prop_assert_eq!(decoded, (commands, None));
     }
 
@@ -101,8 +101,8 @@ proptest! {
     ) {
         for limits in [LIMITS, Limits::unauthenticated(), Limits { max_query: 40, max_inline: 9, ..LIMITS }] {
             let whole = decode(&stream, &limits);
-            prop_assert_eq!(&decode_pieces(cut(&stream, &positions).into_iter(), &limits), &whole);
-            prop_assert_eq!(&decode_pieces(stream.chunks(1), &limits), &whole);
+            prop_assert_eq!(&decode_chunks(cut(&stream, &positions).into_iter(), &limits), &whole);
+            prop_assert_eq!(&decode_chunks(stream.chunks(1), &limits), &whole);
         }
     }
 
@@ -122,12 +122,12 @@ proptest! {
             let stream = encode(command);
             let mut decoder = Decoder::new();
             let mut fed = 0;
-            let mut piece = &stream[..0];
+            let mut chunk = &stream[..0];
             loop {
-                let step = decoder.feed(piece, &LIMITS).next();
+                let step = decoder.feed(chunk, &LIMITS).next();
                 let Step::Incomplete { need } = step else { break };
                 prop_assert!(fed + need <= stream.len(), "{need} bytes at {fed} of {}", stream.len());
-                piece = &stream[fed..fed + need];
+                chunk = &stream[fed..fed + need];
                 fed += need;
             }
             prop_assert_eq!(fed, stream.len());

@@ -13,8 +13,8 @@ fn peak(run: impl FnOnce()) -> u64 {
 fn decoder_peak(stream: &[u8]) -> u64 {
     peak(|| {
         let mut decoder = Decoder::new();
-        for piece in stream.chunks(100) {
-            let mut feed = decoder.feed(piece, &Limits::authenticated());
+        for chunk in stream.chunks(100) {
+            let mut feed = decoder.feed(chunk, &Limits::authenticated());
             while feed.next() == Step::Command {}
         }
         assert!(decoder.buffered() <= stream.len());
@@ -91,8 +91,8 @@ fn a_large_command_leaves_no_large_buffers() {
         crate::common::encode(&vec![b"SET".to_vec(), b"k".to_vec(), vec![b'x'; 3_000_000]]),
         crate::common::encode(&vec![b"k".to_vec(); 200_000]),
     ] {
-        for piece in command.chunks(50_000) {
-            let mut feed = decoder.feed(piece, &Limits::authenticated());
+        for chunk in command.chunks(50_000) {
+            let mut feed = decoder.feed(chunk, &Limits::authenticated());
             while feed.next() == Step::Command {}
         }
         assert_eq!(decoder.buffered(), 0);

@@ -10,10 +10,10 @@ type Decoded = (Vec<Vec<Vec<u8>>>, Option<ProtocolError>);
 
 /// Decodes `stream` in chunks. With `hesitant`, every command is unread once and the caller stops
 /// after each.
-fn decode(stream: &[u8], piece: usize, limits: &Limits, hesitant: bool) -> Decoded {
+fn decode(stream: &[u8], chunk_len: usize, limits: &Limits, hesitant: bool) -> Decoded {
     let mut decoder = Decoder::new();
     let mut commands = Vec::new();
-    for mut bytes in stream.chunks(piece) {
+    for mut bytes in stream.chunks(chunk_len) {
         let mut again = true;
         while again {
             let mut feed = decoder.feed(std::mem::take(&mut bytes), limits);
@@ -41,7 +41,7 @@ fn decode(stream: &[u8], piece: usize, limits: &Limits, hesitant: bool) -> Decod
 }
 
 fuzz_target!(|data: &[u8]| {
-    let [piece, kind, stream @ ..] = data else { return };
+    let [chunk_len, kind, stream @ ..] = data else { return };
     let limits = match kind % 3 {
         0 => Limits::authenticated(),
         1 => Limits::unauthenticated(),
@@ -54,7 +54,7 @@ fuzz_target!(|data: &[u8]| {
         },
     };
     let whole = decode(stream, stream.len().max(1), &limits, false);
-    let piece = usize::from(*piece).max(1);
-    assert_eq!(decode(stream, piece, &limits, false), whole);
-    assert_eq!(decode(stream, piece, &limits, true), whole);
+    let chunk_len = usize::from(*chunk_len).max(1);
+    assert_eq!(decode(stream, chunk_len, &limits, false), whole);
+    assert_eq!(decode(stream, chunk_len, &limits, true), whole);
 });

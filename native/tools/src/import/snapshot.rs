@@ -4,7 +4,7 @@ use std::io::BufRead;
 
 use ferric_commands::families::dump::knows_module;
 use ferric_rdb::file::{Foreign, ForeignKind, Item, Key, Reader, program};
-use ferric_rdb::pieces::{Counted, Pieces, Text};
+use ferric_rdb::pieces::{ChunkedWriter, Counted, Text};
 use ferric_rdb::{Shape, decode, payload};
 
 use super::Failure;
@@ -231,7 +231,7 @@ impl<R: BufRead> Snapshot<'_, R> {
             self.reader.value(&mut counted)?;
             return Ok(counted.is_empty());
         };
-        let mut pieces = Pieces::new(pipe, key);
+        let mut pieces = ChunkedWriter::new(pipe, key);
         match value {
             Some(value) => decode::value(key.value_type, &mut &value[1..], &mut pieces)?,
             None => self.reader.value(&mut pieces)?,

@@ -92,13 +92,13 @@ impl Delta {
         self.put_id(Id::MIN, through);
     }
 
-    /// Replaces `count` chunks or slices, starting with the one at `first`, with `pieces`.
-    pub(super) fn replace(&mut self, first: Id, count: usize, pieces: &[Chunk]) {
+    /// Replaces `count` chunks or slices, starting with the one at `first`, with `spans`.
+    pub(super) fn replace(&mut self, first: Id, count: usize, spans: &[Chunk]) {
         self.bytes.push(REPLACE);
         self.put_id(Id::MIN, first);
         put_number(&mut self.bytes, count as u64);
-        put_number(&mut self.bytes, pieces.len() as u64);
-        pieces.iter().for_each(|piece| image::put_chunk(&mut self.bytes, piece.view()));
+        put_number(&mut self.bytes, spans.len() as u64);
+        spans.iter().for_each(|span| image::put_chunk(&mut self.bytes, span.view()));
     }
 
     /// Deletes entries, which must not be in pages.
@@ -270,7 +270,7 @@ pub(super) fn apply(stream: &mut Stream, delta: &[u8]) -> Result<(), Malformed> 
 
 fn replace(stream: &mut Stream, reader: &mut Reader<'_>) -> Result<(), Malformed> {
     let (first, count) = (read_id(reader, Id::MIN)?, reader.size()?);
-    let old: Vec<_> = stream.chunks.from(first).take(count).map(|piece| piece.head()).collect();
+    let old: Vec<_> = stream.chunks.from(first).take(count).map(|span| span.head()).collect();
     if old.len() != count || old.first().is_none_or(|head| head.first != first) {
         return Err(Malformed);
     }
@@ -278,14 +278,14 @@ fn replace(stream: &mut Stream, reader: &mut Reader<'_>) -> Result<(), Malformed
     let (mut min_id, top) = (first, old.iter().map(|head| head.tail).max().unwrap_or(first));
     old.iter().for_each(|head| stream.take_chunk(head.first));
     for _ in 0..reader.number()? {
-        let piece = Chunk::check(image::read_chunk(reader)?)?;
-        let head = piece.head();
-        if head.first < min_id || head.tail > top || !stream.accepts(&piece) {
+        let span = Chunk::check(image::read_chunk(reader)?)?;
+        let head = span.head();
+        if head.first < min_id || head.tail > top || !stream.accepts(&span) {
             return Err(Malformed);
         }
         min_id = head.tail.next().unwrap_or(Id::MAX);
         stream.state.length += u64::from(head.live);
-        stream.add_chunk(piece);
+        stream.add_chunk(span);
     }
     Ok(())
 }

@@ -110,9 +110,9 @@ impl Stream {
         if self.paged.family == 0 {
             return 1 + self.radix_nodes;
         }
-        radix::nodes_of_runs(self.chunks.iter().map(|piece| {
-            let first = piece.head().first.to_number();
-            match piece.slice() {
+        radix::nodes_of_runs(self.chunks.iter().map(|span| {
+            let first = span.head().first.to_number();
+            match span.slice() {
                 Some(slice) => (first, slice.shape, slice.last_chunk.to_number()),
                 None => (first, radix::Shape::of([first].into_iter()), first),
             }
@@ -120,8 +120,8 @@ impl Stream {
     }
 
     /// Whether a chunk or slice can be added: all pages of a stream must be of one family.
-    fn accepts(&self, piece: &Chunk) -> bool {
-        self.paged.slices == 0 || piece.slice().is_none_or(|it| it.page.family == self.paged.family)
+    fn accepts(&self, span: &Chunk) -> bool {
+        self.paged.slices == 0 || span.slice().is_none_or(|it| it.page.family == self.paged.family)
     }
 
     /// The number of nodes that a chunk starting at `first` adds to the radix tree of the others.
@@ -266,9 +266,9 @@ impl Object for Stream {
     fn heap_bytes(&self) -> usize {
         /// A chunk, its slot in a run, and allocator overhead.
         const CHUNK: usize = size_of::<Chunk>() + 48;
-        let pieces = self.chunks.len() * CHUNK + self.paged.slices * size_of::<slice::Slice>();
+        let spans = self.chunks.len() * CHUNK + self.paged.slices * size_of::<slice::Slice>();
         let idempotence = self.idempotence().map_or(0, Idempotence::heap_bytes);
-        size_of::<Stream>() + self.packed + pieces + self.groups.heap_bytes() + idempotence
+        size_of::<Stream>() + self.packed + spans + self.groups.heap_bytes() + idempotence
     }
 
     fn image_len(&self) -> usize {
@@ -276,9 +276,9 @@ impl Object for Stream {
         const HEAD: usize = 40;
         /// Additional bytes for a slice.
         const SLICE: usize = 16;
-        let pieces = self.chunks.len() * HEAD + self.paged.slices * SLICE;
+        let spans = self.chunks.len() * HEAD + self.paged.slices * SLICE;
         let idempotence = self.idempotence().map_or(0, Idempotence::image_len);
-        HEAD + self.packed + pieces + self.groups.image_len() + idempotence
+        HEAD + self.packed + spans + self.groups.image_len() + idempotence
     }
 
     fn freeze(&self) -> Box<dyn Image> {

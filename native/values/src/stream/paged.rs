@@ -95,24 +95,24 @@ impl View<'_> {
         each: &mut EachChunk<'_>,
     ) -> Result<(), PageFault> {
         let (mut ascending, mut descending);
-        let pieces: &mut dyn Iterator<Item = chunk::View<'_>> = match order {
+        let spans: &mut dyn Iterator<Item = chunk::View<'_>> = match order {
             Order::Ascending => {
-                ascending = self.chunks(from).take_while(|piece| piece.head.first <= to);
+                ascending = self.chunks(from).take_while(|span| span.head.first <= to);
                 &mut ascending
             }
             Order::Descending => {
-                descending = self.chunks_back(to).take_while(|piece| piece.head.last >= from);
+                descending = self.chunks_back(to).take_while(|span| span.head.last >= from);
                 &mut descending
             }
         };
         let (mut reads_ahead, mut outcome) = (false, Ok(true));
         while outcome == Ok(true)
-            && let Some(piece) = pieces.next()
+            && let Some(span) = spans.next()
         {
-            outcome = match piece.page {
-                _ if piece.head.live == 0 || piece.head.tail < from => Ok(true),
-                None => Ok(each(piece)),
-                Some(slice) => slice.open(piece.head, pages).and_then(|chunks| {
+            outcome = match span.page {
+                _ if span.head.live == 0 || span.head.tail < from => Ok(true),
+                None => Ok(each(span)),
+                Some(slice) => slice.open(span.head, pages).and_then(|chunks| {
                     let range = chunks.floor(from)?..chunks.floor(to)? + 1;
                     for step in 0..range.len() {
                         let (at, entrance) = match order {
@@ -130,7 +130,7 @@ impl View<'_> {
             };
         }
         if outcome.as_ref().map_or_else(|fault| fault.error == PageError::Cold, |_| reads_ahead) {
-            read_ahead(pieces, pages);
+            read_ahead(spans, pages);
         }
         outcome.map(drop)
     }
@@ -147,16 +147,16 @@ impl View<'_> {
         let (mut delta, mut resident, mut paged) = (Delta::default(), Vec::new(), Vec::new());
         let mut left = ids;
         while let [id, rest @ ..] = left {
-            let piece =
+            let span =
                 self.chunks(*id).next().filter(|it| (it.head.first..=it.head.tail).contains(id));
-            let Some((head, slice)) = piece.and_then(|it| Some((it.head, it.page?))) else {
+            let Some((head, slice)) = span.and_then(|it| Some((it.head, it.page?))) else {
                 resident.extend(self.with_entry(*id, pages, |entry| entry.id)?);
                 left = rest;
                 continue;
             };
             let (here, rest) = left.split_at(left.partition_point(|id| *id <= head.tail));
             let chunks = slice.open(head, pages)?;
-            let (all, mut pieces, mut next) = (chunks.all()?, Vec::new(), 0);
+            let (all, mut spans, mut next) = (chunks.all()?, Vec::new(), 0);
             for (at, chunk) in all.iter().enumerate() {
                 let within = &here[here.partition_point(|id| *id < chunk.head.first)..];
                 if within.first().is_none_or(|id| *id > chunk.head.tail) {
@@ -168,18 +168,18 @@ impl View<'_> {
                 if gone.is_empty() {
                     continue;
                 }
-                pieces.extend(chunks.part(&all, next..at));
+                spans.extend(chunks.part(&all, next..at));
                 if gone.len() < chunk.head.live as usize {
                     let mut kept = Chunk::copy_of(*chunk);
                     gone.iter().for_each(|&id| _ = kept.remove(id, id));
-                    pieces.push(kept);
+                    spans.push(kept);
                 }
                 paged.extend(gone);
                 next = at + 1;
             }
             if next > 0 {
-                pieces.extend(chunks.part(&all, next..all.len()));
-                delta.replace(head.first, 1, &pieces);
+                spans.extend(chunks.part(&all, next..all.len()));
+                delta.replace(head.first, 1, &spans);
             }
             left = rest;
         }
@@ -203,25 +203,25 @@ impl View<'_> {
         let chunks = slice.open(head, pages)?;
         let (all, mut delta) = (chunks.all()?, Delta::default());
         let last = all.last().map(|last| Chunk::copy_of(*last));
-        let pieces: Vec<Chunk> =
+        let spans: Vec<Chunk> =
             chunks.part(&all, 0..all.len() - 1).into_iter().chain(last).collect();
-        delta.replace(head.first, 1, &pieces);
+        delta.replace(head.first, 1, &spans);
         Ok(Some(delta))
     }
 }
 
-/// Requests read-ahead of the pages of the first few slices in `pieces`.
+/// Requests read-ahead of the pages of the first few slices in `spans`.
 pub(super) fn read_ahead<'a>(
-    pieces: impl Iterator<Item = chunk::View<'a>>,
+    spans: impl Iterator<Item = chunk::View<'a>>,
     pages: &mut dyn PageSource,
 ) {
     // Resident chunks are skipped only so far that this stays cheap.
-    pages.read_ahead(&mut pieces.take(64).filter_map(|piece| Some(piece.page?.page)));
+    pages.read_ahead(&mut spans.take(64).filter_map(|span| Some(span.page?.page)));
 }
 
 /// Whether this is a resident, non-empty chunk, which can go into a page.
-fn is_spillable(piece: &chunk::View<'_>) -> bool {
-    piece.page.is_none() && piece.head.live > 0
+fn is_spillable(span: &chunk::View<'_>) -> bool {
+    span.page.is_none() && span.head.live > 0
 }
 
 /// The page with these chunks, which replaces `count` chunks or slices of the stream.
@@ -235,25 +235,24 @@ fn new_page(id: PageId, count: usize, chunks: &[chunk::View<'_>]) -> Option<NewP
 
 impl Stream {
     /// The chunks and slices from ID `from` on that may go into pages of `len` bytes.
-    fn closed_pieces(&self, from: Id, len: usize) -> impl Iterator<Item = chunk::View<'_>> {
+    fn closed_spans(&self, from: Id, len: usize) -> impl Iterator<Item = chunk::View<'_>> {
         let open = self.chunks.last().filter(|it| len >= TINY_PAGE && it.slice().is_none());
-        let is_closed =
-            move |piece: &&Arc<Chunk>| open.is_none_or(|open| !Arc::ptr_eq(open, piece));
-        self.chunks.from(from).take_while(is_closed).map(|piece| piece.view())
+        let is_closed = move |span: &&Arc<Chunk>| open.is_none_or(|open| !Arc::ptr_eq(open, span));
+        self.chunks.from(from).take_while(is_closed).map(|span| span.view())
     }
 
     /// The ID of the first chunk of a resident run that is worth a page of `len` bytes.
     fn run_to_spill(&self, len: usize) -> Option<Id> {
         let open = self.chunks.last().filter(|_| len >= TINY_PAGE).map(|last| last.packed_len());
         let run = self.chunks.back_from(Id::MAX).skip(usize::from(open.is_some()));
-        let mut run = run.map(|piece| piece.view()).take_while(is_spillable);
+        let mut run = run.map(|span| span.view()).take_while(is_spillable);
         let near = run.try_fold((0, Id::MIN), |(bytes, _), chunk| {
             Some((bytes + paged_len(&chunk), chunk.head.first)).filter(|_| bytes <= NEAR_BYTES)
         });
         match near {
             Some((bytes, first)) if bytes >= len => Some(first),
             Some(_) if self.packed - open.unwrap_or(0) < SCATTERED_PAGES * len => None,
-            _ => Some(self.closed_pieces(Id::MIN, len).find(is_spillable)?.head.first),
+            _ => Some(self.closed_spans(Id::MIN, len).find(is_spillable)?.head.first),
         }
     }
 }
@@ -273,16 +272,16 @@ impl Paged for Stream {
     }
 
     fn page_numbers(&self, out: &mut Vec<u64>) {
-        out.extend(self.chunks.iter().filter_map(|piece| Some(piece.slice()?.page.number)));
+        out.extend(self.chunks.iter().filter_map(|span| Some(span.slice()?.page.number)));
     }
 
     fn without_pages(&self, is_lost: &dyn Fn(u64) -> bool) -> Option<Vec<u8>> {
         let (mut delta, state) = (Delta::default(), &self.state);
         let mut max_deleted = state.max_deleted;
-        for piece in self.chunks.iter() {
-            if piece.slice().is_some_and(|slice| is_lost(slice.page.number)) {
-                delta.replace(piece.head().first, 1, &[]);
-                max_deleted = max_deleted.max(piece.head().tail);
+        for span in self.chunks.iter() {
+            if span.slice().is_some_and(|slice| is_lost(slice.page.number)) {
+                delta.replace(span.head().first, 1, &[]);
+                max_deleted = max_deleted.max(span.head().tail);
             }
         }
         delta.set_state(state.last, state.added, max_deleted);
@@ -291,7 +290,7 @@ impl Paged for Stream {
 
     fn spill(&self, request: PageRequest) -> Option<NewPage> {
         let from = self.run_to_spill(request.len)?;
-        let run = || self.closed_pieces(from, request.len).take_while(is_spillable);
+        let run = || self.closed_spans(from, request.len).take_while(is_spillable);
         let (count, len) = next_page(run().map(|chunk| paged_len(&chunk)), request.len);
         if len > request.max_len {
             return None;
@@ -304,17 +303,17 @@ impl Paged for Stream {
         request: PageRequest,
         pages: &mut dyn PageSource,
     ) -> Result<Option<NewPage>, PageError> {
-        let pieces = || self.closed_pieces(Id::MIN, request.len);
+        let spans = || self.closed_spans(Id::MIN, request.len);
         // An empty chunk ends a run, as one that fills a page does.
         let len =
             |it: chunk::View<'_>| if it.head.live > 0 { paged_len(&it) } else { request.len + 1 };
-        let run = short_run(pieces().map(len), request.len);
+        let run = short_run(spans().map(len), request.len);
         let Some(run) = run.filter(|_| request.len <= request.max_len) else { return Ok(None) };
         let (mut chunks, mut merged) = (Vec::new(), 0);
-        for piece in pieces().skip(run.start).take(run.len()) {
-            let all = match piece.page {
-                None => Ok(vec![piece]),
-                Some(slice) => slice.open(piece.head, pages).and_then(|chunks| chunks.all()),
+        for span in spans().skip(run.start).take(run.len()) {
+            let all = match span.page {
+                None => Ok(vec![span]),
+                Some(slice) => slice.open(span.head, pages).and_then(|chunks| chunks.all()),
             };
             match all.map_err(|fault| fault.error) {
                 Err(PageError::Long) if merged >= 2 => break,

@@ -90,7 +90,7 @@ impl Trim {
                 plan.chunks += 1;
                 continue;
             }
-            let slice = candidate.entries.filter(|piece| piece.page.is_some());
+            let slice = candidate.entries.filter(|span| span.page.is_some());
             if let Some(slice) = slice.filter(|_| !self.is_done(length - plan.removed)) {
                 let outcome = self.cut(slice, length, &mut plan, pages);
                 let is_cold = outcome.as_ref().is_err_and(|it| it.error == PageError::Cold);
@@ -125,16 +125,16 @@ impl Trim {
     /// Continues with the chunks of a slice that cannot be removed as a whole.
     fn cut(
         &self,
-        piece: chunk::View<'_>,
+        span: chunk::View<'_>,
         length: u64,
         plan: &mut Plan,
         pages: &mut dyn PageSource,
     ) -> Result<(), PageFault> {
-        let Some(slice) = piece.page else { return Ok(()) };
+        let Some(slice) = span.page else { return Ok(()) };
         if matches!(self.bound, Bound::From(id) if id <= slice.first_entry) {
             return Ok(());
         }
-        let (chunks, before, mut whole) = (slice.open(piece.head, pages)?, plan.removed, 0);
+        let (chunks, before, mut whole) = (slice.open(span.head, pages)?, plan.removed, 0);
         while whole < chunks.len() && self.take(&Candidate::of(chunks.get(whole)?), length, plan) {
             whole += 1;
         }
@@ -144,9 +144,9 @@ impl Trim {
         let all = chunks.all()?;
         let opened = all.get(whole).filter(|_| plan.through != Id::MIN);
         let rest = chunks.part(&all, whole + usize::from(opened.is_some())..all.len());
-        let pieces: Vec<Chunk> =
+        let spans: Vec<Chunk> =
             opened.map(|it| Chunk::copy_of(*it)).into_iter().chain(rest).collect();
-        plan.cut.replace(piece.head.first, 1, &pieces);
+        plan.cut.replace(span.head.first, 1, &spans);
         Ok(())
     }
 
@@ -190,7 +190,7 @@ impl Trim {
 fn candidates(view: View<'_>, added: Option<(Id, bool)>) -> impl Iterator<Item = Candidate<'_>> {
     let inside = added.and_then(|(id, alone)| (!alone).then_some(id));
     let outside = added.and_then(|(id, alone)| alone.then_some(id));
-    let count = view.piece_count();
+    let count = view.span_count();
     let chunks = view.chunks(Id::MIN).enumerate().map(move |(at, chunk)| {
         let live = u64::from(chunk.head.live);
         match inside {

@@ -75,7 +75,7 @@ impl<'a> View<'a> {
     }
 
     /// Number of resident chunks and slices.
-    pub fn piece_count(&self) -> usize {
+    pub fn span_count(&self) -> usize {
         match self.source {
             Source::Stream(stream) => stream.chunks.len(),
             Source::Image { count, .. } => count,

@@ -18,7 +18,7 @@ use crate::stored::{Lookup, overwritten_at};
 const MAX_OPERATIONS: usize = 4096;
 
 /// Consecutive bytes of a string; most often those of one field.
-type Piece = SmallVec<[u8; 16]>;
+type Chunk = SmallVec<[u8; 16]>;
 
 /// One operation on one field.
 #[derive(Clone, Copy)]
@@ -144,40 +144,40 @@ fn write(ctx: &mut Context<'_, '_>, key: &[u8], operations: &[Operation], last: 
     let entry = lookup.modify_string(&mut locked, &key)?;
     let old = entry.map_or(&b""[..], |entry| entry.value);
     let end = old.len().max((last / 8) as usize + 1);
-    let mut pieces = touched(old, operations, end);
+    let mut chunks = touched(old, operations, end);
     ctx.reply.array(operations.len());
     let mut changed = end > old.len();
     for operation in operations {
-        let after = pieces.partition_point(|(start, _)| *start as u64 * 8 <= operation.offset);
+        let after = chunks.partition_point(|(start, _)| *start as u64 * 8 <= operation.offset);
         // Only a read can be past the end of the last chunk, and it reads zeros there.
-        let (start, piece) = &mut pieces[after - 1];
+        let (start, chunk) = &mut chunks[after - 1];
         let offset = operation.offset - *start as u64 * 8;
-        changed |= Operation { offset, ..*operation }.run(piece, ctx.reply);
+        changed |= Operation { offset, ..*operation }.run(chunk, ctx.reply);
     }
     if !changed && entry.is_some_and(|entry| string::is_raw(&entry)) {
         return Ok(());
     }
-    let change = overwritten_at(&lookup, entry, &pieces)?;
+    let change = overwritten_at(&lookup, entry, &chunks)?;
     store(&mut locked, ctx.events, key, change, changed)
 }
 
 /// Copies the chunks of a string that the operations touch, with their offsets, in order. The
 /// string is padded with zeros to `new_len` bytes. Reads past that length need no chunk.
-fn touched(value: &[u8], operations: &[Operation], new_len: usize) -> Vec<(usize, Piece)> {
+fn touched(value: &[u8], operations: &[Operation], new_len: usize) -> Vec<(usize, Chunk)> {
     let range = |it: &Operation| ((it.offset / 8) as usize, (it.last_bit() / 8) as usize + 1);
     let mut ranges: SmallVec<[_; 8]> = operations.iter().map(range).collect();
     ranges.sort_unstable();
-    let mut pieces: Vec<(usize, Piece)> = Vec::new();
+    let mut chunks: Vec<(usize, Chunk)> = Vec::new();
     for (start, end) in ranges.into_iter().filter(|(start, _)| *start < new_len) {
-        if pieces.last().is_none_or(|(first, piece)| first + piece.len() < start) {
-            pieces.push((start, Piece::new()));
+        if chunks.last().is_none_or(|(first, chunk)| first + chunk.len() < start) {
+            chunks.push((start, Chunk::new()));
         }
-        if let Some((first, piece)) = pieces.last_mut() {
-            let missing = *first + piece.len()..end.min(new_len);
-            piece.extend(missing.map(|at| value.get(at).copied().unwrap_or(0)));
+        if let Some((first, chunk)) = chunks.last_mut() {
+            let missing = *first + chunk.len()..end.min(new_len);
+            chunk.extend(missing.map(|at| value.get(at).copied().unwrap_or(0)));
         }
     }
-    pieces
+    chunks
 }
 
 impl Operation {

@@ -10,7 +10,7 @@ use crate::fault::{Fault, Outcome};
 use crate::stored::MAX_KEYS;
 
 /// Number of keys that KEYS visits per step, so that it holds no shard for long.
-const PIECE: usize = 1024;
+const KEYS_PER_STEP: usize = 1024;
 
 /// Maximum pattern-matching steps per SCAN on a normal scheduler.
 const MAX_STEPS: usize = 150_000;
@@ -22,7 +22,7 @@ pub fn keys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut found = Vec::new();
     let mut cursor = 0;
     loop {
-        cursor = ctx.access.scan_names(db, cursor, PIECE, &mut |key, meta| {
+        cursor = ctx.access.scan_names(db, cursor, KEYS_PER_STEP, &mut |key, meta| {
             if filter.accepts(key, meta.kind) {
                 found.push(key.to_vec());
             }

@@ -16,7 +16,7 @@ use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, Values, clear, commit_as};
 
 /// Size range of the batches of members that are looked up in the other sets. Batches start small,
 /// because only a few members may be needed.
-const PIECES: std::ops::RangeInclusive<usize> = 32..=1024;
+const BATCH_SIZES: std::ops::RangeInclusive<usize> = 32..=1024;
 
 /// An operation on several sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -233,27 +233,27 @@ impl<'s, 'a, 'e> Sources<'s, 'a, 'e> {
         wanted: bool,
         mut visit: impl FnMut(&[u8]) -> bool,
     ) -> Outcome {
-        let (mut cursor, mut count) = (0, *PIECES.start());
+        let (mut cursor, mut count) = (0, *BATCH_SIZES.start());
         let (mut lookups, mut bytes) = (0, 0);
         loop {
-            let mut piece: Vec<SmallVec<[u8; 32]>> = Vec::with_capacity(count);
+            let mut batch: Vec<SmallVec<[u8; 32]>> = Vec::with_capacity(count);
             let Some(held) = self.set(set)? else { return Ok(()) };
             cursor = held.view.scan(cursor, count, &mut |member| {
-                piece.push(member.with(SmallVec::from_slice));
+                batch.push(member.with(SmallVec::from_slice));
             });
-            count = (count * 2).min(*PIECES.end());
-            lookups += piece.len() * (1 + others.len());
-            bytes += piece.iter().map(|member| member.len()).sum::<usize>();
+            count = (count * 2).min(*BATCH_SIZES.end());
+            lookups += batch.len() * (1 + others.len());
+            bytes += batch.iter().map(|member| member.len()).sum::<usize>();
             self.lookup.bound(lookups, MAX_KEYS)?;
             self.lookup.bound(bytes, MAX_COPY)?;
             for &other in others {
                 match self.set(other)? {
-                    Some(held) => piece.retain(|member| held.view.contains(member) == wanted),
-                    None if wanted => piece.clear(),
+                    Some(held) => batch.retain(|member| held.view.contains(member) == wanted),
+                    None if wanted => batch.clear(),
                     None => {}
                 }
             }
-            if !piece.iter().all(|member| visit(member)) || cursor == 0 {
+            if !batch.iter().all(|member| visit(member)) || cursor == 0 {
                 return Ok(());
             }
         }

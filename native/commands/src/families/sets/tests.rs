@@ -11,8 +11,8 @@ fn bulks(reply: &str) -> Vec<String> {
 
 fn fill(fixture: &mut Fixture, key: &str, members: impl Iterator<Item = String>) {
     let members: Vec<String> = members.collect();
-    for piece in members.chunks(500) {
-        fixture.run(&format!("SADD {key} {}", piece.join(" ")));
+    for chunk in members.chunks(500) {
+        fixture.run(&format!("SADD {key} {}", chunk.join(" ")));
     }
 }
 

@@ -21,7 +21,7 @@ const SYNTAX: Fault = Fault::error("ERR syntax error");
 
 /// Size range of the batches of members to count. Batches start small, because the limit may be
 /// reached early.
-const PIECES: std::ops::RangeInclusive<usize> = 32..=1024;
+const BATCH_SIZES: std::ops::RangeInclusive<usize> = 32..=1024;
 
 /// How sets are combined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -323,23 +323,23 @@ impl Inputs<'_, '_> {
     fn count_common(&mut self, values: &mut Values<'_, '_, '_>) -> Result<usize, Fault> {
         let limit = if self.options.limit == 0 { usize::MAX } else { self.options.limit };
         let order = self.by_size();
-        let (mut cursor, mut found, mut lookups, mut count) = (0, 0, 0, *PIECES.start());
+        let (mut cursor, mut found, mut lookups, mut count) = (0, 0, 0, *BATCH_SIZES.start());
         loop {
-            let mut piece: Vec<SmallVec<[u8; 32]>> = Vec::with_capacity(count);
+            let mut batch: Vec<SmallVec<[u8; 32]>> = Vec::with_capacity(count);
             let smallest = self.source(values, order[0])?;
             cursor =
-                smallest.scan(cursor, count, |member| piece.push(SmallVec::from_slice(member)));
-            lookups += piece.len() * order.len();
+                smallest.scan(cursor, count, |member| batch.push(SmallVec::from_slice(member)));
+            lookups += batch.len() * order.len();
             self.lookup.bound(lookups, MAX_KEYS)?;
             for &at in &order[1..] {
                 let source = self.source(values, at)?;
-                piece.retain(|member| source.score(member).is_some());
+                batch.retain(|member| source.score(member).is_some());
             }
-            found += piece.len();
+            found += batch.len();
             if found >= limit || cursor == 0 {
                 return Ok(found.min(limit));
             }
-            count = (count * 2).min(*PIECES.end());
+            count = (count * 2).min(*BATCH_SIZES.end());
         }
     }
 

@@ -90,7 +90,7 @@ pub fn stream(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     about(ctx, args, |reply, stream, budget, pages| {
         if stream.footprint().slices > 0 {
             // Counting the nodes of the radix tree visits each of them.
-            lookup.bound(stream.view().piece_count(), MAX_KEYS)?;
+            lookup.bound(stream.view().span_count(), MAX_KEYS)?;
         }
         // Some clients reject fields that they do not know, so those of Redis 8 appear only when
         // their feature is in use, or that version is reported.

@@ -456,8 +456,8 @@ fn what_is_written_in_pieces_is_whole_after_a_power_cut() {
     io.create_dir(dir).unwrap();
     let file = io.open(&dir.join("f"), OpenMode::Create).unwrap();
     io.sync_dir(dir).unwrap();
-    let bytes: Vec<u8> = (0..2 * super::SYNC_PIECE + 5).map(|n| (n % 251) as u8).collect();
-    super::write_in_pieces(&*file, &bytes, 100).unwrap();
+    let bytes: Vec<u8> = (0..2 * super::SYNC_CHUNK_BYTES + 5).map(|n| (n % 251) as u8).collect();
+    super::write_in_chunks(&*file, &bytes, 100).unwrap();
     for image in io.crash_images(1, 4) {
         let mut found = vec![0; bytes.len()];
         let file = image.open(&dir.join("f"), OpenMode::Read).unwrap();

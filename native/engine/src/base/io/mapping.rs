@@ -13,7 +13,7 @@ use super::errors::{Unreadable, is_unreadable};
 use crate::base::platform::{Os, Platform, is_unsupported};
 
 /// Buffer size for the reads that check a file before it is mapped.
-const PIECE: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 /// The granularity, in bytes, of the search for an unreadable block.
 const BLOCK: usize = 4096;
 
@@ -39,11 +39,11 @@ impl Mapping {
     /// [`Unreadable`] for the first block that cannot be read. `UnexpectedEof` when the file is
     /// shorter.
     pub fn read(file: &dyn File, len: u64) -> Result<Mapping> {
-        let mut piece = vec![0; PIECE.min(usize::try_from(len).unwrap_or(PIECE))];
-        for offset in (0..len).step_by(PIECE) {
-            let piece = &mut piece[..PIECE.min((len - offset) as usize)];
-            file.read_exact_at(piece, offset)
-                .or_else(|error| locate(file, piece, offset, error))?;
+        let mut chunk = vec![0; CHUNK_BYTES.min(usize::try_from(len).unwrap_or(CHUNK_BYTES))];
+        for offset in (0..len).step_by(CHUNK_BYTES) {
+            let chunk = &mut chunk[..CHUNK_BYTES.min((len - offset) as usize)];
+            file.read_exact_at(chunk, offset)
+                .or_else(|error| locate(file, chunk, offset, error))?;
         }
         match file.map(len) {
             Err(error) if has_no_mappings(&error) => {
@@ -123,13 +123,13 @@ impl fmt::Debug for Mapping {
     }
 }
 
-/// Finds the block that made the read of `piece` at `offset` fail. An error that does not recur is
+/// Finds the block that made the read of `chunk` at `offset` fail. An error that does not recur is
 /// ignored.
-fn locate(file: &dyn File, piece: &mut [u8], offset: u64, error: Error) -> Result<()> {
+fn locate(file: &dyn File, chunk: &mut [u8], offset: u64, error: Error) -> Result<()> {
     if !is_unreadable(&error) {
         return Err(error);
     }
-    for (number, block) in piece.chunks_mut(BLOCK).enumerate() {
+    for (number, block) in chunk.chunks_mut(BLOCK).enumerate() {
         let offset = offset + (number * BLOCK) as u64;
         file.read_exact_at(block, offset).map_err(|source| Unreadable { offset, source })?;
     }
@@ -168,10 +168,10 @@ mod tests {
     fn a_block_that_cannot_be_read_is_named_and_not_touched() {
         let (io, path) = (SimIo::new(), Path::new("/f"));
         let file = io.open(path, OpenMode::Create).unwrap();
-        file.write_all_at(&vec![7; PIECE + 9 * BLOCK], 0).unwrap();
-        let bad = (PIECE + 3 * BLOCK) as u64;
+        file.write_all_at(&vec![7; CHUNK_BYTES + 9 * BLOCK], 0).unwrap();
+        let bad = (CHUNK_BYTES + 3 * BLOCK) as u64;
         io.lose_block(path, bad + 5).unwrap();
-        let error = Mapping::read(&*file, (PIECE + 9 * BLOCK) as u64).unwrap_err();
+        let error = Mapping::read(&*file, (CHUNK_BYTES + 9 * BLOCK) as u64).unwrap_err();
         assert_eq!(Unreadable::of(&error).map(|found| found.offset), Some(bad));
         assert!(error.to_string().contains(&bad.to_string()), "{error}");
         assert!(Mapping::read(&*file, bad).unwrap().iter().all(|byte| *byte == 7));
@@ -184,10 +184,10 @@ mod tests {
         let path = format!("/dev/shm/ferric-mapping-{}", std::process::id());
         let file = StdFile::create_new(&path).unwrap();
         std::fs::remove_file(path).unwrap();
-        file.write_all_at(b"end", PIECE as u64).unwrap();
+        file.write_all_at(b"end", CHUNK_BYTES as u64).unwrap();
         let blocks = file.metadata().unwrap().blocks();
-        let mapping = Mapping::of_file(&file, PIECE as u64 + 3).unwrap();
-        assert!(mapping[..PIECE].iter().all(|byte| *byte == 0) && mapping.ends_with(b"end"));
+        let mapping = Mapping::of_file(&file, CHUNK_BYTES as u64 + 3).unwrap();
+        assert!(mapping[..CHUNK_BYTES].iter().all(|byte| *byte == 0) && mapping.ends_with(b"end"));
         assert_eq!(file.metadata().unwrap().blocks(), blocks);
     }
 

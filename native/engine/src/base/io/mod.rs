@@ -36,7 +36,7 @@ pub use volume::Volume;
 
 /// Bytes that background work writes between two syncs. A sync of the log may have to wait for that
 /// many.
-pub(crate) const SYNC_PIECE: u64 = 1 << 20;
+pub(crate) const SYNC_CHUNK_BYTES: u64 = 1 << 20;
 
 /// How [`Io::open`] opens a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,10 +51,10 @@ pub enum OpenMode {
 
 /// [`File::write_durable`] for background work: in chunks, so that syncs of the log can run in
 /// between.
-pub(crate) fn write_in_pieces(file: &dyn File, bytes: &[u8], offset: u64) -> Result<()> {
-    let offsets = (offset..).step_by(SYNC_PIECE as usize);
-    let mut pieces = bytes.chunks(SYNC_PIECE as usize).zip(offsets);
-    pieces.try_for_each(|(piece, offset)| file.write_durable(piece, offset))
+pub(crate) fn write_in_chunks(file: &dyn File, bytes: &[u8], offset: u64) -> Result<()> {
+    let offsets = (offset..).step_by(SYNC_CHUNK_BYTES as usize);
+    let mut chunks = bytes.chunks(SYNC_CHUNK_BYTES as usize).zip(offsets);
+    chunks.try_for_each(|(chunk, offset)| file.write_durable(chunk, offset))
 }
 
 /// A directory tree: names, and the files behind them.

@@ -16,7 +16,7 @@ use super::leases::Lease;
 use super::object::lease_of;
 use super::placement::{Candidate, Placement};
 use super::tier::Failure;
-use crate::base::io::{File, is_loss, write_in_pieces};
+use crate::base::io::{File, is_loss, write_in_chunks};
 use crate::format::names::NEW_STUB;
 use crate::format::record::frame::BLOCK;
 use crate::format::record::summary::Summary;
@@ -266,9 +266,9 @@ impl Mover<'_> {
     fn bring_back(&self, segment: &Candidate, remote: &RemoteFile) -> Result<(), Failure> {
         let (bytes, contents) = self.download(remote)?;
         let write = |file: &dyn File| {
-            write_in_pieces(file, &bytes, 0)?;
+            write_in_chunks(file, &bytes, 0)?;
             let hint = if contents.was_hinted { &contents.hint[..] } else { &[] };
-            write_in_pieces(file, hint, remote.header.covered())
+            write_in_chunks(file, hint, remote.header.covered())
         };
         self.replace(segment, write, |file| file)?;
         self.cloud.tier.counters.returned_segments.fetch_add(1, Ordering::Relaxed);

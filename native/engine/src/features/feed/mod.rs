@@ -266,9 +266,9 @@ impl Reader<'_> {
         self.record.clear();
         for at in (0..key_len + value_len).step_by(MAX_VALUE) {
             let len = MAX_VALUE.min(key_len + value_len - at);
-            let piece = source.bytes(number, address + (HEADER + at) as u64, len as u64)?;
-            sum = crc32c::crc32c_append(sum, piece);
-            self.record.extend_from_slice(&piece[..len.min(kept - self.record.len())]);
+            let chunk = source.bytes(number, address + (HEADER + at) as u64, len as u64)?;
+            sum = crc32c::crc32c_append(sum, chunk);
+            self.record.extend_from_slice(&chunk[..len.min(kept - self.record.len())]);
         }
         if sum == u32_at(&head, 0) { Ok(header) } else { Err(FeedError::Damaged(address)) }
     }

@@ -13,13 +13,13 @@ use super::entry::{HEAD, Head};
 const LARGEST_PART: usize = 4;
 
 /// A chunk in a queue. Its entries lie between `passed` and `used`.
-struct Piece {
+struct QueuedChunk {
     chunk: Chunk,
     used: usize,
     passed: usize,
 }
 
-impl Piece {
+impl QueuedChunk {
     /// Unused bytes after its entries.
     fn slack(&self) -> u64 {
         (self.chunk.len() - self.used) as u64
@@ -29,7 +29,7 @@ impl Piece {
 /// Entries in insertion order, with the chunks that hold them.
 #[derive(Default)]
 pub(super) struct Queue {
-    pieces: VecDeque<Piece>,
+    queued: VecDeque<QueuedChunk>,
     /// Whether entries can be appended to the last chunk.
     open: bool,
     /// Bytes that evicting the remaining entries would free: all memory except that before the
@@ -98,7 +98,7 @@ impl Queue {
 
     /// How much `held` grows with an entry of `len` bytes.
     pub(super) fn growth(&self, len: usize) -> u64 {
-        let left_over = match self.pieces.back() {
+        let left_over = match self.queued.back() {
             Some(last) if self.open && !self.has_room(len) => last.slack(),
             _ => 0,
         };
@@ -118,10 +118,10 @@ impl Queue {
             let chunk = chunks.take()?;
             self.close(guard);
             self.bytes += chunk.len() as u64;
-            self.pieces.push_back(Piece { chunk, used: 0, passed: 0 });
+            self.queued.push_back(QueuedChunk { chunk, used: 0, passed: 0 });
             self.open = true;
         }
-        let last = self.pieces.back_mut().expect("an open piece");
+        let last = self.queued.back_mut().expect("an open piece");
         let at = last.used;
         // SAFETY: the entry fits after the used part, into which no slot points, and the caller has
         // exclusive access to the cache. Lengths are multiples of 8.
@@ -134,7 +134,7 @@ impl Queue {
 
     /// Removes the entry just added, for a record of `len` bytes. No slot ever pointed to it.
     pub(super) fn unpush(&mut self, len: usize) {
-        let last = self.pieces.back_mut().expect("an entry was just added");
+        let last = self.queued.back_mut().expect("an entry was just added");
         last.used -= HEAD + len;
         self.held -= (HEAD + len) as u64;
         self.entries -= 1;
@@ -143,9 +143,9 @@ impl Queue {
     /// Adds an entry with its own chunk, before the open chunk, and returns its address.
     pub(super) fn push_large(&mut self, Large(chunk): Large) -> u64 {
         let (address, len) = (chunk.address() + HEAD as u64, chunk.len());
-        let piece = Piece { chunk, used: len, passed: 0 };
-        let at = self.pieces.len() - usize::from(self.open);
-        self.pieces.insert(at, piece);
+        let item = QueuedChunk { chunk, used: len, passed: 0 };
+        let at = self.queued.len() - usize::from(self.open);
+        self.queued.insert(at, item);
         self.bytes += len as u64;
         self.held += len as u64;
         self.entries += 1;
@@ -153,7 +153,7 @@ impl Queue {
     }
 
     pub(super) fn oldest<'g>(&self, _guard: &'g Guard) -> Option<Oldest<'g>> {
-        let first = self.pieces.front().filter(|first| first.passed < first.used)?;
+        let first = self.queued.front().filter(|first| first.passed < first.used)?;
         let at = first.chunk.base().wrapping_add(first.passed).cast_const();
         // SAFETY: `passed` is the offset of an entry that `push` or `Large::new` wrote: a head, and
         // as many bytes as it says. They do not change, except for atomics, and the guard keeps the
@@ -168,8 +168,8 @@ impl Queue {
 
     /// Removes the entry that `oldest` returned. No slot may point to it any more.
     pub(super) fn pass(&mut self, oldest: &Oldest<'_>, guard: &Guard) {
-        let is_open = self.open && self.pieces.len() == 1;
-        let Some(first) = self.pieces.front_mut() else { return };
+        let is_open = self.open && self.queued.len() == 1;
+        let Some(first) = self.queued.front_mut() else { return };
         let len = HEAD + oldest.record.len();
         first.passed += len;
         self.held -= len as u64;
@@ -177,7 +177,7 @@ impl Queue {
         if is_open || first.passed < first.used {
             return;
         }
-        if let Some(first) = self.pieces.pop_front() {
+        if let Some(first) = self.queued.pop_front() {
             self.held -= first.slack();
             self.bytes -= first.chunk.len() as u64;
             first.chunk.retire(guard);
@@ -187,7 +187,7 @@ impl Queue {
     /// Takes out the entry that `oldest` returned, which has a chunk of its own; readers may still
     /// be using it.
     pub(super) fn pop_large(&mut self) -> Option<Large> {
-        let first = self.pieces.pop_front()?;
+        let first = self.queued.pop_front()?;
         self.held -= first.chunk.len() as u64;
         self.bytes -= first.chunk.len() as u64;
         self.entries -= 1;
@@ -203,7 +203,7 @@ impl Queue {
 
     /// Retires all chunks. No slot may point into them.
     pub(super) fn clear(&mut self, guard: &Guard) {
-        self.pieces.drain(..).for_each(|piece| piece.chunk.retire(guard));
+        self.queued.drain(..).for_each(|item| item.chunk.retire(guard));
         *self = Queue::default();
     }
 
@@ -212,16 +212,16 @@ impl Queue {
         if !std::mem::take(&mut self.open) {
             return;
         }
-        let Some(last) = self.pieces.back() else { return };
+        let Some(last) = self.queued.back() else { return };
         if last.passed < last.used {
             self.held += last.slack();
-        } else if let Some(last) = self.pieces.pop_back() {
+        } else if let Some(last) = self.queued.pop_back() {
             self.bytes -= last.chunk.len() as u64;
             last.chunk.retire(guard);
         }
     }
 
     fn has_room(&self, len: usize) -> bool {
-        self.open && self.pieces.back().is_some_and(|last| len as u64 <= last.slack())
+        self.open && self.queued.back().is_some_and(|last| len as u64 <= last.slack())
     }
 }

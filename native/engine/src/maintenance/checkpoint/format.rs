@@ -6,7 +6,7 @@
 use std::io::Result as IoResult;
 use std::sync::Arc;
 
-use crate::base::io::{File, SYNC_PIECE};
+use crate::base::io::{File, SYNC_CHUNK_BYTES};
 use crate::format::record::frame::Term;
 use crate::format::record::{u32_at, u64_at};
 use crate::format::spaces::SpaceTable;
@@ -197,7 +197,7 @@ impl Writer {
         self.file.write_all_at(&self.buffer, self.written)?;
         self.written += self.buffer.len() as u64;
         self.buffer.clear();
-        if self.written - self.synced >= SYNC_PIECE {
+        if self.written - self.synced >= SYNC_CHUNK_BYTES {
             self.file.sync_data()?;
             self.synced = self.written;
         }

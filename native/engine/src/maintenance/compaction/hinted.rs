@@ -21,7 +21,7 @@ const GROUP: usize = 4096;
 /// decision.
 const MAX_SCANNED_ENTRIES: usize = 64 * GROUP;
 /// Maximum bytes per read, except for longer records.
-const PIECE: u64 = 1 << 20;
+const CHUNK_BYTES: u64 = 1 << 20;
 /// Gaps of up to this many bytes are read through rather than starting another read.
 const GAP: u64 = 16 << 10;
 
@@ -147,7 +147,7 @@ impl Run {
         for next in wanted {
             let next_end = next.address + next.header.total_len();
             let is_near = next.address >= end && next.address - end <= GAP;
-            if !is_near || next_end - self.from > PIECE {
+            if !is_near || next_end - self.from > CHUNK_BYTES {
                 break;
             }
             end = next_end;
@@ -155,7 +155,7 @@ impl Run {
         let len = end - self.from;
         self.bytes.clear();
         // Frees the memory of an earlier huge record.
-        self.bytes.shrink_to(len.max(PIECE) as usize);
+        self.bytes.shrink_to(len.max(CHUNK_BYTES) as usize);
         self.bytes.resize(len as usize, 0);
         of.file.read_exact_at(&mut self.bytes, self.from - of.start).map_err(ReadFailure::Io)?;
         Ok(len)

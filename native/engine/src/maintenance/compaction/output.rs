@@ -4,7 +4,7 @@ use std::io::{Error, Result};
 use std::sync::Arc;
 
 use super::repoint::Move;
-use crate::base::io::{File, SYNC_PIECE, write_in_pieces};
+use crate::base::io::{File, SYNC_CHUNK_BYTES, write_in_chunks};
 use crate::format::address::{MAX_POSITION, MERGED};
 use crate::format::record::frame::{BLOCK, Body, Frame, HEADER as FRAME_HEADER};
 use crate::format::record::hint::{Frames, HintWriter};
@@ -149,7 +149,7 @@ impl Output {
         self.frame.resize(len as usize, 0);
         self.file.write_all_at(&self.frame, self.frame_start - self.start)?;
         self.unsynced += len;
-        if self.unsynced >= SYNC_PIECE {
+        if self.unsynced >= SYNC_CHUNK_BYTES {
             self.file.sync_data()?;
             self.unsynced = 0;
         }
@@ -171,7 +171,7 @@ impl Output {
         // read as quickly without one, and then shows its true size.
         let mut hint_bytes = 0;
         if self.limit - self.frame_start < (self.limit - self.start) / 2 {
-            write_in_pieces(&*self.file, &block, self.limit - self.start)?;
+            write_in_chunks(&*self.file, &block, self.limit - self.start)?;
             hint_bytes = block.len() as u64;
         }
         self.file.sync_data()?;

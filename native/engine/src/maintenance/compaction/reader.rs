@@ -9,7 +9,7 @@ use crate::format::record::frame::{self, BLOCK, Body, Frame};
 use crate::format::record::{HEADER, Header, View};
 
 /// Bytes per read, except for longer records.
-const PIECE: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// Why a segment cannot be read.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub(super) struct Reader {
     at: u64,
     walk: Option<Walk>,
     last_number: Option<u64>,
-    piece: Vec<u8>,
+    chunk: Vec<u8>,
     /// Address of the current chunk.
     from: u64,
 }
@@ -56,28 +56,28 @@ impl Reader {
     /// For the segment that begins at `start`, of the store `log_id`, whose frames end at `end`.
     pub(super) fn new(file: Arc<dyn File>, log_id: u64, start: u64, end: u64) -> Reader {
         let at = start + BLOCK;
-        let (walk, last_number, piece) = (None, None, Vec::new());
-        Reader { file, log_id, start, end, at, walk, last_number, piece, from: at }
+        let (walk, last_number, chunk) = (None, None, Vec::new());
+        Reader { file, log_id, start, end, at, walk, last_number, chunk, from: at }
     }
 
     /// The most recently read chunk.
-    pub(super) fn piece(&self) -> &[u8] {
-        &self.piece
+    pub(super) fn chunk(&self) -> &[u8] {
+        &self.chunk
     }
 
     /// The value of a record in the current chunk.
     pub(super) fn value(&self, found: &Found) -> &[u8] {
-        found.value(&self.piece)
+        found.value(&self.chunk)
     }
 
     /// Replaces `found` with the next records; it is empty at the end.
-    pub(super) fn next_piece(&mut self, found: &mut Vec<Found>) -> Result<(), ReadFailure> {
+    pub(super) fn next_chunk(&mut self, found: &mut Vec<Found>) -> Result<(), ReadFailure> {
         found.clear();
-        let mut want = PIECE;
+        let mut want = CHUNK_BYTES;
         loop {
             self.load(want)?;
             match self.parse(found)? {
-                Parsed::Needs(bytes) if found.is_empty() => want = bytes.max(PIECE),
+                Parsed::Needs(bytes) if found.is_empty() => want = bytes.max(CHUNK_BYTES),
                 Parsed::All | Parsed::Needs(_) => return Ok(()),
             }
         }
@@ -86,14 +86,14 @@ impl Reader {
     fn load(&mut self, want: usize) -> Result<(), ReadFailure> {
         let left = usize::try_from(self.end.saturating_sub(self.at)).unwrap_or(usize::MAX);
         self.from = self.at;
-        self.piece.clear();
-        if want <= PIECE {
+        self.chunk.clear();
+        if want <= CHUNK_BYTES {
             // Frees the memory of an earlier huge record.
-            self.piece.shrink_to(PIECE);
+            self.chunk.shrink_to(CHUNK_BYTES);
         }
-        self.piece.resize(want.min(left), 0);
+        self.chunk.resize(want.min(left), 0);
         let offset = self.at - self.start;
-        self.file.read_exact_at(&mut self.piece, offset).map_err(ReadFailure::Io)
+        self.file.read_exact_at(&mut self.chunk, offset).map_err(ReadFailure::Io)
     }
 
     fn damage(&self, what: &'static str) -> ReadFailure {
@@ -102,7 +102,7 @@ impl Reader {
 
     /// Bytes of the chunk from `self.at` on.
     fn rest(&self) -> &[u8] {
-        self.piece.get((self.at - self.from) as usize..).unwrap_or_default()
+        self.chunk.get((self.at - self.from) as usize..).unwrap_or_default()
     }
 
     fn parse(&mut self, found: &mut Vec<Found>) -> Result<Parsed, ReadFailure> {
@@ -211,6 +211,6 @@ mod tests {
         file.write_all_at(&header.encode(), BLOCK).expect("written");
         let mut found = Vec::new();
         let mut reader = Reader::new(file, 7, 0, header.end());
-        assert!(reader.next_piece(&mut found).is_ok() && found.is_empty());
+        assert!(reader.next_chunk(&mut found).is_ok() && found.is_empty());
     }
 }

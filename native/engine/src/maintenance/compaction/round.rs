@@ -179,18 +179,18 @@ impl<'m> Round<'m> {
         let mut reader = Reader::new(file, self.files.log_id, input.start, input.summary.end);
         let mut found: Vec<Found> = Vec::new();
         loop {
-            let outcome = reader.next_piece(&mut found);
+            let outcome = reader.next_chunk(&mut found);
             outcome.map_err(|failure| Failure::Read(input.number, failure))?;
             if found.is_empty() {
                 return Ok(());
             }
-            self.account(reader.piece().len() as u64)?;
-            self.judge.judge(reader.piece(), &mut found);
+            self.account(reader.chunk().len() as u64)?;
+            self.judge.judge(reader.chunk(), &mut found);
             if self.only_judges {
                 continue;
             }
             for record in &found {
-                self.settle(input, record, record.key(reader.piece()), reader.value(record))?;
+                self.settle(input, record, record.key(reader.chunk()), reader.value(record))?;
             }
         }
     }

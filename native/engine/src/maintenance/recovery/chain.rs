@@ -9,7 +9,7 @@ use crate::format::record::hint::Frames;
 use crate::log::Mark;
 
 /// Chunk size in bytes for rewriting the last frame.
-const SETTLE_CHUNK: usize = 1 << 20;
+const REWRITE_CHUNK_BYTES: usize = 1 << 20;
 
 /// How far the log has been followed.
 pub(crate) struct Chain {
@@ -173,11 +173,11 @@ impl Chain {
         let from = from.map_or(to, |at| (at - last.start) as usize);
         let mut copy = Vec::new();
         let frames = bytes.get(from..bytes.len().min(to)).unwrap_or_default();
-        for (number, part) in frames.chunks(SETTLE_CHUNK).enumerate() {
+        for (number, part) in frames.chunks(REWRITE_CHUNK_BYTES).enumerate() {
             // Copy first: the source of a write must not be mapped pages of the same file.
             copy.clear();
             copy.extend_from_slice(part);
-            last.file.write_all_at(&copy, (from + number * SETTLE_CHUNK) as u64)?;
+            last.file.write_all_at(&copy, (from + number * REWRITE_CHUNK_BYTES) as u64)?;
         }
         let torn = bytes.get(to..).unwrap_or_default();
         if torn.iter().take(BLOCK as usize).any(|&byte| byte != 0) {

@@ -25,7 +25,7 @@ const MIN_CHUNKS: u64 = 4;
 /// Each round, the boost decays by its value divided by this.
 const BOOST_DECAY: u64 = 8;
 /// Bytes per read when a segment is copied into memory.
-const PIECE: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 const INDEX_TOO_LARGE: &str = "the index of the keys alone exceeds the memory budget, and new \
     keys may soon be refused. Raise FERRICSTORE_MAX_MEMORY or delete keys";
@@ -187,12 +187,12 @@ impl Core {
         let range = u64::from(segment.span) * self.log.segments.size();
         let len = file.len()?.min(range);
         let buffer = Buffer::new(range as usize)?;
-        for offset in (0..len).step_by(PIECE) {
-            let piece = PIECE.min((len - offset) as usize);
+        for offset in (0..len).step_by(CHUNK_BYTES) {
+            let chunk = CHUNK_BYTES.min((len - offset) as usize);
             // SAFETY: the range is within the buffer, which no other code has yet, and whose bytes
             // are zero until they are written here.
             let bytes = unsafe {
-                std::slice::from_raw_parts_mut(buffer.base().add(offset as usize), piece)
+                std::slice::from_raw_parts_mut(buffer.base().add(offset as usize), chunk)
             };
             file.read_exact_at(bytes, offset)?;
         }

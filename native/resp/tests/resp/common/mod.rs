@@ -26,12 +26,12 @@ pub fn owned(feed: &Feed<'_, '_>) -> Command {
     feed.args().iter().map(<[u8]>::to_vec).collect()
 }
 
-/// Decodes a stream that arrives in `pieces`.
-pub fn decode_pieces<'a>(pieces: impl Iterator<Item = &'a [u8]>, limits: &Limits) -> Decoded {
+/// Decodes a stream that arrives in `chunks`.
+pub fn decode_chunks<'a>(chunks: impl Iterator<Item = &'a [u8]>, limits: &Limits) -> Decoded {
     let mut decoder = Decoder::new();
     let mut commands = Vec::new();
-    for piece in pieces {
-        let mut feed = decoder.feed(piece, limits);
+    for chunk in chunks {
+        let mut feed = decoder.feed(chunk, limits);
         loop {
             match feed.next() {
                 Step::Command => commands.push(owned(&feed)),
@@ -51,7 +51,7 @@ pub fn decode_pieces<'a>(pieces: impl Iterator<Item = &'a [u8]>, limits: &Limits
 
 /// Decodes a stream that arrives at once.
 pub fn decode(stream: &[u8], limits: &Limits) -> Decoded {
-    decode_pieces(std::iter::once(stream), limits)
+    decode_chunks(std::iter::once(stream), limits)
 }
 
 /// Cuts `stream` at the given positions, which wrap around its length.

@@ -21,7 +21,7 @@ use sha1::{Digest as _, Sha1};
 use crate::node::context::{Args, Context, Fault, Outcome, Rerun};
 
 /// Keys visited at a time.
-const PIECE: usize = 1000;
+const SCAN_BATCH: usize = 1000;
 
 #[derive(Clone, Copy, Default)]
 struct Digest([u8; 20]);
@@ -51,7 +51,7 @@ impl Digest {
 
 /// `DEBUG DIGEST`
 pub(super) fn all(ctx: &mut Context<'_, '_>) -> Outcome {
-    ctx.bound(usize::MAX, PIECE)?;
+    ctx.bound(usize::MAX, SCAN_BATCH)?;
     let mut total = Digest::default();
     for db in 0..ctx.caller.server.databases() {
         if ctx.access.is_empty(db) {
@@ -73,7 +73,7 @@ pub(super) fn all(ctx: &mut Context<'_, '_>) -> Outcome {
 
 /// `DEBUG DIGEST-VALUE key [key ...]`
 pub(super) fn values(ctx: &mut Context<'_, '_>, names: Args<'_>) -> Outcome {
-    ctx.bound(usize::MAX, PIECE)?;
+    ctx.bound(usize::MAX, SCAN_BATCH)?;
     ctx.reply.array(names.len());
     for name in names {
         let (key, mut digest) = (ctx.key(name), Digest::default());
@@ -85,7 +85,7 @@ pub(super) fn values(ctx: &mut Context<'_, '_>, names: Args<'_>) -> Outcome {
 
 /// `DEBUG RELOAD`: writes every in-memory object as an image, which is read back on its next use.
 pub(super) fn reload(ctx: &mut Context<'_, '_>) -> Outcome {
-    ctx.bound(usize::MAX, PIECE)?;
+    ctx.bound(usize::MAX, SCAN_BATCH)?;
     for db in 0..ctx.caller.server.databases() {
         for name in keys(ctx, db)? {
             let key = ctx.key_in(db, &name);
@@ -101,8 +101,9 @@ pub(super) fn reload(ctx: &mut Context<'_, '_>) -> Outcome {
 fn keys(ctx: &mut Context<'_, '_>, db: u16) -> Result<Vec<Vec<u8>>, Fault> {
     let (mut found, mut cursor) = (Vec::new(), 0);
     loop {
-        cursor =
-            ctx.access.scan_names(db, cursor, PIECE, &mut |key, _| found.push(key.to_vec()))?;
+        cursor = ctx
+            .access
+            .scan_names(db, cursor, SCAN_BATCH, &mut |key, _| found.push(key.to_vec()))?;
         if cursor == 0 {
             break;
         }

@@ -11,7 +11,7 @@ use ferric_commands::families::dump::knows_module;
 use ferric_commands::table::named_by;
 use ferric_engine::Access;
 use ferric_rdb::file::{Foreign, ForeignKind, Item, Key, Reader};
-use ferric_rdb::pieces::{Output, Pieces, Text};
+use ferric_rdb::pieces::{ChunkedWriter, Output, Text};
 use ferric_rdb::{Shape, decode, payload};
 
 use super::End;
@@ -200,7 +200,7 @@ impl Loader<'_, '_> {
                 self.restore(&key.name, key.expiry_ms, &sealed)
             }
             value => {
-                let mut pieces = Pieces::new(self, key);
+                let mut pieces = ChunkedWriter::new(self, key);
                 match value {
                     Some(value) => decode::value(key.value_type, &mut &value[1..], &mut pieces)?,
                     None => reader.value(&mut pieces)?,

@@ -268,8 +268,8 @@ mod tests {
         messages.iter().for_each(|message| message.encode(&mut bytes));
         for size in 1..=bytes.len() {
             let (mut frames, mut expected) = (Frames::default(), messages.iter());
-            for piece in bytes.chunks(size) {
-                let received = frames.receive(piece, |message| {
+            for chunk in bytes.chunks(size) {
+                let received = frames.receive(chunk, |message| {
                     assert_eq!(Some(&message), expected.next());
                     Ok(())
                 });

@@ -18,7 +18,7 @@ use crate::state::uncommitted::{Commit, HeldQueue, Hold};
 /// Approximate memory that a message takes beyond its bytes: its queue entry.
 const OVERHEAD: usize = size_of::<Arc<[u8]>>();
 /// Short messages are packed into chunks of this many bytes, exceeded by at most one message.
-const PIECE: usize = 16 << 10;
+const CHUNK_BYTES: usize = 16 << 10;
 /// A chunk without spare capacity grows by this multiple of its length.
 const GROWTH: usize = 7;
 
@@ -48,7 +48,7 @@ pub(crate) struct Mailbox {
 
 #[derive(Default)]
 struct State {
-    pieces: VecDeque<Piece>,
+    chunks: VecDeque<Chunk>,
     /// The number of messages in the chunks.
     len: usize,
     /// Later messages, which wait for a commit.
@@ -62,7 +62,7 @@ struct State {
 }
 
 /// Consecutive messages, encoded for RESP2; RESP3 differs in the first byte of an array.
-enum Piece {
+enum Chunk {
     /// A count and that many messages of up to 256 bytes, each after a byte with its length minus
     /// one.
     Short(u32, Vec<u8>),
@@ -70,26 +70,26 @@ enum Piece {
     Shared(Arc<[u8]>),
 }
 
-impl Piece {
+impl Chunk {
     fn len(&self) -> usize {
         match self {
-            Piece::Short(count, _) => *count as usize,
-            Piece::Shared(_) => 1,
+            Chunk::Short(count, _) => *count as usize,
+            Chunk::Shared(_) => 1,
         }
     }
 
     /// The memory that counts toward the output limit.
     fn size(&self) -> usize {
         match self {
-            Piece::Short(count, bytes) => bytes.len() + *count as usize * (OVERHEAD - 1),
-            Piece::Shared(message) => message.len() + OVERHEAD,
+            Chunk::Short(count, bytes) => bytes.len() + *count as usize * (OVERHEAD - 1),
+            Chunk::Shared(message) => message.len() + OVERHEAD,
         }
     }
 
     fn write(&self, reply: &mut Encoder) {
         let mut rest = match self {
-            Piece::Short(_, bytes) => bytes.as_slice(),
-            Piece::Shared(message) => return write(message, reply),
+            Chunk::Short(_, bytes) => bytes.as_slice(),
+            Chunk::Shared(message) => return write(message, reply),
         };
         while let Some((&length, behind)) = rest.split_first() {
             let (message, more) = behind.split_at(usize::from(length) + 1);
@@ -151,19 +151,20 @@ impl State {
         let bytes = message.bytes();
         let length = match u8::try_from(bytes.len().wrapping_sub(1)) {
             Ok(length) if message.prefers_copy() => length,
-            _ => return self.pieces.push_back(Piece::Shared(message.share())),
+            _ => return self.chunks.push_back(Chunk::Shared(message.share())),
         };
-        if !matches!(self.pieces.back(), Some(Piece::Short(_, piece)) if piece.len() < PIECE) {
-            self.pieces.push_back(Piece::Short(0, Vec::with_capacity(bytes.len() + 1)));
+        if !matches!(self.chunks.back(), Some(Chunk::Short(_, chunk)) if chunk.len() < CHUNK_BYTES)
+        {
+            self.chunks.push_back(Chunk::Short(0, Vec::with_capacity(bytes.len() + 1)));
         }
-        let Some(Piece::Short(count, piece)) = self.pieces.back_mut() else { return };
-        if piece.capacity() < piece.len() + bytes.len() + 1 {
+        let Some(Chunk::Short(count, chunk)) = self.chunks.back_mut() else { return };
+        if chunk.capacity() < chunk.len() + bytes.len() + 1 {
             // Grow quickly: messages come either in large bursts or hardly at all.
-            piece.reserve((GROWTH * piece.len()).min(PIECE));
+            chunk.reserve((GROWTH * chunk.len()).min(CHUNK_BYTES));
         }
         *count += 1;
-        piece.push(length);
-        piece.extend_from_slice(bytes);
+        chunk.push(length);
+        chunk.extend_from_slice(bytes);
     }
 }
 
@@ -277,25 +278,25 @@ impl Mailbox {
         if self.bytes() == 0 {
             return true;
         }
-        let (pieces, all) = self.pop(limit);
-        pieces.iter().for_each(|piece| piece.write(reply));
+        let (chunks, all) = self.pop(limit);
+        chunks.iter().for_each(|chunk| chunk.write(reply));
         all
     }
 
     /// Removes messages of about `limit` bytes. Also returns whether none are left.
-    fn pop(&self, limit: usize) -> (SmallVec<[Piece; 1]>, bool) {
+    fn pop(&self, limit: usize) -> (SmallVec<[Chunk; 1]>, bool) {
         let mut state = self.state.lock();
         let (mut count, mut size) = (0, 0);
         while size < limit
-            && let Some(piece) = state.pieces.get(count)
+            && let Some(chunk) = state.chunks.get(count)
         {
-            size += piece.size();
+            size += chunk.size();
             count += 1;
         }
-        let taken: SmallVec<[Piece; 1]> = state.pieces.drain(..count).collect();
-        state.len -= taken.iter().map(Piece::len).sum::<usize>();
+        let taken: SmallVec<[Chunk; 1]> = state.chunks.drain(..count).collect();
+        state.len -= taken.iter().map(Chunk::len).sum::<usize>();
         self.bytes.store(self.bytes().saturating_sub(size), Ordering::Release);
-        let all = state.pieces.is_empty();
+        let all = state.chunks.is_empty();
         // A caller that takes only some messages calls again without a notification.
         state.is_notified &= !all;
         (taken, all)
@@ -304,7 +305,7 @@ impl Mailbox {
     /// Drops all messages.
     pub(crate) fn clear(&self) {
         let mut state = self.state.lock();
-        state.pieces.clear();
+        state.chunks.clear();
         state.held.clear();
         state.len = 0;
         state.is_notified = false;

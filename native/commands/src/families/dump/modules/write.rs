@@ -54,7 +54,7 @@ pub(in super::super) fn table_bytes(entry: Entry<'_>) -> Result<u64, Fault> {
 }
 
 fn table(out: &mut ModuleWriter<'_>, cells: cells::View<'_>) {
-    out.string_in_pieces(cells.len(), |at, len, piece| cells.copy_to(at, len, piece));
+    out.string_in_chunks(cells.len(), |at, len, piece| cells.copy_to(at, len, piece));
 }
 
 fn bloom(out: &mut ModuleWriter<'_>, filter: bloom::View<'_>) {

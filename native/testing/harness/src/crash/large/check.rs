@@ -122,7 +122,7 @@ fn show(entry: Option<&Entry>) -> String {
         None => "nothing".to_owned(),
         Some(entry) => {
             let expiry = entry.expiry.map(|at| format!(" until {at}")).unwrap_or_default();
-            format!("the value of commands {:?}{expiry}", entry.pieces)
+            format!("the value of commands {:?}{expiry}", entry.chunks)
         }
     }
 }
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_deleted_key_that_returns_is_noticed() {
-        let old = Some(Entry { pieces: vec![2], expiry: None });
+        let old = Some(Entry { chunks: vec![2], expiry: None });
         let text = error(&seen(6, |entries| entries[3].clone_from(&old)));
         assert!(text.contains("not all at once"), "{text}");
         let mut owner = owner();
@@ -215,8 +215,8 @@ mod tests {
 
     #[test]
     fn another_value_or_expiry_is_noticed() {
-        error(&seen(3, |entries| entries[2] = Some(Entry { pieces: vec![2], expiry: None })));
-        let later = Some(Entry { pieces: vec![6], expiry: Some(15_001) });
+        error(&seen(3, |entries| entries[2] = Some(Entry { chunks: vec![2], expiry: None })));
+        let later = Some(Entry { chunks: vec![6], expiry: Some(15_001) });
         error(&seen(6, |entries| entries[0].clone_from(&later)));
     }
 }

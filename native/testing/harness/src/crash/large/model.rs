@@ -13,7 +13,7 @@ const CLOCK_SLACK_MS: i64 = 100;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entry {
     /// The numbers of the commands that wrote its chunks.
-    pub(super) pieces: Vec<u64>,
+    pub(super) chunks: Vec<u64>,
     /// When it expires, in milliseconds since 1970.
     pub(super) expiry: Option<i64>,
 }
@@ -38,8 +38,8 @@ impl Answer {
             (Answer::Number(expected), Value::Integer(number)) => expected == number,
             (Answer::AtMost(max), Value::Integer(number)) => (0..=*max).contains(number),
             (Answer::Old(None), Value::Null) => true,
-            (Answer::Old(Some(pieces)), Value::Bulk(bytes)) => value::parse(bytes)
-                .is_ok_and(|origin| origin.writer == writer && origin.pieces == *pieces),
+            (Answer::Old(Some(chunks)), Value::Bulk(bytes)) => value::parse(bytes)
+                .is_ok_and(|origin| origin.writer == writer && origin.chunks == *chunks),
             (Answer::NoSuchKey, Value::Error(text)) => text.starts_with(b"ERR no such key"),
             _ => false,
         }
@@ -70,18 +70,18 @@ impl Model {
     /// Bytes of all values.
     pub(super) fn bytes(&self) -> u64 {
         let entries = self.entries.iter().flatten();
-        entries.map(|entry| value::length(self.writer, &entry.pieces)).sum()
+        entries.map(|entry| value::length(self.writer, &entry.chunks)).sum()
     }
 
     /// Applies the writer's command `sequence` and returns the expected reply.
     pub(super) fn apply(&mut self, op: &Op, sequence: u64) -> Answer {
-        let entry = |expiry| Entry { pieces: vec![sequence], expiry };
+        let entry = |expiry| Entry { chunks: vec![sequence], expiry };
         match *op {
             Op::Set(index) => self.set(index, entry(None)),
             Op::SetUntil(index, at) => self.set(index, entry(Some(at))),
             Op::GetSet(index) => {
                 let old = self.entries[index as usize].replace(entry(None));
-                Answer::Old(old.map(|old| old.pieces))
+                Answer::Old(old.map(|old| old.chunks))
             }
             Op::Append(index) => self.append(index, sequence),
             Op::SetAll(indexes) => {
@@ -119,9 +119,9 @@ impl Model {
     /// The writer appends only to existing values, so the first chunk is always a whole value.
     fn append(&mut self, index: Index, sequence: u64) -> Answer {
         let entry =
-            self.entries[index as usize].get_or_insert(Entry { pieces: vec![], expiry: None });
-        entry.pieces.push(sequence);
-        Answer::Number(value::length(self.writer, &entry.pieces) as i64)
+            self.entries[index as usize].get_or_insert(Entry { chunks: vec![], expiry: None });
+        entry.chunks.push(sequence);
+        Answer::Number(value::length(self.writer, &entry.chunks) as i64)
     }
 }
 
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn a_key_may_be_gone_only_after_its_time_and_there_only_before() {
         let window = Window { from: 10_000, to: 11_000 };
-        let entry = |expiry| Entry { pieces: vec![1], expiry };
+        let entry = |expiry| Entry { chunks: vec![1], expiry };
         let cases = [(None, true, false), (Some(9_000), false, true), (Some(12_000), true, false)];
         for (expiry, present, absent) in cases {
             let entry = entry(expiry);

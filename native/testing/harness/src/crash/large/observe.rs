@@ -100,7 +100,7 @@ fn entry(writer: usize, value: Value, expiry: Option<Value>) -> Result<Option<En
         Some(Value::Integer(at)) => Some(at),
         Some(other) => return Err(format!("PEXPIRETIME was answered with {other:?}")),
     };
-    Ok(Some(Entry { pieces: origin.pieces, expiry }))
+    Ok(Some(Entry { chunks: origin.chunks, expiry }))
 }
 
 /// Compares the keys that SCAN lists with those that were read directly.

@@ -83,7 +83,7 @@ fn note(load: &Load, writer: usize, reply: &Value) -> Result<(), String> {
                 return Err(format!("it was shown a value of writer {}", origin.writer));
             }
             // RENAME and COPY keep old numbers; the newest chunk is the one that must survive.
-            origin.pieces.iter().for_each(|sequence| load.show(writer, *sequence));
+            origin.chunks.iter().for_each(|sequence| load.show(writer, *sequence));
             Ok(())
         }
         other => Err(format!("it was answered with {other:?}")),

@@ -14,23 +14,23 @@ const ADDITION: (u64, u64) = (30, 200);
 pub(super) struct Origin {
     pub(super) writer: usize,
     /// The numbers of the commands that wrote the chunks.
-    pub(super) pieces: Vec<u64>,
+    pub(super) chunks: Vec<u64>,
 }
 
 /// The value that command `sequence` of `writer` sets.
 pub fn whole(writer: usize, sequence: u64) -> Vec<u8> {
-    piece(writer, sequence, WHOLE)
+    chunk(writer, sequence, WHOLE)
 }
 
 /// The bytes that command `sequence` of `writer` appends.
 pub(super) fn addition(writer: usize, sequence: u64) -> Vec<u8> {
-    piece(writer, sequence, ADDITION)
+    chunk(writer, sequence, ADDITION)
 }
 
 /// The length of a value, in bytes.
-pub(super) fn length(writer: usize, pieces: &[u64]) -> u64 {
+pub(super) fn length(writer: usize, chunks: &[u64]) -> u64 {
     let length = |(index, sequence): (usize, &u64)| draw(writer, *sequence, bounds(index)).1;
-    pieces.iter().enumerate().map(length).sum()
+    chunks.iter().enumerate().map(length).sum()
 }
 
 /// Recovers the origin of `bytes`.
@@ -44,8 +44,8 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Origin, String> {
         let at = bytes.len() - rest.len();
         let (writer, sequence) =
             head(rest).ok_or_else(|| format!("no piece begins at byte {at}"))?;
-        let origin = origin.get_or_insert(Origin { writer, pieces: Vec::with_capacity(1) });
-        let expected = piece(writer, sequence, bounds(origin.pieces.len()));
+        let origin = origin.get_or_insert(Origin { writer, chunks: Vec::with_capacity(1) });
+        let expected = chunk(writer, sequence, bounds(origin.chunks.len()));
         if origin.writer != writer || !rest.starts_with(&expected) {
             let same = rest.iter().zip(&expected).take_while(|(a, b)| a == b).count();
             return Err(format!(
@@ -53,7 +53,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Origin, String> {
                 at + same
             ));
         }
-        origin.pieces.push(sequence);
+        origin.chunks.push(sequence);
         rest = &rest[expected.len()..];
     }
     origin.ok_or_else(|| "it is empty".to_owned())
@@ -79,7 +79,7 @@ fn draw(writer: usize, sequence: u64, bounds: (u64, u64)) -> (Rng, u64) {
     (rng, length)
 }
 
-fn piece(writer: usize, sequence: u64, bounds: (u64, u64)) -> Vec<u8> {
+fn chunk(writer: usize, sequence: u64, bounds: (u64, u64)) -> Vec<u8> {
     let (mut rng, length) = draw(writer, sequence, bounds);
     let length = length as usize;
     let mut bytes = format!("{writer}.{sequence}.").into_bytes();
@@ -101,9 +101,9 @@ mod tests {
     fn a_value_says_what_it_is_made_of() {
         for sequence in 1..200 {
             let value = [whole(3, sequence), addition(3, 900), addition(3, 1_000_000)].concat();
-            let pieces = vec![sequence, 900, 1_000_000];
-            assert_eq!(length(3, &pieces), value.len() as u64);
-            assert_eq!(parse(&value), Ok(Origin { writer: 3, pieces }));
+            let chunks = vec![sequence, 900, 1_000_000];
+            assert_eq!(length(3, &chunks), value.len() as u64);
+            assert_eq!(parse(&value), Ok(Origin { writer: 3, chunks }));
         }
     }
 

@@ -14,7 +14,7 @@ const MAX_DEPTH: u64 = 32;
 const FILL_DEPTH: u32 = 256;
 
 /// Maximum chunks per value: a value that has this many is overwritten instead of appended to.
-const MAX_PIECES: usize = 6;
+const MAX_CHUNKS: usize = 6;
 
 /// Sets every key once.
 ///
@@ -92,7 +92,7 @@ impl Writer<'_> {
     fn possible(&self, op: Op) -> Op {
         match op {
             Op::Append(index)
-                if self.live.entry(index).is_none_or(|entry| entry.pieces.len() >= MAX_PIECES) =>
+                if self.live.entry(index).is_none_or(|entry| entry.chunks.len() >= MAX_CHUNKS) =>
             {
                 Op::Set(index)
             }
