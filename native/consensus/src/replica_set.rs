@@ -365,7 +365,7 @@ impl ReplicaSet {
     }
 
     /// Reports that compaction has removed the frames up to `number`, all of which were committed.
-    pub fn merged(&mut self, number: u64) {
+    pub fn compacted(&mut self, number: u64) {
         let number = number.min(self.raft.raft.raft_log.applied);
         self.raft.mut_store().forget(number);
     }

@@ -506,7 +506,7 @@ impl World {
 
     pub fn compact(&self, at: usize) {
         let (sender, done) = channel();
-        self.servers[at].engine.merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
+        self.servers[at].engine.compact_now(Box::new(move |outcome| drop(sender.send(outcome))));
         wait_for("compaction has ended", || match done.try_recv() {
             Err(TryRecvError::Empty) => {
                 self.replicate();

@@ -243,7 +243,7 @@ impl<E: Environment> Machine<E> {
         if let Some(frame) = wanted.chain(held).min_by_key(|frame| frame.id.number) {
             open.store.keep_from(frame.address);
             let horizon = self.membership.as_ref().map_or(0, |membership| membership.horizon);
-            open.set.merged((frame.id.number - 1).max(horizon));
+            open.set.compacted((frame.id.number - 1).max(horizon));
         }
     }
 

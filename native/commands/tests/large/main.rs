@@ -61,7 +61,7 @@ impl Store {
     fn compact(&self) {
         self.synced();
         let (sender, receiver) = mpsc::channel();
-        self.engine().merge_now(Box::new(move |outcome| _ = sender.send(outcome)));
+        self.engine().compact_now(Box::new(move |outcome| _ = sender.send(outcome)));
         assert_eq!(receiver.receive("the compaction"), Ok(()));
     }
 

@@ -48,7 +48,7 @@ impl ReplicaSet {
     }
 
     /// The first frame that some member may still lack, but no more than `max_bytes` bytes before the
-    /// end of the log. Earlier frames may be forgotten; see [`ReplicaSet::merged`].
+    /// end of the log. Earlier frames may be forgotten; see [`ReplicaSet::compacted`].
     #[must_use]
     pub fn wanted_from(&self, max_bytes: u64) -> Option<Frame> {
         let (log, progress) = (self.raft.store(), self.raft.raft.prs());

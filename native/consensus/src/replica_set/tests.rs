@@ -369,7 +369,7 @@ fn who_is_too_far_behind_needs_a_copy() {
     for _ in 0..5 {
         group.write(leader);
     }
-    group.set(leader).merged(4);
+    group.set(leader).compacted(4);
     group.away.clear();
     let mut asked = false;
     for _ in 0..6 {

@@ -224,7 +224,7 @@ impl Engine {
         self.core.collections.objects().stop();
         self.core.collections.pages().wake();
         self.core.health.scrub().stop();
-        self.maintainer.merging.stop();
+        self.maintainer.compaction.stop();
         self.core.log.stop();
         self.sweeper.stop();
     }
@@ -309,14 +309,14 @@ impl Engine {
     }
 
     /// Pauses or resumes compaction. A running round is abandoned within a fraction of a second.
-    pub fn merge_pause(&self, on: bool) {
-        self.maintainer.merging.pause(on);
+    pub fn pause_compaction(&self, on: bool) {
+        self.maintainer.compaction.pause(on);
     }
 
     /// Compacts the segments that are sealed now, a few at a time. `done` is called once with the
     /// result, from a thread of the engine or at once. A failure leaves the store intact.
-    pub fn merge_now(&self, done: Box<dyn FnOnce(Result<(), String>) + Send>) {
-        self.maintainer.request_merge(done);
+    pub fn compact_now(&self, done: Box<dyn FnOnce(Result<(), String>) + Send>) {
+        self.maintainer.request_compaction(done);
     }
 
     /// Brings records into memory and calls `waiter`, once and from a thread of the engine, when

@@ -20,8 +20,8 @@ pub(crate) struct Counters {
     pub evicted: AtomicU64,
     pub merges: AtomicU64,
     pub hints: AtomicU64,
-    pub merge_read: AtomicU64,
-    pub merge_written: AtomicU64,
+    pub compaction_read: AtomicU64,
+    pub compaction_written: AtomicU64,
     /// Writes that compaction has made like a client.
     pub own_writes: AtomicU64,
 }

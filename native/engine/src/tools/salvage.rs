@@ -105,7 +105,7 @@ fn copy(
     // Leave expired keys for the server to remove, by its own clock.
     engine.set_sweeping(false);
     // Chains are indexed as in recovery, and stay unresolved until the store is next opened.
-    engine.merge_pause(true);
+    engine.pause_compaction(true);
     report.keys = vec![0; usize::from(numbering.count)];
     report.spaces_lost = numbering.uncertain;
     let meter = Meter::new(&mut *settings.progress);

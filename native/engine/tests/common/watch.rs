@@ -37,7 +37,7 @@ pub fn checkpoint(engine: &Engine) -> Result<(), String> {
 
 pub fn merge(engine: &Engine) -> Result<(), String> {
     let (sender, receiver) = channel();
-    engine.merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
+    engine.compact_now(Box::new(move |outcome| drop(sender.send(outcome))));
     receiver.receive("the compaction")
 }
 

@@ -96,7 +96,7 @@ fn a_backup_under_load_is_the_state_at_one_moment_after_its_begin() {
         for number in 0..8 {
             // Checkpoints come and go meanwhile.
             engine.checkpoint(Box::new(|outcome| outcome.expect("checkpoint")));
-            engine.merge_now(Box::new(|outcome| outcome.expect("merge")));
+            engine.compact_now(Box::new(|outcome| outcome.expect("merge")));
             let from = history.acked.load(Ordering::SeqCst);
             let path = PathBuf::from(format!("/backup{number}"));
             let summary = backup(&engine, &path).expect("backup");

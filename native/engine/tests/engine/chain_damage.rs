@@ -31,7 +31,7 @@ fn open(io: &SimIo) -> Arc<Engine> {
 
 fn merge(engine: &Engine) -> Result<(), String> {
     let (sender, receiver) = channel();
-    engine.merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
+    engine.compact_now(Box::new(move |outcome| drop(sender.send(outcome))));
     receiver.receive("the compaction")
 }
 

@@ -141,7 +141,7 @@ fn an_expired_key_stays_gone_through_compaction_and_a_rebuild() {
     };
     assert!(is_right(after_crash(&io, 2)), "from hints");
     let (sender, receiver) = channel();
-    engine.merge_now(Box::new(move |outcome| _ = sender.send(outcome)));
+    engine.compact_now(Box::new(move |outcome| _ = sender.send(outcome)));
     assert_eq!(receiver.receive("the compaction"), Ok(()));
     assert!(is_right(after_crash(&io, 2)), "from compacted segments");
 }

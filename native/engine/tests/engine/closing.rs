@@ -77,7 +77,7 @@ type Work = fn(&Engine, Sender<()>);
 
 const WORK: [(&str, Work); 3] = [
     ("checkpoint", |engine, ended| engine.checkpoint(Box::new(move |_| _ = ended.send(())))),
-    ("merging", |engine, ended| engine.merge_now(Box::new(move |_| _ = ended.send(())))),
+    ("merging", |engine, ended| engine.compact_now(Box::new(move |_| _ = ended.send(())))),
     ("backup", |engine, ended| {
         engine.backup(Path::new("/copy"), Vec::new(), Box::new(move |_| _ = ended.send(())))
     }),

@@ -292,7 +292,7 @@ fn large_collections_leave_and_their_chains_survive_an_outage() {
     change(&engine, b"filler", Some(&[0; 200_000])).expect("written");
     eventually("the chain has a new base", || engine.stats().folds > 0);
     send_away(&engine);
-    engine.merge_pause(true);
+    engine.pause_compaction(true);
     let list = append(&engine, value(31, 0));
     engine.close().expect("close");
 
@@ -412,7 +412,7 @@ fn a_large_index_is_not_checkpointed_after_each_round_above_the_limit() {
     let node = Node::new(15);
     let open = |limit| Engine::open(Options { max_memory: 8 << 20, ..node.options(limit) });
     let engine = open(0).expect("open");
-    engine.merge_pause(true);
+    engine.pause_compaction(true);
     for number in 0..20_000 {
         change(&engine, &name(number), Some(&[7; 40])).expect("written");
     }
@@ -471,7 +471,7 @@ fn only_mostly_dead_remote_segments_are_compacted_and_scrubs_download_nothing() 
             model.remove(&name(number));
         }
         let (sender, done) = channel();
-        engine.merge_now(Box::new(move |outcome| sender.send(outcome).expect("sent")));
+        engine.compact_now(Box::new(move |outcome| sender.send(outcome).expect("sent")));
         done.receive("the compaction").expect("compacted");
     };
     delete(20, false);

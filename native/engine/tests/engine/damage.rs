@@ -150,7 +150,7 @@ fn checkpoint(engine: &Engine) -> Result<(), String> {
 
 fn merge(engine: &Engine) -> Result<(), String> {
     let (sender, receiver) = channel();
-    engine.merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
+    engine.compact_now(Box::new(move |outcome| drop(sender.send(outcome))));
     receiver.receive("the compaction")
 }
 
@@ -318,7 +318,7 @@ fn damaged_keys_expire_and_can_be_given_up_for_others() {
     let engine = Engine::open(options()).expect("open");
     // Compaction would move and perhaps compress the records, so the test could not locate and
     // corrupt them.
-    engine.merge_pause(true);
+    engine.pause_compaction(true);
     for n in 0..KEYS {
         let (name, value) = (name(n), value(n, 1_000));
         let meta = Meta { expiry_ms: if n < 100 { NOW + 5_000 } else { 0 }, ..Meta::default() };

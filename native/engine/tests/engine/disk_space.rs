@@ -377,7 +377,7 @@ impl Store {
             self.expect("a write", outcome);
             match self.rng.below(2_000) {
                 0 => self.crash(),
-                1 => self.engine.merge_now(Box::new(drop)),
+                1 => self.engine.compact_now(Box::new(drop)),
                 2 => self.engine.checkpoint(Box::new(drop)),
                 3..6 => self.pass_time(10_000),
                 6..200 => self.sync(),
@@ -534,7 +534,7 @@ fn live_bytes_do_not_depend_on_size_classes() {
         (0..100).for_each(|_| store.delete_some());
         check(&store);
         let (sender, receiver) = channel();
-        store.engine.merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
+        store.engine.compact_now(Box::new(move |outcome| drop(sender.send(outcome))));
         assert_eq!(receiver.receive("the compaction"), Ok(()));
         check(&store);
         store.close();
@@ -719,7 +719,7 @@ fn manual_compaction_ends_under_writes_and_releases_space_as_it_goes() {
     let (sender, receiver) = channel();
     let (peak_sender, peaks) = channel();
     store.io.on_call(Box::new(move |io, _| peak_sender.send(io.used()).unwrap_or(())));
-    store.engine.merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
+    store.engine.compact_now(Box::new(move |outcome| drop(sender.send(outcome))));
     // Each round's output gets garbage before the next begins, as far as this thread keeps up.
     let mut outcome = None;
     while outcome.is_none() {

@@ -33,7 +33,7 @@ fn backup(engine: &Engine, to: &str) -> Outcome {
 /// Sealing, compaction, a checkpoint and a backup.
 fn maintain(engine: &Engine, to: &str) -> Outcome {
     await_outcome(|done| engine.checkpoint(done))?;
-    await_outcome(|done| engine.merge_now(done))?;
+    await_outcome(|done| engine.compact_now(done))?;
     backup(engine, to)
 }
 
@@ -135,7 +135,7 @@ fn a_store_that_is_open_goes_on_beside_a_lost_block() {
     fill(&engine, 100, 200);
     write(&engine, 0, &[(&name(150), None)]).expect("delete");
     await_outcome(|done| engine.checkpoint(done)).expect("a checkpoint");
-    drop(await_outcome(|done| engine.merge_now(done)));
+    drop(await_outcome(|done| engine.compact_now(done)));
     drop(backup(&engine, "/backup"));
     assert!(has_all(&engine, 100, 150) && has_all(&engine, 151, 200));
     assert_eq!((0..100).filter(damaged).collect::<Vec<u64>>(), lost);

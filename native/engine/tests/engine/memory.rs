@@ -66,7 +66,7 @@ fn the_size_of_the_data_is_right_on_disk_compressed_and_after_reopening() {
     engine.sweep_now();
     assert_size(&engine, 2_000, 3_050);
     let (sender, receiver) = channel();
-    engine.merge_now(Box::new(move |outcome| _ = sender.send(outcome)));
+    engine.compact_now(Box::new(move |outcome| _ = sender.send(outcome)));
     assert_eq!(receiver.receive("the compaction"), Ok(()));
     assert!(engine.stats().merged_segments > 0);
     assert_size(&engine, 2_000, 3_050);

@@ -33,7 +33,7 @@ fn open(io: &SimIo) -> Arc<Engine> {
 /// Compacts everything possible, and waits for the checkpoint that drops the old segments.
 fn merge(engine: &Engine) -> Result<(), String> {
     let (sender, receiver) = channel();
-    engine.merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
+    engine.compact_now(Box::new(move |outcome| drop(sender.send(outcome))));
     receiver.receive("the compaction")
 }
 
@@ -217,7 +217,7 @@ fn merging_happens_by_itself_and_can_be_paused() {
     let mut options = options_on(&io);
     options.maintenance = true;
     let engine = Engine::open(options).expect("open");
-    engine.merge_pause(true);
+    engine.pause_compaction(true);
     assert_eq!(engine.stats().merge_state, "paused");
     for number in 0..300 {
         put(&engine, b"one", &value(number, 3_000)).expect("put");
@@ -227,7 +227,7 @@ fn merging_happens_by_itself_and_can_be_paused() {
     (0..3).for_each(|_| checkpoint(&engine));
     assert_eq!(engine.stats().merges, 0);
     assert!(merge(&engine).is_err(), "not even when it is asked for");
-    engine.merge_pause(false);
+    engine.pause_compaction(false);
     eventually("compaction begins", || engine.stats().merges > 0);
     close(&engine);
     assert_eq!(get(&open(&io), b"one"), Some(value(299, 3_000)));
@@ -244,7 +244,7 @@ fn closing_does_not_wait_for_a_slow_merge() {
         settle(&engine);
     }
     let (sender, receiver) = channel();
-    engine.merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
+    engine.compact_now(Box::new(move |outcome| drop(sender.send(outcome))));
     eventually("compaction begins", || engine.stats().merge_state == "running");
     let closing = thread::spawn(move || close(&engine));
     eventually("it closes, though the rest would take days", || closing.is_finished());

@@ -144,7 +144,7 @@ fn names_are_read_without_values_from_compacted_segments() {
             write(&engine, 0, &[(&name(n), None)]).expect("deleted");
         }
         cool(&engine);
-        finish(|done| engine.merge_now(done));
+        finish(|done| engine.compact_now(done));
         assert!(engine.stats().merged_segments > 10);
         engine.close().expect("close");
         let engine = Engine::open(options(&io)).expect("open");

@@ -56,7 +56,7 @@ fn scrub(engine: &Engine) -> Vec<PathBuf> {
 
 fn merge(engine: &Engine) -> Result<(), String> {
     let (sender, done) = channel();
-    engine.merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
+    engine.compact_now(Box::new(move |outcome| drop(sender.send(outcome))));
     done.receive("the compaction")
 }
 
@@ -177,7 +177,7 @@ fn every_kind_of_place_is_verified() {
                 put(engine, &name(n), b"").expect("put");
             }
             merge(engine).expect("compacted");
-            engine.merge_pause(true);
+            engine.pause_compaction(true);
             let merged = named(io, "/store/merged-").remove(0);
             at(io, &merged.to_string_lossy(), 4096 + 100)
         },

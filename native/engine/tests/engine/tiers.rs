@@ -255,7 +255,7 @@ fn what_was_merged_and_compressed_is_read_from_disk() {
         assert!(wait(&engine, engine.written()));
         let (sender, receiver) = std::sync::mpsc::channel();
         let done = move |outcome| sender.send(outcome).expect("somebody waits");
-        engine.merge_now(Box::new(done));
+        engine.compact_now(Box::new(done));
         assert_eq!(receiver.receive("the compaction"), Ok(()));
         assert!(engine.stats().merged_segments > 0, "{:?}", engine.stats());
         for reopened in [false, true] {

@@ -258,7 +258,7 @@ fn merged_sample(seed: u64) -> (SimIo, Ever, Content) {
 
 fn merge(engine: &Engine) {
     let (sender, receiver) = std::sync::mpsc::channel();
-    engine.merge_now(Box::new(move |outcome| sender.send(outcome).expect("received")));
+    engine.compact_now(Box::new(move |outcome| sender.send(outcome).expect("received")));
     receiver.receive("the compaction").expect("merged");
 }
 

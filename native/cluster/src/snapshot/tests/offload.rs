@@ -14,7 +14,7 @@ fn compacted(keys: std::ops::Range<u64>) -> Leader {
         (0..2).for_each(|_| leader.write(key..key + 1));
     }
     let (sender, done) = channel();
-    leader.engine.merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
+    leader.engine.compact_now(Box::new(move |outcome| drop(sender.send(outcome))));
     done.receive("the compaction").expect("compacted");
     leader
 }

@@ -253,7 +253,7 @@ impl Engine for Real {
             let (sender, done) = channel();
             let report = Box::new(move |outcome| drop(sender.send(outcome)));
             if rng.bool() {
-                self.engine.merge_now(report)
+                self.engine.compact_now(report)
             } else {
                 self.engine.checkpoint(report)
             }

@@ -144,7 +144,7 @@ impl Model {
         panic!("no room for key {key}");
     }
 
-    fn merge(&mut self, key: u32) {
+    fn compact(&mut self, key: u32) {
         let origin = self.origin();
         let Some(slot) = self.index.get_mut(&key) else { return };
         slot.origin = origin;
@@ -216,7 +216,7 @@ enum Step {
     ReadMany { from: u32, count: u32 },
     FetchMany { from: u32, count: u32 },
     Delete { key: u32 },
-    Merge { key: u32 },
+    Compact { key: u32 },
     Limit { chunks: u64, work: u64 },
 }
 
@@ -229,7 +229,7 @@ fn steps() -> impl Strategy<Value = Step> {
         2 => (0u32..400, 1u32..80).prop_map(|(from, count)| Step::ReadMany { from, count }),
         1 => (0u32..400, 1u32..80).prop_map(|(from, count)| Step::FetchMany { from, count }),
         1 => key().prop_map(|key| Step::Delete { key }),
-        1 => key().prop_map(|key| Step::Merge { key }),
+        1 => key().prop_map(|key| Step::Compact { key }),
         1 => (0u64..20, 1u64..100_000).prop_map(|(chunks, work)| Step::Limit { chunks, work }),
     ]
 }
@@ -251,7 +251,7 @@ proptest! {
                     (from..from + count).for_each(|key| model.fetch(key));
                 }
                 Step::Delete { key } => drop(model.index.remove(&key)),
-                Step::Merge { key } => model.merge(key),
+                Step::Compact { key } => model.compact(key),
                 Step::Limit { chunks, work } => model.limit(chunks << 16, work),
             }
             model.check_bound();

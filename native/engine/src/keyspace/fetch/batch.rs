@@ -14,7 +14,7 @@ const MAX_GAP: u64 = 16 << 10;
 const MAX_NAME_GAP: u64 = 256;
 
 /// Maximum length of a coalesced read, in bytes.
-const MAX_MERGED: u64 = 512 << 10;
+const MAX_COALESCED_BYTES: u64 = 512 << 10;
 
 /// One disk read and the records that it covers.
 pub(crate) struct Job {
@@ -75,7 +75,7 @@ impl Job {
         let gap = if next.parts[0].cold.to == Destination::Name { MAX_NAME_GAP } else { MAX_GAP };
         let near = next.start >= self.start && next.start <= self.end.saturating_add(gap);
         let end = self.end.max(next.end);
-        if !same || !near || self.cached != next.cached || end - self.start > MAX_MERGED {
+        if !same || !near || self.cached != next.cached || end - self.start > MAX_COALESCED_BYTES {
             return Some(next);
         }
         self.end = end;
@@ -85,7 +85,7 @@ impl Job {
 }
 
 /// Coalesces adjacent reads. The result is in address order.
-pub(super) fn merge(mut jobs: Vec<Job>) -> Vec<Job> {
+pub(super) fn coalesce(mut jobs: Vec<Job>) -> Vec<Job> {
     jobs.sort_unstable_by_key(|job| job.parts[0].cold.address);
     let mut merged: Vec<Job> = Vec::with_capacity(jobs.len());
     for job in jobs {

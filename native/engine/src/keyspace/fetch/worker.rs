@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ferric_runtime::random::HashMap;
 
-use super::batch::{Job, merge};
+use super::batch::{Job, coalesce};
 use super::{ColdRef, Fetcher, Flight, Landing, State, count};
 use crate::base::io::{BatchReader, Read, Waker, lacks_descriptors};
 
@@ -134,7 +134,7 @@ impl<'a> Worker<'a> {
         self.taken.clear();
         self.finished.extend(failed);
         let records = jobs.len();
-        let merged = merge(jobs);
+        let merged = coalesce(jobs);
         let reads = merged.len();
         count(&self.fetcher.counters.merged, (records - reads) as u64);
         let local: Vec<Job> =

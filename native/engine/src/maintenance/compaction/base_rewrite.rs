@@ -8,7 +8,7 @@ use ferric_runtime::channel::recv;
 
 use super::control::Throttle;
 use super::statistics::Known;
-use super::{Failure, MergeError};
+use super::{CompactionError, Failure};
 use crate::format::address::ChainPlace;
 use crate::format::record::delta::Member;
 use crate::format::record::frame::BLOCK;
@@ -42,20 +42,20 @@ pub(super) fn fold_while(
     value: &ColdValue,
     needs: impl Fn(&Chain) -> bool,
     throttle: &mut Throttle<'_>,
-) -> Result<bool, MergeError> {
+) -> Result<bool, CompactionError> {
     let mut tries = 0;
     while let Some(needed) = needed(core, value, &needs) {
         if needed.is_unavailable {
-            return Err(MergeError::Unavailable);
+            return Err(CompactionError::Unavailable);
         }
         // If the value turns out to be corrupt, its segments are skipped from the next round on.
         if needed.damaged || core.log.follows() || tries >= TRIES || core.log.failure().is_some() {
-            return Err(MergeError::Unwritten);
+            return Err(CompactionError::Unwritten);
         }
         // A single record may have to begin a new segment, and leave the end of this one unused.
         let unused = if needed.len <= SMALL_IMAGE { needed.len + 2 * BLOCK } else { 0 };
         if !core.log.has_space_for_image(core.image_space(needed.len) + unused) {
-            return Err(MergeError::NoSpace);
+            return Err(CompactionError::NoSpace);
         }
         if tries == 0 {
             throttle.spend(needed.len)?;

@@ -74,7 +74,7 @@ const COUNTED_AT_ONCE: usize = 16;
 
 /// Why a round failed. Nothing is lost: its inputs stay part of the store.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum MergeError {
+pub(crate) enum CompactionError {
     /// Compaction was paused or stopped.
     #[error("compaction was interrupted")]
     Halted,
@@ -102,15 +102,15 @@ pub(crate) enum MergeError {
     Io(#[from] std::io::Error),
 }
 
-impl From<Halted> for MergeError {
-    fn from(Halted: Halted) -> MergeError {
-        MergeError::Halted
+impl From<Halted> for CompactionError {
+    fn from(Halted: Halted) -> CompactionError {
+        CompactionError::Halted
     }
 }
 
 /// Why a round failed, with the details needed to report it.
 enum Failure {
-    Merge(MergeError),
+    Merge(CompactionError),
     /// The segment with this number cannot be read.
     Read(u64, ReadFailure),
 }
@@ -127,8 +127,8 @@ impl From<std::io::Error> for Failure {
     }
 }
 
-impl From<MergeError> for Failure {
-    fn from(error: MergeError) -> Failure {
+impl From<CompactionError> for Failure {
+    fn from(error: CompactionError) -> Failure {
         Failure::Merge(error)
     }
 }
@@ -155,7 +155,7 @@ pub(crate) struct Plan {
 }
 
 /// Compacts the segments of one store. Used by one thread, and never during a checkpoint.
-pub(crate) struct Merger {
+pub(crate) struct Compactor {
     core: Arc<Core>,
     files: Arc<Files>,
     route: fn(&[u8], u16) -> u16,
@@ -174,18 +174,18 @@ pub(crate) struct Merger {
     decay: Decay,
 }
 
-impl Merger {
+impl Compactor {
     pub(crate) fn new(
         core: Arc<Core>,
         files: Arc<Files>,
         control: Arc<Control>,
         options: &Options,
-    ) -> Merger {
+    ) -> Compactor {
         // Numbers of merged segments are above those of the log.
         let last = core.log.segments.states().pop();
         let last = last.filter(|state| state.number >= files.merged_number(0));
         let next_id = last.map_or(0, |last| last.number + u64::from(last.span));
-        Merger {
+        Compactor {
             core,
             control,
             route: options.route,
@@ -205,7 +205,7 @@ impl Merger {
         self.plan_within(goal, self.core.log_holds())
     }
 
-    /// Like [`Merger::plan`], as if there were no pins.
+    /// Like [`Compactor::plan`], as if there were no pins.
     pub(crate) fn plan_ignoring_pins(&mut self, goal: &Goal<'_>) -> Planned {
         self.plan_within(goal, LogHolds { pinned: u64::MAX, ..self.core.log_holds() })
     }
@@ -303,13 +303,13 @@ impl Merger {
     /// Runs a round; at full speed if space `is_tight`.
     ///
     /// # Errors
-    /// See [`MergeError`]; the copies made so far stay, and so do the inputs.
+    /// See [`CompactionError`]; the copies made so far stay, and so do the inputs.
     pub(crate) fn run(
         &mut self,
         Plan { inputs, pinned_from, rate, skips_corruption, .. }: Plan,
         checkpointer: &Checkpointer,
         is_tight: bool,
-    ) -> Result<(), MergeError> {
+    ) -> Result<(), CompactionError> {
         let throttle = Throttle::new(&self.control, if is_tight { 0 } else { rate });
         let mut round = Round::new(
             (&self.core, &self.files),
@@ -327,7 +327,7 @@ impl Merger {
         if outcome.is_err() {
             round.discard();
         }
-        if !matches!(outcome, Ok(()) | Err(Failure::Merge(MergeError::Halted))) {
+        if !matches!(outcome, Ok(()) | Err(Failure::Merge(CompactionError::Halted))) {
             let failed = inputs.iter().map(|it| (it.number, (time::now(), it.live.bytes)));
             self.postponed.extend(failed);
         }
@@ -337,8 +337,8 @@ impl Merger {
     /// Gives a value a new base at full speed; false if it needs none any more.
     ///
     /// # Errors
-    /// See [`MergeError`].
-    pub(crate) fn rewrite(&self, rewrite: &Rewrite) -> Result<bool, MergeError> {
+    /// See [`CompactionError`].
+    pub(crate) fn rewrite(&self, rewrite: &Rewrite) -> Result<bool, CompactionError> {
         let mut throttle = Throttle::new(&self.control, 0);
         base_rewrite::fold_while(
             &self.core,
@@ -365,7 +365,7 @@ impl Merger {
         &mut self,
         outcome: Result<(), Failure>,
         inputs: Vec<u64>,
-    ) -> Result<(), MergeError> {
+    ) -> Result<(), CompactionError> {
         match outcome {
             Ok(()) => {
                 self.retired.extend(inputs);
@@ -401,24 +401,24 @@ impl Merger {
     }
 
     /// Excludes an unreadable segment for a while, unless it only lacked a descriptor.
-    fn unreadable(&mut self, number: u64, failure: ReadFailure) -> MergeError {
+    fn unreadable(&mut self, number: u64, failure: ReadFailure) -> CompactionError {
         let file = self.files.path_of(number).display().to_string();
         match failure {
             ReadFailure::Io(error)
                 if self.core.storage.remote().offload().is_some() && is_unavailable(&error) =>
             {
-                MergeError::Unavailable
+                CompactionError::Unavailable
             }
             ReadFailure::Io(error) => {
                 if !lacks_descriptors(&error) {
                     self.leave_alone(number);
                 }
                 let what = format!("{file}: {error}");
-                MergeError::Io(std::io::Error::new(error.kind(), what))
+                CompactionError::Io(std::io::Error::new(error.kind(), what))
             }
             ReadFailure::Damage { offset, what } => {
                 self.leave_alone(number);
-                MergeError::Damaged { file, offset, what }
+                CompactionError::Damaged { file, offset, what }
             }
         }
     }

@@ -11,7 +11,7 @@ use super::output::Output;
 use super::reader::{ReadFailure, Reader};
 use super::repoint::{Move, repoint_all};
 use super::statistics::{Known, Survey};
-use super::{Failure, MergeError, should_compress};
+use super::{CompactionError, Failure, should_compress};
 use crate::base::io::File;
 use crate::format::address::is_in_log;
 use crate::format::error::WriteError;
@@ -93,16 +93,16 @@ impl<'m> Round<'m> {
     pub(super) fn merge(&mut self, input: &Known) -> Result<(), Failure> {
         let Some(place) = self.core.log.segments.on_disk(input.start) else { return Ok(()) };
         match Hinted::open(&place, self.files.log_id, input, &self.judge) {
-            Some(hinted) => self.merge_hinted(input, hinted),
+            Some(hinted) => self.compact_hinted(input, hinted),
             None if self.skips_corruption && self.core.is_corrupt_at(input.start) => {
-                self.merge_intact(input, &*place.file)
+                self.compact_intact(input, &*place.file)
             }
-            None => self.merge_read(input, place.file),
+            None => self.compaction_read(input, place.file),
         }
     }
 
     /// Copies the needed records that are intact in a corrupt segment.
-    fn merge_intact(&mut self, input: &Known, file: &dyn File) -> Result<(), Failure> {
+    fn compact_intact(&mut self, input: &Known, file: &dyn File) -> Result<(), Failure> {
         let (start, mut intact) = (input.start, Vec::new());
         let segment = (self.files.log_id, start, input.summary.end - start);
         visit_intact(file, segment, &mut |offset, header| intact.push((offset, *header)));
@@ -143,7 +143,7 @@ impl<'m> Round<'m> {
     }
 
     /// Copies the needed records of a segment through its hint, reading only their values.
-    fn merge_hinted(&mut self, input: &Known, mut hinted: Hinted) -> Result<(), Failure> {
+    fn compact_hinted(&mut self, input: &Known, mut hinted: Hinted) -> Result<(), Failure> {
         let unreadable = |failure| Failure::Read(input.number, failure);
         self.account(hinted.hint_bytes())?;
         let mut found: Vec<Found> = Vec::new();
@@ -175,7 +175,7 @@ impl<'m> Round<'m> {
     }
 
     /// Copies the needed records of a segment by scanning all of it.
-    fn merge_read(&mut self, input: &Known, file: Arc<dyn File>) -> Result<(), Failure> {
+    fn compaction_read(&mut self, input: &Known, file: Arc<dyn File>) -> Result<(), Failure> {
         let mut reader = Reader::new(file, self.files.log_id, input.start, input.summary.end);
         let mut found: Vec<Found> = Vec::new();
         loop {
@@ -197,7 +197,7 @@ impl<'m> Round<'m> {
 
     /// Counts bytes that have been read, and applies the rate limit.
     fn account(&mut self, read: u64) -> Result<(), Failure> {
-        Counters::add(&self.core.log.counters.merge_read, read);
+        Counters::add(&self.core.log.counters.compaction_read, read);
         Ok(self.throttle.spend(read)?)
     }
 
@@ -296,7 +296,7 @@ impl<'m> Round<'m> {
         self.checkpointer.publish_segments()?;
         self.core.warm(number);
         Counters::add(
-            &self.core.log.counters.merge_written,
+            &self.core.log.counters.compaction_written,
             finished.summary.end - segments.start(number),
         );
         Counters::add(&self.core.log.counters.hints, finished.hint_bytes);
@@ -324,7 +324,7 @@ impl<'m> Round<'m> {
     }
 
     /// Records in a replicated log that nothing refers to records of the `inputs` any more.
-    pub(super) fn log_compacted(&mut self, inputs: &[Known]) -> Result<(), MergeError> {
+    pub(super) fn log_compacted(&mut self, inputs: &[Known]) -> Result<(), CompactionError> {
         let log = &self.core.log;
         let gone: Vec<u64> = inputs.iter().map(|input| input.number).collect();
         // The restore of a tiered store compacts as a follower does.
@@ -342,7 +342,7 @@ impl<'m> Round<'m> {
         while let Err(error) = self.core.log_segments_without(&gone) {
             if error != WriteError::Busy {
                 // A restore then keeps these segments until the next list.
-                return if log.is_shared() { Err(MergeError::Unwritten) } else { Ok(()) };
+                return if log.is_shared() { Err(CompactionError::Unwritten) } else { Ok(()) };
             }
             self.throttle.rest(PAUSE)?;
         }

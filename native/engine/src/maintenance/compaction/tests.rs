@@ -43,7 +43,7 @@ struct Store {
     clock: Arc<ManualClock>,
     now: u64,
     control: Arc<Control>,
-    merger: Merger,
+    compactor: Compactor,
     checkpointer: Checkpointer,
     log_id: u64,
     /// Sealed segments get hints.
@@ -53,7 +53,7 @@ struct Store {
     _trash: TrashBin,
 }
 
-impl Merger {
+impl Compactor {
     /// Excludes exactly these segments from compaction.
     fn leave_out(&mut self, numbers: impl IntoIterator<Item = u64>) {
         let left = |number| (number, (time::now(), LAST_RETRY));
@@ -85,14 +85,14 @@ impl Store {
         let committer = thread::spawn(move || crate::log::run_committer(&committer));
         let control = Arc::new(Control::default());
         let log_id = files.log_id;
-        let merger = Merger::new(Arc::clone(&core), files, Arc::clone(&control), &options);
+        let compactor = Compactor::new(Arc::clone(&core), files, Arc::clone(&control), &options);
         Store {
             io,
             core,
             clock,
             now: NOW,
             control,
-            merger,
+            compactor,
             checkpointer: recovered.start.checkpointer,
             log_id,
             hinted: false,
@@ -102,11 +102,11 @@ impl Store {
         }
     }
 
-    fn round(&mut self, effort: Effort) -> Result<bool, MergeError> {
+    fn round(&mut self, effort: Effort) -> Result<bool, CompactionError> {
         let (copy, costly) = ((u64::MAX, u64::MAX), &Default::default());
-        match self.merger.plan(&Goal { effort, copy, only: None, costly }) {
+        match self.compactor.plan(&Goal { effort, copy, only: None, costly }) {
             Planned::Round(plan) => {
-                self.merger.run(*plan, &self.checkpointer, false).map(|()| true)
+                self.compactor.run(*plan, &self.checkpointer, false).map(|()| true)
             }
             Planned::NotYet | Planned::Nothing => Ok(false),
         }
@@ -291,7 +291,7 @@ impl Store {
         let mut newest: BTreeMap<(u32, Vec<u8>), Version> = BTreeMap::new();
         let mut spaces = (0, SpaceTable::first(SPACES));
         for state in self.core.log.segments.states() {
-            if !with_retired && self.merger.retired.contains(&state.number) {
+            if !with_retired && self.compactor.retired.contains(&state.number) {
                 continue;
             }
             self.each_record(state.number, |header, key, value| {
@@ -383,14 +383,14 @@ impl Store {
 
     fn publish(&mut self) {
         self.sweep();
-        let retired = self.merger.retired().to_vec();
-        assert_eq!(retired, self.merger.retired, "nothing points to them");
+        let retired = self.compactor.retired().to_vec();
+        assert_eq!(retired, self.compactor.retired, "nothing points to them");
         self.settle();
         for &number in &retired {
             drop(self.core.log.segments.remove(number, &self.core.log.trash));
         }
-        self.merger.files.remove_segments(&retired).expect("remove");
-        self.merger.forget_retired();
+        self.compactor.files.remove_segments(&retired).expect("remove");
+        self.compactor.forget_retired();
     }
 
     /// Records of a kind in the files.
@@ -462,10 +462,10 @@ fn a_deleted_key_does_not_return_after_a_merge() {
     store.delete(0, b"gone");
     store.seal();
     // Only the segment with the tombstone is compacted, as if the other were not worth it.
-    store.merger.leave_out([0]);
+    store.compactor.leave_out([0]);
     store.merge();
     assert_eq!(store.count(Kind::Delete), 1, "the older record is still there");
-    store.merger.leave_out([]);
+    store.compactor.leave_out([]);
     store.merge();
     assert_eq!((store.count(Kind::Delete), store.count(Kind::Put)), (0, 1));
 }
@@ -499,11 +499,11 @@ fn an_expired_key_does_not_uncover_an_older_version() {
         if swept {
             store.sweep();
         }
-        store.merger.leave_out([0]);
+        store.compactor.leave_out([0]);
         store.merge();
         assert_eq!(store.count(Kind::Delete), 1, "a tombstone in its place");
         // It is not needed any more when nothing older is left.
-        store.merger.leave_out([]);
+        store.compactor.leave_out([]);
         store.merge();
         assert_eq!((store.count(Kind::Delete), store.count(Kind::Put)), (0, 0));
     }
@@ -533,7 +533,7 @@ fn a_clock_that_goes_back_uncovers_nothing() {
     store.sweep();
     (store.now, store.model) = (NOW, Content::new());
     store.clock.set(NOW);
-    store.merger.leave_out([0]);
+    store.compactor.leave_out([0]);
     assert!(store.round(Effort::Everything).expect("merge"));
     store.publish();
     assert_eq!(store.truth(false), Content::new());
@@ -715,7 +715,7 @@ fn cold_values_are_compressed() {
             let mut access = store.enter();
             access.flush(&[1 + u16::from(n % 2)]).expect("flush");
         }
-        store.merger.core.log.kick_now();
+        store.compactor.core.log.kick_now();
         assert_eq!(store.truth(false), store.model);
     }
 }
@@ -745,11 +745,11 @@ fn a_damaged_segment_is_left_alone() {
     store.put(b"b", &[2; 30_000]);
     store.delete(0, b"dead");
     store.seal();
-    let path = store.merger.files.path_of(0);
+    let path = store.compactor.files.path_of(0);
     store.io.corrupt(&path, 4096 + 64 + 200, 1).expect("corrupt");
     let error = store.round(Effort::Everything).expect_err("damage");
     assert!(error.to_string().contains("segment-000000000000"), "{error}");
-    assert!(store.merger.retired().is_empty(), "no input goes when one cannot be read");
+    assert!(store.compactor.retired().is_empty(), "no input goes when one cannot be read");
     while store.round(Effort::Everything).expect("the others") {}
     store.publish();
     store.io.corrupt(&path, 4096 + 64 + 200, 1).expect("repair");
@@ -780,7 +780,7 @@ fn a_full_disk_changes_nothing() {
             break;
         }
         if let Err(error) = outcome {
-            assert!(matches!(error, MergeError::Io(_)), "{error}");
+            assert!(matches!(error, CompactionError::Io(_)), "{error}");
         }
         store.publish();
         store.check();
@@ -797,9 +797,9 @@ fn a_pause_ends_a_round_and_nothing_is_lost() {
     store.delete(0, b"k\x01");
     store.seal();
     store.control.pause(true);
-    assert!(matches!(store.round(Effort::Everything), Err(MergeError::Halted)));
+    assert!(matches!(store.round(Effort::Everything), Err(CompactionError::Halted)));
     store.check();
-    assert!(store.merger.retired().is_empty());
+    assert!(store.compactor.retired().is_empty());
     store.control.pause(false);
     store.merge();
 }
@@ -832,7 +832,7 @@ fn whatever_is_merged_when_the_files_tell_the_truth() {
                 0 => store.seal(),
                 1 => store.sweep(),
                 2 => store.pass(rng.below(3_000)),
-                _ => random_merge(&mut store, &mut rng),
+                _ => random_compaction(&mut store, &mut rng),
             }
         }
         store.sweep();
@@ -858,11 +858,11 @@ fn random_write(store: &mut Store, rng: &mut Rng) {
     }
 }
 
-fn random_merge(store: &mut Store, rng: &mut Rng) {
+fn random_compaction(store: &mut Store, rng: &mut Rng) {
     let states = store.core.log.segments.states();
     // Some segments are left out, so that old and new garbage is on either side.
     let out = states.iter().filter(|_| rng.below(3) == 0).map(|state| state.number);
-    store.merger.leave_out(out);
+    store.compactor.leave_out(out);
     store.settle();
     if rng.below(3) == 0 {
         store.io.fail_from(store.io.calls() + 1 + rng.below(20), Fault::Enospc);
@@ -871,7 +871,7 @@ fn random_merge(store: &mut Store, rng: &mut Rng) {
     let _ = store.round(effort);
     store.io.fail_from(u64::MAX, Fault::Enospc);
     assert_eq!(store.core.log.failure(), None, "only merging met the fault");
-    store.merger.leave_out([]);
+    store.compactor.leave_out([]);
     store.check();
     if rng.below(2) == 0 {
         store.publish();

@@ -27,7 +27,7 @@ impl Worker {
 
     /// Whether retired remote segments are worth the checkpoint that allows deleting their objects.
     fn has_remote_garbage(&self) -> bool {
-        let (bytes, age) = (self.merger.retired_remote_bytes(), time::since(self.taken_at));
+        let (bytes, age) = (self.compactor.retired_remote_bytes(), time::since(self.taken_at));
         bytes > 0
             && age > RELEASE_INTERVAL
             && (age > self.checkpoint_interval
@@ -44,19 +44,19 @@ impl Worker {
             return Planned::Nothing;
         }
         let effort = Effort::Demote(demand.to_demote);
-        self.merger.plan(&Goal { effort, copy: budget.copy_limits(), only: None, costly })
+        self.compactor.plan(&Goal { effort, copy: budget.copy_limits(), only: None, costly })
     }
 
     /// Resolving chains counts as work too, because compaction begins only after it.
     pub(super) fn has_compaction_work(&self) -> bool {
-        self.more_to_merge || self.background && !self.settling.is_done(&self.shared.core)
+        self.more_to_compact || self.background && !self.settling.is_done(&self.shared.core)
     }
 
     /// Reports the retired segments and `is_compacting` to the cloud tier.
     pub(super) fn inform_cloud(&self, is_compacting: bool) {
         let Some(cloud) = self.shared.core.storage.remote().offload() else { return };
         let checkpoint_bytes = self.checkpointer.stored_bytes().iter().sum();
-        cloud.compacted(self.merger.all_retired(), checkpoint_bytes, is_compacting);
+        cloud.compacted(self.compactor.all_retired(), checkpoint_bytes, is_compacting);
     }
 
     /// Whether writers wait because the store is at its local limit.

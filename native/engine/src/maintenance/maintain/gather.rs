@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::Worker;
-use crate::maintenance::compaction::{MergeError, Scatter};
+use crate::maintenance::compaction::{CompactionError, Scatter};
 use crate::store::disk_budget::Budget;
 
 /// State kept between steps of compaction.
@@ -61,7 +61,11 @@ impl Worker {
     ///
     /// # Errors
     /// The next value does not fit, or compaction was interrupted.
-    pub(super) fn gather(&mut self, budget: &Budget, may_begin: bool) -> Result<bool, MergeError> {
+    pub(super) fn gather(
+        &mut self,
+        budget: &Budget,
+        may_begin: bool,
+    ) -> Result<bool, CompactionError> {
         if !self.is_gathering() {
             if !may_begin || !self.is_worth_gathering(budget) {
                 return Ok(false);
@@ -72,10 +76,10 @@ impl Worker {
         }
         let mut written = 0;
         for next in self.gather.survey.iter().flat_map(|(scatter, _)| &scatter.rewrites) {
-            match self.merger.rewrite(next) {
+            match self.compactor.rewrite(next) {
                 Ok(true) => written += next.bytes.max(1),
                 // A value that cannot be rewritten only keeps its own segments.
-                Ok(false) | Err(MergeError::Unwritten) => {}
+                Ok(false) | Err(CompactionError::Unwritten) => {}
                 Err(_) if written > 0 => return Ok(true),
                 Err(error) => return Err(error),
             }

@@ -21,7 +21,7 @@ use crate::log::Files;
 use crate::log::counters::Counters;
 use crate::maintenance::checkpoint::{Checkpointer, Taken};
 use crate::maintenance::compaction;
-use crate::maintenance::compaction::{Control, Merger};
+use crate::maintenance::compaction::{Compactor, Control};
 use crate::maintenance::disk::Disk;
 use crate::store::core::Core;
 use crate::store::damage::Attendant;
@@ -63,7 +63,7 @@ pub(crate) struct Maintainer {
     state: Mutex<State>,
     wake: Condvar,
     /// Stops and pauses compaction.
-    pub merging: Arc<Control>,
+    pub compaction: Arc<Control>,
     /// Whether a compaction round is running.
     in_round: AtomicBool,
     /// Space is tight, and compaction has run out of segments that it may take.
@@ -113,14 +113,14 @@ pub(crate) struct Worker {
     /// The chains that must be resolved before any compaction.
     settling: Settling,
     attendant: Attendant,
-    merger: Merger,
+    compactor: Compactor,
     reclaim: Reclaim,
     gather: Gather,
     manual: Option<Manual>,
     awaited_pin: Option<yielding::AwaitedPin>,
     files: Arc<Files>,
     /// Whether the next compaction round may begin at once.
-    more_to_merge: bool,
+    more_to_compact: bool,
     /// The last checkpoint.
     last: Taken,
     taken_at: Instant,
@@ -160,7 +160,7 @@ impl Maintainer {
             lacks_garbage: AtomicBool::new(false),
             state: Mutex::default(),
             wake: Condvar::new(),
-            merging: Arc::default(),
+            compaction: Arc::default(),
             in_round: AtomicBool::new(false),
             retired_bytes: AtomicU64::new(0),
             checkpoints: AtomicU64::new(0),
@@ -203,7 +203,7 @@ impl Maintainer {
 
     /// Requests compaction of all sealed segments with garbage. `done` is called once, when their
     /// files are removed or it has failed.
-    pub(crate) fn request_merge(&self, done: Done) {
+    pub(crate) fn request_compaction(&self, done: Done) {
         let mut state = self.state.lock();
         if state.ended {
             drop(state);
@@ -214,7 +214,7 @@ impl Maintainer {
     }
 
     fn merge_state(&self) -> &'static str {
-        match (self.in_round.load(Ordering::Relaxed), self.merging.is_paused()) {
+        match (self.in_round.load(Ordering::Relaxed), self.compaction.is_paused()) {
             (true, _) => "running",
             (false, true) => "paused",
             (false, false) => "idle",
@@ -232,8 +232,8 @@ impl Maintainer {
         stats.maintenance_error = self.error.lock().clone();
         let counters = &self.core.log.counters;
         stats.merges = counters.merges.load(Ordering::Relaxed);
-        stats.merged_bytes = counters.merge_read.load(Ordering::Relaxed);
-        stats.merge_bytes = counters.merge_written.load(Ordering::Relaxed);
+        stats.merged_bytes = counters.compaction_read.load(Ordering::Relaxed);
+        stats.merge_bytes = counters.compaction_written.load(Ordering::Relaxed);
         stats.hint_bytes = counters.hints.load(Ordering::Relaxed);
         stats.merge_state = self.merge_state();
         stats.retired_bytes = self.retired_bytes.load(Ordering::Relaxed);
@@ -276,9 +276,9 @@ impl Drop for Ended<'_> {
 impl Worker {
     pub(crate) fn new(shared: Arc<Maintainer>, start: Start, options: &Options) -> Worker {
         let (begin, sequence) = (start.begin, start.sequence);
-        let (core, control) = (Arc::clone(&shared.core), Arc::clone(&shared.merging));
+        let (core, control) = (Arc::clone(&shared.core), Arc::clone(&shared.compaction));
         let attendant = Attendant::new(Arc::clone(&start.files));
-        let merger = Merger::new(core, Arc::clone(&start.files), control, options);
+        let compactor = Compactor::new(core, Arc::clone(&start.files), control, options);
         Worker {
             disk: Arc::clone(&shared.disk),
             shared,
@@ -290,7 +290,7 @@ impl Worker {
             unsealed: start.unsealed,
             settling: Settling::new(),
             attendant,
-            merger,
+            compactor,
             failed_seals: Vec::new(),
             unhinted: Vec::new(),
             reclaim: Reclaim::default(),
@@ -298,7 +298,7 @@ impl Worker {
             manual: None,
             awaited_pin: None,
             files: start.files,
-            more_to_merge: false,
+            more_to_compact: false,
             last: Taken { begin, sequence, bytes: 0, left_over: None },
             taken_at: time::now(),
             urgent: start.rebuilt,
@@ -323,7 +323,7 @@ impl Worker {
                 let begun = self.manual.take().into_iter().flat_map(|manual| manual.waiting);
                 let all = round.requests.into_iter().chain(round.merges).chain(begun);
                 all.for_each(|done| done(Err("the log has failed".into())));
-                self.more_to_merge = false;
+                self.more_to_compact = false;
                 self.inform_cloud(false);
                 if round.ending {
                     return;
@@ -357,7 +357,7 @@ impl Worker {
         if !merges.is_empty() {
             self.begin_manual(merges);
         }
-        self.more_to_merge = false;
+        self.more_to_compact = false;
         if (must_work || may_work && self.manual.is_none()) && !ending {
             self.reclaim();
         }
@@ -381,7 +381,7 @@ impl Worker {
         }
         self.inform_cloud(self.has_compaction_work());
         if self.background && !ending {
-            self.disk.hold_reserve(must_work && self.more_to_merge);
+            self.disk.hold_reserve(must_work && self.more_to_compact);
         }
     }
 
@@ -394,7 +394,7 @@ impl Worker {
                 && state.merges.is_empty()
                 && self.manual.is_none()
                 && !state.space_wanted
-                && !((self.more_to_merge || self.attendant.is_busy()) && self.background)
+                && !((self.more_to_compact || self.attendant.is_busy()) && self.background)
                 && (self.settling.is_done(&self.shared.core) || !self.background)
                 && (state.sealed.is_empty() || !self.background)
         };
@@ -451,7 +451,7 @@ impl Worker {
     /// Whether a checkpoint would take a file of the reserve and release nothing. The program that
     /// has filled the disk could take the rest of that file, and deletions need it more.
     fn checkpoint_would_waste_reserve(&self) -> bool {
-        self.merger.retired().is_empty()
+        self.compactor.retired().is_empty()
             && self.disk.needs_held_files(self.checkpoint_size() + self.disk.budget().margin())
     }
 
@@ -459,7 +459,7 @@ impl Worker {
     fn has_space_for_checkpoint(&mut self, asked: bool) -> bool {
         let (size, budget) = (self.checkpoint_size(), self.disk.refresh());
         let is_small = size <= budget.small_checkpoint();
-        if !asked && !is_small && budget.is_tight() && self.more_to_merge {
+        if !asked && !is_small && budget.is_tight() && self.more_to_compact {
             // The next round would make it useless.
             return false;
         }
@@ -471,7 +471,7 @@ impl Worker {
     /// Notes that the segments `removed` are no longer part of the store.
     fn note_released(&mut self, removed: &[u64], left_over: Option<String>) {
         if !removed.is_empty() {
-            self.merger.forget_retired();
+            self.compactor.forget_retired();
             self.failed_seals.retain(|number| !removed.contains(number));
             self.unhinted.retain(|number| !removed.contains(number));
             self.shared.retired_bytes.store(0, Ordering::Relaxed);
@@ -483,7 +483,7 @@ impl Worker {
 
     fn checkpoint(&mut self) -> Result<(), String> {
         self.disk.provide(self.checkpoint_size() + self.disk.budget().margin());
-        let removed = self.merger.retired().to_vec();
+        let removed = self.compactor.retired().to_vec();
         // Writes made while the checkpoint is taken may not be in it.
         let covered = self.shared.core.log.writes();
         let taken = self.checkpointer.publish(&removed);
@@ -518,7 +518,7 @@ impl Worker {
             let shards = core.keyspace.shards().iter().map(|shard| shard.read());
             shards.map(|shard| shard.spaces.iter().map(|it| it.index.bytes()).sum::<u64>()).sum()
         };
-        let waiting = self.merger.retired_bytes();
+        let waiting = self.compactor.retired_bytes();
         self.urgent
             || logged > self.checkpoint_bytes && logged > 2 * index()
             || self.reclaim.without_checkpoint.is_some_and(|at| time::since(at) > CHECKPOINT_AGAIN)
@@ -535,7 +535,7 @@ impl Worker {
         let logged = log.written().saturating_sub(self.last.begin);
         log.sequence() != self.last.sequence
             || self.last.sequence > 0 && logged > FRAMES_WITHOUT_RECORDS
-            || !self.merger.retired().is_empty()
+            || !self.compactor.retired().is_empty()
             || self.reclaim.without_checkpoint.is_some()
     }
 }

@@ -15,7 +15,7 @@ use crate::format::address::is_in_log;
 use crate::format::record::frame::BLOCK;
 use crate::keyspace::live::Share;
 use crate::log::Tier;
-use crate::maintenance::compaction::{Effort, Goal, MergeError, Plan, Planned};
+use crate::maintenance::compaction::{CompactionError, Effort, Goal, Plan, Planned};
 use crate::store::disk_budget::{Budget, DEFAULT_GARBAGE_PERMILLE};
 use crate::store::seal::seal_corrupt;
 
@@ -110,7 +110,7 @@ impl Worker {
         if is_disturbed && self.reclaim.disturbed < MAX_DISTURBED_CHECKS {
             progress = Progress::Pending;
         }
-        self.more_to_merge = progress == Progress::Worked;
+        self.more_to_compact = progress == Progress::Worked;
         if progress != Progress::Worked {
             self.disk.set_paced(false);
         }
@@ -124,7 +124,7 @@ impl Worker {
         match (progress, budget.blocked()) {
             (Progress::Pending, blocked) if blocked.is_some() || self.is_gathering() => {
                 thread::sleep(PENDING_PAUSE);
-                self.more_to_merge = true;
+                self.more_to_compact = true;
             }
             (Progress::Worked, _) | (_, None) => {}
             (_, Some(tier)) => {
@@ -147,13 +147,13 @@ impl Worker {
         {
             return Progress::Worked;
         }
-        let is_prevented = core.awaits_records() || self.shared.merging.is_paused();
+        let is_prevented = core.awaits_records() || self.shared.compaction.is_paused();
         // Checked before the segment statistics, which miss garbage that arises while they are
         // collected.
         let is_pending =
             (budget.blocked().is_some() || self.is_gathering()) && self.expects_space();
         let demand = self.cloud_demand(budget);
-        if (budget.is_tight() || demand.wants_release) && !self.merger.retired().is_empty() {
+        if (budget.is_tight() || demand.wants_release) && !self.compactor.retired().is_empty() {
             return self.release().map_or(Progress::Prevented, |()| Progress::Worked);
         }
         if is_prevented {
@@ -175,7 +175,7 @@ impl Worker {
         };
         let (copy, costly) = (budget.copy_limits(), &self.costly_segments(budget));
         let goal = Goal { effort, copy, only: None, costly };
-        let planned = match self.merger.plan(&goal) {
+        let planned = match self.compactor.plan(&goal) {
             Planned::Nothing => self.plan_demotion(demand, budget, costly),
             planned => planned,
         };
@@ -186,9 +186,11 @@ impl Worker {
                     // Those inputs are left alone for a while; others may do.
                     Ok(())
                     | Err(
-                        MergeError::NoSpace | MergeError::Unavailable | MergeError::Damaged { .. },
+                        CompactionError::NoSpace
+                        | CompactionError::Unavailable
+                        | CompactionError::Damaged { .. },
                     ) => Progress::Worked,
-                    Err(MergeError::Io(error)) if is_full(&error) => Progress::Worked,
+                    Err(CompactionError::Io(error)) if is_full(&error) => Progress::Worked,
                     Err(_) => Progress::Prevented,
                 }
             }
@@ -207,7 +209,7 @@ impl Worker {
         let is_blocked = budget.blocked().is_some();
         match self.gather(budget, is_blocked && !is_pending) {
             Ok(true) => Progress::Worked,
-            Err(MergeError::Halted) => Progress::Prevented,
+            Err(CompactionError::Halted) => Progress::Prevented,
             _ if is_pending => Progress::Pending,
             _ if is_blocked => {
                 // Space that has come back since the measurement may allow a round after all.
@@ -236,7 +238,7 @@ impl Worker {
             || self.reclaim.awaited.is_some()
             || core.keyspace.spaces().uncounted.load(Ordering::Relaxed) > 0
             || core.collections.objects().folding_from() != u64::MAX
-            || self.merger.retired_bytes() > 0
+            || self.compactor.retired_bytes() > 0
             || self.expects_uploads();
         is_expected && !log.admission.is_stuck()
     }
@@ -297,23 +299,26 @@ impl Worker {
     }
 
     /// Runs a round, and releases its inputs at once if space is tight.
-    fn run_round(&mut self, plan: Plan, budget: &Budget) -> Result<(), MergeError> {
+    fn run_round(&mut self, plan: Plan, budget: &Budget) -> Result<(), CompactionError> {
         self.disk.begin_round(budget.with_hints(plan.copy_bytes));
         self.shared.in_round.store(true, Ordering::Relaxed);
         self.reclaim.has_compacted = true;
         self.inform_cloud(true);
-        let outcome = self.merger.run(plan, &self.checkpointer, budget.is_tight());
+        let outcome = self.compactor.run(plan, &self.checkpointer, budget.is_tight());
         self.shared.in_round.store(false, Ordering::Relaxed);
-        self.shared.retired_bytes.store(self.merger.retired_bytes(), Ordering::Relaxed);
-        if outcome.is_ok() && budget.is_tight() && !self.merger.retired().is_empty() {
+        self.shared.retired_bytes.store(self.compactor.retired_bytes(), Ordering::Relaxed);
+        if outcome.is_ok() && budget.is_tight() && !self.compactor.retired().is_empty() {
             // A failure has been recorded, and the next step tries again.
             drop(self.release());
         }
         self.disk.end_round();
         match &outcome {
-            Ok(()) | Err(MergeError::Halted | MergeError::NoSpace | MergeError::Unavailable) => {}
+            Ok(())
+            | Err(
+                CompactionError::Halted | CompactionError::NoSpace | CompactionError::Unavailable,
+            ) => {}
             Err(error) => {
-                if matches!(error, MergeError::Io(error) if is_full(error)) {
+                if matches!(error, CompactionError::Io(error) if is_full(error)) {
                     self.disk.note_out_of_space();
                 }
                 self.note_failure(error.to_string());
@@ -326,7 +331,7 @@ impl Worker {
     /// and it is worth it; else the store does without one until it has.
     fn release(&mut self) -> Result<(), String> {
         let (budget, level) = (self.disk.refresh(), self.disk.level());
-        let (retired, size) = (self.merger.retired_bytes(), self.checkpoint_size());
+        let (retired, size) = (self.compactor.retired_bytes(), self.checkpoint_size());
         let is_pressed = budget.is_tight() || self.is_above_ceiling(&budget);
         let is_worth_it =
             !is_pressed || size <= budget.small_checkpoint() || size * CHECKPOINT_GAIN <= retired;
@@ -348,7 +353,7 @@ impl Worker {
     /// Removes the inputs of finished rounds and with them all checkpoints, which point into them.
     pub(super) fn release_without_checkpoint(&mut self) -> Result<(), String> {
         self.disk.provide(self.disk.budget().margin());
-        let removed = self.merger.retired().to_vec();
+        let removed = self.compactor.retired().to_vec();
         let outcome = self.checkpointer.release(&removed);
         let left_over = outcome.inspect_err(|error| self.note_failure(error.clone()))?;
         self.note_released(&removed, left_over);
@@ -365,7 +370,7 @@ impl Worker {
     pub(super) fn begin_manual(&mut self, waiting: Vec<Done>) {
         let core = &*self.shared.core;
         while self.settling.step(core) {}
-        self.merger.retry_unreadable();
+        self.compactor.retry_unreadable();
         self.failed_seals.retain(|&number| {
             if core.is_corrupt_at(core.log.segments.start(number)) {
                 seal_corrupt(core, number);
@@ -394,7 +399,7 @@ impl Worker {
         self.set_gathering(false);
         let released = match self.has_space_for_checkpoint(true) {
             true => self.checkpoint(),
-            false if self.merger.retired().is_empty() => Ok(()),
+            false if self.compactor.retired().is_empty() => Ok(()),
             false => self.release_without_checkpoint(),
         };
         let outcome = outcome.and(released);
@@ -409,19 +414,20 @@ impl Worker {
         let (costly, none) = (self.costly_segments(&budget), BTreeSet::new());
         let only = Some(&manual.segments);
         let goal = |copy, costly| Goal { effort: Effort::Everything, copy, only, costly };
-        let Planned::Round(plan) = self.merger.plan(&goal(budget.copy_limits(), &costly)) else {
-            if matches!(self.merger.plan(&goal((u64::MAX, u64::MAX), &none)), Planned::Round(_)) {
+        let Planned::Round(plan) = self.compactor.plan(&goal(budget.copy_limits(), &costly)) else {
+            if matches!(self.compactor.plan(&goal((u64::MAX, u64::MAX), &none)), Planned::Round(_))
+            {
                 // A pin may have moved between the two plans, so space need not be the cause.
                 let limited = goal(budget.copy_limits(), &costly);
-                if matches!(self.merger.plan(&limited), Planned::Round(_)) {
+                if matches!(self.compactor.plan(&limited), Planned::Round(_)) {
                     return Ok(true);
                 }
-                if !self.merger.retired().is_empty() {
+                if !self.compactor.retired().is_empty() {
                     return self.release().map(|()| true);
                 }
                 return match self.gather(&budget, !costly.is_empty()) {
                     Ok(true) => Ok(true),
-                    Ok(false) => Err(MergeError::NoSpace.to_string()),
+                    Ok(false) => Err(CompactionError::NoSpace.to_string()),
                     Err(error) => Err(error.to_string()),
                 };
             }
@@ -430,12 +436,12 @@ impl Worker {
         match self.run_round(*plan, &budget) {
             Ok(()) => {}
             // That segment is left alone now; the others are compacted nevertheless.
-            Err(error @ MergeError::Damaged { .. }) => manual.outcome = Err(error.to_string()),
+            Err(error @ CompactionError::Damaged { .. }) => manual.outcome = Err(error.to_string()),
             Err(error) => return Err(error.to_string()),
         }
         let batch = MANUAL_BATCH * self.shared.core.log.segments.size();
-        let is_enough = self.merger.retired_bytes() >= batch.max(self.checkpoint_size());
-        if is_enough && !self.merger.retired().is_empty() {
+        let is_enough = self.compactor.retired_bytes() >= batch.max(self.checkpoint_size());
+        if is_enough && !self.compactor.retired().is_empty() {
             self.release()?;
         }
         Ok(true)

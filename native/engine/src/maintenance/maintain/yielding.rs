@@ -56,7 +56,7 @@ impl Worker {
         else {
             return Yielded::Nothing;
         };
-        match self.merger.plan_ignoring_pins(goal) {
+        match self.compactor.plan_ignoring_pins(goal) {
             Planned::Nothing => return Yielded::Nothing,
             Planned::NotYet => return Yielded::Soon,
             Planned::Round(_) => {}

@@ -20,8 +20,8 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("ferricstore.damaged", damaged),
     ("ferricstore.hotkeys", hot_keys),
     ("ferricstore.merge|help", merge_help),
-    ("ferricstore.merge|now", merge_now),
-    ("ferricstore.merge|pause", merge_pause),
+    ("ferricstore.merge|now", compact_now),
+    ("ferricstore.merge|pause", pause_compaction),
     ("ferricstore.merge|resume", merge_resume),
     ("ferricstore.merge|status", merge_status),
 ];
@@ -152,22 +152,22 @@ fn merge_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 }
 
 /// `FERRICSTORE.MERGE NOW`
-fn merge_now(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    ctx.caller.job(|engine, done| engine.merge_now(done))?;
+fn compact_now(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    ctx.caller.job(|engine, done| engine.compact_now(done))?;
     ctx.reply.ok();
     Ok(())
 }
 
 /// `FERRICSTORE.MERGE PAUSE`
-fn merge_pause(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    ctx.caller.server.engine().merge_pause(true);
+fn pause_compaction(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    ctx.caller.server.engine().pause_compaction(true);
     ctx.reply.ok();
     Ok(())
 }
 
 /// `FERRICSTORE.MERGE RESUME`
 fn merge_resume(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    ctx.caller.server.engine().merge_pause(false);
+    ctx.caller.server.engine().pause_compaction(false);
     ctx.reply.ok();
     Ok(())
 }

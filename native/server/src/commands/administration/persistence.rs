@@ -49,7 +49,7 @@ fn bgsave(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// Compaction is the equivalent of rewriting Redis's append-only file.
 fn bgrewriteaof(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    ctx.caller.server.engine().merge_now(ctx.caller.server.rewrites().start());
+    ctx.caller.server.engine().compact_now(ctx.caller.server.rewrites().start());
     ctx.reply.simple(if ctx.access.is_in_transaction() {
         "Background append only file rewriting scheduled"
     } else {

@@ -73,7 +73,7 @@ fn filled() -> (SimIo, Contents) {
         assert!(!fixture.run("EXEC").contains("\n-"));
         if n == 40 {
             let (sender, done) = channel();
-            fixture.server.engine().merge_now(Box::new(move |it| drop(sender.send(it))));
+            fixture.server.engine().compact_now(Box::new(move |it| drop(sender.send(it))));
             done.receive("the compaction").expect("compacted");
         }
     }
@@ -189,7 +189,7 @@ fn damage_without_a_hint_is_named_at_once_and_goes_with_its_keys() {
     }
     let merge = |fixture: &Fixture| {
         let (sender, done) = channel();
-        fixture.server.engine().merge_now(Box::new(move |it| drop(sender.send(it))));
+        fixture.server.engine().compact_now(Box::new(move |it| drop(sender.send(it))));
         done.receive("the compaction")
     };
     let is_merged = |path: &PathBuf| path.to_string_lossy().contains("merged-");

@@ -100,7 +100,7 @@ fn a_delta_on_a_value_that_compaction_has_moved_since_the_snapshot_is_restored()
     (0..8).for_each(|_| drop(fixture.run(&format!("SET garbage {}", "y".repeat(20_000)))));
     assert!(fixture.server.flush_archive(TIMEOUT));
     let (sender, done) = mpsc::channel();
-    fixture.server.engine().merge_now(Box::new(move |outcome| drop(sender.send(outcome))));
+    fixture.server.engine().compact_now(Box::new(move |outcome| drop(sender.send(outcome))));
     assert_eq!(done.receive("the compaction"), Ok(()));
     assert!(fixture.server.engine().stats().merged_segments > 0);
     fixture.run("APPEND long z");

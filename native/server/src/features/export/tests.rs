@@ -164,7 +164,7 @@ fn an_export_has_the_state_at_its_start_whatever_is_written_meanwhile() {
     let download = Download::start(&fixture, SYNC);
     run_all(&mut fixture, "LTRIM L 0 0; SET k399 changed; FUNCTION FLUSH; FLUSHALL; SET new v");
     let (sender, compacted) = mpsc::channel();
-    fixture.server.engine().merge_now(Box::new(move |outcome| _ = sender.send(outcome)));
+    fixture.server.engine().compact_now(Box::new(move |outcome| _ = sender.send(outcome)));
     assert_eq!(compacted.receive("the compaction"), Ok(()));
     assert!(has_copies(&fixture.disk), "it must still be running");
     let mut copy = load(file_of_sync(&download.finish(&fixture)));

@@ -15,16 +15,16 @@ fn hinted() -> Store {
 
 impl Store {
     fn bytes_read(&self) -> u64 {
-        self.core.log.counters.merge_read.load(Ordering::Relaxed)
+        self.core.log.counters.compaction_read.load(Ordering::Relaxed)
     }
 
     /// Compacts the first segment only; returns the bytes that were read for it.
-    fn merge_first(&mut self) -> Result<u64, MergeError> {
+    fn compact_first(&mut self) -> Result<u64, CompactionError> {
         let before = self.bytes_read();
         let others = self.core.log.segments.states().into_iter().map(|state| state.number);
-        self.merger.leave_out(others.filter(|&number| number != 0));
+        self.compactor.leave_out(others.filter(|&number| number != 0));
         let outcome = self.round(Effort::Everything);
-        self.merger.unreadable.retain(|&number, _| number == 0);
+        self.compactor.unreadable.retain(|&number, _| number == 0);
         outcome.map(|merged| {
             assert!(merged, "the first segment is an input");
             self.bytes_read() - before
@@ -32,7 +32,7 @@ impl Store {
     }
 
     fn damage_first(&self, offset: u64) {
-        let path = self.merger.files.path_of(0);
+        let path = self.compactor.files.path_of(0);
         self.io.corrupt(&path, offset, 1).expect("corrupt");
     }
 }
@@ -48,7 +48,7 @@ fn a_segment_of_which_nothing_is_needed_is_not_read() {
     store.put(b"k", b"last");
     // The corruption goes unnoticed, because the data is not read.
     store.damage_first(first_value(1) + 200);
-    let read = store.merge_first().expect("its data are not looked at");
+    let read = store.compact_first().expect("its data are not looked at");
     assert!(read < 4_096, "{read} bytes: more than its hint");
     assert_eq!(store.regions().1, 0, "nothing was copied");
     store.publish();
@@ -65,7 +65,7 @@ fn a_damaged_record_that_is_not_needed_does_not_stop_merging() {
     store.put(b"dead", b"newer");
     store.seal();
     store.damage_first(first_value(4) + 200);
-    let read = store.merge_first().expect("the damage is in a record that is not copied");
+    let read = store.compact_first().expect("the damage is in a record that is not copied");
     assert!((20_000..30_000).contains(&read), "{read} bytes: not only what is copied");
     store.publish();
     store.check();
@@ -82,16 +82,16 @@ fn a_damaged_record_that_is_needed_is_reported_with_its_place() {
     for offset in [first_value(4) + 200, first_value(4) - 1, first_value(4) - 10] {
         store.damage_first(offset);
         let record = first_value(0) - crate::format::record::HEADER as u64;
-        match store.merge_first().expect_err("damage") {
-            MergeError::Damaged { file, offset, .. } => {
+        match store.compact_first().expect_err("damage") {
+            CompactionError::Damaged { file, offset, .. } => {
                 assert!(file.contains("segment-000000000000"), "{file}");
                 assert_eq!(offset, record);
             }
             other => panic!("{other}"),
         }
-        assert!(store.merger.retired().is_empty());
+        assert!(store.compactor.retired().is_empty());
         store.damage_first(offset);
-        store.merger.leave_out([]);
+        store.compactor.leave_out([]);
     }
     store.merge();
 }
@@ -104,11 +104,11 @@ fn a_deleted_key_does_not_return_when_the_segment_of_its_tombstone_goes() {
     store.seal();
     store.delete(0, b"gone");
     store.seal();
-    store.merger.leave_out([0]);
+    store.compactor.leave_out([0]);
     store.merge();
     assert_eq!(store.count(Kind::Delete), 1, "the older record is still there");
     // The tombstone is in a merged segment by now, and goes with the record that it is for.
-    store.merger.leave_out([]);
+    store.compactor.leave_out([]);
     store.merge();
     assert_eq!((store.count(Kind::Delete), store.count(Kind::Put)), (0, 1));
 }
@@ -125,10 +125,10 @@ fn an_expired_key_whose_segment_is_not_read_does_not_uncover_an_older_version() 
         if swept {
             store.sweep();
         }
-        store.merger.leave_out([0]);
+        store.compactor.leave_out([0]);
         store.merge();
         assert_eq!(store.count(Kind::Delete), 1, "a tombstone in its place");
-        store.merger.leave_out([]);
+        store.compactor.leave_out([]);
         store.merge();
         assert_eq!((store.count(Kind::Delete), store.count(Kind::Put)), (0, 0));
     }
@@ -146,7 +146,7 @@ fn the_table_of_key_spaces_survives_its_segment() {
     store.seal();
     store.put(b"after", b"1");
     store.seal();
-    store.merge_first().expect("merged");
+    store.compact_first().expect("merged");
     store.publish();
     assert!(store.core.log.segments.state(0).is_none());
     assert_eq!(store.count(Kind::Spaces), 1, "the newest");
@@ -167,9 +167,9 @@ fn without_an_intact_hint_the_data_are_read() {
         for n in 1..20u8 {
             store.delete(0, &[b'k', n]);
         }
-        let path = store.merger.files.path_of(0);
+        let path = store.compactor.files.path_of(0);
         store.io.corrupt(&path, store.core.log.segments.size() + at, 1).expect("corrupt");
-        let read = store.merge_first().expect("merged");
+        let read = store.compact_first().expect("merged");
         assert!(read > 10 * 1_000, "{read} bytes");
         store.publish();
         store.check();

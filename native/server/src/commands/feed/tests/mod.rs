@@ -171,7 +171,9 @@ impl Store {
         let engine = self.server.engine();
         // A checkpoint seals the full segments.
         wait(|wake| (engine.checkpoint(Box::new(|it| it.map(|()| wake()).expect("done"))), true).1);
-        wait(|wake| (engine.merge_now(Box::new(|it| it.map(|()| wake()).expect("done"))), true).1);
+        wait(|wake| {
+            (engine.compact_now(Box::new(|it| it.map(|()| wake()).expect("done"))), true).1
+        });
     }
 
     fn end_leases(&self) {

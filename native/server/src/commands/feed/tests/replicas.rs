@@ -106,7 +106,7 @@ impl Group {
     /// Compacts every replica.
     pub(super) fn compact(&mut self) {
         let engine = Arc::clone(self.leader.server.engine());
-        for step in [ferric_engine::Engine::checkpoint, ferric_engine::Engine::merge_now] {
+        for step in [ferric_engine::Engine::checkpoint, ferric_engine::Engine::compact_now] {
             let (sender, done) = mpsc::channel();
             step(&engine, Box::new(move |outcome| _ = sender.send(outcome)));
             // Compaction waits for its own writes to be committed.

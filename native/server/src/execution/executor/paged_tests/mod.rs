@@ -245,7 +245,7 @@ fn popping_frees_a_full_disk() {
 fn a_damaged_page_is_named_and_can_be_trimmed_away() {
     let mut store = Store::new(2000, LITTLE_MEMORY);
     // Compaction would compress the page, which the test searches for below.
-    store.engine().merge_pause(true);
+    store.engine().pause_compaction(true);
     store.run(&format!("RPUSH q {} {}", "a".repeat(1000), "b".repeat(1000)));
     fill(&mut store, "RPUSH", "q", 500);
     store.engine().close().expect("it closes");

@@ -86,7 +86,7 @@ impl Store {
 
     pub fn compact(&self) {
         let (sender, receiver) = mpsc::channel();
-        self.engine().merge_now(Box::new(move |outcome| _ = sender.send(outcome)));
+        self.engine().compact_now(Box::new(move |outcome| _ = sender.send(outcome)));
         receiver.receive("the compaction").expect("compacted");
     }
 
