@@ -79,7 +79,7 @@ pub enum MemberError {
         "{NAME} is damaged, so this node cannot rejoin. If a majority of the cluster is healthy, \
          move the data directory away, start the node, and run `cluster replace` with its name"
     )]
-    Damaged,
+    Corrupt,
     /// The file has no space for this many members, or for this long a name.
     #[error("{NAME} cannot hold {0}")]
     NoRoom(&'static str),
@@ -178,7 +178,7 @@ impl MemberFile {
             return Ok(None);
         }
         let file = io.open(&path, OpenMode::Write)?;
-        let (writes, member) = newest(&*file).ok_or(MemberError::Damaged)?;
+        let (writes, member) = newest(&*file).ok_or(MemberError::Corrupt)?;
         let mut this = MemberFile::at(file, member, writes + 1);
         // After a failed sync, the contents that were read may exist only in the page cache.
         this.write(this.member.clone())?;

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use ferric_engine::tools::{CheckReport, Damage, Meaning, SalvageReport};
+use ferric_engine::tools::{CheckReport, CorruptRange, Meaning, SalvageReport};
 use ferric_server::sidecars::{NAMES, SETTINGS, USERS, verify as starts};
 
 fn name(path: &Path) -> String {
@@ -19,7 +19,7 @@ pub(crate) fn verify(report: &mut CheckReport) {
         if let Err(why) = text.and_then(|text| starts(known, file, &text)) {
             let what = format!("the server cannot start with this file: {}", why.trim_end());
             let (file, meaning) = (file.clone(), Meaning::Store);
-            report.damages.push(Damage { file, offset: 0, len: 0, what, meaning });
+            report.corruptions.push(CorruptRange { file, offset: 0, len: 0, what, meaning });
         }
     }
     note_strangers(&report.others, &mut report.notes);
@@ -27,8 +27,8 @@ pub(crate) fn verify(report: &mut CheckReport) {
 
 /// Replaces corrupt users and settings files, so that the salvaged store in `out` can start.
 /// Without any users file it would accept every client.
-pub(crate) fn replace_damaged(report: &mut SalvageReport, out: &Path) -> std::io::Result<()> {
-    let is_damaged = |known| report.found.damages.iter().any(|it| name(&it.file) == known);
+pub(crate) fn replace_corrupt(report: &mut SalvageReport, out: &Path) -> std::io::Result<()> {
+    let is_damaged = |known| report.found.corruptions.iter().any(|it| name(&it.file) == known);
     let (has_lost_users, has_lost_settings) = (is_damaged(USERS), is_damaged(SETTINGS));
     let replace = |known, text: &str| {
         let mut file = fs::File::create(out.join(known))?;
@@ -64,9 +64,9 @@ mod tests {
         let (out, mut report) = (TempDir::new(), SalvageReport::default());
         for known in [USERS, SETTINGS] {
             let (file, what, meaning) = (known.into(), "missing".into(), Meaning::Store);
-            report.found.damages.push(Damage { file, offset: 0, len: 0, what, meaning });
+            report.found.corruptions.push(CorruptRange { file, offset: 0, len: 0, what, meaning });
         }
-        replace_damaged(&mut report, out.path()).expect("written");
+        replace_corrupt(&mut report, out.path()).expect("written");
         assert!(!report.is_complete());
         let variables = [("FERRICSTORE_DATA_DIR".to_owned(), out.path().display().to_string())];
         let settings = ferric_config::Settings::load(&ferric_config::Environment::new(variables));

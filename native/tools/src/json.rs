@@ -1,6 +1,8 @@
 //! Machine-readable reports: one JSON object on one line. Numbers may be larger than 2^53.
 
-use ferric_engine::tools::{ChangedKey, CheckReport, Damage, SalvageReport, StatReport, Totals};
+use ferric_engine::tools::{
+    ChangedKey, CheckReport, CorruptRange, SalvageReport, StatReport, Totals,
+};
 use serde_json::{Value, json};
 
 /// The result of `check`.
@@ -55,8 +57,8 @@ fn findings(report: &CheckReport) -> Value {
     let loss = &report.loss;
     json!({
         "intact": report.is_intact(),
-        "damages": report.damages.iter().map(damage).collect::<Value>(),
-        "more_damages": report.more_damages,
+        "damages": report.corruptions.iter().map(damage).collect::<Value>(),
+        "more_damages": report.more_corruptions,
         "notes": report.notes,
         "totals": totals(&report.totals),
         "loss": { "ranges": loss.ranges, "bytes": loss.bytes, "records": loss.records },
@@ -70,7 +72,7 @@ fn changed_key(ChangedKey { space, key, loss }: &ChangedKey) -> Value {
     json!({ "db": space, "key": key.escape_ascii().to_string(), "loss": loss.name() })
 }
 
-fn damage(damage: &Damage) -> Value {
+fn damage(damage: &CorruptRange) -> Value {
     json!({
         "file": damage.file.to_string_lossy(),
         "offset": damage.offset,

@@ -115,7 +115,7 @@ fn run(command: &Command) -> Result<u8, OpenError> {
         "salvage" => {
             let mut report = salvage(&dir, &command.out, &mut settings)?;
             companions::verify(&mut report.found);
-            companions::replace_damaged(&mut report, &command.out).map_err(|error| {
+            companions::replace_corrupt(&mut report, &command.out).map_err(|error| {
                 OpenError::Config(format!("cannot write to {}: {error}", command.out.display()))
             })?;
             let text = if command.json { json::salvage(&report) } else { show::salvage(&report) };

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use ferric_engine::tools::{ChangedKey, CheckReport, Damage, SalvageReport, StatReport};
+use ferric_engine::tools::{ChangedKey, CheckReport, CorruptRange, SalvageReport, StatReport};
 
 /// The maximum number of corruptions that are listed individually.
 const SHOWN: usize = 200;
@@ -10,7 +10,7 @@ const SHOWN: usize = 200;
 /// The result of `check`.
 pub(crate) fn check(report: &CheckReport) -> String {
     let mut out = String::new();
-    damages(&mut out, report);
+    corruptions(&mut out, report);
     report.notes.iter().for_each(|note| line(&mut out, format_args!("note: {note}")));
     let totals = &report.totals;
     row(
@@ -32,7 +32,7 @@ pub(crate) fn check(report: &CheckReport) -> String {
         None => row(&mut out, "keys", format_args!("not counted")),
     }
     row(&mut out, "last closed", format_args!("{}", closed(report.clean_close)));
-    let found = report.damages.len() as u64 + report.more_damages;
+    let found = report.corruptions.len() as u64 + report.more_corruptions;
     match found {
         0 => line(&mut out, format_args!("intact")),
         1 => line(&mut out, format_args!("damaged in 1 place")),
@@ -45,7 +45,7 @@ pub(crate) fn check(report: &CheckReport) -> String {
 /// The result of `salvage`.
 pub(crate) fn salvage(report: &SalvageReport) -> String {
     let mut out = String::new();
-    damages(&mut out, &report.found);
+    corruptions(&mut out, &report.found);
     report.found.notes.iter().for_each(|note| line(&mut out, format_args!("note: {note}")));
     for (space, keys) in report.keys.iter().enumerate().filter(|(_, keys)| **keys > 0) {
         row(&mut out, &format!("database {space}"), format_args!("{keys} keys"));
@@ -137,9 +137,9 @@ fn closed(clean: bool) -> &'static str {
     }
 }
 
-fn damages(out: &mut String, report: &CheckReport) {
-    for damage in report.damages.iter().take(SHOWN) {
-        let Damage { file, offset, len, what, meaning } = damage;
+fn corruptions(out: &mut String, report: &CheckReport) {
+    for damage in report.corruptions.iter().take(SHOWN) {
+        let CorruptRange { file, offset, len, what, meaning } = damage;
         let file = file.display();
         match len {
             0 => line(out, format_args!("{file}, offset {offset}: {what}")),
@@ -147,7 +147,7 @@ fn damages(out: &mut String, report: &CheckReport) {
         }
         line(out, format_args!("    {}", meaning.explanation()));
     }
-    let more = report.damages.len().saturating_sub(SHOWN) as u64 + report.more_damages;
+    let more = report.corruptions.len().saturating_sub(SHOWN) as u64 + report.more_corruptions;
     if more > 0 {
         line(out, format_args!("… and {more} more"));
     }

@@ -16,7 +16,7 @@ const COPY_FOLDER: &str = "copy";
 /// Earlier tenures are forgotten. Their timelines can still be restored by name.
 const MAX_TENURES: usize = 1024;
 /// The maximum number of records that are read in search of an intact one.
-const MAX_DAMAGED: usize = 16;
+const MAX_CORRUPT_RECORDS: usize = 16;
 
 /// The last known state of the owner's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub(crate) struct Owners {
     /// The last intact record.
     pub owner: Option<Owner>,
     /// Whether the last record is missing or corrupt, so that `owner` is an earlier one.
-    pub is_damaged: bool,
+    pub has_corruption: bool,
 }
 
 impl Owner {
@@ -122,11 +122,11 @@ impl Archive {
         let listed = self.bucket.list(FOLDER, None, usize::MAX)?.into_iter().rev();
         let numbers = listed.filter_map(|it| it.name.rsplit('/').next()?.parse::<u64>().ok());
         let mut owners = Owners::default();
-        for number in numbers.take(MAX_DAMAGED) {
+        for number in numbers.take(MAX_CORRUPT_RECORDS) {
             owners.number = owners.number.max(number);
             let object = self.bucket.get(&name(number)).map_err(Error::from);
             match object.and_then(|object| Owner::decode(&name(number), &object)) {
-                Err(error) if error.is_loss() => owners.is_damaged = true,
+                Err(error) if error.is_loss() => owners.has_corruption = true,
                 owner => return Ok(Owners { owner: Some(owner?), ..owners }),
             }
         }
@@ -142,7 +142,7 @@ impl Archive {
     pub(crate) fn add_owner(&self, owners: &mut Owners, owner: Owner) -> Result<()> {
         let number = owners.number + 1;
         *owners = match create(&*self.bucket, &name(number), owner.encode())? {
-            true => Owners { number, owner: Some(owner), is_damaged: false },
+            true => Owners { number, owner: Some(owner), has_corruption: false },
             false => self.owners()?,
         };
         Ok(())

@@ -46,7 +46,7 @@ impl Overview {
 
     /// The timeline that was in use at a time. It has a snapshot.
     pub(super) fn current(&self, time_ms: u64) -> Result<&History> {
-        if self.owners.is_damaged && self.histories.len() > 1 {
+        if self.owners.has_corruption && self.histories.len() > 1 {
             let all: Vec<_> = self.histories.iter().collect();
             return ambiguous("the record of the archive's owner is damaged", &all);
         }

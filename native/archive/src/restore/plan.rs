@@ -205,7 +205,7 @@ fn before_flush(overview: &Overview) -> Result<Plan> {
     let command = if flush.kind == Flush::All { "FLUSHALL" } else { "flush" };
     let what = format!("the {command} of {}", show(flush.time_ms));
     // The flush may belong to a copy that ran at the same time as the store.
-    if history.ownership == Ownership::Unrecorded || overview.owners.is_damaged {
+    if history.ownership == Ownership::Unrecorded || overview.owners.has_corruption {
         let in_use = overview.current((flush.time_ms + 999).max(history.started_ms))?;
         if in_use.timeline != history.timeline {
             return ambiguous(&format!("two timelines were in use at {what}"), &[history, in_use]);

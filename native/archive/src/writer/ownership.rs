@@ -197,7 +197,7 @@ impl Coordinator {
             self.become_owner(timeline, is_answered.then_some(began_ms));
             return Ok(!is_answered || role != Role::Owner);
         }
-        let is_record_lost = self.owners.is_damaged || self.owner().is_none();
+        let is_record_lost = self.owners.has_corruption || self.owner().is_none();
         match role {
             // The uploader has yet to compare the timeline with the log.
             Role::Unknown | Role::Copy if wants_takeover && !is_recognized => Ok(false),
@@ -433,7 +433,7 @@ impl Coordinator {
 
     /// Answers a challenge, and replaces a corrupt record.
     fn answer(&mut self) -> Result<()> {
-        let is_due = |it: &&Owner| it.liveness != Liveness::Running || self.owners.is_damaged;
+        let is_due = |it: &&Owner| it.liveness != Liveness::Running || self.owners.has_corruption;
         match self.owner().filter(is_due).map(|owner| (owner.current, owner.cluster)) {
             Some((tenure, cluster)) => self.claim(tenure, cluster),
             None => Ok(()),

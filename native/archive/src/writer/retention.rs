@@ -70,7 +70,7 @@ impl Survey {
         let existing = folder.parts(None)?.into_iter().collect();
         let may_expire = dated.len() > MIN_SNAPSHOTS;
         let linked = if may_expire { expiry::oldest_linked(shared, folder)? } else { None };
-        let damaged = shared.state.lock().damaged_parts.clone();
+        let damaged = shared.state.lock().corrupt_parts.clone();
         let (last, mut newest) = (dated.last().map(|it| it.0), None);
         let (mut floor, mut needed, mut count) = (None, HashSet::new(), 0);
         while floor.is_none()
@@ -114,7 +114,7 @@ impl Survey {
         let floor = self.floor.map_or(0, |floor| floor.frame);
         delete(claim, &self.expired, parts, floor, self.now_ms)?;
         let state = shared.state.lock();
-        let is_safe = state.role == Role::Owner && state.has_snapshot() && !state.is_damaged;
+        let is_safe = state.role == Role::Owner && state.has_snapshot() && !state.has_corruption;
         drop(state);
         if is_safe && self.newest.is_some() {
             let horizon_ms = self.now_ms.saturating_sub(shared.settings.retention_ms);

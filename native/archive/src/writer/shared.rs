@@ -151,8 +151,8 @@ pub(super) struct State {
     pub verifications: Requests,
     pub verified: Option<Report>,
     /// Whether corruption has been found since the last clean verification.
-    pub is_damaged: bool,
-    pub damaged_parts: HashSet<PartId>,
+    pub has_corruption: bool,
+    pub corrupt_parts: HashSet<PartId>,
     pub damaged_objects: u64,
     pub is_deleting_refused: bool,
     /// Since when committed frames have been waiting, in Unix milliseconds.
@@ -175,8 +175,8 @@ impl State {
     }
 
     pub(super) fn take_report(&mut self, report: Report) {
-        self.is_damaged = report.damaged > 0;
-        self.verified = if self.is_damaged { self.verified } else { Some(report) };
+        self.has_corruption = report.damaged > 0;
+        self.verified = if self.has_corruption { self.verified } else { Some(report) };
     }
 
     /// Whether no other server can have become the owner by this monotonic time.
@@ -222,7 +222,7 @@ impl Shared {
             (state.assignments, state.needs_coordinator) = (state.assignments + 1, true);
             (state.is_recognized, state.is_diverged) = (false, false);
             (state.claim, state.end, state.snapshot) = (None, None, None);
-            (state.verified, state.is_damaged, state.damaged_parts) = Default::default();
+            (state.verified, state.has_corruption, state.corrupt_parts) = Default::default();
             state.phase = if state.is_stopping { state.phase } else { Phase::Starting };
         });
     }
@@ -343,7 +343,9 @@ impl Shared {
             frame: archived.map_or(0, |archived| archived.frame - 1),
             lag_ms: now_ms.saturating_sub(since_ms),
             lag_bytes: lacking.map_or(0, |address| committed.address.saturating_sub(address)),
-            is_restorable: state.has_snapshot() && !state.is_damaged && state.role != Role::Unknown,
+            is_restorable: state.has_snapshot()
+                && !state.has_corruption
+                && state.role != Role::Unknown,
             verified: state.verified,
             damaged_objects: state.damaged_objects,
             snapshot_ms: state.snapshot.map_or(0, |snapshot| snapshot.taken_ms),

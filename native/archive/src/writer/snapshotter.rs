@@ -177,7 +177,7 @@ impl Work {
         let state = shared.state.lock();
         self.ticket = state.snapshots.ticket();
         self.uploaded
-            .retain(|_, parts| parts.iter().all(|it| !state.damaged_parts.contains(&it.id)));
+            .retain(|_, parts| parts.iter().all(|it| !state.corrupt_parts.contains(&it.id)));
         drop(state);
         let (snapshot, shards) = (engine.snapshot()?, engine.shards() as u64);
         drop(engine);
@@ -207,7 +207,7 @@ impl Work {
         }
         let (len, is_intact) = match file.verify() {
             Err(error) if error.kind() == ErrorKind::InvalidData => {
-                let Some(len) = file.damaged_len() else { return Err(error.into()) };
+                let Some(len) = file.corrupt_len() else { return Err(error.into()) };
                 log::warn!("archive: {error}; the snapshot lacks what FERRICSTORE.DAMAGED lists");
                 (len, false)
             }
@@ -215,7 +215,7 @@ impl Work {
         };
         // A corrupt file is not reused, because it may be repaired.
         let fingerprint = if is_intact { fingerprint } else { 0 };
-        let read = if is_intact { SnapshotFile::read } else { SnapshotFile::read_damaged };
+        let read = if is_intact { SnapshotFile::read } else { SnapshotFile::read_corrupt };
         let (mut parts, mut bytes) = (Vec::new(), Vec::new());
         for offset in (0..len).step_by(PART_BYTES as usize) {
             if shared.update(|state| state.is_stopping || !state.holds(&self.claim)) {

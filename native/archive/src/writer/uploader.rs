@@ -30,7 +30,7 @@ pub(super) struct Session {
     pub claim: Option<Claim>,
     pub end: Option<End>,
     /// Whether the archive's last chunk could not be read.
-    is_end_damaged: bool,
+    is_end_corrupt: bool,
     /// Since when `end` has been ahead of this node's log, so that they could not be compared.
     unchecked_since_ms: Option<u64>,
     /// Earlier frames must not be uploaded, such as those that were written without this archive.
@@ -160,7 +160,7 @@ impl Uploader {
             newest_epoch,
             claim: None,
             end: None,
-            is_end_damaged: false,
+            is_end_corrupt: false,
             unchecked_since_ms: None,
             first_replayable: if node.is_none() { saved } else { 0 },
             may_skip: node.is_none(),
@@ -179,7 +179,7 @@ impl Uploader {
         shared.update_for(&session.folder, |state| {
             state.phase = if session.is_entitled { Phase::Starting } else { Phase::Standby };
             (state.is_recognized, state.needs_coordinator) = (true, true);
-            let is_empty = session.end.is_none() && !session.is_end_damaged;
+            let is_empty = session.end.is_none() && !session.is_end_corrupt;
             if state.end.take_if(|end| is_empty && end.chunk.is_some()).is_some() {
                 log::error!("archive: it has been emptied, so earlier states cannot be restored");
                 state.gaps += 1;
@@ -237,7 +237,7 @@ impl Session {
             }
             None => {
                 self.end = None;
-                if self.is_end_damaged {
+                if self.is_end_corrupt {
                     self.check_intact_part(shared, snapshot)?;
                 }
             }
@@ -252,13 +252,13 @@ impl Session {
     pub(super) fn read_end(&mut self, snapshot: Option<SnapshotId>) -> Result<Option<End>> {
         match self.folder.end(snapshot) {
             Err(error) if error.is_loss() => {
-                if !std::mem::replace(&mut self.is_end_damaged, true) {
+                if !std::mem::replace(&mut self.is_end_corrupt, true) {
                     log::error!("archive: {error}");
                 }
                 Ok(None)
             }
             Ok(end) => {
-                self.is_end_damaged = false;
+                self.is_end_corrupt = false;
                 Ok(end)
             }
             error => error,
@@ -328,7 +328,7 @@ impl Session {
 
     /// Begins a run at the end of the log without a chunk for the gap, whose name is unknown or
     /// taken by a corrupt object.
-    fn resume_after_damage(&mut self, shared: &Shared, reason: &str) -> Result<()> {
+    fn resume_after_corruption(&mut self, shared: &Shared, reason: &str) -> Result<()> {
         let committed = shared.engine_of(&self.folder)?.committed();
         let changed_ms = self.changed_before(shared, committed)?;
         self.report_gap(shared, committed.frame, reason);
@@ -359,8 +359,10 @@ impl Session {
             self.set_end(shared, End::after(header));
             return Ok(true);
         }
-        if self.end.is_none() && self.is_end_damaged {
-            return self.resume_after_damage(shared, "the last chunk is damaged").map(|()| true);
+        if self.end.is_none() && self.is_end_corrupt {
+            return self
+                .resume_after_corruption(shared, "the last chunk is damaged")
+                .map(|()| true);
         }
         if self.pending.is_none() {
             self.pending = self.next_chunk(shared, claim, buffer)?;
@@ -405,7 +407,7 @@ impl Session {
             }
             Ok(other) => self.adopt(shared, End::after(other))?,
             Err(error @ Error::Damaged { .. }) => {
-                self.resume_after_damage(shared, &error.to_string())?;
+                self.resume_after_corruption(shared, &error.to_string())?;
                 self.pending = None;
             }
             Err(error) => return Err(error),

@@ -122,7 +122,7 @@ impl Work {
         let (Some(snapshot), Some(end)) = (state.snapshot, state.end) else { return Ok(None) };
         let is_new = self.last.is_none_or(|last| last.0 != snapshot);
         let is_due = now_ms >= self.due_ms
-            || is_new && (state.is_damaged || now_ms >= self.rested_ms)
+            || is_new && (state.has_corruption || now_ms >= self.rested_ms)
             || state.verifications.is_pending();
         let is_ready = state.has_snapshot() && !state.snapshots.is_pending();
         let ticket = state.verifications.ticket();
@@ -151,7 +151,7 @@ impl Work {
                 pass.log.push_back(Stretch::new(own, unread.min(snapshot.frame), frame));
                 pass.log.retain(|stretch| stretch.frame < stretch.end);
             }
-            Err(error) if error.is_loss() => pass.note_damage(shared, &self.claim, &error),
+            Err(error) if error.is_loss() => pass.note_corruption(shared, &self.claim, &error),
             Err(error) => return Err(error),
         }
         self.pass = Some(pass);
@@ -170,9 +170,9 @@ impl Work {
         }
         if let Some(part) = pass.parts.pop() {
             if pass.folder.timeline == claim.folder.timeline {
-                shared.state.lock().damaged_parts.insert(part.id);
+                shared.state.lock().corrupt_parts.insert(part.id);
             }
-            pass.note_damage(shared, claim, error);
+            pass.note_corruption(shared, claim, error);
             return Ok(());
         }
         let Some(stretch) = pass.log.front_mut() else { return Ok(()) };
@@ -191,7 +191,7 @@ impl Work {
         let end = next.unwrap_or(stretch.end);
         (stretch.frame, stretch.previous, stretch.is_repaired) = (end, None, false);
         if !is_own || end > pass.snapshot.frame {
-            pass.note_damage(shared, claim, error);
+            pass.note_corruption(shared, claim, error);
         } else if !is_expired {
             log::error!("archive: {error}. States between it and the next snapshot are lost");
             shared.state.lock().damaged_objects += 1;
@@ -230,13 +230,13 @@ impl Work {
 }
 
 impl Pass {
-    fn note_damage(&mut self, shared: &Shared, claim: &Claim, error: &Error) {
+    fn note_corruption(&mut self, shared: &Shared, claim: &Claim, error: &Error) {
         log::error!("archive: {error}; taking a snapshot that does not need it");
         self.report.damaged += 1;
         shared.update(|state| {
             state.damaged_objects += 1;
             if state.holds(claim) {
-                state.is_damaged = true;
+                state.has_corruption = true;
                 state.snapshots.add(None);
             }
         });

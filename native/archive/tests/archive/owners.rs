@@ -20,7 +20,7 @@ struct Run {
     random: fastrand::Rng,
     /// The last frame that the first server has reported as archived while it was the owner.
     archived: u64,
-    has_damage: bool,
+    corrupts_objects: bool,
     /// How far the clock is ahead.
     skew_ms: i64,
 }
@@ -67,7 +67,7 @@ impl Run {
         }
     }
 
-    fn damage(&mut self) {
+    fn corrupt_object(&mut self) {
         let names = self.world.bucket.names();
         let name = &names[self.random.usize(..names.len())];
         // The loss of the last object of a series cannot be detected.
@@ -167,7 +167,7 @@ impl Run {
                 world.clock.step(step_ms);
                 self.skew_ms += step_ms;
             }
-            75..81 if self.has_damage => self.damage(),
+            75..81 if self.corrupts_objects => self.corrupt_object(),
             81..85 => self.replace(),
             85..92 if at > 0 => self.check_harmless(at),
             92..95 => self.check_verified(),
@@ -203,10 +203,11 @@ fn an_owner_among_copies_keeps_the_invariants() {
     for seed in seeds(6) {
         println!("seed {seed}");
         let (world, random) = (archived(World::single(seed)), fastrand::Rng::with_seed(seed));
-        let mut run = Run { world, random, archived: 0, has_damage: seed % 2 == 0, skew_ms: 0 };
+        let mut run =
+            Run { world, random, archived: 0, corrupts_objects: seed % 2 == 0, skew_ms: 0 };
         (0..STEPS).for_each(|_| run.step());
         run.heal();
-        if !run.has_damage {
+        if !run.corrupts_objects {
             run.world.check(u64::midpoint);
         }
     }

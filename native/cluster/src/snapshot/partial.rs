@@ -134,8 +134,11 @@ impl Partial {
         settings.memory = 0;
         let report = tools::check(&self.dir, &mut settings);
         let report = report.map_err(|error| Error::Unusable(error.to_string()))?;
-        if let Some(damage) = report.damages.iter().find(|it| it.meaning != Meaning::Harmless) {
-            let (name, offset, what) = (file_name(&damage.file), damage.offset, &damage.what);
+        if let Some(corruption) =
+            report.corruptions.iter().find(|it| it.meaning != Meaning::Harmless)
+        {
+            let (name, offset, what) =
+                (file_name(&corruption.file), corruption.offset, &corruption.what);
             return Err(Error::Unusable(format!("{name}, offset {offset}: {what}")));
         }
         self.sync_names()

@@ -85,7 +85,7 @@ fn damage_is_told_from_a_blank_node() {
     for block in 0..2 {
         io.corrupt(&path, block * BLOCK as u64 + 50, 1).unwrap();
     }
-    assert!(matches!(MemberFile::open(&io, dir()), Err(MemberError::Damaged)));
+    assert!(matches!(MemberFile::open(&io, dir()), Err(MemberError::Corrupt)));
 }
 
 #[test]

@@ -267,11 +267,11 @@ fn who_has_just_started_gives_no_vote_at_once() {
 fn who_has_lost_frames_has_no_vote_until_they_are_back() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
-    let (damaged, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let (truncated, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     for _ in 0..5 {
         group.write(leader);
     }
-    let at = group.at(damaged);
+    let at = group.at(truncated);
     let expected = group.logs[at].last().unwrap().id;
     group.logs[at].truncate(3);
     let log = Log {
@@ -279,9 +279,9 @@ fn who_has_lost_frames_has_no_vote_until_they_are_back() {
         expected,
         ..Log::default()
     };
-    group.sets[at].1 = start(damaged, &log, &[1, 2, 3]);
+    group.sets[at].1 = start(truncated, &log, &[1, 2, 3]);
     group.away = vec![leader];
-    group.tick(&[damaged, other], 6 * ELECTION);
+    group.tick(&[truncated, other], 6 * ELECTION);
     assert_eq!(
         group.leader(),
         None,
@@ -292,25 +292,25 @@ fn who_has_lost_frames_has_no_vote_until_they_are_back() {
     group.write(leader);
     group.tick(&[1, 2, 3], 4);
     assert_eq!(group.logs[at], group.logs[group.at(leader)]);
-    assert!(group.set(damaged).lacking.is_none());
+    assert!(group.set(truncated).lacking.is_none());
 }
 
 #[test]
 fn a_leader_that_stays_sends_lost_frames_again() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
-    let damaged = leader % 3 + 1;
+    let truncated = leader % 3 + 1;
     for _ in 0..5 {
         group.write(leader);
     }
-    let at = group.at(damaged);
+    let at = group.at(truncated);
     let expected = group.logs[at].pop().unwrap().id;
     let log = Log {
         frames: group.logs[at].iter().map(|frame| (*frame, None)).collect(),
         expected,
         ..Log::default()
     };
-    group.sets[at].1 = start(damaged, &log, &[1, 2, 3]);
+    group.sets[at].1 = start(truncated, &log, &[1, 2, 3]);
     group.tick(&[1, 2, 3], 4);
     assert_eq!(group.leader(), Some(leader));
     assert_eq!(group.logs[at], group.logs[group.at(leader)]);

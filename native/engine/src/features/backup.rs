@@ -71,7 +71,7 @@ pub struct BackupSummary {
 }
 
 impl BackupSummary {
-    fn is_damaged(&self) -> bool {
+    fn has_corruption(&self) -> bool {
         self.damaged_keys > 0 || self.corrupt_files > 0 || self.unreadable_bytes > 0
     }
 }
@@ -170,7 +170,10 @@ impl Backup {
         self.summary.damaged_keys = self.core.damaged_keys();
         self.summary.corrupt_files = self.core.corruption().len() as u64;
         if !self.is_temporary {
-            self.core.health.notices().push(self.summary.is_damaged(), self.summary.to_string());
+            self.core
+                .health
+                .notices()
+                .push(self.summary.has_corruption(), self.summary.to_string());
         }
         Ok(self.summary)
     }

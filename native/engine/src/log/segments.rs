@@ -256,7 +256,7 @@ impl Segments {
     }
 
     /// Marks a segment as corrupt, so that it is not served from memory.
-    pub(crate) fn set_damaged(&self, number: u64) {
+    pub(crate) fn set_corrupt(&self, number: u64) {
         if let Some(segment) = self.list.lock().get_mut(&number) {
             segment.damaged = true;
         }

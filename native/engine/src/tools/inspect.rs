@@ -97,7 +97,7 @@ pub(super) fn inspect(
     let live = inspector.live_keys();
     let Inspector { mut report, seed, key_records, table, runs, spaces, pages, .. } = inspector;
     report.live_keys = live;
-    report.damages.sort_by(|a, b| (&a.file, a.offset).cmp(&(&b.file, b.offset)));
+    report.corruptions.sort_by(|a, b| (&a.file, a.offset).cmp(&(&b.file, b.offset)));
     Ok(Inspection { report, layout, runs, seed, key_records, table, spaces, pages })
 }
 

@@ -227,7 +227,7 @@ impl Layout {
             Default::default()
         });
         for Shortfall { file, len, what, .. } in shortfalls {
-            if report.damages.iter().all(|known| known.file != file) {
+            if report.corruptions.iter().all(|known| known.file != file) {
                 let is_segment = crate::log::files::start_of(&file, self.shift).is_some();
                 if is_segment {
                     let bytes = (1u64 << self.shift).saturating_sub(len);

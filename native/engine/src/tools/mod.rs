@@ -30,7 +30,8 @@ pub use check::check;
 pub use layout::is_auxiliary_file;
 pub use meter::Progress;
 pub use report::{
-    ChangedKey, CheckReport, Damage, KeyLoss, Loss, Meaning, SalvageReport, StatReport, Totals,
+    ChangedKey, CheckReport, CorruptRange, KeyLoss, Loss, Meaning, SalvageReport, StatReport,
+    Totals,
 };
 pub use salvage::salvage;
 pub use stat::stat;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 /// Maximum number of findings that are listed. Further ones are only counted.
-const MAX_DAMAGES: usize = 10_000;
+const MAX_FINDINGS: usize = 10_000;
 
 /// The consequence of a corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,7 +38,7 @@ impl Meaning {
 
 /// A corrupt range of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Damage {
+pub struct CorruptRange {
     /// The file.
     pub file: PathBuf,
     /// Byte offset in the file.
@@ -88,9 +88,9 @@ pub struct Loss {
 #[derive(Clone, Debug, Default)]
 pub struct CheckReport {
     /// The corrupt ranges, by file and offset.
-    pub damages: Vec<Damage>,
+    pub corruptions: Vec<CorruptRange>,
     /// Number of corrupt ranges beyond those listed.
-    pub more_damages: u64,
+    pub more_corruptions: u64,
     /// Observations that are not corruption.
     pub notes: Vec<String>,
     /// Files that do not belong to a store.
@@ -109,7 +109,7 @@ pub struct CheckReport {
 impl CheckReport {
     /// Whether no corruption was found.
     pub fn is_intact(&self) -> bool {
-        self.damages.is_empty()
+        self.corruptions.is_empty()
     }
 
     pub(super) fn damage(
@@ -119,16 +119,16 @@ impl CheckReport {
         what: impl Into<String>,
         meaning: Meaning,
     ) {
-        if self.damages.len() >= MAX_DAMAGES {
-            self.more_damages += 1;
+        if self.corruptions.len() >= MAX_FINDINGS {
+            self.more_corruptions += 1;
             return;
         }
         let (file, what) = (file.to_owned(), what.into());
-        self.damages.push(Damage { file, offset, len, what, meaning });
+        self.corruptions.push(CorruptRange { file, offset, len, what, meaning });
     }
 
     pub(super) fn note(&mut self, what: impl Into<String>) {
-        if self.notes.len() < MAX_DAMAGES {
+        if self.notes.len() < MAX_FINDINGS {
             self.notes.push(what.into());
         }
     }

@@ -39,7 +39,7 @@ pub fn stat(dir: &Path, settings: &mut Settings<'_>) -> Result<StatReport, OpenE
     }
     let newest = verify_all(&**io, &layout, &mut found);
     (report.notes, report.others) = (found.notes, found.others);
-    report.notes.extend(found.damages.iter().map(|damage| {
+    report.notes.extend(found.corruptions.iter().map(|damage| {
         format!("{}, offset {}: {}", damage.file.display(), damage.offset, damage.what)
     }));
     set_replay(&layout, newest, &mut report);

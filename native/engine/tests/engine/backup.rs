@@ -105,7 +105,7 @@ fn a_backup_under_load_is_the_state_at_one_moment_after_its_begin() {
             let image = io.crash_images(seed, 1).remove(0);
             let mut settings = Settings::new(Arc::new(image.clone()));
             let report = check(&path, &mut settings).expect("a store");
-            assert_eq!(report.damages, []);
+            assert_eq!(report.corruptions, []);
             history.expect(&read(&path, quiet(Arc::new(image))), from, to);
         }
         writer.join().expect("writer");
@@ -302,7 +302,7 @@ fn a_backup_larger_than_memory_is_served_and_written_to_apart_from_its_store() {
     for (dir, expected) in [("store", b"original"), ("backup", b"restored")] {
         let mut tool = Settings::new(Arc::clone(&io));
         let report = check(&temp.path().join(dir), &mut tool).expect("checked");
-        assert_eq!(report.damages, [], "{dir}");
+        assert_eq!(report.corruptions, [], "{dir}");
         let engine = Engine::open(settings(dir)).expect("open");
         let content = dump(&engine, 0);
         assert_eq!(content.len(), 6_000);

@@ -116,12 +116,12 @@ fn a_flipped_bit_in_any_record_of_a_value_is_reported_and_never_served() {
             let report = check_it(&copy);
             let found = |range: std::ops::Range<usize>| {
                 let within = |at: u64| range.contains(&(at as usize));
-                report.damages.iter().any(|it| it.file == record.file && within(it.offset))
+                report.corruptions.iter().any(|it| it.file == record.file && within(it.offset))
             };
             assert!(
                 found(record.offset - 4096..record.offset + record.len),
                 "{:?}",
-                report.damages
+                report.corruptions
             );
             let engine = open(&copy);
             let when = format!("list {key}, kind {kind}, byte {at}");
@@ -224,7 +224,7 @@ fn merging_waits_for_records_that_may_be_read_again() {
 fn tools_know_values_of_several_records() {
     let (io, model) = sample();
     let report = check_it(&io);
-    assert_eq!((report.damages, report.live_keys), (Vec::new(), Some(3 + 4)));
+    assert_eq!((report.corruptions, report.live_keys), (Vec::new(), Some(3 + 4)));
     let described = stat(Path::new("/store"), &mut settings(&io)).expect("a store");
     let count = |kind: u8| records(&io).iter().filter(|it| it.kind == kind).count() as u64;
     let counted = (described.deltas, described.bases, described.base_parts);
@@ -252,7 +252,9 @@ fn salvaging_keeps_a_value_as_it_was_before_the_damaged_change() {
     let record = &deltas[deltas.len() - 5];
     overwrite(&io, &record.file, record.offset + 40, &[0xff; 4]);
     let report = check_it(&io);
-    assert!(report.damages.iter().any(|damage| damage.what.contains("part of a value is lost")));
+    assert!(
+        report.corruptions.iter().any(|damage| damage.what.contains("part of a value is lost"))
+    );
     let salvaged =
         salvage(Path::new("/store"), Path::new("/out"), &mut settings(&io)).expect("out");
     assert_eq!((salvaged.keys[0], salvaged.unreadable), (3 + 4, 0));
@@ -351,5 +353,5 @@ fn an_expired_value_does_not_return_when_its_base_has_been_merged() {
         assert_eq!((engine.stats().damaged, engine.stats().keys), (0, 1));
         engine.close().expect("close");
     }
-    assert_eq!(check_it(&io).damages, []);
+    assert_eq!(check_it(&io).corruptions, []);
 }

@@ -204,7 +204,7 @@ fn a_corrupt_hint_checkpoint_or_list_is_written_again() {
         let mut settings = ferric_engine::tools::Settings::new(Arc::new(io));
         let report = ferric_engine::tools::check(Path::new("/store"), &mut settings);
         let report = report.expect("checked");
-        assert_eq!((report.damages, report.others), (vec![], vec![]), "{prefix}");
+        assert_eq!((report.corruptions, report.others), (vec![], vec![]), "{prefix}");
     }
 }
 

@@ -73,7 +73,7 @@ impl Store {
         rebuilt.close().expect("close");
         let mut settings = Settings::new(Arc::new(self.io.clone()) as Arc<dyn Io>);
         let report = check(Path::new("/store"), &mut settings).expect("checked");
-        assert!(report.damages.is_empty(), "{:?}", report.damages);
+        assert!(report.corruptions.is_empty(), "{:?}", report.corruptions);
         self.engine = open(&self.io, 2).expect("open");
         assert!(Model::read(&self.engine).as_ref() == Ok(&self.model), "by a checkpoint");
     }

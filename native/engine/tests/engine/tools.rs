@@ -80,7 +80,7 @@ fn sample(seed: u64, close: bool) -> (SimIo, Ever, Content) {
 
 /// Whether `report` has corruption in this range of `file`.
 fn covers(report: &CheckReport, file: &Path, range: std::ops::Range<u64>) -> bool {
-    report.damages.iter().any(|damage| damage.file == file && range.contains(&damage.offset))
+    report.corruptions.iter().any(|damage| damage.file == file && range.contains(&damage.offset))
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn an_intact_store_is_intact_and_is_not_changed() {
         let before: Vec<_> =
             io.file_names().into_iter().map(|file| (bytes(&io, &file), file)).collect();
         let report = check_it(&io);
-        assert_eq!(report.damages, [], "close: {close}");
+        assert_eq!(report.corruptions, [], "close: {close}");
         assert_eq!(report.live_keys, Some(content.len() as u64));
         assert_eq!(report.clean_close, close);
         assert_eq!(report.totals.log_segments, segments(&io).len() as u64);
@@ -155,7 +155,7 @@ fn a_flipped_bit_in_any_frame_is_found_and_costs_one_key_at_most() {
         let report = check_it(&image);
         let frame = place.offset as u64..(place.offset + place.len) as u64;
         assert!(covers(&report, &place.file, frame), "{place:?} + {inside}: {report:?}");
-        let damage = &report.damages[0];
+        let damage = &report.corruptions[0];
         assert!(damage.offset <= offset, "{place:?} + {inside}: {damage:?}");
         assert_eq!(damage.meaning, Meaning::Records);
         salvage_it(&image).expect("salvage");
@@ -184,7 +184,7 @@ fn a_flipped_bit_elsewhere_is_found_where_it_is() {
         assert!(covers(&report, &file, 0..BLOCK as u64), "{file:?} {offset}: {report:?}");
         let harmless = offset >= 64;
         let expected = if harmless { Meaning::Harmless } else { Meaning::Store };
-        assert!(report.damages.iter().all(|damage| damage.meaning == expected), "{report:?}");
+        assert!(report.corruptions.iter().all(|damage| damage.meaning == expected), "{report:?}");
         assert_eq!(open(Arc::new(image.snapshot())).is_ok(), harmless);
         if rng.one_in(6) {
             let outcome = salvage_it(&image).expect("salvage");
@@ -216,8 +216,8 @@ fn a_flipped_bit_in_what_is_derived_from_the_records_is_found() {
             image.corrupt(&file, offset, 1 << rng.below(8)).expect("corrupt");
             let report = check_it(&image);
             let expected = if name == "SEGMENTS" { Meaning::Store } else { Meaning::Harmless };
-            assert_eq!(report.damages.len(), 1, "{name} {offset}: {report:?}");
-            let damage = &report.damages[0];
+            assert_eq!(report.corruptions.len(), 1, "{name} {offset}: {report:?}");
+            let damage = &report.corruptions[0];
             assert_eq!((&damage.file, damage.meaning), (&file, expected), "{offset}");
             assert!((damage.offset..damage.offset + damage.len).contains(&offset), "{damage:?}");
             assert_eq!(report.loss.ranges, 0);
@@ -271,7 +271,7 @@ fn merged_segments(io: &SimIo) -> Vec<PathBuf> {
 fn merged_segments_are_checked_and_salvaged() {
     let (io, ever, content) = merged_sample(first_seed());
     let report = check_it(&io);
-    assert_eq!(report.damages, []);
+    assert_eq!(report.corruptions, []);
     assert_eq!(report.live_keys, Some(content.len() as u64));
     assert!(report.totals.merged_segments > 0 && report.notes.is_empty(), "{report:?}");
     let described = stat(&store(), &mut settings(&io)).expect("a store");
@@ -290,8 +290,8 @@ fn merged_segments_are_checked_and_salvaged() {
             image.corrupt(&file, offset, 1 << rng.below(8)).expect("corrupt");
             let report = check_it(&image);
             if !report.is_intact() {
-                assert!(report.damages.iter().all(|damage| damage.file == file), "{report:?}");
-                assert!(report.damages.iter().any(|damage| damage.offset <= offset));
+                assert!(report.corruptions.iter().all(|damage| damage.file == file), "{report:?}");
+                assert!(report.corruptions.iter().any(|damage| damage.offset <= offset));
             }
             // Bytes that were never written are not checked.
             let unused = bytes(&io, &file)[offset as usize] == 0;
@@ -314,7 +314,7 @@ fn a_store_that_has_lost_its_list_is_salvaged() {
     let (io, ever, content) = merged_sample(first_seed() + 1);
     io.remove(Path::new("/store/SEGMENTS")).expect("remove");
     let report = check_it(&io);
-    assert_eq!(report.damages[0].file, Path::new("/store/SEGMENTS"));
+    assert_eq!(report.corruptions[0].file, Path::new("/store/SEGMENTS"));
     assert!(open(Arc::new(io.snapshot())).is_err());
     salvage_it(&io).expect("salvage");
     let found = salvaged(&io, 1).remove(0);
@@ -328,8 +328,8 @@ fn a_missing_merged_segment_is_said() {
     let file = merged_segments(&io).remove(0);
     io.remove(&file).expect("remove");
     let report = check_it(&io);
-    assert_eq!(report.damages[0].file, file, "{report:?}");
-    assert_eq!(report.damages[0].meaning, Meaning::Records);
+    assert_eq!(report.corruptions[0].file, file, "{report:?}");
+    assert_eq!(report.corruptions[0].meaning, Meaning::Records);
     assert!(report.loss.records > 0 && report.live_keys.is_none());
     salvage_it(&io).expect("salvage");
     assert!(salvaged(&io, 1).remove(0).len() < content.len());
@@ -343,8 +343,11 @@ fn a_missing_list_or_checkpoint_is_said() {
     let image = io.snapshot();
     image.remove(&newest).expect("remove");
     let report = check_it(&image);
-    assert_eq!(report.damages.len(), 1);
-    assert_eq!((&report.damages[0].file, report.damages[0].meaning), (&newest, Meaning::Harmless));
+    assert_eq!(report.corruptions.len(), 1);
+    assert_eq!(
+        (&report.corruptions[0].file, report.corruptions[0].meaning),
+        (&newest, Meaning::Harmless)
+    );
     assert_eq!(report.live_keys, Some(content.len() as u64));
 }
 
@@ -355,9 +358,9 @@ fn padding_of_a_frame_is_checked_and_harmless() {
     let place = all.iter().find(|frame| frame.len % BLOCK != 0).expect("a frame with padding");
     io.corrupt(&place.file, (place.offset + place.len) as u64, 4).expect("corrupt");
     let report = check_it(&io);
-    assert_eq!(report.damages.len(), 1);
-    assert_eq!(report.damages[0].meaning, Meaning::Harmless);
-    assert_eq!(report.damages[0].offset, (place.offset + place.len) as u64);
+    assert_eq!(report.corruptions.len(), 1);
+    assert_eq!(report.corruptions[0].meaning, Meaning::Harmless);
+    assert_eq!(report.corruptions[0].offset, (place.offset + place.len) as u64);
 }
 
 #[test]
@@ -366,7 +369,7 @@ fn a_torn_tail_is_no_damage() {
     let last = frames(&io).pop().expect("a frame");
     io.corrupt(&last.file, last.offset as u64 + 20, 4).expect("corrupt");
     let report = check_it(&io);
-    assert_eq!(report.damages, []);
+    assert_eq!(report.corruptions, []);
     assert!(report.notes.iter().any(|note| note.contains("torn by a crash")), "{:?}", report.notes);
     assert!(open(Arc::new(io)).is_ok());
 }

@@ -96,9 +96,9 @@ fn damaged_headers_are_refused() {
     add(&mut bloom, &names(0..50));
     let header = dump::header(bloom.view());
     for (from, to, byte) in [(72, 80, 0), (12, 16, 255), (0, 12, 255), (36, 44, 255)] {
-        let mut damaged = header.clone();
-        damaged[from..to].fill(byte);
-        assert!(dump::from_header(&damaged).is_none(), "{from}");
+        let mut corrupt = header.clone();
+        corrupt[from..to].fill(byte);
+        assert!(dump::from_header(&corrupt).is_none(), "{from}");
     }
     assert!(dump::from_header(&header[..header.len() - 1]).is_none());
 }

@@ -148,10 +148,10 @@ proptest! {
         bytes in proptest::collection::vec(any::<u8>(), 0..60),
         at in any::<usize>(),
     ) {
-        let mut damaged = image(&value);
-        let place = at % damaged.len();
-        damaged.splice(place..place, bytes.iter().copied());
-        if let Ok(mut document) = Document::decode(&damaged) {
+        let mut corrupt = image(&value);
+        let place = at % corrupt.len();
+        corrupt.splice(place..place, bytes.iter().copied());
+        if let Ok(mut document) = Document::decode(&corrupt) {
             let _ = document.apply(&bytes);
         }
         let mut document = Document::new(value);

@@ -389,14 +389,14 @@ proptest! {
     #[test]
     fn damaged_images_and_deltas_do_no_harm(
         steps in prop::collection::vec(step(), 0..40),
-        damages in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
+        corruptions in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {
         let mut pair = Pair::default();
         steps.iter().for_each(|step| pair.step(step));
         let mut image = pair.stream.encode();
         let mut delta: Vec<u8> =
             pair.log.iter().flat_map(|delta| delta.as_bytes()).copied().collect();
-        for (at, byte) in damages {
+        for (at, byte) in corruptions {
             let place = at.index(image.len());
             image[place] = byte;
             if !delta.is_empty() {

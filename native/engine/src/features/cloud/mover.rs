@@ -243,7 +243,7 @@ impl Mover<'_> {
             return Err(error);
         }
         // It stays local, where the scrub and the search for damaged keys are cheap.
-        segments.set_damaged(number);
+        segments.set_corrupt(number);
         self.core.health.suspect(number);
         self.core.suspect(segments.start(number));
         Ok(())

@@ -60,7 +60,7 @@ pub enum FeedError {
     Diverged,
     /// [`Position::next_frame`] is corrupt.
     #[error("the log is damaged at address {0}")]
-    Damaged(Lsn),
+    Corrupt(Lsn),
     /// A disk read failed, or the log failed to commit.
     #[error("{0}")]
     Io(std::io::Error),
@@ -252,7 +252,7 @@ impl Reader<'_> {
         let mut head = [0; HEADER];
         head.copy_from_slice(source.bytes(number, address, HEADER as u64)?);
         let header = Header::decode(&head).filter(|it| offset + it.total_len() <= len);
-        let header = header.ok_or(FeedError::Damaged(address))?;
+        let header = header.ok_or(FeedError::Corrupt(address))?;
         if self.arrangement.is_some() {
             return Ok(header);
         }
@@ -270,7 +270,7 @@ impl Reader<'_> {
             sum = crc32c::crc32c_append(sum, chunk);
             self.record.extend_from_slice(&chunk[..len.min(kept - self.record.len())]);
         }
-        if sum == u32_at(&head, 0) { Ok(header) } else { Err(FeedError::Damaged(address)) }
+        if sum == u32_at(&head, 0) { Ok(header) } else { Err(FeedError::Corrupt(address)) }
     }
 
     /// The next flush or swap of the table that has been read.
@@ -280,7 +280,7 @@ impl Reader<'_> {
             Some(known) => known,
             None => {
                 let table = SpaceTable::decode(&self.record);
-                let table = table.ok_or(FeedError::Damaged(position.unread()))?;
+                let table = table.ok_or(FeedError::Corrupt(position.unread()))?;
                 (spaces::events_between(&position.spaces, &table), table)
             }
         };

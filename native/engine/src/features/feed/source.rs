@@ -101,7 +101,7 @@ impl<'a> Source<'a> {
         {
             return Err(FeedError::Missing);
         }
-        self.frame_at(address)?.filter(is_next).ok_or(FeedError::Damaged(address))
+        self.frame_at(address)?.filter(is_next).ok_or(FeedError::Corrupt(address))
     }
 
     /// The last committed frame, unless there is none or compaction has removed it.
@@ -122,7 +122,7 @@ impl<'a> Source<'a> {
             match self.lone_frame_at(address) {
                 Ok(Some(frame)) if frame.number + 1 == number => return Ok(Some(frame)),
                 Ok(_) => {}
-                Err(FeedError::Missing | FeedError::Damaged(_)) => break,
+                Err(FeedError::Missing | FeedError::Corrupt(_)) => break,
                 Err(error) => return Err(error),
             }
         }
@@ -137,7 +137,7 @@ impl<'a> Source<'a> {
             }
             None => Some(self.local(address, len)?),
         };
-        bytes.and_then(|bytes| bytes.get(..len as usize)).ok_or(FeedError::Damaged(address))
+        bytes.and_then(|bytes| bytes.get(..len as usize)).ok_or(FeedError::Corrupt(address))
     }
 
     /// The first frame of the first segment that begins at or after `address`, if it is committed.
@@ -149,7 +149,7 @@ impl<'a> Source<'a> {
         if self.following.is_none_or(|(known, _)| known != start) {
             let frame = match self.lone_frame_at(start + BLOCK) {
                 // That matters only when the reader gets there.
-                Err(FeedError::Missing | FeedError::Damaged(_)) => None,
+                Err(FeedError::Missing | FeedError::Corrupt(_)) => None,
                 frame => frame?,
             };
             self.following = Some((start, frame));
@@ -229,7 +229,7 @@ impl<'a> Source<'a> {
         });
         outcome.map_err(|error| match self.segment_of(address) {
             Err(missing) => missing,
-            Ok(_) if is_loss(&error) => FeedError::Damaged(address),
+            Ok(_) if is_loss(&error) => FeedError::Corrupt(address),
             Ok(_) => FeedError::Io(error),
         })
     }

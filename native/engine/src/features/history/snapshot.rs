@@ -168,8 +168,8 @@ impl SnapshotFile {
     }
 
     /// For a file that [`SnapshotFile::verify`] has found corrupt: its length, if a store can open
-    /// with it all the same. [`SnapshotFile::read_damaged`] then reads it.
-    pub fn damaged_len(&self) -> Option<u64> {
+    /// with it all the same. [`SnapshotFile::read_corrupt`] then reads it.
+    pub fn corrupt_len(&self) -> Option<u64> {
         let Source::Sealed { file: slot, is_replayed: false, .. } = &self.source else {
             return None;
         };
@@ -185,12 +185,12 @@ impl SnapshotFile {
     ///
     /// # Errors
     /// The file has been revoked, the store is closed, or a read failed with a transient error.
-    pub fn read_damaged(&self, buffer: &mut [u8], offset: u64) -> Result<()> {
+    pub fn read_corrupt(&self, buffer: &mut [u8], offset: u64) -> Result<()> {
         match self.read(buffer, offset) {
             Err(error) if is_loss(&error) && buffer.len() > BLOCK as usize => {
                 let mut blocks =
                     buffer.chunks_mut(BLOCK as usize).zip((offset..).step_by(BLOCK as usize));
-                blocks.try_for_each(|(block, offset)| self.read_damaged(block, offset))
+                blocks.try_for_each(|(block, offset)| self.read_corrupt(block, offset))
             }
             Err(error) if is_loss(&error) => {
                 buffer.fill(0);

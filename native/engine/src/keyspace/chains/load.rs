@@ -34,7 +34,7 @@ struct Unreadable {
     record: u64,
     what: String,
     /// The checksum is correct but the contents are invalid, so reading it again cannot help.
-    is_lasting: bool,
+    is_permanent: bool,
 }
 
 pub(crate) enum Source {
@@ -114,8 +114,8 @@ impl Load {
         self.is_abandoned.load(Ordering::Acquire)
     }
 
-    fn note(&self, record: u64, what: &str, is_lasting: bool) {
-        let new = || Unreadable { record, what: what.to_owned(), is_lasting };
+    fn note(&self, record: u64, what: &str, is_permanent: bool) {
+        let new = || Unreadable { record, what: what.to_owned(), is_permanent };
         self.unreadable.lock().get_or_insert_with(new);
     }
 
@@ -141,7 +141,7 @@ impl Load {
     /// they were written.
     pub(crate) fn unreadable(&self) -> Option<(u64, String, bool)> {
         let unreadable = self.unreadable.lock();
-        unreadable.as_ref().map(|it| (it.record, it.what.clone(), it.is_lasting))
+        unreadable.as_ref().map(|it| (it.record, it.what.clone(), it.is_permanent))
     }
 
     /// The records that are to be read next.

@@ -15,7 +15,7 @@ const MAX_ENTRIES: usize = 1 << 15;
 
 /// A value that cannot be read.
 #[derive(Clone, Debug)]
-pub(crate) struct Damage {
+pub(crate) struct CorruptValue {
     /// Keyspace generation, and the bits of the key's hash that the index keeps.
     pub space: u32,
     pub hash: u32,
@@ -26,7 +26,7 @@ pub(crate) struct Damage {
     /// A description of the problem.
     pub what: Box<str>,
     /// The bytes are as written but invalid, so reading them again cannot help.
-    pub is_lasting: bool,
+    pub is_permanent: bool,
     pub name: Option<Name>,
     /// The name comes from the corrupt record. The hash confirms the key, but not the metadata.
     pub is_meta_doubtful: bool,
@@ -39,16 +39,21 @@ pub(crate) struct Damage {
     pub next_check_ms: u64,
 }
 
-impl Damage {
+impl CorruptValue {
     /// Corruption of the record at `record`, which the entry with this keyspace and hash needs.
-    pub(crate) fn new((space, hash): (u32, u32), record: u64, what: &str, now_ms: u64) -> Damage {
-        Damage {
+    pub(crate) fn new(
+        (space, hash): (u32, u32),
+        record: u64,
+        what: &str,
+        now_ms: u64,
+    ) -> CorruptValue {
+        CorruptValue {
             space,
             hash,
             stamp: 0,
             record,
             what: what.into(),
-            is_lasting: false,
+            is_permanent: false,
             name: None,
             is_meta_doubtful: false,
             since_ms: now_ms,
@@ -59,13 +64,13 @@ impl Damage {
     }
 
     /// Attributes the corruption to the chain with this stamp, whose key is known.
-    pub(crate) fn of_chain(self, stamp: u64, key: &[u8], meta: Meta) -> Damage {
-        Damage { stamp, name: Some(Name { key: key.into(), meta }), ..self }
+    pub(crate) fn of_chain(self, stamp: u64, key: &[u8], meta: Meta) -> CorruptValue {
+        CorruptValue { stamp, name: Some(Name { key: key.into(), meta }), ..self }
     }
 
     /// Sets whether the corruption is permanent.
-    pub(crate) fn lasting(self, is_lasting: bool) -> Damage {
-        Damage { is_lasting, ..self }
+    pub(crate) fn permanent(self, is_permanent: bool) -> CorruptValue {
+        CorruptValue { is_permanent, ..self }
     }
 
     /// Type, flags and expiry of the entry, as far as they are known.
@@ -98,19 +103,19 @@ impl Damage {
 
 /// The corrupt entries of a shard, by address.
 #[derive(Default)]
-pub(crate) struct Damages {
-    pub by_entry: HashMap<u64, Damage>,
+pub(crate) struct CorruptValues {
+    pub by_entry: HashMap<u64, CorruptValue>,
     /// Insertion order. May include entries that have been removed.
     order: VecDeque<u64>,
 }
 
-impl Damages {
+impl CorruptValues {
     /// Notes that the value of the entry with the address `at` cannot be read.
-    pub(crate) fn note(&mut self, at: u64, damage: Damage) {
+    pub(crate) fn note(&mut self, at: u64, damage: CorruptValue) {
         if let Some(known) = self.by_entry.get_mut(&at)
             && (known.space, known.hash, known.stamp) == (damage.space, damage.hash, damage.stamp)
         {
-            known.is_lasting |= damage.is_lasting;
+            known.is_permanent |= damage.is_permanent;
             return;
         }
         while self.by_entry.len() >= MAX_ENTRIES
@@ -126,7 +131,7 @@ impl Damages {
     }
 
     #[inline]
-    pub(crate) fn get(&self, at: u64) -> Option<&Damage> {
+    pub(crate) fn get(&self, at: u64) -> Option<&CorruptValue> {
         if self.by_entry.is_empty() { None } else { self.by_entry.get(&at) }
     }
 
@@ -151,13 +156,13 @@ impl Damages {
 mod tests {
     use super::*;
 
-    fn damage(hash: u32) -> Damage {
-        Damage::new((1, hash), u64::from(hash) * 8, "lost", 0)
+    fn damage(hash: u32) -> CorruptValue {
+        CorruptValue::new((1, hash), u64::from(hash) * 8, "lost", 0)
     }
 
     #[test]
     fn the_newest_damage_is_known_however_much_there_is() {
-        let mut damages = Damages::default();
+        let mut damages = CorruptValues::default();
         for n in 1..=3 * MAX_ENTRIES as u32 {
             damages.note(u64::from(n) * 8, damage(n));
             assert!(damages.get(u64::from(n) * 8).is_some());
@@ -172,11 +177,11 @@ mod tests {
 
     #[test]
     fn an_entry_is_noted_once_and_again_when_another_value_takes_its_place() {
-        let mut damages = Damages::default();
+        let mut damages = CorruptValues::default();
         damages.note(8, damage(1));
         damages.by_entry.values_mut().for_each(|damage| damage.reported = true);
-        damages.note(8, damage(1).lasting(true));
-        assert!(damages.get(8).is_some_and(|it| it.reported && it.is_lasting));
+        damages.note(8, damage(1).permanent(true));
+        assert!(damages.get(8).is_some_and(|it| it.reported && it.is_permanent));
         damages.note(8, damage(2));
         assert!(damages.get(8).is_some_and(|it| !it.reported && it.hash == 2));
     }

@@ -16,7 +16,7 @@ use crate::keyspace::chains::{Chains, HeapGauge};
 use crate::keyspace::index::{Index, Place, Slot};
 use crate::keyspace::live::Live;
 
-pub(crate) use damages::{Damage, Damages};
+pub(crate) use damages::{CorruptValue, CorruptValues};
 pub(crate) use names::{Name, NameLimit, Names};
 pub(crate) use reservation::Reserved;
 pub(crate) use view::{NO_BATCH, View};
@@ -110,7 +110,7 @@ pub(crate) struct Shard {
     /// Names of records that are on disk only.
     pub names: Names,
     /// Entries whose values are known to be corrupt.
-    pub damages: Damages,
+    pub damages: CorruptValues,
 }
 
 impl Shard {
@@ -122,7 +122,7 @@ impl Shard {
             live: Live::new(shift),
             cache,
             names: Names::default(),
-            damages: Damages::default(),
+            damages: CorruptValues::default(),
         }
     }
 

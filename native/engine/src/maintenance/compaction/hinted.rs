@@ -90,12 +90,14 @@ impl Hinted {
         let Some(hint) = &self.hint else { return Ok(false) };
         for scanned in 0..MAX_SCANNED_ENTRIES {
             let entry = hint.next(&mut self.cursor);
-            let entry = entry.map_err(|what| self.damage(self.start, what))?;
+            let entry = entry.map_err(|what| self.corruption(self.start, what))?;
             let Some(entry) = entry else { return Ok(scanned > 0) };
             let end = entry.offset.checked_add(entry.header.total_len());
             if end.is_none_or(|end| end > self.end - self.start) {
-                return Err(self
-                    .damage(self.start, "the hint lists a record beyond the end of the segment"));
+                return Err(self.corruption(
+                    self.start,
+                    "the hint lists a record beyond the end of the segment",
+                ));
             }
             if entry.header.kind == Kind::Spaces {
                 spaces(&entry.header, entry.value);
@@ -110,8 +112,8 @@ impl Hinted {
         Ok(true)
     }
 
-    fn damage(&self, address: u64, what: &'static str) -> ReadFailure {
-        ReadFailure::Damage { offset: address - self.start, what }
+    fn corruption(&self, address: u64, what: &'static str) -> ReadFailure {
+        ReadFailure::Corruption { offset: address - self.start, what }
     }
 }
 
@@ -166,11 +168,11 @@ impl Run {
     /// # Errors
     /// The record is corrupt, or does not match the hint.
     pub(super) fn value(&self, of: &Hinted, record: &Found) -> Result<&[u8], ReadFailure> {
-        let damaged = |what| of.damage(record.address, what);
+        let corrupt = |what| of.corruption(record.address, what);
         let bytes = &self.bytes[(record.address - self.from) as usize..];
-        let view = View::read(bytes, record.address).map_err(damaged)?;
+        let view = View::read(bytes, record.address).map_err(corrupt)?;
         if (view.header, view.key) != (record.header, record.key(of.keys())) {
-            return Err(damaged("the record does not match the hint"));
+            return Err(corrupt("the record does not match the hint"));
         }
         Ok(view.value)
     }

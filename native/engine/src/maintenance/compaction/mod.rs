@@ -80,7 +80,7 @@ pub(crate) enum CompactionError {
     Halted,
     /// A segment is corrupt; it is skipped for a while.
     #[error("damaged data in {file} at offset {offset}: {what}")]
-    Damaged {
+    Corrupt {
         /// The segment's file.
         file: String,
         /// The file offset in bytes.
@@ -380,7 +380,7 @@ impl Compactor {
     /// Segments that cannot be inputs now: those with corrupt values, which cannot be copied, and
     /// those that were recently unreadable.
     fn left_alone(&self) -> HashSet<u64> {
-        let mut numbers = self.core.damaged_segments();
+        let mut numbers = self.core.corrupt_segments();
         let recent =
             self.unreadable.iter().filter(|(_, (tried, wait))| time::since(*tried) < *wait);
         numbers.extend(recent.map(|(number, _)| number));
@@ -416,9 +416,9 @@ impl Compactor {
                 let what = format!("{file}: {error}");
                 CompactionError::Io(std::io::Error::new(error.kind(), what))
             }
-            ReadFailure::Damage { offset, what } => {
+            ReadFailure::Corruption { offset, what } => {
                 self.leave_alone(number);
-                CompactionError::Damaged { file, offset, what }
+                CompactionError::Corrupt { file, offset, what }
             }
         }
     }

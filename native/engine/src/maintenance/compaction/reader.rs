@@ -16,7 +16,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 pub(super) enum ReadFailure {
     Io(std::io::Error),
     /// The bytes at `offset` of the file are corrupt.
-    Damage {
+    Corruption {
         offset: u64,
         what: &'static str,
     },
@@ -96,8 +96,8 @@ impl Reader {
         self.file.read_exact_at(&mut self.chunk, offset).map_err(ReadFailure::Io)
     }
 
-    fn damage(&self, what: &'static str) -> ReadFailure {
-        ReadFailure::Damage { offset: self.at - self.start, what }
+    fn corruption(&self, what: &'static str) -> ReadFailure {
+        ReadFailure::Corruption { offset: self.at - self.start, what }
     }
 
     /// Bytes of the chunk from `self.at` on.
@@ -126,12 +126,12 @@ impl Reader {
             return Ok(Some(len));
         }
         let frame = Frame::decode(self.rest(), self.log_id, self.at);
-        let frame = frame.ok_or_else(|| self.damage("no frame header"))?;
+        let frame = frame.ok_or_else(|| self.corruption("no frame header"))?;
         if self.last_number.is_some_and(|last| last + 1 != frame.number) {
-            return Err(self.damage("a frame is missing"));
+            return Err(self.corruption("a frame is missing"));
         }
         if frame.len > self.end - self.at || frame.end() > self.end {
-            return Err(self.damage("a frame goes beyond the end"));
+            return Err(self.corruption("a frame goes beyond the end"));
         }
         self.last_number = Some(frame.number);
         self.at += frame::HEADER;
@@ -142,10 +142,10 @@ impl Reader {
     fn close_frame(&mut self) -> Result<Option<usize>, ReadFailure> {
         if let Some(walk) = self.walk.take() {
             if self.at != walk.frame.address + walk.frame.len {
-                return Err(self.damage("frame has bytes after its last record"));
+                return Err(self.corruption("frame has bytes after its last record"));
             }
             if !walk.frame.has(walk.body) {
-                return Err(self.damage("frame checksum mismatch"));
+                return Err(self.corruption("frame checksum mismatch"));
             }
             self.at = walk.frame.end();
         }
@@ -157,18 +157,18 @@ impl Reader {
         let left = walk.frame.address + walk.frame.len - self.at;
         let Some(head) = self.rest().first_chunk::<HEADER>() else {
             let room = left >= HEADER as u64;
-            return if room { Ok(Some(HEADER)) } else { Err(self.damage("truncated record")) };
+            return if room { Ok(Some(HEADER)) } else { Err(self.corruption("truncated record")) };
         };
-        let header = Header::decode(head).ok_or_else(|| self.damage("not a record header"))?;
+        let header = Header::decode(head).ok_or_else(|| self.corruption("not a record header"))?;
         let len = header.total_len();
         if len > left {
-            return Err(self.damage("truncated record"));
+            return Err(self.corruption("truncated record"));
         }
         let Some(bytes) = self.rest().get(..len as usize) else { return Ok(Some(len as usize)) };
-        let view = View::read(bytes, self.at).map_err(|what| self.damage(what))?;
+        let view = View::read(bytes, self.at).map_err(|what| self.corruption(what))?;
         let content = HEADER + view.key.len() + view.value.len();
         if bytes[content..].iter().any(|&byte| byte != 0) {
-            return Err(self.damage("record padding is not zero"));
+            return Err(self.corruption("record padding is not zero"));
         }
         let (address, checksum) = (self.at, view.checksum);
         let at = (address - self.from) as usize;

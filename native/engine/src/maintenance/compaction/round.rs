@@ -110,9 +110,9 @@ impl<'m> Round<'m> {
         for (offset, header) in intact {
             let mut bytes = vec![0; header.total_len() as usize];
             let read = file.read_exact_at(&mut bytes, offset).map_err(ReadFailure::Io);
-            let damage = |what| ReadFailure::Damage { offset, what };
-            let read =
-                read.and_then(|()| View::read(&bytes, start + offset).map(drop).map_err(damage));
+            let corruption = |what| ReadFailure::Corruption { offset, what };
+            let read = read
+                .and_then(|()| View::read(&bytes, start + offset).map(drop).map_err(corruption));
             read.map_err(|failure| Failure::Read(input.number, failure))?;
             self.account(header.total_len())?;
             let mut found = [Found::new(start + offset, header, HEADER)];
@@ -211,7 +211,7 @@ impl<'m> Round<'m> {
         match (record.header.kind, record.verdict) {
             (_, Verdict::Stay) => {
                 let (offset, what) = (record.address - input.start, "a value's base is damaged");
-                Err(Failure::Read(input.number, ReadFailure::Damage { offset, what }))
+                Err(Failure::Read(input.number, ReadFailure::Corruption { offset, what }))
             }
             (Kind::Spaces, _) => {
                 note_newest(&mut self.spaces, &record.header, value);
@@ -317,7 +317,7 @@ impl<'m> Round<'m> {
         match self.skipped.iter().find(|&&number| Survey::live_in(self.core, &[number]) > 0) {
             Some(&number) => {
                 let what = "a key still needs a corrupt record; FERRICSTORE.DAMAGED lists it";
-                Err(Failure::Read(number, ReadFailure::Damage { offset: 0, what }))
+                Err(Failure::Read(number, ReadFailure::Corruption { offset: 0, what }))
             }
             None => Ok(()),
         }

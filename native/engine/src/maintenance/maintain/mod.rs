@@ -24,7 +24,7 @@ use crate::maintenance::compaction;
 use crate::maintenance::compaction::{Compactor, Control};
 use crate::maintenance::disk::Disk;
 use crate::store::core::Core;
-use crate::store::damage::Attendant;
+use crate::store::damage::CorruptionMonitor;
 use crate::store::objects::Settling;
 use crate::store::options::Options;
 use crate::store::seal::seal;
@@ -112,7 +112,7 @@ pub(crate) struct Worker {
     unhinted: Vec<u64>,
     /// The chains that must be resolved before any compaction.
     settling: Settling,
-    attendant: Attendant,
+    monitor: CorruptionMonitor,
     compactor: Compactor,
     reclaim: Reclaim,
     gather: Gather,
@@ -277,7 +277,7 @@ impl Worker {
     pub(crate) fn new(shared: Arc<Maintainer>, start: Start, options: &Options) -> Worker {
         let (begin, sequence) = (start.begin, start.sequence);
         let (core, control) = (Arc::clone(&shared.core), Arc::clone(&shared.compaction));
-        let attendant = Attendant::new(Arc::clone(&start.files));
+        let monitor = CorruptionMonitor::new(Arc::clone(&start.files));
         let compactor = Compactor::new(core, Arc::clone(&start.files), control, options);
         Worker {
             disk: Arc::clone(&shared.disk),
@@ -289,7 +289,7 @@ impl Worker {
             checkpoint_interval: options.checkpoint_interval,
             unsealed: start.unsealed,
             settling: Settling::new(),
-            attendant,
+            monitor,
             compactor,
             failed_seals: Vec::new(),
             unhinted: Vec::new(),
@@ -315,8 +315,8 @@ impl Worker {
             let round = self.next_round();
             if self.background && !round.ending {
                 self.settling.step(&self.shared.core);
-                self.attendant.round(&self.shared.core);
-                self.urgent |= self.attendant.take_checkpoint_request();
+                self.monitor.round(&self.shared.core);
+                self.urgent |= self.monitor.take_checkpoint_request();
             }
             if self.shared.core.log.failure().is_some() {
                 // Memory may hold writes that will never reach the disk.
@@ -394,7 +394,7 @@ impl Worker {
                 && state.merges.is_empty()
                 && self.manual.is_none()
                 && !state.space_wanted
-                && !((self.more_to_compact || self.attendant.is_busy()) && self.background)
+                && !((self.more_to_compact || self.monitor.is_busy()) && self.background)
                 && (self.settling.is_done(&self.shared.core) || !self.background)
                 && (state.sealed.is_empty() || !self.background)
         };

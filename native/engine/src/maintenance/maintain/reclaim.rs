@@ -188,7 +188,7 @@ impl Worker {
                     | Err(
                         CompactionError::NoSpace
                         | CompactionError::Unavailable
-                        | CompactionError::Damaged { .. },
+                        | CompactionError::Corrupt { .. },
                     ) => Progress::Worked,
                     Err(CompactionError::Io(error)) if is_full(&error) => Progress::Worked,
                     Err(_) => Progress::Prevented,
@@ -436,7 +436,7 @@ impl Worker {
         match self.run_round(*plan, &budget) {
             Ok(()) => {}
             // That segment is left alone now; the others are compacted nevertheless.
-            Err(error @ CompactionError::Damaged { .. }) => manual.outcome = Err(error.to_string()),
+            Err(error @ CompactionError::Corrupt { .. }) => manual.outcome = Err(error.to_string()),
             Err(error) => return Err(error.to_string()),
         }
         let batch = MANUAL_BATCH * self.shared.core.log.segments.size();

@@ -12,7 +12,7 @@ use crate::format::record::in_memory::RecordRef;
 use crate::keyspace::chains::Chain;
 use crate::keyspace::index::{Place, Slot};
 use crate::keyspace::missing::{Missing, Part};
-use crate::keyspace::shard::{Damage, Shard};
+use crate::keyspace::shard::{CorruptValue, Shard};
 
 /// Largest value that is read speculatively: it costs the disk little more than the smallest.
 const SHORT_VALUE: u64 = 16 << 10;
@@ -55,7 +55,7 @@ impl Found {
         Found { place, slot, meta, value, changed: slot.address() }
     }
 
-    fn lost(place: Place, slot: Slot, damage: &Damage) -> Found {
+    fn lost(place: Place, slot: Slot, damage: &CorruptValue) -> Found {
         let name = damage.name.as_ref();
         let (meta, value) =
             (damage.meta(slot), Location::Lost(name.is_some() && !damage.is_meta_doubtful));

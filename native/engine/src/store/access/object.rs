@@ -12,7 +12,7 @@ use crate::keyspace::chains::{Chain, ColdValue};
 use crate::keyspace::index::{Place, Slot};
 use crate::keyspace::missing::Part;
 use crate::keyspace::object::Object;
-use crate::keyspace::shard::{Damage, Shard, Space};
+use crate::keyspace::shard::{CorruptValue, Shard, Space};
 use crate::log::Extension;
 use crate::store::objects::SMALL_IMAGE;
 
@@ -116,8 +116,9 @@ impl Locked<'_, '_> {
         let guard = &self.access.guard;
         let Ok(object) = core.collections.codec().decode(found.meta, image) else {
             let (of, record) = ((header.space, key.hash), core.origin(found.slot, guard));
-            let damage = Damage::new(of, record, "the value is malformed", core.time.now_ms());
-            core.note_damage(shard, found.slot.address(), damage.lasting(true));
+            let damage =
+                CorruptValue::new(of, record, "the value is malformed", core.time.now_ms());
+            core.note_corrupt_value(shard, found.slot.address(), damage.permanent(true));
             return Err(ReadError::Damaged);
         };
         let what = ((key.bytes, key.hash), found.meta, u64::from(header.value_len));
@@ -357,7 +358,7 @@ impl Locked<'_, '_> {
         if applied.is_err() {
             chain.damaged = true;
             let (of, what) = ((space.id, key.hash), "a delta does not apply to its value");
-            let damage = Damage::new(of, address, what, self.access.clock_ms).lasting(true);
+            let damage = CorruptValue::new(of, address, what, self.access.clock_ms).permanent(true);
             let damage = damage.of_chain(chain.stamp(), key.bytes, meta);
             damages.note(old.address(), damage);
             if let Some(object) = space.chains.set_object(handle, None) {

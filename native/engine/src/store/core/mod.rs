@@ -25,7 +25,7 @@ use crate::keyspace::cache::chunks::Chunks;
 use crate::keyspace::chains::{Chains, HeapGauge};
 use crate::keyspace::index::{HASH_BITS, Slot};
 use crate::keyspace::live::{Live, Plain, Share};
-use crate::keyspace::shard::{Damage, Shard};
+use crate::keyspace::shard::{CorruptValue, Shard};
 use crate::log::counters::Counters;
 use crate::log::{Log, SegmentState};
 use crate::store::options::Options;
@@ -180,7 +180,7 @@ impl Core {
 
     /// Notes that the value of the entry with the address `at` is corrupt: reading it is an error
     /// from now on.
-    pub(crate) fn note_damage(&self, shard: &mut Shard, at: u64, damage: Damage) {
+    pub(crate) fn note_corrupt_value(&self, shard: &mut Shard, at: u64, damage: CorruptValue) {
         self.suspect(damage.record);
         if damage.space == PAGES {
             self.collections.pages().suspects.lock().insert(at);

@@ -16,7 +16,7 @@ use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{Hint, HintEntry};
 use crate::format::record::{HEADER, Header, View};
 use crate::keyspace::chains::ColdValue;
-use crate::keyspace::shard::{Damage, Name, Shard};
+use crate::keyspace::shard::{CorruptValue, Name, Shard};
 use crate::log::counters::Counters;
 use crate::log::remote_file::RemoteFile;
 use crate::log::remote_view::{remains_of, whole_file};
@@ -199,7 +199,7 @@ fn inspect_record(core: &Core, needed: Needed, downloaded: Option<&dyn File>) {
     let Err(what) = check_in(core, record, downloaded) else { return };
     let mut locked = core.keyspace.shards()[usize::from(part)].write();
     let (shard, named) = (&mut *locked, (space, hash));
-    let damage = Damage::new(named, record, &what, core.time.now_ms());
+    let damage = CorruptValue::new(named, record, &what, core.time.now_ms());
     match holder(core, shard, record, named) {
         None => {}
         Some(Holder::InMemory(space, name, value)) => {

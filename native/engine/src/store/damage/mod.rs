@@ -15,17 +15,17 @@ use std::path::PathBuf;
 
 use ferric_runtime::random::HashSet;
 
-pub(crate) use monitor::Attendant;
+pub(crate) use monitor::CorruptionMonitor;
 
 use crate::format::address::ChainPlace;
 use crate::format::spaces::is_hidden;
-use crate::keyspace::shard::Damage;
+use crate::keyspace::shard::CorruptValue;
 use crate::log::Files;
 use crate::store::core::Core;
 
 /// For this long after it was found, a damaged value may turn out to be readable, if the disk was
 /// only busy or offline.
-const HOPE_MS: u64 = 3_600_000;
+const RECOVERY_WINDOW_MS: u64 = 3_600_000;
 
 /// A key whose value cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ impl Core {
         listed
     }
 
-    fn describe(&self, files: &Files, damage: &Damage, space: Option<u16>) -> DamagedKey {
+    fn describe(&self, files: &Files, damage: &CorruptValue, space: Option<u16>) -> DamagedKey {
         // Files are named by segment number. A record whose segment is gone has no file.
         let number = self.log.segments.number_of(damage.record).unwrap_or_default();
         DamagedKey {
@@ -81,7 +81,7 @@ impl Core {
     }
 
     /// Numbers of the segments with records that are needed and cannot be read.
-    pub(crate) fn damaged_segments(&self) -> HashSet<u64> {
+    pub(crate) fn corrupt_segments(&self) -> HashSet<u64> {
         let mut numbers = HashSet::default();
         for shard in self.keyspace.shards() {
             let shard = shard.read();
@@ -100,7 +100,7 @@ impl Core {
     /// Whether a record that refers to others of its chain may become readable again. Until then
     /// these others are unknown, and compaction would take them for garbage.
     pub(crate) fn awaits_records(&self) -> bool {
-        let since_ms = self.time.now_ms().saturating_sub(HOPE_MS);
+        let since_ms = self.time.now_ms().saturating_sub(RECOVERY_WINDOW_MS);
         self.keyspace.shards().iter().any(|shard| {
             let shard = shard.read();
             shard.damages.by_entry.iter().any(|(at, damage)| {
@@ -114,13 +114,13 @@ impl Core {
                         })
                     }
                 };
-                leads_on && !damage.is_lasting && damage.since_ms >= since_ms
+                leads_on && !damage.is_permanent && damage.since_ms >= since_ms
             })
         })
     }
 
     /// Forgets damaged values that have been replaced or deleted.
-    fn forget_mended(&self) {
+    fn forget_replaced(&self) {
         for shard in self.keyspace.shards() {
             if shard.read().damages.is_empty() {
                 continue;

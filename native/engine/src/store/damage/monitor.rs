@@ -15,7 +15,7 @@ use crate::format::address::ChainPlace;
 use crate::format::spaces::{PAGES, is_hidden};
 use crate::keyspace::chains::ColdValue;
 use crate::keyspace::index::Slot;
-use crate::keyspace::shard::{Damage, Name, Shard};
+use crate::keyspace::shard::{CorruptValue, Name, Shard};
 use crate::log::Files;
 use crate::store::core::Core;
 use crate::store::objects::settle_one;
@@ -35,7 +35,7 @@ const MAX_RECHECK_MS: u64 = 300_000;
 const SHOWN: usize = 100;
 
 /// The corruption monitor's state, owned by the maintenance thread.
-pub(crate) struct Attendant {
+pub(crate) struct CorruptionMonitor {
     files: Arc<Files>,
     /// Segments that have been inspected.
     inspected: HashSet<u64>,
@@ -51,9 +51,9 @@ pub(crate) struct Attendant {
 /// A damaged entry: its shard's number and its address.
 type At = (usize, u64);
 
-impl Attendant {
-    pub(crate) fn new(files: Arc<Files>) -> Attendant {
-        Attendant {
+impl CorruptionMonitor {
+    pub(crate) fn new(files: Arc<Files>) -> CorruptionMonitor {
+        CorruptionMonitor {
             files,
             inspected: HashSet::default(),
             inspection: None,
@@ -79,14 +79,18 @@ impl Attendant {
         if is_intact && self.inspection.is_none() && !core.health.has_suspects() {
             return;
         }
-        core.forget_mended();
+        core.forget_replaced();
         self.recheck(core);
         self.report_new(core);
         self.inspect(core);
     }
 
     /// Up to `limit` damaged entries that `wanted` accepts.
-    fn find(core: &Core, limit: usize, wanted: impl Fn(&Damage) -> bool) -> Vec<(At, Damage)> {
+    fn find(
+        core: &Core,
+        limit: usize,
+        wanted: impl Fn(&CorruptValue) -> bool,
+    ) -> Vec<(At, CorruptValue)> {
         let mut found = Vec::new();
         for (number, shard) in core.keyspace.shards().iter().enumerate() {
             let shard = shard.read();
@@ -146,7 +150,7 @@ impl Attendant {
     /// Retries unreadable records: the device may have been busy or offline.
     fn recheck(&self, core: &Core) {
         let (now_ms, began) = (core.time.now_ms(), time::now());
-        let due = |damage: &Damage| !damage.is_lasting && damage.next_check_ms <= now_ms;
+        let due = |damage: &CorruptValue| !damage.is_permanent && damage.next_check_ms <= now_ms;
         // One failed request covers all records of an object that is still lost.
         let mut lost_objects = HashSet::default();
         for (at, damage) in Self::find(core, MAX_RECHECKS, due) {
@@ -157,7 +161,7 @@ impl Attendant {
             let object = object.filter(|_| core.is_remote(damage.record));
             let is_lost = object.is_some_and(|number| lost_objects.contains(&number));
             if !is_lost && check(core, damage.record).is_ok() {
-                self.mend(core, at, &damage);
+                self.clear_corruption(core, at, &damage);
                 continue;
             }
             lost_objects.extend(object);
@@ -173,7 +177,7 @@ impl Attendant {
 
     /// Clears the corruption of a record that is readable again. Its value is then read on demand,
     /// like any other.
-    fn mend(&self, core: &Core, (number, at): At, damage: &Damage) {
+    fn clear_corruption(&self, core: &Core, (number, at): At, damage: &CorruptValue) {
         let mut shard = core.keyspace.shards()[number].write();
         if damage.find(&shard, at).is_none() {
             return;
@@ -181,7 +185,7 @@ impl Attendant {
         shard.damages.forget(at);
         let unsettled = unsettle(&mut shard, at, damage);
         drop(shard);
-        let Damage { space, hash, .. } = *damage;
+        let CorruptValue { space, hash, .. } = *damage;
         if let Some(address) = unsettled {
             settle_one(core, ColdValue { shard: number as u16, space, hash, address, stamp: 0 });
         }
@@ -189,7 +193,7 @@ impl Attendant {
         let shard = &mut *core.keyspace.shards()[number].write();
         let mut still = shard.damages.by_entry.values_mut().filter(|it| it.hash == hash);
         if let Some(still) = still.find(|it| (it.space, it.record) == (space, damage.record)) {
-            (still.is_lasting, still.reported) = (true, damage.reported);
+            (still.is_permanent, still.reported) = (true, damage.reported);
         } else if damage.reported {
             let segment = core.log.segments.number_of(damage.record).unwrap_or_default();
             let offset = damage.record - core.log.segments.start(segment);
@@ -237,7 +241,7 @@ impl Attendant {
             core.log.leave(number);
             self.wants_checkpoint = true;
         }
-        if !core.damaged_segments().contains(&number) && !core.is_closed() {
+        if !core.corrupt_segments().contains(&number) && !core.is_closed() {
             let file = self.files.path_of(number).display().to_string();
             let text = format!("parts of {file} could not be read; no key is affected");
             core.health.notices().push(false, text);
@@ -248,7 +252,7 @@ impl Attendant {
 /// Turns a damaged entry back into one whose value is read on demand. If its chain could not be
 /// followed to its base, returns the entry's address: the chain must be resolved again before any
 /// compaction.
-fn unsettle(shard: &mut Shard, at: u64, damage: &Damage) -> Option<u64> {
+fn unsettle(shard: &mut Shard, at: u64, damage: &CorruptValue) -> Option<u64> {
     let handle = match ChainPlace::of(at)? {
         ChainPlace::Newest(_) => return Some(at),
         ChainPlace::Handle(handle) => handle,
@@ -281,7 +285,7 @@ impl Core {
         }
     }
 
-    fn note_name(&self, damage: &mut Damage, name: Option<Name>, is_meta_doubtful: bool) {
+    fn note_name(&self, damage: &mut CorruptValue, name: Option<Name>, is_meta_doubtful: bool) {
         // The page registry skipped this page while it had no name, so it could never be freed.
         if damage.space == PAGES && damage.name.is_none() {
             self.collections.pages().is_complete.store(false, Ordering::Release);
@@ -292,7 +296,7 @@ impl Core {
 }
 
 /// The name stored in a corrupt record, if it is consistent with the index entry.
-fn own_name_of(core: &Core, (number, at): At, damage: &Damage) -> Option<Name> {
+fn own_name_of(core: &Core, (number, at): At, damage: &CorruptValue) -> Option<Name> {
     let (header, name) = own_name(core, damage.record)?;
     let shard = core.keyspace.shards()[number].read();
     let (_, _, slot) = damage.find(&shard, at)?;

@@ -14,7 +14,7 @@ use crate::keyspace::chains::{Chain, ColdValue, Discarded, Load, Records, Source
 use crate::keyspace::fetch::{ColdRef, Destination};
 use crate::keyspace::index::Place;
 use crate::keyspace::object::{Malformed, Object};
-use crate::keyspace::shard::{Damage, Shard};
+use crate::keyspace::shard::{CorruptValue, Shard};
 use crate::log::LARGE_VALUE;
 use crate::log::counters::Counters;
 use crate::store::core::Core;
@@ -128,13 +128,13 @@ pub(super) fn go_on(core: &Core, load: &Load) -> bool {
 
 /// Describes the corruption: an unreadable record, or else the value whose newest record is
 /// `newest`.
-fn damage(core: &Core, load: &Load, newest: u64) -> Damage {
+fn damage(core: &Core, load: &Load, newest: u64) -> CorruptValue {
     let (of, now_ms) = ((load.value.space, load.value.hash), core.time.now_ms());
     match load.unreadable() {
-        Some((record, what, is_lasting)) => {
-            Damage::new(of, record, &what, now_ms).lasting(is_lasting)
+        Some((record, what, is_permanent)) => {
+            CorruptValue::new(of, record, &what, now_ms).permanent(is_permanent)
         }
-        None => Damage::new(of, newest, "the value is malformed", now_ms).lasting(true),
+        None => CorruptValue::new(of, newest, "the value is malformed", now_ms).permanent(true),
     }
 }
 
@@ -173,7 +173,7 @@ fn give(
             chain.damaged = true;
             let damage = damage(core, load, records.newest().address());
             let damage = damage.of_chain(stamp, &load.key, chain.meta);
-            core.note_damage(shard, address, damage);
+            core.note_corrupt_value(shard, address, damage);
             (None, None)
         }
         (None, object) => unused(object),
@@ -214,7 +214,7 @@ fn found(
         Err(Malformed) => {
             let damage =
                 damage(core, load, core.origin(shard.spaces[number].index.slot(place), guard));
-            core.note_damage(shard, address, damage);
+            core.note_corrupt_value(shard, address, damage);
         }
     }
     (None, None)

@@ -11,7 +11,7 @@ use crate::format::record::delta::Member;
 use crate::keyspace::chains::follow::{Broken, Followed, Start, follow};
 use crate::keyspace::chains::{Chain, ColdValue, Records};
 use crate::keyspace::index::{Place, Slot};
-use crate::keyspace::shard::{Damage, Shard};
+use crate::keyspace::shard::{CorruptValue, Shard};
 use crate::store::core::Core;
 
 /// Chains that are followed at a time.
@@ -35,9 +35,9 @@ impl Unsettled {
     }
 
     /// The corruption report for this entry, whose chain is `broken`.
-    fn damage(&self, core: &Core, broken: &Broken) -> Damage {
+    fn damage(&self, core: &Core, broken: &Broken) -> CorruptValue {
         let of = (self.space, self.slot.hash());
-        Damage::new(of, broken.address, &broken.what, core.time.now_ms())
+        CorruptValue::new(of, broken.address, &broken.what, core.time.now_ms())
     }
 
     /// The entry, if it is still there.
@@ -134,7 +134,7 @@ fn enter_broken(core: &Core, shard: &mut Shard, entry: &Unsettled, broken: Broke
     let Some((key, header)) = newest else {
         let Shard { spaces, live, .. } = shard;
         spaces[number].chains.keep_unreadable(entry.newest, live);
-        core.note_damage(shard, slot.address(), damage);
+        core.note_corrupt_value(shard, slot.address(), damage);
         return;
     };
     // Compaction removes the records of an expired chain segment by segment, not always the newest
@@ -161,7 +161,7 @@ fn enter_broken(core: &Core, shard: &mut Shard, entry: &Unsettled, broken: Broke
     let chain = handle.and_then(|it| Some((it, shard.spaces[number].chains.get(it)?.stamp())));
     if let Some((handle, stamp)) = chain {
         let damage = damage.of_chain(stamp, &key, meta);
-        core.note_damage(shard, ChainPlace::Handle(handle).address(), damage);
+        core.note_corrupt_value(shard, ChainPlace::Handle(handle).address(), damage);
     }
 }
 

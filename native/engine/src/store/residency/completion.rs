@@ -13,7 +13,7 @@ use crate::format::spaces::RESERVED;
 use crate::keyspace::cache::{Candidate, Moved};
 use crate::keyspace::fetch::{ColdRef, Destination, Extent, Job, Landing, after_all};
 use crate::keyspace::missing::Missing;
-use crate::keyspace::shard::{Damage, Shard, Space};
+use crate::keyspace::shard::{CorruptValue, Shard, Space};
 use crate::log::Place;
 use crate::log::remote_file::{RemoteFile, is_unavailable};
 use crate::store::core::Core;
@@ -77,12 +77,12 @@ impl Landing for Core {
         }
         let view = match View::read(bytes, cold.address) {
             Ok(view) => view,
-            Err(what) => return self.note_damaged(cold, what, false),
+            Err(what) => return self.note_corrupt_record(cold, what, false),
         };
         if view.header.kind == Kind::PutCompressed {
             return match decompressed(&view) {
                 Ok(record) => self.cache(cold, &record),
-                Err(what) => self.note_damaged(cold, what, true),
+                Err(what) => self.note_corrupt_record(cold, what, true),
             };
         }
         let len = view.header.total_len() as usize;
@@ -111,7 +111,7 @@ impl Landing for Core {
             });
         }
         // The address may be gone because the record was moved. Its slot then points elsewhere.
-        self.note_damaged(cold, &error.to_string(), false);
+        self.note_corrupt_record(cold, &error.to_string(), false);
     }
 }
 
@@ -159,12 +159,12 @@ impl Core {
     }
 
     /// Marks the record as corrupt, if an entry still points to it.
-    pub(super) fn note_damaged(&self, cold: &ColdRef, what: &str, is_lasting: bool) {
+    pub(super) fn note_corrupt_record(&self, cold: &ColdRef, what: &str, is_permanent: bool) {
         let mut shard = self.keyspace.shards()[usize::from(cold.shard)].write();
         if find(&mut shard.spaces, cold.space, cold.hash, cold.address).is_some() {
             let of = (cold.space, cold.hash);
-            let damage = Damage::new(of, cold.address, what, self.time.now_ms());
-            self.note_damage(&mut shard, cold.address, damage.lasting(is_lasting));
+            let damage = CorruptValue::new(of, cold.address, what, self.time.now_ms());
+            self.note_corrupt_value(&mut shard, cold.address, damage.permanent(is_permanent));
             drop(shard);
             // At once, so that the command that gets the error can also list the key.
             if !self.is_remote(cold.address) {

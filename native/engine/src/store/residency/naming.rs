@@ -144,10 +144,10 @@ impl Core {
         // Corruption is rare enough to read the record separately.
         match self.read_record(cold).as_deref().map(|bytes| View::read(bytes, cold.address)) {
             Ok(Ok(view)) => _ = self.keep_name(cold, &view.header, view.key, false),
-            Ok(Err(what)) => self.note_damaged(cold, what, false),
+            Ok(Err(what)) => self.note_corrupt_record(cold, what, false),
             // Nothing is wrong with the record; its command retries.
             Err(error) if lacks_descriptors(error) || self.note_if_unavailable(cold, error) => {}
-            Err(error) => self.note_damaged(cold, &error.to_string(), false),
+            Err(error) => self.note_corrupt_record(cold, &error.to_string(), false),
         }
     }
 

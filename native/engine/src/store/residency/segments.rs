@@ -154,8 +154,8 @@ impl Core {
             Ok(memory) => {
                 self.log.segments.replace(segment.number, Some(memory), &self.log.trash);
             }
-            Err(error) if is_damage(&error) => {
-                self.log.segments.set_damaged(segment.number);
+            Err(error) if is_corruption(&error) => {
+                self.log.segments.set_corrupt(segment.number);
                 self.health.suspect(segment.number);
                 self.suspect(self.log.segments.start(segment.number));
                 self.log.segments.replace(segment.number, None, &self.log.trash);
@@ -239,7 +239,7 @@ impl Core {
 }
 
 /// Whether the error means that the segment is corrupt, rather than temporarily unavailable.
-fn is_damage(error: &Error) -> bool {
+fn is_corruption(error: &Error) -> bool {
     is_unreadable(error)
         || matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof)
 }

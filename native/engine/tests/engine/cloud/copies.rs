@@ -28,9 +28,9 @@ fn open_snapshot(snapshot: &Snapshot) -> Arc<Engine> {
     };
     other.io.create_dir(Path::new("/store")).expect("created");
     for file in &snapshot.files {
-        let len = file.verify().ok().or_else(|| file.damaged_len());
+        let len = file.verify().ok().or_else(|| file.corrupt_len());
         let mut bytes = vec![0; len.expect("usable") as usize];
-        file.read_damaged(&mut bytes, 0).expect("read");
+        file.read_corrupt(&mut bytes, 0).expect("read");
         write_file(file.name(), &bytes);
     }
     write_file("STORE", &snapshot.manifest);

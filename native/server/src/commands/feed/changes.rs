@@ -150,7 +150,7 @@ fn read(
         Ok(()) => Ok((page, None)),
         // The next call reports the error.
         Err(error) if page.len > 0 && !matches!(error, FeedError::WouldBlock) => Ok((page, None)),
-        Err(error @ (FeedError::Missing | FeedError::Damaged(_))) => Ok((page, Some(error))),
+        Err(error @ (FeedError::Missing | FeedError::Corrupt(_))) => Ok((page, Some(error))),
         Err(error) => Err(fault_of(error)),
     }
 }

@@ -73,10 +73,10 @@ fn delete(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let key = ctx.access.reserved_key(KEY);
     let mut locked = ctx.access.acquire(&key)?;
     let loaded = load(&mut locked, &key, ctx.long);
-    let is_damaged = loaded.as_ref().is_err_and(|fault| *fault == UNREADABLE);
-    let mut consumers = if is_damaged { Vec::new() } else { loaded? };
+    let is_corrupt = loaded.as_ref().is_err_and(|fault| *fault == UNREADABLE);
+    let mut consumers = if is_corrupt { Vec::new() } else { loaded? };
     let removed = consumers.extract_if(.., |consumer| consumer.name == args[2]).count();
-    if removed > 0 || is_damaged {
+    if removed > 0 || is_corrupt {
         store(&mut locked, &key, &consumers)?;
     }
     ctx.reply.integer(removed as i64);

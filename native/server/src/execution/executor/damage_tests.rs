@@ -22,7 +22,7 @@ fn settings(engine: &mut ferric_engine::Options) {
 
 /// A server with the keys `k0`, `k1` …, two large hashes and a list. The keys in `damaged` are
 /// corrupted.
-fn with_damage(damaged: &[&str]) -> Fixture {
+fn with_corruption(damaged: &[&str]) -> Fixture {
     let mut fixture = Fixture::with(ServerOptions::default(), settings);
     for at in 0..100 {
         let (field, text) = (format!("f{at}"), format!("{at}:{}", "x".repeat(100)));
@@ -34,13 +34,13 @@ fn with_damage(damaged: &[&str]) -> Fixture {
         fixture.run(&format!("SET k{n} {}", value(n)));
     }
     fixture.server.engine().close().expect("it closes");
-    damaged.iter().for_each(|key| damage(&fixture, key.as_bytes()));
+    damaged.iter().for_each(|key| corrupt_key(&fixture, key.as_bytes()));
     Fixture::over_with(fixture.disk, ServerOptions::default(), settings)
 }
 
 /// Flips a bit in the value of each record of this key, which is found by the key length in its
 /// header.
-fn damage(fixture: &Fixture, key: &[u8]) {
+fn corrupt_key(fixture: &Fixture, key: &[u8]) {
     let is_segment = |path: &PathBuf| {
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
         name.is_some_and(|name| name.starts_with("segment-") || name.starts_with("merged-"))
@@ -73,7 +73,7 @@ const DAMAGED: &str =
 
 #[test]
 fn a_damaged_key_is_an_error_and_no_other_command_is() {
-    let mut fixture = with_damage(&["k7", "h", "l"]);
+    let mut fixture = with_corruption(&["k7", "h", "l"]);
     for command in ["GET k7", "STRLEN k7", "HGET h f1", "LLEN l", "APPEND k7 x", "HSET h f1 x"] {
         assert_eq!(fixture.run(command), DAMAGED, "{command}");
     }
@@ -144,7 +144,7 @@ fn run_words(fixture: &mut Fixture, words: &[&[u8]]) -> String {
 
 #[test]
 fn damaged_keys_are_given_up_like_others_and_go_with_their_database() {
-    let mut fixture = with_damage(&["k7", "k8", "h"]);
+    let mut fixture = with_corruption(&["k7", "k8", "h"]);
     for key in ["k7", "k8"] {
         assert_eq!(fixture.run(&format!("GET {key}")), DAMAGED);
     }
@@ -155,7 +155,7 @@ fn damaged_keys_are_given_up_like_others_and_go_with_their_database() {
     assert_eq!(fixture.run("FERRICSTORE.DAMAGED"), "*0\r\n");
     fixture.run("CONFIG SET maxmemory 0");
 
-    let mut fixture = with_damage(&["k7"]);
+    let mut fixture = with_corruption(&["k7"]);
     assert_eq!(fixture.run("GET k7"), DAMAGED);
     assert_eq!(fixture.run("FLUSHDB"), "+OK\r\n");
     assert_eq!(fixture.run("GET k7"), "$-1\r\n");

@@ -101,7 +101,7 @@ pub(crate) fn fault_of(error: FeedError) -> Fault {
         FeedError::WouldBlock => Fault::Rerun(Rerun::Long),
         FeedError::Missing => EXPIRED,
         FeedError::Diverged => DIVERGED,
-        FeedError::Damaged(_) => format!("NOCURSOR the cursor cannot advance: {error}").into(),
+        FeedError::Corrupt(_) => format!("NOCURSOR the cursor cannot advance: {error}").into(),
         FeedError::Io(error) => format!("TRYAGAIN cannot read the log: {error}").into(),
     }
 }

@@ -31,7 +31,7 @@ impl Store {
         })
     }
 
-    fn damage_first(&self, offset: u64) {
+    fn corrupt_first(&self, offset: u64) {
         let path = self.compactor.files.path_of(0);
         self.io.corrupt(&path, offset, 1).expect("corrupt");
     }
@@ -47,7 +47,7 @@ fn a_segment_of_which_nothing_is_needed_is_not_read() {
     store.seal();
     store.put(b"k", b"last");
     // The corruption goes unnoticed, because the data is not read.
-    store.damage_first(first_value(1) + 200);
+    store.corrupt_first(first_value(1) + 200);
     let read = store.compact_first().expect("its data are not looked at");
     assert!(read < 4_096, "{read} bytes: more than its hint");
     assert_eq!(store.regions().1, 0, "nothing was copied");
@@ -64,7 +64,7 @@ fn a_damaged_record_that_is_not_needed_does_not_stop_merging() {
     store.settle();
     store.put(b"dead", b"newer");
     store.seal();
-    store.damage_first(first_value(4) + 200);
+    store.corrupt_first(first_value(4) + 200);
     let read = store.compact_first().expect("the damage is in a record that is not copied");
     assert!((20_000..30_000).contains(&read), "{read} bytes: not only what is copied");
     store.publish();
@@ -80,17 +80,17 @@ fn a_damaged_record_that_is_needed_is_reported_with_its_place() {
     store.delete(0, b"dead");
     store.seal();
     for offset in [first_value(4) + 200, first_value(4) - 1, first_value(4) - 10] {
-        store.damage_first(offset);
+        store.corrupt_first(offset);
         let record = first_value(0) - crate::format::record::HEADER as u64;
         match store.compact_first().expect_err("damage") {
-            CompactionError::Damaged { file, offset, .. } => {
+            CompactionError::Corrupt { file, offset, .. } => {
                 assert!(file.contains("segment-000000000000"), "{file}");
                 assert_eq!(offset, record);
             }
             other => panic!("{other}"),
         }
         assert!(store.compactor.retired().is_empty());
-        store.damage_first(offset);
+        store.corrupt_first(offset);
         store.compactor.leave_out([]);
     }
     store.merge();
