@@ -87,7 +87,7 @@ impl Configs {
 #[derive(Debug)]
 struct AnyKey(WebPkiSupportedAlgorithms);
 
-type Verdict<T> = std::result::Result<T, rustls::Error>;
+type TlsResult<T> = std::result::Result<T, rustls::Error>;
 
 impl ServerCertVerifier for AnyKey {
     fn verify_server_cert(
@@ -97,7 +97,7 @@ impl ServerCertVerifier for AnyKey {
         _name: &ServerName<'_>,
         _ocsp: &[u8],
         _now: UnixTime,
-    ) -> Verdict<ServerCertVerified> {
+    ) -> TlsResult<ServerCertVerified> {
         Ok(ServerCertVerified::assertion())
     }
 
@@ -106,7 +106,7 @@ impl ServerCertVerifier for AnyKey {
         _message: &[u8],
         _key: &CertificateDer<'_>,
         _signature: &DigitallySignedStruct,
-    ) -> Verdict<HandshakeSignatureValid> {
+    ) -> TlsResult<HandshakeSignatureValid> {
         Err(PeerIncompatible::Tls12NotOffered.into())
     }
 
@@ -115,7 +115,7 @@ impl ServerCertVerifier for AnyKey {
         message: &[u8],
         key: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
-    ) -> Verdict<HandshakeSignatureValid> {
+    ) -> TlsResult<HandshakeSignatureValid> {
         verify_tls13_signature_with_raw_key(message, &key.as_ref().into(), signature, &self.0)
     }
 

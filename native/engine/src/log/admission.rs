@@ -72,12 +72,12 @@ struct Demand {
     /// Since when it has not fitted, in steady milliseconds.
     blocked_since_ms: Option<u64>,
     timed_out: bool,
-    verdict: Option<Verdict>,
+    decision: Option<Decision>,
 }
 
 /// Compaction's decision that it cannot free space for a write.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Verdict {
+enum Decision {
     /// Holds while clients have made this many writes: the next one may be a deletion.
     After(u64),
     /// Clients kept writing meanwhile, so waiting for a quiet moment might never end.
@@ -206,11 +206,11 @@ impl Admission {
         let mut is_refused = self.is_stuck() || need > state.obtainable;
         if !is_refused {
             let demand = note_demand(&mut state.demands[tier as usize], len, need);
-            let is_judged = match demand.verdict {
-                Some(Verdict::After(count)) => count == writes(),
-                verdict => verdict.is_some(),
+            let is_decided = match demand.decision {
+                Some(Decision::After(count)) => count == writes(),
+                decision => decision.is_some(),
             };
-            is_refused = !is_only_paced && (!self.compacts || demand.timed_out || is_judged);
+            is_refused = !is_only_paced && (!self.compacts || demand.timed_out || is_decided);
         }
         if is_refused {
             if tier == Tier::Write && state.nearly_full {
@@ -261,7 +261,7 @@ impl Admission {
                 let since_ms = *demand.blocked_since_ms.get_or_insert(grant.now_ms);
                 demand.timed_out = grant.now_ms.saturating_sub(since_ms) >= self.timeout_ms;
             } else {
-                (demand.blocked_since_ms, demand.timed_out, demand.verdict) = (None, false, None);
+                (demand.blocked_since_ms, demand.timed_out, demand.decision) = (None, false, None);
             }
         }
         let mut limits = state.ends;
@@ -291,10 +291,10 @@ impl Admission {
     /// Records that compaction found no space for the tiers up to `last`. `writes` is the clients'
     /// write count when the search began; `None` if they keep writing.
     pub(crate) fn refuse(&self, last: Tier, writes: Option<u64>) {
-        let verdict = writes.map_or(Verdict::Regardless, Verdict::After);
+        let decision = writes.map_or(Decision::Regardless, Decision::After);
         let mut state = self.state.lock();
         for demand in state.demands[..=last as usize].iter_mut().flatten() {
-            demand.verdict = Some(verdict);
+            demand.decision = Some(decision);
         }
     }
 
@@ -341,7 +341,7 @@ impl Admission {
 fn note_demand(slot: &mut Option<Demand>, len: u64, need: u64) -> Demand {
     let asked_at = time::now();
     let new =
-        Demand { len, need, asked_at, blocked_since_ms: None, timed_out: false, verdict: None };
+        Demand { len, need, asked_at, blocked_since_ms: None, timed_out: false, decision: None };
     let demand = slot.get_or_insert(new);
     if len >= demand.len || asked_at - demand.asked_at > DEMAND_LIFETIME {
         (demand.len, demand.need, demand.asked_at) = (len, need, asked_at);

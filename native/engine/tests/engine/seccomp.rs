@@ -50,7 +50,7 @@ fn jump_if_equal(k: u32, yes: u8, no: u8) -> libc::sock_filter {
 fn program(action: Action) -> Vec<libc::sock_filter> {
     let load = libc::BPF_LD | libc::BPF_W | libc::BPF_ABS;
     let end = libc::BPF_RET | libc::BPF_K;
-    let verdict = match action {
+    let result = match action {
         Action::Refuse => libc::SECCOMP_RET_ERRNO | libc::EPERM as u32,
         Action::Kill => libc::SECCOMP_RET_KILL_PROCESS,
     };
@@ -62,7 +62,7 @@ fn program(action: Action) -> Vec<libc::sock_filter> {
         jump_if_equal(libc::SYS_io_uring_enter as u32, 2, 0),
         jump_if_equal(libc::SYS_io_uring_register as u32, 1, 0),
         statement(end, libc::SECCOMP_RET_ALLOW),
-        statement(end, verdict),
+        statement(end, result),
     ]
 }
 

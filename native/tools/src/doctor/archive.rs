@@ -124,17 +124,17 @@ fn lag(metrics: &str) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::finding::Verdict;
+    use super::super::finding::Severity;
 
     #[test]
     fn a_long_lag_or_a_failure_is_a_problem() {
-        let verdict = |lag: f64, failing: u8| {
+        let severity = |lag: f64, failing: u8| {
             let text = format!(
                 "ferricstore_archive_failing {failing}\nferricstore_archive_lag_seconds {lag}\n"
             );
-            super::lag(&text).map(|finding| finding.verdict)
+            super::lag(&text).map(|finding| finding.severity)
         };
-        assert_eq!(verdict(0.4, 0), Some(Verdict::Good));
-        assert_eq!([verdict(61.0, 0), verdict(0.0, 1)], [Some(Verdict::Problem); 2]);
+        assert_eq!(severity(0.4, 0), Some(Severity::Good));
+        assert_eq!([severity(61.0, 0), severity(0.0, 1)], [Some(Severity::Problem); 2]);
     }
 }

@@ -76,21 +76,21 @@ fn describe(metrics: &str) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::finding::Verdict;
+    use super::super::finding::Severity;
     use super::*;
 
     #[test]
     fn frequent_misses_and_outages_are_pointed_out() {
-        let verdict = |misses: u64, healthy: u8| {
+        let severity = |misses: u64, healthy: u8| {
             let lines = format!(
                 "ferricstore_uptime_seconds 100.5\n{PREFIX}healthy {healthy}\n\
                  {PREFIX}remote_bytes 9\n{PREFIX}misses_total {misses}\n\
                  {PREFIX}get_requests_total 3\n{PREFIX}put_requests_total 2\n"
             );
-            describe(&lines).map(|finding| finding.verdict)
+            describe(&lines).map(|finding| finding.severity)
         };
-        let verdicts = [verdict(50, 1), verdict(5000, 1), verdict(50, 0)];
-        assert_eq!(verdicts, [Verdict::Good, Verdict::Advice, Verdict::Problem].map(Some));
+        let severities = [severity(50, 1), severity(5000, 1), severity(50, 0)];
+        assert_eq!(severities, [Severity::Good, Severity::Advice, Severity::Problem].map(Some));
         assert!(describe("ferricstore_uptime_seconds 1").is_none());
     }
 }

@@ -121,22 +121,22 @@ fn time_syncs(path: &Path) -> Result<Histogram> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::finding::Verdict::{Advice, Good, Problem};
+    use super::super::finding::Severity::{Advice, Good, Problem};
     use super::*;
 
     #[test]
     fn the_nearest_mount_decides() {
         let mounts = "overlay / overlay rw 0 0\ntmpfs /data tmpfs rw 0 0\n/dev/a /data ext4 rw 0 0\n\
                       host:/ /far\\040away nfs4 rw 0 0\n/dev/b /quick ext4 rw,nobarrier 0 0\n";
-        for (dir, verdict) in [
+        for (dir, severity) in [
             ("/data/store", Good),
             ("/database", Problem),
             ("/far away", Advice),
             ("/quick", Problem),
         ] {
             assert_eq!(
-                file_system(Path::new(dir), mounts).map(|it| it.verdict),
-                Some(verdict),
+                file_system(Path::new(dir), mounts).map(|it| it.severity),
+                Some(severity),
                 "{dir}"
             );
         }

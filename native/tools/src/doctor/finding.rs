@@ -7,7 +7,7 @@ use std::path::Path;
 pub(super) type Read<'r> = &'r dyn Fn(&Path) -> Option<String>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum Severity {
     Good,
     /// The setup works, but could be improved.
     Advice,
@@ -17,7 +17,7 @@ pub(super) enum Verdict {
 
 #[derive(Debug)]
 pub(super) struct Finding {
-    pub verdict: Verdict,
+    pub severity: Severity,
     pub subject: &'static str,
     found: String,
     remedy: String,
@@ -26,11 +26,11 @@ pub(super) struct Finding {
 impl Finding {
     /// A finding that is `Good` until `advise` or `problem` changes it.
     pub(super) fn new(subject: &'static str, found: impl Into<String>) -> Finding {
-        Finding { verdict: Verdict::Good, subject, found: found.into(), remedy: String::new() }
+        Finding { severity: Severity::Good, subject, found: found.into(), remedy: String::new() }
     }
 
     pub(super) fn advise(self, remedy: &str) -> Finding {
-        Finding { verdict: Verdict::Advice, remedy: remedy.into(), ..self }
+        Finding { severity: Severity::Advice, remedy: remedy.into(), ..self }
     }
 
     pub(super) fn advise_if(self, is_needed: bool, remedy: &str) -> Finding {
@@ -38,18 +38,18 @@ impl Finding {
     }
 
     pub(super) fn problem(self, remedy: &str) -> Finding {
-        Finding { verdict: Verdict::Problem, ..self.advise(remedy) }
+        Finding { severity: Severity::Problem, ..self.advise(remedy) }
     }
 }
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let verdict = match self.verdict {
-            Verdict::Good => "ok",
-            Verdict::Advice => "advice",
-            Verdict::Problem => "PROBLEM",
+        let severity = match self.severity {
+            Severity::Good => "ok",
+            Severity::Advice => "advice",
+            Severity::Problem => "PROBLEM",
         };
-        writeln!(f, "{verdict:9}{:16}{}", self.subject, self.found)?;
+        writeln!(f, "{severity:9}{:16}{}", self.subject, self.found)?;
         self.remedy.lines().try_for_each(|line| writeln!(f, "{:25}{line}", ""))
     }
 }

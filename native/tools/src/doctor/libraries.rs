@@ -29,15 +29,15 @@ fn judge(folders: impl Iterator<Item = String>) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::finding::Verdict;
+    use super::super::finding::Severity;
     use super::judge;
 
     #[test]
     fn only_an_old_cowboy_gets_a_warning() {
-        let verdict =
-            |folders: &str| judge(folders.split(' ').map(str::to_owned)).map(|it| it.verdict);
-        assert_eq!(verdict("cowlib-2.21.0 cowboy-2.8.0"), Some(Verdict::Advice));
-        assert_eq!(verdict("cowboy-2.20.0 cowboy-2.8.0"), Some(Verdict::Good));
-        assert_eq!(verdict("ranch-2.1.0"), None);
+        let severity =
+            |folders: &str| judge(folders.split(' ').map(str::to_owned)).map(|it| it.severity);
+        assert_eq!(severity("cowlib-2.21.0 cowboy-2.8.0"), Some(Severity::Advice));
+        assert_eq!(severity("cowboy-2.20.0 cowboy-2.8.0"), Some(Severity::Good));
+        assert_eq!(severity("ranch-2.1.0"), None);
     }
 }

@@ -67,7 +67,7 @@ fn processors(read: Read<'_>, cores: usize) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use super::super::finding::Verdict;
+    use super::super::finding::Severity;
     use super::*;
 
     /// A file, its contents on a good machine and on a bad one, and the subject of the finding.
@@ -99,7 +99,7 @@ mod tests {
                 None => path.ends_with("swaps").then(|| "Filename\n/swap\n".into()),
             };
             let findings = examine(&read, 4, 10_000);
-            let advised = findings.iter().filter(|finding| finding.verdict != Verdict::Good);
+            let advised = findings.iter().filter(|finding| finding.severity != Severity::Good);
             assert_eq!(advised.map(|finding| finding.subject).collect::<Vec<_>>(), [flawed]);
         }
     }

@@ -18,7 +18,7 @@ use std::path::Path;
 use ferric_server::platform::{Os, Platform};
 
 pub(crate) use env_file::service_environment;
-use finding::{Finding, Verdict};
+use finding::{Finding, Severity};
 
 use crate::instance::Server;
 use crate::{DAMAGED, Outcome, WELL, print};
@@ -52,7 +52,7 @@ pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
     if let Err(problem) = examine(words, &mut findings) {
         findings.push(problem);
     }
-    let has_problem = findings.iter().any(|finding| finding.verdict == Verdict::Problem);
+    let has_problem = findings.iter().any(|finding| finding.severity == Severity::Problem);
     let text: String = findings.iter().map(ToString::to_string).collect();
     Ok(print(&text, if has_problem { DAMAGED } else { WELL }))
 }

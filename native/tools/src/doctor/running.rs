@@ -5,7 +5,7 @@ use std::time::Duration;
 use ferric_config::Environment;
 use ferric_server::config::startup::{self, Effective};
 
-use super::finding::{Finding, Verdict};
+use super::finding::{Finding, Severity};
 use crate::instance::{Server, TOKEN};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -65,7 +65,7 @@ pub(super) fn choose(
     // A password that has not taken effect must not hide that the server is open.
     if let Ok(loaded) = startup::load(&settings)
         && let Some(effective) = current.or_else(|| startup::dry_run(&loaded).ok())
-        && super::settings::access(&loaded, effective).verdict == Verdict::Problem
+        && super::settings::access(&loaded, effective).severity == Severity::Problem
     {
         findings.push(
             Finding::new("running server", "protected mode is off, and it has no password")
@@ -91,7 +91,7 @@ mod tests {
         let open = Effective { needs_login: false, protected_mode: false, max_clients: 1 };
         let mut findings = Vec::new();
         choose(started, Some(server), (true, Some(open)), &mut findings);
-        assert!(matches!(&findings[..], [finding] if finding.verdict == Verdict::Problem));
+        assert!(matches!(&findings[..], [finding] if finding.severity == Severity::Problem));
     }
 
     #[test]
@@ -104,7 +104,7 @@ mod tests {
         let chosen =
             choose(environment(&[("PASSWORD", "new")]), server(), (false, None), &mut findings);
         assert_eq!(chosen.raw("FERRICSTORE_PASSWORD"), "new");
-        let verdicts: Vec<_> = findings.iter().map(|finding| finding.verdict).collect();
-        assert_eq!(verdicts, [Verdict::Good, Verdict::Advice, Verdict::Problem]);
+        let severities: Vec<_> = findings.iter().map(|finding| finding.severity).collect();
+        assert_eq!(severities, [Severity::Good, Severity::Advice, Severity::Problem]);
     }
 }

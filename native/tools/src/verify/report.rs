@@ -80,7 +80,7 @@ impl Report {
     pub(super) fn finish(&self, as_json: bool) -> (String, u8) {
         let Totals { keys, differences, changing } = std::mem::take(&mut *self.totals());
         let (different, unsettled) = (differences.count, changing.count);
-        let (verdict, status) = match (different, unsettled) {
+        let (result, status) = match (different, unsettled) {
             (0, 0) => ("equal", EXIT_EQUAL),
             (0, _) => ("inconclusive", EXIT_CHANGING),
             _ => ("different", EXIT_DIFFERENT),
@@ -97,7 +97,7 @@ impl Report {
                 Subject::Library(name) => json!({"library": escaped(name), "problem": text}),
             };
             let all = json!({
-                "result": verdict, "keys": keys, "differences": different, "changing": unsettled,
+                "result": result, "keys": keys, "differences": different, "changing": unsettled,
                 "findings": listed.iter().map(finding).collect::<Vec<_>>(),
             });
             return (format!("{all}\n"), status);
@@ -116,7 +116,7 @@ impl Report {
         }
         let _ = writeln!(
             out,
-            "{verdict}: {keys} keys compared, {different} differ, {unsettled} kept changing"
+            "{result}: {keys} keys compared, {different} differ, {unsettled} kept changing"
         );
         (out, status)
     }

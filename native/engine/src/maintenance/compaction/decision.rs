@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use crossbeam_epoch::{self as epoch, Guard};
 
-use super::found::{Found, Verdict};
+use super::found::{Decision, Found};
 use crate::format::address::ChainPlace;
 use crate::format::meta::End;
 use crate::format::record::{Header, Kind};
@@ -72,7 +72,7 @@ impl ByShard {
 }
 
 /// Decides about records by looking them up in the index.
-pub(super) struct Judge<'c> {
+pub(super) struct RecordFilter<'c> {
     core: &'c Core,
     route: fn(&[u8], u16) -> u16,
     /// See `Survey::pinned_from`.
@@ -82,12 +82,22 @@ pub(super) struct Judge<'c> {
     by_shard: ByShard,
 }
 
-impl<'c> Judge<'c> {
-    pub(super) fn new(core: &'c Core, route: fn(&[u8], u16) -> u16, pinned_from: u64) -> Judge<'c> {
-        Judge { core, route, pinned_from, folds: BTreeSet::new(), by_shard: ByShard::default() }
+impl<'c> RecordFilter<'c> {
+    pub(super) fn new(
+        core: &'c Core,
+        route: fn(&[u8], u16) -> u16,
+        pinned_from: u64,
+    ) -> RecordFilter<'c> {
+        RecordFilter {
+            core,
+            route,
+            pinned_from,
+            folds: BTreeSet::new(),
+            by_shard: ByShard::default(),
+        }
     }
 
-    /// Whether a key's record could get a decision other than [`Verdict::Drop`], from its header
+    /// Whether a key's record could get a decision other than [`Decision::Drop`], from its header
     /// alone. `is_live` says whether its segment has any live record.
     pub(super) fn may_be_needed(&self, header: &Header, is_live: bool) -> bool {
         match header.kind {
@@ -103,7 +113,7 @@ impl<'c> Judge<'c> {
     }
 
     /// Sets the decision for each record of a key; `bytes` is the buffer that they were found in.
-    pub(super) fn judge(&mut self, bytes: &[u8], found: &mut [Found]) {
+    pub(super) fn filter(&mut self, bytes: &[u8], found: &mut [Found]) {
         let shards = self.core.keyspace.shards().len() as u16;
         for record in found.iter_mut() {
             let key = record.key(bytes);
@@ -113,13 +123,13 @@ impl<'c> Judge<'c> {
         by_shard.sort(found, usize::from(shards));
         for (number, records) in by_shard.groups() {
             for batch in records.chunks(BATCH) {
-                self.judge_batch(bytes, found, number, batch);
+                self.filter_batch(bytes, found, number, batch);
             }
         }
         self.by_shard = by_shard;
     }
 
-    fn judge_batch(&mut self, bytes: &[u8], found: &mut [Found], number: usize, batch: &[u32]) {
+    fn filter_batch(&mut self, bytes: &[u8], found: &mut [Found], number: usize, batch: &[u32]) {
         let guard = epoch::pin();
         let mut shard = self.core.keyspace.shards()[number].write();
         let now_ms = self.core.expiry_limit_ms();
@@ -139,7 +149,7 @@ impl<'c> Judge<'c> {
                     Kind::Put | Kind::PutCompressed | Kind::Delta | Kind::Base | Kind::Shared,
                 ) => self.unheld(&shard, record, key, now_ms, &guard),
                 (None, Kind::Delete) => self.tombstone(&shard, record, key, &guard),
-                (None, Kind::Spaces | Kind::BasePart) => Verdict::Drop,
+                (None, Kind::Spaces | Kind::BasePart) => Decision::Drop,
             };
         }
     }
@@ -172,20 +182,20 @@ impl<'c> Judge<'c> {
         holder: Holder,
         now_ms: u64,
         guard: &Guard,
-    ) -> Verdict {
+    ) -> Decision {
         let Holder { space, place, chain } = holder;
         match chain {
             Some(ChainPlace::Handle(handle)) => {
                 self.member(shard, record, (space, place, handle), now_ms, guard)
             }
             // The record is all that is known of the chain, which is unreadable.
-            Some(ChainPlace::Newest(_)) => Verdict::Stay,
+            Some(ChainPlace::Newest(_)) => Decision::Stay,
             None if self.is_to_expire(shard, record.header.end(), now_ms) => {
                 self.core.note_expired(space, key, record.header.end());
                 self.expire(shard, (space, place), record.header.end(), guard);
-                self.unless_droppable(&record.header, Verdict::End)
+                self.unless_droppable(&record.header, Decision::End)
             }
-            None => Verdict::Copy,
+            None => Decision::Copy,
         }
     }
 
@@ -206,24 +216,24 @@ impl<'c> Judge<'c> {
         (number, place, handle): (usize, Place, u32),
         now_ms: u64,
         guard: &Guard,
-    ) -> Verdict {
+    ) -> Decision {
         let space = &shard.spaces[number];
         // It was there a moment ago, under the same lock.
-        let Some(chain) = space.chains.get(handle) else { return Verdict::Stay };
+        let Some(chain) = space.chains.get(handle) else { return Decision::Stay };
         let (end, newest) = (chain.meta.end(), chain.records.newest());
         if self.is_to_expire(shard, end, now_ms) {
             self.core.note_expired(number, &chain.key, end);
             self.expire(shard, (number, place), end, guard);
             // Only the newest record shows that the value has expired, so it becomes the tombstone.
             let is_newest = newest.address() == record.address;
-            let end = || self.unless_droppable(&record.header, Verdict::End);
-            return if is_newest { end() } else { Verdict::Drop };
+            let end = || self.unless_droppable(&record.header, Decision::End);
+            return if is_newest { end() } else { Decision::Drop };
         }
         if chain.damaged {
-            return Verdict::Stay;
+            return Decision::Stay;
         }
         if chain.records.single_put().is_some() {
-            return Verdict::Copy;
+            return Decision::Copy;
         }
         self.folds.insert(ColdValue {
             shard: record.shard,
@@ -232,7 +242,7 @@ impl<'c> Judge<'c> {
             address: space.index.slot(place).address(),
             stamp: chain.stamp(),
         });
-        Verdict::Fold
+        Decision::Fold
     }
 
     /// Removes an entry that has expired.
@@ -263,36 +273,36 @@ impl<'c> Judge<'c> {
         key: &[u8],
         now_ms: u64,
         guard: &Guard,
-    ) -> Verdict {
+    ) -> Decision {
         let expiry_ms = record.header.expiry_ms;
         let space = shard.spaces.iter().find(|space| space.id == record.header.space);
         if expiry_ms == 0 || space.is_none() && self.is_gone(&record.header) {
-            return Verdict::Drop;
+            return Decision::Drop;
         }
         match self.presence(space, record.hash, key, guard) {
             // Regardless of the current time: the key may have expired before the clock was set
             // back.
-            Presence::Absent => self.unless_droppable(&record.header, Verdict::End),
+            Presence::Absent => self.unless_droppable(&record.header, Decision::End),
             // The record has expired, and a tombstone is harmless if the key has a younger record.
             Presence::Unknown if now_ms > expiry_ms => {
-                self.unless_droppable(&record.header, Verdict::End)
+                self.unless_droppable(&record.header, Decision::End)
             }
-            Presence::Unknown | Presence::Present => Verdict::Drop,
+            Presence::Unknown | Presence::Present => Decision::Drop,
         }
     }
 
-    fn tombstone(&self, shard: &Shard, record: &Found, key: &[u8], guard: &Guard) -> Verdict {
+    fn tombstone(&self, shard: &Shard, record: &Found, key: &[u8], guard: &Guard) -> Decision {
         if self.is_gone(&record.header)
             && shard.spaces.iter().all(|space| space.id != record.header.space)
         {
-            return Verdict::Drop;
+            return Decision::Drop;
         }
         let space = shard.spaces.iter().find(|space| space.id == record.header.space);
         match self.presence(space, record.hash, key, guard) {
             // The record that the entry points to is younger, or there would be no entry.
-            Presence::Present => Verdict::Drop,
+            Presence::Present => Decision::Drop,
             Presence::Absent | Presence::Unknown => {
-                self.unless_droppable(&record.header, Verdict::Copy)
+                self.unless_droppable(&record.header, Decision::Copy)
             }
         }
     }
@@ -304,8 +314,8 @@ impl<'c> Judge<'c> {
         header.space < self.core.keyspace.spaces().next_id.load(Ordering::Relaxed)
     }
 
-    fn unless_droppable(&self, header: &Header, needed: Verdict) -> Verdict {
-        if self.is_droppable(header.sequence) { Verdict::Drop } else { needed }
+    fn unless_droppable(&self, header: &Header, needed: Decision) -> Decision {
+        if self.is_droppable(header.sequence) { Decision::Drop } else { needed }
     }
 
     /// Whether a tombstone with this sequence number hides no older record.

@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
-use super::decision::Judge;
-use super::found::{Found, Verdict};
+use super::decision::RecordFilter;
+use super::found::{Decision, Found};
 use super::reader::ReadFailure;
 use super::statistics::Known;
 use crate::base::io::File;
@@ -46,7 +46,7 @@ impl Hinted {
         place: &Place,
         log_id: u64,
         input: &Known,
-        judge: &Judge<'_>,
+        filter: &RecordFilter<'_>,
     ) -> Option<Hinted> {
         let (file, start, summary) = (Arc::clone(&place.file), input.start, input.summary);
         let header = HintHeader::read(&file, place.end)?;
@@ -57,7 +57,7 @@ impl Hinted {
         // Entries without a key are tables of key spaces.
         let says_nothing = header.entries == summary.records
             && !is_live
-            && judge.is_droppable(summary.max_sequence);
+            && filter.is_droppable(summary.max_sequence);
         let hint = match says_nothing {
             true => None,
             false => Some(Hint::load(&file, place.end, log_id, start)?),
@@ -82,7 +82,7 @@ impl Hinted {
     /// The hint is malformed, although its checksum matches.
     pub(super) fn next_group(
         &mut self,
-        judge: &Judge<'_>,
+        filter: &RecordFilter<'_>,
         found: &mut Vec<Found>,
         mut spaces: impl FnMut(&Header, &[u8]),
     ) -> Result<bool, ReadFailure> {
@@ -102,7 +102,7 @@ impl Hinted {
             if entry.header.kind == Kind::Spaces {
                 spaces(&entry.header, entry.value);
             }
-            if judge.may_be_needed(&entry.header, self.is_live) {
+            if filter.may_be_needed(&entry.header, self.is_live) {
                 found.push(Found::new(self.start + entry.offset, entry.header, entry.key_at));
             }
             if found.len() == GROUP {
@@ -119,7 +119,7 @@ impl Hinted {
 
 /// Whether a record's value has to be read: it is copied.
 pub(super) fn needs_value(record: &Found) -> bool {
-    record.verdict == Verdict::Copy && record.header.kind != Kind::Delete
+    record.verdict == Decision::Copy && record.header.kind != Kind::Delete
 }
 
 /// Nearby values that are read together.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::base_rewrite::{PAUSE, fold_all, fold_sharing};
 use super::control::Throttle;
-use super::decision::Judge;
-use super::found::{Found, Verdict};
+use super::decision::RecordFilter;
+use super::found::{Decision, Found};
 use super::hinted::{Hinted, Run, needs_value};
 use super::output::Output;
 use super::reader::{ReadFailure, Reader};
@@ -36,7 +36,7 @@ pub(super) struct Round<'m> {
     core: &'m Core,
     files: &'m Files,
     checkpointer: &'m Checkpointer,
-    judge: Judge<'m>,
+    filter: RecordFilter<'m>,
     throttle: Throttle<'m>,
     next_id: &'m mut u64,
     compressor: Option<Compressor>,
@@ -45,7 +45,7 @@ pub(super) struct Round<'m> {
     /// highest sequence counts.
     spaces: Option<Spaces>,
     /// Records are decided on but not copied; see [`Round::fold_first`].
-    only_judges: bool,
+    is_dry_run: bool,
     /// See `Plan::skips_corruption`.
     pub skips_corruption: bool,
     /// The inputs of which corrupt parts were skipped.
@@ -65,13 +65,13 @@ impl<'m> Round<'m> {
             core,
             files,
             checkpointer,
-            judge: Judge::new(core, route, pinned_from),
+            filter: RecordFilter::new(core, route, pinned_from),
             throttle,
             next_id,
             compressor: Compressor::new(should_compress(core)),
             output: None,
             spaces: None,
-            only_judges: false,
+            is_dry_run: false,
             skips_corruption: false,
             skipped: Vec::new(),
         }
@@ -81,18 +81,18 @@ impl<'m> Round<'m> {
     /// without having spent space on copies that free nothing.
     pub(super) fn fold_first(&mut self, inputs: &[Known]) -> Result<(), Failure> {
         let mut with_chains = inputs.iter().filter(|input| input.has_chains());
-        self.only_judges = true;
-        let judged = with_chains.try_for_each(|input| self.merge(input));
-        self.only_judges = false;
-        judged?;
-        fold_all(self.core, &std::mem::take(&mut self.judge.folds), inputs, &mut self.throttle)?;
+        self.is_dry_run = true;
+        let decided = with_chains.try_for_each(|input| self.merge(input));
+        self.is_dry_run = false;
+        decided?;
+        fold_all(self.core, &std::mem::take(&mut self.filter.folds), inputs, &mut self.throttle)?;
         fold_sharing(self.core, inputs, &mut self.throttle)
     }
 
     /// Copies the needed records of a segment.
     pub(super) fn merge(&mut self, input: &Known) -> Result<(), Failure> {
         let Some(place) = self.core.log.segments.on_disk(input.start) else { return Ok(()) };
-        match Hinted::open(&place, self.files.log_id, input, &self.judge) {
+        match Hinted::open(&place, self.files.log_id, input, &self.filter) {
             Some(hinted) => self.compact_hinted(input, hinted),
             None if self.skips_corruption && self.core.is_corrupt_at(input.start) => {
                 self.compact_intact(input, &*place.file)
@@ -116,8 +116,8 @@ impl<'m> Round<'m> {
             read.map_err(|failure| Failure::Read(input.number, failure))?;
             self.account(header.total_len())?;
             let mut found = [Found::new(start + offset, header, HEADER)];
-            self.judge.judge(&bytes, &mut found);
-            if !self.only_judges {
+            self.filter.filter(&bytes, &mut found);
+            if !self.is_dry_run {
                 self.settle(input, &found[0], found[0].key(&bytes), found[0].value(&bytes))?;
             }
         }
@@ -151,13 +151,13 @@ impl<'m> Round<'m> {
         loop {
             let spaces = &mut self.spaces;
             let note = |header: &Header, value: &[u8]| note_newest(spaces, header, value);
-            if !hinted.next_group(&self.judge, &mut found, note).map_err(unreadable)? {
+            if !hinted.next_group(&self.filter, &mut found, note).map_err(unreadable)? {
                 return Ok(());
             }
             // Checks for a pause even in groups that need no reads.
             self.account(0)?;
-            self.judge.judge(hinted.keys(), &mut found);
-            if self.only_judges {
+            self.filter.filter(hinted.keys(), &mut found);
+            if self.is_dry_run {
                 continue;
             }
             for (at, record) in found.iter().enumerate() {
@@ -185,8 +185,8 @@ impl<'m> Round<'m> {
                 return Ok(());
             }
             self.account(reader.chunk().len() as u64)?;
-            self.judge.judge(reader.chunk(), &mut found);
-            if self.only_judges {
+            self.filter.filter(reader.chunk(), &mut found);
+            if self.is_dry_run {
                 continue;
             }
             for record in &found {
@@ -209,7 +209,7 @@ impl<'m> Round<'m> {
         value: &[u8],
     ) -> Result<(), Failure> {
         match (record.header.kind, record.verdict) {
-            (_, Verdict::Stay) => {
+            (_, Decision::Stay) => {
                 let (offset, what) = (record.address - input.start, "a value's base is damaged");
                 Err(Failure::Read(input.number, ReadFailure::Corruption { offset, what }))
             }
@@ -217,10 +217,10 @@ impl<'m> Round<'m> {
                 note_newest(&mut self.spaces, &record.header, value);
                 Ok(())
             }
-            (_, Verdict::Drop | Verdict::Fold) => Ok(()),
-            (Kind::Put, Verdict::Copy) => self.copy_value(record, key, value),
-            (Kind::Delete, Verdict::Copy) | (_, Verdict::End) => self.end(record, key),
-            (_, Verdict::Copy) => self.copy(record, &record.header, key, value),
+            (_, Decision::Drop | Decision::Fold) => Ok(()),
+            (Kind::Put, Decision::Copy) => self.copy_value(record, key, value),
+            (Kind::Delete, Decision::Copy) | (_, Decision::End) => self.end(record, key),
+            (_, Decision::Copy) => self.copy(record, &record.header, key, value),
         }
     }
 
@@ -300,7 +300,7 @@ impl<'m> Round<'m> {
             finished.summary.end - segments.start(number),
         );
         Counters::add(&self.core.log.counters.hints, finished.hint_bytes);
-        repoint_all(self.core, &mut finished.moves, &mut self.judge.folds);
+        repoint_all(self.core, &mut finished.moves, &mut self.filter.folds);
         // It can be uploaded while the round goes on.
         self.core.storage.remote().offload().inspect(|cloud| cloud.wake());
         Ok(())
@@ -312,7 +312,7 @@ impl<'m> Round<'m> {
             self.write(&header, &[], &value)?;
         }
         self.finish_output()?;
-        fold_all(self.core, &self.judge.folds, inputs, &mut self.throttle)?;
+        fold_all(self.core, &self.filter.folds, inputs, &mut self.throttle)?;
         fold_sharing(self.core, inputs, &mut self.throttle)?;
         match self.skipped.iter().find(|&&number| Survey::live_in(self.core, &[number]) > 0) {
             Some(&number) => {

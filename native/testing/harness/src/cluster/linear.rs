@@ -36,7 +36,7 @@ pub(super) struct Operation {
 
 /// The result of the search.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum Linearizability {
     /// The history is linearizable.
     Explained,
     /// The history is not linearizable: no order explains more than this many replies.
@@ -49,7 +49,7 @@ pub(super) enum Verdict {
 const MAX_STATES: usize = 1_000_000;
 
 /// Searches for a valid order of `operations`, on a register that is initially empty.
-pub(super) fn check(operations: &[Operation]) -> Verdict {
+pub(super) fn check(operations: &[Operation]) -> Linearizability {
     let operations = relevant(operations);
     let mut search = Search {
         taken: vec![0; operations.len().div_ceil(64)],
@@ -70,7 +70,7 @@ pub(super) fn check(operations: &[Operation]) -> Verdict {
                     path.push((found, before));
                     (next, best) = (0, best.max(search.replies));
                     if seen.len() > MAX_STATES {
-                        return Verdict::Undecided;
+                        return Linearizability::Undecided;
                     }
                 } else {
                     search.give_back(found, before);
@@ -78,13 +78,15 @@ pub(super) fn check(operations: &[Operation]) -> Verdict {
                 }
             }
             None => {
-                let Some((last, before)) = path.pop() else { return Verdict::Impossible(best) };
+                let Some((last, before)) = path.pop() else {
+                    return Linearizability::Impossible(best);
+                };
                 search.give_back(last, before);
                 next = search.next_after(last);
             }
         }
     }
-    Verdict::Explained
+    Linearizability::Explained
 }
 
 /// The operations sorted by send time, without unanswered reads and without unanswered sets that no
@@ -201,41 +203,41 @@ mod tests {
     #[test]
     fn what_overlaps_may_have_any_order() {
         let set = told(Set(STEP), 0, 10, STEP);
-        assert_eq!(check(&[set, told(Get, 1, 9, None)]), Verdict::Explained);
-        assert_eq!(check(&[set, told(Get, 1, 9, STEP)]), Verdict::Explained);
+        assert_eq!(check(&[set, told(Get, 1, 9, None)]), Linearizability::Explained);
+        assert_eq!(check(&[set, told(Get, 1, 9, STEP)]), Linearizability::Explained);
         let increments = [told(Increment, 0, 9, 2), told(Increment, 1, 8, 1)];
-        assert_eq!(check(&increments), Verdict::Explained);
+        assert_eq!(check(&increments), Linearizability::Explained);
     }
 
     #[test]
     fn a_stale_read_is_noticed() {
         let set = told(Set(STEP), 0, 10, STEP);
-        assert_eq!(check(&[set, told(Get, 11, 12, None)]), Verdict::Impossible(1));
+        assert_eq!(check(&[set, told(Get, 11, 12, None)]), Linearizability::Impossible(1));
         // One client reads the new value, and another later reads the old one.
         let reads = [told(Get, 1, 2, STEP), told(Get, 3, 4, None)];
-        assert!(matches!(check(&[set, reads[0], reads[1]]), Verdict::Impossible(_)));
+        assert!(matches!(check(&[set, reads[0], reads[1]]), Linearizability::Impossible(_)));
     }
 
     #[test]
     fn an_increment_is_neither_lost_nor_done_twice() {
         let twice = [told(Increment, 0, 1, 1), told(Get, 2, 3, 2)];
-        assert!(matches!(check(&twice), Verdict::Impossible(_)));
+        assert!(matches!(check(&twice), Linearizability::Impossible(_)));
         let lost = [told(Increment, 0, 1, 1), told(Increment, 2, 3, 1)];
-        assert!(matches!(check(&lost), Verdict::Impossible(_)));
+        assert!(matches!(check(&lost), Linearizability::Impossible(_)));
     }
 
     #[test]
     fn what_was_never_answered_was_done_once_or_not_at_all() {
         let maybe = untold(Increment, 0);
         let read = |value: Option<i64>, at| told(Get, at, at + 1, value);
-        assert_eq!(check(&[maybe, read(None, 5)]), Verdict::Explained);
-        assert_eq!(check(&[maybe, read(None, 5), read(Some(1), 7)]), Verdict::Explained);
-        assert!(matches!(check(&[maybe, read(Some(2), 5)]), Verdict::Impossible(_)));
-        assert_eq!(check(&[maybe, maybe, read(Some(2), 5)]), Verdict::Explained);
+        assert_eq!(check(&[maybe, read(None, 5)]), Linearizability::Explained);
+        assert_eq!(check(&[maybe, read(None, 5), read(Some(1), 7)]), Linearizability::Explained);
+        assert!(matches!(check(&[maybe, read(Some(2), 5)]), Linearizability::Impossible(_)));
+        assert_eq!(check(&[maybe, maybe, read(Some(2), 5)]), Linearizability::Explained);
         let [set, other] = [untold(Set(STEP), 0), told(Set(2 * STEP), 1, 2, 2 * STEP)];
-        assert_eq!(check(&[set, other, read(Some(STEP), 5)]), Verdict::Explained);
+        assert_eq!(check(&[set, other, read(Some(STEP), 5)]), Linearizability::Explained);
         let back = [set, read(Some(STEP), 3), other, read(Some(2 * STEP), 5), read(Some(STEP), 7)];
-        assert!(matches!(check(&back), Verdict::Impossible(_)));
+        assert!(matches!(check(&back), Linearizability::Impossible(_)));
     }
 
     /// A sequential history whose operations are stretched to overlap is always linearizable.
@@ -260,7 +262,7 @@ mod tests {
                 let reply = if is_lost { None } else { Some((at, value)) };
                 operations.push(Operation { request, sent, reply });
             }
-            assert_eq!(check(&operations), Verdict::Explained);
+            assert_eq!(check(&operations), Linearizability::Explained);
         }
     }
 }

@@ -9,7 +9,7 @@ use ferric_resp::Value;
 
 use super::Clock;
 use super::caller::{Answer, Caller};
-use super::linear::{Operation, Request, STEP, Verdict, check, describe};
+use super::linear::{Linearizability, Operation, Request, STEP, check, describe};
 use crate::rng::Rng;
 
 /// Operations on one register.
@@ -118,9 +118,9 @@ pub(super) fn explain(mut history: History, dir: &Path) -> Result<Checked, Strin
         let operations: Vec<Operation> = group.iter().map(|(_, operation)| *operation).collect();
         checked.registers += 1;
         match check(&operations) {
-            Verdict::Explained => {}
-            Verdict::Undecided => checked.undecided += 1,
-            Verdict::Impossible(explained) => {
+            Linearizability::Explained => {}
+            Linearizability::Undecided => checked.undecided += 1,
+            Linearizability::Impossible(explained) => {
                 let path = dir.join(format!("register-{register}"));
                 // The error names the keys even if this write fails.
                 let _ = fs::write(&path, describe(&operations));
