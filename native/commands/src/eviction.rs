@@ -61,15 +61,15 @@ const NO_EVICTION: Policy = Policy::new("noeviction", None, false);
 
 /// The result of an eviction pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Room {
+pub enum EvictionOutcome {
     /// The data is within the limit.
-    Enough,
+    WithinLimit,
     /// The limit is still exceeded, but more keys can be evicted.
-    Soon,
+    OverLimit,
     /// The names of the next keys are on disk only.
     Cold,
     /// No key may be evicted.
-    Nothing,
+    NoCandidates,
 }
 
 /// Eviction settings, state and statistics.
@@ -182,32 +182,37 @@ impl Eviction {
     pub fn in_background(&self, access: &mut Access<'_>, events: &Events<'_>) {
         let began = Instant::now();
         while self.is_pressed(access)
-            && self.make_room(access, events, true) == Room::Soon
+            && self.evict(access, events, true) == EvictionOutcome::OverLimit
             && began.elapsed() < ROUND
         {}
     }
 
     /// Evicts some keys if the limit is exceeded. `may_wait` allows reading their names from disk.
-    pub fn make_room(&self, access: &mut Access<'_>, events: &Events<'_>, may_wait: bool) -> Room {
-        let mut room = Room::Soon;
+    pub fn evict(
+        &self,
+        access: &mut Access<'_>,
+        events: &Events<'_>,
+        may_wait: bool,
+    ) -> EvictionOutcome {
+        let mut result = EvictionOutcome::OverLimit;
         for _ in 0..MAX_EVICTIONS {
             if !self.is_exceeded(access) {
-                room = Room::Enough;
+                result = EvictionOutcome::WithinLimit;
                 break;
             }
             match self.give_up(access, events, may_wait) {
                 Ok(true) => {}
-                Ok(false) => room = Room::Nothing,
-                Err(Fault::Rerun(Rerun::Cold)) => room = Room::Cold,
+                Ok(false) => result = EvictionOutcome::NoCandidates,
+                Err(Fault::Rerun(Rerun::Cold)) => result = EvictionOutcome::Cold,
                 // The log is full, or another thread holds the keys. Try again later.
                 Err(_) => break,
             }
-            if room != Room::Soon {
+            if result != EvictionOutcome::OverLimit {
                 break;
             }
         }
-        self.note(room, access.now_ms());
-        room
+        self.note(result, access.now_ms());
+        result
     }
 
     /// Evicts one key, or several if their names must be read from disk. Returns false if there is
@@ -285,9 +290,9 @@ impl Eviction {
         Ok(())
     }
 
-    fn note(&self, room: Room, now_ms: u64) {
-        self.exhausted.store(room == Room::Nothing, Relaxed);
-        if room != Room::Enough {
+    fn note(&self, result: EvictionOutcome, now_ms: u64) {
+        self.exhausted.store(result == EvictionOutcome::NoCandidates, Relaxed);
+        if result != EvictionOutcome::WithinLimit {
             let _ = self.exceeded_since.compare_exchange(0, now_ms, Relaxed, Relaxed);
             return;
         }

@@ -82,7 +82,7 @@ pub enum MemberError {
     Corrupt,
     /// The file has no space for this many members, or for this long a name.
     #[error("{NAME} cannot hold {0}")]
-    NoRoom(&'static str),
+    TooLarge(&'static str),
 }
 
 /// The store's directory for the data directory `dir`: a subdirectory for a cluster node, otherwise
@@ -255,7 +255,7 @@ fn encode(member: &Member, writes: u64) -> Result<Vec<u8>, MemberError> {
     let Member { cluster, node, group, hard_state, members, members_of, store, end, .. } = member;
     let extension = &member.extension;
     if extension.len() > MAX_EXTENSION {
-        return Err(MemberError::NoRoom("this many membership changes"));
+        return Err(MemberError::TooLarge("this many membership changes"));
     }
     let mut out = if extension.is_empty() { MAGIC } else { EXTENDED_MAGIC }.to_vec();
     out.extend_from_slice(&[0; 4]);
@@ -268,22 +268,22 @@ fn encode(member: &Member, writes: u64) -> Result<Vec<u8>, MemberError> {
     }
     for list in [&members.voters, &members.learners, &members.leaving, &members.demoted] {
         if list.len() > MAX_MEMBERS {
-            return Err(MemberError::NoRoom("this many members"));
+            return Err(MemberError::TooLarge("this many members"));
         }
         out.push(list.len() as u8);
         out.extend(list.iter().flat_map(|id| id.to_le_bytes()));
     }
     if store.len() > MAX_NAME {
-        return Err(MemberError::NoRoom("a name this long"));
+        return Err(MemberError::TooLarge("a name this long"));
     }
     out.push(store.len() as u8);
     out.extend_from_slice(store.as_bytes());
     // Older versions ignore what follows the name, and write zeros there.
     out.extend_from_slice(&member.stamp.to_le_bytes());
     out.extend_from_slice(&member.promised_ms.to_le_bytes());
-    let room = (BLOCK - 4 - 1 - out.len()) / 24;
-    if member.acknowledged.len() > room {
-        return Err(MemberError::NoRoom("this many members"));
+    let capacity = (BLOCK - 4 - 1 - out.len()) / 24;
+    if member.acknowledged.len() > capacity {
+        return Err(MemberError::TooLarge("this many members"));
     }
     out.push(member.acknowledged.len() as u8);
     for (id, FrameId { number, term }) in &member.acknowledged {

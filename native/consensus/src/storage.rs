@@ -178,14 +178,14 @@ impl Storage for LogView {
         // Only a result that is sent may be partial: otherwise `raft` must see every membership
         // change.
         let max_count = if context.can_async() { MAX_LISTED } else { usize::MAX };
-        let mut room = max_size.into().unwrap_or(u64::MAX);
+        let mut remaining = max_size.into().unwrap_or(u64::MAX);
         let mut entries = Vec::new();
         for number in low..high {
             let frame = self.frame(number).ok_or(Error::Store(StorageError::Unavailable))?;
-            if !entries.is_empty() && (frame.len > room || entries.len() == max_count) {
+            if !entries.is_empty() && (frame.len > remaining || entries.len() == max_count) {
                 break;
             }
-            room = room.saturating_sub(frame.len);
+            remaining = remaining.saturating_sub(frame.len);
             entries.push(self.entry(frame));
         }
         Ok(entries)

@@ -208,7 +208,7 @@ fn run_arguments<'a>(
         position => (*generation, position).encode(env),
     };
     *awaited = match progress.next {
-        Next::Busy => Some(Awaited::Room),
+        Next::Busy => Some(Awaited::Space),
         Next::Cold => Some(Awaited::Records(progress.missing)),
         Next::Waiting => Some(Awaited::Job),
         Next::Control(Control::Block(_)) => Some(Awaited::Key),
@@ -235,7 +235,7 @@ fn finish<'a>(
     let wait = waiting::for_durability(env, engine, progress.wait);
     let next = next_term(env, session, &progress.next);
     match progress.next {
-        Next::Busy => waiting::for_room(env, engine),
+        Next::Busy => waiting::for_space(env, engine),
         Next::Cold => waiting::for_records(env, engine, progress.missing),
         Next::Waiting => waiting::for_job(env, session, client.store.messenger),
         Next::Control(Control::Block(_)) => waiting::for_key(env, session),

@@ -36,8 +36,8 @@ fn write(term: Term<'_>, encoded: bool, out: &mut Vec<u8>) -> NifResult<()> {
             if encoded {
                 let start = out.len() + 1;
                 out.push(b'"');
-                let room = base64::encoded_len(bytes.len(), true).unwrap_or_default();
-                out.resize(start + room, 0);
+                let max_len = base64::encoded_len(bytes.len(), true).unwrap_or_default();
+                out.resize(start + max_len, 0);
                 let written = BASE64_STANDARD.encode_slice(&*bytes, &mut out[start..]);
                 out.truncate(start + written.unwrap_or_default());
                 out.push(b'"');

@@ -31,7 +31,7 @@ thread_local! {
 struct Notifications {
     durable: Lsn,
     waited: Vec<LocalPid>,
-    room: Vec<LocalPid>,
+    space: Vec<LocalPid>,
     resident: Vec<LocalPid>,
     done: Vec<LocalPid>,
     callers: Vec<(Caller, Outcome)>,
@@ -41,7 +41,7 @@ struct Notifications {
 
 impl Notifications {
     fn is_empty(&self) -> bool {
-        let groups = [&self.waited, &self.room, &self.resident, &self.done];
+        let groups = [&self.waited, &self.space, &self.resident, &self.done];
         self.single.is_empty()
             && self.callers.is_empty()
             && groups.iter().all(|group| group.is_empty())
@@ -51,7 +51,7 @@ impl Notifications {
 /// The condition that an embedded command waits for before it is retried.
 pub(crate) enum Awaited {
     /// Space in the log.
-    Room,
+    Space,
     /// Records that are on disk only.
     Records(Missing),
     /// A job that the command has started.
@@ -148,7 +148,7 @@ pub(crate) fn deliver(messenger: LocalPid) {
     }
     let pending = PENDING.take();
     let groups = [
-        (atoms::ferric_room(), pending.room),
+        (atoms::ferric_room(), pending.space),
         (atoms::ferric_resident(), pending.resident),
         (atoms::ferric_done(), pending.done),
     ];
@@ -182,7 +182,7 @@ pub(crate) fn deliver_here(env: Env<'_>) {
         let _ = env.send(&pid, (atoms::ferric_durable(), pending.durable));
     }
     let groups = [
-        (atoms::ferric_room(), pending.room),
+        (atoms::ferric_room(), pending.space),
         (atoms::ferric_resident(), pending.resident),
         (atoms::ferric_done(), pending.done),
     ];
@@ -244,10 +244,10 @@ pub(crate) fn for_durability(env: Env<'_>, engine: &Engine, lsn: Lsn) -> Lsn {
 }
 
 /// Notifies the calling process when a refused write may be retried.
-pub(crate) fn for_room(env: Env<'_>, engine: &Engine) {
+pub(crate) fn for_space(env: Env<'_>, engine: &Engine) {
     let pid = env.pid();
-    let notify = move |_| note(|pending| pending.room.push(pid));
-    if engine.wait_room(Box::new(notify)).is_some() {
+    let notify = move |_| note(|pending| pending.space.push(pid));
+    if engine.wait_for_space(Box::new(notify)).is_some() {
         let _ = env.send(&pid, atoms::ferric_room());
     }
 }
@@ -344,7 +344,7 @@ pub(crate) fn call_again<'a>(
     let messenger = caller.messenger;
     let notify = move || note(|pending| pending.callers.push((caller, Outcome::Done)));
     let at_once = match awaited {
-        Awaited::Room => engine.wait_room(Box::new(move |_| notify())).is_some(),
+        Awaited::Space => engine.wait_for_space(Box::new(move |_| notify())).is_some(),
         Awaited::Records(missing) => {
             engine.fetch(missing, Box::new(notify));
             false

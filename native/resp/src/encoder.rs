@@ -92,7 +92,7 @@ impl Encoder {
 
     /// Whether `bytes` more would exceed the limit. Records the first overflow.
     #[inline]
-    fn has_no_room(&mut self, bytes: usize) -> bool {
+    fn exceeds_limit(&mut self, bytes: usize) -> bool {
         let full = self.buf.len().saturating_add(bytes) > self.limit;
         if full && self.missing_at.is_none() {
             self.missing_at = Some(self.buf.len());
@@ -188,7 +188,7 @@ impl Encoder {
 
     /// Replies that have been encoded elsewhere, in the same protocol.
     pub fn raw(&mut self, replies: &[u8]) {
-        if self.has_no_room(replies.len()) {
+        if self.exceeds_limit(replies.len()) {
             return;
         }
         self.buf.extend_from_slice(replies);
@@ -207,7 +207,7 @@ impl Encoder {
     /// A bulk string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
-        if self.has_no_room(bytes.len()) {
+        if self.exceeds_limit(bytes.len()) {
             return;
         }
         let len = self.buf.len() + bytes.len() + 32;
@@ -239,7 +239,7 @@ impl Encoder {
     /// A bulk string of `len` bytes that the sender inserts at [`Encoder::gap`].
     pub fn bulk_with_gap(&mut self, len: usize) {
         debug_assert!(self.accepts_gap());
-        if !self.has_no_room(len) {
+        if !self.exceeds_limit(len) {
             self.header(b'$', len);
             self.gap = Some(self.buf.len());
             self.buf.extend_from_slice(CRLF);
@@ -328,7 +328,7 @@ impl Encoder {
         if self.proto == Protocol::Resp2 {
             return self.bulk(text);
         }
-        if self.has_no_room(text.len()) {
+        if self.exceeds_limit(text.len()) {
             return;
         }
         let mut kind = *b"   :";

@@ -201,7 +201,7 @@ impl<'a> Parser<'a> {
         depth: usize,
     ) -> Result<Vec<Value<T>>, Stop> {
         let count = length(line)?;
-        let mut elements = Vec::with_capacity(count.min(RESERVED_ELEMENTS).min(self.room()));
+        let mut elements = Vec::with_capacity(count.min(RESERVED_ELEMENTS).min(self.max_values()));
         for _ in 0..count {
             elements.push(self.value(depth + 1)?);
         }
@@ -210,7 +210,7 @@ impl<'a> Parser<'a> {
 
     fn pairs<T: From<&'a [u8]>>(&mut self, line: &[u8], depth: usize) -> Result<Pairs<T>, Stop> {
         let count = length(line)?;
-        let mut pairs = Vec::with_capacity(count.min(RESERVED_ELEMENTS).min(self.room() / 2));
+        let mut pairs = Vec::with_capacity(count.min(RESERVED_ELEMENTS).min(self.max_values() / 2));
         for _ in 0..count {
             pairs.push((self.value(depth + 1)?, self.value(depth + 1)?));
         }
@@ -218,7 +218,7 @@ impl<'a> Parser<'a> {
     }
 
     /// An upper bound on the values in the remaining bytes. The smallest value takes three.
-    fn room(&self) -> usize {
+    fn max_values(&self) -> usize {
         (self.bytes.len() - self.pos) / 3
     }
 }

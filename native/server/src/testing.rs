@@ -137,7 +137,7 @@ impl Fixture {
     /// Waits until a write that got [`Next::Busy`] may be run again.
     pub fn wait_until_writable(&self) {
         let (sender, receiver) = mpsc::channel();
-        if self.server.engine().wait_room(Box::new(move |_| _ = sender.send(()))).is_none() {
+        if self.server.engine().wait_for_space(Box::new(move |_| _ = sender.send(()))).is_none() {
             receiver.receive("space in the log");
         }
     }

@@ -155,7 +155,7 @@ impl Ferric {
                 drop(access);
                 let signal = Signal::new();
                 let given = Arc::clone(&signal);
-                if self.engine.wait_room(Box::new(move |_| given.give())).is_none() {
+                if self.engine.wait_for_space(Box::new(move |_| given.give())).is_none() {
                     signal.wait();
                 }
             }

@@ -93,11 +93,11 @@ fn what_has_no_room_is_refused() {
     let io = disk();
     let mut file = MemberFile::create(&io, dir(), member(1)).unwrap();
     let long = Member { store: "n".repeat(MAX_NAME + 1), ..member(1) };
-    assert!(matches!(file.write(long), Err(MemberError::NoRoom(_))));
+    assert!(matches!(file.write(long), Err(MemberError::TooLarge(_))));
     let many = Members::voting(&[1; MAX_MEMBERS + 1]);
     assert!(matches!(
         file.write(Member { members: many, ..member(1) }),
-        Err(MemberError::NoRoom(_))
+        Err(MemberError::TooLarge(_))
     ));
     file.write(member(2)).unwrap();
 }
@@ -117,7 +117,7 @@ fn an_extension_survives_crashes_and_hides_the_file_from_older_versions() {
     let mut blocks = [1; 2 * BLOCK];
     io.open(&dir().join(NAME), OpenMode::Read).unwrap().read_exact_at(&mut blocks, 0).unwrap();
     assert_eq!(blocks, [0; 2 * BLOCK]);
-    assert!(matches!(file.write(extended(6, MAX_EXTENSION + 1)), Err(MemberError::NoRoom(_))));
+    assert!(matches!(file.write(extended(6, MAX_EXTENSION + 1)), Err(MemberError::TooLarge(_))));
 }
 
 #[test]

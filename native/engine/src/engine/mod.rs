@@ -304,8 +304,8 @@ impl Engine {
 
     /// Registers `waiter` to be called once a write that was refused as [`crate::WriteError::Busy`]
     /// may be retried. Returns it uncalled if the write may be retried at once.
-    pub fn wait_room(&self, waiter: Waiter) -> Option<Waiter> {
-        self.core.log.wait_room(waiter)
+    pub fn wait_for_space(&self, waiter: Waiter) -> Option<Waiter> {
+        self.core.log.wait_for_space(waiter)
     }
 
     /// Pauses or resumes compaction. A running round is abandoned within a fraction of a second.

@@ -101,7 +101,7 @@ pub enum WriteError {
     #[error("the index is full")]
     IndexFull,
     /// Too much data waits for the disk, or compaction has to free space first: try again after
-    /// [`crate::Engine::wait_room`].
+    /// [`crate::Engine::wait_for_space`].
     #[error("too much data is waiting to be synced")]
     Busy,
     /// The log could not be written or synced; the store accepts no further writes.

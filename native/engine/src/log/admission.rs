@@ -362,10 +362,10 @@ mod tests {
         Admission::new(true, Duration::from_millis(TIMEOUT_MS))
     }
 
-    /// Ordinary writes may take `room` bytes after address 1000, deletions 500 more.
-    fn grant(room: u64, now_ms: u64) -> Grant {
-        let ends = [0, 250, 500, 500, 600, 650].map(|more| 1000 + room + more);
-        let nearly_full = room < 100;
+    /// Ordinary writes may take `free` bytes after address 1000, deletions 500 more.
+    fn grant(free: u64, now_ms: u64) -> Grant {
+        let ends = [0, 250, 500, 500, 600, 650].map(|more| 1000 + free + more);
+        let nearly_full = free < 100;
         Grant {
             position: 1000,
             ends,

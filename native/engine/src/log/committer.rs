@@ -169,7 +169,7 @@ impl Log {
         let (position, previous_end) = (tail.frame_start, tail.previous_end);
         drop(tail);
         // Without the lock: copying a large value takes long.
-        self.room.settle(position);
+        self.reservation.settle(position);
         self.submitted.store(position, Ordering::Release);
         (frames, Durable { position, previous_end }, next)
     }

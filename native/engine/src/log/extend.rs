@@ -33,7 +33,7 @@ impl Log {
         if !self.takes_writes() {
             return None;
         }
-        let claim = self.room.reopen(shard.into(), with.address)?;
+        let claim = self.reservation.reopen(shard.into(), with.address)?;
         let at = self.writable(with.address, guard);
         // SAFETY: the caller's chain has a record at this address of the open frame, which `claim`
         // keeps from being sealed. It was whole before it was in the chain, and changes only under
@@ -45,7 +45,12 @@ impl Log {
         let (place, different) = with.within;
         let may = to <= MAX_EXTENDED && place + different.len() <= value_len;
         if !may
-            || !self.room.extend(&claim, with.address + from, to - from, self.limit(Tier::Write))
+            || !self.reservation.extend(
+                &claim,
+                with.address + from,
+                to - from,
+                self.limit(Tier::Write),
+            )
         {
             return None;
         }

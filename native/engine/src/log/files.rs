@@ -142,16 +142,16 @@ impl Files {
 
     /// [`Io::open`], closing segment files if there is no free descriptor.
     pub(crate) fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
-        self.open.make_room(|io| io.open(path, mode))
+        self.open.with_descriptor(|io| io.open(path, mode))
     }
 
     /// [`Io::sync_dir`], as [`Files::open`].
     pub(crate) fn sync_dir(&self, dir: &Path) -> Result<()> {
-        self.open.make_room(|io| io.sync_dir(dir))
+        self.open.with_descriptor(|io| io.sync_dir(dir))
     }
 
     pub(super) fn paths(&self) -> Result<Vec<PathBuf>> {
-        self.open.make_room(|io| io.list(&self.dir))
+        self.open.with_descriptor(|io| io.list(&self.dir))
     }
 
     /// Lists the directory.

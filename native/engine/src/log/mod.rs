@@ -157,7 +157,7 @@ pub(crate) struct Log {
     durability: Durability,
     max_undurable: u64,
     /// Writers reserve space here without a lock, and fall back to the tail's lock.
-    room: Reservation<SHORT>,
+    reservation: Reservation<SHORT>,
     tail: Mutex<Tail>,
     /// The number of shards. It is also the writer number of a writer that has no shard locked.
     shards: u16,
@@ -189,7 +189,7 @@ pub(crate) struct Log {
     is_paused: AtomicBool,
     standstill: Standstill,
     durability_waiters: Waiters,
-    room_waiters: Waiters,
+    space_waiters: Waiters,
     waiters_called: Arc<dyn Fn() + Send + Sync>,
     handover: Handover,
 }
@@ -216,7 +216,8 @@ impl Log {
         let (position, previous_end) = (tail.frame_start, tail.previous_end);
         // One writer for each shard, and one without a shard.
         tail.closed = settings.replication.is_some();
-        let room = Reservation::new(usize::from(settings.shards) + 1, tail.end(), tail.closed);
+        let reservation =
+            Reservation::new(usize::from(settings.shards) + 1, tail.end(), tail.closed);
         let numbering = numbering(tail.address, tail.sequence + 1);
         let durable = AtomicU64::new(position);
         let mark = Mark { position, number, term, previous_end };
@@ -229,7 +230,7 @@ impl Log {
             durability: settings.durability,
             max_undurable: settings.max_undurable.min(settings.max_memory / UNDURABLE_PART),
             waiters_called: Arc::clone(&settings.waiters_called),
-            room,
+            reservation,
             tail: Mutex::new(tail),
             shards: settings.shards,
             without_shard: Mutex::default(),
@@ -256,7 +257,7 @@ impl Log {
             has_unwritten_frames: AtomicBool::new(false),
             standstill: Standstill::default(),
             durability_waiters: Waiters::default(),
-            room_waiters: Waiters::default(),
+            space_waiters: Waiters::default(),
             handover: Handover::default(),
         }
     }
@@ -292,12 +293,12 @@ impl Log {
 
     /// Writes that needed no record of their own, since the store was opened.
     pub(crate) fn coalesced(&self) -> u64 {
-        self.room.counts().1
+        self.reservation.counts().1
     }
 
     /// All writes since the store was opened.
     pub(crate) fn writes(&self) -> u64 {
-        let (appended, updated) = self.room.counts();
+        let (appended, updated) = self.reservation.counts();
         appended + updated
     }
 
@@ -353,7 +354,7 @@ impl Log {
             return Err(WriteError::Busy);
         }
         let claim = loop {
-            if let Some(claim) = self.room.take(shard.into(), len, self.limit(tier)) {
+            if let Some(claim) = self.reservation.take(shard.into(), len, self.limit(tier)) {
                 break claim;
             }
             if let Some(claim) = self.take_slowly(shard, tier, len, is_spill(writes))? {
@@ -387,9 +388,9 @@ impl Log {
         if !is_in_log(address) || to < from || !is_short || !self.takes_writes() {
             return false;
         }
-        let Some(claim) = self.room.reopen(shard.into(), address) else { return false };
+        let Some(claim) = self.reservation.reopen(shard.into(), address) else { return false };
         if to > from
-            && !self.room.extend(&claim, address + from, to - from, self.limit(Tier::Write))
+            && !self.reservation.extend(&claim, address + from, to - from, self.limit(Tier::Write))
         {
             return false;
         }
@@ -417,7 +418,7 @@ impl Log {
 
     pub(crate) fn resume_writes(&self) {
         if self.is_paused.swap(false, Ordering::SeqCst) {
-            self.release_room_waiters();
+            self.release_space_waiters();
             self.notify_waiters_called();
         }
     }
@@ -449,7 +450,7 @@ impl Log {
     /// Locks the tail for reading. Writers may still advance the real `address`.
     fn lock_tail(&self) -> MutexGuard<'_, Tail> {
         let mut tail = self.tail.lock();
-        if let Some(next) = self.room.next() {
+        if let Some(next) = self.reservation.next() {
             tail.address = next;
         }
         tail
@@ -461,10 +462,10 @@ impl Log {
     }
 
     fn hold_locked<'a>(&'a self, mut tail: MutexGuard<'a, Tail>) -> HeldTail<'a> {
-        if let Some(next) = self.room.hold() {
+        if let Some(next) = self.reservation.hold() {
             tail.address = next;
         }
-        HeldTail { room: &self.room, tail }
+        HeldTail { reservation: &self.reservation, tail }
     }
 
     /// The slow path: reserves `len` bytes under the tail's lock, in a new segment if needed.
@@ -479,7 +480,7 @@ impl Log {
         is_spill: bool,
     ) -> Result<Option<Claim<'_>>, WriteError> {
         let tail = self.tail.lock();
-        if self.room.gives(len, self.limit(tier)) {
+        if self.reservation.gives(len, self.limit(tier)) {
             return Ok(None);
         }
         let mut tail = self.hold_locked(tail);
@@ -494,7 +495,7 @@ impl Log {
         if !tail.fits(len) {
             self.roll(&mut tail, len)?;
         }
-        let claim = self.room.take_held(shard.into(), tail.address, len);
+        let claim = self.reservation.take_held(shard.into(), tail.address, len);
         tail.address += len;
         Ok(Some(claim))
     }
@@ -604,10 +605,10 @@ impl Log {
     }
 
     /// Adds a waiter for capacity in the log; returns it if there is capacity already.
-    pub(crate) fn wait_room(&self, waiter: Waiter) -> Option<Waiter> {
+    pub(crate) fn wait_for_space(&self, waiter: Waiter) -> Option<Waiter> {
         let back = self
-            .room_waiters
-            .add(0, waiter, || self.takes_more() || self.failed.load(Ordering::Acquire));
+            .space_waiters
+            .add(0, waiter, || self.has_capacity() || self.failed.load(Ordering::Acquire));
         if back.is_none() {
             self.kick_now();
         }
@@ -615,23 +616,23 @@ impl Log {
     }
 
     /// Whether a writer that was refused as `Busy` may retry.
-    fn takes_more(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         let is_waiting =
             self.admission.is_stalled() || self.runway.is_reached() || self.is_paused(Tier::Write);
         let is_granted = !is_waiting || self.is_stopping();
         is_granted && !self.tail.lock().making_file && self.undurable() <= self.max_undurable / 2
     }
 
-    fn release_room_waiters(&self) {
-        if !self.room_waiters.is_empty() && self.takes_more() {
-            self.room_waiters.release(self.durable());
+    fn release_space_waiters(&self) {
+        if !self.space_waiters.is_empty() && self.has_capacity() {
+            self.space_waiters.release(self.durable());
         }
     }
 
     /// Records that the file of the tail's segment exists, or will be created with its first frame.
     fn file_made(&self) {
         self.tail.lock().making_file = false;
-        self.release_room_waiters();
+        self.release_space_waiters();
         self.notify_waiters_called();
     }
 
@@ -677,7 +678,7 @@ impl Log {
         match self.durability {
             Durability::Quorum => self.handover.wake(),
             Durability::Async { .. } => {
-                let next = self.room.next().unwrap_or_else(|| self.lock_tail().address);
+                let next = self.reservation.next().unwrap_or_else(|| self.lock_tail().address);
                 if next.saturating_sub(self.durable()) > ASYNC_WAKE {
                     self.kick_now();
                 }
@@ -701,7 +702,7 @@ impl Log {
         self.handover.stop();
         // No further grant will release them.
         self.barriers.waiters.fail(&Failure("the store is closed".into()));
-        self.release_room_waiters();
+        self.release_space_waiters();
         self.notify_waiters_called();
     }
 
@@ -710,7 +711,7 @@ impl Log {
         let failure = self.failure.get_or_init(|| failure);
         self.failed.store(true, Ordering::Release);
         self.durability_waiters.fail(failure);
-        self.room_waiters.fail(failure);
+        self.space_waiters.fail(failure);
         self.barriers.waiters.fail(failure);
         self.confirmations.iter().for_each(|held| held.waiters.fail(failure));
         self.notify_waiters_called();
@@ -730,7 +731,7 @@ fn numbering(address: u64, sequence: u64) -> u64 {
 
 /// The locked tail, with lock-free appends stopped.
 struct HeldTail<'a> {
-    room: &'a Reservation<SHORT>,
+    reservation: &'a Reservation<SHORT>,
     tail: MutexGuard<'a, Tail>,
 }
 
@@ -750,7 +751,7 @@ impl DerefMut for HeldTail<'_> {
 
 impl Drop for HeldTail<'_> {
     fn drop(&mut self) {
-        self.room.resume(self.tail.end(), self.tail.closed);
+        self.reservation.resume(self.tail.end(), self.tail.closed);
     }
 }
 

@@ -168,7 +168,7 @@ impl Log {
         self.durability_waiters.release(position);
         self.release_confirmed();
         self.release_barriers();
-        self.release_room_waiters();
+        self.release_space_waiters();
         self.notify_waiters_called();
     }
 

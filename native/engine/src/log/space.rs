@@ -33,7 +33,7 @@ impl Log {
     /// Writes since the store was opened, without those that compaction has caused.
     pub(crate) fn client_writes(&self) -> u64 {
         let own = self.counters.own_writes.load(Ordering::Relaxed);
-        self.writes().saturating_sub(own + self.room.appended_by(self.shards.into()))
+        self.writes().saturating_sub(own + self.reservation.appended_by(self.shards.into()))
     }
 
     /// Whether a new base of `len` bytes fits as a whole.
@@ -103,8 +103,8 @@ impl Log {
     /// Records that the log has allocated its space up to `end` without using the reserve.
     pub(super) fn advance_runway(&self, end: u64) {
         self.runway.advance(end);
-        if !self.room_waiters.is_empty() {
-            self.release_room_waiters();
+        if !self.space_waiters.is_empty() {
+            self.release_space_waiters();
             self.notify_waiters_called();
         }
     }
@@ -122,13 +122,13 @@ impl Log {
         drop(since);
         if let Some(why) = self.overdue() {
             self.durability_waiters.fail(&Failure(why.into()));
-            self.room_waiters.release(durable);
-        } else if self.room_waiters.is_empty() {
+            self.space_waiters.release(durable);
+        } else if self.space_waiters.is_empty() {
             return;
         } else if is_stuck {
-            self.room_waiters.release(durable);
+            self.space_waiters.release(durable);
         } else {
-            self.release_room_waiters();
+            self.release_space_waiters();
         }
         self.notify_waiters_called();
     }

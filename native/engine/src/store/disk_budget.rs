@@ -276,12 +276,12 @@ impl Budget {
     /// Whether a checkpoint of `bytes` may be written. One that was `asked` for may borrow from the
     /// deletions' part: it is removed when they need the space.
     pub(crate) fn affords_checkpoint(&self, bytes: u64, asked: bool) -> bool {
-        let room = match asked {
+        let available = match asked {
             true => self.beside_compaction(),
             false => self.slack() - (self.comfortable / 2) as i64,
         };
         let is_small = bytes <= self.small_checkpoint();
-        (is_small || bytes as i64 <= room) && bytes + BLOCK <= self.measured.pool
+        (is_small || bytes as i64 <= available) && bytes + BLOCK <= self.measured.pool
     }
 
     /// How many files to hold. The reserve gets no more than the data fill, so that small stores
@@ -327,15 +327,15 @@ impl Budget {
         // Without writers, compaction can lend a little: the padding of new bases comes back late.
         let image =
             self.beside_compaction() + if self.measured.holds_writes { unit / 2 } else { 0 };
-        let rooms = [write, write + unit / 2, delete, image, AMPLE as i64];
+        let allowances = [write, write + unit / 2, delete, image, AMPLE as i64];
         std::array::from_fn(|tier| {
             if tier == Tier::Flush as usize {
                 return self.physical_end();
             }
             // A writer compares with where it last wrote, so a limit at the log's end would let one
             // more write through whenever new bases have moved that end.
-            let is_closed = tier < Tier::Delete as usize && rooms[tier] <= 0;
-            let end = if is_closed { 0 } else { self.end_after(rooms[tier]) };
+            let is_closed = tier < Tier::Delete as usize && allowances[tier] <= 0;
+            let end = if is_closed { 0 } else { self.end_after(allowances[tier]) };
             end.max(floors[tier].min(self.ordinary_end()))
         })
     }

@@ -236,7 +236,7 @@ impl Copy<'_> {
             let mut address = 0;
             match core.log.append(&write, &crossbeam_epoch::pin(), |_, at| address = at) {
                 Ok(()) => return Ok(Member::new(address, len)),
-                Err(WriteError::Busy) => wait_for_room(core),
+                Err(WriteError::Busy) => wait_for_space(core),
                 Err(error) => return Err(error),
             }
         }
@@ -258,9 +258,9 @@ impl Copy<'_> {
 }
 
 /// Waits until the log may accept more writes.
-pub(super) fn wait_for_room(core: &Core) {
+pub(super) fn wait_for_space(core: &Core) {
     let (sender, receiver) = std::sync::mpsc::channel();
-    let waiter = core.log.wait_room(Box::new(move |_| {
+    let waiter = core.log.wait_for_space(Box::new(move |_| {
         let _ = sender.send(());
     }));
     if waiter.is_none() {

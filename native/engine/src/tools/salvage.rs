@@ -497,7 +497,7 @@ fn put(
             }
             Err(WriteError::Busy) => {
                 drop(access);
-                chains::wait_for_room(engine.core());
+                chains::wait_for_space(engine.core());
             }
             outcome => return outcome,
         }

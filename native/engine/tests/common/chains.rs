@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::list::{KIND, List, PACKED, delta, strings};
 use super::rng::Rng;
-use super::{NOW, key, run, wait_room};
+use super::{NOW, key, run, wait_for_space};
 
 /// Keys that the random steps use.
 const KEYS: u64 = 6;
@@ -175,7 +175,7 @@ fn get_in(engine: &Engine, access: &mut Access<'_>, n: u64) -> Result<Found, Rea
 pub fn execute(engine: &Engine, step: &Step) -> Result<u64, WriteError> {
     loop {
         match run(engine, NOW, |access| execute_in(engine, access, step)) {
-            Err(WriteError::Busy) => wait_room(engine),
+            Err(WriteError::Busy) => wait_for_space(engine),
             outcome => return outcome.map(|(_, lsn)| lsn),
         }
     }

@@ -175,12 +175,12 @@ pub fn wait(engine: &Engine, lsn: u64) -> bool {
 }
 
 /// Waits until a write that was refused as busy may be tried again.
-pub fn wait_room(engine: &Engine) {
+pub fn wait_for_space(engine: &Engine) {
     let (sender, receiver) = channel();
     let waiter = Box::new(move |_: Result<u64, _>| {
         let _ = sender.send(());
     });
-    match engine.wait_room(waiter) {
+    match engine.wait_for_space(waiter) {
         Some(_) => thread::yield_now(),
         None => receiver.receive("space in the log"),
     }

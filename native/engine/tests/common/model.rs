@@ -8,7 +8,7 @@ use ferric_engine::{Access, Engine, Entry, Key, Meta, Op, ReadError, WriteError}
 use xxhash_rust::xxh3::Xxh3;
 
 use super::rng::Rng;
-use super::{NOW, key, run, scan, wait_room};
+use super::{NOW, key, run, scan, wait_for_space};
 
 /// Number of key spaces that the random steps use.
 pub const SPACES: u16 = 3;
@@ -154,7 +154,7 @@ pub fn execute_in(engine: &Engine, access: &mut Access<'_>, step: &Step) -> Resu
 pub fn execute(engine: &Engine, step: &Step) -> Result<u64, WriteError> {
     loop {
         match execute_at(engine, step, NOW) {
-            Err(WriteError::Busy) => wait_room(engine),
+            Err(WriteError::Busy) => wait_for_space(engine),
             outcome => return outcome,
         }
     }

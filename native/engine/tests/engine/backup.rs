@@ -19,7 +19,9 @@ use ferric_test_support::{Receive, wait_until};
 use crate::common::gate::Gate;
 use crate::common::model::{Model, execute, random_step, value};
 use crate::common::rng::Rng;
-use crate::common::{TempDir, dump, first_seed, get, options, put, quiet, rounds, wait, wait_room};
+use crate::common::{
+    TempDir, dump, first_seed, get, options, put, quiet, rounds, wait, wait_for_space,
+};
 
 fn backup(engine: &Engine, path: &Path) -> Result<BackupSummary, String> {
     let (sender, receiver) = channel();
@@ -276,7 +278,7 @@ fn a_backup_larger_than_memory_is_served_and_written_to_apart_from_its_store() {
     let key = |number: u64| format!("key{number}").into_bytes();
     for number in 0..6_000u64 {
         while put(&engine, &key(number), &value(number, 2_000)).is_err() {
-            wait_room(&engine);
+            wait_for_space(&engine);
         }
     }
     let path = temp.path().join("backup");

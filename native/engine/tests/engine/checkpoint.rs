@@ -571,7 +571,7 @@ fn churn(engine: &Engine, writer: u64, stop: &AtomicBool) -> BTreeMap<Vec<u8>, V
         let value = (!rng.one_in(4)).then(|| value(number, 8 + rng.below(30) as usize));
         while let Err(error) = write(engine, 0, &[(&name, value.as_deref())]) {
             assert_eq!(error, ferric_engine::WriteError::Busy);
-            crate::common::wait_room(engine);
+            crate::common::wait_for_space(engine);
         }
         match value {
             Some(value) => drop(mine.insert(name, value)),

@@ -23,7 +23,7 @@ use ferric_test_support::Receive;
 use crate::common::chains::{self, Step};
 use crate::common::list::Lists;
 use crate::common::rng::Rng;
-use crate::common::{NOW, eventually, key, options, run, wait, wait_room, write};
+use crate::common::{NOW, eventually, key, options, run, wait, wait_for_space, write};
 
 /// A limit that no store can meet, so that every sealed segment is uploaded.
 const TINY: u64 = 1;
@@ -107,7 +107,7 @@ fn value(number: u64, version: u64) -> Vec<u8> {
 fn change(engine: &Engine, name: &[u8], value: Option<&[u8]>) -> Result<u64, WriteError> {
     loop {
         match write(engine, 0, &[(name, value)]) {
-            Err(WriteError::Busy) => wait_room(engine),
+            Err(WriteError::Busy) => wait_for_space(engine),
             outcome => return outcome,
         }
     }
@@ -277,7 +277,7 @@ fn large_collections_leave_and_their_chains_survive_an_outage() {
         };
         let position = loop {
             match run(engine, NOW, step) {
-                Err(WriteError::Busy) => wait_room(engine),
+                Err(WriteError::Busy) => wait_for_space(engine),
                 outcome => break outcome.expect("appended").1,
             }
         };

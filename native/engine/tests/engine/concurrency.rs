@@ -12,7 +12,7 @@ use ferric_test_support::{wait_for, wait_until};
 
 use crate::common::backend::disk;
 use crate::common::rng::Rng;
-use crate::common::{NOW, get_at, key, options, put, quiet, run, wait, wait_room, write};
+use crate::common::{NOW, get_at, key, options, put, quiet, run, wait, wait_for_space, write};
 
 /// Threads that run until they are stopped.
 struct Crew {
@@ -63,7 +63,7 @@ fn slow_disk(delay: Duration) -> SimIo {
 fn persist(engine: &Engine, space: u16, changes: &[(&[u8], Option<&[u8]>)]) -> u64 {
     loop {
         match write(engine, space, changes) {
-            Err(WriteError::Busy) => wait_room(engine),
+            Err(WriteError::Busy) => wait_for_space(engine),
             outcome => return outcome.expect("write"),
         }
     }
@@ -84,7 +84,7 @@ fn readers_without_a_lock_see_no_part_of_a_batch() {
             let changes = names.map(|name| (name.as_bytes(), Some(value.as_bytes())));
             while let Err(error) = write(&engine, 0, &changes) {
                 assert_eq!(error, WriteError::Busy);
-                wait_room(&engine);
+                wait_for_space(&engine);
             }
         });
     }
@@ -230,7 +230,7 @@ fn a_slow_disk_makes_writers_wait_and_memory_stays_bounded() {
             while let Err(error) = put(&engine, name.as_bytes(), &value) {
                 assert_eq!(error, WriteError::Busy);
                 busy.fetch_add(1, Ordering::Relaxed);
-                wait_room(&engine);
+                wait_for_space(&engine);
             }
             written.fetch_add(1, Ordering::Relaxed);
         });

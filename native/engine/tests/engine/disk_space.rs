@@ -22,7 +22,7 @@ use crate::common::model::value;
 use crate::common::rng::Rng;
 use crate::common::watch::with_lists;
 use crate::common::{
-    NOW, eventually, first_seed, key, options, put, quiet, rounds, run, scan, wait, wait_room,
+    NOW, eventually, first_seed, key, options, put, quiet, rounds, run, scan, wait, wait_for_space,
 };
 
 const SEGMENT: u64 = 128 << 10;
@@ -129,7 +129,7 @@ impl Store {
             if !self.waits {
                 break;
             } else if outcome == Err(WriteError::Busy) {
-                wait_room(&self.engine);
+                wait_for_space(&self.engine);
             }
         }
         outcome

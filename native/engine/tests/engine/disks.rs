@@ -9,7 +9,7 @@ use std::sync::mpsc::channel;
 use crate::common::TempDir;
 use crate::common::disk::{BLOCK, segments};
 use crate::common::model::value;
-use crate::common::{NOW, dump, get, key, options, put, quiet, wait, wait_room, write};
+use crate::common::{NOW, dump, get, key, options, put, quiet, wait, wait_for_space, write};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Backend, Io, open_backend};
 use ferric_engine::{Engine, OpenError, Options, ReadError, WriteError};
@@ -46,7 +46,7 @@ fn fill(engine: &Engine, from: u64, to: u64) {
     for n in from..to {
         while let Err(error) = put(engine, &name(n), &value(n, 3_000)) {
             assert_eq!(error, WriteError::Busy);
-            wait_room(engine);
+            wait_for_space(engine);
         }
     }
     assert!(wait(engine, engine.written()));
@@ -223,7 +223,7 @@ fn a_store_has_more_segments_than_descriptors() {
     for (n, name) in (0..KEYS).map(|n| (n, name(n))).filter(|(n, _)| n % 3 > 0) {
         while let Err(error) = write(&engine, 0, &[(&name, None)]) {
             assert_eq!(error, WriteError::Busy, "{n}");
-            wait_room(&engine);
+            wait_for_space(&engine);
         }
     }
     maintain(&engine, "/backup").expect("maintenance");
@@ -289,7 +289,7 @@ fn a_large_value_waits_for_the_file_of_the_segment_it_would_widen() {
     let early = receiver.receive("the creation of a segment");
     io.on_call(Box::new(|_, _| {}));
     assert_eq!(early, Err(WriteError::Busy));
-    wait_room(&engine);
+    wait_for_space(&engine);
     put(&engine, b"large", &value(2, 200_000)).expect("there is room");
     assert!(wait(&engine, engine.written()));
     let killed = io.snapshot();

@@ -7,7 +7,7 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Access, Engine, ManualClock, Meta, Options, WriteError};
 use ferric_test_support::Receive;
 
-use crate::common::{NOW, get, get_at, key, quiet, run, wait, wait_room, write};
+use crate::common::{NOW, get, get_at, key, quiet, run, wait, wait_for_space, write};
 
 /// Bytes that an eight-byte key costs besides its value: header, key and index entry.
 const OVERHEAD: u64 = 32 + 8 + 21;
@@ -26,7 +26,7 @@ fn fill(engine: &Engine, keys: impl Iterator<Item = u64>, len: usize, expiry_ms:
         };
         while let Err(error) = run(engine, NOW, put) {
             assert_eq!(error, WriteError::Busy);
-            wait_room(engine);
+            wait_for_space(engine);
         }
     }
     assert!(wait(engine, engine.written()));

@@ -456,7 +456,7 @@ fn the_store_is_a_map_while_segments_are_merged() {
                         *expiry_ms += now - NOW;
                     }
                     while execute_at(&engine, &step, now).is_err() {
-                        crate::common::wait_room(&engine);
+                        crate::common::wait_for_space(&engine);
                     }
                     model.apply(&step);
                     if rng.one_in(4) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::common::TempDir;
 use crate::common::model::{Content, Model, SPACES, Step, execute_at, value};
-use crate::common::{NOW, config, key, options, rounds, wait, wait_room};
+use crate::common::{NOW, config, key, options, rounds, wait, wait_for_space};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Backend, Io, PosixIo, open_backend};
 use ferric_engine::{Access, Durability, Engine, Entry, ManualClock, ReadError, WriteError};
@@ -152,7 +152,7 @@ impl Pair {
         }
         while let Err(error) = execute_at(&self.engine, &step, self.now) {
             assert_eq!(error, WriteError::Busy);
-            wait_room(&self.engine);
+            wait_for_space(&self.engine);
         }
         self.model.apply(&step);
     }

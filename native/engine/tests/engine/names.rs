@@ -18,7 +18,7 @@ use ferric_test_support::{Receive, wait_until};
 
 use crate::common::disk::{bytes, records, segments};
 use crate::common::model::value;
-use crate::common::{NOW, get, key, put, quiet, run, wait, wait_room, write};
+use crate::common::{NOW, get, key, put, quiet, run, wait, wait_for_space, write};
 
 /// Memory for the segment that is being written, and little more.
 const BUDGET: u64 = (4 << 20) + (64 << 10) + (256 << 10);
@@ -53,7 +53,7 @@ fn store(engine: &Engine, bytes: &[u8], meta: Meta, value: &[u8]) {
     };
     while let Err(error) = run(engine, NOW, put) {
         assert_eq!(error, WriteError::Busy);
-        wait_room(engine);
+        wait_for_space(engine);
     }
 }
 

@@ -12,7 +12,7 @@ use ferric_test_support::Deadline;
 
 use crate::common::gate::Gate;
 use crate::common::list::{KIND, List, Lists, PACKED, delta, strings};
-use crate::common::{NOW, await_state, key, quiet, run, wait, wait_room};
+use crate::common::{NOW, await_state, key, quiet, run, wait, wait_for_space};
 
 /// Memory for one segment being written, and a few objects.
 const BUDGET: u64 = (4 << 20) + (512 << 10);
@@ -49,7 +49,7 @@ fn retrying<T>(
     loop {
         match run(engine, now, &mut command) {
             Ok((outcome, _)) => return Ok(outcome),
-            Err(WriteError::Busy) => wait_room(engine),
+            Err(WriteError::Busy) => wait_for_space(engine),
             Err(error) => return Err(error),
         }
     }
@@ -98,7 +98,7 @@ fn try_patch(
 fn patch(engine: &Engine, bytes: &[u8], place: usize, string: &[u8]) -> u64 {
     loop {
         match try_patch(engine, bytes, place, string) {
-            Err(WriteError::Busy) => wait_room(engine),
+            Err(WriteError::Busy) => wait_for_space(engine),
             outcome => return outcome.expect("room"),
         }
     }
@@ -361,7 +361,7 @@ fn a_refused_patch_changes_nothing() {
     assert_eq!(refused, WriteError::Busy);
     assert_eq!(get(&engine, b"k").as_ref(), Some(&appended));
     gate.open();
-    wait_room(&engine);
+    wait_for_space(&engine);
     patch(&engine, b"k", 0, b"accepted");
     appended[0] = b"accepted".to_vec();
     assert_eq!(get(&engine, b"k").as_ref(), Some(&appended));

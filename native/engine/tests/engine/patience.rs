@@ -9,7 +9,7 @@ use ferric_runtime::{thread, time};
 use ferric_test_support::{Receive, wait_until};
 
 use crate::common::backend::disk;
-use crate::common::{NOW, key, open, put, quiet, wait, wait_room};
+use crate::common::{NOW, key, open, put, quiet, wait, wait_for_space};
 
 #[test]
 fn a_busy_shard_turns_the_impatient_away_and_keeps_the_patient_waiting() {
@@ -96,7 +96,7 @@ fn a_look_waits_for_a_busy_shard_within_its_patience() {
     let engine = Engine::open(options).expect("open");
     for n in 0..2_000u32 {
         while put(&engine, &n.to_le_bytes(), &[7; 1_000]).is_err() {
-            wait_room(&engine);
+            wait_for_space(&engine);
         }
     }
     assert!(wait(&engine, engine.written()));
@@ -148,7 +148,7 @@ fn a_reader_that_stands_still_keeps_nobody_from_reading() {
     let value = [7; 1_000];
     for n in 0..3_000u32 {
         while put(&engine, &n.to_le_bytes(), &value).is_err() {
-            wait_room(&engine);
+            wait_for_space(&engine);
         }
     }
     assert!(wait(&engine, engine.written()));

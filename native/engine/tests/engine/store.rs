@@ -211,7 +211,7 @@ fn concurrent_writers_lose_nothing() {
                                 break;
                             }
                             Err(ferric_engine::WriteError::Busy) => {
-                                crate::common::wait_room(&engine)
+                                crate::common::wait_for_space(&engine)
                             }
                             Err(error) => panic!("{error}"),
                         }

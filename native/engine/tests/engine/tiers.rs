@@ -16,7 +16,7 @@ use ferric_test_support::Receive;
 use crate::common::model::{Model, execute, random_step, value};
 use crate::common::rng::Rng;
 use crate::common::{
-    NOW, await_state, dump, first_seed, get, key, put, quiet, rounds, run, wait, wait_room,
+    NOW, await_state, dump, first_seed, get, key, put, quiet, rounds, run, wait, wait_for_space,
 };
 
 /// Memory for one segment of 64 KiB being written, and little more.
@@ -32,7 +32,7 @@ fn filled(io: &SimIo) -> Arc<Engine> {
     for n in 0..2_000 {
         while let Err(error) = put(&engine, name(n).as_bytes(), &value(n, 1_000)) {
             assert_eq!(error, WriteError::Busy);
-            wait_room(&engine);
+            wait_for_space(&engine);
         }
     }
     assert!(wait(&engine, engine.written()));
@@ -83,7 +83,7 @@ fn keys_on_disk_that_expire_are_told_of_by_name() {
         };
         while let Err(error) = run(&engine, NOW, put) {
             assert_eq!(error, WriteError::Busy);
-            wait_room(&engine);
+            wait_for_space(&engine);
         }
     }
     assert!(wait(&engine, engine.written()));
@@ -226,7 +226,7 @@ fn segments_may_be_put_out_while_their_keys_are_looked_up() {
         }
         for n in 0..12_000 {
             while put(&engine, name(n % 2_000).as_bytes(), &value(n, 1_000)).is_err() {
-                wait_room(&engine);
+                wait_for_space(&engine);
             }
         }
         stop.store(true, Ordering::Relaxed);
@@ -248,7 +248,7 @@ fn what_was_merged_and_compressed_is_read_from_disk() {
         for round in 0..3 {
             for n in (0..600).filter(|n| round == 0 || n % 3 == round) {
                 while put(&engine, name(n).as_bytes(), &text(n, round)).is_err() {
-                    wait_room(&engine);
+                    wait_for_space(&engine);
                 }
             }
         }

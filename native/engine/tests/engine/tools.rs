@@ -616,7 +616,7 @@ fn little_memory_means_more_passes_and_the_same_result() {
         loop {
             match write(&engine, 0, &[(&key, (!gone).then_some(&new[..]))]) {
                 Ok(_) => break,
-                Err(_) => crate::common::wait_room(&engine),
+                Err(_) => crate::common::wait_for_space(&engine),
             }
         }
         match gone {

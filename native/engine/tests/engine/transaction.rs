@@ -15,7 +15,7 @@ use crate::common::list::{KIND, List, Lists, delta, strings};
 use crate::common::model::{Model, execute_in, random_step};
 use crate::common::rng::Rng;
 use crate::common::watch::{LITTLE, Watch, assert_none, checkpoint, merge, with_lists};
-use crate::common::{NOW, get, key, put, quiet, rounds, run, wait, wait_room};
+use crate::common::{NOW, get, key, put, quiet, rounds, run, wait, wait_for_space};
 
 fn open(io: &SimIo) -> Arc<Engine> {
     let codec = Arc::new(Lists);
@@ -239,7 +239,7 @@ fn run_group(engine: &Engine, steps: &[Step], after: &chains::Lists, kept: bool)
     };
     loop {
         match run(engine, NOW, &mut group) {
-            Err(WriteError::Busy) => wait_room(engine),
+            Err(WriteError::Busy) => wait_for_space(engine),
             outcome => return (begun, outcome.expect("done").1),
         }
     }

@@ -19,7 +19,7 @@ impl EventLoop {
         let session = self.connections.get(place.slot).and_then(|c| c.session.as_ref());
         let Some(session) = session else { return };
         let at_once = match next {
-            Next::Busy => engine.wait_room(Box::new(move |_| wake())).is_some(),
+            Next::Busy => engine.wait_for_space(Box::new(move |_| wake())).is_some(),
             Next::Cold => {
                 engine.fetch(missing, Box::new(wake));
                 false

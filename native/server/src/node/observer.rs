@@ -49,7 +49,7 @@ impl KeyspaceObserver {
     }
 
     /// Evicts keys in the background if the data exceeds `maxmemory`.
-    pub(crate) fn make_room(&self, access: &mut Access<'_>) {
+    pub(crate) fn evict(&self, access: &mut Access<'_>) {
         let events = Events::new(self.config.events());
         self.config.eviction().in_background(access, &events);
         let changed = access.take_changed();

@@ -214,7 +214,7 @@ impl Server {
         engine.set_chore(Box::new(move |access| {
             // This also ends a pause whose time is up, so that keys expire without any command.
             if !regular.pause.is_in_effect(steady_ms()) {
-                regular.make_room(access);
+                regular.evict(access);
             }
             regular.tracking.tidy();
         }));

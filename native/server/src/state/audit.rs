@@ -114,9 +114,9 @@ fn shown(entry: &CommandEntry, args: Args<'_>) -> String {
     };
     let mut text = name.replace('|', " ");
     for word in shown {
-        let room = MAX_SHOWN_BYTES.saturating_sub(text.len());
-        text.push_str(&format!(" \"{}\"", word[..word.len().min(room)].escape_ascii()));
-        if word.len() > room {
+        let remaining = MAX_SHOWN_BYTES.saturating_sub(text.len());
+        text.push_str(&format!(" \"{}\"", word[..word.len().min(remaining)].escape_ascii()));
+        if word.len() > remaining {
             return text + " …";
         }
     }

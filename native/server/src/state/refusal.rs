@@ -139,12 +139,12 @@ pub(crate) fn unknown(args: Args<'_>) -> Refusal {
     text.extend_from_slice(b"', with args beginning with: ");
     let start = text.len();
     for arg in args.iter().skip(1) {
-        let room = MAX_QUOTED_BYTES.saturating_sub(text.len() - start);
-        if room == 0 {
+        let remaining = MAX_QUOTED_BYTES.saturating_sub(text.len() - start);
+        if remaining == 0 {
             break;
         }
         text.push(b'\'');
-        text.extend_from_slice(quoted(arg, room));
+        text.extend_from_slice(quoted(arg, remaining));
         text.extend_from_slice(b"' ");
     }
     Refusal { index: None, text }
@@ -159,8 +159,8 @@ pub(crate) fn unknown_subcommand(container: &CommandEntry, given: &[u8]) -> Refu
     Refusal { index: None, text }
 }
 
-/// The part of an argument that Redis quotes: up to a NUL byte, and at most `room` bytes.
-fn quoted(word: &[u8], room: usize) -> &[u8] {
+/// The part of an argument that Redis quotes: up to a NUL byte, and at most `remaining` bytes.
+fn quoted(word: &[u8], remaining: usize) -> &[u8] {
     let end = word.iter().position(|&b| b == 0).unwrap_or(word.len());
-    &word[..end.min(room)]
+    &word[..end.min(remaining)]
 }

@@ -21,7 +21,7 @@ const SHORT: u64 = 2;
 
 /// The part of the log that the tail needs.
 struct Log {
-    room: Reservation<SHORT>,
+    reservation: Reservation<SHORT>,
     /// The tail lock, with the end of the log. Its `next` is valid while the reservation is held.
     tail: Mutex<End>,
     cells: [UnsafeCell<u32>; CELLS],
@@ -36,7 +36,7 @@ impl Log {
     fn new(segment: u64) -> Log {
         let end = End { next: 1, frame_start: 0, segment_end: segment };
         Log {
-            room: Reservation::new(2, end, false),
+            reservation: Reservation::new(2, end, false),
             tail: Mutex::new(end),
             cells: std::array::from_fn(|_| UnsafeCell::new(0)),
             handover: Handover::default(),
@@ -58,25 +58,25 @@ impl Log {
     /// Changes the end with the lock held.
     fn hold<T>(&self, change: impl FnOnce(&mut End) -> T) -> T {
         let mut end = self.tail.lock().expect("no model panics here");
-        if let Some(next) = self.room.hold() {
+        if let Some(next) = self.reservation.hold() {
             end.next = next;
         }
         let result = change(&mut end);
-        self.room.resume(*end, false);
+        self.reservation.resume(*end, false);
         result
     }
 
     /// Appends a record of `len` cells. If the open segment is full, starts a new one that spans
     /// all remaining cells.
     fn append(&self, writer: usize, len: u64, value: u32) -> u64 {
-        let claim = self.room.take(writer, len, u64::MAX).unwrap_or_else(|| {
+        let claim = self.reservation.take(writer, len, u64::MAX).unwrap_or_else(|| {
             self.hold(|end| {
                 if end.next + len > end.segment_end {
                     let start = end.segment_end;
                     *end = End { next: start + 1, frame_start: start, segment_end: CELLS as u64 };
                 }
                 end.next += len;
-                self.room.take_held(writer, end.next - len, len)
+                self.reservation.take_held(writer, end.next - len, len)
             })
         });
         self.fill(claim.address..claim.address + len, value);
@@ -87,8 +87,8 @@ impl Log {
     /// sealed, or must grow but is not the last one.
     fn update(&self, writer: usize, address: u64, (len, more): (u64, u64), value: u32) -> bool {
         let end = address + len;
-        let Some(claim) = self.room.reopen(writer, address) else { return false };
-        if more > 0 && !self.room.extend(&claim, end, more, u64::MAX) {
+        let Some(claim) = self.reservation.reopen(writer, address) else { return false };
+        if more > 0 && !self.reservation.extend(&claim, end, more, u64::MAX) {
             return false;
         }
         self.fill(address..end + more, value);
@@ -103,13 +103,13 @@ impl Log {
             (end.frame_start, end.next) = (frame.end, frame.end + 1);
             frame
         });
-        self.room.settle(frame.end);
+        self.reservation.settle(frame.end);
         self.read(frame)
     }
 
     fn has_work(&self) -> bool {
         let end = self.tail.lock().expect("no model panics here");
-        self.room.next().unwrap_or(end.next) > end.frame_start + 1
+        self.reservation.next().unwrap_or(end.next) > end.frame_start + 1
     }
 }
 

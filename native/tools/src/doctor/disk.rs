@@ -18,13 +18,13 @@ const TIMED: Duration = Duration::from_secs(2);
 /// Local NVMe disks are well below this, network disks mostly above.
 const SLOW_SYNC: Duration = Duration::from_millis(2);
 /// Less usable space than this is worth a warning.
-const LITTLE_ROOM: u64 = 1 << 30;
+const LOW_SPACE_BYTES: u64 = 1 << 30;
 
 pub(super) fn examine(data: &Path, backend: Option<&str>, read: Read<'_>) -> Vec<Finding> {
     // The server creates a missing directory, so check its nearest existing ancestor.
     let dir = data.ancestors().find_map(|dir| dir.canonicalize().ok()).unwrap_or_default();
     let mounts = kernel::mounts(&dir).unwrap_or_default();
-    let room = ferric_engine::usable_space(&PosixIo, &dir).ok().map(|(usable, reserve)| {
+    let space = ferric_engine::usable_space(&PosixIo, &dir).ok().map(|(usable, reserve)| {
         let found = format!("{} usable, besides a reserve of {}", size(usable), size(reserve));
         let finding = Finding::new("disk space", found);
         let remedy =
@@ -32,10 +32,10 @@ pub(super) fn examine(data: &Path, backend: Option<&str>, read: Read<'_>) -> Vec
         if usable == 0 {
             finding.problem(remedy)
         } else {
-            finding.advise_if(usable < LITTLE_ROOM, remedy)
+            finding.advise_if(usable < LOW_SPACE_BYTES, remedy)
         }
     });
-    [Some(io_uring(backend, read)), file_system(&dir, &mounts), room, Some(sync_time(&dir))]
+    [Some(io_uring(backend, read)), file_system(&dir, &mounts), space, Some(sync_time(&dir))]
         .into_iter()
         .flatten()
         .collect()

@@ -65,7 +65,7 @@ impl Chunk {
 
     /// Whether an element of `len` bytes may be added.
     #[inline]
-    pub(super) fn has_room(&self, len: usize) -> bool {
+    pub(super) fn has_space(&self, len: usize) -> bool {
         self.len() == 0
             || len < ALONE.load(Relaxed) && self.size() + PER_ELEMENT + len <= CHUNK_BYTES
     }

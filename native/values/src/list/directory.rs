@@ -235,7 +235,7 @@ impl Directory {
     /// Whether a node is a resident chunk to which an element of `len` bytes may be added.
     #[inline]
     fn takes(&self, block: usize, node: usize, len: usize) -> bool {
-        self.node(block, node).chunk().is_some_and(|chunk| chunk.has_room(len))
+        self.node(block, node).chunk().is_some_and(|chunk| chunk.has_space(len))
     }
 
     /// All nodes, beginning at an end.

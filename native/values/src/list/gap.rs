@@ -71,7 +71,7 @@ impl<T: Copy + Default> GapVec<T> {
     #[inline]
     pub(super) fn push_back(&mut self, items: &[T]) {
         if self.buffer.capacity() - self.buffer.len() < items.len() {
-            self.make_room_behind(items.len());
+            self.reserve_back(items.len());
         }
         self.buffer.extend_from_slice(items);
     }
@@ -80,7 +80,7 @@ impl<T: Copy + Default> GapVec<T> {
     #[inline]
     pub(super) fn push_front(&mut self, items: &[T]) {
         if self.first < items.len() {
-            self.make_room_before(items.len());
+            self.reserve_front(items.len());
         }
         let end = self.first;
         self.first -= items.len();
@@ -103,7 +103,7 @@ impl<T: Copy + Default> GapVec<T> {
 
     /// Reserves at least `more` slots after the items. Reuses the gap if it is large enough for
     /// moves to be rare, and reallocates otherwise.
-    fn make_room_behind(&mut self, more: usize) {
+    fn reserve_back(&mut self, more: usize) {
         let len = self.len();
         let free = self.buffer.capacity() - len;
         if free >= more && self.first >= len / 2 {
@@ -118,7 +118,7 @@ impl<T: Copy + Default> GapVec<T> {
     }
 
     /// Reserves at least `more` slots before the items, in the same way.
-    fn make_room_before(&mut self, more: usize) {
+    fn reserve_front(&mut self, more: usize) {
         let len = self.len();
         let free = self.buffer.capacity() - len;
         if free >= more && free - self.first >= len / 2 {

@@ -328,7 +328,7 @@ impl Collection for List {
         let mut chunk = Chunk::default();
         while !reader.is_empty() {
             let element = reader.bytes()?;
-            if !chunk.has_room(element.len()) {
+            if !chunk.has_space(element.len()) {
                 chunk.shrink();
                 list.directory.append_chunk(std::mem::take(&mut chunk));
             }

@@ -70,8 +70,8 @@ impl Format {
         let excess = (bits - self.precision as i32).max(self.min_exponent - exponent);
         let (mut rounded, mut exponent) = if excess <= 0 {
             // Bring the top bit to its place, so that every number has one representation.
-            let room = (self.precision as i32 - bits).min(exponent - self.min_exponent);
-            (significand << room, exponent - room)
+            let headroom = (self.precision as i32 - bits).min(exponent - self.min_exponent);
+            (significand << headroom, exponent - headroom)
         } else {
             (shift_right_to_even(significand, excess as u32, inexact), exponent + excess)
         };

@@ -100,7 +100,7 @@ impl Segments {
 
 impl Index {
     /// An empty index that expects `len` entries.
-    pub fn with_room_for(len: usize) -> Index {
+    pub fn with_capacity(len: usize) -> Index {
         Index { segments: Segments::of(len.div_ceil(LOAD).max(1)), len: 0 }
     }
 
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn entries_are_found_while_it_grows_and_shrinks() {
-        let mut index = Index::with_room_for(0);
+        let mut index = Index::with_capacity(0);
         for (leaf, tag) in tags(0..5000).enumerate() {
             index.insert(tag, leaf as u32);
         }
@@ -267,7 +267,7 @@ mod tests {
     #[test]
     fn a_walk_meets_what_is_there_all_the_time() {
         for steps in [0, 1, 3, 17, 40] {
-            let mut index = Index::with_room_for(0);
+            let mut index = Index::with_capacity(0);
             let kept: HashSet<u32> = tags(0..1000).collect();
             kept.iter().for_each(|&tag| index.insert(tag, 0));
             let mut met = HashSet::new();

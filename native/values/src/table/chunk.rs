@@ -221,7 +221,7 @@ impl Offsets<'_> {
 
 impl Chunk {
     /// An empty chunk with capacity for `slots` entries and `bytes` bytes.
-    fn with_room(slots: usize, bytes: usize) -> Chunk {
+    fn with_capacity(slots: usize, bytes: usize) -> Chunk {
         let narrow = slots * 3 + bytes;
         let len = if narrow <= MAX_NARROW { narrow } else { slots * 5 + bytes };
         // Allocators provide multiples of 16 bytes, less 8 for their header. The reference counts
@@ -414,7 +414,7 @@ impl Chunk {
         let [stay, go] = [false, true].map(|going| {
             let chosen = || (0..self.len()).filter(|&at| moves[at] == going);
             let bytes = chosen().map(|at| self.body(at).1).sum();
-            let mut chunk = Chunk::with_room(chosen().count(), bytes);
+            let mut chunk = Chunk::with_capacity(chosen().count(), bytes);
             chosen().for_each(|at| chunk.push_from(self, at));
             chunk
         });
@@ -424,7 +424,7 @@ impl Chunk {
 
     /// Adds all entries of another chunk.
     pub(super) fn absorb(&mut self, other: &Chunk) {
-        self.make_room(other.len(), other.used());
+        self.reallocate(other.len(), other.used());
         (0..other.len()).for_each(|at| self.push_from(other, at));
     }
 
@@ -450,7 +450,7 @@ impl Chunk {
         if self.len == self.slots || self.end as usize + need > self.buffer.len() {
             let spare = need + (self.used() / 16).clamp(8, 128);
             let entries = self.len() * spare / self.used().max(1);
-            self.make_room(entries + 1, spare);
+            self.reallocate(entries + 1, spare);
         }
         let (at, mut end) = (self.len(), self.end as usize);
         let buffer = Arc::make_mut(&mut self.buffer);
@@ -470,9 +470,9 @@ impl Chunk {
     }
 
     /// Reallocates with spare capacity for just `entries` more entries of `bytes` bytes in total.
-    fn make_room(&mut self, entries: usize, bytes: usize) {
+    fn reallocate(&mut self, entries: usize, bytes: usize) {
         let used = self.used();
-        let mut new = Chunk::with_room(self.len() + entries, used + bytes);
+        let mut new = Chunk::with_capacity(self.len() + entries, used + bytes);
         let (from, to) = (self.end as usize - used, new.end as usize);
         let buffer = Arc::make_mut(&mut new.buffer);
         buffer[..self.len()].copy_from_slice(&self.buffer[..self.len()]);
@@ -491,7 +491,7 @@ impl Chunk {
         const WORTH_IT: usize = 128;
         let needed = self.used() + self.len() * 3;
         if self.buffer.len() > needed + needed / 2 + WORTH_IT {
-            self.make_room(0, 0);
+            self.reallocate(0, 0);
         }
         if self.outside.as_ref().is_some_and(|outside| outside.bytes == 0) {
             self.outside = None;

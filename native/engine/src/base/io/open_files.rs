@@ -97,7 +97,7 @@ impl OpenFiles {
     ///
     /// # Errors
     /// Those of `call`.
-    pub fn make_room<T>(&self, mut call: impl FnMut(&dyn Io) -> Result<T>) -> Result<T> {
+    pub fn with_descriptor<T>(&self, mut call: impl FnMut(&dyn Io) -> Result<T>) -> Result<T> {
         loop {
             let error = match call(&*self.io) {
                 Err(error) if lacks_descriptors(&error) => error,
@@ -113,7 +113,7 @@ impl OpenFiles {
     fn open_with_retry(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         let since = time::now();
         loop {
-            match self.make_room(|io| io.open(path, mode)) {
+            match self.with_descriptor(|io| io.open(path, mode)) {
                 Err(error) if lacks_descriptors(&error) && time::since(since) < OPEN_TIMEOUT => {
                     thread::sleep(PAUSE);
                 }
@@ -289,7 +289,7 @@ mod tests {
         io.limit_descriptors(1);
         assert_eq!(byte(&*all[1]).unwrap(), 1, "the other file is closed for it");
         io.limit_descriptors(0);
-        let error = files.make_room(|io| io.sync_dir(Path::new("/"))).unwrap_err();
+        let error = files.with_descriptor(|io| io.sync_dir(Path::new("/"))).unwrap_err();
         assert!(lacks_descriptors(&error));
         let others = io.clone();
         let thread = thread::spawn(move || {

@@ -161,7 +161,7 @@ impl Mover<'_> {
             let Some(remote) = RemoteFile::of(&*segment.file) else { continue };
             let number = segment.state.number;
             let needs_repair = repairs.contains(&number);
-            let returns = placement.has_place_for(segment, budget) && !self.is_garbage(segment);
+            let returns = placement.should_return(segment, budget) && !self.is_garbage(segment);
             if !needs_repair && !returns && remote.header.object.owner == owner {
                 continue;
             }

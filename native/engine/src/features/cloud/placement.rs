@@ -175,7 +175,7 @@ impl Placement {
 
     /// Whether a remote segment should come back: there is space for it, or it is read much more
     /// than a local one, which then leaves.
-    pub(super) fn has_place_for(&self, remote: &Candidate, budget: &Budget) -> bool {
+    pub(super) fn should_return(&self, remote: &Candidate, budget: &Budget) -> bool {
         let local = self.local + remote.bytes;
         if self.limit == 0 {
             return budget.affords(remote.bytes);

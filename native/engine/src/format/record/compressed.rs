@@ -71,10 +71,10 @@ impl Compressor {
             Codec::Zstd(_) => max_len,
         };
         self.out.resize(PREFIX + bound, 0);
-        let room = &mut self.out[PREFIX..];
+        let output = &mut self.out[PREFIX..];
         let (codec, len) = match &mut self.codec {
-            Codec::Lz4 => (LZ4, lz4_flex::block::compress_into(value, room).ok()?),
-            Codec::Zstd(zstd) => (ZSTD, zstd.compress_to_buffer(value, room).ok()?),
+            Codec::Lz4 => (LZ4, lz4_flex::block::compress_into(value, output).ok()?),
+            Codec::Zstd(zstd) => (ZSTD, zstd.compress_to_buffer(value, output).ok()?),
         };
         if PREFIX + len > max_len {
             return None;

@@ -211,9 +211,9 @@ impl Hint {
     /// Reads the hint at `at` of a file, for the segment of store `log_id` that begins at `start`;
     /// `None` if there is no intact one. Allocates no more than the file's length.
     pub(crate) fn load(file: &Arc<dyn File>, at: u64, log_id: u64, start: u64) -> Option<Hint> {
-        let room = file.len().ok()?.checked_sub(at)?.checked_sub(LEN as u64)?;
+        let available = file.len().ok()?.checked_sub(at)?.checked_sub(LEN as u64)?;
         let header = HintHeader::read(file, at)?;
-        if (header.log_id, header.start) != (log_id, start) || header.body_len > room {
+        if (header.log_id, header.start) != (log_id, start) || header.body_len > available {
             return None;
         }
         let mut body = vec![0u8; usize::try_from(header.body_len).ok()?];

@@ -38,7 +38,7 @@ trait Policy {
 }
 
 struct Fifo {
-    room: usize,
+    capacity: usize,
     order: VecDeque<u32>,
     there: Vec<bool>,
 }
@@ -48,7 +48,7 @@ impl Policy for Fifo {
         if self.there[key as usize] {
             return true;
         }
-        if self.order.len() == self.room {
+        if self.order.len() == self.capacity {
             let oldest = self.order.pop_front().expect("full");
             self.there[oldest as usize] = false;
         }
@@ -60,7 +60,7 @@ impl Policy for Fifo {
 
 /// CLOCK with one reference bit (F. Corbató, 1968).
 struct Clock {
-    room: usize,
+    capacity: usize,
     hand: usize,
     ring: Vec<(u32, bool)>,
     place: HashMap<u32, usize>,
@@ -72,24 +72,24 @@ impl Policy for Clock {
             self.ring[at].1 = true;
             return true;
         }
-        if self.ring.len() < self.room {
+        if self.ring.len() < self.capacity {
             self.place.insert(key, self.ring.len());
             self.ring.push((key, false));
             return false;
         }
         while std::mem::take(&mut self.ring[self.hand].1) {
-            self.hand = (self.hand + 1) % self.room;
+            self.hand = (self.hand + 1) % self.capacity;
         }
         self.place.remove(&self.ring[self.hand].0);
         self.place.insert(key, self.hand);
         self.ring[self.hand] = (key, false);
-        self.hand = (self.hand + 1) % self.room;
+        self.hand = (self.hand + 1) % self.capacity;
         false
     }
 }
 
 struct Lru {
-    room: usize,
+    capacity: usize,
     now: u64,
     order: BTreeMap<u64, u32>,
     used: HashMap<u32, u64>,
@@ -102,7 +102,7 @@ impl Policy for Lru {
         self.order.insert(self.now, key);
         match before {
             Some(time) => self.order.remove(&time),
-            None if self.order.len() > self.room => {
+            None if self.order.len() > self.capacity => {
                 let (_, oldest) = self.order.pop_first().expect("full");
                 self.used.remove(&oldest);
                 None
@@ -234,10 +234,10 @@ fn rate(policy: &mut dyn Policy, trace: &[u32]) -> f64 {
 /// Hit rates of FIFO, CLOCK, LRU and the cache, each with memory for a tenth of the keys.
 fn compare(keys: u32, trace: &[u32]) -> [f64; 4] {
     let limit = u64::from(keys) * ENTRY as u64 / 10;
-    let room = keys as usize / 10;
-    let mut fifo = Fifo { room, order: VecDeque::new(), there: vec![false; keys as usize] };
-    let mut clock = Clock { room, hand: 0, ring: Vec::new(), place: HashMap::default() };
-    let mut lru = Lru { room, now: 0, order: BTreeMap::new(), used: HashMap::default() };
+    let capacity = keys as usize / 10;
+    let mut fifo = Fifo { capacity, order: VecDeque::new(), there: vec![false; keys as usize] };
+    let mut clock = Clock { capacity, hand: 0, ring: Vec::new(), place: HashMap::default() };
+    let mut lru = Lru { capacity, now: 0, order: BTreeMap::new(), used: HashMap::default() };
     let mut real = Real::new(keys, limit);
     [rate(&mut fifo, trace), rate(&mut clock, trace), rate(&mut lru, trace), rate(&mut real, trace)]
 }

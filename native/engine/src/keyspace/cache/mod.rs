@@ -195,7 +195,7 @@ impl Cache {
             }
             Body::Large(large) => large.len() as u64,
         };
-        if !self.make_room(growth, WORK, repoint, guard) {
+        if !self.make_space(growth, WORK, repoint, guard) {
             return Err(candidate);
         }
         let Candidate { origin, space, hash, body } = candidate;
@@ -225,7 +225,7 @@ impl Cache {
     /// the effort, in bytes that could be copied in that time. On false, the caller releases lock
     /// and guard, and calls again.
     pub(crate) fn trim(&mut self, work: u64, repoint: &mut Repoint<'_>, guard: &Guard) -> bool {
-        let done = self.make_room(0, work, repoint, guard);
+        let done = self.make_space(0, work, repoint, guard);
         if done && self.bytes() > self.limit {
             self.probation.shrink(guard);
             self.main.shrink(guard);
@@ -241,7 +241,7 @@ impl Cache {
     /// Evicts entries until `growth` more bytes fit. Reused entries are retained, but at the end of
     /// the main queue only during the first half of the work. So every call makes progress however
     /// fast readers are, unless too much memory waits for readers.
-    fn make_room(
+    fn make_space(
         &mut self,
         growth: u64,
         work: u64,

@@ -99,7 +99,7 @@ impl Queue {
     /// How much `held` grows with an entry of `len` bytes.
     pub(super) fn growth(&self, len: usize) -> u64 {
         let left_over = match self.queued.back() {
-            Some(last) if self.open && !self.has_room(len) => last.slack(),
+            Some(last) if self.open && !self.has_space(len) => last.slack(),
             _ => 0,
         };
         len as u64 + left_over
@@ -114,7 +114,7 @@ impl Queue {
         guard: &Guard,
     ) -> Option<u64> {
         let len = HEAD + record.len();
-        if !self.has_room(len) {
+        if !self.has_space(len) {
             let chunk = chunks.take()?;
             self.close(guard);
             self.bytes += chunk.len() as u64;
@@ -221,7 +221,7 @@ impl Queue {
         }
     }
 
-    fn has_room(&self, len: usize) -> bool {
+    fn has_space(&self, len: usize) -> bool {
         self.open && self.queued.back().is_some_and(|last| len as u64 <= last.slack())
     }
 }

@@ -97,7 +97,7 @@ struct State {
     landed: VecDeque<Arc<Load>>,
     folds: VecDeque<FoldJob>,
     /// The log had no space for the base that is being written.
-    waits_for_room: bool,
+    waits_for_space: bool,
     /// Objects may have to be evicted.
     trim: bool,
     /// Chains without an object take too much memory: some have to be replaced by plain records.
@@ -201,7 +201,7 @@ impl Objects {
     }
 
     /// Whether another object fits without an eviction.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_space(&self) -> bool {
         self.heap.used() < self.limit()
     }
 
@@ -238,7 +238,7 @@ impl Objects {
         // If a command has set a larger boost meanwhile, that stays.
         let _ = self.boost.compare_exchange(boost, less, Ordering::Relaxed, Ordering::Relaxed);
         self.limit.store(limit, Ordering::Relaxed);
-        let (trim, tidy) = (!self.has_room(), self.is_untidy());
+        let (trim, tidy) = (!self.has_space(), self.is_untidy());
         if trim || tidy {
             let mut state = self.state.lock();
             (state.trim, state.tidy) = (trim, tidy);
@@ -367,7 +367,7 @@ impl Objects {
             return Some(Job::Trim);
         }
         if folding {
-            return (!state.waits_for_room).then_some(Job::GoOn);
+            return (!state.waits_for_space).then_some(Job::GoOn);
         }
         let fold = state.folds.pop_front().map(Job::Fold);
         let tidy = fold.is_none() && state.tidied == 0 && std::mem::take(&mut state.tidy);
@@ -438,8 +438,8 @@ impl Objects {
     }
 
     /// Sets whether the running base rewrite waits for space in the log.
-    pub(crate) fn wait_for_room(&self, waits: bool) {
-        self.state.lock().waits_for_room = waits;
+    pub(crate) fn set_waits_for_space(&self, waits: bool) {
+        self.state.lock().waits_for_space = waits;
         if !waits {
             self.wake.notify_one();
         }

@@ -75,7 +75,7 @@ impl<'a> Worker<'a> {
 
     /// Calls the waiters of completed reads, and takes as many queued records as fit. Returns false
     /// when the fetcher has stopped.
-    fn take(&mut self, room: usize) -> bool {
+    fn take(&mut self, capacity: usize) -> bool {
         let finished = mem::take(&mut self.finished);
         let mut state = self.fetcher.state.lock();
         let waiters = state.flights.finish(finished);
@@ -83,7 +83,7 @@ impl<'a> Worker<'a> {
         let mut next = None;
         if !stopped {
             state.idle.retain(|(number, _)| *number != self.number);
-            let full = self.take_refs(&mut state, room);
+            let full = self.take_refs(&mut state, capacity);
             if !state.queue.is_empty() {
                 next = state.idle.pop();
             } else if !full {
@@ -99,11 +99,12 @@ impl<'a> Worker<'a> {
     }
 
     /// Takes records from the queue. Returns true if some did not fit, or no further one would.
-    fn take_refs(&mut self, state: &mut State, room: usize) -> bool {
-        let room = room.saturating_sub(self.backlog.len());
+    fn take_refs(&mut self, state: &mut State, capacity: usize) -> bool {
+        let capacity = capacity.saturating_sub(self.backlog.len());
         let mut bytes = self.bytes + self.backlog.iter().map(Job::len).sum::<u64>();
         loop {
-            let full = self.taken.len() >= room || (bytes > 0 && bytes >= self.fetcher.max_bytes);
+            let full =
+                self.taken.len() >= capacity || (bytes > 0 && bytes >= self.fetcher.max_bytes);
             let Some(cold) = state.queue.front().filter(|_| !full) else { return full };
             let with = bytes + u64::from(cold.expected_len());
             // A record that exceeds the limit is read alone.

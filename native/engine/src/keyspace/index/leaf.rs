@@ -18,7 +18,7 @@ pub(crate) struct Leaf {
 
 /// The action needed before a table can take another key.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Room {
+pub(crate) enum Capacity {
     /// Nothing.
     Free,
     /// Rebuild with `2^bits` slots.
@@ -40,7 +40,7 @@ impl Leaf {
 
     /// A leaf sized to hold `slots`, which are entries of distinct keys with a common hash prefix.
     pub(crate) fn with(number: u32, depth: u32, min_bits: u32, slots: &[Slot]) -> Leaf {
-        // One more entry must fit: see `room`.
+        // One more entry must fit: see `capacity_action`.
         let fitting = ((slots.len() + 1) * 8).div_ceil(7).next_power_of_two().trailing_zeros();
         let mut leaf = Leaf::new(number, depth, fitting.max(min_bits).max(MIN_BITS));
         slots.iter().for_each(|&slot| leaf.insert(slot));
@@ -59,7 +59,7 @@ impl Leaf {
         self.live
     }
 
-    /// Adds an entry of a key that is not there; [`Leaf::room`] must have said `Free`.
+    /// Adds an entry of a key that is not there; [`Leaf::capacity_action`] must have said `Free`.
     pub(crate) fn insert(&mut self, slot: Slot) {
         let cell = &self.table.cells()[self.table.vacancy(slot.hash())];
         self.used += u32::from(cell.load().is_empty());
@@ -76,18 +76,18 @@ impl Leaf {
         self.table.cells()[at].clear(is_last);
     }
 
-    pub(crate) fn room(&self) -> Room {
+    pub(crate) fn capacity_action(&self) -> Capacity {
         let capacity = self.table.cells().len() as u64;
         let (live, used) = (u64::from(self.live), u64::from(self.used));
         let bits = self.table.bits();
         if (used + 1) * 8 <= capacity * 7 {
-            Room::Free
+            Capacity::Free
         } else if live * 4 <= capacity * 3 {
-            Room::Rebuild(bits)
+            Capacity::Rebuild(bits)
         } else if bits < MAX_BITS {
-            Room::Rebuild(bits + 1)
+            Capacity::Rebuild(bits + 1)
         } else {
-            Room::Full
+            Capacity::Full
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::cell::Cell;
 use super::directory::{Directory, IndexReader};
-use super::leaf::{Leaf, Room};
+use super::leaf::{Capacity, Leaf};
 use super::size::MIN_BITS;
 use super::slot::{HASH_BITS, Slot};
 use super::table::Table;
@@ -173,7 +173,7 @@ impl Index {
 
     /// Adds an entry for a key that is not there.
     pub(crate) fn insert(&mut self, slot: Slot) {
-        let number = self.make_room(slot.hash());
+        let number = self.ensure_capacity(slot.hash());
         self.note_expiry(number, slot);
         self.leaves[number as usize].insert(slot);
         self.len += 1;
@@ -218,19 +218,19 @@ impl Index {
     }
 
     /// Makes sure that a key with this hash fits in its table, and returns the table's number.
-    fn make_room(&mut self, hash: u32) -> u32 {
+    fn ensure_capacity(&mut self, hash: u32) -> u32 {
         loop {
             let Some(number) = self.table_of(hash).map(Table::number) else {
                 self.begin();
                 continue;
             };
             let leaf = &self.leaves[number as usize];
-            match leaf.room() {
-                Room::Free => return number,
-                Room::Rebuild(bits) => self.replace(leaf.rebuilt(bits), hash),
-                Room::Full if self.split(hash, number) => {}
+            match leaf.capacity_action() {
+                Capacity::Free => return number,
+                Capacity::Rebuild(bits) => self.replace(leaf.rebuilt(bits), hash),
+                Capacity::Full if self.split(hash, number) => {}
                 // The table is full of keys with equal or nearly equal hashes.
-                Room::Full => {
+                Capacity::Full => {
                     let leaf = &self.leaves[number as usize];
                     self.replace(leaf.rebuilt(leaf.table().bits() + 1), hash);
                 }

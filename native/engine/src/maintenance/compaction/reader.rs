@@ -156,8 +156,12 @@ impl Reader {
         let Some(walk) = &self.walk else { return Ok(None) };
         let left = walk.frame.address + walk.frame.len - self.at;
         let Some(head) = self.rest().first_chunk::<HEADER>() else {
-            let room = left >= HEADER as u64;
-            return if room { Ok(Some(HEADER)) } else { Err(self.corruption("truncated record")) };
+            let has_space = left >= HEADER as u64;
+            return if has_space {
+                Ok(Some(HEADER))
+            } else {
+                Err(self.corruption("truncated record"))
+            };
         };
         let header = Header::decode(head).ok_or_else(|| self.corruption("not a record header"))?;
         let len = header.total_len();

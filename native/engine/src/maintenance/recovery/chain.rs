@@ -181,8 +181,8 @@ impl Chain {
         }
         let torn = bytes.get(to..).unwrap_or_default();
         if torn.iter().take(BLOCK as usize).any(|&byte| byte != 0) {
-            let room = last.limit - self.end;
-            last.file.write_all_at(&vec![0; room.min(BLOCK) as usize], to as u64)?;
+            let available = last.limit - self.end;
+            last.file.write_all_at(&vec![0; available.min(BLOCK) as usize], to as u64)?;
         }
         last.file.sync_data()
     }

@@ -517,9 +517,9 @@ fn resume(
         return begin(number, index.previous_end);
     };
     // Another store's frames may continue right after the last one.
-    let has_room = is_shared || last.header.span == 1 && end + 2 * BLOCK <= last.limit;
+    let has_space = is_shared || last.header.span == 1 && end + 2 * BLOCK <= last.limit;
     // Never write to a segment that has an unreadable block.
-    if !has_room || last.unreadable().is_some() {
+    if !has_space || last.unreadable().is_some() {
         return begin(last.number + u64::from(last.header.span), end);
     }
     let bytes = memory.mapped().unwrap_or_default();

@@ -74,7 +74,8 @@ impl Access<'_> {
                 if damage.is_some_and(|damage| (damage.space, damage.hash) == of) {
                     return Err(ReadError::Damaged);
                 }
-                if stopped || len <= DECODED_AT_ONCE && self.core.collections.objects().has_room() {
+                if stopped || len <= DECODED_AT_ONCE && self.core.collections.objects().has_space()
+                {
                     return Ok(Need::Decode);
                 }
                 (0, len as u64)
@@ -135,7 +136,7 @@ impl Locked<'_, '_> {
     /// the next use. Only a hint: ignored in a transaction, or if the object memory is full.
     pub fn give_object(&mut self, key: &Key<'_>, object: Box<dyn Object>) {
         let core = self.access.core;
-        if self.access.is_in_transaction() || !core.collections.objects().has_room() {
+        if self.access.is_in_transaction() || !core.collections.objects().has_space() {
             return;
         }
         let Ok(Some(Found { place, meta, value: Location::Record(record), .. })) = self.locate(key)

@@ -48,7 +48,7 @@ impl Locked<'_, '_> {
                 // Otherwise the next read would have to load data that is in memory now.
                 let is_cheap =
                     len <= DECODED_AT_ONCE && !core.collections.codec().is_object(found.meta, len);
-                delta_len > 0 || is_cheap && core.collections.objects().has_room()
+                delta_len > 0 || is_cheap && core.collections.objects().has_space()
             }
             _ if delta_len == 0 && self.prefers_meta_delta(found) => false,
             _ => {

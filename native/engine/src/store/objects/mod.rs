@@ -112,7 +112,7 @@ fn go_on(core: &Arc<Core>, (mut fold, job): (Fold, FoldJob)) -> Option<(Fold, Fo
     match fold.step(core) {
         Folded::NotYet => return Some((fold, job)),
         Folded::Busy => {
-            wait_for_room(core);
+            set_waits_for_space(core);
             return Some((fold, job));
         }
         Folded::Done => {
@@ -127,12 +127,12 @@ fn go_on(core: &Arc<Core>, (mut fold, job): (Fold, FoldJob)) -> Option<(Fold, Fo
     None
 }
 
-fn wait_for_room(core: &Arc<Core>) {
-    core.collections.objects().wait_for_room(true);
+fn set_waits_for_space(core: &Arc<Core>) {
+    core.collections.objects().set_waits_for_space(true);
     let shared = Arc::clone(core);
-    let room = move |_| shared.collections.objects().wait_for_room(false);
-    if core.log.wait_room(Box::new(room)).is_some() {
-        core.collections.objects().wait_for_room(false);
+    let on_space = move |_| shared.collections.objects().set_waits_for_space(false);
+    if core.log.wait_for_space(Box::new(on_space)).is_some() {
+        core.collections.objects().set_waits_for_space(false);
         // Another writer is just beginning a segment, or the last part is being written.
         thread::yield_now();
     }

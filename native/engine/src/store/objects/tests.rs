@@ -120,7 +120,7 @@ impl Store {
                 Err(Stop::Busy) => {
                     drop(access);
                     let notify = Box::new(move |_: Result<u64, _>| sender.send(()).expect("heard"));
-                    if self.engine.wait_room(notify).is_none() {
+                    if self.engine.wait_for_space(notify).is_none() {
                         receiver.receive("space in the log");
                     }
                 }

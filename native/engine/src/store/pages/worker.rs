@@ -48,7 +48,7 @@ pub(super) fn with_retries<R>(
             Err(WriteError::Busy) => {
                 drop(access);
                 let (sender, receiver) = channel();
-                if core.log.wait_room(Box::new(move |_| _ = sender.send(()))).is_none() {
+                if core.log.wait_for_space(Box::new(move |_| _ = sender.send(()))).is_none() {
                     let _ = recv_timeout(&receiver, ROUND);
                 }
             }

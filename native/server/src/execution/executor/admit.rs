@@ -1,6 +1,6 @@
 //! Decides whether a command runs, is queued for EXEC, or is refused.
 
-use ferric_commands::eviction::Room;
+use ferric_commands::eviction::EvictionOutcome;
 use ferric_commands::table::{self, CommandEntry, Flag, Trait};
 use ferric_resp::Protocol;
 
@@ -19,20 +19,20 @@ impl Batch<'_> {
     /// Evicts keys before a command. Returns false if their names have to be read from disk on a
     /// thread that may block.
     #[cold]
-    pub(super) fn make_room(&mut self) -> bool {
+    pub(super) fn evict(&mut self) -> bool {
         if self.server.pause().is_in_effect(steady_ms()) {
             return true;
         }
         self.access.keep_locked(false);
         let eviction = self.server.config().eviction();
-        let room = eviction.make_room(&mut self.access, &self.events, self.long);
+        let outcome = eviction.evict(&mut self.access, &self.events, self.long);
         if self.access.has_changed() || !self.events.is_empty() {
             self.follow_up(None);
             // Keys that the client tracks may have been evicted. It gets those invalidations before
             // the reply.
             self.take_mail(usize::MAX);
         }
-        room != Room::Cold || self.long
+        outcome != EvictionOutcome::Cold || self.long
     }
 
     /// Whether the command may run, in Redis's order of checks.

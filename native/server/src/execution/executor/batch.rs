@@ -191,10 +191,7 @@ impl<'c> Batch<'c> {
             return ran;
         }
         self.take_mail(usize::MAX);
-        if self.server.config().eviction().is_pressed(&self.access)
-            && self.leads
-            && !self.make_room()
-        {
+        if self.server.config().eviction().is_pressed(&self.access) && self.leads && !self.evict() {
             return Ran::Stopped(Next::Long);
         }
         let mark = self.reply.len();

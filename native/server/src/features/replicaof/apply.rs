@@ -293,7 +293,7 @@ impl<'h> Applier<'h> {
                 }
                 Next::Again | Next::Long => continue,
                 Next::Cold => server.engine().fetch(progress.missing, Box::new(wake)),
-                Next::Busy => drop(server.engine().wait_room(Box::new(move |_| wake()))),
+                Next::Busy => drop(server.engine().wait_for_space(Box::new(move |_| wake()))),
                 // A script, CLIENT PAUSE or a change of leader blocks the batch.
                 _ => std::thread::sleep(RETRY_INTERVAL),
             }

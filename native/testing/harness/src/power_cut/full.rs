@@ -75,7 +75,7 @@ fn on_disk(plan: &CutPlan, image: &Path, scratch: &Path) -> Result<Filled, CutEr
     let before = keys.acknowledged.len() as u64;
     keys.check("while the disk is full").map_err(broken)?;
     fs::remove_file(&ballast).map_err(|error| CutError::File(ballast, error))?;
-    let recovered = keys.wait_for_room().map_err(broken)?;
+    let recovered = keys.wait_for_space().map_err(broken)?;
     keys.write_more().map_err(broken)?;
     keys.check("after there was room again").map_err(broken)?;
     server.kill();
@@ -138,7 +138,7 @@ impl Keys {
     }
 
     /// Retries until a write succeeds. Returns how long that took.
-    fn wait_for_room(&mut self) -> Result<Duration, String> {
+    fn wait_for_space(&mut self) -> Result<Duration, String> {
         let began = Instant::now();
         loop {
             if let Written::All = self.write(1, &mut 0)? {

@@ -16,7 +16,7 @@ const CHILDREN: usize = 56;
 
 impl Tree {
     /// An empty tree that expects `len` entries.
-    fn with_room_for(len: usize) -> Tree {
+    fn with_capacity(len: usize) -> Tree {
         Tree {
             leaves: Nodes::new([Arc::default()]),
             free_leaves: Vec::new(),
@@ -27,7 +27,7 @@ impl Tree {
             len: 0,
             image_len: 0,
             member_bytes: 0,
-            index: Index::with_room_for(len),
+            index: Index::with_capacity(len),
         }
     }
 }
@@ -54,7 +54,7 @@ pub struct Builder {
 impl Builder {
     /// Expects about `len` entries.
     pub fn new(len: usize) -> Builder {
-        Builder { tree: Tree::with_room_for(len), last: Leaf::default() }
+        Builder { tree: Tree::with_capacity(len), last: Leaf::default() }
     }
 
     /// Adds the next entry.

@@ -30,9 +30,9 @@ pub(super) fn images(disk: &Disk, seed: u64, max: usize) -> Vec<Disk> {
     let mut plans = planner.systematic(max);
     // The first two are always used, then a random choice of the others, leaving space for random
     // plans.
-    let room = (max - max / 4).saturating_sub(2);
+    let extra_plans = (max - max / 4).saturating_sub(2);
     if plans.len() > 2 {
-        planner.rng.choose(&mut plans[2..], room);
+        planner.rng.choose(&mut plans[2..], extra_plans);
     }
     for (i, plan) in plans.iter().enumerate() {
         if i >= 2 && images.disks.len() >= max - max / 4 {

@@ -78,7 +78,7 @@ impl Disk {
     }
 
     /// The error for a write that exceeds the capacity or the quota.
-    fn no_room(&self) -> Error {
+    fn no_space_error(&self) -> Error {
         match self.limits.quota {
             Some(quota) if quota < self.capacity => Error::from_raw_os_error(libc::EDQUOT),
             _ => enospc(),
@@ -150,7 +150,7 @@ impl Disk {
             self.change(id, Change::Write { offset, bytes });
             self.limits.written(id, offset, n);
         }
-        if n < wanted { Err(self.no_room()) } else { Ok(()) }
+        if n < wanted { Err(self.no_space_error()) } else { Ok(()) }
     }
 
     /// Writes `len` zeros at the start and truncates the rest.
@@ -160,7 +160,7 @@ impl Disk {
             self.change(id, Change::Zeros { len: n });
         }
         if n < len {
-            return Err(self.no_room());
+            return Err(self.no_space_error());
         }
         if self.inode(id).current().len() > len {
             self.change(id, Change::Truncate { len });
@@ -178,7 +178,7 @@ impl Disk {
             return Ok(());
         }
         if self.admitted(id, length, len - length, fault) < len - length {
-            return Err(self.no_room());
+            return Err(self.no_space_error());
         }
         self.change(id, Change::Extend { len });
         Ok(())

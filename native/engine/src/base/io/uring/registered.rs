@@ -58,7 +58,7 @@ impl Registered {
         let number = match self.index.get(&key) {
             Some(number) => *number,
             None => {
-                let number = self.make_room()?;
+                let number = self.find_free_slot()?;
                 submitter.register_files_update(number, &[fd]).ok()?;
                 let file = Arc::downgrade(file);
                 let slot = Slot { file, key, recent: false, users: 0 };
@@ -103,7 +103,7 @@ impl Registered {
     /// the hand unless it was used since the hand last passed. It is one step and not a search, so
     /// that files do not evict each other on every read when they outnumber the slots. A file
     /// without a slot is read by its descriptor meanwhile.
-    fn make_room(&mut self) -> Option<u32> {
+    fn find_free_slot(&mut self) -> Option<u32> {
         if self.slots.is_empty() {
             return None;
         }

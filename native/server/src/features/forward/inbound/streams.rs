@@ -331,7 +331,7 @@ impl Inbound {
         stream.state = State::Waiting;
         let is_ready = match stream.next {
             Next::Long => return self.hand_over(id),
-            Next::Busy => engine.wait_room(Box::new(move |_| wake())).is_some(),
+            Next::Busy => engine.wait_for_space(Box::new(move |_| wake())).is_some(),
             // The missing records may belong to an earlier generation of the store.
             Next::Cold if session.forward.generation == self.server.generation() => {
                 engine.fetch(std::mem::take(&mut stream.missing), Box::new(wake));
