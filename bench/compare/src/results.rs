@@ -9,22 +9,22 @@ pub struct Results {
     columns: Vec<String>,
     /// Row names, in insertion order.
     rows: Vec<String>,
-    figures: BTreeMap<(usize, usize), Vec<f64>>,
+    samples: BTreeMap<(usize, usize), Vec<f64>>,
 }
 
 impl Results {
     /// An empty table.
     pub fn new<C: Into<String>>(columns: impl IntoIterator<Item = C>) -> Results {
         let columns = columns.into_iter().map(Into::into).collect();
-        Results { columns, rows: Vec::new(), figures: BTreeMap::new() }
+        Results { columns, rows: Vec::new(), samples: BTreeMap::new() }
     }
 
     /// Adds the measurement of one run.
-    pub fn add(&mut self, row: &str, column: &str, figure: f64) {
-        eprintln!("{row}: {column}: {figure:.2}");
+    pub fn add(&mut self, row: &str, column: &str, sample: f64) {
+        eprintln!("{row}: {column}: {sample:.2}");
         let row = position(&mut self.rows, row);
         let column = position(&mut self.columns, column);
-        self.figures.entry((row, column)).or_default().push(figure);
+        self.samples.entry((row, column)).or_default().push(sample);
     }
 
     /// Adds the table of all medians to a report.
@@ -34,8 +34,8 @@ impl Results {
         let rows: Vec<Vec<String>> = (0..self.rows.len())
             .map(|row| {
                 let cell = |column| {
-                    let figures = self.figures.get(&(row, column)).cloned().unwrap_or_default();
-                    show(median(figures))
+                    let samples = self.samples.get(&(row, column)).cloned().unwrap_or_default();
+                    show(median(samples))
                 };
                 let cells = (0..self.columns.len()).map(cell);
                 std::iter::once(self.rows[row].clone()).chain(cells).collect()

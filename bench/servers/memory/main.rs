@@ -155,29 +155,29 @@ fn setup(servers: &str, value: Values, limit: Option<u64>) -> String {
 
 /// Bytes in use by a server.
 #[derive(Clone, Copy)]
-struct Figures {
+struct MemoryUsage {
     resident: Resident,
     used: u64,
 }
 
-impl Figures {
-    fn of(server: &Server) -> Result<Figures, Failure> {
+impl MemoryUsage {
+    fn of(server: &Server) -> Result<MemoryUsage, Failure> {
         let used = Info::of(server)?.number("used_memory").ok_or("INFO has no used_memory")?;
-        Ok(Figures { resident: Resident::of(server.pid())?, used })
+        Ok(MemoryUsage { resident: Resident::of(server.pid())?, used })
     }
 }
 
 /// A server before and after it was loaded.
 struct Growth {
     name: String,
-    before: Figures,
-    after: Figures,
+    before: MemoryUsage,
+    after: MemoryUsage,
 }
 
 impl Growth {
     /// Bytes per key: RSS, anonymous, `used_memory`.
     fn per_key(&self, keys: u64) -> [f64; 3] {
-        let grown = |figure: fn(&Figures) -> u64| {
+        let grown = |figure: fn(&MemoryUsage) -> u64| {
             (figure(&self.after) as f64 - figure(&self.before) as f64) / keys as f64
         };
         [grown(|f| f.resident.total()), grown(|f| f.resident.anonymous), grown(|f| f.used)]
@@ -209,10 +209,10 @@ fn measure(
     settings.data_dir = scratch.path().join("data");
     let server = Server::start(settings)?;
     let name = machine::server(&server)?;
-    let before = Figures::of(&server)?;
+    let before = MemoryUsage::of(&server)?;
     fill(server.port())?;
     std::thread::sleep(SETTLE);
-    let after = Figures::of(&server)?;
+    let after = MemoryUsage::of(&server)?;
     server.terminate();
     server.wait(STOP_TIMEOUT)?;
     Ok(Growth { name, before, after })

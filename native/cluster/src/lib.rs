@@ -53,7 +53,7 @@ pub use ferric_consensus::Disk;
 pub use hello::Hello;
 pub use node::{Node, Place};
 pub use replicas::{Replica, Watcher};
-pub use status::{MemberStatus, NodeRole, PeerStatus, ReplicaStatus, Status, Syncs};
+pub use status::{MemberStatus, NodeRole, PeerStatus, ReplicaStatus, Status, SyncStats};
 
 /// The settings of a node.
 #[derive(Clone)]

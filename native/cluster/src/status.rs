@@ -44,7 +44,7 @@ pub struct Status {
     /// It is no longer a member.
     pub is_removed: bool,
     /// How long frames take to reach this node's disk.
-    pub syncs: Syncs,
+    pub syncs: SyncStats,
     /// The members, including this node. Empty until the cluster is finalized.
     pub members: Vec<MemberStatus>,
     /// A membership change is in progress.
@@ -60,21 +60,21 @@ pub struct Status {
 
 /// Samples of the time from handing a frame to the store until it is synced.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Syncs {
+pub struct SyncStats {
     /// The number of samples.
     pub count: u64,
     /// The sum of the samples.
     pub total_ms: u64,
-    /// The mean of roughly the last [`Syncs::RECENT`] samples.
+    /// The mean of roughly the last [`SyncStats::RECENT`] samples.
     pub recent_ms: f64,
 }
 
-impl Syncs {
+impl SyncStats {
     const RECENT: u64 = 64;
 
     pub(crate) fn add(&mut self, ms: u64) {
         (self.count, self.total_ms) = (self.count + 1, self.total_ms + ms);
-        self.recent_ms += (ms as f64 - self.recent_ms) / self.count.min(Syncs::RECENT) as f64;
+        self.recent_ms += (ms as f64 - self.recent_ms) / self.count.min(SyncStats::RECENT) as f64;
     }
 }
 

@@ -2,7 +2,7 @@
 
 use ferric_engine::Durability;
 use ferric_server::replicaof::Field;
-use ferric_server::statistics::CommandFigures;
+use ferric_server::statistics::CommandStats;
 use rustler::{Atom, Encoder, Env, NifMap, ResourceArc, Term};
 
 use crate::atoms;
@@ -11,7 +11,7 @@ use crate::store::Store;
 
 #[derive(NifMap)]
 #[rustler(encode)]
-struct Figures<'a> {
+struct Metrics<'a> {
     version: String,
     data_dir: String,
     io: &'static str,
@@ -156,7 +156,7 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Term<'a> {
     };
     let migration = server.migration_status().into_iter().flat_map(|status| status.fields());
     let quorum = engine.durability() == Durability::Quorum;
-    Figures {
+    Metrics {
         version: server.version().to_owned(),
         data_dir: server.config().options().data_dir.clone(),
         io: stats.io,
@@ -291,9 +291,9 @@ fn scrub_status(store: ResourceArc<Store>) -> Scrub {
 }
 
 /// Name, calls, microseconds, failures.
-fn command(figures: CommandFigures) -> (&'static str, u64, u64, u64) {
-    let failed = figures.failed + figures.rejected;
-    (figures.name, figures.calls, figures.nanos / 1000, failed)
+fn command(counters: CommandStats) -> (&'static str, u64, u64, u64) {
+    let failed = counters.failed + counters.rejected;
+    (counters.name, counters.calls, counters.nanos / 1000, failed)
 }
 
 #[derive(NifMap)]

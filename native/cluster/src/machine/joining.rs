@@ -11,7 +11,7 @@ use crate::bootstrap::{self, Step};
 use crate::configuration::{Entry, MAX_NAME, MAX_NODES, Membership, Roster, VERSION};
 use crate::hello::Hello;
 use crate::seed::{self, Seed};
-use crate::{Settings, StartError, Syncs, ownership};
+use crate::{Settings, StartError, SyncStats, ownership};
 
 impl<E: Environment> Machine<E> {
     /// Reads or creates the node's identity, and starts connecting to its peers.
@@ -96,7 +96,7 @@ impl<E: Environment> Machine<E> {
             suspension: None,
             shortage: None,
             logged: health::Logged::default(),
-            syncs: Syncs::default(),
+            syncs: SyncStats::default(),
         };
         machine.publish_configuration();
         machine.bootstrap();

@@ -30,7 +30,7 @@ use crate::Settings;
 use crate::configuration::Membership;
 use crate::event::Event;
 use crate::seed::Seed;
-use crate::status::{NodeRole, Syncs};
+use crate::status::{NodeRole, SyncStats};
 
 /// The election timeout and the heartbeat interval, in ticks.
 const ELECTION_TICKS: u64 = 20;
@@ -66,7 +66,7 @@ pub struct Machine<E: Environment> {
     repair: repair::Repair,
     shortage: Option<health::Shortage>,
     logged: health::Logged,
-    syncs: Syncs,
+    syncs: SyncStats,
 }
 
 /// The state that exists only while the store is open.

@@ -56,13 +56,13 @@ impl Report {
 }
 
 /// The median of some values; NaN if there are none.
-pub fn median(figures: impl IntoIterator<Item = f64>) -> f64 {
-    let mut figures: Vec<f64> = figures.into_iter().collect();
-    figures.sort_by(f64::total_cmp);
-    match figures.len() {
+pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
+    let mut values: Vec<f64> = values.into_iter().collect();
+    values.sort_by(f64::total_cmp);
+    match values.len() {
         0 => f64::NAN,
-        len if len % 2 == 1 => figures[len / 2],
-        len => f64::midpoint(figures[len / 2 - 1], figures[len / 2]),
+        len if len % 2 == 1 => values[len / 2],
+        len => f64::midpoint(values[len / 2 - 1], values[len / 2]),
     }
 }
 
@@ -79,12 +79,12 @@ pub fn paired_ratio(
 
 /// Formats a number with three significant digits, and with a letter for thousands (K) or millions
 /// (M).
-pub fn short(figure: f64) -> String {
-    match figure {
-        _ if !figure.is_finite() => "–".to_owned(),
-        _ if figure >= 999_500.0 => format!("{} M", digits(figure / 1e6)),
-        _ if figure >= 9_995.0 => format!("{} K", digits(figure / 1e3)),
-        _ => digits(figure),
+pub fn short(value: f64) -> String {
+    match value {
+        _ if !value.is_finite() => "–".to_owned(),
+        _ if value >= 999_500.0 => format!("{} M", digits(value / 1e6)),
+        _ if value >= 9_995.0 => format!("{} K", digits(value / 1e3)),
+        _ => digits(value),
     }
 }
 
@@ -98,11 +98,11 @@ pub fn size(bytes: u64) -> String {
     }
 }
 
-fn digits(figure: f64) -> String {
-    match figure.abs() {
-        large if large >= 99.95 => format!("{figure:.0}"),
-        medium if medium >= 9.995 => format!("{figure:.1}"),
-        _ => format!("{figure:.2}"),
+fn digits(value: f64) -> String {
+    match value.abs() {
+        large if large >= 99.95 => format!("{value:.0}"),
+        medium if medium >= 9.995 => format!("{value:.1}"),
+        _ => format!("{value:.2}"),
     }
 }
 

@@ -38,7 +38,7 @@ pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
         Mode::Scan => keys::list(&mut connection, &options)?,
         Mode::BigKeys => keys::largest(&mut connection, &options)?,
         Mode::HotKeys => keys::hottest(&mut connection, &options)?,
-        Mode::Stat => watch::figures(&mut connection, &options)?,
+        Mode::Stat => watch::stats(&mut connection, &options)?,
         Mode::Latency => watch::latency(&mut connection, &options)?,
     }
     Ok(WELL)

@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 const PAGE: u64 = 20;
 
 /// `--stat`
-pub(super) fn figures(connection: &mut Connection, options: &Options) -> Outcome<()> {
+pub(super) fn stats(connection: &mut Connection, options: &Options) -> Outcome<()> {
     let mut before = None;
     for line in 0..options.repeat.unwrap_or(u64::MAX) {
         if line > 0 {

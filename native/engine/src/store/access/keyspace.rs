@@ -89,11 +89,11 @@ impl Access<'_> {
     }
 
     /// Sums a statistic of a key space over all shards.
-    fn sum(&mut self, space: u16, figure: impl Fn(&Space) -> u64) -> Result<u64, Contended> {
+    fn sum(&mut self, space: u16, stat: impl Fn(&Space) -> u64) -> Result<u64, Contended> {
         let mut sum = 0;
         for number in self.every_shard() {
             let shard = self.hold(number)?;
-            sum += figure(&shard.spaces[usize::from(space)]);
+            sum += stat(&shard.spaces[usize::from(space)]);
             self.let_go(shard);
         }
         self.depend_on_tail();

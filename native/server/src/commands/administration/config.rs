@@ -62,7 +62,7 @@ fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     let pairs: Vec<(&[u8], &[u8])> = words.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
     if pairs.iter().any(|(name, _)| is_option(name, "tracking-table-max-keys")) {
-        ctx.bound(ctx.caller.server.tracking().figures().keys, MAX_KEYS)?;
+        ctx.bound(ctx.caller.server.tracking().statistics().keys, MAX_KEYS)?;
     }
     let (server, config) = (ctx.caller.server, ctx.caller.server.config());
     let asked = config.asked_of_listeners(&pairs).map_err(Fault::Bytes)?;

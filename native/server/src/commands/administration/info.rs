@@ -149,7 +149,7 @@ fn clients(text: &mut Text, ctx: &mut Context<'_, '_>) {
             + ctx.caller.server.pause().waiting()
             + ctx.caller.server.router().blocked_clients(),
     );
-    text.field("tracking_clients", ctx.caller.server.tracking().figures().clients);
+    text.field("tracking_clients", ctx.caller.server.tracking().statistics().clients);
     let (engine, pause) = (ctx.caller.server.engine(), ctx.caller.server.pause());
     let replaying = engine.expiry_holds().saturating_sub(pause.holds_expiry().into());
     text.field("replaying_clients", replaying);
@@ -173,7 +173,7 @@ fn memory(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("used_memory_buffers", stats.buffer_bytes);
     text.field("used_memory_warm", stats.mapped_bytes);
     text.field("used_memory_cache", stats.cache_bytes);
-    let (scripts, script_bytes, lua_bytes) = ctx.caller.server.scripts().figures();
+    let (scripts, script_bytes, lua_bytes) = ctx.caller.server.scripts().statistics();
     text.field("used_memory_vm_eval", lua_bytes);
     text.field("used_memory_lua", lua_bytes);
     text.field("used_memory_scripts", script_bytes);
@@ -252,7 +252,7 @@ fn stats(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("pubsubshard_channels", ctx.caller.server.pubsub().len(Topic::Shard));
     text.field("latest_fork_usec", 0);
     text.field("total_forks", 0);
-    let tracked = ctx.caller.server.tracking().figures();
+    let tracked = ctx.caller.server.tracking().statistics();
     text.field("tracking_total_keys", tracked.keys);
     text.field("tracking_total_items", tracked.items);
     text.field("tracking_total_prefixes", tracked.prefixes);
@@ -318,12 +318,12 @@ fn modules(text: &mut Text, _: &mut Context<'_, '_>) {
 }
 
 fn commandstats(text: &mut Text, ctx: &mut Context<'_, '_>) {
-    for figures in ctx.caller.server.stats().commands() {
-        let microseconds = figures.nanos as f64 / 1_000.0;
-        let each = microseconds / figures.calls.max(1) as f64;
+    for statistics in ctx.caller.server.stats().commands() {
+        let microseconds = statistics.nanos as f64 / 1_000.0;
+        let each = microseconds / statistics.calls.max(1) as f64;
         text.line(format_args!(
             "cmdstat_{}:calls={},usec={:.0},usec_per_call={each:.2},rejected_calls={},failed_calls={}",
-            figures.name, figures.calls, microseconds, figures.rejected, figures.failed,
+            statistics.name, statistics.calls, microseconds, statistics.rejected, statistics.failed,
         ));
     }
 }

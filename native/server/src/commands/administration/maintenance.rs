@@ -175,7 +175,7 @@ fn merge_resume(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 /// `FERRICSTORE.MERGE STATUS`
 fn merge_status(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let stats = engine_stats(ctx);
-    let figures = [
+    let fields = [
         ("merges", stats.merges),
         ("merged-bytes", stats.merged_bytes),
         ("written-bytes", stats.merge_bytes),
@@ -183,10 +183,10 @@ fn merge_status(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         ("dead-bytes", stats.dead_bytes),
         ("disk-bytes", stats.disk_bytes),
     ];
-    ctx.reply.map(figures.len() + 1);
+    ctx.reply.map(fields.len() + 1);
     ctx.reply.bulk_str("state");
     ctx.reply.bulk_str(stats.merge_state);
-    for (name, value) in figures {
+    for (name, value) in fields {
         ctx.reply.bulk_str(name);
         ctx.reply.integer(i64::try_from(value).unwrap_or(i64::MAX));
     }

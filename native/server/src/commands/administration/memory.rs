@@ -1,6 +1,6 @@
 //! MEMORY.
 
-use Figure::{Number, Share};
+use StatValue::{Number, Ratio};
 use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_commands::families::help;
 use ferric_commands::stored::paged_bytes;
@@ -101,35 +101,35 @@ fn stats(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         ("keys.count", Number(stats.keys)),
         ("keys.bytes-per-key", Number(stats.data_bytes / stats.keys.max(1))),
         ("dataset.bytes", Number(dataset)),
-        ("dataset.percentage", Share(100.0 * dataset as f64 / total.max(1) as f64)),
-        ("peak.percentage", Share(100.0 * total as f64 / peak.max(1) as f64)),
+        ("dataset.percentage", Ratio(100.0 * dataset as f64 / total.max(1) as f64)),
+        ("peak.percentage", Ratio(100.0 * total as f64 / peak.max(1) as f64)),
         ("allocator.allocated", Number(allocated)),
         ("allocator.active", Number(resident)),
         ("allocator.resident", Number(resident)),
-        ("allocator-fragmentation.ratio", Share(fragmentation)),
+        ("allocator-fragmentation.ratio", Ratio(fragmentation)),
         ("allocator-fragmentation.bytes", Number(lost)),
-        ("allocator-rss.ratio", Share(1.0)),
+        ("allocator-rss.ratio", Ratio(1.0)),
         ("allocator-rss.bytes", Number(0)),
-        ("rss-overhead.ratio", Share(1.0)),
+        ("rss-overhead.ratio", Ratio(1.0)),
         ("rss-overhead.bytes", Number(0)),
-        ("fragmentation", Share(fragmentation)),
+        ("fragmentation", Ratio(fragmentation)),
         ("fragmentation.bytes", Number(lost)),
     ];
     ctx.reply.map(fields.len());
-    for (name, figure) in fields {
+    for (name, value) in fields {
         ctx.reply.bulk_str(name);
-        match figure {
+        match value {
             Number(number) => ctx.reply.integer(i64::try_from(number).unwrap_or(i64::MAX)),
-            Share(share) => ctx.reply.double(share),
+            Ratio(share) => ctx.reply.double(share),
         }
     }
     Ok(())
 }
 
 /// A value in the reply of MEMORY STATS.
-enum Figure {
+enum StatValue {
     Number(u64),
-    Share(f64),
+    Ratio(f64),
 }
 
 /// `MEMORY DOCTOR`: reports signs that the memory budget is too small.

@@ -37,7 +37,7 @@ impl MemoryUse {
         let (used, peak) = server.note_used_memory(stats);
         let index = stats.data_bytes - stats.dataset_bytes();
         let clients = server.clients().list().iter().map(|client| client.memory() as u64).sum();
-        let (_, sources, interpreters) = server.scripts().figures();
+        let (_, sources, interpreters) = server.scripts().statistics();
         let scripts = (sources + interpreters) as u64;
         let process = Os::memory();
         let runtime = RUNTIME.get().copied().unwrap_or(0);

@@ -37,7 +37,7 @@ impl Known {
     }
 
     /// The number of scripts, and their memory in bytes.
-    pub(super) fn figures(&self) -> (usize, usize) {
+    pub(super) fn statistics(&self) -> (usize, usize) {
         (self.scripts.len(), self.bytes)
     }
 
@@ -158,12 +158,12 @@ mod tests {
             add(&mut known, number);
             used.used.store(number, Relaxed);
         }
-        assert_eq!(known.figures().0, MAX_EVALUATED + 1);
+        assert_eq!(known.statistics().0, MAX_EVALUATED + 1);
         assert!([&used, &loaded].iter().all(|script| known.get(&script.digest).is_some()));
         let oldest = Digest::of(format!("return {}", count * 2).as_bytes());
         assert!(known.get(&oldest).is_none());
         let bytes: usize = known.scripts.values().map(|script| script.bytes()).sum();
-        assert_eq!(known.figures().1, bytes);
+        assert_eq!(known.statistics().1, bytes);
     }
 
     #[test]
@@ -195,6 +195,6 @@ mod tests {
         let mut known = Known::default();
         let (first, second) = (add(&mut known, 7), add(&mut known, 7));
         assert!(Arc::ptr_eq(&first, &second));
-        assert_eq!(known.figures().0, 1);
+        assert_eq!(known.statistics().0, 1);
     }
 }

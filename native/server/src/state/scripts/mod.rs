@@ -192,8 +192,8 @@ impl Scripts {
     }
 
     /// The number of cached scripts, their memory, and the interpreters' memory, in bytes.
-    pub(crate) fn figures(&self) -> (usize, usize, usize) {
-        let (count, bytes) = self.known.read().figures();
+    pub(crate) fn statistics(&self) -> (usize, usize, usize) {
+        let (count, bytes) = self.known.read().statistics();
         (count, bytes, self.pool.memory())
     }
 }

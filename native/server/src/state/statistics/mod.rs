@@ -74,7 +74,7 @@ pub fn bucket_limit(bucket: usize) -> Option<u64> {
 
 /// The statistics of one command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CommandFigures {
+pub struct CommandStats {
     /// Full name: `get`, `client|list`.
     pub name: &'static str,
     /// Executions.
@@ -434,16 +434,16 @@ impl Stats {
     }
 
     /// The statistics of every command that was called or refused at least once.
-    pub fn commands(&self) -> Vec<CommandFigures> {
-        let figures =
-            table::entries().iter().zip(&self.by_command).map(|(entry, c)| CommandFigures {
+    pub fn commands(&self) -> Vec<CommandStats> {
+        let statistics =
+            table::entries().iter().zip(&self.by_command).map(|(entry, c)| CommandStats {
                 name: &entry.full_name,
                 calls: c.calls.load(Relaxed),
                 nanos: c.nanos.load(Relaxed),
                 failed: c.failed.load(Relaxed),
                 rejected: c.rejected.load(Relaxed),
             });
-        figures.filter(|f| f.calls + f.rejected > 0).collect()
+        statistics.filter(|f| f.calls + f.rejected > 0).collect()
     }
 
     /// Error replies by their first word, in alphabetic order.
@@ -532,9 +532,9 @@ mod tests {
         let stats = Stats::new();
         stats.executed(0, 4, 1, Duration::from_micros(40));
         stats.rejected(0);
-        let figures = &stats.commands()[0];
-        assert_eq!((figures.calls, figures.nanos), (4, 40_000));
-        assert_eq!((figures.failed, figures.rejected), (1, 1));
+        let statistics = &stats.commands()[0];
+        assert_eq!((statistics.calls, statistics.nanos), (4, 40_000));
+        assert_eq!((statistics.failed, statistics.rejected), (1, 1));
         assert_eq!(stats.percentiles(0, &[50.0]), Some(vec![12_000]));
         stats.reset();
         assert!(stats.commands().is_empty());

@@ -87,7 +87,7 @@ impl Sending<'_> {
 
 /// The tracking statistics for INFO.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Figures {
+pub struct TrackingStats {
     /// Clients that track.
     pub clients: usize,
     /// Keys with clients.
@@ -135,10 +135,10 @@ impl Tracking {
     }
 
     /// The current statistics.
-    pub fn figures(&self) -> Figures {
+    pub fn statistics(&self) -> TrackingStats {
         let count = |counter: &AtomicUsize| counter.load(Ordering::Acquire);
         let prefixes = self.prefixes.read().len();
-        Figures {
+        TrackingStats {
             clients: count(&self.active),
             keys: count(&self.keys),
             items: count(&self.items),

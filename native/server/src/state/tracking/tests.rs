@@ -48,8 +48,8 @@ fn a_reader_is_told_once_of_a_key_that_was_changed() {
     assert_eq!(forgotten(&fixture.server, &mut reader), [["a"], ["b"], ["c"]]);
     // The client's own changes invalidate its keys, too.
     assert!(run(&fixture.server, &mut reader, "GET a\nSET a 3").contains("invalidate"));
-    let figures = fixture.server.tracking().figures();
-    assert_eq!((figures.clients, figures.keys, figures.items), (1, 0, 0));
+    let statistics = fixture.server.tracking().statistics();
+    assert_eq!((statistics.clients, statistics.keys, statistics.items), (1, 0, 0));
     drop(reader);
     assert!(!fixture.server.tracking().is_active());
 }
@@ -76,13 +76,13 @@ fn clients_with_prefixes_are_told_of_all_such_keys_at_once() {
     );
     assert_eq!(forgotten(&fixture.server, &mut all), [["other", "user:1", "user:2", "x"]]);
     assert!(!run(&fixture.server, &mut all, "SET x 1\nPING").contains("invalidate"));
-    assert_eq!(fixture.server.tracking().figures().prefixes, 3);
+    assert_eq!(fixture.server.tracking().statistics().prefixes, 3);
     let overlap = "-ERR Prefix 'use' overlaps with an existing prefix 'user:'. Prefixes for a \
                    single client must not overlap.\r\n";
     forgotten(&fixture.server, &mut reader);
     assert_eq!(run(&fixture.server, &mut reader, "CLIENT TRACKING on BCAST PREFIX use"), overlap);
     drop((reader, all));
-    assert_eq!(fixture.server.tracking().figures().prefixes, 0);
+    assert_eq!(fixture.server.tracking().statistics().prefixes, 0);
 }
 
 #[test]
@@ -142,13 +142,13 @@ fn the_table_is_kept_to_its_size() {
     for n in 0..25 {
         run(&fixture.server, &mut reader, &format!("GET key{n}"));
     }
-    assert_eq!(fixture.server.tracking().figures().keys, 10);
+    assert_eq!(fixture.server.tracking().statistics().keys, 10);
     fixture.run("CONFIG SET tracking-table-max-keys 3");
-    assert_eq!(fixture.server.tracking().figures().keys, 3);
+    assert_eq!(fixture.server.tracking().statistics().keys, 3);
     assert!(forgotten(&fixture.server, &mut reader).len() >= 7);
     fixture.run("FLUSHDB");
     assert!(run(&fixture.server, &mut reader, "").ends_with("invalidate\r\n_\r\n"));
-    assert_eq!(fixture.server.tracking().figures().items, 0);
+    assert_eq!(fixture.server.tracking().statistics().items, 0);
 }
 
 #[test]

@@ -266,14 +266,14 @@ impl Node {
     /// Reads the node's log position from its metrics; `None` if they are unavailable.
     pub(super) fn log(&self) -> Option<Log> {
         let text = get(self.health(), "/metrics").ok()?;
-        let figure = |name: &str| {
+        let metric = |name: &str| {
             let name = format!("ferricstore_cluster_{name} ");
             text.lines().find_map(|line| line.strip_prefix(&name)?.trim().parse::<u64>().ok())
         };
         Some(Log {
-            leads: figure("leader")? == 1,
-            frames: figure("frames_total")?,
-            committed: figure("agreed_frames_total")?,
+            leads: metric("leader")? == 1,
+            frames: metric("frames_total")?,
+            committed: metric("agreed_frames_total")?,
         })
     }
 

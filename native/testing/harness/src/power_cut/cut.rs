@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::crash::large::{Figures, Halt, LargePlan, LargeStore, Proof, limit_memory};
+use crate::crash::large::{Halt, LargePlan, LargeStore, Proof, TierStats, limit_memory};
 use crate::disk::{CuttableDisk, DiskError, Mount};
 use crate::rng::Rng;
 use crate::server::{Durability, Product, Scratch, Server, ServerError, Settings};
@@ -145,12 +145,12 @@ fn round(
     let (proof, after) = loaded.map_err(CutError::Broken)?;
     let proof = proof?;
     let began = Instant::now();
-    let figures = open_copy(plan, store, &proof, &copy, scratch)?;
+    let stats = open_copy(plan, store, &proof, &copy, scratch)?;
     let took = began.elapsed();
     fs::remove_file(&copy).map_err(|error| CutError::File(copy, error))?;
     let (acknowledged, _) = store.counts();
     println!(
-        "after {} ms and {acknowledged} writes: {figures}; checked in {:.1} s",
+        "after {} ms and {acknowledged} writes: {stats}; checked in {:.1} s",
         time.as_millis(),
         took.as_secs_f64()
     );
@@ -185,14 +185,14 @@ fn open_copy(
     proof: &Proof,
     copy: &Path,
     scratch: &Path,
-) -> Result<Figures, CutError> {
+) -> Result<TierStats, CutError> {
     let mount = Mount::direct(copy, &scratch.join("copy"))?;
     let server = Server::start(settings(plan, mount.path(), &scratch.join("copy-server")));
     // A store that does not open after a power cut is a test failure, not a setup error.
     let server = server.map_err(|error| CutError::Broken(error.to_string()))?;
     store.verify(server.port(), proof, false).map_err(CutError::Broken)?;
-    let figures = server.connect().and_then(|mut client| Figures::of(&mut client));
-    let figures = figures.map_err(|error| CutError::Broken(format!("INFO: {error}")))?;
+    let stats = server.connect().and_then(|mut client| TierStats::of(&mut client));
+    let stats = stats.map_err(|error| CutError::Broken(format!("INFO: {error}")))?;
     server.kill();
-    Ok(figures)
+    Ok(stats)
 }

@@ -8,7 +8,7 @@ use super::check::check;
 use super::model::Model;
 use super::observe::observe;
 use super::owner::Owner;
-use crate::crash::large::{Figures, limit_memory, maintain};
+use crate::crash::large::{TierStats, limit_memory, maintain};
 use crate::crash::load::Load;
 use crate::crash::round::{Failure, Outcome, Plan, Rounds, Stop, end, random_settings};
 use crate::rng::Rng;
@@ -94,12 +94,12 @@ impl CollectionsTest {
     }
 
     /// Puts the server under load until it is stopped.
-    fn load(&mut self, server: Server, stop: Stop) -> Result<Figures, Failure> {
+    fn load(&mut self, server: Server, stop: Stop) -> Result<TierStats, Failure> {
         let load = Load::new(server.port(), self.plan.writers);
         let time = Duration::from_millis(self.rng.between(LOAD_MS.0, LOAD_MS.1));
         let maintenance = self.maintenance.then(|| self.rng.fork());
         let rngs: Vec<Rng> = self.owners.iter().map(|_| self.rng.fork()).collect();
-        let (figures, ended, threads) = thread::scope(|scope| {
+        let (stats, ended, threads) = thread::scope(|scope| {
             let load = &load;
             let mut threads = Vec::new();
             for (owner, rng) in self.owners.iter_mut().zip(rngs) {
@@ -109,18 +109,18 @@ impl CollectionsTest {
                 threads.push(scope.spawn(move || maintain(load, rng)));
             }
             thread::sleep(time);
-            let figures = server
-                .connect()
-                .map_err(|error| error.to_string())
-                .and_then(|mut client| Figures::of(&mut client).map_err(|error| error.to_string()));
+            let stats =
+                server.connect().map_err(|error| error.to_string()).and_then(|mut client| {
+                    TierStats::of(&mut client).map_err(|error| error.to_string())
+                });
             load.stop();
             let ended = end(server, stop);
             let threads: Vec<_> = threads.into_iter().map(|thread| thread.join()).collect();
-            (figures, ended, threads)
+            (stats, ended, threads)
         });
         threads.into_iter().try_for_each(joined)?;
         ended?;
-        figures.map_err(|error| Failure::Broken(format!("INFO: {error}")))
+        stats.map_err(|error| Failure::Broken(format!("INFO: {error}")))
     }
 }
 
@@ -136,16 +136,16 @@ impl Rounds for CollectionsTest {
         let server = self.start_and_check()?;
         let checked = began.elapsed();
         let elements: usize = self.owners.iter().map(|owner| owner.base.len()).sum();
-        let figures = self.load(server, stop)?;
+        let stats = self.load(server, stop)?;
         let acknowledged: usize = self.owners.iter().map(|owner| owner.acknowledged).sum();
         let sent: usize = self.owners.iter().map(|owner| owner.sent.len()).sum();
         self.outcome.acknowledged += acknowledged as u64;
         self.outcome.in_flight += (sent - acknowledged) as u64;
         self.outcome.terminated += u64::from(stop == Stop::Terminate);
-        self.disk_bytes = figures.disk_bytes;
+        self.disk_bytes = stats.disk_bytes;
         self.last = Some(stop);
         println!(
-            "collections: {elements} elements; {figures}; start and check {:.1} s, {acknowledged} writes, \
+            "collections: {elements} elements; {stats}; start and check {:.1} s, {acknowledged} writes, \
              {stop}",
             checked.as_secs_f64()
         );

@@ -8,7 +8,7 @@ use crate::client::{Client, ClientError};
 
 /// A server's statistics since its start. All are zero or empty for a server without tiers.
 #[derive(Debug, Clone, Default)]
-pub struct Figures {
+pub struct TierStats {
     /// Records read from disk because a command needed them.
     pub cold_reads: u64,
     /// Completed compactions.
@@ -23,26 +23,26 @@ pub struct Figures {
     pub recovery_ms: u64,
 }
 
-impl Figures {
+impl TierStats {
     /// Reads the statistics with INFO.
     ///
     /// # Errors
     /// The server does not answer.
-    pub fn of(client: &mut Client) -> Result<Figures, ClientError> {
+    pub fn of(client: &mut Client) -> Result<TierStats, ClientError> {
         let reply = client.call(&["INFO", "everything"])?;
         let Value::Bulk(text) = &reply else {
             return Err(ClientError::Io(std::io::Error::other(format!("INFO was {reply:?}"))));
         };
-        Ok(Figures::parse(&String::from_utf8_lossy(text)))
+        Ok(TierStats::parse(&String::from_utf8_lossy(text)))
     }
 
-    fn parse(text: &str) -> Figures {
+    fn parse(text: &str) -> TierStats {
         let field = |name: &str| {
             let mut lines = text.lines();
             lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).unwrap_or_default()
         };
         let number = |name: &str| field(name).parse().unwrap_or(0);
-        Figures {
+        TierStats {
             cold_reads: number("tier_cold_reads"),
             merges: number("merges"),
             checkpoints: number("checkpoints"),
@@ -53,7 +53,7 @@ impl Figures {
     }
 }
 
-impl fmt::Display for Figures {
+impl fmt::Display for TierStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -76,7 +76,7 @@ mod tests {
     fn figures_are_found_by_their_whole_name() {
         let text =
             "merges_x:1\r\nmerges:7\r\n\r\n# Tiers\r\ntier_cold_reads:12\r\nrecovery:new\r\n";
-        let figures = Figures::parse(text);
+        let figures = TierStats::parse(text);
         assert_eq!((figures.merges, figures.cold_reads, figures.checkpoints), (7, 12, 0));
         assert_eq!(figures.recovery, "new");
     }

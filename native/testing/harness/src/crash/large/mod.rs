@@ -19,7 +19,7 @@ mod store;
 mod value;
 mod writer;
 
-pub use figures::Figures;
+pub use figures::TierStats;
 pub(in crate::crash) use maintenance::maintain;
 pub use rounds::LargeTest;
 pub use store::{Halt, LargePlan, LargeStore, Proof, Verified};

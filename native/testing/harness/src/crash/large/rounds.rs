@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use ferric_test_support::eventually;
 
-use super::figures::Figures;
+use super::figures::TierStats;
 use super::store::{LargePlan, LargeStore, Proof};
 use super::{MAX_MEMORY, limit_memory};
 use crate::crash::round::{Failure, Outcome, Plan, Rounds, Stop, end, random_settings};
@@ -117,7 +117,7 @@ impl LargeTest {
         Ok(())
     }
 
-    fn count(&mut self, figures: &Figures) {
+    fn count(&mut self, figures: &TierStats) {
         let outcome = &mut self.outcome;
         let (acknowledged, in_flight) = self.store.counts();
         outcome.acknowledged += acknowledged;
@@ -143,7 +143,7 @@ impl Rounds for LargeTest {
             let why = format!("only {} bytes are left of the data", self.store.bytes());
             return Err(Failure::Broken(why));
         }
-        let figures = |server: &Server| Figures::of(&mut server.connect()?);
+        let figures = |server: &Server| TierStats::of(&mut server.connect()?);
         let time = Duration::from_millis(self.rng.between(LOAD_MS.0, LOAD_MS.1));
         // However slow the machine is, the first round lasts until the store has done both.
         let awaits_maintenance = fresh && self.has_maintenance;
