@@ -109,9 +109,9 @@ return #cjson.encode(data) + #cmsgpack.pack(data) + #text + (string.find(text, '
 "#;
 
 /// Unescapes an argument: `<9f>` is the byte 0x9f.
-fn bytes_of(word: &str) -> Vec<u8> {
+fn bytes_of(arg: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
-    let mut rest = word.as_bytes();
+    let mut rest = arg.as_bytes();
     while let Some((&byte, others)) = rest.split_first() {
         let number = (byte == b'<' && others.get(2) == Some(&b'>'))
             .then(|| u8::from_str_radix(str::from_utf8(&others[..2]).ok()?, 16).ok())
@@ -125,17 +125,17 @@ fn bytes_of(word: &str) -> Vec<u8> {
 /// Encodes the commands as RESP. `first` means that the server has not cached their scripts yet.
 fn request(commands: &[&[&str]], first: bool) -> Vec<u8> {
     let mut request = Vec::new();
-    for words in commands {
-        let mut words: Vec<Vec<u8>> = words.iter().map(|word| bytes_of(word)).collect();
-        if words[0] == b"EVALSHA" && first {
-            words[0] = b"EVAL".to_vec();
-        } else if words[0] == b"EVALSHA" {
-            words[1] = Digest::of(&words[1]).to_string().into_bytes();
+    for args in commands {
+        let mut args: Vec<Vec<u8>> = args.iter().map(|arg| bytes_of(arg)).collect();
+        if args[0] == b"EVALSHA" && first {
+            args[0] = b"EVAL".to_vec();
+        } else if args[0] == b"EVALSHA" {
+            args[1] = Digest::of(&args[1]).to_string().into_bytes();
         }
-        request.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-        for word in words {
-            request.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-            request.extend_from_slice(&word);
+        request.extend_from_slice(format!("*{}\r\n", args.len()).as_bytes());
+        for arg in args {
+            request.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
+            request.extend_from_slice(&arg);
             request.extend_from_slice(b"\r\n");
         }
     }

@@ -18,8 +18,8 @@ const BATCH: usize = 100;
 const LENGTHS: [usize; 2] = [40, 10];
 
 fn main() {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let [mode, threads, millions] = words.as_slice() else {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let [mode, threads, millions] = args.as_slice() else {
         panic!("usage: writers append|update THREADS MILLIONS");
     };
     let lengths = match &**mode {

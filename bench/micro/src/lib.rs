@@ -85,11 +85,11 @@ impl CommandBed {
     }
 
     fn request(&mut self, command: &str) -> Vec<u8> {
-        let words: Vec<&str> = command.split_ascii_whitespace().collect();
-        let mut request = format!("*{}\r\n", words.len());
-        for word in words {
-            let word = word.replace('#', &format!("{:012}", self.number()));
-            request.push_str(&format!("${}\r\n{word}\r\n", word.len()));
+        let args: Vec<&str> = command.split_ascii_whitespace().collect();
+        let mut request = format!("*{}\r\n", args.len());
+        for arg in args {
+            let arg = arg.replace('#', &format!("{:012}", self.number()));
+            request.push_str(&format!("${}\r\n{arg}\r\n", arg.len()));
         }
         request.into_bytes()
     }

@@ -53,7 +53,7 @@ impl Kind {
     /// The commands of the request with this number.
     fn commands(self, number: usize) -> Vec<Vec<String>> {
         let (key, value) = (self.key(number), (number / KEYS).to_string());
-        let command = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
+        let command = |args: &[&str]| args.iter().map(|word| (*word).to_owned()).collect();
         match self {
             Kind::Get => vec![command(&["GET", &key])],
             Kind::Set => vec![command(&["SET", &key, &value])],
@@ -88,7 +88,7 @@ impl Clients {
         let clients = (0..clients).map(|_| Client::connect(port)).collect::<Result<Vec<_>, _>>()?;
         let encoded = |number| {
             let (mut bytes, commands) = (Vec::new(), kind.commands(number));
-            commands.iter().for_each(|words| encode(&mut bytes, words));
+            commands.iter().for_each(|args| encode(&mut bytes, args));
             (bytes, commands.len())
         };
         let requests = (0..REQUESTS).map(encoded).collect();
@@ -96,8 +96,8 @@ impl Clients {
         let mut all = Vec::new();
         if kind == Kind::Get {
             let keys = (0..KEYS).flat_map(|number| [kind.key(number), "value".to_owned()]);
-            let words: Vec<String> = std::iter::once("MSET".to_owned()).chain(keys).collect();
-            clients.clients[0].call(&words)?;
+            let args: Vec<String> = std::iter::once("MSET".to_owned()).chain(keys).collect();
+            clients.clients[0].call(&args)?;
         }
         clients.requests.iter().for_each(|(bytes, _)| all.extend_from_slice(bytes));
         clients.clients[0].send(&all)?;

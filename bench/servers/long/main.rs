@@ -62,7 +62,7 @@ fn run() -> Result<(), Failure> {
     }
     let mut rows = Vec::new();
     for command in COMMANDS {
-        let mut row = vec![command.map_or_else(|| "nothing".to_owned(), |words| words.join(" "))];
+        let mut row = vec![command.map_or_else(|| "nothing".to_owned(), |args| args.join(" "))];
         for server in [&ours, &theirs] {
             row.extend(measure(server, *command, time)?);
         }
@@ -116,7 +116,7 @@ fn measure(
 ) -> Result<[String; 2], Failure> {
     let stop = AtomicBool::new(false);
     let (gets, long) = std::thread::scope(|scope| {
-        let long = command.map(|words| scope.spawn(|| repeat(server.port(), words, &stop)));
+        let long = command.map(|args| scope.spawn(|| repeat(server.port(), args, &stop)));
         let gets = get_for(server.port(), time);
         stop.store(true, Ordering::Relaxed);
         (gets, long.map(|thread| thread.join().map_err(|_| "the long client panicked")))
@@ -151,11 +151,11 @@ fn get_for(port: u16, time: Duration) -> Result<Histogram, Failure> {
 }
 
 /// Repeats a command until `stop` is set. Returns its mean duration.
-fn repeat(port: u16, words: &[&str], stop: &AtomicBool) -> std::io::Result<Duration> {
+fn repeat(port: u16, args: &[&str], stop: &AtomicBool) -> std::io::Result<Duration> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
     let mut request = Vec::new();
-    encode(&mut request, words);
+    encode(&mut request, args);
     encode(&mut request, &["ECHO", "the reply's end."]);
     let mut buffer = vec![0; 1 << 20];
     let (began, mut times) = (Instant::now(), 0);

@@ -180,10 +180,10 @@ mod tests {
 
     /// Runs a command at a time, in milliseconds since 1970.
     fn at(fixture: &mut Fixture, now_ms: u64, command: &str) -> String {
-        let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+        let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
         let Fixture { server, session, .. } = fixture;
         let mut out = Vec::new();
-        let input = encode(&words);
+        let input = encode(&args);
         let mut progress = server.execute_at(session, &input, &mut out, false, now_ms * 1000);
         if progress.next == Next::Long {
             // The hash's shard is locked by a thread that is currently descheduled.

@@ -314,8 +314,8 @@ mod tests {
         let messages = text.split("pmessage\r\n").skip(1);
         messages
             .map(|message| {
-                let words: Vec<&str> = message.lines().skip(3).step_by(2).collect();
-                format!("{} {}", words[0].trim_start_matches("__keyevent@"), words[1])
+                let args: Vec<&str> = message.lines().skip(3).step_by(2).collect();
+                format!("{} {}", args[0].trim_start_matches("__keyevent@"), args[1])
             })
             .collect()
     }

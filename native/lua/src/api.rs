@@ -93,9 +93,9 @@ fn command(stack: Stack<'_>, raise: bool) -> Outcome {
     }
     let protocol = stack.runtime.protocol.get();
     let is_error = stack.runtime.ask(|host| {
-        let (mut numbers, mut words) = (Numbers::new(), Words::new());
-        let refused = match read_words(stack, &mut numbers, &mut words) {
-            Ok(()) => match host.call(&words, protocol) {
+        let (mut numbers, mut args) = (Numbers::new(), Args::new());
+        let refused = match read_args(stack, &mut numbers, &mut args) {
+            Ok(()) => match host.call(&args, protocol) {
                 Ok(reply) => return reply::push(stack, reply, protocol),
                 Err(Refused::Error(text)) => (text, true),
                 Err(Refused::Stop) => return Err(raised::stop(stack, Stop::Host)),
@@ -110,31 +110,31 @@ fn command(stack: Stack<'_>, raise: bool) -> Outcome {
 }
 
 /// The arguments of a command, including its name.
-type Words<'w> = SmallVec<[&'w [u8]; 16]>;
+type Args<'w> = SmallVec<[&'w [u8]; 16]>;
 /// Indexes and texts of the numeric arguments. They are formatted here, so no Lua strings are
 /// needed.
 type Numbers = SmallVec<[(usize, DoubleText); 4]>;
 
-/// Appends the command's arguments to `words`: strings, and numbers at full precision.
+/// Appends the command's arguments to `args`: strings, and numbers at full precision.
 ///
 /// # Errors
 /// There are no arguments, one is neither a string nor a number, or their total size is too large.
-fn read_words<'w>(
+fn read_args<'w>(
     stack: Stack<'w>,
     numbers: &'w mut Numbers,
-    words: &mut Words<'w>,
+    args: &mut Args<'w>,
 ) -> Result<(), &'static str> {
     let (count, mut len) = (stack.len(), 0);
     if count == 0 {
         return Err("Please specify at least one argument for this redis lib call");
     }
-    words.reserve(count as usize);
+    args.reserve(count as usize);
     for position in 1..=count {
         let word = match stack.kind(position) {
             Kind::Text => stack.to_text(position).unwrap_or_default(),
             Kind::Number => {
                 let number = stack.to_number(position).unwrap_or_default();
-                numbers.push((words.len(), DoubleText::new(number)));
+                numbers.push((args.len(), DoubleText::new(number)));
                 &[]
             }
             _ => return Err("Lua redis lib command arguments must be strings or integers"),
@@ -143,19 +143,19 @@ fn read_words<'w>(
         if len > MAX_COMMAND {
             return Err("the command is too long");
         }
-        words.push(word);
+        args.push(word);
     }
     for (at, number) in &*numbers {
-        words[*at] = number.as_bytes();
+        args[*at] = number.as_bytes();
     }
     Ok(())
 }
 
 fn may_run(stack: Stack<'_>) -> Outcome {
     in_script(stack, "redis.acl_check_cmd")?;
-    let (mut numbers, mut words) = (Numbers::new(), Words::new());
-    read_words(stack, &mut numbers, &mut words).map_err(|text| raised::reply(stack, text))?;
-    let Some(allowed) = stack.runtime.ask(|host| host.may_run(&words)).flatten() else {
+    let (mut numbers, mut args) = (Numbers::new(), Args::new());
+    read_args(stack, &mut numbers, &mut args).map_err(|text| raised::reply(stack, text))?;
+    let Some(allowed) = stack.runtime.ask(|host| host.may_run(&args)).flatten() else {
         return Err(raised::reply(stack, "Invalid command passed to redis.acl_check_cmd()"));
     };
     stack.push_boolean(allowed);

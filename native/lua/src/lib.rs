@@ -59,10 +59,10 @@ pub trait Host {
     ///
     /// # Errors
     /// The command was not run.
-    fn call(&mut self, words: &[&[u8]], protocol: Protocol) -> Result<&[u8], Refused>;
+    fn call(&mut self, args: &[&[u8]], protocol: Protocol) -> Result<&[u8], Refused>;
 
     /// Whether the script's user may run a command; `None` if there is no such command.
-    fn may_run(&mut self, words: &[&[u8]]) -> Option<bool>;
+    fn may_run(&mut self, args: &[&[u8]]) -> Option<bool>;
 
     /// Logs a line at a level from 0 (debug) to 3 (warning).
     fn log(&mut self, level: u8, text: &[u8]);

@@ -15,7 +15,7 @@ use crate::{atoms, json, terms, waiting};
 /// Reply buffers larger than this are not kept for the next call.
 const MAX_KEPT_REPLY_BYTES: usize = 64 << 10;
 /// The number of a command's arguments that fit without a heap allocation.
-const WORDS: usize = 8;
+const INLINE_ARGS: usize = 8;
 /// A scheduler's time slice in microseconds.
 const SLICE_US: u128 = 1000;
 
@@ -172,10 +172,10 @@ fn run_one<'a>(
     command: Term<'a>,
     long: bool,
 ) -> NifResult<Term<'a>> {
-    if let Ok(words) = command.decode::<ListIterator<'a>>() {
-        let words: SmallVec<[Binary<'a>; WORDS]> =
-            words.map(|word| word.decode()).collect::<NifResult<_>>()?;
-        let args: SmallVec<[&[u8]; WORDS]> = words.iter().map(Binary::as_slice).collect();
+    if let Ok(binaries) = command.decode::<ListIterator<'a>>() {
+        let binaries: SmallVec<[Binary<'a>; INLINE_ARGS]> =
+            binaries.map(|word| word.decode()).collect::<NifResult<_>>()?;
+        let args: SmallVec<[&[u8]; INLINE_ARGS]> = binaries.iter().map(Binary::as_slice).collect();
         return run_arguments(env, client, &args, long);
     }
     // A command that was left as JSON has too many arguments to decode on a normal scheduler.

@@ -15,23 +15,23 @@ pub trait Output {
     /// The output fails.
     fn make_way(&mut self, key: &[u8]) -> Result<bool, Self::Error>;
 
-    /// Sends a command. `words` starts with its `name`.
+    /// Sends a command. `args` starts with its `name`.
     ///
     /// # Errors
     /// The output fails.
-    fn send(&mut self, name: &'static str, words: &[&[u8]]) -> Result<(), Self::Error>;
+    fn send(&mut self, name: &'static str, args: &[&[u8]]) -> Result<(), Self::Error>;
 }
 
 /// A command's arguments, concatenated, and the end offset of each.
 #[derive(Default)]
-struct Words {
+struct ArgBuffer {
     text: Vec<u8>,
     ends: Vec<usize>,
 }
 
-impl Words {
-    fn push(&mut self, word: &[u8]) {
-        self.text.extend_from_slice(word);
+impl ArgBuffer {
+    fn push(&mut self, arg: &[u8]) {
+        self.text.extend_from_slice(arg);
         self.ends.push(self.text.len());
     }
 
@@ -41,9 +41,9 @@ impl Words {
     }
 }
 
-fn encode(words: &[&[u8]]) -> Words {
-    let mut encoded = Words::default();
-    words.iter().for_each(|word| encoded.push(word));
+fn encode(args: &[&[u8]]) -> ArgBuffer {
+    let mut encoded = ArgBuffer::default();
+    args.iter().for_each(|arg| encoded.push(arg));
     encoded
 }
 
@@ -60,10 +60,10 @@ pub struct ChunkedWriter<'p, O> {
     /// The command that writes a chunk.
     command: &'static str,
     /// The arguments of the current chunk. `count` is their number.
-    words: Words,
+    args: ArgBuffer,
     count: usize,
     /// Complete commands to send after the chunk: those for streams and for field expiry.
-    commands: Vec<(&'static str, Words)>,
+    commands: Vec<(&'static str, ArgBuffer)>,
     gathered: usize,
     empty: bool,
     stream: Stream,
@@ -97,7 +97,7 @@ impl<'p, O: Output> ChunkedWriter<'p, O> {
             key,
             state: State::Gathering,
             command: "",
-            words: Words::default(),
+            args: ArgBuffer::default(),
             count: 0,
             commands: Vec::new(),
             gathered: 0,
@@ -124,27 +124,27 @@ impl<'p, O: Output> ChunkedWriter<'p, O> {
         }
         if let (State::Writing, Some(time)) = (&self.state, self.key.expiry_ms) {
             let time = time.max(1).to_string();
-            let words = [b"PEXPIREAT", &self.key.name[..], time.as_bytes()];
-            self.output.send("PEXPIREAT", &words)?;
+            let args = [b"PEXPIREAT", &self.key.name[..], time.as_bytes()];
+            self.output.send("PEXPIREAT", &args)?;
         }
         Ok(self.state == State::Existing)
     }
 
     /// Adds arguments to the chunk, and sends it if it is full.
-    fn add(&mut self, words: &[&[u8]]) -> Result<(), O::Error> {
-        for word in words {
-            self.gathered += word.len() + size_of::<u64>();
+    fn add(&mut self, args: &[&[u8]]) -> Result<(), O::Error> {
+        for arg in args {
+            self.gathered += arg.len() + size_of::<u64>();
             if self.state != State::Existing {
-                self.words.push(word);
+                self.args.push(arg);
             }
         }
-        self.count += words.len();
+        self.count += args.len();
         self.empty = false;
         self.send_if_large()
     }
 
     /// Adds a separate command, to be sent after the chunk.
-    fn add_command(&mut self, name: &'static str, command: Words) {
+    fn add_command(&mut self, name: &'static str, command: ArgBuffer) {
         self.gathered += command.text.len();
         if self.state != State::Existing {
             self.commands.push((name, command));
@@ -166,14 +166,14 @@ impl<'p, O: Output> ChunkedWriter<'p, O> {
         if self.state == State::Writing {
             if self.count > 0 {
                 let head = [self.command.as_bytes(), name].into_iter();
-                let words: Vec<_> = head.chain(self.words.iter()).collect();
-                self.output.send(self.command, &words)?;
+                let args: Vec<_> = head.chain(self.args.iter()).collect();
+                self.output.send(self.command, &args)?;
             }
-            for (command, words) in &self.commands {
-                self.output.send(command, &words.iter().collect::<Vec<_>>())?;
+            for (command, args) in &self.commands {
+                self.output.send(command, &args.iter().collect::<Vec<_>>())?;
             }
         }
-        self.words = Words::default();
+        self.args = ArgBuffer::default();
         self.commands.clear();
         (self.count, self.gathered) = (0, 0);
         Ok(())
@@ -192,8 +192,8 @@ impl<'p, O: Output> ChunkedWriter<'p, O> {
         let StreamState { last, max_deleted, added, .. } = self.stream.state;
         let (last, added, max_deleted) = (text(last), added.to_string(), text(max_deleted));
         let tail = [b"ENTRIESADDED", added.as_bytes(), b"MAXDELETEDID", &max_deleted[..]];
-        let words = [&[b"XSETID", &self.key.name[..], &last], &tail[..]].concat();
-        self.add_command("XSETID", encode(&words));
+        let args = [&[b"XSETID", &self.key.name[..], &last], &tail[..]].concat();
+        self.add_command("XSETID", encode(&args));
     }
 }
 
@@ -242,8 +242,8 @@ impl<O: Output> Sink for ChunkedWriter<'_, O> {
         if expiry_ms > 0 {
             let time = expiry_ms.to_string();
             let key = &self.key.name;
-            let words = [b"HPEXPIREAT", &key[..], time.as_bytes(), b"FIELDS", b"1", field];
-            self.add_command("HPEXPIREAT", encode(&words));
+            let args = [b"HPEXPIREAT", &key[..], time.as_bytes(), b"FIELDS", b"1", field];
+            self.add_command("HPEXPIREAT", encode(&args));
         }
         self.add(&[field, value])
     }
@@ -252,9 +252,9 @@ impl<O: Output> Sink for ChunkedWriter<'_, O> {
         let texts: Vec<_> =
             fields.iter().flat_map(|(field, value)| [field.text(), value.text()]).collect();
         let (id, key) = (text(id), self.key);
-        let mut words: Vec<&[u8]> = vec![b"XADD", &key.name, &id];
-        words.extend(texts.iter().map(|text| &text[..]));
-        self.add_command("XADD", encode(&words));
+        let mut args: Vec<&[u8]> = vec![b"XADD", &key.name, &id];
+        args.extend(texts.iter().map(|text| &text[..]));
+        self.add_command("XADD", encode(&args));
         self.stream.has_entries = true;
         self.send_if_large()
     }
@@ -278,17 +278,17 @@ impl<O: Output> Sink for ChunkedWriter<'_, O> {
         let (last, key) = (text(group.last), self.key);
         // -1 stands for "not known".
         let read = group.read.map_or("-1".to_owned(), |read| read.to_string());
-        let words = [&b"XGROUP"[..], b"CREATE", &key.name, &group.name, &last, b"MKSTREAM"];
-        let words = [&words, &[b"ENTRIESREAD", read.as_bytes()][..]].concat();
-        self.add_command("XGROUP", encode(&words));
+        let args = [&b"XGROUP"[..], b"CREATE", &key.name, &group.name, &last, b"MKSTREAM"];
+        let args = [&args, &[b"ENTRIESREAD", read.as_bytes()][..]].concat();
+        self.add_command("XGROUP", encode(&args));
         self.send_if_large()
     }
 
     fn consumer(&mut self, consumer: &Consumer) -> Result<(), O::Error> {
         self.stream.consumer.clone_from(&consumer.name);
         let (group, key) = (&self.stream.group, self.key);
-        let words = [&b"XGROUP"[..], b"CREATECONSUMER", &key.name, group, &consumer.name];
-        self.add_command("XGROUP", encode(&words));
+        let args = [&b"XGROUP"[..], b"CREATECONSUMER", &key.name, group, &consumer.name];
+        self.add_command("XGROUP", encode(&args));
         self.send_if_large()
     }
 
@@ -299,8 +299,8 @@ impl<O: Output> Sink for ChunkedWriter<'_, O> {
         let count = pending.deliveries.to_string();
         let claim = [b"XCLAIM", &key.name[..], group, consumer, b"0", &id];
         let how = [b"TIME", time.as_bytes(), b"RETRYCOUNT", count.as_bytes()];
-        let words = [&claim[..], &how[..], &[b"FORCE", b"JUSTID"]].concat();
-        self.add_command("XCLAIM", encode(&words));
+        let args = [&claim[..], &how[..], &[b"FORCE", b"JUSTID"]].concat();
+        self.add_command("XCLAIM", encode(&args));
         self.send_if_large()
     }
 
@@ -312,8 +312,8 @@ impl<O: Output> Sink for ChunkedWriter<'_, O> {
         let (id, count) = (text(pending.id), pending.deliveries.to_string());
         let release =
             [b"XNACK", &self.key.name[..], &self.stream.group, b"FAIL", b"IDS", b"1", &id];
-        let words = [&release[..], &[b"RETRYCOUNT", count.as_bytes(), b"FORCE"]].concat();
-        self.add_command("XNACK", encode(&words));
+        let args = [&release[..], &[b"RETRYCOUNT", count.as_bytes(), b"FORCE"]].concat();
+        self.add_command("XNACK", encode(&args));
         self.send_if_large()
     }
 
@@ -322,8 +322,8 @@ impl<O: Output> Sink for ChunkedWriter<'_, O> {
             [known.duration_s, known.max_size, known.added, known.duplicates]
                 .map(|number| number.to_string().into_bytes());
         let mut configure = |options: &[&[u8]]| {
-            let words = [&[b"XCFGSET", &self.key.name[..]], options].concat();
-            self.add_command("XCFGSET", encode(&words));
+            let args = [&[b"XCFGSET", &self.key.name[..]], options].concat();
+            self.add_command("XCFGSET", encode(&args));
             self.send_if_large()
         };
         configure(&[b"IDMP-DURATION", &duration, b"IDMP-MAXSIZE", &max_size])?;

@@ -107,8 +107,8 @@ impl Fixture {
     /// Executes one command, whose arguments are separated by spaces, and waits until its reply may
     /// be sent.
     pub fn run(&mut self, command: &str) -> String {
-        let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
-        let (mut out, mut progress) = self.feed(&encode(&words));
+        let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+        let (mut out, mut progress) = self.feed(&encode(&args));
         loop {
             match progress.next {
                 Next::Again => {}
@@ -186,8 +186,8 @@ pub fn users() -> Arc<Acl> {
 }
 
 /// A command as clients send it.
-pub fn encode(words: &[&[u8]]) -> Vec<u8> {
-    ferric_test_support::client::request(words)
+pub fn encode(args: &[&[u8]]) -> Vec<u8> {
+    ferric_test_support::client::request(args)
 }
 
 /// Everything that this process logs, from any thread. Tests share it, so each one looks for text

@@ -104,8 +104,8 @@ pub(crate) enum Invocation {
 ///
 /// # Errors
 /// A message that says which argument is wrong.
-pub(crate) fn parse(words: &[OsString]) -> Outcome<Invocation> {
-    let (name, rest) = match words.split_first() {
+pub(crate) fn parse(args: &[OsString]) -> Outcome<Invocation> {
+    let (name, rest) = match args.split_first() {
         None => return Ok(Invocation::Help(HELP)),
         Some((name, rest)) => (name.to_string_lossy(), rest),
     };
@@ -132,10 +132,10 @@ pub(crate) fn parse(words: &[OsString]) -> Outcome<Invocation> {
     };
     let mut paths = Vec::new();
     let mut parser = Parser::from_args(rest);
-    while let Some(word) = next_word(&mut parser)? {
-        match word {
-            Word::Other(path) => paths.push(PathBuf::from(path)),
-            Word::Option(option) => match &*option {
+    while let Some(arg) = next_arg(&mut parser)? {
+        match arg {
+            Arg::Other(path) => paths.push(PathBuf::from(path)),
+            Arg::Option(option) => match &*option {
                 "--help" | "-h" => return Ok(Invocation::Help(help)),
                 "--json" => command.json = true,
                 "--progress" => command.progress = true,
@@ -160,7 +160,7 @@ pub(crate) fn parse(words: &[OsString]) -> Outcome<Invocation> {
 }
 
 /// A command-line argument.
-pub(crate) enum Word {
+pub(crate) enum Arg {
     /// An option's name, with its dashes.
     Option(String),
     Other(OsString),
@@ -168,11 +168,11 @@ pub(crate) enum Word {
 
 /// The next argument. It does not borrow the parser, so that one function can pass an option on to
 /// another.
-pub(crate) fn next_word(parser: &mut lexopt::Parser) -> Result<Option<Word>, lexopt::Error> {
+pub(crate) fn next_arg(parser: &mut lexopt::Parser) -> Result<Option<Arg>, lexopt::Error> {
     Ok(parser.next()?.map(|argument| match argument {
-        lexopt::Arg::Short(letter) => Word::Option(format!("-{letter}")),
-        lexopt::Arg::Long(name) => Word::Option(format!("--{name}")),
-        lexopt::Arg::Value(word) => Word::Other(word),
+        lexopt::Arg::Short(letter) => Arg::Option(format!("-{letter}")),
+        lexopt::Arg::Long(name) => Arg::Option(format!("--{name}")),
+        lexopt::Arg::Value(arg) => Arg::Other(arg),
     }))
 }
 
@@ -195,8 +195,8 @@ mod tests {
     use super::*;
 
     fn parse_line(line: &str) -> Result<Invocation, String> {
-        let words: Vec<_> = line.split_whitespace().map(OsString::from).collect();
-        parse(&words).map_err(|error| error.to_string())
+        let args: Vec<_> = line.split_whitespace().map(OsString::from).collect();
+        parse(&args).map_err(|error| error.to_string())
     }
 
     fn command(line: &str) -> Command {

@@ -33,16 +33,16 @@ const BOOT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs the command and returns its exit status.
-pub(crate) fn run(command: &str, words: &[OsString]) -> Outcome<u8> {
-    let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    let (cluster_words, cluster_address) = split_address(&words);
+pub(crate) fn run(command: &str, args: &[OsString]) -> Outcome<u8> {
+    let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
+    let (cluster_args, cluster_address) = split_address(&args);
     // The other commands take the same arguments as `start`.
     let (own, address) = match command {
         // Like Mix's script, `rpc` ignores further arguments that are not options.
-        "rpc" if words.get(1).is_some_and(|word| word.starts_with("--")) => words.split_at(1),
-        "rpc" => (&words[..], &[][..]),
-        "cluster" => (&cluster_words[..], &cluster_address[..]),
-        _ => (&[][..], &words[..]),
+        "rpc" if args.get(1).is_some_and(|arg| arg.starts_with("--")) => args.split_at(1),
+        "rpc" => (&args[..], &[][..]),
+        "cluster" => (&cluster_args[..], &cluster_address[..]),
+        _ => (&[][..], &args[..]),
     };
     match (command, own.first().map(String::as_str), start::help(address)) {
         (_, _, Some(help)) => return Ok(print(&help, WELL)),
@@ -67,15 +67,15 @@ pub(crate) fn run(command: &str, words: &[OsString]) -> Outcome<u8> {
 }
 
 /// Separates the arguments of `cluster` from the options that select the server.
-fn split_address(words: &[String]) -> (Vec<String>, Vec<String>) {
+fn split_address(args: &[String]) -> (Vec<String>, Vec<String>) {
     let (mut own, mut address) = (Vec::new(), Vec::new());
-    let mut words = words.iter().cloned();
-    while let Some(word) = words.next() {
-        if ADDRESS_OPTIONS.contains(&word.as_str()) {
-            address.push(word);
-            address.extend(words.next());
+    let mut args = args.iter().cloned();
+    while let Some(arg) = args.next() {
+        if ADDRESS_OPTIONS.contains(&arg.as_str()) {
+            address.push(arg);
+            address.extend(args.next());
         } else {
-            own.push(word);
+            own.push(arg);
         }
     }
     (own, address)
@@ -93,7 +93,7 @@ pub(crate) fn locate(arguments: &[String]) -> Result<(Environment, Option<Server
         server => server,
     };
     // A variable or a file may have changed since the start, but an option names the server.
-    if arguments.iter().any(|word| word == "--data-dir" || word == "--dir")
+    if arguments.iter().any(|arg| arg == "--data-dir" || arg == "--dir")
         && instance::is_addressed_by_data_dir(&env)
         && server.as_ref().is_some_and(|server| server.uses_data_dir(&env) == Some(false))
     {
@@ -161,8 +161,8 @@ mod tests {
     #[test]
     fn cluster_takes_the_address_of_a_server_anywhere() {
         for line in ["--port 7000 remove c --timeout 5", "remove c --port 7000 --timeout 5"] {
-            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-            let (own, address) = split_address(&words);
+            let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            let (own, address) = split_address(&args);
             assert_eq!(own, ["remove", "c", "--timeout", "5"]);
             assert_eq!(address, ["--port", "7000"]);
         }

@@ -17,7 +17,7 @@ use ferric_server::export::{
 };
 use lexopt::{Parser, ValueExt};
 
-use crate::arguments::{Word, next_word};
+use crate::arguments::{Arg, next_arg};
 use crate::client::command::encode;
 use crate::client::{Connection, Endpoint, items, pairs, text};
 use crate::import::options::password;
@@ -68,14 +68,14 @@ struct Options {
 }
 
 /// `None` means that help was requested.
-fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
+fn parse(args: &[OsString]) -> Outcome<Option<Options>> {
     let (mut endpoint, mut dir, mut flavor, mut files) = (Endpoint::default(), None, None, vec![]);
     let (mut has_modules, mut skips_unsupported, mut progress) = (false, false, false);
-    let mut parser = Parser::from_args(words);
-    while let Some(word) = next_word(&mut parser)? {
-        match word {
-            Word::Other(file) => files.push(PathBuf::from(file)),
-            Word::Option(option) => match &*option {
+    let mut parser = Parser::from_args(args);
+    while let Some(arg) = next_arg(&mut parser)? {
+        match arg {
+            Arg::Other(file) => files.push(PathBuf::from(file)),
+            Arg::Option(option) => match &*option {
                 "--help" => return Ok(None),
                 "-h" if parser.clone().value().is_err() => return Ok(None),
                 "--target" => flavor = Some(Flavor::named(parser.value()?.as_encoded_bytes())?),
@@ -109,8 +109,8 @@ fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
 
 /// Runs the command and returns its exit status. The standard output may be the file, so all
 /// messages go to the standard error.
-pub(crate) fn run(words: &[OsString]) -> u8 {
-    let outcome = match parse(words) {
+pub(crate) fn run(args: &[OsString]) -> u8 {
+    let outcome = match parse(args) {
         Ok(None) => return print(HELP, WELL),
         Ok(Some(options)) => export(&options),
         Err(error) => Err(Error::failed(error)),
@@ -163,14 +163,14 @@ fn standard_output() -> io::Result<Box<dyn Write + Send>> {
 }
 
 fn download(endpoint: &Endpoint, request: Request, mut sink: Metered) -> Result<Summary, Error> {
-    let mut words = vec!["FERRICSTORE.EXPORT", request.target.flavor.name()];
-    words.extend(request.target.has_modules.then_some("MODULES"));
-    words.extend(request.skips_unsupported.then_some("SKIP"));
+    let mut args = vec!["FERRICSTORE.EXPORT", request.target.flavor.name()];
+    args.extend(request.target.has_modules.then_some("MODULES"));
+    args.extend(request.skips_unsupported.then_some("SKIP"));
     let failed = |error: &dyn std::fmt::Display| Error::Failed(format!("{endpoint}: {error}"));
     let mut connection = Connection::open(endpoint).map_err(Error::failed)?;
     // The server may be silent for long while it opens its copy, so a timeout would not do.
     connection.keep_alive().map_err(|error| failed(&error))?;
-    connection.send(&encode(&words)).map_err(|error| failed(&error))?;
+    connection.send(&encode(&args)).map_err(|error| failed(&error))?;
     loop {
         match connection.reply().map_err(|error| failed(&error))? {
             Value::Bulk(chunk) => sink

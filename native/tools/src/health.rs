@@ -23,12 +23,12 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_ANSWER: u64 = 1 << 20;
 
 /// Runs the command and returns its exit status.
-pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
-    let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    if matches!(words.first().map(String::as_str), Some("--help" | "-h" | "help")) {
+pub(crate) fn run(args: &[OsString]) -> Outcome<u8> {
+    let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
+    if matches!(args.first().map(String::as_str), Some("--help" | "-h" | "help")) {
         return Ok(print(HELP, WELL));
     }
-    let (env, server) = control::locate(&words)?;
+    let (env, server) = control::locate(&args)?;
     let port = env.value(table::get("health-port"))?.integer().unwrap_or_default();
     let server = server.filter(|server| port == 0 || !names_another_address(&env, server));
     match server.map(|server| server.socket) {

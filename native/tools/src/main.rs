@@ -48,21 +48,19 @@ type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 fn main() -> ExitCode {
     #[cfg(feature = "s3")]
     ferric_s3::register();
-    let words: Vec<_> = std::env::args_os().skip(1).collect();
-    let name = words.first().and_then(|name| name.to_str()).unwrap_or_default();
+    let args: Vec<_> = std::env::args_os().skip(1).collect();
+    let name = args.first().and_then(|name| name.to_str()).unwrap_or_default();
     let outcome = match name {
-        "cli" => cli::run(&words[1..]),
-        "bench" => bench::run(&words[1..]),
-        "doctor" => doctor::run(&words[1..]),
-        "health" => health::run(&words[1..]),
-        "stop" | "pid" | "restart" | "cluster" | "rpc" | "remote" => {
-            control::run(name, &words[1..])
-        }
-        "export" => return ExitCode::from(export::run(&words[1..])),
-        "restore" => return ExitCode::from(restore::run(&words[1..])),
-        "verify" => return ExitCode::from(verify::run(&words[1..])),
+        "cli" => cli::run(&args[1..]),
+        "bench" => bench::run(&args[1..]),
+        "doctor" => doctor::run(&args[1..]),
+        "health" => health::run(&args[1..]),
+        "stop" | "pid" | "restart" | "cluster" | "rpc" | "remote" => control::run(name, &args[1..]),
+        "export" => return ExitCode::from(export::run(&args[1..])),
+        "restore" => return ExitCode::from(restore::run(&args[1..])),
+        "verify" => return ExitCode::from(verify::run(&args[1..])),
         "daemon" => start::daemon::run(),
-        _ => return run_on_files(name, &words),
+        _ => return run_on_files(name, &args),
     };
     ExitCode::from(outcome.unwrap_or_else(|error| {
         // A reader that closes the pipe early, such as `head`, needs no error message.
@@ -75,11 +73,11 @@ fn main() -> ExitCode {
 }
 
 /// The commands that read a store, a snapshot or a configuration.
-fn run_on_files(name: &str, words: &[OsString]) -> ExitCode {
-    let status = match arguments::parse(words) {
+fn run_on_files(name: &str, args: &[OsString]) -> ExitCode {
+    let status = match arguments::parse(args) {
         Ok(Invocation::Help(text)) => print(text, WELL),
         Ok(Invocation::Import(options)) => import::run(&options),
-        Ok(Invocation::Settings(words)) => start::run(&words),
+        Ok(Invocation::Settings(args)) => start::run(&args),
         Ok(Invocation::Run(command)) => run(&command).unwrap_or_else(|error| {
             eprintln!("ferricstore {name}: {error}");
             FAILED

@@ -10,9 +10,9 @@ const OUT_OF_RANGE: Fault = Fault::error("ERR timeout is out of range");
 ///
 /// # Errors
 /// The argument is not a valid timeout.
-pub fn parse_timeout(now_ms: u64, word: &[u8]) -> Result<u64, Fault> {
+pub fn parse_timeout(now_ms: u64, arg: &[u8]) -> Result<u64, Fault> {
     let seconds =
-        Extended::parse(word).ok_or(Fault::error("ERR timeout is not a float or out of range"))?;
+        Extended::parse(arg).ok_or(Fault::error("ERR timeout is not a float or out of range"))?;
     let milliseconds = (seconds.to_f64() * 1000.0).ceil();
     // In Redis, a value that overflows 64 bits becomes the minimum integer.
     if !(0.0..i64::MAX as f64).contains(&milliseconds) {

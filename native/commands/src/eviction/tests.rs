@@ -215,14 +215,14 @@ fn who_listens_or_tracks_is_told_of_keys_that_go() {
     fixture.run("CONFIG SET notify-keyspace-events Ee");
     let mut listener = fixture.server.connect(local_peer(7)).expect("accepted");
     let mut received = Vec::new();
-    for words in [
+    for args in [
         &["HELLO", "3"][..],
         &["CLIENT", "TRACKING", "ON"],
         &["GET", "key"],
         &["SUBSCRIBE", "__keyevent@0__:evicted"],
     ] {
-        let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-        fixture.server.execute(&mut listener, &encode(&words), &mut received, true);
+        let args: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
+        fixture.server.execute(&mut listener, &encode(&args), &mut received, true);
     }
     received.clear();
     fixture.run("CONFIG SET maxmemory-policy allkeys-lru maxmemory 1");

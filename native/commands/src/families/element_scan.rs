@@ -34,8 +34,8 @@ pub struct ElementScan<'a> {
 ///
 /// # Errors
 /// The cursor is invalid.
-pub fn parse_cursor(word: &[u8]) -> Result<u64, Fault> {
-    parse_strtoul(word).ok_or(Fault::error("ERR invalid cursor"))
+pub fn parse_cursor(arg: &[u8]) -> Result<u64, Fault> {
+    parse_strtoul(arg).ok_or(Fault::error("ERR invalid cursor"))
 }
 
 impl<'a> ElementScan<'a> {
@@ -46,31 +46,31 @@ impl<'a> ElementScan<'a> {
     /// An option is unknown, or a number is invalid.
     pub fn parse(
         cursor: u64,
-        mut words: Args<'a>,
+        mut args: Args<'a>,
         omit_values: Option<&str>,
     ) -> Result<ElementScan<'a>, Fault> {
         const SYNTAX: Fault = Fault::error("ERR syntax error");
         let values = omit_values.is_some();
         let mut scan = ElementScan { cursor, count: 10, values, pattern: None };
-        while let [word, rest @ ..] = words {
-            if omit_values.is_some_and(|name| is_option(word, name)) {
+        while let [arg, rest @ ..] = args {
+            if omit_values.is_some_and(|name| is_option(arg, name)) {
                 scan.values = false;
-                words = rest;
+                args = rest;
                 continue;
             }
             let [value, rest @ ..] = rest else { return Err(SYNTAX) };
-            if is_option(word, "COUNT") {
+            if is_option(arg, "COUNT") {
                 scan.count = usize::try_from(parse_i64_or_fault(value)?).map_err(|_| SYNTAX)?;
                 if scan.count == 0 {
                     return Err(SYNTAX);
                 }
-            } else if is_option(word, "MATCH") {
+            } else if is_option(arg, "MATCH") {
                 // Every element matches a single star, also the empty one.
                 scan.pattern = Some(*value).filter(|pattern| *pattern != b"*");
             } else {
                 return Err(SYNTAX);
             }
-            words = rest;
+            args = rest;
         }
         Ok(scan)
     }
@@ -128,11 +128,11 @@ mod tests {
 
     #[test]
     fn options() {
-        let words: &[&[u8]] = &[b"count", b"5", b"MATCH", b"a*", b"novalues"];
+        let args: &[&[u8]] = &[b"count", b"5", b"MATCH", b"a*", b"novalues"];
         let expected = ElementScan { cursor: 7, count: 5, values: false, pattern: Some(b"a*") };
-        assert_eq!(ElementScan::parse(7, words, Some("NOVALUES")), Ok(expected));
-        for (words, has_values) in [
-            (words, false),
+        assert_eq!(ElementScan::parse(7, args, Some("NOVALUES")), Ok(expected));
+        for (args, has_values) in [
+            (args, false),
             (&[&b"COUNT"[..], b"0"][..], true),
             (&[b"MATCH"], true),
             (&[b"TYPE", b"hash"], true),
@@ -140,9 +140,9 @@ mod tests {
         ] {
             let fault = Fault::error("ERR syntax error");
             assert_eq!(
-                ElementScan::parse(0, words, has_values.then_some("NOVALUES")),
+                ElementScan::parse(0, args, has_values.then_some("NOVALUES")),
                 Err(fault),
-                "{words:?}"
+                "{args:?}"
             );
         }
         assert_eq!(parse_cursor(b"1x"), Err(Fault::error("ERR invalid cursor")));

@@ -27,8 +27,8 @@ impl Count {
     ///
     /// # Errors
     /// The argument is not an integer, or is `i64::MIN`.
-    pub fn parse(word: &[u8]) -> Result<Count, Fault> {
-        match parse_i64_or_fault(word)? {
+    pub fn parse(arg: &[u8]) -> Result<Count, Fault> {
+        match parse_i64_or_fault(arg)? {
             i64::MIN => Err(Fault::error(
                 "ERR value is out of range, value must between -9223372036854775807 and \
                  9223372036854775807",

@@ -245,9 +245,9 @@ fn flags_of(entry: &CommandEntry, spec: &KeySpec, args: Args<'_>) -> &'static [&
 }
 
 /// Whether these BITFIELD arguments may change the key. Also true if they cannot be parsed.
-fn bitfield_writes(mut words: Args<'_>) -> bool {
+fn bitfield_writes(mut args: Args<'_>) -> bool {
     loop {
-        words = match *words {
+        args = match *args {
             [] => return false,
             [word, _, _, ref rest @ ..] if is_option(word, "GET") => rest,
             [word, _, ref rest @ ..] if is_option(word, "OVERFLOW") => rest,

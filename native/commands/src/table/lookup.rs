@@ -59,12 +59,12 @@ impl CommandEntry {
         self.command.handler.is_some() || self.command.of_server
     }
 
-    /// Whether `words` arguments, including the name(s), satisfy the arity.
+    /// Whether `args` arguments, including the name(s), satisfy the arity.
     #[inline]
-    pub fn accepts(&self, words: usize) -> bool {
+    pub fn accepts(&self, args: usize) -> bool {
         let arity = self.command.arity;
         let needed = arity.unsigned_abs() as usize;
-        if arity < 0 { words >= needed } else { words == needed }
+        if arity < 0 { args >= needed } else { args == needed }
     }
 }
 
@@ -116,9 +116,9 @@ pub fn lookup_full(name: &[u8]) -> Option<&'static CommandEntry> {
 }
 
 /// The command or subcommand that a call's arguments name.
-pub fn named_by(words: &[&[u8]]) -> Option<&'static CommandEntry> {
-    let entry = lookup(words.first()?)?;
-    match words.get(1) {
+pub fn named_by(args: &[&[u8]]) -> Option<&'static CommandEntry> {
+    let entry = lookup(args.first()?)?;
+    match args.get(1) {
         Some(second) if !entry.subcommands().is_empty() => entry.subcommand(second),
         _ => Some(entry),
     }

@@ -6,11 +6,11 @@ use crate::store::Store;
 
 /// The bulk strings of a reply, without knowing its shape.
 fn bulks(reply: &str) -> Vec<String> {
-    let mut words = reply.split(' ');
+    let mut args = reply.split(' ');
     let mut bulks = Vec::new();
-    while let Some(word) = words.next() {
-        if word.starts_with('$') {
-            bulks.extend(words.next().map(str::to_owned));
+    while let Some(arg) = args.next() {
+        if arg.starts_with('$') {
+            bulks.extend(args.next().map(str::to_owned));
         }
     }
     bulks
@@ -156,15 +156,15 @@ fn expired_keys_are_not_there() {
 fn many_keys_go_to_a_dirty_scheduler() {
     let mut store = Store::new();
     let names: Vec<String> = (0..2000).map(|n| n.to_string()).collect();
-    let mut words: Vec<&[u8]> = vec![b"MSET"];
-    names.iter().for_each(|name| words.extend([name.as_bytes(), b"x"]));
-    assert_eq!(store.call(&words), b"+OK\r\n");
+    let mut args: Vec<&[u8]> = vec![b"MSET"];
+    names.iter().for_each(|name| args.extend([name.as_bytes(), b"x"]));
+    assert_eq!(store.call(&args), b"+OK\r\n");
     assert_eq!(store.long_calls, 1);
-    let mut words: Vec<&[u8]> = names.iter().map(String::as_bytes).collect();
-    words.insert(0, b"EXISTS");
-    assert_eq!(store.call(&words), b":2000\r\n");
-    words[0] = b"DEL";
-    assert_eq!(store.call(&words), b":2000\r\n");
+    let mut args: Vec<&[u8]> = names.iter().map(String::as_bytes).collect();
+    args.insert(0, b"EXISTS");
+    assert_eq!(store.call(&args), b":2000\r\n");
+    args[0] = b"DEL";
+    assert_eq!(store.call(&args), b":2000\r\n");
     assert_eq!(store.long_calls, 3);
     assert_eq!(store.run("RANDOMKEY"), "$-1");
 }

@@ -103,10 +103,10 @@ fn changes_keep_the_expiry() {
 
 /// A list of the numbers from 0 to `len`, pushed in several commands, some of which are long.
 fn numbers(store: &mut Store, key: &str, len: usize) {
-    let words: Vec<String> = (0..len).map(|number| number.to_string()).collect();
-    for part in words.chunks(1500) {
-        let words: Vec<&[u8]> = part.iter().map(String::as_bytes).collect();
-        store.call(&[&[b"RPUSH", key.as_bytes()], &words[..]].concat());
+    let args: Vec<String> = (0..len).map(|number| number.to_string()).collect();
+    for part in args.chunks(1500) {
+        let args: Vec<&[u8]> = part.iter().map(String::as_bytes).collect();
+        store.call(&[&[b"RPUSH", key.as_bytes()], &args[..]].concat());
     }
 }
 

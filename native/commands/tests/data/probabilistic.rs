@@ -3,11 +3,11 @@
 use crate::store::Store;
 
 /// Runs a command on the numbers from `from` to `to`, in batches.
-fn run_many(store: &mut Store, command: &str, from: u32, to: u32, words: fn(u32) -> String) {
+fn run_many(store: &mut Store, command: &str, from: u32, to: u32, args: fn(u32) -> String) {
     let numbers: Vec<u32> = (from..to).collect();
     for some in numbers.chunks(100) {
-        let words: Vec<String> = some.iter().map(|number| words(*number)).collect();
-        let reply = store.run(&format!("{command} {}", words.join(" ")));
+        let args: Vec<String> = some.iter().map(|number| args(*number)).collect();
+        let reply = store.run(&format!("{command} {}", args.join(" ")));
         assert!(!reply.starts_with('-'), "{reply}");
     }
 }
@@ -17,8 +17,8 @@ fn count(store: &mut Store, command: &str, from: u32, to: u32, found: &str) -> u
     let numbers: Vec<u32> = (from..to).collect();
     let mut count = 0;
     for some in numbers.chunks(100) {
-        let words: Vec<String> = some.iter().map(u32::to_string).collect();
-        let reply = store.run(&format!("{command} {}", words.join(" ")));
+        let args: Vec<String> = some.iter().map(u32::to_string).collect();
+        let reply = store.run(&format!("{command} {}", args.join(" ")));
         count += reply.split(' ').skip(1).filter(|element| *element == found).count();
     }
     count

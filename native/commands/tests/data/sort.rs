@@ -68,8 +68,8 @@ fn sorted_sets_keep_their_order_if_asked_to() {
 fn large_sorts_go_to_a_dirty_scheduler() {
     let mut store = Store::new();
     let numbers: Vec<String> = (0..3000u32).map(|n| (n * 7919 % 3001).to_string()).collect();
-    let words: Vec<&[u8]> = numbers.iter().map(String::as_bytes).collect();
-    store.call(&[&[&b"RPUSH"[..], b"l"], &words[..]].concat());
+    let args: Vec<&[u8]> = numbers.iter().map(String::as_bytes).collect();
+    store.call(&[&[&b"RPUSH"[..], b"l"], &args[..]].concat());
     let before = store.long_calls;
     assert_eq!(store.run("SORT l LIMIT 0 3"), "*3 $1 0 $1 1 $1 2");
     assert_eq!(store.long_calls, before + 1);

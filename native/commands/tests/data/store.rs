@@ -86,8 +86,8 @@ impl Store {
 
     /// Runs a command with space-separated arguments. Returns its reply with line ends as spaces.
     pub fn run(&mut self, command: &str) -> String {
-        let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
-        String::from_utf8(self.call(&words)).expect("text").replace("\r\n", " ").trim_end().into()
+        let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+        String::from_utf8(self.call(&args)).expect("text").replace("\r\n", " ").trim_end().into()
     }
 
     /// Waits until what a command missed is in memory.
@@ -103,10 +103,10 @@ impl Store {
     }
 
     /// Runs a command; returns its reply.
-    pub fn call(&mut self, words: &[&[u8]]) -> Vec<u8> {
+    pub fn call(&mut self, args: &[&[u8]]) -> Vec<u8> {
         let (mut reply, mut long, mut refusals) = (Vec::new(), false, 0);
         loop {
-            let progress = self.server.call(&mut self.session, words, &mut reply, long);
+            let progress = self.server.call(&mut self.session, args, &mut reply, long);
             match progress.next {
                 Next::Read => return reply,
                 // A briefly locked shard also requests a dirty scheduler, so retry before counting

@@ -107,7 +107,7 @@ fn large_values_go_to_a_dirty_scheduler() {
     let reply = [format!("${}\r\n", large.len()).as_bytes(), &large, b"\r\n"].concat();
     assert_eq!(store.call(&[b"SET", b"k", &large]), b"+OK\r\n");
     assert_eq!(store.long_calls, 1);
-    for words in [
+    for args in [
         &[&b"GET"[..], b"k"][..],
         &[b"GETRANGE", b"k", b"0", b"-1"],
         &[b"GETEX", b"k", b"PERSIST"],
@@ -116,7 +116,7 @@ fn large_values_go_to_a_dirty_scheduler() {
         &[b"GETDEL", b"k"],
     ] {
         let before = store.long_calls;
-        assert!(store.call(words) == reply, "{:?}", String::from_utf8_lossy(words[0]));
+        assert!(store.call(args) == reply, "{:?}", String::from_utf8_lossy(args[0]));
         assert_eq!(store.long_calls, before + 1);
     }
     store.call(&[b"SET", b"k", &large]);

@@ -79,13 +79,13 @@ impl Store {
     fn fill(&mut self, command: &str, key: &str, count: usize, len: usize) {
         let rest = "x".repeat(len - 10);
         for from in (0..count).step_by(500) {
-            let mut words = vec![command.to_owned(), key.to_owned()];
+            let mut args = vec![command.to_owned(), key.to_owned()];
             for n in from..count.min(from + 500) {
-                words.extend((command != "SADD").then(|| format!("1{n}")));
-                words.push(format!("{n:010}{rest}"));
+                args.extend((command != "SADD").then(|| format!("1{n}")));
+                args.push(format!("{n:010}{rest}"));
             }
-            let words: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
-            assert_eq!(self.call(&words)[0], b':');
+            let args: Vec<&[u8]> = args.iter().map(String::as_bytes).collect();
+            assert_eq!(self.call(&args)[0], b':');
         }
     }
 }

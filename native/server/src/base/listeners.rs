@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn listeners_decide_on_the_parameters_of_tls() {
         let mut fixture = Fixture::asynchronous();
-        let words = |line: &str| encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+        let args = |line: &str| encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
         let (sender, asked) = mpsc::channel();
         fixture
             .server
@@ -74,7 +74,7 @@ mod tests {
             (Err("no such file".to_owned()), "-ERR CONFIG SET failed - no such file\r\n", "0", "0"),
             (Ok(()), "+OK\r\n", "7", "9"),
         ] {
-            let (out, progress) = fixture.feed(&words("CONFIG SET timeout 9 tls-port 7"));
+            let (out, progress) = fixture.feed(&args("CONFIG SET timeout 9 tls-port 7"));
             assert_eq!((out.len(), progress.next), (0, Next::Waiting));
             let (number, parameters) = asked.try_recv().expect("asked");
             assert_eq!(parameters, [("tls-port".to_owned(), "7".to_owned())]);

@@ -46,10 +46,10 @@ fn is_secret(parameter: &[u8]) -> bool {
 /// The positions of MIGRATE's user and password.
 fn after_options(args: Args<'_>) -> Vec<usize> {
     let (mut secrets, mut at) = (Vec::new(), 6);
-    while let Some(word) = args.get(at).filter(|word| !is_option(word, "keys")) {
-        let count = match word {
-            word if is_option(word, "auth") => 1,
-            word if is_option(word, "auth2") => 2,
+    while let Some(arg) = args.get(at).filter(|arg| !is_option(arg, "keys")) {
+        let count = match arg {
+            arg if is_option(arg, "auth") => 1,
+            arg if is_option(arg, "auth2") => 2,
             _ => 0,
         };
         secrets.extend((at + 1..=at + count).filter(|&at| at < args.len()));
@@ -60,7 +60,7 @@ fn after_options(args: Args<'_>) -> Vec<usize> {
 
 /// The positions of HELLO's user and password.
 fn after_auth(args: Args<'_>) -> Vec<usize> {
-    let option = args.iter().skip(2).position(|word| is_option(word, "auth"));
+    let option = args.iter().skip(2).position(|arg| is_option(arg, "auth"));
     option.map_or_else(Vec::new, |at| (at + 3..args.len().min(at + 5)).collect())
 }
 
@@ -83,9 +83,9 @@ mod tests {
             ("HELLO 3 AUTH me word", &[3, 4]),
             ("CONFIG SET maxclients 5 requirepass word", &[5]),
         ] {
-            let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
-            let entry = named_by(&words).expect("a command");
-            assert_eq!(secrets(entry, &words), expected, "{command}");
+            let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+            let entry = named_by(&args).expect("a command");
+            assert_eq!(secrets(entry, &args), expected, "{command}");
         }
     }
 }

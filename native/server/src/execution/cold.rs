@@ -84,13 +84,13 @@ pub(crate) fn note_command(
 /// For a command that reads an end of a list, true for the right end and false for the left. `None`
 /// for other commands.
 fn end_read(entry: &CommandEntry, args: Args<'_>) -> Option<bool> {
-    let word = |at: usize| args.get(at).copied();
+    let arg = |at: usize| args.get(at).copied();
     match entry.full_name.as_str() {
         "lpop" | "blpop" => Some(false),
         "rpop" | "brpop" | "rpoplpush" | "brpoplpush" => Some(true),
-        "lmove" | "blmove" => Some(is_option(word(3)?, "RIGHT")),
-        "lmpop" | "blmpop" => Some(args.iter().any(|word| is_option(word, "RIGHT"))),
-        "lindex" | "lrange" => match word(2)? {
+        "lmove" | "blmove" => Some(is_option(arg(3)?, "RIGHT")),
+        "lmpop" | "blmpop" => Some(args.iter().any(|arg| is_option(arg, "RIGHT"))),
+        "lindex" | "lrange" => match arg(2)? {
             b"0" => Some(false),
             b"-1" => Some(true),
             _ => None,
@@ -101,7 +101,7 @@ fn end_read(entry: &CommandEntry, args: Args<'_>) -> Option<bool> {
 
 /// Whether the command is a SET without GET.
 fn is_plain_set(entry: &CommandEntry, args: Args<'_>) -> bool {
-    entry.full_name == "set" && !args.iter().skip(3).any(|word| is_option(word, "GET"))
+    entry.full_name == "set" && !args.iter().skip(3).any(|arg| is_option(arg, "GET"))
 }
 
 /// Whether the command of this name may change the selected database.

@@ -100,14 +100,14 @@ impl Audit {
 /// Formats a command with its secret arguments omitted.
 fn shown(entry: &CommandEntry, args: Args<'_>) -> String {
     let name = &entry.full_name;
-    let words = args.get(1 + usize::from(name.contains('|'))..).unwrap_or_default();
+    let argv = args.get(1 + usize::from(name.contains('|'))..).unwrap_or_default();
     let secrets = secrets(entry, args);
     let (shown, hidden): (Vec<&[u8]>, bool) = match name.as_str() {
-        "acl|setuser" => (words[..1].to_vec(), words.len() > 1),
+        "acl|setuser" => (argv[..1].to_vec(), argv.len() > 1),
         // Only the parameter names.
-        "config|set" => (words.iter().copied().step_by(2).collect(), true),
+        "config|set" => (argv.iter().copied().step_by(2).collect(), true),
         _ => {
-            let first = args.len() - words.len();
+            let first = args.len() - argv.len();
             let open = (first..args.len()).filter(|at| !secrets.contains(at));
             (open.map(|at| args[at]).collect(), !secrets.is_empty())
         }

@@ -160,7 +160,7 @@ pub(crate) fn unknown_subcommand(container: &CommandEntry, given: &[u8]) -> Refu
 }
 
 /// The part of an argument that Redis quotes: up to a NUL byte, and at most `remaining` bytes.
-fn quoted(word: &[u8], remaining: usize) -> &[u8] {
-    let end = word.iter().position(|&b| b == 0).unwrap_or(word.len());
-    &word[..end.min(remaining)]
+fn quoted(arg: &[u8], remaining: usize) -> &[u8] {
+    let end = arg.iter().position(|&b| b == 0).unwrap_or(arg.len());
+    &arg[..end.min(remaining)]
 }

@@ -223,8 +223,8 @@ fn getkeys_of_every_command() {
         let more = if entry.command.arity < 0 { least + 2 } else { least };
         for count in [least, more] {
             let name: Vec<&str> = entry.full_name.split('|').collect();
-            let words = (name.len()..count).map(|n| format!("w{n}"));
-            let words: Vec<String> = name.iter().map(|w| (*w).to_owned()).chain(words).collect();
+            let args = (name.len()..count).map(|n| format!("w{n}"));
+            let args: Vec<String> = name.iter().map(|w| (*w).to_owned()).chain(args).collect();
             let legacy = table::legacy_range(entry.command.keys);
             let last = match legacy.last {
                 last if last < 0 => count - last.unsigned_abs() as usize,
@@ -232,7 +232,7 @@ fn getkeys_of_every_command() {
             };
             let step = legacy.step.unsigned_abs() as usize;
             let first = legacy.first.unsigned_abs() as usize;
-            let keys: Vec<&String> = (first..=last).step_by(step).map(|n| &words[n]).collect();
+            let keys: Vec<&String> = (first..=last).step_by(step).map(|n| &args[n]).collect();
             let bulks: String =
                 keys.iter().map(|key| format!("${}\r\n{key}\r\n", key.len())).collect();
             // Redis refuses an empty key range, such as PFMERGE without sources.
@@ -243,7 +243,7 @@ fn getkeys_of_every_command() {
                 format!("*{}\r\n{bulks}", keys.len())
             };
             // COMMAND GETKEYS itself needs a command with at least one argument.
-            assert_eq!(fixture.run(&format!("COMMAND GETKEYS {}", words.join(" "))), expected);
+            assert_eq!(fixture.run(&format!("COMMAND GETKEYS {}", args.join(" "))), expected);
             seen += 1;
         }
         let of_data = entry.has(Flag::Write) || entry.has(Flag::Readonly);
@@ -550,10 +550,10 @@ proptest! {
     fn every_command_replies_once(commands in prop::collection::vec(command(), 1..40)) {
         let mut fixture = Fixture::asynchronous();
         fixture.run("HELLO 3");
-        for words in commands {
-            let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-            let (out, progress) = fixture.feed(&encode(&words));
-            prop_assert!(!out.starts_with(b"-ERR internal error"), "{words:?}");
+        for args in commands {
+            let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+            let (out, progress) = fixture.feed(&encode(&args));
+            prop_assert!(!out.starts_with(b"-ERR internal error"), "{args:?}");
             let (mut rest, mut replies) = (&out[..], 0);
             while !rest.is_empty() {
                 match Value::parse(rest) {
@@ -561,14 +561,14 @@ proptest! {
                         replies += usize::from(!matches!(value, Value::Push(_)));
                         rest = &rest[len..];
                     }
-                    incomplete => prop_assert!(false, "{words:?}: {incomplete:?} in {out:?}"),
+                    incomplete => prop_assert!(false, "{args:?}: {incomplete:?} in {out:?}"),
                 }
             }
             // CLIENT REPLY, SHUTDOWN and DEBUG SLEEP may have no reply.
-            let many = words[0].to_ascii_lowercase().ends_with(b"subscribe");
-            prop_assert!(many || replies <= 1, "{:?} {:?}", words, out);
+            let many = args[0].to_ascii_lowercase().ends_with(b"subscribe");
+            prop_assert!(many || replies <= 1, "{:?} {:?}", args, out);
             // A monitor receives more than replies.
-            let monitors = words[0].eq_ignore_ascii_case(b"monitor");
+            let monitors = args[0].eq_ignore_ascii_case(b"monitor");
             if monitors || progress.next != Next::Read {
                 fixture.session = fixture.server.connect(local_peer(1)).expect("accepted");
             }

@@ -48,7 +48,7 @@ impl Kind {
     }
 
     /// The command that adds elements; a stream gets one at a time.
-    fn words(self, key: String, elements: std::ops::Range<u64>) -> Vec<String> {
+    fn args(self, key: String, elements: std::ops::Range<u64>) -> Vec<String> {
         let name = match self {
             Kind::List => "RPUSH",
             Kind::Hash => "HSET",
@@ -56,18 +56,18 @@ impl Kind {
             Kind::SortedSet => "ZADD",
             Kind::Stream => "XADD",
         };
-        let mut words = vec![name.to_owned(), key];
+        let mut args = vec![name.to_owned(), key];
         for number in elements {
             let element = format!("element:{number:09}");
             match self {
-                Kind::List | Kind::Set => words.push(element),
-                Kind::IntegerSet => words.push(format!("{}", 100_000_000 + number)),
-                Kind::Hash => words.extend([element, format!("{number:016}")]),
-                Kind::SortedSet => words.extend([number.to_string(), element]),
-                Kind::Stream => words.extend(["*".into(), "field".into(), format!("{number:016}")]),
+                Kind::List | Kind::Set => args.push(element),
+                Kind::IntegerSet => args.push(format!("{}", 100_000_000 + number)),
+                Kind::Hash => args.extend([element, format!("{number:016}")]),
+                Kind::SortedSet => args.extend([number.to_string(), element]),
+                Kind::Stream => args.extend(["*".into(), "field".into(), format!("{number:016}")]),
             }
         }
-        words
+        args
     }
 
     fn at_once(self) -> u64 {
@@ -111,7 +111,7 @@ pub fn load(port: u16, kind: Kind, shape: Shape, count: u64) -> Result<(), Clien
                 Shape::Small => format!("key:{:09}", elements.start / SMALL),
                 Shape::Large => "key".to_owned(),
             };
-            encode(&mut request, &kind.words(key, elements));
+            encode(&mut request, &kind.args(key, elements));
         }
         client.send(&request)?;
         for _ in batch {
@@ -131,9 +131,9 @@ mod tests {
 
     #[test]
     fn commands_add_the_elements_they_are_told() {
-        let words = Kind::SortedSet.words("k".into(), 8..10);
-        assert_eq!(words, ["ZADD", "k", "8", "element:000000008", "9", "element:000000009"]);
-        assert_eq!(Kind::Stream.words("k".into(), 3..4).len(), 5);
-        assert_eq!(Kind::IntegerSet.words("k".into(), 3..4), ["SADD", "k", "100000003"]);
+        let args = Kind::SortedSet.args("k".into(), 8..10);
+        assert_eq!(args, ["ZADD", "k", "8", "element:000000008", "9", "element:000000009"]);
+        assert_eq!(Kind::Stream.args("k".into(), 3..4).len(), 5);
+        assert_eq!(Kind::IntegerSet.args("k".into(), 3..4), ["SADD", "k", "100000003"]);
     }
 }

@@ -126,8 +126,8 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Result<Value, ClientError> {
-        self.send(&request(words))?;
+    pub fn call<W: AsRef<[u8]>>(&mut self, args: &[W]) -> Result<Value, ClientError> {
+        self.send(&request(args))?;
         Ok(self.reply()?.value)
     }
 
@@ -216,19 +216,19 @@ fn lost(error: io::Error) -> ClientError {
 }
 
 /// A command in RESP.
-pub fn request<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
+pub fn request<W: AsRef<[u8]>>(args: &[W]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    encode(&mut bytes, words);
+    encode(&mut bytes, args);
     bytes
 }
 
 /// Appends a command in RESP to `out`.
-pub fn encode<W: AsRef<[u8]>>(out: &mut Vec<u8>, words: &[W]) {
-    out.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-    for word in words {
-        let word = word.as_ref();
-        out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-        out.extend_from_slice(word);
+pub fn encode<W: AsRef<[u8]>>(out: &mut Vec<u8>, args: &[W]) {
+    out.extend_from_slice(format!("*{}\r\n", args.len()).as_bytes());
+    for arg in args {
+        let arg = arg.as_ref();
+        out.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
+        out.extend_from_slice(arg);
         out.extend_from_slice(b"\r\n");
     }
 }

@@ -7,7 +7,7 @@ use ferric_load::Length;
 use lexopt::{Parser, ValueExt};
 
 use crate::Outcome;
-use crate::arguments::{Word, next_word};
+use crate::arguments::{Arg, next_arg};
 use crate::client::Endpoint;
 
 pub(super) const HELP: &str = "\
@@ -71,7 +71,7 @@ pub(super) struct Options {
 }
 
 /// Parses the arguments after `bench`. `None` means that help was requested.
-pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
+pub(super) fn parse(args: &[OsString]) -> Outcome<Option<Options>> {
     let mut options = Options {
         servers: vec![Endpoint::default()],
         commands: tests("set,get")?,
@@ -84,14 +84,14 @@ pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
         runs: 3,
         output: Output::Histograms,
     };
-    let mut parser = Parser::from_args(words);
-    while let Some(word) = next_word(&mut parser)? {
-        match word {
-            Word::Option(option) if option == "--help" => return Ok(None),
-            Word::Option(option) => options.take(&option, &mut parser)?,
-            Word::Other(first) => {
-                let words = std::iter::once(first).chain(parser.raw_args()?);
-                options.commands = vec![words.map(ValueExt::string).collect::<Result<_, _>>()?];
+    let mut parser = Parser::from_args(args);
+    while let Some(arg) = next_arg(&mut parser)? {
+        match arg {
+            Arg::Option(option) if option == "--help" => return Ok(None),
+            Arg::Option(option) => options.take(&option, &mut parser)?,
+            Arg::Other(first) => {
+                let args = std::iter::once(first).chain(parser.raw_args()?);
+                options.commands = vec![args.map(ValueExt::string).collect::<Result<_, _>>()?];
             }
         }
     }

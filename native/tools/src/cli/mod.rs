@@ -18,7 +18,7 @@ use session::Session;
 
 use crate::client::Connection;
 use crate::input::read_text_file;
-use crate::input::words::Words;
+use crate::input::words::Args;
 use crate::{DAMAGED, Outcome, WELL, print};
 
 /// Runs the command, and returns the exit status.
@@ -77,7 +77,7 @@ fn commands(connection: Connection, options: &Options) -> Outcome<u8> {
     Ok(WELL)
 }
 
-fn given_command(options: &Options) -> Outcome<Words> {
+fn given_command(options: &Options) -> Outcome<Args> {
     let mut words = options.words.clone();
     if let Some(path) = &options.script {
         let script = read_text_file(path)?;

@@ -9,9 +9,9 @@ use lexopt::Parser;
 
 use super::format::{Delimiters, Format};
 use crate::Outcome;
-use crate::arguments::{Word, next_word, value_of};
+use crate::arguments::{Arg, next_arg, value_of};
 use crate::client::Endpoint;
-use crate::input::words::Words;
+use crate::input::words::Args;
 
 pub(super) const HELP: &str = "\
 cli [options] [COMMAND [ARGUMENT...]]
@@ -81,7 +81,7 @@ pub(super) struct Options {
     pub endpoint: Endpoint,
     pub mode: Mode,
     pub format: Format,
-    pub words: Words,
+    pub words: Args,
     pub script: Option<PathBuf>,
     pub delimiters: Delimiters,
     pub from_input: Option<FromInput>,
@@ -100,10 +100,10 @@ pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
     let mut options = Options { format, pipe_timeout: Some(PIPE_TIMEOUT), ..Options::default() };
     let (mut resp3, mut keeps_history) = (None, false);
     let mut parser = Parser::from_args(words);
-    while let Some(word) = next_word(&mut parser)? {
+    while let Some(word) = next_arg(&mut parser)? {
         let option = match word {
-            Word::Option(option) => option,
-            Word::Other(first) => {
+            Arg::Option(option) => option,
+            Arg::Other(first) => {
                 let words = std::iter::once(first).chain(parser.raw_args()?);
                 options.words = words.map(OsString::into_encoded_bytes).collect();
                 break;

@@ -10,7 +10,7 @@ use ferric_resp::Value;
 
 use crate::client::command::encode;
 use crate::client::{Connection, Receiver, Sender, text};
-use crate::input::words::{Reader, Words};
+use crate::input::words::{Args, Reader};
 use crate::input::{self, Input, READ_SIZE};
 use crate::{DAMAGED, Outcome, WELL, print};
 
@@ -31,7 +31,7 @@ pub(super) fn standard_input() -> Outcome<Commands> {
 }
 
 /// The next command. It is never empty.
-pub(super) fn next_command(input: &mut Commands) -> Outcome<Option<Words>> {
+pub(super) fn next_command(input: &mut Commands) -> Outcome<Option<Args>> {
     let words = input
         .command()
         .map_err(|error| format!("invalid input at byte {}: {error}", input.position))?;
@@ -124,7 +124,7 @@ fn send(sender: &mut Sender, expect: SyncSender<Expected>) -> Outcome<()> {
 }
 
 /// Whether commands no longer have exactly one reply each after this one.
-fn changes_replies(words: &Words) -> bool {
+fn changes_replies(words: &Args) -> bool {
     let name = words[0].to_ascii_lowercase();
     name.ends_with(b"subscribe")
         || name == b"client" && words.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"reply"))

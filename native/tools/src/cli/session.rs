@@ -75,16 +75,16 @@ impl Session {
     }
 
     /// Runs a non-empty command and prints its reply. Returns false if the reply is an error.
-    pub(super) fn run(&mut self, words: &[Vec<u8>]) -> io::Result<bool> {
+    pub(super) fn run(&mut self, args: &[Vec<u8>]) -> io::Result<bool> {
         let names: Vec<String> =
-            words.iter().take(2).map(|word| String::from_utf8_lossy(word).to_lowercase()).collect();
+            args.iter().take(2).map(|arg| String::from_utf8_lossy(arg).to_lowercase()).collect();
         let name = &*names[0];
         let is_text = TEXTS.contains(&name) || TEXTS.contains(&&*names.join(" "));
-        self.connection.send(&encode(words))?;
+        self.connection.send(&encode(args))?;
         let is_queued = self.in_transaction;
         // Each unsubscribed channel has its own reply, which in RESP3 is a push message.
         let leaves = name.ends_with("unsubscribe") && !is_queued;
-        let mut awaited = if leaves { (words.len() - 1).max(1) } else { 1 };
+        let mut awaited = if leaves { (args.len() - 1).max(1) } else { 1 };
         if matches!(name, "exec" | "discard" | "reset") {
             (self.in_transaction, self.is_watching) = (false, false);
         }
@@ -102,7 +102,7 @@ impl Session {
             }
         }
         if !self.in_transaction {
-            self.follow(name, &words[1..]);
+            self.follow(name, &args[1..]);
         }
         Ok(true)
     }

@@ -80,8 +80,8 @@ impl Connection {
         let receiver = Receiver(BufReader::with_capacity(READ_SIZE, input));
         let mut connection = Connection { sender: Sender { stream, socket }, receiver };
         if let Some(password) = &endpoint.password {
-            let words = [Some(&b"AUTH"[..]), endpoint.user.as_deref(), Some(password)];
-            connection.ask(&words.into_iter().flatten().collect::<Vec<_>>())?;
+            let args = [Some(&b"AUTH"[..]), endpoint.user.as_deref(), Some(password)];
+            connection.ask(&args.into_iter().flatten().collect::<Vec<_>>())?;
         }
         if endpoint.db != 0 {
             connection.ask(&["SELECT", &endpoint.db.to_string()])?;
@@ -132,8 +132,8 @@ impl Connection {
     ///
     /// # Errors
     /// The connection fails, or the server replies with an error.
-    pub(crate) fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> Outcome<Value> {
-        self.send(&encode(words))?;
+    pub(crate) fn ask<W: AsRef<[u8]>>(&mut self, args: &[W]) -> Outcome<Value> {
+        self.send(&encode(args))?;
         match self.reply()? {
             error @ Value::Error(_) => Err(text(&error).into()),
             value => Ok(value),

@@ -43,13 +43,13 @@ server would not start.
 ";
 
 /// Runs the command and returns its exit status.
-pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
-    let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    if matches!(words.first().map(String::as_str), Some("--help" | "-h" | "help")) {
+pub(crate) fn run(args: &[OsString]) -> Outcome<u8> {
+    let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
+    if matches!(args.first().map(String::as_str), Some("--help" | "-h" | "help")) {
         return Ok(print(HELP, WELL));
     }
     let mut findings = Vec::new();
-    if let Err(problem) = examine(words, &mut findings) {
+    if let Err(problem) = examine(args, &mut findings) {
         findings.push(problem);
     }
     let has_problem = findings.iter().any(|finding| finding.severity == Severity::Problem);

@@ -9,7 +9,7 @@ use super::report::{Report, shown};
 use super::target::{Place, Target};
 use super::{Failure, log_forms};
 use crate::client::command::encode;
-use crate::input::words::{MALFORMED, Reader, Words};
+use crate::input::words::{Args, MALFORMED, Reader};
 
 /// Bytes of a transaction that are held back until it is known to be complete.
 const MAX_TRANSACTION: usize = 64 << 20;
@@ -58,7 +58,7 @@ struct Log<'l> {
     /// A server wrote the commands, not a person.
     is_log: bool,
     /// The commands after a MULTI, and their size in bytes.
-    transaction: Option<Vec<Words>>,
+    transaction: Option<Vec<Args>>,
     held: usize,
 }
 
@@ -73,7 +73,7 @@ enum Use {
 }
 
 impl Log<'_> {
-    fn command(&mut self, words: Words) -> Result<(), Failure> {
+    fn command(&mut self, words: Args) -> Result<(), Failure> {
         let name = words[0].to_ascii_lowercase();
         match (&name[..], &mut self.transaction) {
             (b"multi", None) => self.transaction = Some(Vec::new()),
@@ -114,7 +114,7 @@ impl Log<'_> {
         }
     }
 
-    fn run(&mut self, words: Words) -> Result<(), Failure> {
+    fn run(&mut self, words: Args) -> Result<(), Failure> {
         match self.is_log.then(|| log_forms::translate(&words)).flatten() {
             Some(commands) => commands.into_iter().try_for_each(|words| self.send(words)),
             None => self.send(words),
@@ -122,7 +122,7 @@ impl Log<'_> {
     }
 
     /// Sends a command to the server, if it is a known command that writes.
-    fn send(&mut self, words: Words) -> Result<(), Failure> {
+    fn send(&mut self, words: Args) -> Result<(), Failure> {
         let key = words.get(1).map_or(&b""[..], Vec::as_slice);
         let Some(entry) = lookup(&words[0]) else {
             return self.leave_out(&words, "unknown command");
@@ -166,7 +166,7 @@ impl Log<'_> {
     }
 
     /// A command on a single key may overtake commands on other keys.
-    fn place<'w>(&self, words: &'w Words) -> Place<'w> {
+    fn place<'w>(&self, words: &'w Args) -> Place<'w> {
         let slices: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         let keys = named_by(&slices).and_then(|entry| keys_of(entry, &slices).ok());
         match keys.as_deref() {
@@ -175,7 +175,7 @@ impl Log<'_> {
         }
     }
 
-    fn leave_out(&mut self, words: &Words, why: &str) -> Result<(), Failure> {
+    fn leave_out(&mut self, words: &Args, why: &str) -> Result<(), Failure> {
         let name = words[0].to_ascii_uppercase();
         let key = words.get(1).map_or(&b""[..], Vec::as_slice);
         let what = format!("{} ({why})", shown(&name));
@@ -184,7 +184,7 @@ impl Log<'_> {
     }
 }
 
-fn use_of(entry: &'static CommandEntry, words: &Words, mapped: bool) -> Use {
+fn use_of(entry: &'static CommandEntry, words: &Args, mapped: bool) -> Use {
     const OTHER_DATABASES: &str = "involves another database, and --db was given";
     let is_subcommand = |wanted: &[&str]| {
         let name = words.get(1).map(|word| word.to_ascii_lowercase()).unwrap_or_default();

@@ -57,11 +57,11 @@ impl Follow {
 
     fn start_command(&self, replace: bool) -> Result<Vec<Vec<u8>>, String> {
         let (host, port) = self.source.place();
-        let mut words = [COMMAND, "START", host, &port.to_string()].map(Vec::from).to_vec();
+        let mut args = [COMMAND, "START", host, &port.to_string()].map(Vec::from).to_vec();
         let mut options =
             vec![("USER", self.source.user.clone()), ("PASSWORD", self.source.password.clone())];
         if let Some(tls) = self.source.tls.as_ref().map(|tls| tls.load(host)).transpose()? {
-            words.push("TLS".into());
+            args.push("TLS".into());
             options.extend([("CACERT", tls.authorities), ("CERT", tls.certificate)]);
             options.extend([
                 ("KEY", tls.key),
@@ -70,10 +70,10 @@ impl Follow {
         }
         options.extend(self.skips.iter().map(|name| ("SKIP", Some(name.clone().into()))));
         for (name, value) in options {
-            words.extend(value.into_iter().flat_map(|value| [name.into(), value]));
+            args.extend(value.into_iter().flat_map(|value| [name.into(), value]));
         }
-        words.extend(replace.then(|| "REPLACE".into()));
-        Ok(words)
+        args.extend(replace.then(|| "REPLACE".into()));
+        Ok(args)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use crate::client::command::{put_count, put_word};
+use crate::client::command::{put_bulk, put_count};
 
 /// The number of keys, and of bytes, at which a group is full.
 const MAX_KEYS: usize = 128;
@@ -19,7 +19,7 @@ pub(super) const MAX_STRING: usize = 1024;
 #[derive(Default)]
 pub(super) struct Group {
     /// Keys and values, encoded as RESP bulk strings.
-    words: Vec<u8>,
+    encoded: Vec<u8>,
     /// For each pair: its start, the range of its key, and its end.
     pairs: Vec<(usize, Range<usize>, usize)>,
 }
@@ -28,15 +28,15 @@ impl Group {
     /// Adds a key. Returns whether the group is now full.
     pub(super) fn add(&mut self, key: &[u8], value: &[u8]) -> bool {
         if self.pairs.is_empty() {
-            self.words.reserve(INITIAL_CAPACITY);
+            self.encoded.reserve(INITIAL_CAPACITY);
             self.pairs.reserve(MAX_KEYS);
         }
-        let start = self.words.len();
-        put_word(&mut self.words, key);
-        let end = self.words.len() - b"\r\n".len();
-        put_word(&mut self.words, value);
-        self.pairs.push((start, end - key.len()..end, self.words.len()));
-        self.pairs.len() >= MAX_KEYS || self.words.len() >= MAX_BYTES
+        let start = self.encoded.len();
+        put_bulk(&mut self.encoded, key);
+        let end = self.encoded.len() - b"\r\n".len();
+        put_bulk(&mut self.encoded, value);
+        self.pairs.push((start, end - key.len()..end, self.encoded.len()));
+        self.pairs.len() >= MAX_KEYS || self.encoded.len() >= MAX_BYTES
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -46,8 +46,8 @@ impl Group {
     /// Encodes the command that sets all keys. Without `replace` it sets none if any key exists.
     pub(super) fn put_command(&self, out: &mut Vec<u8>, replace: bool) {
         put_count(out, 1 + 2 * self.pairs.len());
-        put_word(out, if replace { b"MSET" } else { b"MSETNX" });
-        out.extend_from_slice(&self.words);
+        put_bulk(out, if replace { b"MSET" } else { b"MSETNX" });
+        out.extend_from_slice(&self.encoded);
     }
 
     /// Each key with a command that sets only that key. Without `replace` an existing key is kept.
@@ -55,12 +55,12 @@ impl Group {
         self.pairs.iter().map(move |(start, key, end)| {
             let mut out = Vec::new();
             put_count(&mut out, if replace { 3 } else { 4 });
-            put_word(&mut out, b"SET");
-            out.extend_from_slice(&self.words[*start..*end]);
+            put_bulk(&mut out, b"SET");
+            out.extend_from_slice(&self.encoded[*start..*end]);
             if !replace {
-                put_word(&mut out, b"NX");
+                put_bulk(&mut out, b"NX");
             }
-            (&self.words[key.clone()], out)
+            (&self.encoded[key.clone()], out)
         })
     }
 }
@@ -82,7 +82,7 @@ mod tests {
         }
         let single: Vec<_> = group.single_commands(false).collect();
         let expected = [(&b"a"[..], ["SET", "a", "1", "NX"]), (b"b", ["SET", "b", "", "NX"])];
-        assert_eq!(single, expected.map(|(key, words)| (key, encode(&words))));
+        assert_eq!(single, expected.map(|(key, encoded)| (key, encode(&encoded))));
         assert_eq!(
             group.single_commands(true).next(),
             Some((&b"a"[..], encode(&["SET", "a", "1"])))

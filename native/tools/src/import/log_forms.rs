@@ -1,6 +1,6 @@
 //! Translates commands from the logs of other Redis and Valkey versions into supported commands.
 
-use crate::input::words::Words;
+use crate::input::words::Args;
 
 fn is(word: &[u8], name: &str) -> bool {
     word.eq_ignore_ascii_case(name.as_bytes())
@@ -12,7 +12,7 @@ fn is_any(word: &[u8], names: &[&str]) -> bool {
 
 /// The commands that have the same effect as a logged one. `None` if it needs no translation or
 /// has none.
-pub(super) fn translate(words: &[Vec<u8>]) -> Option<Vec<Words>> {
+pub(super) fn translate(words: &[Vec<u8>]) -> Option<Vec<Args>> {
     match words {
         // The release candidates of Redis 7.0 had the language and the name outside the code.
         [name, load, language, library, options @ .., code]
@@ -47,7 +47,7 @@ pub(super) fn expiry_ms(words: &[Vec<u8>]) -> Option<i64> {
 mod tests {
     use super::*;
 
-    fn words(text: &str) -> Words {
+    fn words(text: &str) -> Args {
         ferric_resp::words(text.as_bytes()).expect("words")
     }
 

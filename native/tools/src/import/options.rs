@@ -8,7 +8,7 @@ use lexopt::{Parser, ValueExt};
 
 use super::follow::Follow;
 use crate::Outcome;
-use crate::arguments::{Word, next_word, value_of};
+use crate::arguments::{Arg, next_arg, value_of};
 use crate::client::Endpoint;
 use crate::input::read_text_file;
 
@@ -75,7 +75,7 @@ pub(crate) struct Options {
 ///
 /// # Errors
 /// A message that says which argument is wrong.
-pub(crate) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
+pub(crate) fn parse(args: &[OsString]) -> Outcome<Option<Options>> {
     let mut options = Options {
         file: PathBuf::new(),
         endpoint: Endpoint::default(),
@@ -88,11 +88,11 @@ pub(crate) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
         follow: Follow::default(),
     };
     let mut files = Vec::new();
-    let mut parser = Parser::from_args(words);
-    while let Some(word) = next_word(&mut parser)? {
-        let option = match word {
-            Word::Option(option) => option,
-            Word::Other(file) => {
+    let mut parser = Parser::from_args(args);
+    while let Some(arg) = next_arg(&mut parser)? {
+        let option = match arg {
+            Arg::Option(option) => option,
+            Arg::Other(file) => {
                 files.push(file);
                 continue;
             }
@@ -137,18 +137,18 @@ pub(crate) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
 }
 
 /// A password as it is given, or the first line of a file.
-pub(crate) fn password(word: String) -> Result<Vec<u8>, String> {
-    let Some(path) = word.strip_prefix('@') else { return Ok(word.into_bytes()) };
+pub(crate) fn password(arg: String) -> Result<Vec<u8>, String> {
+    let Some(path) = arg.strip_prefix('@') else { return Ok(arg.into_bytes()) };
     let text = read_text_file(path.as_ref())?;
     Ok(text.split(|byte| matches!(byte, b'\r' | b'\n')).next().unwrap_or_default().to_vec())
 }
 
 /// `FROM` or `FROM:TO`.
-pub(crate) fn databases(word: &str) -> Result<(u64, u64), String> {
-    let (from, to) = word.split_once(':').unwrap_or((word, word));
+pub(crate) fn databases(arg: &str) -> Result<(u64, u64), String> {
+    let (from, to) = arg.split_once(':').unwrap_or((arg, arg));
     match (from.parse(), to.parse()) {
         (Ok(from), Ok(to)) => Ok((from, to)),
-        _ => Err(format!("--db takes FROM or FROM:TO, not {word:?}")),
+        _ => Err(format!("--db takes FROM or FROM:TO, not {arg:?}")),
     }
 }
 
@@ -157,8 +157,8 @@ mod tests {
     use super::*;
 
     fn parse_line(line: &str) -> Result<Option<Options>, String> {
-        let words: Vec<_> = line.split_whitespace().map(OsString::from).collect();
-        parse(&words).map_err(|error| error.to_string())
+        let args: Vec<_> = line.split_whitespace().map(OsString::from).collect();
+        parse(&args).map_err(|error| error.to_string())
     }
 
     #[test]

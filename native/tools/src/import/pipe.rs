@@ -188,10 +188,10 @@ impl Pipe {
     pub(super) fn ask<W: AsRef<[u8]>>(
         &mut self,
         name: &'static str,
-        words: &[W],
+        args: &[W],
     ) -> Result<Receiver<Value>, Failure> {
         let (answer, reply) = mpsc::channel();
-        let command = encode(words);
+        let command = encode(args);
         self.flush()?;
         self.out.extend_from_slice(&command);
         self.commands.names.push((name, 0));
@@ -204,9 +204,9 @@ impl Pipe {
     pub(super) fn call<W: AsRef<[u8]>>(
         &mut self,
         name: &'static str,
-        words: &[W],
+        args: &[W],
     ) -> Result<Value, Failure> {
-        self.ask(name, words)?.recv().map_err(|_| gone())
+        self.ask(name, args)?.recv().map_err(|_| gone())
     }
 
     /// Waits for all replies. Returns their summary, and the connection's error if it failed.
@@ -235,12 +235,12 @@ impl Output for Pipe {
         Ok(self.call("EXISTS", &[b"EXISTS", key])? != Value::Integer(1))
     }
 
-    fn send(&mut self, name: &'static str, words: &[&[u8]]) -> Result<(), Failure> {
+    fn send(&mut self, name: &'static str, args: &[&[u8]]) -> Result<(), Failure> {
         // The last argument may be a long string.
-        let last = words.len() - 1;
-        let (front, behind) = encode_around(words, last);
-        let key = words[if name == "XGROUP" { 2 } else { 1 }];
-        Pipe::send(self, name, key, &[&front, words[last], &behind])
+        let last = args.len() - 1;
+        let (front, behind) = encode_around(args, last);
+        let key = args[if name == "XGROUP" { 2 } else { 1 }];
+        Pipe::send(self, name, key, &[&front, args[last], &behind])
     }
 }
 

@@ -86,13 +86,13 @@ impl<R: BufRead> Snapshot<'_, R> {
         }
         self.report.libraries += 1;
         let replace: &[&[u8]] = if self.target.replace { &[b"REPLACE"] } else { &[] };
-        let words = [&[&b"FUNCTION"[..], b"LOAD"], replace, &[code]].concat();
-        self.send("FUNCTION LOAD", &library(code), &words)
+        let args = [&[&b"FUNCTION"[..], b"LOAD"], replace, &[code]].concat();
+        self.send("FUNCTION LOAD", &library(code), &args)
     }
 
-    fn send(&mut self, name: &'static str, key: &[u8], words: &[&[u8]]) -> Result<(), Failure> {
+    fn send(&mut self, name: &'static str, key: &[u8], args: &[&[u8]]) -> Result<(), Failure> {
         match self.target.pipe(Place::Key(key))? {
-            Some(pipe) => pipe.send(name, key, &[&encode(words)]),
+            Some(pipe) => pipe.send(name, key, &[&encode(args)]),
             None => Ok(()),
         }
     }
@@ -116,8 +116,8 @@ impl<R: BufRead> Snapshot<'_, R> {
             }
             b"keydb-subexpire-when" => match self.last.take() {
                 Some((key, Shape::Hash, field)) => {
-                    let words = [b"HPEXPIREAT", &key[..], value, b"FIELDS", b"1", &field];
-                    self.send("HPEXPIREAT", &key, &words)?;
+                    let args = [b"HPEXPIREAT", &key[..], value, b"FIELDS", b"1", &field];
+                    self.send("HPEXPIREAT", &key, &args)?;
                     self.last = Some((key, Shape::Hash, field));
                 }
                 Some((key, shape, element)) => {
@@ -207,9 +207,9 @@ impl<R: BufRead> Snapshot<'_, R> {
             if key.expiry_ms.is_none() {
                 return set(self.target, &key.name, &text.0).map(|()| false);
             }
-            let words = [b"SET", &key.name[..], &text.0, b"PXAT", time.as_bytes(), b"NX"];
-            let words = &words[..words.len() - usize::from(self.target.replace)];
-            return send_around(self.target, SET_NEW, words, 2).map(|()| false);
+            let args = [b"SET", &key.name[..], &text.0, b"PXAT", time.as_bytes(), b"NX"];
+            let args = &args[..args.len() - usize::from(self.target.replace)];
+            return send_around(self.target, SET_NEW, args, 2).map(|()| false);
         }
         let sealed = payload::seal_as(value, key.value_type.version());
         self.restore(&key.name, &time, &sealed).map(|()| false)
@@ -217,11 +217,11 @@ impl<R: BufRead> Snapshot<'_, R> {
 
     /// Sends a serialized value unchanged with RESTORE.
     fn restore(&mut self, name: &[u8], time: &str, sealed: &[u8]) -> Result<(), Failure> {
-        let mut words: Vec<&[u8]> = vec![b"RESTORE", name, time.as_bytes(), sealed, b"ABSTTL"];
+        let mut args: Vec<&[u8]> = vec![b"RESTORE", name, time.as_bytes(), sealed, b"ABSTTL"];
         if self.target.replace {
-            words.push(b"REPLACE");
+            args.push(b"REPLACE");
         }
-        send_around(self.target, "RESTORE", &words, 3)
+        send_around(self.target, "RESTORE", &args, 3)
     }
 
     /// Writes a large value in chunks. Returns whether it is empty.
@@ -270,9 +270,9 @@ impl<R: BufRead> Snapshot<'_, R> {
 /// Sets a string that does not expire.
 fn set(target: &mut Target, key: &[u8], value: &[u8]) -> Result<(), Failure> {
     if key.len() + value.len() > MAX_STRING {
-        let words = [b"SET", key, value, b"NX"];
-        let words = &words[..words.len() - usize::from(target.replace)];
-        return send_around(target, SET_NEW, words, 2);
+        let args = [b"SET", key, value, b"NX"];
+        let args = &args[..args.len() - usize::from(target.replace)];
+        return send_around(target, SET_NEW, args, 2);
     }
     match target.pipe(Place::Key(key))? {
         Some(pipe) => pipe.set(key, value),
@@ -284,17 +284,17 @@ fn set(target: &mut Target, key: &[u8], value: &[u8]) -> Result<(), Failure> {
 fn send_around(
     target: &mut Target,
     name: &'static str,
-    words: &[&[u8]],
+    args: &[&[u8]],
     large: usize,
 ) -> Result<(), Failure> {
-    let Some(pipe) = target.pipe(Place::Key(words[1]))? else { return Ok(()) };
-    let (front, behind) = encode_around(words, large);
-    pipe.send(name, words[1], &[&front, words[large], &behind])
+    let Some(pipe) = target.pipe(Place::Key(args[1]))? else { return Ok(()) };
+    let (front, behind) = encode_around(args, large);
+    pipe.send(name, args[1], &[&front, args[large], &behind])
 }
 
 /// The name in the first line of a function library's code.
 fn library(code: &[u8]) -> Vec<u8> {
     let first = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let mut words = first.split(|byte| *byte == b' ');
-    words.find_map(|word| word.strip_prefix(b"name=")).unwrap_or(first).to_vec()
+    let mut args = first.split(|byte| *byte == b' ');
+    args.find_map(|arg| arg.strip_prefix(b"name=")).unwrap_or(first).to_vec()
 }

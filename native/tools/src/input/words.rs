@@ -16,7 +16,7 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 pub(crate) const MALFORMED: Error = Error::Malformed("expected a command in RESP format");
 
 /// A command's name and arguments.
-pub(crate) type Words = Vec<Vec<u8>>;
+pub(crate) type Args = Vec<Vec<u8>>;
 
 /// Reads commands.
 pub(crate) struct Reader<R> {
@@ -48,7 +48,7 @@ impl<R: BufRead> Reader<R> {
     }
 
     /// The next command; `None` at the end.
-    pub(crate) fn command(&mut self) -> Result<Option<Words>, Error> {
+    pub(crate) fn command(&mut self) -> Result<Option<Args>, Error> {
         loop {
             let first = match self.input.fill_buf()? {
                 [] => return Ok(None),

@@ -18,7 +18,7 @@ use ferric_engine::{Clock, CloudTier, OWNERSHIP_FILES, SystemClock, tools};
 use ferric_server::archive::restore::{MARKER, restore};
 use lexopt::{Parser, ValueExt};
 
-use crate::arguments::{Word, next_word, value_of};
+use crate::arguments::{Arg, next_arg, value_of};
 use crate::progress::Display;
 use crate::{DAMAGED, FAILED, Outcome, WELL, print, show};
 
@@ -64,8 +64,8 @@ struct Options {
 }
 
 /// Runs the command and returns its exit status.
-pub(crate) fn run(words: &[OsString]) -> u8 {
-    let outcome = parse(words, SystemClock.now_ms())
+pub(crate) fn run(args: &[OsString]) -> u8 {
+    let outcome = parse(args, SystemClock.now_ms())
         .and_then(|options| options.map_or_else(|| Ok(print(HELP, WELL)), |it| execute(&it)));
     outcome.unwrap_or_else(|error| {
         eprintln!("ferricstore restore: {error}");
@@ -74,16 +74,16 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
 }
 
 /// `None` means that help was requested.
-fn parse(words: &[OsString], now_ms: u64) -> Outcome<Option<Options>> {
+fn parse(args: &[OsString], now_ms: u64) -> Outcome<Option<Options>> {
     let (mut options, mut others) = (Options::default(), Vec::new());
-    let mut parser = Parser::from_args(words);
-    while let Some(word) = next_word(&mut parser)? {
-        let option = match word {
-            Word::Other(other) => {
+    let mut parser = Parser::from_args(args);
+    while let Some(arg) = next_arg(&mut parser)? {
+        let option = match arg {
+            Arg::Other(other) => {
                 others.push(other);
                 continue;
             }
-            Word::Option(option) => option,
+            Arg::Option(option) => option,
         };
         let mut target = None;
         match &*option {
@@ -257,8 +257,8 @@ mod tests {
     use super::*;
 
     fn parse_line(line: &str) -> Result<Options, String> {
-        let words: Vec<_> = line.split(' ').map(OsString::from).collect();
-        parse(&words, 2_000_000_000_000).map(Option::unwrap_or_default).map_err(|it| it.to_string())
+        let args: Vec<_> = line.split(' ').map(OsString::from).collect();
+        parse(&args, 2_000_000_000_000).map(Option::unwrap_or_default).map_err(|it| it.to_string())
     }
 
     #[test]

@@ -36,8 +36,8 @@ struct Batch {
 }
 
 /// Runs the command and returns its exit status.
-pub(crate) fn run(words: &[OsString]) -> u8 {
-    let outcome = options::parse(words).and_then(|options| match options {
+pub(crate) fn run(args: &[OsString]) -> u8 {
+    let outcome = options::parse(args).and_then(|options| match options {
         None => Ok((options::HELP.into(), WELL)),
         Some(options) => Ok(compare(&options)?.finish(options.json)),
     });

@@ -7,7 +7,7 @@ use std::time::Duration;
 use lexopt::{Parser, ValueExt};
 
 use crate::Outcome;
-use crate::arguments::{Word, next_word, value_of};
+use crate::arguments::{Arg, next_arg, value_of};
 use crate::client::Endpoint;
 use crate::import::options::{databases, password};
 
@@ -58,7 +58,7 @@ pub(super) struct Options {
 }
 
 /// `None` means that help was requested.
-pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
+pub(super) fn parse(args: &[OsString]) -> Outcome<Option<Options>> {
     let mut options = Options {
         endpoints: Default::default(),
         databases: BTreeMap::new(),
@@ -71,11 +71,11 @@ pub(super) fn parse(words: &[OsString]) -> Outcome<Option<Options>> {
         progress: false,
     };
     let (mut addresses, mut shared_tls) = (Vec::new(), Vec::new());
-    let mut parser = Parser::from_args(words);
-    while let Some(word) = next_word(&mut parser)? {
-        let option = match word {
-            Word::Option(option) => option,
-            Word::Other(address) => {
+    let mut parser = Parser::from_args(args);
+    while let Some(arg) = next_arg(&mut parser)? {
+        let option = match arg {
+            Arg::Option(option) => option,
+            Arg::Other(address) => {
                 addresses.push(address.into_string().map_err(|_| "an address is not UTF-8")?);
                 continue;
             }

@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::reply::{Keep, Reply, chain};
 use super::summary::{MISSING, Part, Summary};
-use crate::client::command::{put_count, put_word};
+use crate::client::command::{put_bulk, put_count};
 
 /// Elements in the first page of a collection, and in any page.
 const FIRST_PAGE: u64 = 128;
@@ -105,10 +105,10 @@ impl<'k> Probe<'k> {
 
     /// Appends the next command, and returns what must be kept of its reply.
     pub(super) fn request(&self, out: &mut Vec<u8>) -> Keep {
-        let mut send = |words: &[&[u8]], more: &[Vec<u8>], keep: Keep| {
-            put_count(out, words.len() + more.len());
-            words.iter().for_each(|word| put_word(out, word));
-            more.iter().for_each(|word| put_word(out, word));
+        let mut send = |args: &[&[u8]], more: &[Vec<u8>], keep: Keep| {
+            put_count(out, args.len() + more.len());
+            args.iter().for_each(|arg| put_bulk(out, arg));
+            more.iter().for_each(|arg| put_bulk(out, arg));
             keep
         };
         let digits = |number: u64| number.to_string().into_bytes();

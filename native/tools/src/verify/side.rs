@@ -8,7 +8,7 @@ use super::probe::{Features, Probe};
 use super::reply::{Keep, Reply};
 use super::summary::Summary;
 use crate::cli::format::quoted;
-use crate::client::command::{encode, put_count, put_word};
+use crate::client::command::{encode, put_bulk, put_count};
 use crate::client::{Connection, Endpoint};
 
 /// A server that is silent for this long has failed.
@@ -158,14 +158,14 @@ impl<'e> Side<'e> {
     }
 
     /// The reply may be an error.
-    fn call(&mut self, words: &[&[u8]]) -> Result<Reply> {
-        self.send(&encode(words))?;
+    fn call(&mut self, args: &[&[u8]]) -> Result<Reply> {
+        self.send(&encode(args))?;
         self.read(Keep::ALL)
     }
 
-    fn ask(&mut self, words: &[&[u8]]) -> Result<Reply> {
-        let reply = self.call(words)?;
-        self.accept(words[0], reply)
+    fn ask(&mut self, args: &[&[u8]]) -> Result<Reply> {
+        let reply = self.call(args)?;
+        self.accept(args[0], reply)
     }
 
     fn accept(&self, command: &[u8], reply: Reply) -> Result<Reply> {
@@ -230,8 +230,8 @@ impl<'e> Side<'e> {
         let mut commands = Vec::new();
         for key in keys {
             put_count(&mut commands, 2);
-            put_word(&mut commands, b"EXISTS");
-            put_word(&mut commands, key);
+            put_bulk(&mut commands, b"EXISTS");
+            put_bulk(&mut commands, key);
         }
         self.send(&commands)?;
         let mut missing = Vec::new();

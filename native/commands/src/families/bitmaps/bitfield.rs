@@ -62,31 +62,31 @@ fn last_bit(operations: &[Operation]) -> Option<u64> {
     writes.map(Operation::last_bit).max()
 }
 
-fn parse(ctx: &Context<'_, '_>, mut words: Args<'_>) -> Result<Vec<Operation>, Fault> {
-    ctx.bound(words.len(), 4 * MAX_OPERATIONS)?;
+fn parse(ctx: &Context<'_, '_>, mut args: Args<'_>) -> Result<Vec<Operation>, Fault> {
+    ctx.bound(args.len(), 4 * MAX_OPERATIONS)?;
     let limit = ctx.limits.max_string();
     let (mut operations, mut overflow) = (Vec::new(), Overflow::Wrap);
     let field = |kind: &[u8], offset: &[u8]| {
         let kind = parse_type(kind)?;
         Ok::<_, Fault>((kind, parse_field_offset(offset, kind.width, limit)?))
     };
-    while !words.is_empty() {
+    while !args.is_empty() {
         let (kind, offset, action);
-        (kind, offset, action, words) = match *words {
-            [word, name, ref rest @ ..] if is_option(word, "OVERFLOW") => {
+        (kind, offset, action, args) = match *args {
+            [arg, name, ref rest @ ..] if is_option(arg, "OVERFLOW") => {
                 overflow = parse_overflow(name)?;
-                words = rest;
+                args = rest;
                 continue;
             }
-            [word, kind, at, ref rest @ ..] if is_option(word, "GET") => {
+            [arg, kind, at, ref rest @ ..] if is_option(arg, "GET") => {
                 let (kind, offset) = field(kind, at)?;
                 (kind, offset, Action::Get, rest)
             }
-            [word, kind, at, value, ref rest @ ..] if is_option(word, "SET") => {
+            [arg, kind, at, value, ref rest @ ..] if is_option(arg, "SET") => {
                 let (kind, offset) = field(kind, at)?;
                 (kind, offset, Action::Set(parse_i64_or_fault(value)?), rest)
             }
-            [word, kind, at, by, ref rest @ ..] if is_option(word, "INCRBY") => {
+            [arg, kind, at, by, ref rest @ ..] if is_option(arg, "INCRBY") => {
                 let (kind, offset) = field(kind, at)?;
                 (kind, offset, Action::Increment(parse_i64_or_fault(by)?), rest)
             }
@@ -97,8 +97,8 @@ fn parse(ctx: &Context<'_, '_>, mut words: Args<'_>) -> Result<Vec<Operation>, F
     Ok(operations)
 }
 
-fn parse_type(word: &[u8]) -> Result<Type, Fault> {
-    let parsed = match word {
+fn parse_type(arg: &[u8]) -> Result<Type, Fault> {
+    let parsed = match arg {
         [b'i', digits @ ..] => Some((true, 64, digits)),
         [b'u', digits @ ..] => Some((false, 63, digits)),
         _ => None,
@@ -113,11 +113,11 @@ fn parse_type(word: &[u8]) -> Result<Type, Fault> {
     ))
 }
 
-fn parse_overflow(word: &[u8]) -> Result<Overflow, Fault> {
-    match word {
-        word if is_option(word, "WRAP") => Ok(Overflow::Wrap),
-        word if is_option(word, "SAT") => Ok(Overflow::Saturate),
-        word if is_option(word, "FAIL") => Ok(Overflow::Fail),
+fn parse_overflow(arg: &[u8]) -> Result<Overflow, Fault> {
+    match arg {
+        arg if is_option(arg, "WRAP") => Ok(Overflow::Wrap),
+        arg if is_option(arg, "SAT") => Ok(Overflow::Saturate),
+        arg if is_option(arg, "FAIL") => Ok(Overflow::Fail),
         _ => Err(Fault::error("ERR Invalid OVERFLOW type specified")),
     }
 }

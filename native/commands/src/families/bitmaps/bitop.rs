@@ -27,7 +27,7 @@ enum Operation {
 }
 
 impl Operation {
-    fn parse(word: &[u8], sources: usize) -> Result<Operation, Fault> {
+    fn parse(arg: &[u8], sources: usize) -> Result<Operation, Fault> {
         const NAMES: [(&str, Operation); 8] = [
             ("AND", Operation::Fold(Operator::And)),
             ("OR", Operation::Fold(Operator::Or)),
@@ -38,7 +38,7 @@ impl Operation {
             ("ANDOR", Operation::AndOr),
             ("ONE", Operation::One),
         ];
-        let (name, operation) = NAMES.into_iter().find(|it| is_option(word, it.0)).ok_or(SYNTAX)?;
+        let (name, operation) = NAMES.into_iter().find(|it| is_option(arg, it.0)).ok_or(SYNTAX)?;
         match operation {
             Operation::Not if sources != 1 => {
                 Err(Fault::error("ERR BITOP NOT must be called with a single source key."))
@@ -89,7 +89,7 @@ pub fn bitop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let operation = Operation::parse(args[1], args.len() - 3)?;
     ctx.bound(args.len(), MAX_KEYS)?;
     let lookup = Lookup::new(ctx);
-    let keys: Vec<Key<'_>> = args[2..].iter().map(|word| ctx.key(word)).collect();
+    let keys: Vec<Key<'_>> = args[2..].iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     let (mut result, mut other, mut visited) = (Vec::new(), Vec::new(), 0);
     for (number, key) in keys[1..].iter().enumerate() {

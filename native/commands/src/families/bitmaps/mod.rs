@@ -124,13 +124,13 @@ const fn key(flags: &'static [&'static str]) -> KeySpec {
 }
 
 /// Parses a bit offset into a string of at most `limit` bytes.
-fn parse_offset(word: &[u8], limit: usize) -> Result<u64, Fault> {
-    parse_i64(word).and_then(|offset| checked_offset(offset, limit)).ok_or(OFFSET)
+fn parse_offset(arg: &[u8], limit: usize) -> Result<u64, Fault> {
+    parse_i64(arg).and_then(|offset| checked_offset(offset, limit)).ok_or(OFFSET)
 }
 
 /// Like [`parse_offset`], but a `#` prefix counts fields of `width` bits.
-fn parse_field_offset(word: &[u8], width: u32, limit: usize) -> Result<u64, Fault> {
-    let Some(number) = word.strip_prefix(b"#") else { return parse_offset(word, limit) };
+fn parse_field_offset(arg: &[u8], width: u32, limit: usize) -> Result<u64, Fault> {
+    let Some(number) = arg.strip_prefix(b"#") else { return parse_offset(arg, limit) };
     // Redis multiplies with 64-bit wraparound, and checks afterwards.
     let fields = parse_i64(number).ok_or(OFFSET)?;
     checked_offset(fields.wrapping_mul(i64::from(width)), limit).ok_or(OFFSET)
@@ -160,10 +160,10 @@ const OFFSET: Fault = Fault::error("ERR bit offset is not an integer or out of r
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 
 /// Parses the unit of a range: true for BIT, false for BYTE.
-fn is_bit_unit(word: &[u8]) -> Result<bool, Fault> {
-    match word {
-        word if is_option(word, "BIT") => Ok(true),
-        word if is_option(word, "BYTE") => Ok(false),
+fn is_bit_unit(arg: &[u8]) -> Result<bool, Fault> {
+    match arg {
+        arg if is_option(arg, "BIT") => Ok(true),
+        arg if is_option(arg, "BYTE") => Ok(false),
         _ => Err(SYNTAX),
     }
 }
@@ -298,8 +298,8 @@ mod tests {
         assert_eq!(parse_offset(b"7", 1), Ok(7));
         assert_eq!(parse_field_offset(b"#2", 5, 2), Ok(10));
         assert_eq!(parse_field_offset(b"2", 5, 2), Ok(2));
-        for word in [&b"8"[..], b"-1", b"#1", b"", b"07", b"9223372036854775808"] {
-            assert_eq!(parse_offset(word, 1), Err(OFFSET), "{word:?}");
+        for arg in [&b"8"[..], b"-1", b"#1", b"", b"07", b"9223372036854775808"] {
+            assert_eq!(parse_offset(arg, 1), Err(OFFSET), "{arg:?}");
         }
         // 2^61 fields of 8 bits wrap around to the first.
         assert_eq!(parse_field_offset(b"#2305843009213693952", 8, 1), Ok(0));

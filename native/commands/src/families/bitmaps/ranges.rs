@@ -28,8 +28,8 @@ pub fn bitcount(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// Parses BITCOUNT's range. Returns `None`, without parsing the unit, if the range is empty for
 /// every string.
-fn count_range(words: Args<'_>) -> Result<Option<Range>, Fault> {
-    let (start, end, unit) = match *words {
+fn count_range(args: Args<'_>) -> Result<Option<Range>, Fault> {
+    let (start, end, unit) = match *args {
         [] => return Ok(Some(Range { start: 0, end: -1, bits: false })),
         [start, end] => (start, end, None),
         [start, end, unit] => (start, end, Some(unit)),
@@ -67,14 +67,14 @@ pub fn bitpos(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// BITPOS's range, and whether it was given no end.
-fn search_range(words: Args<'_>) -> Result<(Range, bool), Fault> {
+fn search_range(args: Args<'_>) -> Result<(Range, bool), Fault> {
     let number =
-        |word: Option<&&[u8]>, missing| word.map_or(Ok(missing), |word| parse_i64_or_fault(word));
-    if words.len() > 3 {
+        |arg: Option<&&[u8]>, missing| arg.map_or(Ok(missing), |arg| parse_i64_or_fault(arg));
+    if args.len() > 3 {
         return Err(SYNTAX);
     }
-    let start = number(words.first(), 0)?;
-    let bits = words.get(2).map_or(Ok(false), |unit| is_bit_unit(unit))?;
-    let end = number(words.get(1), -1)?;
-    Ok((Range { start, end, bits }, words.len() < 2))
+    let start = number(args.first(), 0)?;
+    let bits = args.get(2).map_or(Ok(false), |unit| is_bit_unit(unit))?;
+    let end = number(args.get(1), -1)?;
+    Ok((Range { start, end, bits }, args.len() < 2))
 }

@@ -30,29 +30,29 @@ struct Options {
 }
 
 impl Options {
-    fn parse(mut words: Args<'_>) -> Result<Options, Fault> {
+    fn parse(mut args: Args<'_>) -> Result<Options, Fault> {
         let mut options = Options::default();
         loop {
-            words = match *words {
+            args = match *args {
                 [] => return Ok(options),
-                [word, ref rest @ ..] if is_option(word, "REPLACE") => {
+                [arg, ref rest @ ..] if is_option(arg, "REPLACE") => {
                     options.replace = true;
                     rest
                 }
-                [word, ref rest @ ..] if is_option(word, "ABSTTL") => {
+                [arg, ref rest @ ..] if is_option(arg, "ABSTTL") => {
                     options.absolute = true;
                     rest
                 }
-                [word, seconds, ref rest @ ..]
-                    if is_option(word, "IDLETIME")
+                [arg, seconds, ref rest @ ..]
+                    if is_option(arg, "IDLETIME")
                         && !matches!(options.used, Some(Use::Often(_))) =>
                 {
                     let seconds = u64::try_from(parse_i64_or_fault(seconds)?);
                     options.used = Some(Use::Last(seconds.map_err(|_| WRONG_IDLETIME)?));
                     rest
                 }
-                [word, number, ref rest @ ..]
-                    if is_option(word, "FREQ") && !matches!(options.used, Some(Use::Last(_))) =>
+                [arg, number, ref rest @ ..]
+                    if is_option(arg, "FREQ") && !matches!(options.used, Some(Use::Last(_))) =>
                 {
                     let count = u8::try_from(parse_i64_or_fault(number)?);
                     options.used = Some(Use::Often(count.map_err(|_| WRONG_FREQ)?));

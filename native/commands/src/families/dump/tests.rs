@@ -6,8 +6,8 @@ use ferric_resp::Value;
 use ferric_server::testing::{Fixture, encode};
 
 /// Runs a command with binary arguments.
-fn call(fixture: &mut Fixture, words: &[&[u8]]) -> Value {
-    let (out, progress) = fixture.feed(&encode(words));
+fn call(fixture: &mut Fixture, args: &[&[u8]]) -> Value {
+    let (out, progress) = fixture.feed(&encode(args));
     fixture.settle(progress.wait);
     Value::parse(&out).expect("RESP").expect("a whole reply").0
 }
@@ -103,9 +103,9 @@ fn expiry_is_relative_absolute_or_over() {
         (b"4102444800123", &[b"IDLETIME", b"7", b"ABSTTL"], ":4102444800123\r\n"),
         (b"4102444800123", &[b"FREQ", b"255", b"ABSTTL"], ":4102444800123\r\n"),
     ] {
-        let words = [&[b"RESTORE", &b"b"[..], ttl, &payload, b"REPLACE"], options].concat();
-        assert_eq!(call(&mut fixture, &words), ok());
-        assert_eq!(fixture.run("PEXPIRETIME b"), left, "{}", words[2].escape_ascii());
+        let args = [&[b"RESTORE", &b"b"[..], ttl, &payload, b"REPLACE"], options].concat();
+        assert_eq!(call(&mut fixture, &args), ok());
+        assert_eq!(fixture.run("PEXPIRETIME b"), left, "{}", args[2].escape_ascii());
     }
 }
 
@@ -116,7 +116,7 @@ fn arguments_that_make_no_sense() {
     fixture.run("SET a 1");
     let payload = dump(&mut fixture, "a");
     let integer = "ERR value is not an integer or out of range";
-    for (words, text) in [
+    for (args, text) in [
         (&[&b"a"[..], b"x", b"junk"][..], "BUSYKEY Target key name already exists."),
         (&[b"a", b"x", b"junk", b"WHAT"], "ERR syntax error"),
         (&[b"b", b"x", b"junk"], integer),
@@ -133,8 +133,8 @@ fn arguments_that_make_no_sense() {
         (&[b"b", b"0", &payload, b"IDLETIME", b"1", b"FREQ", b"1"], "ERR syntax error"),
         (&[b"b", b"0", &payload, b"FREQ"], "ERR syntax error"),
     ] {
-        let reply = call(&mut fixture, &[&[&b"RESTORE"[..]], words].concat());
-        assert_eq!(reply, error(text), "{:?}", words[3..].to_vec());
+        let reply = call(&mut fixture, &[&[&b"RESTORE"[..]], args].concat());
+        assert_eq!(reply, error(text), "{:?}", args[3..].to_vec());
     }
     assert_eq!(fixture.run("EXISTS b"), ":0\r\n");
 }

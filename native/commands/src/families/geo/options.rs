@@ -99,14 +99,14 @@ impl<'a> Options<'a> {
             Command::Search | Command::Radius { read_only: true, .. } => None,
             Command::SearchStore => args.get(1).copied(),
             Command::Radius { .. } => {
-                let (mut words, mut target) = (args.get(command.options()..)?, None);
-                while let [word, rest @ ..] = words {
-                    words = match rest {
-                        [key, rest @ ..] if is_store(word) => {
+                let (mut argv, mut target) = (args.get(command.options()..)?, None);
+                while let [arg, rest @ ..] = argv {
+                    argv = match rest {
+                        [key, rest @ ..] if is_store(arg) => {
                             target = Some(*key);
                             rest
                         }
-                        [_, rest @ ..] if is_option(word, "COUNT") => rest,
+                        [_, rest @ ..] if is_option(arg, "COUNT") => rest,
                         _ => rest,
                     };
                 }
@@ -146,9 +146,9 @@ impl<'a> Options<'a> {
         if let Command::Radius { by_member, .. } = command {
             options.parse_radius(args, by_member, view)?;
         }
-        let mut words = args.get(command.options()..).unwrap_or_default();
-        while let [word, rest @ ..] = words {
-            words = options.parse_option(word, rest, command, view)?;
+        let mut argv = args.get(command.options()..).unwrap_or_default();
+        while let [arg, rest @ ..] = argv {
+            argv = options.parse_option(arg, rest, command, view)?;
         }
         options.check(args, command)?;
         if options.count.is_some() && options.descending.is_none() && !options.any {
@@ -180,36 +180,36 @@ impl<'a> Options<'a> {
     /// Parses one option and returns the remaining arguments.
     fn parse_option(
         &mut self,
-        word: &'a [u8],
+        arg: &'a [u8],
         rest: Args<'a>,
         command: Command,
         view: Option<View<'_>>,
     ) -> Result<Args<'a>, Fault> {
-        if is_option(word, "WITHDIST") {
+        if is_option(arg, "WITHDIST") {
             self.with_distance = true;
-        } else if is_option(word, "WITHHASH") {
+        } else if is_option(arg, "WITHHASH") {
             self.with_hash = true;
-        } else if is_option(word, "WITHCOORD") {
+        } else if is_option(arg, "WITHCOORD") {
             self.with_place = true;
-        } else if is_option(word, "ANY") {
+        } else if is_option(arg, "ANY") {
             self.any = true;
-        } else if is_option(word, "ASC") {
+        } else if is_option(arg, "ASC") {
             self.descending = Some(false);
-        } else if is_option(word, "DESC") {
+        } else if is_option(arg, "DESC") {
             self.descending = Some(true);
-        } else if let ([count, rest @ ..], true) = (rest, is_option(word, "COUNT")) {
+        } else if let ([count, rest @ ..], true) = (rest, is_option(arg, "COUNT")) {
             let count = parse_i64_or_fault(count)?;
             let count = usize::try_from(count).ok().filter(|&count| count > 0);
             self.count = Some(count.ok_or(Fault::error("ERR COUNT must be > 0"))?);
             return Ok(rest);
-        } else if let ([key, rest @ ..], true) = (rest, command.may_store() && is_store(word)) {
+        } else if let ([key, rest @ ..], true) = (rest, command.may_store() && is_store(arg)) {
             self.target = Some(key);
-            self.distances = is_option(word, "STOREDIST");
+            self.distances = is_option(arg, "STOREDIST");
             return Ok(rest);
-        } else if command == Command::SearchStore && is_option(word, "STOREDIST") {
+        } else if command == Command::SearchStore && is_option(arg, "STOREDIST") {
             self.distances = true;
         } else if command.is_search() {
-            return self.parse_origin(word, rest, view);
+            return self.parse_origin(arg, rest, view);
         } else {
             return Err(SYNTAX);
         }
@@ -220,14 +220,14 @@ impl<'a> Options<'a> {
     /// repeated in the same form, but not in the other form.
     fn parse_origin(
         &mut self,
-        word: &'a [u8],
+        arg: &'a [u8],
         rest: Args<'a>,
         view: Option<View<'_>>,
     ) -> Result<Args<'a>, Fault> {
         let is_around = self.centres.contains(&true) || self.shapes.contains(&true);
         match *rest {
             [count, ref rest @ ..]
-                if rest.len() >= 2 && !is_around && is_option(word, "BYPOLYGON") =>
+                if rest.len() >= 2 && !is_around && is_option(arg, "BYPOLYGON") =>
             {
                 let (polygon, rest) = Polygon::parse(count, rest)?;
                 self.origin.centre = polygon.centre();
@@ -235,7 +235,7 @@ impl<'a> Options<'a> {
                 Ok(rest)
             }
             _ if self.polygon.is_some() => Err(SYNTAX),
-            [name, ref rest @ ..] if !self.centres[1] && is_option(word, "FROMMEMBER") => {
+            [name, ref rest @ ..] if !self.centres[1] && is_option(arg, "FROMMEMBER") => {
                 if let Some(view) = view {
                     self.origin.centre = member(view, name)?;
                 }
@@ -243,18 +243,18 @@ impl<'a> Options<'a> {
                 Ok(rest)
             }
             [longitude, latitude, ref rest @ ..]
-                if !self.centres[0] && is_option(word, "FROMLONLAT") =>
+                if !self.centres[0] && is_option(arg, "FROMLONLAT") =>
             {
                 self.origin.centre = parse_place(longitude, latitude)?;
                 self.centres[1] = true;
                 Ok(rest)
             }
-            [radius, unit, ref rest @ ..] if !self.shapes[1] && is_option(word, "BYRADIUS") => {
+            [radius, unit, ref rest @ ..] if !self.shapes[1] && is_option(arg, "BYRADIUS") => {
                 (self.origin.shape, self.metres) = parse_circle(radius, unit)?;
                 self.shapes[0] = true;
                 Ok(rest)
             }
-            [width, height, unit, ref rest @ ..] if !self.shapes[0] && is_option(word, "BYBOX") => {
+            [width, height, unit, ref rest @ ..] if !self.shapes[0] && is_option(arg, "BYBOX") => {
                 (self.origin.shape, self.metres) = parse_box(width, height, unit)?;
                 self.shapes[1] = true;
                 Ok(rest)
@@ -290,8 +290,8 @@ impl<'a> Options<'a> {
     }
 }
 
-fn is_store(word: &[u8]) -> bool {
-    is_option(word, "STORE") || is_option(word, "STOREDIST")
+fn is_store(arg: &[u8]) -> bool {
+    is_option(arg, "STORE") || is_option(arg, "STOREDIST")
 }
 
 fn member(view: View<'_>, name: &[u8]) -> Result<Place, Fault> {

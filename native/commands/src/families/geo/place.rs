@@ -16,21 +16,21 @@ const SYNTAX: Fault = Fault::error("ERR syntax error");
 
 /// `GEOADD key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]`
 pub fn geoadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let (mut options, mut words) = (Options::default(), &args[2..]);
-    while let [word, rest @ ..] = words {
-        let option = if is_option(word, "NX") {
+    let (mut options, mut argv) = (Options::default(), &args[2..]);
+    while let [arg, rest @ ..] = argv {
+        let option = if is_option(arg, "NX") {
             &mut options.absent
-        } else if is_option(word, "XX") {
+        } else if is_option(arg, "XX") {
             &mut options.present
-        } else if is_option(word, "CH") {
+        } else if is_option(arg, "CH") {
             &mut options.changes
         } else {
             break;
         };
         *option = true;
-        words = rest;
+        argv = rest;
     }
-    let (places, rest) = words.as_chunks::<3>();
+    let (places, rest) = argv.as_chunks::<3>();
     if places.is_empty() || !rest.is_empty() || options.absent && options.present {
         return Err(SYNTAX);
     }

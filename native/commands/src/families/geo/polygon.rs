@@ -21,12 +21,12 @@ impl Polygon {
     ///
     /// # Errors
     /// There are too few vertices, or one is not a valid position.
-    pub fn parse<'a>(count: &[u8], words: Args<'a>) -> Result<(Polygon, Args<'a>), Fault> {
+    pub fn parse<'a>(count: &[u8], args: Args<'a>) -> Result<(Polygon, Args<'a>), Fault> {
         let count = parse_i64(count).ok_or(Fault::error("ERR invalid number of vertices"))?;
         let (coordinates, rest) = usize::try_from(count)
             .ok()
             .filter(|count| *count >= 3)
-            .and_then(|count| words.split_at_checked(count.checked_mul(2)?))
+            .and_then(|count| args.split_at_checked(count.checked_mul(2)?))
             .ok_or(Fault::error("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices"))?;
         let vertices = coordinates.chunks_exact(2).map(|pair| parse_place(pair[0], pair[1]));
         Ok((Polygon { vertices: vertices.collect::<Result<_, _>>()? }, rest))

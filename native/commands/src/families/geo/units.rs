@@ -11,9 +11,9 @@ use crate::fault::Fault;
 ///
 /// # Errors
 /// There is no such unit.
-pub fn parse_unit(word: &[u8]) -> Result<f64, Fault> {
+pub fn parse_unit(arg: &[u8]) -> Result<f64, Fault> {
     let units = [("M", 1.0), ("KM", 1000.0), ("FT", 0.3048), ("MI", 1609.34)];
-    let found = units.into_iter().find(|(name, _)| is_option(word, name));
+    let found = units.into_iter().find(|(name, _)| is_option(arg, name));
     found
         .map(|(_, metres)| metres)
         .ok_or(Fault::error("ERR unsupported unit provided. please use M, KM, FT, MI"))
@@ -24,8 +24,7 @@ pub fn parse_unit(word: &[u8]) -> Result<f64, Fault> {
 /// # Errors
 /// An argument is not a number, or is outside the range of a geohash.
 pub fn parse_place(longitude: &[u8], latitude: &[u8]) -> Result<Place, Fault> {
-    let number =
-        |word: &[u8]| parse_f64(word).ok_or(Fault::error("ERR value is not a valid float"));
+    let number = |arg: &[u8]| parse_f64(arg).ok_or(Fault::error("ERR value is not a valid float"));
     let place = Place { longitude: number(longitude)?, latitude: number(latitude)? };
     if LONGITUDES.contains(&place.longitude) && LATITUDES.contains(&place.latitude) {
         return Ok(place);

@@ -42,14 +42,14 @@ enum Condition {
 }
 
 impl Condition {
-    fn parse(word: &[u8]) -> Option<Condition> {
+    fn parse(arg: &[u8]) -> Option<Condition> {
         let conditions = [
             ("NX", Condition::Absent),
             ("XX", Condition::Present),
             ("GT", Condition::Later),
             ("LT", Condition::Earlier),
         ];
-        conditions.into_iter().find(|(name, _)| is_option(word, name)).map(|(_, found)| found)
+        conditions.into_iter().find(|(name, _)| is_option(arg, name)).map(|(_, found)| found)
     }
 
     /// Whether expiry `new` may replace `old`. No expiry counts as infinitely late.
@@ -64,8 +64,8 @@ impl Condition {
 }
 
 /// Parses a time argument into Unix milliseconds.
-fn parse_time(unit: Unit, word: &[u8], now_ms: u64, command: &str) -> Result<u64, Fault> {
-    let time = parse_i64_or_fault(word)?;
+fn parse_time(unit: Unit, arg: &[u8], now_ms: u64, command: &str) -> Result<u64, Fault> {
+    let time = parse_i64_or_fault(arg)?;
     if time < 0 {
         return Err(Fault::error("ERR invalid expire time, must be >= 0"));
     }
@@ -75,10 +75,10 @@ fn parse_time(unit: Unit, word: &[u8], now_ms: u64, command: &str) -> Result<u64
         .ok_or_else(|| invalid_expire_time(command))
 }
 
-/// The fields of `FIELDS numfields field [field ...]`, which is all of `words`.
-fn parse_fields<'a>(words: Args<'a>, no_number: Fault) -> Result<Args<'a>, Fault> {
-    let [word, rest @ ..] = words else { return Err(MISPLACED) };
-    if !is_option(word, "FIELDS") {
+/// The fields of `FIELDS numfields field [field ...]`, which is all of `argv`.
+fn parse_fields<'a>(argv: Args<'a>, no_number: Fault) -> Result<Args<'a>, Fault> {
+    let [arg, rest @ ..] = argv else { return Err(MISPLACED) };
+    if !is_option(arg, "FIELDS") {
         return Err(MISPLACED);
     }
     let [number, fields @ ..] = rest else { return Err(MISMATCH) };
@@ -111,9 +111,9 @@ fn expire(ctx: &mut Context<'_, '_>, args: Args<'_>, unit: Unit) -> Outcome {
     let (now_ms, passed_ms, command) = (ctx.now_ms(), ctx.expiry_clock_ms(), ctx.name);
     change(ctx, args[1], args.len() - 5, |edit, ctx| {
         let at = parse_time(unit, args[2], now_ms, command)?;
-        let (condition, words) = split_condition(&args[3..]);
+        let (condition, argv) = split_condition(&args[3..]);
         let no_number = Fault::error("ERR Parameter `numFields` should be greater than 0");
-        let fields = parse_fields(words, no_number)?;
+        let fields = parse_fields(argv, no_number)?;
         ctx.reply.array(fields.len());
         let mut done = Done::default();
         for name in fields {
@@ -131,17 +131,17 @@ fn expire(ctx: &mut Context<'_, '_>, args: Args<'_>, unit: Unit) -> Outcome {
 }
 
 /// Separates the condition from the fields. Redis 8 takes it after them too, and logs it there.
-fn split_condition(words: Args<'_>) -> (Option<Condition>, Args<'_>) {
-    if let Some(condition) = words.first().and_then(|word| Condition::parse(word)) {
-        return (Some(condition), &words[1..]);
+fn split_condition(argv: Args<'_>) -> (Option<Condition>, Args<'_>) {
+    if let Some(condition) = argv.first().and_then(|arg| Condition::parse(arg)) {
+        return (Some(condition), &argv[1..]);
     }
-    if let Some((last, fields)) = words.split_last()
+    if let Some((last, fields)) = argv.split_last()
         && let Some(condition) = Condition::parse(last)
         && parse_fields(fields, NO_NUMBER).is_ok()
     {
         return (Some(condition), fields);
     }
-    (None, words)
+    (None, argv)
 }
 
 /// Sets a field's expiry, or removes the field if that time has passed.
@@ -264,14 +264,14 @@ pub fn hgetdel(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// The unit of a time option of HGETEX or HSETEX.
-fn time_unit(word: &[u8]) -> Option<Unit> {
+fn time_unit(arg: &[u8]) -> Option<Unit> {
     let units = [
         ("EX", Unit::Seconds),
         ("PX", Unit::Milliseconds),
         ("EXAT", Unit::UnixSeconds),
         ("PXAT", Unit::UnixMilliseconds),
     ];
-    units.into_iter().find(|(name, _)| is_option(word, name)).map(|(_, unit)| unit)
+    units.into_iter().find(|(name, _)| is_option(arg, name)).map(|(_, unit)| unit)
 }
 
 /// How the arguments of HGETEX and HSETEX differ.
@@ -301,7 +301,7 @@ struct Options<'a> {
 
 impl<'a> Options<'a> {
     fn parse(
-        mut words: Args<'a>,
+        mut argv: Args<'a>,
         &Syntax { flag, sets }: &Syntax,
         now_ms: u64,
         command: &str,
@@ -311,10 +311,10 @@ impl<'a> Options<'a> {
         let only_one =
             |of: &str| Err(format!("ERR Only one of {of} arguments can be specified").into());
         let mut options = Options::default();
-        while let [word, rest @ ..] = words {
-            words = rest;
-            let unit = time_unit(word);
-            if is_option(word, "FIELDS") {
+        while let [arg, rest @ ..] = argv {
+            argv = rest;
+            let unit = time_unit(arg);
+            if is_option(arg, "FIELDS") {
                 if !options.fields.is_empty() {
                     return Err(Fault::error("ERR FIELDS keyword specified multiple times"));
                 }
@@ -322,9 +322,9 @@ impl<'a> Options<'a> {
                 let count = parse_i64(count).filter(|it| (1..=i64::from(i32::MAX)).contains(it));
                 let count = count.ok_or(Fault::error("ERR invalid number of fields"))? as usize;
                 let parts = rest.split_at_checked(if sets { 2 * count } else { count });
-                (options.fields, words) =
+                (options.fields, argv) =
                     parts.ok_or(Fault::error("ERR wrong number of arguments"))?;
-            } else if unit.is_some() || is_option(word, flag) {
+            } else if unit.is_some() || is_option(arg, flag) {
                 if options.is_flagged || options.expiry_ms.is_some() {
                     return only_one(&format!("EX, PX, EXAT, PXAT or {flag}"));
                 }
@@ -333,19 +333,19 @@ impl<'a> Options<'a> {
                     let (time, rest) =
                         rest.split_first().ok_or(Fault::error("ERR missing expire time"))?;
                     options.expiry_ms = Some(parse_time(unit, time, now_ms, command)?);
-                    words = rest;
+                    argv = rest;
                 }
-            } else if sets && (is_option(word, "FXX") || is_option(word, "FNX")) {
-                if options.exist.replace(is_option(word, "FXX")).is_some() {
+            } else if sets && (is_option(arg, "FXX") || is_option(arg, "FNX")) {
+                if options.exist.replace(is_option(arg, "FXX")).is_some() {
                     return only_one("FXX or FNX");
                 }
-            } else if sets && (is_option(word, "XX") || is_option(word, "NX")) {
-                if options.key_exists.replace(is_option(word, "XX")).is_some() {
+            } else if sets && (is_option(arg, "XX") || is_option(arg, "NX")) {
+                if options.key_exists.replace(is_option(arg, "XX")).is_some() {
                     return Err(Fault::error("ERR syntax error"));
                 }
             } else {
-                let word = crate::families::as_c_string(word);
-                return Err(Fault::Bytes([b"ERR unknown argument: ", word].concat()));
+                let arg = crate::families::as_c_string(arg);
+                return Err(Fault::Bytes([b"ERR unknown argument: ", arg].concat()));
             }
         }
         if options.fields.is_empty() { Err(arity()) } else { Ok(options) }

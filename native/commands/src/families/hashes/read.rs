@@ -184,7 +184,7 @@ fn parse_count(count: &[u8], rest: Args<'_>) -> Result<(Count, bool), Fault> {
     let parsed = Count::parse(count)?;
     match rest {
         [] => Ok((parsed, false)),
-        [word] if is_option(word, "WITHVALUES") => match parsed {
+        [arg] if is_option(arg, "WITHVALUES") => match parsed {
             Count::Distinct(count) | Count::Repeated(count) if count > i64::MAX as usize / 2 => {
                 Err(Fault::error(OUT_OF_RANGE))
             }

@@ -7,10 +7,10 @@ const NOW_MS: u64 = NOW_US / 1000;
 
 /// Runs a command `after_ms` milliseconds after [`NOW_MS`].
 fn at(fixture: &mut Fixture, after_ms: u64, command: &str) -> String {
-    let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+    let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
     let (mut out, now_us) = (Vec::new(), NOW_US + after_ms * 1000);
     let Fixture { server, session, .. } = fixture;
-    server.execute_at(session, &encode(&words), &mut out, true, now_us);
+    server.execute_at(session, &encode(&args), &mut out, true, now_us);
     let mut text = String::from_utf8_lossy(&out).replace("\r\n", " ");
     text.truncate(text.trim_end().len());
     text
@@ -215,10 +215,10 @@ fn large_hashes_lose_fields_too() {
     assert!(all.starts_with("*200 "), "{all}");
     let (mut cursor, mut seen) = ("0".to_owned(), 0);
     loop {
-        let words = encode(&[b"HSCAN", b"h", cursor.as_bytes(), b"NOVALUES"]);
+        let args = encode(&[b"HSCAN", b"h", cursor.as_bytes(), b"NOVALUES"]);
         let mut out = Vec::new();
         let Fixture { server, session, .. } = &mut fixture;
-        server.execute_at(session, &words, &mut out, true, NOW_US + 11_000);
+        server.execute_at(session, &args, &mut out, true, NOW_US + 11_000);
         let (reply, _) = Value::parse(&out).expect("valid").expect("complete");
         let Value::Array(parts) = reply else { panic!("{reply:?}") };
         let [Value::Bulk(next), Value::Array(names)] = &parts[..] else { panic!("{parts:?}") };

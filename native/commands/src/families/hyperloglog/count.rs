@@ -67,7 +67,7 @@ fn count_and_cache(
 fn count_union(ctx: &mut Context<'_, '_>, keys: Args<'_>) -> Result<u64, Fault> {
     ctx.bound(keys.len(), MAX_VALUES)?;
     let lookup = Lookup::new(ctx);
-    let keys: Vec<Key<'_>> = keys.iter().map(|word| ctx.key(word)).collect();
+    let keys: Vec<Key<'_>> = keys.iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     let mut union = Registers::new();
     for key in &keys {

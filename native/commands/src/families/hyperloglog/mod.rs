@@ -117,7 +117,7 @@ fn check(entry: Option<Entry<'_>>) -> Result<Option<Entry<'_>>, Fault> {
 
 /// `PFADD key [element ...]`
 pub fn pfadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    ctx.bound(args.iter().map(|word| word.len()).sum(), MAX_COPY)?;
+    ctx.bound(args.iter().map(|arg| arg.len()).sum(), MAX_COPY)?;
     let sparse_max = ctx.limits.thresholds.hll_sparse_max.size();
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;
@@ -166,7 +166,7 @@ pub fn pfmerge(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.len(), MAX_VALUES)?;
     let sparse_max = ctx.limits.thresholds.hll_sparse_max.size();
     let lookup = Lookup::new(ctx);
-    let keys: Vec<Key<'_>> = args[1..].iter().map(|word| ctx.key(word)).collect();
+    let keys: Vec<Key<'_>> = args[1..].iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     let (mut union, mut dense) = (Registers::new(), false);
     for key in &keys {

@@ -22,10 +22,10 @@ fn integer(reply: &mut Encoder, number: &usize) {
 }
 
 /// Parses the elements that a command adds.
-fn parse_values(ctx: &Context<'_, '_>, words: Args<'_>) -> Result<Vec<Json>, Fault> {
-    ctx.bound(words.len(), MAX_KEYS)?;
-    ctx.bound(words.iter().map(|word| word.len()).sum(), super::MAX_TEXT)?;
-    words.iter().map(|word| parse_value(ctx, word)).collect()
+fn parse_values(ctx: &Context<'_, '_>, argv: Args<'_>) -> Result<Vec<Json>, Fault> {
+    ctx.bound(argv.len(), MAX_KEYS)?;
+    ctx.bound(argv.iter().map(|arg| arg.len()).sum(), super::MAX_TEXT)?;
+    argv.iter().map(|arg| parse_value(ctx, arg)).collect()
 }
 
 /// `JSON.ARRAPPEND key path value [value ...]`
@@ -87,7 +87,7 @@ pub(super) fn index(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     let path = PathArg::parse(args[2])?;
     let wanted = parse_value(ctx, args[3])?;
-    let number = |at: usize| args.get(at).map_or(Ok(0), |word| parse_i64_or_fault(word));
+    let number = |at: usize| args.get(at).map_or(Ok(0), |arg| parse_i64_or_fault(arg));
     let (start, stop) = (number(4)?, number(5)?);
     let found = view(ctx, args[1], |mut reading| {
         let matches = path.path.find(reading.root, &mut reading.budget)?;
@@ -127,20 +127,20 @@ fn search_range(len: usize, start: i64, stop: i64) -> std::ops::Range<usize> {
 
 /// `JSON.ARRPOP key [FORMAT format] [path [index]]`
 pub(super) fn pop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let mut words = &args[2..];
+    let mut argv = &args[2..];
     let mut format = ReplyFormat::Text;
     // A path may itself be named FORMAT.
-    if let [word, name, rest @ ..] = words
-        && is_option(word, "FORMAT")
+    if let [arg, name, rest @ ..] = argv
+        && is_option(arg, "FORMAT")
     {
         format = ReplyFormat::named(name, "STRINGS", ctx.reply.protocol())?;
-        words = rest;
+        argv = rest;
     }
-    if words.len() > 2 {
+    if argv.len() > 2 {
         return Err(wrong_arity(ctx.name));
     }
-    let path = PathArg::at(words, 0)?;
-    let index = words.get(1).and_then(|word| parse_i64(word)).unwrap_or(-1);
+    let path = PathArg::at(argv, 0)?;
+    let index = argv.get(1).and_then(|arg| parse_i64(arg)).unwrap_or(-1);
     let limit = Limit::new(ctx.long);
     edit(ctx, args[1], NO_KEY, |edit| {
         let popped = edit.each(&path.path, |draft, budget, found| {

@@ -64,34 +64,34 @@ pub(super) fn print_value(
 
 /// `JSON.GET key [INDENT indent] [NEWLINE newline] [SPACE space] [FORMAT format] [path ...]`
 pub(super) fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let (mut layout, mut format, mut words) = (Format::default(), ReplyFormat::Text, &args[2..]);
+    let (mut layout, mut format, mut argv) = (Format::default(), ReplyFormat::Text, &args[2..]);
     loop {
-        words = match *words {
-            [word, indent, ref rest @ ..] if is_option(word, "INDENT") => {
+        argv = match *argv {
+            [arg, indent, ref rest @ ..] if is_option(arg, "INDENT") => {
                 layout.indent = indent;
                 rest
             }
-            [word, newline, ref rest @ ..] if is_option(word, "NEWLINE") => {
+            [arg, newline, ref rest @ ..] if is_option(arg, "NEWLINE") => {
                 layout.newline = newline;
                 rest
             }
-            [word, space, ref rest @ ..] if is_option(word, "SPACE") => {
+            [arg, space, ref rest @ ..] if is_option(arg, "SPACE") => {
                 layout.space = space;
                 rest
             }
-            [word, name, ref rest @ ..] if is_option(word, "FORMAT") => {
+            [arg, name, ref rest @ ..] if is_option(arg, "FORMAT") => {
                 format = ReplyFormat::named(name, "STRING", ctx.reply.protocol())?;
                 rest
             }
             // Obsolete and ignored: non-ASCII characters are never escaped.
-            [word, ref rest @ ..] if is_option(word, "NOESCAPE") => rest,
+            [arg, ref rest @ ..] if is_option(arg, "NOESCAPE") => rest,
             _ => break,
         };
     }
-    ctx.bound(words.len(), MAX_KEYS)?;
-    let paths: Result<Vec<_>, _> = match words {
+    ctx.bound(argv.len(), MAX_KEYS)?;
+    let paths: Result<Vec<_>, _> = match argv {
         [] => PathArg::at(&[], 0).map(|path| vec![path]),
-        words => words.iter().map(|word| PathArg::parse(word)).collect(),
+        argv => argv.iter().map(|arg| PathArg::parse(arg)).collect(),
     };
     let paths = paths?;
     let found = view(ctx, args[1], |mut reading| match (format, &paths[..]) {

@@ -297,8 +297,8 @@ struct PathArg<'a> {
 }
 
 impl<'a> PathArg<'a> {
-    fn parse(word: &'a [u8]) -> Result<PathArg<'a>, Fault> {
-        let text = utf8(word)?;
+    fn parse(arg: &'a [u8]) -> Result<PathArg<'a>, Fault> {
+        let text = utf8(arg)?;
         let path = Path::parse(text).map_err(|error| Fault::from(format!("ERR {error}")))?;
         Ok(PathArg { text, path })
     }
@@ -306,7 +306,7 @@ impl<'a> PathArg<'a> {
     /// Parses the path at an argument index. Defaults to the legacy root path.
     fn at(args: Args<'a>, place: usize) -> Result<PathArg<'a>, Fault> {
         match args.get(place) {
-            Some(word) => PathArg::parse(word),
+            Some(arg) => PathArg::parse(arg),
             None => Ok(PathArg { text: ".", path: Path::root() }),
         }
     }
@@ -326,14 +326,14 @@ impl<'a> PathArg<'a> {
     }
 }
 
-fn utf8(word: &[u8]) -> Result<&str, Fault> {
-    str::from_utf8(word).map_err(|_| Fault::error("Couldn't parse as UTF-8 string"))
+fn utf8(arg: &[u8]) -> Result<&str, Fault> {
+    str::from_utf8(arg).map_err(|_| Fault::error("Couldn't parse as UTF-8 string"))
 }
 
 /// Parses a JSON argument.
-fn parse_value(ctx: &Context<'_, '_>, word: &[u8]) -> Result<Json, Fault> {
-    ctx.bound(word.len(), MAX_TEXT)?;
-    text::parse(utf8(word)?).map_err(|error| error.to_string().into())
+fn parse_value(ctx: &Context<'_, '_>, arg: &[u8]) -> Result<Json, Fault> {
+    ctx.bound(arg.len(), MAX_TEXT)?;
+    text::parse(utf8(arg)?).map_err(|error| error.to_string().into())
 }
 
 fn wrong_type(expected: &str, found: &Json) -> Fault {

@@ -30,15 +30,15 @@ enum Condition {
     Present,
 }
 
-fn condition(words: Args<'_>) -> Result<Condition, Fault> {
+fn condition(args: Args<'_>) -> Result<Condition, Fault> {
     let mut condition = Condition::Always;
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
+    let mut args = args.iter();
+    while let Some(arg) = args.next() {
         condition = match condition {
-            Condition::Always if is_option(word, "NX") => Condition::Missing,
-            Condition::Always if is_option(word, "XX") => Condition::Present,
-            _ if is_option(word, "FORMAT") => {
-                let format = words.next().ok_or(SYNTAX)?;
+            Condition::Always if is_option(arg, "NX") => Condition::Missing,
+            Condition::Always if is_option(arg, "XX") => Condition::Present,
+            _ if is_option(arg, "FORMAT") => {
+                let format = args.next().ok_or(SYNTAX)?;
                 if !is_option(format, "STRING") && !is_option(format, "JSON") {
                     return Err(SYNTAX);
                 }
@@ -204,7 +204,7 @@ pub(super) fn mset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Err(wrong_arity(ctx.name));
     }
     ctx.bound(triplets.len(), MAX_KEYS)?;
-    ctx.bound(args.iter().map(|word| word.len()).sum(), super::MAX_TEXT)?;
+    ctx.bound(args.iter().map(|arg| arg.len()).sum(), super::MAX_TEXT)?;
     let mut by_key: BTreeMap<&[u8], Vec<(PathArg<'_>, Json)>> = BTreeMap::new();
     for [name, path, value] in triplets {
         let setting = (PathArg::parse(path)?, parse_value(ctx, value)?);

@@ -49,16 +49,16 @@ pub fn copy(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// The database to copy to, and whether a key there may be replaced.
-fn parse_options(ctx: &Context<'_, '_>, mut words: Args<'_>) -> Result<(u16, bool), Fault> {
+fn parse_options(ctx: &Context<'_, '_>, mut args: Args<'_>) -> Result<(u16, bool), Fault> {
     let (mut db, mut replace) = (ctx.db, false);
     loop {
-        words = match *words {
+        args = match *args {
             [] => return Ok((db, replace)),
-            [word, ref rest @ ..] if is_option(word, "REPLACE") => {
+            [arg, ref rest @ ..] if is_option(arg, "REPLACE") => {
                 replace = true;
                 rest
             }
-            [word, number, ref rest @ ..] if is_option(word, "DB") => {
+            [arg, number, ref rest @ ..] if is_option(arg, "DB") => {
                 db = parse_database(ctx, number)?;
                 rest
             }
@@ -68,8 +68,8 @@ fn parse_options(ctx: &Context<'_, '_>, mut words: Args<'_>) -> Result<(u16, boo
 }
 
 /// The number of an existing database.
-pub fn parse_database(ctx: &Context<'_, '_>, word: &[u8]) -> Result<u16, Fault> {
-    let number = i32::try_from(parse_i64_or_fault(word)?).map_err(|_| {
+pub fn parse_database(ctx: &Context<'_, '_>, arg: &[u8]) -> Result<u16, Fault> {
+    let number = i32::try_from(parse_i64_or_fault(arg)?).map_err(|_| {
         let (min, max) = (i32::MIN, i32::MAX);
         Fault::from(format!("ERR value is out of range, value must between {min} and {max}"))
     })?;

@@ -11,8 +11,8 @@ use crate::stored::MAX_KEYS;
 
 /// `DEL key [key ...]`, and `UNLINK`. Both always free the memory later.
 pub fn del(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let [word] = args[1..] else { return del_many(ctx, &args[1..]) };
-    let key = ctx.key(word);
+    let [arg] = args[1..] else { return del_many(ctx, &args[1..]) };
+    let key = ctx.key(arg);
     let mut locked = ctx.access.acquire(&key)?;
     if !locked.exists(&key)? {
         ctx.reply.integer(0);
@@ -24,9 +24,9 @@ pub fn del(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-fn del_many(ctx: &mut Context<'_, '_>, words: Args<'_>) -> Outcome {
-    ctx.bound(words.len(), MAX_KEYS)?;
-    let keys: Vec<Key<'_>> = words.iter().map(|word| ctx.key(word)).collect();
+fn del_many(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    ctx.bound(args.len(), MAX_KEYS)?;
+    let keys: Vec<Key<'_>> = args.iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     // A key that is named twice is deleted and counted once.
     let mut seen = HashSet::with_capacity(keys.len());

@@ -25,19 +25,19 @@ struct Conditions {
 }
 
 impl Conditions {
-    fn parse(words: Args<'_>) -> Result<Conditions, Fault> {
+    fn parse(args: Args<'_>) -> Result<Conditions, Fault> {
         let mut conditions = Conditions::default();
-        for word in words {
-            let condition = if is_option(word, "NX") {
+        for arg in args {
+            let condition = if is_option(arg, "NX") {
                 &mut conditions.absent
-            } else if is_option(word, "XX") {
+            } else if is_option(arg, "XX") {
                 &mut conditions.present
-            } else if is_option(word, "GT") {
+            } else if is_option(arg, "GT") {
                 &mut conditions.later
-            } else if is_option(word, "LT") {
+            } else if is_option(arg, "LT") {
                 &mut conditions.earlier
             } else {
-                return Err(unsupported(word));
+                return Err(unsupported(arg));
             };
             *condition = true;
         }
@@ -66,11 +66,11 @@ impl Conditions {
 
 /// The error for an unknown option. It quotes the option up to the first NUL, without trailing line
 /// breaks.
-fn unsupported(word: &[u8]) -> Fault {
-    let word = word.split(|&byte| byte == 0).next().unwrap_or_default();
-    let end = word.iter().rposition(|byte| !matches!(byte, b'\r' | b'\n'));
-    let word = &word[..end.map_or(0, |last| last + 1)];
-    Fault::Bytes([b"ERR Unsupported option ", word].concat())
+fn unsupported(arg: &[u8]) -> Fault {
+    let arg = arg.split(|&byte| byte == 0).next().unwrap_or_default();
+    let end = arg.iter().rposition(|byte| !matches!(byte, b'\r' | b'\n'));
+    let arg = &arg[..end.map_or(0, |last| last + 1)];
+    Fault::Bytes([b"ERR Unsupported option ", arg].concat())
 }
 
 /// `EXPIRE key seconds [NX | XX | GT | LT]`
@@ -215,14 +215,14 @@ fn reply_expiry(ctx: &mut Context<'_, '_>, args: Args<'_>, show: fn(u64, u64) ->
 mod tests {
     use super::*;
 
-    fn parse(words: &[&str]) -> Result<Conditions, Fault> {
-        let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-        Conditions::parse(&words)
+    fn parse(args: &[&str]) -> Result<Conditions, Fault> {
+        let args: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
+        Conditions::parse(&args)
     }
 
     #[test]
     fn conditions() {
-        for (word, current, new, expected) in [
+        for (arg, current, new, expected) in [
             ("NX", 0, 5, true),
             ("NX", 5, 6, false),
             ("XX", 0, 5, false),
@@ -235,8 +235,8 @@ mod tests {
             ("lt", 5, 4, true),
             ("LT", 5, -1, true),
         ] {
-            let conditions = parse(&[word]).expect(word);
-            assert_eq!(conditions.allow(current, new), expected, "{word} {current} {new}");
+            let conditions = parse(&[arg]).expect(arg);
+            assert_eq!(conditions.allow(current, new), expected, "{arg} {current} {new}");
         }
         assert!(parse(&["XX", "GT"]).is_ok());
         assert!(Conditions::default().allow(5, 1));
@@ -244,9 +244,9 @@ mod tests {
 
     #[test]
     fn contradictions() {
-        for words in [["NX", "XX"], ["GT", "NX"], ["LT", "NX"]] {
+        for args in [["NX", "XX"], ["GT", "NX"], ["LT", "NX"]] {
             let text = "ERR NX and XX, GT or LT options at the same time are not compatible";
-            assert_eq!(parse(&words), Err(Fault::error(text)));
+            assert_eq!(parse(&args), Err(Fault::error(text)));
         }
         let text = "ERR GT and LT options at the same time are not compatible";
         assert_eq!(parse(&["GT", "LT"]), Err(Fault::error(text)));

@@ -26,11 +26,11 @@ fn count(
 ) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
     let lookup = Lookup::new(ctx);
-    let found = if let [_, word] = *args {
-        let key = ctx.key(word);
+    let found = if let [_, arg] = *args {
+        let key = ctx.key(arg);
         usize::from(test(&lookup, &mut ctx.access.acquire(&key)?, &key)?)
     } else {
-        let keys: Vec<Key<'_>> = args[1..].iter().map(|word| ctx.key(word)).collect();
+        let keys: Vec<Key<'_>> = args[1..].iter().map(|arg| ctx.key(arg)).collect();
         let mut locked = ctx.access.acquire_all(&keys)?;
         let mut found = 0;
         for key in &keys {

@@ -3,8 +3,8 @@
 use ferric_server::testing::{Fixture, encode};
 
 /// Runs a command with many arguments.
-fn run(fixture: &mut Fixture, words: &[&[u8]]) -> String {
-    let (out, progress) = fixture.feed(&encode(words));
+fn run(fixture: &mut Fixture, args: &[&[u8]]) -> String {
+    let (out, progress) = fixture.feed(&encode(args));
     fixture.settle(progress.wait);
     String::from_utf8_lossy(&out).into_owned()
 }
@@ -16,9 +16,9 @@ fn written(fixture: &Fixture) -> u64 {
 /// Creates a set whose image has a few hundred kilobytes.
 fn large_set(fixture: &mut Fixture) {
     let members: Vec<String> = (0..20_000).map(|n| format!("member {n}")).collect();
-    let mut words: Vec<&[u8]> = vec![&b"SADD"[..], &b"set"[..]];
-    words.extend(members.iter().map(String::as_bytes));
-    assert_eq!(run(fixture, &words), ":20000\r\n");
+    let mut args: Vec<&[u8]> = vec![&b"SADD"[..], &b"set"[..]];
+    args.extend(members.iter().map(String::as_bytes));
+    assert_eq!(run(fixture, &args), ":20000\r\n");
 }
 
 #[test]

@@ -102,29 +102,29 @@ impl Filter<'_> {
 }
 
 /// Redis reads a cursor with C's `strtoul`, but does not let it skip white space.
-fn parse_cursor(word: &[u8]) -> Result<u64, Fault> {
-    parse_strtoul(word).ok_or(Fault::error("ERR invalid cursor"))
+fn parse_cursor(arg: &[u8]) -> Result<u64, Fault> {
+    parse_strtoul(arg).ok_or(Fault::error("ERR invalid cursor"))
 }
 
 /// The filter and the number of keys to visit.
-fn parse_options(mut words: Args<'_>) -> Result<(Filter<'_>, usize), Fault> {
+fn parse_options(mut args: Args<'_>) -> Result<(Filter<'_>, usize), Fault> {
     const SYNTAX: Fault = Fault::error("ERR syntax error");
     let (mut filter, mut count) = (Filter::default(), 10);
-    while let [word, rest @ ..] = words {
+    while let [arg, rest @ ..] = args {
         let [value, rest @ ..] = rest else { return Err(SYNTAX) };
-        if is_option(word, "COUNT") {
+        if is_option(arg, "COUNT") {
             count = usize::try_from(parse_i64_or_fault(value)?).map_err(|_| SYNTAX)?;
             if count == 0 {
                 return Err(SYNTAX);
             }
-        } else if is_option(word, "MATCH") {
+        } else if is_option(arg, "MATCH") {
             filter.pattern = Some(value);
-        } else if is_option(word, "TYPE") {
+        } else if is_option(arg, "TYPE") {
             filter.kind = Some(value);
         } else {
             return Err(SYNTAX);
         }
-        words = rest;
+        args = rest;
     }
     Ok((filter.simplified(), count))
 }
@@ -136,11 +136,11 @@ mod tests {
     #[test]
     fn options() {
         let expected = Filter { pattern: Some(b"a*"), kind: Some(b"string") };
-        let words: &[&[u8]] = &[b"count", b"5", b"MATCH", b"a*", b"Type", b"string"];
-        assert_eq!(parse_options(words), Ok((expected, 5)));
+        let args: &[&[u8]] = &[b"count", b"5", b"MATCH", b"a*", b"Type", b"string"];
+        assert_eq!(parse_options(args), Ok((expected, 5)));
         assert_eq!(parse_options(&[b"match", b"*"]), Ok((Filter::default(), 10)));
-        for words in [&[&b"COUNT"[..], b"0"][..], &[b"MATCH"], &[b"x", b"1"], &[b"COUNT", b"-1"]] {
-            assert_eq!(parse_options(words), Err(Fault::error("ERR syntax error")));
+        for args in [&[&b"COUNT"[..], b"0"][..], &[b"MATCH"], &[b"x", b"1"], &[b"COUNT", b"-1"]] {
+            assert_eq!(parse_options(args), Err(Fault::error("ERR syntax error")));
         }
         let fault = Fault::error("ERR value is not an integer or out of range");
         assert_eq!(parse_options(&[b"COUNT", b"x"]), Err(fault));

@@ -32,8 +32,8 @@ pub fn lset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `LINSERT key BEFORE|AFTER pivot element`
 pub fn linsert(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let after = match args[2] {
-        word if is_option(word, "AFTER") => true,
-        word if is_option(word, "BEFORE") => false,
+        arg if is_option(arg, "AFTER") => true,
+        arg if is_option(arg, "BEFORE") => false,
         _ => return Err(Fault::error("ERR syntax error")),
     };
     let (key, lookup, pivot, element) = (ctx.key(args[1]), Lookup::new(ctx), args[3], args[4]);

@@ -299,10 +299,10 @@ const fn key(flags: &'static [&'static str]) -> KeySpec {
 const MAX_COMPARED: usize = 20_000;
 
 /// Parses LEFT or RIGHT.
-fn parse_end(word: &[u8]) -> Result<End, Fault> {
-    if is_option(word, "LEFT") {
+fn parse_end(arg: &[u8]) -> Result<End, Fault> {
+    if is_option(arg, "LEFT") {
         Ok(End::Left)
-    } else if is_option(word, "RIGHT") {
+    } else if is_option(arg, "RIGHT") {
         Ok(End::Right)
     } else {
         Err(Fault::error("ERR syntax error"))
@@ -312,10 +312,10 @@ fn parse_end(word: &[u8]) -> Result<End, Fault> {
 /// Parses an integer of at least `min`, or fails with the error `otherwise`.
 pub(super) fn parse_at_least(
     min: i64,
-    word: &[u8],
+    arg: &[u8],
     otherwise: &'static str,
 ) -> Result<usize, Fault> {
-    let number = parse_i64(word).filter(|&number| number >= min);
+    let number = parse_i64(arg).filter(|&number| number >= min);
     number.and_then(|number| usize::try_from(number).ok()).ok_or(Fault::error(otherwise))
 }
 

@@ -26,7 +26,7 @@ pub fn rpop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn pop(ctx: &mut Context<'_, '_>, args: Args<'_>, end: End) -> Outcome {
     let count = match args[2..] {
         [] => None,
-        [word] => Some(parse_at_least(0, word, "ERR value is out of range, must be positive")?),
+        [arg] => Some(parse_at_least(0, arg, "ERR value is out of range, must be positive")?),
         _ => {
             let name = ctx.name;
             return Err(format!("ERR wrong number of arguments for '{name}' command").into());
@@ -66,15 +66,15 @@ pub fn lmpop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// Pops from the first list that exists. If none does, blocks if there is a `request`.
 pub(super) fn try_pop_many(
     ctx: &mut Context<'_, '_>,
-    words: Args<'_>,
+    args: Args<'_>,
     end: End,
     count: usize,
     request: Option<BlockRequest<'_>>,
 ) -> Outcome {
-    ctx.bound(words.len(), MAX_KEYS)?;
-    let words = &words[ctx.caller.to_try(words)];
+    ctx.bound(args.len(), MAX_KEYS)?;
+    let args = &args[ctx.caller.to_try(args)];
     let (lookup, may_wait) = (Lookup::new(ctx), ctx.may_wait());
-    let keys: Vec<Key<'_>> = words.iter().map(|word| ctx.key(word)).collect();
+    let keys: Vec<Key<'_>> = args.iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     for key in &keys {
         let change = lookup.modify_paged::<List, _>(&mut locked, key, |held, pages| {
@@ -106,11 +106,11 @@ pub(super) fn parse_lmpop<'a>(args: Args<'a>) -> Result<(Args<'a>, End, usize), 
     let (end, mut options) = rest.split_first().ok_or(SYNTAX)?;
     let end = parse_end(end)?;
     let mut count = None;
-    while let [option, word, rest @ ..] = options {
+    while let [option, arg, rest @ ..] = options {
         if count.is_some() || !is_option(option, "COUNT") {
             return Err(SYNTAX);
         }
-        count = Some(parse_at_least(1, word, "ERR count should be greater than 0")?);
+        count = Some(parse_at_least(1, arg, "ERR count should be greater than 0")?);
         options = rest;
     }
     if options.is_empty() { Ok((keys, end, count.unwrap_or(1))) } else { Err(SYNTAX) }

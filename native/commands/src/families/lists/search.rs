@@ -27,27 +27,27 @@ struct Options {
 }
 
 impl Options {
-    fn parse(mut words: Args<'_>) -> Result<Options, Fault> {
+    fn parse(mut args: Args<'_>) -> Result<Options, Fault> {
         let mut options = Options { rank: 1, backward: false, count: None, max_len: 0 };
-        while let [option, word, rest @ ..] = words {
+        while let [option, arg, rest @ ..] = args {
             if is_option(option, "RANK") {
-                (options.rank, options.backward) = parse_rank(word)?;
+                (options.rank, options.backward) = parse_rank(arg)?;
             } else if is_option(option, "COUNT") {
-                options.count = Some(parse_at_least(0, word, "ERR COUNT can't be negative")?);
+                options.count = Some(parse_at_least(0, arg, "ERR COUNT can't be negative")?);
             } else if is_option(option, "MAXLEN") {
-                options.max_len = parse_at_least(0, word, "ERR MAXLEN can't be negative")?;
+                options.max_len = parse_at_least(0, arg, "ERR MAXLEN can't be negative")?;
             } else {
                 break;
             }
-            words = rest;
+            args = rest;
         }
-        if words.is_empty() { Ok(options) } else { Err(Fault::error("ERR syntax error")) }
+        if args.is_empty() { Ok(options) } else { Err(Fault::error("ERR syntax error")) }
     }
 }
 
 /// Parses RANK into the first match to return, and whether to search from the end.
-fn parse_rank(word: &[u8]) -> Result<(u64, bool), Fault> {
-    match parse_i64_or_fault(word)? {
+fn parse_rank(arg: &[u8]) -> Result<(u64, bool), Fault> {
+    match parse_i64_or_fault(arg)? {
         0 => Err(Fault::error(
             "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or \
              use negative to start from the end of the list",
@@ -136,9 +136,9 @@ mod tests {
 
     #[test]
     fn options() {
-        let parse = |words: &str| {
-            let words: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
-            Options::parse(&words)
+        let parse = |args: &str| {
+            let args: Vec<&[u8]> = args.split(' ').map(str::as_bytes).collect();
+            Options::parse(&args)
         };
         let expected = Options { rank: 2, backward: true, count: Some(0), max_len: 7 };
         assert_eq!(parse("rank -2 Count 0 MAXLEN 7"), Ok(expected));

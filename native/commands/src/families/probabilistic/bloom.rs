@@ -146,16 +146,16 @@ impl Options {
     }
 }
 
-fn parse_error(word: &[u8], unreadable: &'static str) -> Result<f64, Fault> {
-    let error = parse_f64(word).ok_or(Fault::error(unreadable))?;
+fn parse_error(arg: &[u8], unreadable: &'static str) -> Result<f64, Fault> {
+    let error = parse_f64(arg).ok_or(Fault::error(unreadable))?;
     if error > 0.0 && error < 1.0 {
         return Ok(error);
     }
     Err(Fault::error("ERR (0 < error rate range < 1)"))
 }
 
-fn parse_capacity(word: &[u8], unreadable: &'static str) -> Result<u64, Fault> {
-    let capacity = parse_i64(word).ok_or(Fault::error(unreadable))?;
+fn parse_capacity(arg: &[u8], unreadable: &'static str) -> Result<u64, Fault> {
+    let capacity = parse_i64(arg).ok_or(Fault::error(unreadable))?;
     u64::try_from(capacity)
         .ok()
         .filter(|capacity| *capacity > 0)
@@ -181,16 +181,16 @@ fn reserve(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// Parses BF.RESERVE's options. Unknown arguments are ignored.
-fn reserve_expansion(words: Args<'_>) -> Result<u32, Fault> {
-    let fixed = words.iter().any(|word| is_option(word, "NONSCALING"));
-    let Some(at) = words.iter().position(|word| is_option(word, "EXPANSION")) else {
+fn reserve_expansion(argv: Args<'_>) -> Result<u32, Fault> {
+    let fixed = argv.iter().any(|arg| is_option(arg, "NONSCALING"));
+    let Some(at) = argv.iter().position(|arg| is_option(arg, "EXPANSION")) else {
         return Ok(if fixed { 0 } else { DEFAULTS.expansion });
     };
-    let word = words.get(at + 1).ok_or(Fault::error("ERR no expansion"))?;
+    let arg = argv.get(at + 1).ok_or(Fault::error("ERR no expansion"))?;
     if fixed {
         return Err(Fault::error("Nonscaling filters cannot expand"));
     }
-    let expansion = parse_i64(word).ok_or(Fault::error("ERR bad expansion"))?;
+    let expansion = parse_i64(arg).ok_or(Fault::error("ERR bad expansion"))?;
     u32::try_from(expansion)
         .ok()
         .filter(|expansion| *expansion > 0)
@@ -212,39 +212,39 @@ fn madd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// ITEMS item [item ...]`
 fn insert(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut options = DEFAULTS;
-    let mut words = &args[2..];
+    let mut argv = &args[2..];
     loop {
-        words = match *words {
-            [word, ref items @ ..] if is_option(word, "ITEMS") && !items.is_empty() => {
+        argv = match *argv {
+            [arg, ref items @ ..] if is_option(arg, "ITEMS") && !items.is_empty() => {
                 return add_many(ctx, args[1], items, options);
             }
-            [word, ref rest @ ..] if is_option(word, "NOCREATE") => {
+            [arg, ref rest @ ..] if is_option(arg, "NOCREATE") => {
                 options.create = false;
                 rest
             }
-            [word, ref rest @ ..] if is_option(word, "NONSCALING") => {
+            [arg, ref rest @ ..] if is_option(arg, "NONSCALING") => {
                 options.expansion = 0;
                 rest
             }
-            [word, value, ref rest @ ..] if is_option(word, "CAPACITY") => {
+            [arg, value, ref rest @ ..] if is_option(arg, "CAPACITY") => {
                 options.capacity = parse_capacity(value, "Bad capacity")?;
                 rest
             }
-            [word, value, ref rest @ ..] if is_option(word, "ERROR") => {
+            [arg, value, ref rest @ ..] if is_option(arg, "ERROR") => {
                 options.error = parse_error(value, "Bad error rate")?;
                 rest
             }
-            [word, value, ref rest @ ..] if is_option(word, "EXPANSION") => {
+            [arg, value, ref rest @ ..] if is_option(arg, "EXPANSION") => {
                 let expansion = parse_i64(value).and_then(|n| u32::try_from(n).ok());
                 let expansion = expansion.filter(|expansion| *expansion > 0);
                 options.expansion = expansion.ok_or(Fault::error("Bad expansion"))?;
                 rest
             }
             [] => return Err(wrong_arity(ctx.name)),
-            [word]
+            [arg]
                 if ["ITEMS", "CAPACITY", "ERROR", "EXPANSION"]
                     .iter()
-                    .any(|name| is_option(word, name)) =>
+                    .any(|name| is_option(arg, name)) =>
             {
                 return Err(wrong_arity(ctx.name));
             }
@@ -372,7 +372,7 @@ fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         ("EXPANSION", "Expansion rate", (growth > 0).then_some(u64::from(growth))),
     ];
     let wanted = args.get(2);
-    let shown = |option: &str| wanted.is_none_or(|word| is_option(word, option));
+    let shown = |option: &str| wanted.is_none_or(|arg| is_option(arg, option));
     let shown: Vec<_> = fields.into_iter().filter(|(option, ..)| shown(option)).collect();
     if shown.is_empty() {
         return Err(Fault::error("Invalid information value"));

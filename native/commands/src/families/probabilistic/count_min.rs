@@ -86,8 +86,8 @@ const MISSING: Fault = Fault::error("CMS: key does not exist");
 fn initbydim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (width, depth) = (args[2], args[3]);
     create(ctx, args[1], || {
-        let positive = |word: &[u8], invalid| {
-            let number = parse_i64(word).and_then(|number| u64::try_from(number).ok());
+        let positive = |arg: &[u8], invalid| {
+            let number = parse_i64(arg).and_then(|number| u64::try_from(number).ok());
             number.filter(|number| *number > 0).ok_or(Fault::error(invalid))
         };
         let width = positive(width, "CMS: invalid width")?;
@@ -99,8 +99,8 @@ fn initbydim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn initbyprob(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (error, probability) = (args[2], args[3]);
     create(ctx, args[1], || {
-        let part = |word: &[u8], invalid| {
-            let part = parse_f64(word).filter(|part| *part > 0.0 && *part < 1.0);
+        let part = |arg: &[u8], invalid| {
+            let part = parse_f64(arg).filter(|part| *part > 0.0 && *part < 1.0);
             part.ok_or(Fault::error(invalid))
         };
         let error = part(error, "CMS: invalid overestimation value")?;
@@ -132,7 +132,7 @@ fn incrby(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Err(wrong_arity(ctx.name));
     }
     ctx.bound(pairs.len(), MAX_KEYS)?;
-    ctx.bound(args.iter().map(|word| word.len()).sum(), MAX_COPY)?;
+    ctx.bound(args.iter().map(|arg| arg.len()).sum(), MAX_COPY)?;
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;
     let held = lookup.modify_as::<CountMin>(&mut locked, &key)?.ok_or(MISSING)?;
@@ -166,19 +166,19 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// Parses the arguments after CMS.MERGE's destination: the sources and their weights.
-fn merge_sources<'a>(words: Args<'a>) -> Result<(Args<'a>, Vec<i64>), Fault> {
-    let count = parse_i64(words[0]).ok_or(Fault::error("CMS: invalid numkeys"))?;
+fn merge_sources<'a>(args: Args<'a>) -> Result<(Args<'a>, Vec<i64>), Fault> {
+    let count = parse_i64(args[0]).ok_or(Fault::error("CMS: invalid numkeys"))?;
     if count <= 0 {
         return Err(Fault::error("CMS: Number of keys must be positive"));
     }
-    let (count, words) = (usize::try_from(count).unwrap_or(usize::MAX), &words[1..]);
-    let Some(at) = words.iter().position(|word| is_option(word, "WEIGHTS")) else {
-        let fits = words.len() == count;
+    let (count, args) = (usize::try_from(count).unwrap_or(usize::MAX), &args[1..]);
+    let Some(at) = args.iter().position(|arg| is_option(arg, "WEIGHTS")) else {
+        let fits = args.len() == count;
         return fits
-            .then(|| (words, vec![1; count]))
+            .then(|| (args, vec![1; count]))
             .ok_or(Fault::error("CMS: wrong number of keys"));
     };
-    let (sources, weights) = (&words[..at], &words[at + 1..]);
+    let (sources, weights) = (&args[..at], &args[at + 1..]);
     if sources.len() != count || weights.len() != count {
         return Err(Fault::error("CMS: wrong number of keys/weights"));
     }
@@ -191,7 +191,7 @@ fn merge_sources<'a>(words: Args<'a>) -> Result<(Args<'a>, Vec<i64>), Fault> {
 fn merge(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     const OVERFLOW: Fault = Fault::error("CMS: MERGE overflow");
     let lookup = Lookup::new(ctx);
-    let keys: Vec<Key<'_>> = args[1..].iter().map(|word| ctx.key(word)).collect();
+    let keys: Vec<Key<'_>> = args[1..].iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     let target = lookup.modify_as::<CountMin>(&mut locked, &keys[0])?.ok_or(MISSING)?;
     let shape = target.view.shape;

@@ -158,8 +158,8 @@ fn default_shape(capacity: u64) -> Result<Shape, Fault> {
 }
 
 /// Parses a capacity, which must be at least two buckets.
-fn parse_capacity(word: &[u8], bucket_size: u8) -> Result<u64, Fault> {
-    let capacity = parse_i64(word).ok_or(Fault::error("Bad capacity"))?;
+fn parse_capacity(arg: &[u8], bucket_size: u8) -> Result<u64, Fault> {
+    let capacity = parse_i64(arg).ok_or(Fault::error("Bad capacity"))?;
     let min = 2 * u64::from(bucket_size);
     u64::try_from(capacity)
         .ok()
@@ -169,12 +169,12 @@ fn parse_capacity(word: &[u8], bucket_size: u8) -> Result<u64, Fault> {
 
 /// The numeric value of an option, if it is given.
 fn setting<N: TryFrom<i64>>(
-    words: Args<'_>,
+    argv: Args<'_>,
     option: &str,
     min: i64,
     max: u64,
 ) -> Result<Option<N>, Fault> {
-    let (pairs, _) = words.as_chunks::<2>();
+    let (pairs, _) = argv.as_chunks::<2>();
     let Some([_, value]) = pairs.iter().find(|[name, _]| is_option(name, option)) else {
         return Ok(None);
     };
@@ -189,15 +189,15 @@ fn setting<N: TryFrom<i64>>(
 /// `CF.RESERVE key capacity [BUCKETSIZE bucketsize] [MAXITERATIONS maxiterations] [EXPANSION
 /// expansion]`
 fn reserve(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let words = &args[3..];
-    if !words.len().is_multiple_of(2) {
+    let argv = &args[3..];
+    if !argv.len().is_multiple_of(2) {
         return Err(wrong_arity(ctx.name));
     }
     parse_i64(args[2]).ok_or(Fault::error("Bad capacity"))?;
-    let max_iterations = setting(words, "MAXITERATIONS", 1, u16::MAX.into())?;
-    let bucket_size = setting(words, "BUCKETSIZE", 1, u8::MAX.into())?.unwrap_or(BUCKET_SIZE);
+    let max_iterations = setting(argv, "MAXITERATIONS", 1, u16::MAX.into())?;
+    let bucket_size = setting(argv, "BUCKETSIZE", 1, u8::MAX.into())?.unwrap_or(BUCKET_SIZE);
     // Half of 65536: the expansion is rounded up to a power of two.
-    let expansion = setting::<u16>(words, "EXPANSION", 0, 32_768)?.unwrap_or(EXPANSION);
+    let expansion = setting::<u16>(argv, "EXPANSION", 0, 32_768)?.unwrap_or(EXPANSION);
     let capacity = parse_capacity(args[2], bucket_size)?;
     let max_iterations = max_iterations.unwrap_or(MAX_ITERATIONS);
     let shape = Shape::new(capacity, bucket_size, max_iterations, expansion).ok_or(CREATION)?;
@@ -252,20 +252,20 @@ fn insertnx(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 fn add_many(ctx: &mut Context<'_, '_>, args: Args<'_>, once: bool) -> Outcome {
-    let (mut capacity, mut create, mut words) = (CAPACITY, true, &args[2..]);
+    let (mut capacity, mut create, mut argv) = (CAPACITY, true, &args[2..]);
     let items = loop {
-        words = match *words {
-            [word, ref items @ ..] if is_option(word, "ITEMS") && !items.is_empty() => break items,
-            [word, ref rest @ ..] if is_option(word, "NOCREATE") => {
+        argv = match *argv {
+            [arg, ref items @ ..] if is_option(arg, "ITEMS") && !items.is_empty() => break items,
+            [arg, ref rest @ ..] if is_option(arg, "NOCREATE") => {
                 create = false;
                 rest
             }
-            [word, value, ref rest @ ..] if is_option(word, "CAPACITY") => {
+            [arg, value, ref rest @ ..] if is_option(arg, "CAPACITY") => {
                 capacity = parse_capacity(value, BUCKET_SIZE)?;
                 rest
             }
             [] => return Err(wrong_arity(ctx.name)),
-            [word] if is_option(word, "ITEMS") || is_option(word, "CAPACITY") => {
+            [arg] if is_option(arg, "ITEMS") || is_option(arg, "CAPACITY") => {
                 return Err(wrong_arity(ctx.name));
             }
             _ => return Err(UNKNOWN_ARGUMENT),

@@ -158,9 +158,9 @@ impl From<Overflow> for Fault {
     }
 }
 
-fn parse_compression(word: &[u8]) -> Result<u64, Fault> {
+fn parse_compression(arg: &[u8]) -> Result<u64, Fault> {
     let number =
-        parse_i64(word).ok_or(Fault::error("ERR T-Digest: error parsing compression parameter"))?;
+        parse_i64(arg).ok_or(Fault::error("ERR T-Digest: error parsing compression parameter"))?;
     u64::try_from(number)
         .ok()
         .filter(|number| *number > 0)
@@ -169,11 +169,11 @@ fn parse_compression(word: &[u8]) -> Result<u64, Fault> {
 
 /// Reads every word with `parse`.
 fn parse_all<T>(
-    words: Args<'_>,
+    args: Args<'_>,
     parse: impl Fn(&[u8]) -> Option<T>,
     unreadable: &'static str,
 ) -> Result<Vec<T>, Fault> {
-    words.iter().map(|word| parse(word).ok_or(Fault::error(unreadable))).collect()
+    args.iter().map(|arg| parse(arg).ok_or(Fault::error(unreadable))).collect()
 }
 
 /// `TDIGEST.CREATE key [COMPRESSION compression]`
@@ -187,7 +187,7 @@ fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Err(Fault::error("ERR T-Digest: key already exists"));
     }
     let compression = match args[2..] {
-        [word, number] if is_option(word, "COMPRESSION") => parse_compression(number)?,
+        [arg, number] if is_option(arg, "COMPRESSION") => parse_compression(number)?,
         [_, _] => return Err(WRONG_KEYWORD),
         _ => COMPRESSION,
     };
@@ -236,28 +236,28 @@ struct Merge<'a> {
 }
 
 impl<'a> Merge<'a> {
-    fn parse(ctx: &Context<'_, '_>, words: Args<'a>) -> Result<Merge<'a>, Fault> {
+    fn parse(ctx: &Context<'_, '_>, args: Args<'a>) -> Result<Merge<'a>, Fault> {
         let count =
-            parse_i64(words[0]).ok_or(Fault::error("ERR T-Digest: error parsing numkeys"))?;
+            parse_i64(args[0]).ok_or(Fault::error("ERR T-Digest: error parsing numkeys"))?;
         if count <= 0 {
             return Err(Fault::error("ERR T-Digest: numkeys needs to be a positive integer"));
         }
         let count = usize::try_from(count).unwrap_or(usize::MAX);
-        let parts = words[1..].split_at_checked(count).ok_or_else(|| wrong_arity(ctx.name))?;
+        let parts = args[1..].split_at_checked(count).ok_or_else(|| wrong_arity(ctx.name))?;
         let (sources, mut options) = parts;
         let mut merge = Merge { sources, compression: None, replace: false };
         loop {
             options = match *options {
                 [] => return Ok(merge),
-                [word, number, ref rest @ ..] if is_option(word, "COMPRESSION") => {
+                [arg, number, ref rest @ ..] if is_option(arg, "COMPRESSION") => {
                     merge.compression = Some(parse_compression(number)?);
                     rest
                 }
-                [word, ref rest @ ..] if is_option(word, "OVERRIDE") => {
+                [arg, ref rest @ ..] if is_option(arg, "OVERRIDE") => {
                     merge.replace = true;
                     rest
                 }
-                [word] if is_option(word, "COMPRESSION") => return Err(wrong_arity(ctx.name)),
+                [arg] if is_option(arg, "COMPRESSION") => return Err(wrong_arity(ctx.name)),
                 _ => return Err(WRONG_KEYWORD),
             };
         }
@@ -270,7 +270,7 @@ fn merge(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let lookup = Lookup::new(ctx);
     let merge = Merge::parse(ctx, &args[2..])?;
     let target = ctx.key(args[1]);
-    let keys: Vec<Key<'_>> = merge.sources.iter().map(|word| ctx.key(word)).collect();
+    let keys: Vec<Key<'_>> = merge.sources.iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(keys.iter().chain([&target]))?;
     let old = match lookup.modify_as::<TDigest>(&mut locked, &target)? {
         Some(held) => Some((held.view.digest()?.into_owned(), held.meta.expiry_ms)),

@@ -121,13 +121,13 @@ fn reserve(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     commit(&mut locked, &[(key, ValueChange::put(&TopK::new(shape), 0, 0))])
 }
 
-fn parse_shape(words: Args<'_>) -> Result<Shape, Fault> {
-    let size = |word: &[u8], invalid| {
-        let size = parse_i64(word).and_then(|size| u32::try_from(size).ok());
+fn parse_shape(args: Args<'_>) -> Result<Shape, Fault> {
+    let size = |arg: &[u8], invalid| {
+        let size = parse_i64(arg).and_then(|size| u32::try_from(size).ok());
         size.filter(|size| *size > 0).map(u64::from).ok_or(Fault::error(invalid))
     };
-    let kept = size(words[0], "TopK: invalid k")?;
-    let &[_, width, depth, decay] = words else {
+    let kept = size(args[0], "TopK: invalid k")?;
+    let &[_, width, depth, decay] = args else {
         return Ok(Shape { kept, width: WIDTH, depth: DEPTH, decay: DECAY });
     };
     let width = size(width, "TopK: invalid width")?;
@@ -149,8 +149,8 @@ fn incrby(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if !rest.is_empty() {
         return Err(wrong_arity(ctx.name));
     }
-    let increment = |word: &[u8]| {
-        let increment = parse_i64(word).and_then(|number| u32::try_from(number).ok());
+    let increment = |arg: &[u8]| {
+        let increment = parse_i64(arg).and_then(|number| u32::try_from(number).ok());
         increment.filter(|increment| *increment <= MAX_INCREMENT)
     };
     let items: Vec<_> = pairs.iter().map(|[item, by]| (*item, increment(by))).collect();
@@ -218,7 +218,7 @@ fn count(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let counts = match args[2..] {
         [] => false,
-        [word] if is_option(word, "WITHCOUNT") => true,
+        [arg] if is_option(arg, "WITHCOUNT") => true,
         [_] => return Err(Fault::error("WITHCOUNT keyword expected")),
         _ => return Err(wrong_arity(ctx.name)),
     };

@@ -58,10 +58,10 @@ pub fn sdiffstore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `SINTERCARD numkeys key [key ...] [LIMIT limit]`
 pub fn sintercard(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let (words, limit) = parse_sintercard(args)?;
-    ctx.bound(words.len(), MAX_KEYS)?;
+    let (argv, limit) = parse_sintercard(args)?;
+    ctx.bound(argv.len(), MAX_KEYS)?;
     let lookup = Lookup::new(ctx);
-    let keys: Vec<Key<'_>> = words.iter().map(|word| ctx.key(word)).collect();
+    let keys: Vec<Key<'_>> = argv.iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     let mut sources = Sources::to_read(&mut locked, lookup, &keys)?;
     let (mut count, limit) = (0, if limit == 0 { usize::MAX } else { limit });
@@ -81,9 +81,9 @@ fn parse_sintercard<'a>(args: Args<'a>) -> Result<(Args<'a>, usize), Fault> {
         .split_at_checked(count)
         .ok_or(Fault::error("ERR Number of keys can't be greater than number of args"))?;
     let mut limit = 0;
-    while let [word, rest @ ..] = options {
+    while let [arg, rest @ ..] = options {
         let [value, rest @ ..] = rest else { return Err(Fault::error("ERR syntax error")) };
-        if !is_option(word, "LIMIT") {
+        if !is_option(arg, "LIMIT") {
             return Err(Fault::error("ERR syntax error"));
         }
         limit = parse_at_least(0, value, NEGATIVE)?;
@@ -92,10 +92,10 @@ fn parse_sintercard<'a>(args: Args<'a>) -> Result<(Args<'a>, usize), Fault> {
     Ok((keys, limit))
 }
 
-fn reply(ctx: &mut Context<'_, '_>, operation: Operation, words: Args<'_>) -> Outcome {
-    ctx.bound(words.len(), MAX_KEYS)?;
+fn reply(ctx: &mut Context<'_, '_>, operation: Operation, argv: Args<'_>) -> Outcome {
+    ctx.bound(argv.len(), MAX_KEYS)?;
     let lookup = Lookup::new(ctx);
-    let keys: Vec<Key<'_>> = words.iter().map(|word| ctx.key(word)).collect();
+    let keys: Vec<Key<'_>> = argv.iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     let mut sources = Sources::to_read(&mut locked, lookup, &keys)?;
     let mark = ctx.reply.begin_deferred();
@@ -127,7 +127,7 @@ fn store(ctx: &mut Context<'_, '_>, operation: Operation, args: Args<'_>) -> Out
     ctx.bound(args.len(), MAX_KEYS)?;
     let lookup = Lookup::new(ctx);
     let thresholds = &ctx.limits.thresholds;
-    let keys: Vec<Key<'_>> = args[1..].iter().map(|word| ctx.key(word)).collect();
+    let keys: Vec<Key<'_>> = args[1..].iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     let mut sources = Sources::locked(&mut locked, lookup, &keys[1..])?;
     let result = sources.build(operation, thresholds)?;

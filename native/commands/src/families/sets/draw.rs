@@ -20,7 +20,7 @@ const REBUILD: usize = 5;
 pub fn srandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let count = match args[2..] {
         [] => None,
-        [word] => Some(Count::parse(word)?),
+        [arg] => Some(Count::parse(arg)?),
         _ => return Err(SYNTAX),
     };
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
@@ -61,7 +61,7 @@ fn check_size(lookup: &Lookup<'_>, view: View<'_>, count: usize) -> Outcome {
 pub fn spop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let count = match args[2..] {
         [] => None,
-        [word] => Some(parse_at_least(0, word, "ERR value is out of range, must be positive")?),
+        [arg] => Some(parse_at_least(0, arg, "ERR value is out of range, must be positive")?),
         _ => return Err(SYNTAX),
     };
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));

@@ -96,7 +96,7 @@ fn run(ctx: &mut Context<'_, '_>, args: Args<'_>, options: &Options<'_>) -> Outc
         let reason = "denied due to insufficient ACL permissions.";
         return Err(format!("ERR {option} option of SORT {reason}").into());
     }
-    let (source, store) = (ctx.key(args[1]), options.store.map(|word| ctx.key(word)));
+    let (source, store) = (ctx.key(args[1]), options.store.map(|arg| ctx.key(arg)));
     let mut keys = Related::new(ctx);
     let Context { access, reply, .. } = ctx;
     let lookup = keys.lookup;

@@ -50,7 +50,7 @@ pub(super) struct Options<'a> {
 impl<'a> Options<'a> {
     /// Parses the options. `may_store` allows STORE.
     pub(super) fn parse(
-        mut words: Args<'a>,
+        mut args: Args<'a>,
         may_store: bool,
         in_script: bool,
     ) -> Result<Options<'a>, Fault> {
@@ -65,42 +65,42 @@ impl<'a> Options<'a> {
             store: None,
             in_script,
         };
-        while !words.is_empty() {
-            words = options.read(words, may_store)?;
+        while !args.is_empty() {
+            args = options.read(args, may_store)?;
         }
         Ok(options)
     }
 
     /// Parses one option and returns the remaining arguments.
-    fn read(&mut self, words: Args<'a>, may_store: bool) -> Result<Args<'a>, Fault> {
-        Ok(match *words {
-            [word, ref rest @ ..] if is_option(word, "ASC") => {
+    fn read(&mut self, args: Args<'a>, may_store: bool) -> Result<Args<'a>, Fault> {
+        Ok(match *args {
+            [arg, ref rest @ ..] if is_option(arg, "ASC") => {
                 self.descending = false;
                 rest
             }
-            [word, ref rest @ ..] if is_option(word, "DESC") => {
+            [arg, ref rest @ ..] if is_option(arg, "DESC") => {
                 self.descending = true;
                 rest
             }
-            [word, ref rest @ ..] if is_option(word, "ALPHA") => {
+            [arg, ref rest @ ..] if is_option(arg, "ALPHA") => {
                 self.alpha = true;
                 rest
             }
-            [word, offset, count, ref rest @ ..] if is_option(word, "LIMIT") => {
+            [arg, offset, count, ref rest @ ..] if is_option(arg, "LIMIT") => {
                 self.offset = parse_i64_or_fault(offset)?;
                 self.count = parse_i64_or_fault(count)?;
                 rest
             }
-            [word, key, ref rest @ ..] if may_store && is_option(word, "STORE") => {
+            [arg, key, ref rest @ ..] if may_store && is_option(arg, "STORE") => {
                 self.store = Some(key);
                 rest
             }
-            [word, pattern, ref rest @ ..] if is_option(word, "BY") => {
+            [arg, pattern, ref rest @ ..] if is_option(arg, "BY") => {
                 self.by = Some(Pattern::parse(pattern));
                 self.unsorted |= !has_star(pattern);
                 rest
             }
-            [word, pattern, ref rest @ ..] if is_option(word, "GET") => {
+            [arg, pattern, ref rest @ ..] if is_option(arg, "GET") => {
                 self.get.push(Pattern::parse(pattern));
                 rest
             }
@@ -161,14 +161,14 @@ impl<'a> Options<'a> {
 mod tests {
     use super::*;
 
-    fn words(text: &str) -> Vec<&[u8]> {
+    fn args(text: &str) -> Vec<&[u8]> {
         text.split(' ').map(str::as_bytes).collect()
     }
 
     #[test]
     fn everything_at_once() {
-        let words = words("by w* limit 1 -5 GET # get v*->f desc ALPHA store d asc Store e");
-        let options = Options::parse(&words, true, false).expect("valid");
+        let args = args("by w* limit 1 -5 GET # get v*->f desc ALPHA store d asc Store e");
+        let options = Options::parse(&args, true, false).expect("valid");
         assert!(options.alpha && !options.descending && !options.unsorted);
         assert!(options.reads_other_keys());
         assert_eq!(options.get[0], Pattern::Element);
@@ -178,21 +178,21 @@ mod tests {
 
     #[test]
     fn once_unsorted_always_unsorted() {
-        let words = words("BY nosort BY w*");
-        let options = Options::parse(&words, true, false).expect("valid");
+        let args = args("BY nosort BY w*");
+        let options = Options::parse(&args, true, false).expect("valid");
         assert!(options.unsorted && !options.reads_other_keys());
     }
 
     #[test]
     fn errors() {
         for text in ["LIMIT 1", "GET", "BY", "STORE", "nonsense", "ALPHA x"] {
-            let words = words(text);
-            let fault = Options::parse(&words, true, false);
+            let args = args(text);
+            let fault = Options::parse(&args, true, false);
             assert_eq!(fault, Err(Fault::error("ERR syntax error")), "{text}");
         }
-        assert!(Options::parse(&words("STORE x"), false, false).is_err());
-        let (words, fault) = (words("LIMIT x 1"), "ERR value is not an integer or out of range");
-        assert_eq!(Options::parse(&words, true, false), Err(Fault::error(fault)));
+        assert!(Options::parse(&args("STORE x"), false, false).is_err());
+        let (args, fault) = (args("LIMIT x 1"), "ERR value is not an integer or out of range");
+        assert_eq!(Options::parse(&args, true, false), Err(Fault::error(fault)));
     }
 
     #[test]
@@ -206,8 +206,8 @@ mod tests {
             ("-9223372036854775808", "2", (0, 2)),
             ("2", "0", (2, 0)),
         ] {
-            let words = [&b"LIMIT"[..], offset.as_bytes(), count.as_bytes()];
-            let options = Options::parse(&words, true, false).expect("valid");
+            let args = [&b"LIMIT"[..], offset.as_bytes(), count.as_bytes()];
+            let options = Options::parse(&args, true, false).expect("valid");
             assert_eq!(options.limit(5), expected, "{offset} {count}");
         }
     }

@@ -45,8 +45,8 @@ pub(super) fn has_star(text: &[u8]) -> bool {
 }
 
 /// An argument up to its first NUL.
-pub(super) fn c_string(word: &[u8]) -> &[u8] {
-    word.split(|&byte| byte == 0).next().unwrap_or_default()
+pub(super) fn c_string(arg: &[u8]) -> &[u8] {
+    arg.split(|&byte| byte == 0).next().unwrap_or_default()
 }
 
 #[cfg(test)]

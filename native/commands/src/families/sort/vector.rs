@@ -137,9 +137,9 @@ mod tests {
         }
     }
 
-    fn strings(words: &[&str]) -> Strings {
+    fn strings(args: &[&str]) -> Strings {
         let mut strings = Strings::default();
-        words.iter().for_each(|word| strings.push(word.as_bytes()));
+        args.iter().for_each(|arg| strings.push(arg.as_bytes()));
         strings
     }
 

@@ -35,27 +35,27 @@ pub struct Options {
 
 impl Options {
     /// Parses the options before the pairs, and returns the remaining arguments.
-    fn parse(mut self, mut words: Args<'_>) -> (Options, Args<'_>) {
-        while let [word, rest @ ..] = words {
-            let flag = if is_option(word, "NX") {
+    fn parse(mut self, mut argv: Args<'_>) -> (Options, Args<'_>) {
+        while let [arg, rest @ ..] = argv {
+            let flag = if is_option(arg, "NX") {
                 &mut self.absent
-            } else if is_option(word, "XX") {
+            } else if is_option(arg, "XX") {
                 &mut self.present
-            } else if is_option(word, "CH") {
+            } else if is_option(arg, "CH") {
                 &mut self.changes
-            } else if is_option(word, "GT") {
+            } else if is_option(arg, "GT") {
                 &mut self.greater
-            } else if is_option(word, "LT") {
+            } else if is_option(arg, "LT") {
                 &mut self.less
-            } else if is_option(word, "INCR") {
+            } else if is_option(arg, "INCR") {
                 &mut self.increment
             } else {
                 break;
             };
             *flag = true;
-            words = rest;
+            argv = rest;
         }
-        (self, words)
+        (self, argv)
     }
 
     fn check(self, pairs: usize) -> Outcome {
@@ -77,18 +77,18 @@ impl Options {
 
 /// `ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]`
 pub fn zadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    add_words(ctx, args, Options::default())
+    add_from_args(ctx, args, Options::default())
 }
 
 /// `ZINCRBY key increment member`
 pub fn zincrby(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    add_words(ctx, args, Options { increment: true, ..Options::default() })
+    add_from_args(ctx, args, Options { increment: true, ..Options::default() })
 }
 
 /// Implements both commands. An increment that is spelled like an option is parsed as that option.
-fn add_words(ctx: &mut Context<'_, '_>, args: Args<'_>, options: Options) -> Outcome {
-    let (options, words) = options.parse(&args[2..]);
-    let (pairs, rest) = words.as_chunks::<2>();
+fn add_from_args(ctx: &mut Context<'_, '_>, args: Args<'_>, options: Options) -> Outcome {
+    let (options, argv) = options.parse(&args[2..]);
+    let (pairs, rest) = argv.as_chunks::<2>();
     if pairs.is_empty() || !rest.is_empty() {
         return Err(SYNTAX);
     }
@@ -100,8 +100,8 @@ fn add_words(ctx: &mut Context<'_, '_>, args: Args<'_>, options: Options) -> Out
     add(ctx, args[1], &entries, options)
 }
 
-fn parse_score(word: &[u8]) -> Result<f64, Fault> {
-    parse_f64(word).ok_or(Fault::error("ERR value is not a valid float"))
+fn parse_score(arg: &[u8]) -> Result<f64, Fault> {
+    parse_f64(arg).ok_or(Fault::error("ERR value is not a valid float"))
 }
 
 /// Adds scores and members to the sorted set at a key, and replies.
@@ -268,10 +268,10 @@ mod tests {
 
     #[test]
     fn options_end_where_pairs_begin() {
-        let words: &[&[u8]] = &[b"nx", b"CH", b"Incr", b"1", b"xx"];
+        let argv: &[&[u8]] = &[b"nx", b"CH", b"Incr", b"1", b"xx"];
         let expected =
             Options { absent: true, changes: true, increment: true, ..Options::default() };
-        assert_eq!(Options::default().parse(words), (expected, &words[3..]));
+        assert_eq!(Options::default().parse(argv), (expected, &argv[3..]));
     }
 
     #[test]

@@ -83,7 +83,7 @@ struct Options {
 
 impl Options {
     fn parse(
-        mut words: Args<'_>,
+        mut argv: Args<'_>,
         inputs: usize,
         operation: Operation,
         purpose: Purpose,
@@ -95,24 +95,24 @@ impl Options {
             with_scores: false,
             limit: 0,
         };
-        while let [word, rest @ ..] = words {
-            words = if weighted && is_option(word, "WEIGHTS") {
+        while let [arg, rest @ ..] = argv {
+            argv = if weighted && is_option(arg, "WEIGHTS") {
                 let (weights, rest) = rest.split_at_checked(inputs).ok_or(SYNTAX)?;
-                for (weight, word) in options.weights.iter_mut().zip(weights) {
+                for (weight, arg) in options.weights.iter_mut().zip(weights) {
                     *weight =
-                        parse_f64(word).ok_or(Fault::error("ERR weight value is not a float"))?;
+                        parse_f64(arg).ok_or(Fault::error("ERR weight value is not a float"))?;
                 }
                 rest
             } else if let (true, [name, rest @ ..]) =
-                (weighted && is_option(word, "AGGREGATE"), rest)
+                (weighted && is_option(arg, "AGGREGATE"), rest)
             {
                 options.aggregate = parse_aggregate(name)?;
                 rest
-            } else if purpose == Purpose::Reply && is_option(word, "WITHSCORES") {
+            } else if purpose == Purpose::Reply && is_option(arg, "WITHSCORES") {
                 options.with_scores = true;
                 rest
             } else if let (true, [limit, rest @ ..]) =
-                (purpose == Purpose::Count && is_option(word, "LIMIT"), rest)
+                (purpose == Purpose::Count && is_option(arg, "LIMIT"), rest)
             {
                 options.limit = parse_limit(limit)?;
                 rest
@@ -124,19 +124,19 @@ impl Options {
     }
 }
 
-fn parse_aggregate(word: &[u8]) -> Result<Aggregate, Fault> {
+fn parse_aggregate(arg: &[u8]) -> Result<Aggregate, Fault> {
     let names = [
         ("SUM", Aggregate::Sum),
         ("MIN", Aggregate::Min),
         ("MAX", Aggregate::Max),
         ("COUNT", Aggregate::Count),
     ];
-    let found = names.into_iter().find(|(name, _)| is_option(word, name));
+    let found = names.into_iter().find(|(name, _)| is_option(arg, name));
     found.map(|(_, aggregate)| aggregate).ok_or(SYNTAX)
 }
 
-fn parse_limit(word: &[u8]) -> Result<usize, Fault> {
-    let limit = parse_i64(word).and_then(|limit| usize::try_from(limit).ok());
+fn parse_limit(arg: &[u8]) -> Result<usize, Fault> {
+    let limit = parse_i64(arg).and_then(|limit| usize::try_from(limit).ok());
     limit.ok_or(Fault::error("ERR LIMIT can't be negative"))
 }
 
@@ -182,8 +182,8 @@ fn combine(
     purpose: Purpose,
 ) -> Outcome {
     let target = (purpose == Purpose::Store).then(|| ctx.key(args[1]));
-    let words = &args[1 + usize::from(target.is_some())..];
-    let (names, words) = split_keys(words, ctx.name)?;
+    let argv = &args[1 + usize::from(target.is_some())..];
+    let (names, argv) = split_keys(argv, ctx.name)?;
     ctx.bound(names.len(), MAX_KEYS)?;
     let (lookup, limits) = (Lookup::new(ctx), Limits::of(ctx));
     let keys: Vec<Key<'_>> = names.iter().map(|name| ctx.key(name)).collect();
@@ -192,7 +192,7 @@ fn combine(
     for key in &keys {
         sizes.push(Source::of(lookup.read(&mut locked, key)?)?.len());
     }
-    let options = Options::parse(words, keys.len(), operation, purpose)?;
+    let options = Options::parse(argv, keys.len(), operation, purpose)?;
     let mut inputs = Inputs { lookup, keys: &keys, sizes: &sizes, options: &options };
     if purpose != Purpose::Count {
         inputs.bound(operation)?;
@@ -225,14 +225,14 @@ fn combine(
 }
 
 /// Parses `numkeys`, and splits the keys from the remaining arguments.
-fn split_keys<'a>(words: Args<'a>, command: &str) -> Result<(Args<'a>, Args<'a>), Fault> {
-    let [count, words @ ..] = words else { return Err(SYNTAX) };
+fn split_keys<'a>(argv: Args<'a>, command: &str) -> Result<(Args<'a>, Args<'a>), Fault> {
+    let [count, argv @ ..] = argv else { return Err(SYNTAX) };
     let count = parse_i64_or_fault(count)?;
     if count < 1 {
         return Err(format!("ERR at least 1 input key is needed for '{command}' command").into());
     }
     let count = usize::try_from(count).map_err(|_| SYNTAX)?;
-    words.split_at_checked(count).ok_or(SYNTAX)
+    argv.split_at_checked(count).ok_or(SYNTAX)
 }
 
 /// Members with their scores so far.
@@ -381,15 +381,15 @@ mod tests {
 
     #[test]
     fn options() {
-        let words: &[&[u8]] = &[b"WEIGHTS", b"2", b"-inf", b"aggregate", b"max", b"withscores"];
-        let parse = |words, operation, purpose| Options::parse(words, 2, operation, purpose);
-        let options = parse(words, Operation::Union, Purpose::Reply).expect("options");
+        let argv: &[&[u8]] = &[b"WEIGHTS", b"2", b"-inf", b"aggregate", b"max", b"withscores"];
+        let parse = |argv, operation, purpose| Options::parse(argv, 2, operation, purpose);
+        let options = parse(argv, Operation::Union, Purpose::Reply).expect("options");
         assert_eq!(options.weights, [2.0, f64::NEG_INFINITY]);
         assert_eq!(options.aggregate, Aggregate::Max);
         assert!(options.with_scores);
-        assert!(parse(words, Operation::Union, Purpose::Store).is_err());
-        assert!(parse(words, Operation::Diff, Purpose::Reply).is_err());
-        assert!(parse(&words[..2], Operation::Inter, Purpose::Reply).is_err());
+        assert!(parse(argv, Operation::Union, Purpose::Store).is_err());
+        assert!(parse(argv, Operation::Diff, Purpose::Reply).is_err());
+        assert!(parse(&argv[..2], Operation::Inter, Purpose::Reply).is_err());
         let limit = parse(&[b"limit", b"7"], Operation::Inter, Purpose::Count);
         assert_eq!(limit.expect("options").limit, 7);
     }

@@ -63,7 +63,7 @@ pub fn zrevrank(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn rank(ctx: &mut Context<'_, '_>, args: Args<'_>, place: fn(usize, usize) -> usize) -> Outcome {
     let with_score = match args[3..] {
         [] => false,
-        [word] if is_option(word, "WITHSCORE") => true,
+        [arg] if is_option(arg, "WITHSCORE") => true,
         [_] => return Err(Fault::error("ERR syntax error")),
         _ => return Err(wrong_number(ctx.name)),
     };

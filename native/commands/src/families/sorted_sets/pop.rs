@@ -117,7 +117,7 @@ fn parse_zmpop<'a>(args: Args<'a>) -> Result<(Args<'a>, End, usize), Fault> {
     };
     let count = match *options {
         [] => 1,
-        [word, count, ref rest @ ..] if is_option(word, "COUNT") => {
+        [arg, count, ref rest @ ..] if is_option(arg, "COUNT") => {
             let count = parse_positive(count, "ERR count should be greater than 0")?;
             if !rest.is_empty() {
                 return Err(SYNTAX);
@@ -130,8 +130,8 @@ fn parse_zmpop<'a>(args: Args<'a>) -> Result<(Args<'a>, End, usize), Fault> {
 }
 
 /// A number above 0.
-fn parse_positive(word: &[u8], otherwise: &'static str) -> Result<usize, Fault> {
-    let number = parse_i64(word).and_then(|number| usize::try_from(number).ok());
+fn parse_positive(arg: &[u8], otherwise: &'static str) -> Result<usize, Fault> {
+    let number = parse_i64(arg).and_then(|number| usize::try_from(number).ok());
     number.filter(|&number| number > 0).ok_or(Fault::error(otherwise))
 }
 

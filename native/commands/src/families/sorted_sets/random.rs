@@ -19,7 +19,7 @@ pub fn zrandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             let count = Count::parse(count)?;
             let with_scores = match *options {
                 [] => false,
-                [word] if is_option(word, "WITHSCORES") => true,
+                [arg] if is_option(arg, "WITHSCORES") => true,
                 _ => return Err(Fault::error("ERR syntax error")),
             };
             let (Count::Distinct(number) | Count::Repeated(number)) = count;

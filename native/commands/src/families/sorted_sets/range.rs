@@ -62,24 +62,24 @@ pub struct Form {
 
 impl<'a> Query<'a> {
     /// Parses the two bounds and the options after them.
-    pub fn parse(words: Args<'a>, form: Form) -> Result<Query<'a>, Fault> {
-        let [first, second, options @ ..] = words else { return Err(SYNTAX) };
+    pub fn parse(args: Args<'a>, form: Form) -> Result<Query<'a>, Fault> {
+        let [first, second, options @ ..] = args else { return Err(SYNTAX) };
         let (mut form, may_score) = (form, form.with_scores);
         form.with_scores = false;
         let (mut offset, mut limit) = (0, -1);
         let mut options = options;
-        while let [word, rest @ ..] = options {
+        while let [arg, rest @ ..] = options {
             options = rest;
-            if may_score && is_option(word, "WITHSCORES") {
+            if may_score && is_option(arg, "WITHSCORES") {
                 form.with_scores = true;
-            } else if let ([skip, count, rest @ ..], true) = (rest, is_option(word, "LIMIT")) {
+            } else if let ([skip, count, rest @ ..], true) = (rest, is_option(arg, "LIMIT")) {
                 (offset, limit) = (parse_i64_or_fault(skip)?, parse_i64_or_fault(count)?);
                 options = rest;
-            } else if form.reverse.is_none() && is_option(word, "REV") {
+            } else if form.reverse.is_none() && is_option(arg, "REV") {
                 form.reverse = Some(true);
-            } else if form.unit.is_none() && is_option(word, "BYLEX") {
+            } else if form.unit.is_none() && is_option(arg, "BYLEX") {
                 form.unit = Some(Unit::Lex);
-            } else if form.unit.is_none() && is_option(word, "BYSCORE") {
+            } else if form.unit.is_none() && is_option(arg, "BYSCORE") {
                 form.unit = Some(Unit::Score);
             } else {
                 return Err(SYNTAX);
@@ -163,7 +163,7 @@ fn mirror(ranks: Range<usize>, len: usize) -> Range<usize> {
 /// # Errors
 /// A bound is not a number.
 pub fn parse_score_range(min: &[u8], max: &[u8]) -> Result<ScoreRange, Fault> {
-    let end = |word: &[u8]| match word {
+    let end = |arg: &[u8]| match arg {
         [b'(', score @ ..] => parse_strtod(score).map(|score| (score, true)),
         score => parse_strtod(score).map(|score| (score, false)),
     };
@@ -179,7 +179,7 @@ pub fn parse_score_range(min: &[u8], max: &[u8]) -> Result<ScoreRange, Fault> {
 /// # Errors
 /// A bound has none of these forms.
 pub fn parse_lex_range<'a>(min: &'a [u8], max: &'a [u8]) -> Result<LexRange<'a>, Fault> {
-    let end = |word: &'a [u8]| match word {
+    let end = |arg: &'a [u8]| match arg {
         // Redis compares C strings here.
         [b'-'] | [b'-', 0, ..] => Some((Limit::Lowest, true)),
         [b'+'] | [b'+', 0, ..] => Some((Limit::Highest, true)),
@@ -231,17 +231,16 @@ mod tests {
         let (min, max) = (Limit::Member(b"a"), Limit::Highest);
         let expected = LexRange { min, min_exclusive: false, max, max_exclusive: true };
         assert_eq!(range, expected);
-        for word in [&b"a"[..], b"", b"-a", b"++"] {
-            assert!(parse_lex_range(word, b"+").is_err(), "{word:?}");
+        for arg in [&b"a"[..], b"", b"-a", b"++"] {
+            assert!(parse_lex_range(arg, b"+").is_err(), "{arg:?}");
         }
     }
 
     #[test]
     fn options() {
         let any = Form { unit: None, reverse: None, with_scores: true };
-        let words: &[&[u8]] =
-            &[b"5", b"1", b"rev", b"byscore", b"limit", b"1", b"2", b"WithScores"];
-        let query = Query::parse(words, any).expect("a query");
+        let args: &[&[u8]] = &[b"5", b"1", b"rev", b"byscore", b"limit", b"1", b"2", b"WithScores"];
+        let query = Query::parse(args, any).expect("a query");
         assert!(query.reverse && query.with_scores);
         assert_eq!((query.offset, query.limit), (1, 2));
         assert!(matches!(query.by, By::Score(range) if range.min == 1.0 && range.max == 5.0));
@@ -254,8 +253,8 @@ mod tests {
             "0 x",
             "0",
         ] {
-            let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-            assert!(Query::parse(&words, any).is_err(), "{line}");
+            let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+            assert!(Query::parse(&args, any).is_err(), "{line}");
         }
         assert!(Query::parse(&[b"0", b"1", b"LIMIT", b"3", b"-1"], any).is_ok());
     }

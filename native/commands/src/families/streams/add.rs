@@ -68,18 +68,18 @@ impl<'a> Options<'a> {
         let mut limit = None;
         let mut at = 2;
         while at < args.len() {
-            let (word, more) = (args[at], args.len() - at > 1);
-            if of == Of::Xadd && is_sign(word, b'*') {
+            let (arg, more) = (args[at], args.len() - at > 1);
+            if of == Of::Xadd && is_sign(arg, b'*') {
                 break;
-            } else if (is_option(word, "MAXLEN") || is_option(word, "MINID")) && more {
+            } else if (is_option(arg, "MAXLEN") || is_option(arg, "MINID")) && more {
                 at = options.parse_trim(args, at)?;
-            } else if is_option(word, "LIMIT") && more {
+            } else if is_option(arg, "LIMIT") && more {
                 limit = Some(at_least_0(args[at + 1], "ERR The LIMIT argument must be >= 0.")?);
                 at += 2;
-            } else if of == Of::Xadd && is_option(word, "NOMKSTREAM") {
+            } else if of == Of::Xadd && is_option(arg, "NOMKSTREAM") {
                 options.no_mkstream = true;
                 at += 1;
-            } else if let (None, option @ Some(_)) = (options.references, References::parse(word)) {
+            } else if let (None, option @ Some(_)) = (options.references, References::parse(arg)) {
                 options.references = option;
                 at += 1;
             } else if of == Of::Xtrim {
@@ -89,7 +89,7 @@ impl<'a> Options<'a> {
                 options.token = Some(token);
                 at += length;
             } else {
-                options.wanted = parse_wanted(word)?;
+                options.wanted = parse_wanted(arg)?;
                 break;
             }
         }
@@ -185,8 +185,8 @@ fn default_limit(thresholds: &Thresholds) -> u64 {
     limit.unsigned_abs()
 }
 
-fn at_least_0(word: &[u8], refusal: &'static str) -> Result<u64, Fault> {
-    u64::try_from(parse_i64_or_fault(word)?).map_err(|_| Fault::error(refusal))
+fn at_least_0(arg: &[u8], refusal: &'static str) -> Result<u64, Fault> {
+    u64::try_from(parse_i64_or_fault(arg)?).map_err(|_| Fault::error(refusal))
 }
 
 /// `XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO producer | IDMP producer name]
@@ -201,13 +201,13 @@ pub fn xadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if options.wanted == Wanted::Exactly(Id::MIN) {
         return Err(Fault::error("ERR The ID specified in XADD must be greater than 0-0"));
     }
-    let size = fields.iter().map(|word| word.len()).sum();
+    let size = fields.iter().map(|arg| arg.len()).sum();
     ctx.bound(size, MAX_COPY)?;
     ctx.bound(fields.len(), MAX_KEYS)?;
     let (key, lookup, now_ms) = (ctx.key(args[1]), Lookup::new(ctx), ctx.now_ms());
     if options.token.is_some() {
         require_format_5(&lookup, "idempotent XADD")?;
-        ctx.bound(args.iter().map(|word| word.len()).sum(), MAX_COPY)?;
+        ctx.bound(args.iter().map(|arg| arg.len()).sum(), MAX_COPY)?;
     }
     let names = options.token.as_ref().map(|token| token.names(fields));
     let (size, recorder) = (size as u64, Recorder::new(ctx));

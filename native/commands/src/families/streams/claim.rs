@@ -26,8 +26,8 @@ const ATTEMPTS: u64 = 10;
 const MAX_COUNT: i64 = i64::MAX / 16;
 const MAX_MEMORY: i64 = 1 << 43;
 
-fn parse_or(word: &[u8], refusal: &'static str) -> Result<i64, Fault> {
-    parse_i64(word).ok_or(Fault::error(refusal))
+fn parse_or(arg: &[u8], refusal: &'static str) -> Result<i64, Fault> {
+    parse_i64(arg).ok_or(Fault::error(refusal))
 }
 
 /// XCLAIM's options, in the order in which they are given.
@@ -43,33 +43,33 @@ struct Options {
 }
 
 impl Options {
-    fn parse(mut words: Args<'_>, now_ms: u64) -> Result<Options, Fault> {
+    fn parse(mut argv: Args<'_>, now_ms: u64) -> Result<Options, Fault> {
         let mut options = Options::default();
-        while let Some((word, rest)) = words.split_first() {
+        while let Some((arg, rest)) = argv.split_first() {
             let value = rest.first();
             let mut length = 2;
             match value {
-                _ if is_option(word, "FORCE") => (options.force, length) = (true, 1),
-                _ if is_option(word, "JUSTID") => (options.just_id, length) = (true, 1),
-                Some(value) if is_option(word, "IDLE") => {
+                _ if is_option(arg, "FORCE") => (options.force, length) = (true, 1),
+                _ if is_option(arg, "JUSTID") => (options.just_id, length) = (true, 1),
+                Some(value) if is_option(arg, "IDLE") => {
                     let idle = parse_or(value, "ERR Invalid IDLE option argument for XCLAIM")?;
                     options.time_ms = Some((now_ms as i64).wrapping_sub(idle));
                 }
-                Some(value) if is_option(word, "TIME") => {
+                Some(value) if is_option(arg, "TIME") => {
                     let time = parse_or(value, "ERR Invalid TIME option argument for XCLAIM")?;
                     options.time_ms = Some(time);
                 }
-                Some(value) if is_option(word, "RETRYCOUNT") => {
+                Some(value) if is_option(arg, "RETRYCOUNT") => {
                     let refusal = "ERR Invalid RETRYCOUNT option argument for XCLAIM";
                     options.deliveries = u64::try_from(parse_or(value, refusal)?).ok();
                 }
-                Some(value) if is_option(word, "LASTID") => options.last = parse(value)?,
+                Some(value) if is_option(arg, "LASTID") => options.last = parse(value)?,
                 _ => {
-                    let quoted = as_c_string(word);
+                    let quoted = as_c_string(arg);
                     return Err(fault(&[b"ERR Unrecognized XCLAIM option '", quoted, b"'"]));
                 }
             }
-            words = &words[length..];
+            argv = &argv[length..];
         }
         Ok(options)
     }
@@ -83,7 +83,7 @@ pub fn xclaim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     run(ctx, args, |claim, reply| {
         let refusal = "ERR Invalid min-idle-time argument for XCLAIM";
         claim.min_idle_ms = parse_or(args[4], refusal)?.max(0);
-        let ids: Vec<Id> = args[5..].iter().map_while(|word| parse(word).ok()).collect();
+        let ids: Vec<Id> = args[5..].iter().map_while(|arg| parse(arg).ok()).collect();
         claim.options =
             Options { is_replaying, ..Options::parse(&args[5 + ids.len()..], claim.now_ms)? };
         let mark = reply.begin_deferred();
@@ -253,14 +253,14 @@ impl Sweep {
         let min_idle_ms = parse_or(args[4], refusal)?.max(0);
         let mut sweep =
             Sweep { min_idle_ms, from: parse_from(args[5])?, count: 100, just_id: false };
-        let mut words = &args[6..];
-        while let Some((word, rest)) = words.split_first() {
-            words = match rest {
-                [count, rest @ ..] if is_option(word, "COUNT") => {
+        let mut argv = &args[6..];
+        while let Some((arg, rest)) = argv.split_first() {
+            argv = match rest {
+                [count, rest @ ..] if is_option(arg, "COUNT") => {
                     sweep.count = parse_count(count)?;
                     rest
                 }
-                _ if is_option(word, "JUSTID") => {
+                _ if is_option(arg, "JUSTID") => {
                     sweep.just_id = true;
                     rest
                 }
@@ -271,8 +271,8 @@ impl Sweep {
     }
 }
 
-fn parse_count(word: &[u8]) -> Result<u64, Fault> {
-    let count = parse_or(word, "ERR COUNT must be > 0")?;
+fn parse_count(arg: &[u8]) -> Result<u64, Fault> {
+    let count = parse_or(arg, "ERR COUNT must be > 0")?;
     if !(1..=MAX_COUNT).contains(&count) {
         return Err(Fault::error("ERR COUNT must be > 0"));
     }

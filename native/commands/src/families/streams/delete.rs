@@ -20,7 +20,7 @@ pub fn xdel(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             ctx.reply.integer(0);
             return Ok(None);
         };
-        let mut ids = args[2..].iter().map(|word| parse(word)).collect::<Result<Vec<_>, _>>()?;
+        let mut ids = args[2..].iter().map(|arg| parse(arg)).collect::<Result<Vec<_>, _>>()?;
         ids.sort_unstable();
         ids.dedup();
         let (delta, count) = held.view.delete(&ids, pages)?;
@@ -45,16 +45,16 @@ impl Counters {
     fn parse(args: Args<'_>) -> Result<Counters, Fault> {
         let last = parse(args[2])?;
         let mut counters = Counters { last, added: None, max_deleted: None };
-        let mut words = &args[3..];
-        while let Some((word, rest)) = words.split_first() {
+        let mut argv = &args[3..];
+        while let Some((arg, rest)) = argv.split_first() {
             let Some((value, rest)) = rest.split_first() else {
                 return Err(Fault::error("ERR syntax error"));
             };
-            if is_option(word, "ENTRIESADDED") {
+            if is_option(arg, "ENTRIESADDED") {
                 let added = u64::try_from(parse_i64_or_fault(value)?);
                 let refusal = Fault::error("ERR entries_added must be positive");
                 counters.added = Some(added.map_err(|_| refusal)?);
-            } else if is_option(word, "MAXDELETEDID") {
+            } else if is_option(arg, "MAXDELETEDID") {
                 counters.max_deleted = Some(parse(value)?).filter(|id| *id != Id::MIN);
                 if counters.max_deleted.is_some_and(|id| last < id) {
                     return Err(Fault::error(
@@ -65,7 +65,7 @@ impl Counters {
             } else {
                 return Err(Fault::error("ERR syntax error"));
             }
-            words = rest;
+            argv = rest;
         }
         Ok(counters)
     }

@@ -42,14 +42,14 @@ struct Options {
 impl Options {
     fn parse(args: Args<'_>, create: bool) -> Result<Options, Fault> {
         let mut options = Options { mkstream: false, read: UNKNOWN };
-        let mut words = &args[5..];
-        while let Some((word, rest)) = words.split_first() {
-            words = match rest {
-                _ if create && is_option(word, "MKSTREAM") => {
+        let mut argv = &args[5..];
+        while let Some((arg, rest)) = argv.split_first() {
+            argv = match rest {
+                _ if create && is_option(arg, "MKSTREAM") => {
                     options.mkstream = true;
                     rest
                 }
-                [count, rest @ ..] if is_option(word, "ENTRIESREAD") => {
+                [count, rest @ ..] if is_option(arg, "ENTRIESREAD") => {
                     options.read = parse_i64_or_fault(count)?;
                     if options.read < UNKNOWN {
                         return Err(Fault::error(
@@ -72,7 +72,7 @@ const NO_KEY: Fault = Fault::error(
 
 /// `XGROUP CREATE key group id | $ [MKSTREAM] [ENTRIESREAD entries-read]`
 pub fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    const MAX_WORDS: usize = 8;
+    const MAX_ARGS: usize = 8;
     let options = Options::parse(args, true)?;
     let (key, lookup) = (ctx.key(args[2]), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;
@@ -80,7 +80,7 @@ pub fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if held.is_none() && !options.mkstream {
         return Err(NO_KEY);
     }
-    if args.len() > MAX_WORDS {
+    if args.len() > MAX_ARGS {
         return Err(wrong_subcommand("XGROUP", args[1]));
     }
     let last = held.as_ref().map_or(Id::MIN, |held| held.view.state().last);

@@ -36,15 +36,15 @@ pub struct Token<'a> {
 }
 
 impl<'a> Token<'a> {
-    /// Parses IDMP or IDMPAUTO at the front of `words`. Also returns the number of arguments
+    /// Parses IDMP or IDMPAUTO at the front of `args`. Also returns the number of arguments
     /// consumed.
     ///
     /// # Errors
     /// A name is empty, or the option `is_repeated`.
-    pub fn read(words: Args<'a>, is_repeated: bool) -> Result<Option<(Token<'a>, usize)>, Fault> {
-        let (option, producer, name) = match *words {
-            [word, producer, ..] if is_option(word, "IDMPAUTO") => ("IDMPAUTO", producer, None),
-            [word, producer, name, ..] if is_option(word, "IDMP") => ("IDMP", producer, Some(name)),
+    pub fn read(args: Args<'a>, is_repeated: bool) -> Result<Option<(Token<'a>, usize)>, Fault> {
+        let (option, producer, name) = match *args {
+            [arg, producer, ..] if is_option(arg, "IDMPAUTO") => ("IDMPAUTO", producer, None),
+            [arg, producer, name, ..] if is_option(arg, "IDMP") => ("IDMP", producer, Some(name)),
             _ => return Ok(None),
         };
         if is_repeated {
@@ -217,29 +217,29 @@ struct Settings<'a> {
 }
 
 impl<'a> Settings<'a> {
-    fn parse(mut words: Args<'a>) -> Result<Settings<'a>, Fault> {
-        if words.is_empty() {
+    fn parse(mut args: Args<'a>) -> Result<Settings<'a>, Fault> {
+        if args.is_empty() {
             return Err(Fault::error("ERR At least one parameter must be specified"));
         }
         let mut settings = Settings::default();
         loop {
-            words = match *words {
+            args = match *args {
                 [] => return Ok(settings),
-                [word, value, ref rest @ ..] if is_option(word, "IDMP-DURATION") => {
+                [arg, value, ref rest @ ..] if is_option(arg, "IDMP-DURATION") => {
                     let range = ("IDMP-DURATION", MAX_DURATION_S, "seconds");
                     set_once(&mut settings.duration_s, value, range)?;
                     rest
                 }
-                [word, value, ref rest @ ..] if is_option(word, "IDMP-MAXSIZE") => {
+                [arg, value, ref rest @ ..] if is_option(arg, "IDMP-MAXSIZE") => {
                     set_once(&mut settings.max_size, value, ("IDMP-MAXSIZE", MAX_SIZE, "entries"))?;
                     rest
                 }
-                [word, producer, name, id] if is_option(word, "IDMP-RECORD") => {
+                [arg, producer, name, id] if is_option(arg, "IDMP-RECORD") => {
                     settings.record = Some((producer, name, parse(id)?));
                     &[]
                 }
-                [word, added, duplicates] if is_option(word, "IDMP-COUNTS") => {
-                    let count = |word| parse_i64_or_fault(word).map(i64::cast_unsigned);
+                [arg, added, duplicates] if is_option(arg, "IDMP-COUNTS") => {
+                    let count = |arg| parse_i64_or_fault(arg).map(i64::cast_unsigned);
                     settings.counts = Some((count(added)?, count(duplicates)?));
                     &[]
                 }
@@ -251,20 +251,20 @@ impl<'a> Settings<'a> {
 
 fn set_once(
     setting: &mut Option<u64>,
-    word: &[u8],
+    arg: &[u8],
     (name, max, unit): (&str, u64, &str),
 ) -> Outcome {
     if setting.is_some() {
         return Err(format!("ERR {name} specified multiple times").into());
     }
-    *setting = u64::try_from(parse_i64_or_fault(word)?).ok().filter(|it| (1..=max).contains(it));
+    *setting = u64::try_from(parse_i64_or_fault(arg)?).ok().filter(|it| (1..=max).contains(it));
     setting.map(drop).ok_or_else(|| format!("ERR {name} must be between 1 and {max} {unit}").into())
 }
 
 /// `XCFGSET key [IDMP-DURATION seconds] [IDMP-MAXSIZE count] [IDMP-RECORD producer name id |
 /// IDMP-COUNTS added duplicates]`
 pub fn xcfgset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    ctx.bound(args.iter().map(|word| word.len()).sum(), MAX_COPY)?;
+    ctx.bound(args.iter().map(|arg| arg.len()).sum(), MAX_COPY)?;
     let (recorder, lookup) = (Recorder::new(ctx), Lookup::new(ctx));
     change(ctx, args[1], |stream, _| {
         let (settings, known) = (Settings::parse(&args[2..])?, stream.idempotence());

@@ -21,38 +21,38 @@ pub enum Wanted {
     Exactly(Id),
 }
 
-/// Whether `word`, read as a C string up to the first NUL, is the single character `sign`.
-pub fn is_sign(word: &[u8], sign: u8) -> bool {
-    matches!(*word, [first] | [first, 0, ..] if first == sign)
+/// Whether `arg`, read as a C string up to the first NUL, is the single character `sign`.
+pub fn is_sign(arg: &[u8], sign: u8) -> bool {
+    matches!(*arg, [first] | [first, 0, ..] if first == sign)
 }
 
 /// Parses an ID. The sequence number defaults to 0.
 ///
 /// # Errors
 /// The ID is invalid.
-pub fn parse(word: &[u8]) -> Result<Id, Fault> {
-    parse_strict(word, 0)
+pub fn parse(arg: &[u8]) -> Result<Id, Fault> {
+    parse_strict(arg, 0)
 }
 
 /// Parses an ID, or `-` or `+` for the minimum or maximum.
 ///
 /// # Errors
 /// The ID is invalid.
-pub fn parse_or_end(word: &[u8]) -> Result<Id, Fault> {
-    parse_loose(word, 0)
+pub fn parse_or_end(arg: &[u8]) -> Result<Id, Fault> {
+    parse_loose(arg, 0)
 }
 
 /// Parses the ID argument of XADD.
 ///
 /// # Errors
 /// The ID is invalid.
-pub fn parse_wanted(word: &[u8]) -> Result<Wanted, Fault> {
-    if is_sign(word, b'*') {
+pub fn parse_wanted(arg: &[u8]) -> Result<Wanted, Fault> {
+    if is_sign(arg, b'*') {
         return Ok(Wanted::Any);
     }
-    match split(word)? {
+    match split(arg)? {
         (ms, Some(seq)) if seq == b"*" => Ok(Wanted::InMillisecond(parse_part(ms)?)),
-        _ => Ok(Wanted::Exactly(parse(word)?)),
+        _ => Ok(Wanted::Exactly(parse(arg)?)),
     }
 }
 
@@ -68,51 +68,51 @@ pub fn parse_range(from: &[u8], to: &[u8]) -> Result<(Id, Id), Fault> {
 ///
 /// # Errors
 /// The ID is invalid, or is the maximum and exclusive.
-pub fn parse_from(word: &[u8]) -> Result<Id, Fault> {
-    match excluded(word) {
-        Some(word) => parse_strict(word, 0)?
+pub fn parse_from(arg: &[u8]) -> Result<Id, Fault> {
+    match excluded(arg) {
+        Some(arg) => parse_strict(arg, 0)?
             .next()
             .ok_or(Fault::error("ERR invalid start ID for the interval")),
-        None => parse_loose(word, 0),
+        None => parse_loose(arg, 0),
     }
 }
 
-fn parse_to(word: &[u8]) -> Result<Id, Fault> {
-    match excluded(word) {
-        Some(word) => parse_strict(word, u64::MAX)?
+fn parse_to(arg: &[u8]) -> Result<Id, Fault> {
+    match excluded(arg) {
+        Some(arg) => parse_strict(arg, u64::MAX)?
             .previous()
             .ok_or(Fault::error("ERR invalid end ID for the interval")),
-        None => parse_loose(word, u64::MAX),
+        None => parse_loose(arg, u64::MAX),
     }
 }
 
 /// The ID after `(`, if the bound is exclusive.
-fn excluded(word: &[u8]) -> Option<&[u8]> {
-    word.strip_prefix(b"(").filter(|rest| !rest.is_empty())
+fn excluded(arg: &[u8]) -> Option<&[u8]> {
+    arg.strip_prefix(b"(").filter(|rest| !rest.is_empty())
 }
 
-fn parse_loose(word: &[u8], missing_seq: u64) -> Result<Id, Fault> {
-    if is_sign(word, b'-') && word.len() <= MAX_LEN {
+fn parse_loose(arg: &[u8], missing_seq: u64) -> Result<Id, Fault> {
+    if is_sign(arg, b'-') && arg.len() <= MAX_LEN {
         return Ok(Id::MIN);
     }
-    if is_sign(word, b'+') && word.len() <= MAX_LEN {
+    if is_sign(arg, b'+') && arg.len() <= MAX_LEN {
         return Ok(Id::MAX);
     }
-    parse_strict(word, missing_seq)
+    parse_strict(arg, missing_seq)
 }
 
-fn parse_strict(word: &[u8], missing_seq: u64) -> Result<Id, Fault> {
-    let (ms, seq) = split(word)?;
+fn parse_strict(arg: &[u8], missing_seq: u64) -> Result<Id, Fault> {
+    let (ms, seq) = split(arg)?;
     let seq = seq.map_or(Ok(missing_seq), parse_part)?;
     Ok(Id::new(parse_part(ms)?, seq))
 }
 
 /// The parts before and after the first hyphen.
-fn split(word: &[u8]) -> Result<(&[u8], Option<&[u8]>), Fault> {
-    if word.len() > MAX_LEN {
+fn split(arg: &[u8]) -> Result<(&[u8], Option<&[u8]>), Fault> {
+    if arg.len() > MAX_LEN {
         return Err(INVALID);
     }
-    let text = word.split(|&byte| byte == 0).next().unwrap_or_default();
+    let text = arg.split(|&byte| byte == 0).next().unwrap_or_default();
     match text.iter().position(|&byte| byte == b'-') {
         Some(at) => Ok((&text[..at], Some(&text[at + 1..]))),
         None => Ok((text, None)),
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn identifiers() {
-        for (word, id) in [
+        for (arg, id) in [
             ("5", Id::new(5, 0)),
             ("5-7", Id::new(5, 7)),
             ("0-0", Id::MIN),
@@ -146,13 +146,13 @@ mod tests {
             ("1--05", Id::new(1, 5u64.wrapping_neg())),
             ("5-1\0junk", Id::new(5, 1)),
         ] {
-            assert_eq!(parse(word.as_bytes()), Ok(id), "{word}");
+            assert_eq!(parse(arg.as_bytes()), Ok(id), "{arg}");
         }
         let long = format!("1-{}1", "0".repeat(130));
-        for word in
+        for arg in
             ["", "-", "+", "-5", "1-", "1--5", "5-*", "*", "(1", "a", "1-a", " ", "1 ", &long]
         {
-            assert_eq!(parse(word.as_bytes()), Err(INVALID), "{word}");
+            assert_eq!(parse(arg.as_bytes()), Err(INVALID), "{arg}");
         }
     }
 

@@ -132,7 +132,7 @@ fn parse_full(args: Args<'_>) -> Result<Option<u64>, Fault> {
     match &args[3..] {
         [] => Ok(None),
         [full] if is_option(full, "FULL") => Ok(Some(DEFAULT)),
-        [full, word, count] if is_option(full, "FULL") && is_option(word, "COUNT") => {
+        [full, arg, count] if is_option(full, "FULL") && is_option(arg, "COUNT") => {
             let count = parse_i64_or_fault(count)?;
             Ok(Some(u64::try_from(count).unwrap_or(DEFAULT)))
         }

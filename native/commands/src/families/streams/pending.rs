@@ -23,7 +23,7 @@ pub fn xack(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         ctx.reply.integer(0);
         return Ok(());
     };
-    let mut ids = args[3..].iter().map(|word| parse(word)).collect::<Result<Vec<_>, _>>()?;
+    let mut ids = args[3..].iter().map(|arg| parse(arg)).collect::<Result<Vec<_>, _>>()?;
     ids.retain(|id| group.pending().get(*id).is_some());
     ids.sort_unstable();
     ids.dedup();
@@ -50,18 +50,18 @@ struct Filter<'a> {
 
 impl<'a> Filter<'a> {
     /// Parses the arguments after the group. Without any, returns `None`, which requests a summary.
-    fn parse(words: Args<'a>) -> Result<Option<Filter<'a>>, Fault> {
+    fn parse(args: Args<'a>) -> Result<Option<Filter<'a>>, Fault> {
         const SYNTAX: Fault = Fault::error("ERR syntax error");
-        if words.is_empty() {
+        if args.is_empty() {
             return Ok(None);
         }
-        if !(3..=6).contains(&words.len()) {
+        if !(3..=6).contains(&args.len()) {
             return Err(SYNTAX);
         }
-        let (mut rest, mut idle_ms) = (words, 0);
-        if is_option(words[0], "IDLE") {
-            idle_ms = parse_i64_or_fault(words[1])?;
-            rest = &words[2..];
+        let (mut rest, mut idle_ms) = (args, 0);
+        if is_option(args[0], "IDLE") {
+            idle_ms = parse_i64_or_fault(args[1])?;
+            rest = &args[2..];
         }
         let [from, to, count, consumer @ ..] = rest else { return Err(SYNTAX) };
         let count = u64::try_from(parse_i64_or_fault(count)?).unwrap_or(0);

@@ -55,14 +55,14 @@ fn reply_range(
 }
 
 /// The last COUNT among the options; a negative one is 0.
-fn parse_count(mut words: Args<'_>) -> Result<Option<u64>, Fault> {
+fn parse_count(mut args: Args<'_>) -> Result<Option<u64>, Fault> {
     let mut count = None;
-    while let Some((word, rest)) = words.split_first() {
-        let Some((number, rest)) = rest.split_first().filter(|_| is_option(word, "COUNT")) else {
+    while let Some((arg, rest)) = args.split_first() {
+        let Some((number, rest)) = rest.split_first().filter(|_| is_option(arg, "COUNT")) else {
             return Err(Fault::error("ERR syntax error"));
         };
         count = Some(u64::try_from(parse_i64_or_fault(number)?).unwrap_or(0));
-        words = rest;
+        args = rest;
     }
     Ok(count)
 }

@@ -58,40 +58,40 @@ impl<'a> Request<'a> {
             after: &[],
         };
         let mut streams = None;
-        let mut words = &args[1..];
-        while let Some((word, rest)) = words.split_first() {
-            words = match rest {
-                [timeout, rest @ ..] if is_option(word, "BLOCK") => {
+        let mut argv = &args[1..];
+        while let Some((arg, rest)) = argv.split_first() {
+            argv = match rest {
+                [timeout, rest @ ..] if is_option(arg, "BLOCK") => {
                     request.block_ms = Some(parse_timeout(ctx.now_ms(), timeout)?);
                     rest
                 }
-                [count, rest @ ..] if is_option(word, "COUNT") => {
+                [count, rest @ ..] if is_option(arg, "COUNT") => {
                     request.count = u64::try_from(parse_i64_or_fault(count)?).unwrap_or(0);
                     rest
                 }
-                [count, rest @ ..] if is_option(word, "MAXCOUNT") => {
+                [count, rest @ ..] if is_option(arg, "MAXCOUNT") => {
                     request.caps.entries = parse_cap(count, "MAXCOUNT")?;
                     rest
                 }
-                [size, rest @ ..] if is_option(word, "MAXSIZE") => {
+                [size, rest @ ..] if is_option(arg, "MAXSIZE") => {
                     request.caps.bytes = parse_cap(size, "MAXSIZE")?;
                     rest
                 }
-                [idle, rest @ ..] if is_option(word, "CLAIM") => {
+                [idle, rest @ ..] if is_option(arg, "CLAIM") => {
                     check_option(of_group, CLAIM_OPTION)?;
                     request.claim_ms = Some(parse_idle(idle)?);
                     rest
                 }
-                [_, ..] if is_option(word, "STREAMS") => {
+                [_, ..] if is_option(arg, "STREAMS") => {
                     streams = Some(rest);
                     break;
                 }
-                [group, consumer, rest @ ..] if is_option(word, "GROUP") => {
+                [group, consumer, rest @ ..] if is_option(arg, "GROUP") => {
                     check_option(of_group, GROUP_OPTION)?;
                     request.group = Some((group, consumer));
                     rest
                 }
-                _ if is_option(word, "NOACK") => {
+                _ if is_option(arg, "NOACK") => {
                     check_option(of_group, NOACK_OPTION)?;
                     request.no_ack = true;
                     rest
@@ -126,13 +126,13 @@ const NOACK_OPTION: Fault =
 const CLAIM_OPTION: Fault =
     Fault::error("ERR The CLAIM option is only supported by XREADGROUP. You called XREAD instead.");
 
-fn parse_cap(word: &[u8], name: &str) -> Result<usize, Fault> {
-    let cap = usize::try_from(parse_i64_or_fault(word)?).ok().filter(|cap| *cap > 0);
+fn parse_cap(arg: &[u8], name: &str) -> Result<usize, Fault> {
+    let cap = usize::try_from(parse_i64_or_fault(arg)?).ok().filter(|cap| *cap > 0);
     cap.ok_or_else(|| format!("ERR {name} must be a positive integer").into())
 }
 
-fn parse_idle(word: &[u8]) -> Result<u64, Fault> {
-    let idle = parse_i64(word)
+fn parse_idle(arg: &[u8]) -> Result<u64, Fault> {
+    let idle = parse_i64(arg)
         .ok_or(Fault::error("ERR min-idle-time is not an integer or out of range"))?;
     u64::try_from(idle).map_err(|_| Fault::error("ERR min-idle-time must be a positive integer"))
 }
@@ -142,9 +142,9 @@ fn check_option(of_group: bool, refusal: Fault) -> Outcome {
 }
 
 /// The time to wait, in milliseconds.
-fn parse_timeout(now_ms: u64, word: &[u8]) -> Result<u64, Fault> {
+fn parse_timeout(now_ms: u64, arg: &[u8]) -> Result<u64, Fault> {
     let refusal = Fault::error("ERR timeout is not an integer or out of range");
-    let timeout = parse_i64_or_fault(word).map_err(|_| refusal)?;
+    let timeout = parse_i64_or_fault(arg).map_err(|_| refusal)?;
     let timeout = u64::try_from(timeout).map_err(|_| Fault::error("ERR timeout is negative"))?;
     check_deadline(now_ms, timeout)
 }
@@ -195,11 +195,11 @@ pub fn xread(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut locked = ctx.access.acquire_all(&keys)?;
     let (mut after, mut has_new) = (Vec::with_capacity(keys.len()), false);
     let mut any_paged = false;
-    for (key, word) in keys.iter().zip(request.after) {
+    for (key, arg) in keys.iter().zip(request.after) {
         let entry = lookup.read(&mut locked, key)?;
         any_paged |= entry.as_ref().is_some_and(has_pages);
         let held = entry.map(StoredValue::<Stream>::of).transpose()?;
-        let from = start(word, held.as_ref().map(|held| &held.view))?;
+        let from = start(arg, held.as_ref().map(|held| &held.view))?;
         has_new |= held.and_then(|held| held.view.last_id()).is_some_and(|top| top > from);
         after.push(from);
     }
@@ -210,9 +210,9 @@ pub fn xread(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         // Replace `$` with the resolved ID, because it would mean another entry on the rerun.
         let after: Vec<_> = after.iter().map(|id| id.text()).collect();
         let fixed = &args[..args.len() - after.len()];
-        let words: Vec<&[u8]> =
+        let argv: Vec<&[u8]> =
             fixed.iter().copied().chain(after.iter().map(Text::as_bytes)).collect();
-        let request = BlockRequest::new(&words, request.keys, Kind::Stream, timeout_ms);
+        let request = BlockRequest::new(&argv, request.keys, Kind::Stream, timeout_ms);
         return Err(ctx.caller.wait(request));
     }
     let mut served = Served::begin(ctx.reply);
@@ -243,20 +243,20 @@ pub fn xread(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// The ID after which to read. For `+`, the ID just before the last entry.
-fn start(word: &[u8], stream: Option<&View<'_>>) -> Result<Id, Fault> {
+fn start(arg: &[u8], stream: Option<&View<'_>>) -> Result<Id, Fault> {
     let newest = || stream.map_or(Id::MIN, |view| view.state().last);
-    if is_sign(word, b'$') {
+    if is_sign(arg, b'$') {
         return Ok(newest());
     }
-    if is_sign(word, b'+') {
+    if is_sign(arg, b'+') {
         let last = stream.and_then(View::last_id);
         return Ok(last.and_then(Id::previous).unwrap_or_else(newest));
     }
-    if is_sign(word, b'>') {
+    if is_sign(arg, b'>') {
         return Err(Fault::error(
             "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> \
              <consumer> option.",
         ));
     }
-    parse(word)
+    parse(arg)
 }

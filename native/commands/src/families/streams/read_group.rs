@@ -42,7 +42,7 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut locked = ctx.access.acquire_all(&keys)?;
     let (mut after, mut expiry_ms) = (Vec::with_capacity(keys.len()), None);
     let has_waited = ctx.caller.has_waited();
-    for (key, word) in keys.iter().zip(request.after) {
+    for (key, arg) in keys.iter().zip(request.after) {
         let held = match lookup.read_as::<Stream>(&mut locked, key) {
             Ok(None) if has_waited => return Err(GONE_STREAM),
             Err(fault) if has_waited && fault == WRONG_TYPE => return Err(GONE_STREAM),
@@ -58,7 +58,7 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             // The key expires only after its expiry time has passed.
             expiry_ms = Some(expiry_ms.unwrap_or(u64::MAX).min(expiry + 1));
         }
-        after.push(start(word)?);
+        after.push(start(arg)?);
     }
     let served = Served::begin(ctx.reply);
     let next_claim_ms = request.claim_ms.filter(|idle_ms| *idle_ms > 0);
@@ -141,18 +141,18 @@ enum Start {
     Pending(Id),
 }
 
-fn start(word: &[u8]) -> Result<Start, Fault> {
-    if is_sign(word, b'$') {
+fn start(arg: &[u8]) -> Result<Start, Fault> {
+    if is_sign(arg, b'$') {
         return Err(Fault::error(
             "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the \
              history of this consumer by specifying a proper ID, or use the > ID to get new \
              messages. The $ ID would just return an empty result set.",
         ));
     }
-    if is_sign(word, b'>') {
+    if is_sign(arg, b'>') {
         return Ok(Start::New);
     }
-    match parse(word)? {
+    match parse(arg)? {
         // Redis treats the maximum ID as `>`.
         Id::MAX => Ok(Start::New),
         id => Ok(Start::Pending(id)),

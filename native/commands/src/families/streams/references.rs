@@ -32,24 +32,24 @@ pub enum References {
 
 impl References {
     /// The option with this name, if any.
-    pub fn parse(word: &[u8]) -> Option<References> {
+    pub fn parse(arg: &[u8]) -> Option<References> {
         let names = [("KEEPREF", Self::Keep), ("DELREF", Self::Delete), ("ACKED", Self::Respect)];
-        names.into_iter().find(|(name, _)| is_option(word, name)).map(|(_, option)| option)
+        names.into_iter().find(|(name, _)| is_option(arg, name)).map(|(_, option)| option)
     }
 }
 
 /// Parses `[KEEPREF | DELREF | ACKED] IDS count id [id ...]`, in any order.
-fn parse_options(mut words: Args<'_>) -> Result<(References, Args<'_>), Fault> {
+fn parse_options(mut args: Args<'_>) -> Result<(References, Args<'_>), Fault> {
     const MISMATCH: Fault =
         Fault::error("ERR The `numids` parameter must match the number of arguments");
     let (mut references, mut ids) = (None, None);
-    while let [word, rest @ ..] = words {
-        words = match (References::parse(word), rest) {
+    while let [arg, rest @ ..] = args {
+        args = match (References::parse(arg), rest) {
             (Some(option), _) if references.is_none() => {
                 references = Some(option);
                 rest
             }
-            (None, [count, rest @ ..]) if is_option(word, "IDS") => {
+            (None, [count, rest @ ..]) if is_option(arg, "IDS") => {
                 let count = parse_i64(count).filter(|count| *count > 0);
                 let count =
                     count.ok_or(Fault::error("ERR Number of IDs must be a positive integer"))?;
@@ -75,15 +75,15 @@ pub fn xackdel(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// Deletes entries; with a group, those that are pending in it, after acknowledging them.
-fn delete(ctx: &mut Context<'_, '_>, key: &[u8], group: Option<&[u8]>, words: Args<'_>) -> Outcome {
+fn delete(ctx: &mut Context<'_, '_>, key: &[u8], group: Option<&[u8]>, args: Args<'_>) -> Outcome {
     let (key, lookup) = (ctx.key(key), Lookup::new(ctx));
-    lookup.bound(words.len(), MAX_KEYS)?;
+    lookup.bound(args.len(), MAX_KEYS)?;
     let mut locked = ctx.access.acquire(&key)?;
     if group.is_some() {
         lookup.read(&mut locked, &key)?;
     }
     let made = lookup.modify_paged::<Stream, _>(&mut locked, &key, |held, pages| {
-        let (references, ids) = parse_options(words)?;
+        let (references, ids) = parse_options(args)?;
         ctx.reply.array(ids.len());
         let stream = held.as_ref().map(|held| held.view.to_stream()).transpose()?;
         let stream = stream.filter(|stream| group.is_none_or(|name| stream.group(name).is_some()));
@@ -94,7 +94,7 @@ fn delete(ctx: &mut Context<'_, '_>, key: &[u8], group: Option<&[u8]>, words: Ar
         if references != References::Keep {
             lookup.bound(ids.len() * stream.groups().len(), 8 * MAX_KEYS)?;
         }
-        let ids = ids.iter().map(|word| parse(word)).collect::<Result<Vec<_>, _>>()?;
+        let ids = ids.iter().map(|arg| parse(arg)).collect::<Result<Vec<_>, _>>()?;
         let (acknowledged, deleted) = Default::default();
         let mut deletion = Deletion { stream: &stream, group, references, acknowledged, deleted };
         for id in ids {

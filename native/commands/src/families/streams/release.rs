@@ -36,7 +36,7 @@ struct Release {
 }
 
 impl Release {
-    fn parse(mode: &[u8], mut words: Args<'_>) -> Result<Release, Fault> {
+    fn parse(mode: &[u8], mut args: Args<'_>) -> Result<Release, Fault> {
         let modes = [
             ("SILENT", Count::Decrement),
             ("FAIL", Count::Keep),
@@ -45,9 +45,9 @@ impl Release {
         let mode = modes.into_iter().find(|(name, _)| is_option(mode, name));
         let (_, mut count) = mode.ok_or(Fault::error("ERR mode must be SILENT, FAIL, or FATAL"))?;
         let (mut ids, mut force) = (None, false);
-        while let [word, rest @ ..] = words {
-            words = match rest {
-                [number, rest @ ..] if is_option(word, "IDS") => {
+        while let [arg, rest @ ..] = args {
+            args = match rest {
+                [number, rest @ ..] if is_option(arg, "IDS") => {
                     let number = parse_i64(number).filter(|it| (1..=i32::MAX.into()).contains(it));
                     let number =
                         number.ok_or(Fault::error("ERR numids must be a positive integer"))?;
@@ -57,27 +57,27 @@ impl Release {
                     ids = Some(listed);
                     rest
                 }
-                [number, rest @ ..] if is_option(word, "RETRYCOUNT") => {
+                [number, rest @ ..] if is_option(arg, "RETRYCOUNT") => {
                     let negative = Fault::error("ERR Invalid RETRYCOUNT value, must be >= 0");
                     count =
                         Count::Set(parse_i64_or_fault(number)?.try_into().map_err(|_| negative)?);
                     rest
                 }
-                _ if is_option(word, "FORCE") => {
+                _ if is_option(arg, "FORCE") => {
                     force = true;
                     rest
                 }
                 _ => {
                     return Err(fault(&[
                         b"ERR Unrecognized XNACK option '",
-                        as_c_string(word),
+                        as_c_string(arg),
                         b"'",
                     ]));
                 }
             };
         }
         let ids = ids.ok_or(Fault::error("ERR syntax error, expected IDS keyword"))?;
-        let ids = ids.iter().map(|word| parse(word)).collect::<Result<_, _>>()?;
+        let ids = ids.iter().map(|arg| parse(arg)).collect::<Result<_, _>>()?;
         Ok(Release { count, ids, force })
     }
 }

@@ -119,19 +119,19 @@ struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    fn parse(mut words: Args<'a>) -> Result<Options<'a>, Fault> {
+    fn parse(mut args: Args<'a>) -> Result<Options<'a>, Fault> {
         let mut options = Options::default();
-        while !words.is_empty() {
-            words = &words[options.read(words)?..];
+        while !args.is_empty() {
+            args = &args[options.read(args)?..];
         }
         Ok(options)
     }
 
     /// Parses the first option, and returns the number of arguments consumed. Each option may be
     /// given once.
-    fn read(&mut self, words: Args<'a>) -> Result<usize, Fault> {
+    fn read(&mut self, args: Args<'a>) -> Result<usize, Fault> {
         const SYNTAX: Fault = Fault::error("ERR syntax error");
-        let is = |name: &str, is_given: bool| !is_given && is_option(words[0], name);
+        let is = |name: &str, is_given: bool| !is_given && is_option(args[0], name);
         if is("SATURATE", self.saturates) {
             self.saturates = true;
             return Ok(1);
@@ -140,13 +140,13 @@ impl<'a> Options<'a> {
             self.keeps_expiry = true;
             return Ok(1);
         }
-        if let Some((expiry, length)) = Expiry::read(words, None) {
+        if let Some((expiry, length)) = Expiry::read(args, None) {
             let contradicts = expiry == Expiry::Persist && self.keeps_expiry;
             let is_repeated = self.expiry.replace(expiry).is_some();
             let is_valid = !contradicts && !is_repeated && expiry != Expiry::Keep;
             return is_valid.then_some(length).ok_or(SYNTAX);
         }
-        let value = *words.get(1).ok_or(SYNTAX)?;
+        let value = *args.get(1).ok_or(SYNTAX)?;
         if is("BYINT", self.increment.is_some()) {
             self.increment = Some(Increment::Integer(i64::argument(value, "Increment")?));
         } else if is("BYFLOAT", self.increment.is_some()) {

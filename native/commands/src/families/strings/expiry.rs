@@ -18,22 +18,22 @@ pub enum Expiry<'a> {
 }
 
 impl<'a> Expiry<'a> {
-    /// Parses the option at the front of `words`, and returns the number of arguments consumed.
+    /// Parses the option at the front of `args`, and returns the number of arguments consumed.
     /// `None` if it is not an expiry option, lacks its time, or contradicts `earlier`.
-    pub fn read(words: Args<'a>, earlier: Option<Expiry<'a>>) -> Option<(Expiry<'a>, usize)> {
+    pub fn read(args: Args<'a>, earlier: Option<Expiry<'a>>) -> Option<(Expiry<'a>, usize)> {
         const TIMES: [(&str, Unit); 4] = [
             ("EX", Unit::Seconds),
             ("PX", Unit::Milliseconds),
             ("EXAT", Unit::UnixSeconds),
             ("PXAT", Unit::UnixMilliseconds),
         ];
-        let (&word, rest) = words.split_first()?;
-        let (option, length) = if is_option(word, "KEEPTTL") {
+        let (&arg, rest) = args.split_first()?;
+        let (option, length) = if is_option(arg, "KEEPTTL") {
             (Expiry::Keep, 1)
-        } else if is_option(word, "PERSIST") {
+        } else if is_option(arg, "PERSIST") {
             (Expiry::Persist, 1)
         } else {
-            let (_, unit) = TIMES.into_iter().find(|(name, _)| is_option(word, name))?;
+            let (_, unit) = TIMES.into_iter().find(|(name, _)| is_option(arg, name))?;
             (Expiry::At(unit, rest.first()?), 2)
         };
         let agrees = earlier.is_none_or(|earlier| earlier.same_kind(option));
@@ -105,8 +105,8 @@ mod tests {
         assert_eq!((first, length), (Expiry::At(Unit::Seconds, b"5"), 2));
         let again = Expiry::At(Unit::Seconds, b"6");
         assert_eq!(Expiry::read(&[b"EX", b"6"], Some(first)), Some((again, 2)));
-        for words in [&[&b"PX"[..], b"6"][..], &[b"KEEPTTL"], &[b"PERSIST"], &[b"EXAT", b"1"]] {
-            assert_eq!(Expiry::read(words, Some(first)), None);
+        for args in [&[&b"PX"[..], b"6"][..], &[b"KEEPTTL"], &[b"PERSIST"], &[b"EXAT", b"1"]] {
+            assert_eq!(Expiry::read(args, Some(first)), None);
         }
         assert_eq!(Expiry::read(&[b"EX"], None), None);
         assert_eq!(Expiry::read(&[b"KEEPTTL"], Some(Expiry::Keep)), Some((Expiry::Keep, 1)));

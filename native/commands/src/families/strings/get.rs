@@ -127,14 +127,14 @@ pub fn getex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     commit_as(&mut locked, ctx.events, (Class::Generic, name), key, change)
 }
 
-fn getex_option(mut words: Args<'_>) -> Result<Option<Expiry<'_>>, Fault> {
+fn getex_option(mut args: Args<'_>) -> Result<Option<Expiry<'_>>, Fault> {
     let mut option = None;
-    while !words.is_empty() {
-        match Expiry::read(words, option) {
+    while !args.is_empty() {
+        match Expiry::read(args, option) {
             Some((Expiry::Keep, _)) | None => return Err(Fault::error("ERR syntax error")),
             Some((read, length)) => {
                 option = Some(read);
-                words = &words[length..];
+                args = &args[length..];
             }
         }
     }

@@ -66,24 +66,24 @@ pub fn lcs(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 impl Options {
-    fn parse(mut words: Args<'_>) -> Result<Options, Fault> {
+    fn parse(mut args: Args<'_>) -> Result<Options, Fault> {
         let mut options = Options::default();
         loop {
-            words = match *words {
+            args = match *args {
                 [] => break,
-                [word, ref rest @ ..] if is_option(word, "IDX") => {
+                [arg, ref rest @ ..] if is_option(arg, "IDX") => {
                     options.index = true;
                     rest
                 }
-                [word, ref rest @ ..] if is_option(word, "LEN") => {
+                [arg, ref rest @ ..] if is_option(arg, "LEN") => {
                     options.length = true;
                     rest
                 }
-                [word, ref rest @ ..] if is_option(word, "WITHMATCHLEN") => {
+                [arg, ref rest @ ..] if is_option(arg, "WITHMATCHLEN") => {
                     options.with_lengths = true;
                     rest
                 }
-                [word, length, ref rest @ ..] if is_option(word, "MINMATCHLEN") => {
+                [arg, length, ref rest @ ..] if is_option(arg, "MINMATCHLEN") => {
                     let length = parse_i64_or_fault(length)?;
                     options.min_match = usize::try_from(length).unwrap_or(0);
                     rest

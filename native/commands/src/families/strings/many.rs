@@ -15,7 +15,7 @@ use crate::stored::{Lookup, MAX_COPY, MAX_KEYS};
 pub fn mget(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
     let lookup = Lookup::new(ctx);
-    let keys: Vec<Key<'_>> = args[1..].iter().map(|word| ctx.key(word)).collect();
+    let keys: Vec<Key<'_>> = args[1..].iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     let mut copied = 0;
     ctx.reply.array(keys.len());

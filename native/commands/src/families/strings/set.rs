@@ -24,14 +24,12 @@ pub(super) enum Condition<'a> {
 }
 
 impl<'a> Condition<'a> {
-    /// Parses the condition at the front of `words`, and returns the number of arguments consumed.
-    fn read(words: Args<'a>) -> Option<(Condition<'a>, usize)> {
-        match *words {
-            [word, ..] if is_option(word, "NX") => Some((Condition::Absent, 1)),
-            [word, ..] if is_option(word, "XX") => Some((Condition::Present, 1)),
-            [word, operand, ..] => {
-                Some((Condition::Compared(Comparison::parse(word, operand)?), 2))
-            }
+    /// Parses the condition at the front of `args`, and returns the number of arguments consumed.
+    fn read(args: Args<'a>) -> Option<(Condition<'a>, usize)> {
+        match *args {
+            [arg, ..] if is_option(arg, "NX") => Some((Condition::Absent, 1)),
+            [arg, ..] if is_option(arg, "XX") => Some((Condition::Present, 1)),
+            [arg, operand, ..] => Some((Condition::Compared(Comparison::parse(arg, operand)?), 2)),
             _ => None,
         }
     }
@@ -57,26 +55,26 @@ pub(super) struct Options<'a> {
 impl<'a> Options<'a> {
     /// Redis accepts a few contradictions, and logs them. The write took place, so in a replay the
     /// last of such options counts.
-    pub(super) fn parse(mut words: Args<'a>, is_replaying: bool) -> Result<Options<'a>, Fault> {
+    pub(super) fn parse(mut args: Args<'a>, is_replaying: bool) -> Result<Options<'a>, Fault> {
         const SYNTAX: Fault = Fault::error("ERR syntax error");
         let mut options = Options { condition: Condition::Always, get: false, expiry: None };
-        while let Some(&word) = words.first() {
+        while let Some(&arg) = args.first() {
             let length;
             if let Some((expiry, taken)) =
-                Expiry::read(words, options.expiry.filter(|_| !is_replaying))
+                Expiry::read(args, options.expiry.filter(|_| !is_replaying))
             {
                 if expiry == Expiry::Persist {
                     return Err(SYNTAX);
                 }
                 (options.expiry, length) = (Some(expiry), taken);
-            } else if is_option(word, "GET") {
+            } else if is_option(arg, "GET") {
                 (options.get, length) = (true, 1);
             } else {
-                let read = Condition::read(words)
+                let read = Condition::read(args)
                     .filter(|it| is_replaying || it.0.may_follow(options.condition));
                 (options.condition, length) = read.ok_or(SYNTAX)?;
             }
-            words = &words[length..];
+            args = &args[length..];
         }
         Ok(options)
     }
@@ -199,9 +197,9 @@ pub fn getset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 mod tests {
     use super::*;
 
-    fn parse(words: &[&'static str]) -> Option<Options<'static>> {
-        let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-        Options::parse(words.leak(), false).ok()
+    fn parse(args: &[&'static str]) -> Option<Options<'static>> {
+        let args: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
+        Options::parse(args.leak(), false).ok()
     }
 
     #[test]
@@ -219,7 +217,7 @@ mod tests {
 
     #[test]
     fn contradictions() {
-        for words in [
+        for args in [
             &["NX", "XX"][..],
             &["XX", "NX"],
             &["EX", "1", "PX", "1"],
@@ -232,7 +230,7 @@ mod tests {
             &["nonsense"],
             &["GET", "GET", ""],
         ] {
-            assert_eq!(parse(words), None, "{words:?}");
+            assert_eq!(parse(args), None, "{args:?}");
         }
     }
 }

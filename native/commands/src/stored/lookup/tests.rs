@@ -48,8 +48,8 @@ fn meanwhile(server: &Server, command: &str) {
         scope.spawn(move || {
             let mut session = server.connect(peer).expect("accepted");
             let mut out = Vec::new();
-            let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
-            let mut progress = server.execute(&mut session, &encode(&words), &mut out, false);
+            let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+            let mut progress = server.execute(&mut session, &encode(&args), &mut out, false);
             // A background thread may hold the lock. If the reader did, no reply would come.
             if progress.next == Next::Long {
                 progress = server.execute(&mut session, b"", &mut out, true);

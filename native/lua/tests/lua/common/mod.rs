@@ -9,14 +9,14 @@ use ferric_resp::{Encoder, Protocol};
 pub struct Nobody;
 
 impl Host for Nobody {
-    fn call(&mut self, words: &[&[u8]], _protocol: Protocol) -> Result<&[u8], Refused> {
-        match words {
+    fn call(&mut self, args: &[&[u8]], _protocol: Protocol) -> Result<&[u8], Refused> {
+        match args {
             [b"PING"] => Ok(b"+PONG\r\n"),
             _ => Err(Refused::Error(b"ERR nothing here".to_vec())),
         }
     }
 
-    fn may_run(&mut self, _words: &[&[u8]]) -> Option<bool> {
+    fn may_run(&mut self, _args: &[&[u8]]) -> Option<bool> {
         None
     }
 

@@ -34,8 +34,8 @@ impl Redis {
     }
 
     /// The reply to a command.
-    pub fn call<W: AsRef<[u8]>>(&self, words: &[W]) -> Reply {
-        self.client.borrow_mut().call(words).expect("redis-server replies")
+    pub fn call<W: AsRef<[u8]>>(&self, args: &[W]) -> Reply {
+        self.client.borrow_mut().call(args).expect("redis-server replies")
     }
 
     /// Like `call`, with space-separated arguments.

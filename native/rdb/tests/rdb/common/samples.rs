@@ -77,11 +77,11 @@ fn stream(redis: &Redis, key: &str, dice: &mut Dice, count: usize, longest: usiz
     for at in 0..count {
         ms += dice.below(3) as u64;
         let id = format!("{ms}-{}", at + 1);
-        let mut words = vec![b"XADD".to_vec(), key.into(), id.into_bytes()];
+        let mut args = vec![b"XADD".to_vec(), key.into(), id.into_bytes()];
         for field in 0..1 + dice.below(3) {
-            words.extend([format!("field{field}").into_bytes(), dice.text(longest)]);
+            args.extend([format!("field{field}").into_bytes(), dice.text(longest)]);
         }
-        redis.call(&words);
+        redis.call(&args);
     }
     redis.run(&format!("XGROUP CREATE {key} late $"));
     for consumer in ["one", "two", "three"] {

@@ -99,15 +99,15 @@ fn dryrun(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     let account =
         ctx.caller.server.acl().find(args[2]).ok_or_else(|| not_found("User", args[2]))?;
-    let words = &args[3..];
-    let entry = table::named_by(words).ok_or_else(|| not_found("Command", words[0]))?;
-    if !entry.accepts(words.len()) {
+    let argv = &args[3..];
+    let entry = table::named_by(argv).ok_or_else(|| not_found("Command", argv[0]))?;
+    if !entry.accepts(argv.len()) {
         let name = &entry.full_name;
         return Err(format!("ERR wrong number of arguments for '{name}' command").into());
     }
-    match account.user().check(entry, words) {
+    match account.user().check(entry, argv) {
         Ok(()) => ctx.reply.ok(),
-        Err(denied) => ctx.reply.bulk(&denied.explain(entry, words)),
+        Err(denied) => ctx.reply.bulk(&denied.explain(entry, argv)),
     }
     Ok(())
 }
@@ -207,7 +207,7 @@ fn log(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let log = ctx.caller.server.acl().log();
     let count = match args[2..] {
         [] => DEFAULT_LOG_COUNT,
-        [word] if is_option(word, "reset") => {
+        [arg] if is_option(arg, "reset") => {
             log.clear();
             ctx.reply.ok();
             return Ok(());

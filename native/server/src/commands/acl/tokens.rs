@@ -189,7 +189,7 @@ mod tests {
     fn what_makes_no_token_is_refused() {
         let mut fixture = Fixture::new();
         fixture.run(USER);
-        for (words, error) in [
+        for (args, error) in [
             ("CREATE nobody", "no such user"),
             ("CREATE default", "has a password"),
             ("CREATE shop EX 0", "invalid expire time"),
@@ -197,8 +197,8 @@ mod tests {
             ("CREATE shop PX 5", "syntax error"),
             ("REVOKE word", "invalid token"),
         ] {
-            let reply = fixture.run(&format!("FERRICSTORE.TOKEN {words}"));
-            assert!(reply.contains(error), "{words}: {reply}");
+            let reply = fixture.run(&format!("FERRICSTORE.TOKEN {args}"));
+            assert!(reply.contains(error), "{args}: {reply}");
         }
     }
 }

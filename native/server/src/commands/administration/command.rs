@@ -90,22 +90,22 @@ fn docs(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 fn getkeys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let words = &args[2..];
-    let keys = keys_among(words)?;
+    let argv = &args[2..];
+    let keys = keys_among(argv)?;
     ctx.reply.array(keys.len());
     for key in keys {
-        ctx.reply.bulk(words[key.position]);
+        ctx.reply.bulk(argv[key.position]);
     }
     Ok(())
 }
 
 fn getkeysandflags(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let words = &args[2..];
-    let keys = keys_among(words)?;
+    let argv = &args[2..];
+    let keys = keys_among(argv)?;
     ctx.reply.array(keys.len());
     for key in keys {
         ctx.reply.array(2);
-        ctx.reply.bulk(words[key.position]);
+        ctx.reply.bulk(argv[key.position]);
         ctx.reply.set(key.flags.len());
         for flag in key.flags {
             ctx.reply.simple(flag);
@@ -114,16 +114,16 @@ fn getkeysandflags(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-fn keys_among(words: &[&[u8]]) -> Result<Keys, Fault> {
-    let entry = table::named_by(words).ok_or(Fault::error("ERR Invalid command specified"))?;
-    let (inner, inner_words) = table::wrapped(entry, words).unwrap_or((entry, words));
+fn keys_among(argv: &[&[u8]]) -> Result<Keys, Fault> {
+    let entry = table::named_by(argv).ok_or(Fault::error("ERR Invalid command specified"))?;
+    let (inner, inner_words) = table::wrapped(entry, argv).unwrap_or((entry, argv));
     if inner.command.keys.is_empty() {
         return Err(Fault::error("ERR The command has no key arguments"));
     }
     if !inner.accepts(inner_words.len()) {
         return Err(Fault::error("ERR Invalid number of arguments specified for command"));
     }
-    match table::keys_of(entry, words) {
+    match table::keys_of(entry, argv) {
         Ok(keys) => Ok(keys),
         // For commands such as EVAL, invalid key arguments count as no keys.
         Err(KeyError::Invalid) if inner.has(Flag::NoMandatoryKeys) => Ok(Keys::default()),

@@ -56,11 +56,11 @@ fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let words = &args[2..];
-    if !words.len().is_multiple_of(2) {
+    let argv = &args[2..];
+    if !argv.len().is_multiple_of(2) {
         return Err(Fault::error("ERR syntax error"));
     }
-    let pairs: Vec<(&[u8], &[u8])> = words.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
+    let pairs: Vec<(&[u8], &[u8])> = argv.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
     if pairs.iter().any(|(name, _)| is_option(name, "tracking-table-max-keys")) {
         ctx.bound(ctx.caller.server.tracking().statistics().keys, MAX_KEYS)?;
     }

@@ -29,7 +29,7 @@ fn select(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 fn swapdb(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let int = |word| parse_i64(word).filter(|n| i32::try_from(*n).is_ok());
+    let int = |arg| parse_i64(arg).filter(|n| i32::try_from(*n).is_ok());
     let first = int(args[1]).ok_or(Fault::error("ERR invalid first DB index"))?;
     let second = int(args[2]).ok_or(Fault::error("ERR invalid second DB index"))?;
     let (first, second) = (database(ctx, first)?, database(ctx, second)?);

@@ -34,25 +34,25 @@ fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     help(ctx.reply, "HOTKEYS", HELP)
 }
 
-fn number(word: &[u8], max: i64, refusal: &'static str) -> Result<usize, Fault> {
-    let number = parse_i64(word).filter(|number| (1..=max).contains(number));
+fn number(arg: &[u8], max: i64, refusal: &'static str) -> Result<usize, Fault> {
+    let number = parse_i64(arg).filter(|number| (1..=max).contains(number));
     number.map(|number| number as usize).ok_or(Fault::error(refusal))
 }
 
 /// Parses `METRICS count name ...` and returns the remaining arguments.
-fn parse_metrics<'a>(words: Args<'a>, profile: &mut Profile) -> Result<Args<'a>, Fault> {
-    let (count, rest) = match words {
-        [word, count, rest @ ..] if is_option(word, "METRICS") => (count, rest),
+fn parse_metrics<'a>(args: Args<'a>, profile: &mut Profile) -> Result<Args<'a>, Fault> {
+    let (count, rest) = match args {
+        [arg, count, rest @ ..] if is_option(arg, "METRICS") => (count, rest),
         _ => return Err(Fault::error("ERR METRICS parameter is required")),
     };
     let count = number(count, 2, "ERR METRICS count must be > 0 and <= 2")?;
     let (names, rest) = rest
         .split_at_checked(count)
         .ok_or(Fault::error("ERR METRICS count does not match number of metric types provided"))?;
-    for word in names {
-        let (name, summary) = match word {
-            _ if is_option(word, "CPU") => ("CPU", &mut profile.by_time),
-            _ if is_option(word, "NET") => ("NET", &mut profile.by_bytes),
+    for arg in names {
+        let (name, summary) = match arg {
+            _ if is_option(arg, "CPU") => ("CPU", &mut profile.by_time),
+            _ if is_option(arg, "NET") => ("NET", &mut profile.by_bytes),
             _ => {
                 return Err(Fault::error(
                     "ERR METRICS no valid metrics passed. Supported: CPU|NET",
@@ -67,27 +67,23 @@ fn parse_metrics<'a>(words: Args<'a>, profile: &mut Profile) -> Result<Args<'a>,
 }
 
 /// Parses the arguments of SLOTS and returns the remaining ones.
-fn parse_slots<'a>(
-    count: &[u8],
-    words: Args<'a>,
-    profile: &mut Profile,
-) -> Result<Args<'a>, Fault> {
+fn parse_slots<'a>(count: &[u8], args: Args<'a>, profile: &mut Profile) -> Result<Args<'a>, Fault> {
     let count = number(count, SLOTS as i64, "ERR SLOTS count must be between 1 and 16384")?;
     let too_few = Fault::error("ERR not enough slot numbers provided");
-    let (slots, rest) = words.split_at_checked(count).ok_or(too_few)?;
-    for word in slots {
-        let slot = parse_i64(word).filter(|slot| (0..SLOTS as i64).contains(slot));
+    let (slots, rest) = args.split_at_checked(count).ok_or(too_few)?;
+    for arg in slots {
+        let slot = parse_i64(arg).filter(|slot| (0..SLOTS as i64).contains(slot));
         profile.slots.insert(slot.ok_or(Fault::error("ERR Invalid or out of range slot"))? as u16);
     }
     Ok(rest)
 }
 
-fn parse(ctx: &Context<'_, '_>, words: Args<'_>) -> Result<Profile, Fault> {
+fn parse(ctx: &Context<'_, '_>, args: Args<'_>) -> Result<Profile, Fault> {
     let start_ms = ctx.now_ms();
     let mut profile =
         Profile { count: 10, ratio: 1, start_ms, end_ms: u64::MAX, ..Profile::default() };
-    let mut words = parse_metrics(words, &mut profile)?;
-    while let [option, value, rest @ ..] = words {
+    let mut args = parse_metrics(args, &mut profile)?;
+    while let [option, value, rest @ ..] = args {
         let mut rest = rest;
         if is_option(option, "COUNT") {
             profile.count = number(value, 64, "ERR COUNT must be between 1 and 64")?;
@@ -104,9 +100,9 @@ fn parse(ctx: &Context<'_, '_>, words: Args<'_>) -> Result<Profile, Fault> {
         } else {
             return Err(Fault::error("ERR SLOTS parameter cannot be used in non-cluster mode"));
         }
-        words = rest;
+        args = rest;
     }
-    if words.is_empty() { Ok(profile) } else { Err(Fault::error("ERR syntax error")) }
+    if args.is_empty() { Ok(profile) } else { Err(Fault::error("ERR syntax error")) }
 }
 
 fn start(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {

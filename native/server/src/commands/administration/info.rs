@@ -55,12 +55,12 @@ fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-fn is_wanted(section: &Section, words: &[&[u8]]) -> bool {
-    if words.is_empty() {
+fn is_wanted(section: &Section, args: &[&[u8]]) -> bool {
+    if args.is_empty() {
         return section.shown;
     }
-    words.iter().any(|word| {
-        let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+    args.iter().any(|arg| {
+        let is = |name: &str| arg.eq_ignore_ascii_case(name.as_bytes());
         is(section.name)
             || is("everything")
             || (is("all") && section.name != "modules")

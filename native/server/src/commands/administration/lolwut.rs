@@ -26,7 +26,7 @@ fn lolwut(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     let size = |at: usize, (default, max): (usize, usize)| match sizes.get(at) {
         None => Ok(default),
-        Some(word) => parse_i64_or_fault(word).map(|size| size.clamp(1, max as i64) as usize),
+        Some(arg) => parse_i64_or_fault(arg).map(|size| size.clamp(1, max as i64) as usize),
     };
     let mut text = wall(size(0, COLUMNS)?, size(1, ROWS)?, ctx.seed);
     text.push_str(&format!(

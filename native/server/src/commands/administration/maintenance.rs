@@ -206,8 +206,8 @@ pub(crate) mod tests {
     use crate::testing::{Fixture, encode, local_peer};
 
     /// Runs a command that may wait for a job.
-    pub(crate) fn run(fixture: &mut Fixture, words: &[&[u8]]) -> String {
-        let mut input = encode(words);
+    pub(crate) fn run(fixture: &mut Fixture, args: &[&[u8]]) -> String {
+        let mut input = encode(args);
         loop {
             let (out, progress) = fixture.feed(&input);
             input.clear();
@@ -264,8 +264,8 @@ pub(crate) mod tests {
         let server = Server::open(options, ServerOptions::default()).expect("it opens");
         let mut session = server.connect(local_peer(1)).expect("accepted");
         let mut out = Vec::new();
-        for words in [&[&b"AUTH"[..], b"bob", b"secret"][..], &[b"CONFIG", b"GET", b"timeout"]] {
-            server.execute(&mut session, &encode(words), &mut out, true);
+        for args in [&[&b"AUTH"[..], b"bob", b"secret"][..], &[b"CONFIG", b"GET", b"timeout"]] {
+            server.execute(&mut session, &encode(args), &mut out, true);
         }
         let expected = "+OK\r\n*2\r\n$7\r\ntimeout\r\n$2\r\n77\r\n";
         assert_eq!(String::from_utf8_lossy(&out), expected);
@@ -275,8 +275,8 @@ pub(crate) mod tests {
     fn merging_is_paused_and_resumed() {
         let mut fixture = Fixture::new();
         for (command, state) in [("PAUSE", "paused"), ("RESUME", "idle"), ("NOW", "idle")] {
-            let words = ["FERRICSTORE.MERGE".as_bytes(), command.as_bytes()];
-            assert_eq!(run(&mut fixture, &words), "+OK\r\n", "{command}");
+            let args = ["FERRICSTORE.MERGE".as_bytes(), command.as_bytes()];
+            assert_eq!(run(&mut fixture, &args), "+OK\r\n", "{command}");
             let status = fixture.run("FERRICSTORE.MERGE STATUS");
             let expected = format!("*14\r\n$5\r\nstate\r\n${}\r\n{state}\r\n", state.len());
             assert!(status.starts_with(&expected), "{status}");

@@ -43,7 +43,7 @@ fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 fn usage(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     for option in args[3..].chunks(2) {
         match *option {
-            [word, count] if is_option(word, "samples") => {
+            [arg, count] if is_option(arg, "samples") => {
                 if parse_i64_or_fault(count)? < 0 {
                     return Err(Fault::error("ERR syntax error"));
                 }

@@ -90,9 +90,9 @@ struct Options {
     abort: bool,
 }
 
-fn parse(words: &[&[u8]]) -> Result<Options, Fault> {
+fn parse(args: &[&[u8]]) -> Result<Options, Fault> {
     let mut options = Options::default();
-    for word in words {
+    for arg in args {
         let known: [(&str, &mut bool); 5] = [
             ("save", &mut options.save),
             ("nosave", &mut options.nosave),
@@ -100,7 +100,7 @@ fn parse(words: &[&[u8]]) -> Result<Options, Fault> {
             ("force", &mut options.force),
             ("abort", &mut options.abort),
         ];
-        match known.into_iter().find(|(name, _)| is_option(word, name)) {
+        match known.into_iter().find(|(name, _)| is_option(arg, name)) {
             Some((_, given)) => *given = true,
             None => return Err(SYNTAX),
         }

@@ -30,8 +30,8 @@ pub(super) fn populate(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-fn parse_size(word: &[u8]) -> Result<usize, Fault> {
-    let size = parse_i64_or_fault(word)?;
+fn parse_size(arg: &[u8]) -> Result<usize, Fault> {
+    let size = parse_i64_or_fault(arg)?;
     let fitting = usize::try_from(size).ok().filter(|size| *size <= string::MAX_LEN);
     fitting.ok_or(Fault::error("ERR value is out of range, must be positive"))
 }

@@ -41,7 +41,7 @@ fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let count = match args[2..] {
         [] => DEFAULT_COUNT,
-        [word] => parse_count(word)?,
+        [arg] => parse_count(arg)?,
         _ => {
             let text =
                 "ERR unknown subcommand or wrong number of arguments for 'get'. Try SLOWLOG HELP.";
@@ -51,8 +51,8 @@ fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     put_entries(ctx, ctx.caller.server.observation().slowlog.newest(count))
 }
 
-fn parse_count(word: &[u8]) -> Result<usize, Fault> {
-    match parse_i64(word) {
+fn parse_count(arg: &[u8]) -> Result<usize, Fault> {
+    match parse_i64(arg) {
         Some(-1) => Ok(usize::MAX),
         Some(count @ 0..) => Ok(usize::try_from(count).unwrap_or(usize::MAX)),
         _ => Err(Fault::error("ERR count should be greater than or equal to -1")),
@@ -67,7 +67,7 @@ fn put_entries(ctx: &mut Context<'_, '_>, entries: Vec<Arc<Slow>>) -> Outcome {
             ctx.reply.integer(i64::try_from(number).unwrap_or(i64::MAX));
         }
         ctx.reply.array(entry.words.len());
-        entry.words.iter().for_each(|word| ctx.reply.bulk(word));
+        entry.words.iter().for_each(|arg| ctx.reply.bulk(arg));
         ctx.reply.bulk_str(&entry.address);
         ctx.reply.bulk_str(&entry.name);
     }

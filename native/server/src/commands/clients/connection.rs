@@ -35,9 +35,7 @@ const WRONG_PASSWORD: Fault =
 fn auth(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let is_open = ctx.caller.server.acl().default().user().is_open();
     match args[1..] {
-        [word]
-            if is_open && !tokens::is_token(word) && !ctx.caller.session.service.is_sentinel() =>
-        {
+        [arg] if is_open && !tokens::is_token(arg) && !ctx.caller.session.service.is_sentinel() => {
             return Err(Fault::error(
                 "ERR AUTH <password> called without any password configured for the default \
                  user. Are you sure your configuration is correct?",

@@ -41,10 +41,10 @@ impl Filter<'_> {
     }
 }
 
-fn parse<'a>(ctx: &Context<'_, '_>, words: &[&'a [u8]]) -> Result<Filter<'a>, Fault> {
+fn parse<'a>(ctx: &Context<'_, '_>, args: &[&'a [u8]]) -> Result<Filter<'a>, Fault> {
     let own = ctx.caller.session.id();
     let mut filter = Filter { spared: Some(own), ..Filter::default() };
-    for pair in words.chunks(2) {
+    for pair in args.chunks(2) {
         let [option, value] = *pair else { return Err(SYNTAX) };
         if is_option(option, "id") {
             let id = parse_i64(value).filter(|&id| id > 0).map(i64::unsigned_abs);

@@ -38,17 +38,17 @@ impl Kind {
 }
 
 /// Parses a client type.
-pub(super) fn kind(word: &[u8]) -> Result<Kind, Fault> {
-    if is_option(word, "normal") {
+pub(super) fn kind(arg: &[u8]) -> Result<Kind, Fault> {
+    if is_option(arg, "normal") {
         return Ok(Kind::Normal);
     }
-    if is_option(word, "pubsub") {
+    if is_option(arg, "pubsub") {
         return Ok(Kind::Pubsub);
     }
-    if ["master", "replica", "slave"].iter().any(|other| is_option(word, other)) {
+    if ["master", "replica", "slave"].iter().any(|other| is_option(arg, other)) {
         return Ok(Kind::Replication);
     }
-    Err(Fault::Bytes([b"ERR Unknown client type '", as_c_string(word), b"'"].concat()))
+    Err(Fault::Bytes([b"ERR Unknown client type '", as_c_string(arg), b"'"].concat()))
 }
 
 fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -61,8 +61,8 @@ fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(ctx.caller.server.clients().connected(), MAX_QUICK_CLIENTS)?;
     let clients = match args[2..] {
         [] => ctx.caller.server.clients().list(),
-        [option, word] if is_option(option, "type") => {
-            let kind = kind(word)?;
+        [option, arg] if is_option(option, "type") => {
+            let kind = kind(arg)?;
             let mut clients = ctx.caller.server.clients().list();
             clients.retain(|client| kind.fits(client));
             clients
@@ -76,8 +76,8 @@ fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 fn by_id(ctx: &Context<'_, '_>, ids: &[&[u8]]) -> Result<Vec<Arc<Client>>, Fault> {
     let mut found = Vec::new();
-    for word in ids {
-        let id = parse_i64(word).ok_or(Fault::error("ERR Invalid client ID"))?;
+    for arg in ids {
+        let id = parse_i64(arg).ok_or(Fault::error("ERR Invalid client ID"))?;
         let client = u64::try_from(id).ok().and_then(|id| ctx.caller.server.clients().get(id));
         found.extend(client.filter(|client| client.is_listed()));
     }

@@ -127,8 +127,8 @@ fn setname(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// Names appear in CLIENT LIST, whose fields are separated by spaces.
-fn is_shown_whole(word: &[u8]) -> bool {
-    word.iter().all(u8::is_ascii_graphic)
+fn is_shown_whole(arg: &[u8]) -> bool {
+    arg.iter().all(u8::is_ascii_graphic)
 }
 
 /// Validates a client name.
@@ -165,10 +165,10 @@ fn capa(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     Ok(())
 }
 
-pub(crate) fn on_or_off(word: &[u8]) -> Result<bool, Fault> {
-    if is_option(word, "on") {
+pub(crate) fn on_or_off(arg: &[u8]) -> Result<bool, Fault> {
+    if is_option(arg, "on") {
         Ok(true)
-    } else if is_option(word, "off") {
+    } else if is_option(arg, "off") {
         Ok(false)
     } else {
         Err(SYNTAX)

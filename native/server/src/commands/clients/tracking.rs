@@ -21,28 +21,28 @@ const MAX_PREFIXES: usize = 1024;
 /// Parses the options and prefixes that follow ON or OFF.
 pub(crate) fn parse<'a>(
     ctx: &Context<'_, '_>,
-    mut words: Args<'a>,
+    mut args: Args<'a>,
 ) -> Result<(Options, Vec<&'a [u8]>), Fault> {
     let (mut options, mut prefixes) = (Options::default(), Vec::new());
     loop {
-        words = match *words {
+        args = match *args {
             [] => return Ok((options, prefixes)),
-            [word, id, ref rest @ ..] if is_option(word, "REDIRECT") => {
+            [arg, id, ref rest @ ..] if is_option(arg, "REDIRECT") => {
                 options.redirect = redirect(ctx, options.redirect, id)?;
                 rest
             }
-            [word, prefix, ref rest @ ..] if is_option(word, "PREFIX") => {
+            [arg, prefix, ref rest @ ..] if is_option(arg, "PREFIX") => {
                 prefixes.push(prefix);
                 rest
             }
-            [word, ref rest @ ..] => {
-                let option = if is_option(word, "BCAST") {
+            [arg, ref rest @ ..] => {
+                let option = if is_option(arg, "BCAST") {
                     &mut options.broadcast
-                } else if is_option(word, "OPTIN") {
+                } else if is_option(arg, "OPTIN") {
                     &mut options.opt_in
-                } else if is_option(word, "OPTOUT") {
+                } else if is_option(arg, "OPTOUT") {
                     &mut options.opt_out
-                } else if is_option(word, "NOLOOP") {
+                } else if is_option(arg, "NOLOOP") {
                     &mut options.no_loop
                 } else {
                     return Err(SYNTAX);
@@ -55,11 +55,11 @@ pub(crate) fn parse<'a>(
 }
 
 /// Parses the id of the redirect target, which must be connected.
-fn redirect(ctx: &Context<'_, '_>, before: u64, word: &[u8]) -> Result<u64, Fault> {
+fn redirect(ctx: &Context<'_, '_>, before: u64, arg: &[u8]) -> Result<u64, Fault> {
     if before != 0 {
         return Err(Fault::error("ERR A client can only redirect to a single other client"));
     }
-    u64::try_from(parse_i64_or_fault(word)?)
+    u64::try_from(parse_i64_or_fault(arg)?)
         .ok()
         .filter(|id| ctx.caller.server.clients().get(*id).is_some())
         .ok_or(Fault::error("ERR The client ID you want redirect to does not exist"))
@@ -102,8 +102,8 @@ fn check_prefixes(new: &[&[u8]], before: &[Box<[u8]>]) -> Outcome {
     let overlap = |one: &[u8], other: &[u8]| one.starts_with(other) || other.starts_with(one);
     let refusal = |prefix: &[u8], which: &[u8], other: &[u8]| {
         let end = b"'. Prefixes for a single client must not overlap.";
-        let words = [b"ERR Prefix '", prefix, b"' overlaps with ", which, b" prefix '", other, end];
-        Err(Fault::Bytes(words.concat()))
+        let args = [b"ERR Prefix '", prefix, b"' overlaps with ", which, b" prefix '", other, end];
+        Err(Fault::Bytes(args.concat()))
     };
     for (number, prefix) in new.iter().enumerate() {
         if let Some(other) = before.iter().find(|other| overlap(prefix, other)) {
@@ -154,13 +154,13 @@ fn caching(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     let Options { opt_in, opt_out, .. } = mode.options();
     match args[2] {
-        word if is_option(word, "YES") && !opt_in => Err(Fault::error(
+        arg if is_option(arg, "YES") && !opt_in => Err(Fault::error(
             "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",
         )),
-        word if is_option(word, "NO") && !opt_out => Err(Fault::error(
+        arg if is_option(arg, "NO") && !opt_out => Err(Fault::error(
             "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.",
         )),
-        word if is_option(word, "YES") || is_option(word, "NO") => {
+        arg if is_option(arg, "YES") || is_option(arg, "NO") => {
             mode.choose();
             ctx.reply.ok();
             Ok(())

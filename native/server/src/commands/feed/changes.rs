@@ -102,8 +102,8 @@ fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     {
         // The client resumes after the events already filtered out, on whichever node leads by
         // then.
-        let words = [&[args[0], &text][..], &args[2..]].concat();
-        let request = BlockRequest::new(&words, &[], Kind::String, timeout_ms);
+        let argv = [&[args[0], &text][..], &args[2..]].concat();
+        let request = BlockRequest::new(&argv, &[], Kind::String, timeout_ms);
         let fault =
             ctx.caller.wait(BlockRequest { timeout_reply: TimeoutReply::NoChanges, ..request });
         if let Some(waiter) = ctx.caller.session.blocked() {

@@ -21,12 +21,12 @@ pub(super) struct Request {
 }
 
 impl Request {
-    pub(super) fn add(&mut self, words: &[&[u8]]) {
+    pub(super) fn add(&mut self, args: &[&[u8]]) {
         self.commands += 1;
-        self.bytes.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-        for word in words {
-            self.bytes.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-            self.bytes.extend_from_slice(word);
+        self.bytes.extend_from_slice(format!("*{}\r\n", args.len()).as_bytes());
+        for arg in args {
+            self.bytes.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
+            self.bytes.extend_from_slice(arg);
             self.bytes.extend_from_slice(b"\r\n");
         }
     }

@@ -58,24 +58,24 @@ impl<'a> Options<'a> {
     /// [KEYS key ...]`
     fn parse(args: Args<'a>) -> Result<Options<'a>, Fault> {
         let (mut copy, mut replace, mut login) = (false, false, &args[..0]);
-        let (mut keys, mut words) = (&args[3..4], &args[6..]);
-        while let [word, rest @ ..] = words {
-            words = rest;
-            if is_option(word, "copy") {
+        let (mut keys, mut argv) = (&args[3..4], &args[6..]);
+        while let [arg, rest @ ..] = argv {
+            argv = rest;
+            if is_option(arg, "copy") {
                 copy = true;
-            } else if is_option(word, "replace") {
+            } else if is_option(arg, "replace") {
                 replace = true;
-            } else if is_option(word, "auth") && !rest.is_empty() {
-                (login, words) = rest.split_at(1);
-            } else if is_option(word, "auth2") && rest.len() >= 2 {
-                (login, words) = rest.split_at(2);
-            } else if is_option(word, "keys") {
+            } else if is_option(arg, "auth") && !rest.is_empty() {
+                (login, argv) = rest.split_at(1);
+            } else if is_option(arg, "auth2") && rest.len() >= 2 {
+                (login, argv) = rest.split_at(2);
+            } else if is_option(arg, "keys") {
                 if !args[3].is_empty() {
                     return Err(Fault::error(
                         "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string",
                     ));
                 }
-                (keys, words) = (rest, &[]);
+                (keys, argv) = (rest, &[]);
             } else {
                 return Err(SYNTAX);
             }
@@ -137,9 +137,9 @@ fn send(ctx: &mut Context<'_, '_>, options: &Options<'_>, before: Option<&Migrat
                 let ttl =
                     if expiry_ms == 0 { 0 } else { expiry_ms.saturating_sub(ctx.now_ms()).max(1) };
                 let ttl = ttl.to_string();
-                let words = [b"RESTORE".as_slice(), name, ttl.as_bytes(), &payload, b"REPLACE"];
+                let argv = [b"RESTORE".as_slice(), name, ttl.as_bytes(), &payload, b"REPLACE"];
                 let replace = options.replace || arrived;
-                request.add(if replace { &words } else { &words[..4] });
+                request.add(if replace { &argv } else { &argv[..4] });
             }
             // The key has been deleted since it was sent.
             None if arrived => request.add(&[b"DEL", name]),

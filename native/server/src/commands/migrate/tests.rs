@@ -26,8 +26,8 @@ fn serve(listener: &TcpListener, server: &Server, connections: usize) {
 
 /// Runs a command to its end; `meanwhile` is run each time it waits for the other server.
 fn migrate(fixture: &mut Fixture, command: &str, mut meanwhile: impl FnMut(&Server)) -> String {
-    let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
-    let (mut out, mut progress) = fixture.feed(&encode(&words));
+    let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+    let (mut out, mut progress) = fixture.feed(&encode(&args));
     while progress.next == Next::Waiting {
         meanwhile(&fixture.server);
         let (sender, receiver) = mpsc::channel();
@@ -68,8 +68,8 @@ fn with_target(connections: usize, test: impl FnOnce(&mut Fixture, &Server, u16)
 fn ask(server: &Server, command: &str) -> String {
     let mut session = server.connect(local_peer(2)).expect("accepted");
     let mut out = Vec::new();
-    let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
-    server.execute(&mut session, &encode(&words), &mut out, true);
+    let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+    server.execute(&mut session, &encode(&args), &mut out, true);
     String::from_utf8(out).expect("text")
 }
 

@@ -144,7 +144,7 @@ fn stats(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
             ctx.reply.bulk_str(&running.name);
             ctx.reply.bulk_str("command");
             ctx.reply.array(running.command.len());
-            running.command.iter().for_each(|word| ctx.reply.bulk(word));
+            running.command.iter().for_each(|arg| ctx.reply.bulk(arg));
             ctx.reply.bulk_str("duration_ms");
             ctx.reply.integer(running.started.elapsed().as_millis() as i64);
         }

@@ -17,9 +17,9 @@ fn library(name: &str, value: &str) -> String {
 
 impl Fixture {
     /// Runs a command with these arguments, and waits until its reply may be sent.
-    fn say(&mut self, words: &[&str]) -> String {
-        let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-        let (out, progress) = self.feed(&encode(&words));
+    fn say(&mut self, args: &[&str]) -> String {
+        let args: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
+        let (out, progress) = self.feed(&encode(&args));
         assert_eq!(progress.next, Next::Read);
         self.settle(progress.wait);
         String::from_utf8_lossy(&out).into_owned()

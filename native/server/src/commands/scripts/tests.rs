@@ -16,9 +16,9 @@ impl Fixture {
     fn eval(&mut self, script: &str, keys: &[&str], arguments: &[&str]) -> String {
         let count = keys.len().to_string();
         let head = ["EVAL", script, &count];
-        let words: Vec<&[u8]> =
-            head.iter().chain(keys).chain(arguments).map(|word| word.as_bytes()).collect();
-        let (out, progress) = self.feed(&encode(&words));
+        let args: Vec<&[u8]> =
+            head.iter().chain(keys).chain(arguments).map(|arg| arg.as_bytes()).collect();
+        let (out, progress) = self.feed(&encode(&args));
         assert_eq!(progress.next, Next::Read);
         self.settle(progress.wait);
         String::from_utf8_lossy(&out).into_owned()

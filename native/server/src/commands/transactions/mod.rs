@@ -19,7 +19,7 @@ use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
 use crate::node::forward::is_for_leader;
 use crate::node::forward::round::replies_in;
 use crate::state::acl::CallOrigin;
-use crate::state::transactions::{Multi, Shards, Words};
+use crate::state::transactions::{Multi, QueuedArgs, Shards};
 
 const REPLIES_TOO_LARGE: Fault =
     Fault::error("EXECABORT Transaction discarded because its replies are too large.");
@@ -168,8 +168,8 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
                 ctx.access.wait_for_missing(0);
             }
         }
-        let Some((entry, words)) = queue.next() else { break };
-        if let Some(replies) = answered.as_mut().filter(|_| is_for_leader(entry, &words)) {
+        let Some((entry, args)) = queue.next() else { break };
+        if let Some(replies) = answered.as_mut().filter(|_| is_for_leader(entry, &args)) {
             let reply = replies.next().unwrap_or(b"-ERR internal error\r\n");
             // This node has yet to set its own parameters of a CONFIG SET.
             let has_rest = entry.command.runs == Runs::ByParameter && reply.starts_with(b"+");
@@ -179,8 +179,8 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
             }
         }
         once::prepare_reply(ctx, entry);
-        match ctx.caller.server.permit(ctx.caller.session, entry, &words, CallOrigin::Exec) {
-            Ok(()) => nested(ctx, entry, &words).inspect_err(|fault| {
+        match ctx.caller.server.permit(ctx.caller.session, entry, &args, CallOrigin::Exec) {
+            Ok(()) => nested(ctx, entry, &args).inspect_err(|fault| {
                 if *fault == Fault::Rerun(Rerun::Cold) {
                     note_next(ctx, queue.clone());
                 }
@@ -198,12 +198,12 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
 #[cold]
 fn note_next<'m>(
     ctx: &mut Context<'_, '_>,
-    queue: impl Iterator<Item = (&'static CommandEntry, Words<'m>)>,
+    queue: impl Iterator<Item = (&'static CommandEntry, QueuedArgs<'m>)>,
 ) {
     let keyspace = Keyspace { db: ctx.caller.session.db(), shards: ctx.shards };
-    let same_db = queue.take(MAX_COMMANDS).take_while(|(_, words)| !cold::selects(words[0]));
-    for (entry, words) in same_db {
-        cold::note_command(ctx.access, keyspace, (entry, &words), cold::MAX_KEYS);
+    let same_db = queue.take(MAX_COMMANDS).take_while(|(_, args)| !cold::selects(args[0]));
+    for (entry, args) in same_db {
+        cold::note_command(ctx.access, keyspace, (entry, &args), cold::MAX_KEYS);
     }
 }
 
@@ -216,12 +216,12 @@ fn begin(ctx: &mut Context<'_, '_>, multi: &Multi, attempt: Option<&once::Attemp
     shards.add_all(attempt.map(once::Attempt::key));
     let mut has_all = shards.add_all(ctx.caller.session.watched_keys().map(|(_, name)| name));
     let mut queue = multi.queue();
-    while !has_all && let Some((entry, words)) = queue.next() {
+    while !has_all && let Some((entry, args)) = queue.next() {
         // Without keys, or with wrong ones, there is nothing to lock.
-        let keys = keys_of(entry, &words).unwrap_or_default();
-        has_all = shards.add_all(keys.iter().map(|key| words[key.position]));
+        let keys = keys_of(entry, &args).unwrap_or_default();
+        has_all = shards.add_all(keys.iter().map(|key| args[key.position]));
         if entry.is(Trait::Wraps) {
-            has_all |= shards.add(&once::key_of(ctx.caller.session, words[1]));
+            has_all |= shards.add(&once::key_of(ctx.caller.session, args[1]));
         }
     }
     shards.begin(ctx.access)

@@ -12,9 +12,9 @@ use crate::testing::{Fixture, encode, local_peer};
 
 /// Runs a command of another client.
 fn run_as(server: &Server, session: &mut Session, command: &str) -> String {
-    let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+    let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
     let mut out = Vec::new();
-    server.execute(session, &encode(&words), &mut out, true);
+    server.execute(session, &encode(&args), &mut out, true);
     String::from_utf8_lossy(&out).into_owned()
 }
 
@@ -251,8 +251,8 @@ fn commands_keep_their_words_until_exec_however_many_and_short_they_are() {
     let mut fixture = Fixture::new();
     let mut many = vec![&b"RPUSH"[..], b"list"];
     many.extend([&b""[..], b"a", b"", b"bc"].iter().cycle().take(200));
-    for words in [&[&b"MULTI"[..]][..], &[b"SET", b"", b""], &many, &[b"GET", b""], &[b"EXEC"]] {
-        fixture.feed(&encode(words));
+    for args in [&[&b"MULTI"[..]][..], &[b"SET", b"", b""], &many, &[b"GET", b""], &[b"EXEC"]] {
+        fixture.feed(&encode(args));
     }
     assert_eq!(fixture.run("LRANGE list -2 -1"), "*2\r\n$0\r\n\r\n$2\r\nbc\r\n");
     assert_eq!(fixture.run("LLEN list"), ":200\r\n");

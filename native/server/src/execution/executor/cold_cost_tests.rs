@@ -13,9 +13,9 @@ fn fixture() -> Fixture {
 }
 
 /// The reply, and how often the command stopped for the disk.
-fn send(fixture: &mut Fixture, words: &[&str]) -> (String, usize) {
-    let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-    let (reply, stops) = finish(fixture, &encode(&words));
+fn send(fixture: &mut Fixture, args: &[&str]) -> (String, usize) {
+    let args: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
+    let (reply, stops) = finish(fixture, &encode(&args));
     (String::from_utf8(reply).expect("text"), stops)
 }
 
@@ -73,8 +73,8 @@ fn commands_that_need_only_names_read_no_values() {
         let scripted = next(command);
         let count = scripted.split(' ').count().to_string();
         let head = ["EVAL", "return redis.call(unpack(KEYS))", &count];
-        let words: Vec<&str> = head.into_iter().chain(scripted.split(' ')).collect();
-        let (reply, stops) = send(&mut fixture, &words);
+        let args: Vec<&str> = head.into_iter().chain(scripted.split(' ')).collect();
+        let (reply, stops) = send(&mut fixture, &args);
         assert!(reply == expected && stops > 0, "{scripted}: {reply}");
         assert_eq!(fixture.server.engine().stats().fetched, 0, "{command}");
     }

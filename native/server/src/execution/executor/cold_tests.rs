@@ -103,14 +103,14 @@ fn commands_around_a_cold_key_keep_their_order_and_their_state() {
 fn a_command_with_many_keys_gets_them_all() {
     let mut fixture = larger_than_memory(ServerOptions::default());
     let names: Vec<String> = (0..900).map(|n| format!("k{n}")).chain(["none".into()]).collect();
-    let words: Vec<&[u8]> = std::iter::once("MGET")
+    let args: Vec<&[u8]> = std::iter::once("MGET")
         .chain(names.iter().map(String::as_str))
         .map(str::as_bytes)
         .collect();
     let mut expected = b"*901\r\n".to_vec();
     (0..900).for_each(|n| expected.extend(bulk(&value_of(n))));
     expected.extend(b"$-1\r\n");
-    let (out, stops) = finish(&mut fixture, &encode(&words));
+    let (out, stops) = finish(&mut fixture, &encode(&args));
     assert!(out == expected);
     assert!((1..=8).contains(&stops), "{stops}");
     let stats = fixture.run("INFO stats");
@@ -164,13 +164,13 @@ fn a_command_with_too_few_words_behind_a_cold_key_is_refused() {
 #[test]
 fn a_transaction_does_not_wait_for_the_disk_with_its_locks() {
     let mut fixture = larger_than_memory(ServerOptions::default());
-    let words: [&[&[u8]]; 4] = [
+    let args: [&[&[u8]]; 4] = [
         &[b"MULTI"],
         &[b"DEBUG", b"DIGEST-VALUE", b"k0", b"k1"],
         &[b"DEBUG", b"POPULATE", b"3", b"k"],
         &[b"EXEC"],
     ];
-    let (out, stops) = finish(&mut fixture, &words.map(encode).concat());
+    let (out, stops) = finish(&mut fixture, &args.map(encode).concat());
     assert!(stops > 0 && out.ends_with(b"+OK\r\n"), "{}", String::from_utf8_lossy(&out));
 }
 
@@ -179,10 +179,10 @@ fn a_call_that_stopped_has_done_nothing() {
     let mut fixture = larger_than_memory(ServerOptions::default());
     let mut out = Vec::new();
     let before = fixture.server.stats().totals();
-    let words: [&[u8]; 3] = [b"APPEND", b"k10", b"x"];
+    let args: [&[u8]; 3] = [b"APPEND", b"k10", b"x"];
     let mut stops = 0;
     loop {
-        let progress = fixture.server.call(&mut fixture.session, &words, &mut out, false);
+        let progress = fixture.server.call(&mut fixture.session, &args, &mut out, false);
         if progress.next == Next::Read {
             break;
         }
@@ -195,7 +195,7 @@ fn a_call_that_stopped_has_done_nothing() {
     assert!(stops > 0);
     assert_eq!(out, b":1001\r\n");
     let after = fixture.server.stats().totals();
-    let given: usize = words.iter().map(|word| word.len()).sum();
+    let given: usize = args.iter().map(|arg| arg.len()).sum();
     assert_eq!(
         (after.commands, after.bytes_in),
         (before.commands + 1, before.bytes_in + given as u64)
@@ -206,15 +206,15 @@ const FULL: &str = "-MISCONF Errors writing to the AOF file: No space left on de
 
 /// Runs a command after all earlier writes are synced. An unsynced record could be changed in
 /// place, which needs no space.
-fn send_after_sync(fixture: &mut Fixture, words: &[&str]) -> String {
+fn send_after_sync(fixture: &mut Fixture, args: &[&str]) -> String {
     let deadline = Deadline::start();
     while fixture.server.engine().undurable() > 0 {
         fixture.server.engine().sync();
         deadline.check("the log is synced");
         deadline.pause();
     }
-    let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-    String::from_utf8(finish(fixture, &encode(&words)).0).expect("text")
+    let args: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
+    String::from_utf8(finish(fixture, &encode(&args)).0).expect("text")
 }
 
 /// A server that has run these commands and then filled its disk. It does not compact, so the disk
@@ -273,7 +273,7 @@ fn a_full_disk_accepts_once_whenever_it_accepts_its_command() {
     let mut fixture = with_full_disk(&["RPUSH q 1 2", "ONCE a 600 INCR n"]);
     let value = "v".repeat(10_000);
     let (set, pop) = (["ONCE", "b", "600", "SET", "k", &value], ["ONCE", "c", "600", "LPOP", "q"]);
-    let mut send = |words: &[&str]| send_after_sync(&mut fixture, words);
+    let mut send = |args: &[&str]| send_after_sync(&mut fixture, args);
     assert_eq!(send(&["ONCE", "a", "600", "INCR", "n"]), ":1\r\n");
     assert_eq!(send(&set), FULL);
     assert_eq!([send(&pop), send(&pop)], ["$1\r\n1\r\n"; 2]);
@@ -286,7 +286,7 @@ fn a_full_disk_accepts_once_whenever_it_accepts_its_command() {
 #[test]
 fn a_full_disk_accepts_what_redis_accepts_at_maxmemory() {
     let mut fixture = with_full_disk(&["RPUSH list 1 2 3 4 5 6 7", "MSET a 1 b 2 c 3"]);
-    let mut send = |words: &[&str]| send_after_sync(&mut fixture, words);
+    let mut send = |args: &[&str]| send_after_sync(&mut fixture, args);
     let value = "v".repeat(10_000);
     assert_eq!(send(&["DEL", "a"]), ":1\r\n");
     assert_eq!(send(&["LPOP", "list"]), "$1\r\n1\r\n");
@@ -319,8 +319,8 @@ fn a_full_disk_accepts_what_redis_accepts_at_maxmemory() {
 fn collections_leave_memory_and_come_back_as_they_were() {
     const COUNT: usize = 60;
     let mut fixture = larger_than_memory(ServerOptions::default());
-    let mut send = |words: &[&[u8]]| {
-        let (reply, _) = finish(&mut fixture, &encode(words));
+    let mut send = |args: &[&[u8]]| {
+        let (reply, _) = finish(&mut fixture, &encode(args));
         String::from_utf8(reply).expect("text")
     };
     let element = |n: usize, at: usize| format!("{n}:{at:0100}").into_bytes();

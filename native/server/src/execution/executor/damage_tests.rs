@@ -114,9 +114,9 @@ fn a_damaged_key_is_an_error_and_no_other_command_is() {
     fixture.run("DBSIZE");
     let out = fixture.run("EXEC");
     assert_eq!(out, format!("*2\r\n$1000\r\n{}\r\n:{all}\r\n", value(8)));
-    let words: [&[u8]; 4] =
+    let args: [&[u8]; 4] =
         [b"EVAL", b"return #redis.call('keys','*')+redis.call('strlen',KEYS[1])", b"1", b"k8"];
-    assert_eq!(run_words(&mut fixture, &words), format!(":{}\r\n", all + 1000));
+    assert_eq!(run_words(&mut fixture, &args), format!(":{}\r\n", all + 1000));
     assert_eq!(fixture.run("BGSAVE"), "+Background saving started\r\n");
 
     // Overwriting or deleting a damaged key repairs it.
@@ -129,8 +129,8 @@ fn a_damaged_key_is_an_error_and_no_other_command_is() {
     assert_eq!(fixture.run("DBSIZE"), format!(":{}\r\n", all - 2));
 }
 
-fn run_words(fixture: &mut Fixture, words: &[&[u8]]) -> String {
-    let (mut out, mut progress) = fixture.feed(&encode(words));
+fn run_words(fixture: &mut Fixture, args: &[&[u8]]) -> String {
+    let (mut out, mut progress) = fixture.feed(&encode(args));
     while progress.next != crate::base::progress::Next::Read {
         if progress.next == crate::base::progress::Next::Cold {
             fixture.fetch(progress.missing);

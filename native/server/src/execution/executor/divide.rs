@@ -6,10 +6,10 @@ use ferric_commands::table::{CommandEntry, Runs};
 use crate::execution::once;
 use crate::node::forward::{is_cluster_wide, is_for_leader};
 use crate::state::config::Config;
-use crate::state::transactions::{Multi, Words};
+use crate::state::transactions::{Multi, QueuedArgs};
 
 /// The cluster-wide parameters of a CONFIG SET, as a command.
-pub(crate) fn cluster_wide_part<'a>(args: &[&'a [u8]]) -> Words<'a> {
+pub(crate) fn cluster_wide_part<'a>(args: &[&'a [u8]]) -> QueuedArgs<'a> {
     let shared = args[2..].chunks_exact(2).filter(|pair| is_cluster_wide(pair[0]));
     args[..2].iter().chain(shared.flatten()).copied().collect()
 }
@@ -18,9 +18,9 @@ pub(crate) fn cluster_wide_part<'a>(args: &[&'a [u8]]) -> Words<'a> {
 /// transaction is sent whole, so that the leader refuses all of it.
 pub(crate) fn leaders_part<'a>(
     entry: &CommandEntry,
-    args: Words<'a>,
+    args: QueuedArgs<'a>,
     config: &Config,
-) -> Words<'a> {
+) -> QueuedArgs<'a> {
     if entry.command.runs != Runs::ByParameter || !args.len().is_multiple_of(2) {
         return args;
     }
@@ -44,19 +44,19 @@ pub(crate) fn check_divisible(multi: &Multi) -> Result<(), String> {
     // ONCE stores the whole reply, so the leader runs all of such a transaction.
     let is_whole = once::is_marked(multi);
     let mut changer = None;
-    for (entry, words) in multi.queue() {
-        let has_local = || words.iter().skip(2).step_by(2).any(|name| !is_cluster_wide(name));
+    for (entry, args) in multi.queue() {
+        let has_local = || args.iter().skip(2).step_by(2).any(|name| !is_cluster_wide(name));
         if is_whole && entry.command.runs == Runs::ByParameter && has_local() {
             return refuse(entry, "of a local setting with ONCE");
         }
-        if changes_connection(entry, &words) {
+        if changes_connection(entry, &args) {
             if is_whole {
                 return refuse(entry, "with ONCE");
             }
             changer = changer.or(Some(entry));
         } else if let Some(changer) = changer
             && entry.command.runs != Runs::Node
-            && is_for_leader(entry, &words)
+            && is_for_leader(entry, &args)
         {
             return refuse(changer, "before a data command");
         }

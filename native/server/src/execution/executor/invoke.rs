@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use ferric_commands::table::{self, CommandEntry, Flag};
 
 use super::batch::Batch;
-use super::limits::QUICK_WORDS;
+use super::limits::MAX_QUICK_ARGS;
 use super::{Ran, reads};
 use crate::base::control::Control;
 use crate::base::progress::Next;
@@ -52,7 +52,7 @@ impl Batch<'_> {
         // Even on a thread that may block, most commands are short. Only those that ask for it get
         // snapshots of what they read.
         if !entry.command.long {
-            self.access.keep_locked(entry.is_quick && args.len() <= QUICK_WORDS);
+            self.access.keep_locked(entry.is_quick && args.len() <= MAX_QUICK_ARGS);
             (outcome, control) = self.invoke(entry, args, false);
         }
         if self.long && outcome == Err(Fault::Rerun(Rerun::Long)) {

@@ -29,7 +29,7 @@ const MAX_QUICK_EVENT_WORK: usize = 5_000;
 pub(super) const FIRST_REPLY: usize = 512;
 /// Maximum arguments of a quick command that may leave its shard locked for the next one. With more
 /// it is not quick.
-pub(super) const QUICK_WORDS: usize = 8;
+pub(super) const MAX_QUICK_ARGS: usize = 8;
 /// Bytes of input and output after which the clock is read, however few commands have run.
 pub(super) const CLOCK_BYTES: usize = 64 << 10;
 

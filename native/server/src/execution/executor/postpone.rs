@@ -23,7 +23,7 @@ impl Batch<'_> {
     fn postpone(&mut self, entry: &CommandEntry, args: Args<'_>) -> Option<Next> {
         let runs_changes = || {
             let mut queue = self.session.multi().into_iter().flat_map(Multi::queue);
-            queue.any(|(entry, words)| self.may_change(entry, &words))
+            queue.any(|(entry, argv)| self.may_change(entry, &argv))
         };
         let changes =
             self.may_change(entry, args) || (entry.is(Trait::RunsTransaction) && runs_changes());

@@ -121,7 +121,7 @@ impl Batch<'_> {
                     session.watching().is_some() || session.forward.watch != RemoteWatch::None;
                 session.multi().is_none_or(|multi| {
                     let mut queue = multi.queue();
-                    multi.refused || !watches && !queue.any(|(it, words)| is_for_leader(it, &words))
+                    multi.refused || !watches && !queue.any(|(it, argv)| is_for_leader(it, &argv))
                 })
             }
             // WATCH is an error in a transaction, and a subscriber's PING has another form.
@@ -251,8 +251,8 @@ impl Batch<'_> {
             return self.forward_transaction(entry, args);
         }
         if entry.command.runs == Runs::ByParameter {
-            let words = cluster_wide_part(args);
-            return self.ask(entry, Question::Parameters, [(entry, &words[..])]);
+            let argv = cluster_wide_part(args);
+            return self.ask(entry, Question::Parameters, [(entry, &argv[..])]);
         }
         self.session.begin_round(Purpose::Commands, entry);
         self.session.command_done();
@@ -316,13 +316,12 @@ impl Batch<'_> {
         let waiting = self.ask(exec, Question::Transaction, []);
         // ONCE stores the whole reply.
         let is_whole = once::is_marked(&multi);
-        for (entry, words) in
-            multi.queue().filter(|(it, words)| is_whole || is_for_leader(it, words))
+        for (entry, argv) in multi.queue().filter(|(it, argv)| is_whole || is_for_leader(it, argv))
         {
-            let words = leaders_part(entry, words, self.server.config());
-            self.session.forward.add(entry, &words);
+            let argv = leaders_part(entry, argv, self.server.config());
+            self.session.forward.add(entry, &argv);
             if registers {
-                self.register_reads(entry, &words);
+                self.register_reads(entry, &argv);
             }
         }
         self.session.forward.add(exec, args);
@@ -411,9 +410,9 @@ impl Batch<'_> {
         };
         self.session.bind(link);
         // Tokens are data, which this node may not have yet.
-        let token = password_in(entry, args).filter(|word| tokens::is_token(word));
-        let words = token.map(|token| [&b"AUTH"[..], token]);
-        let auth = table::lookup(b"auth").zip(words.as_ref().map(|words| &words[..]));
+        let token = password_in(entry, args).filter(|arg| tokens::is_token(arg));
+        let argv = token.map(|token| [&b"AUTH"[..], token]);
+        let auth = table::lookup(b"auth").zip(argv.as_ref().map(|argv| &argv[..]));
         self.ask(entry, Question::Login, auth)
     }
 
@@ -443,7 +442,7 @@ fn password_in<'a>(entry: &CommandEntry, args: Args<'a>) -> Option<&'a [u8]> {
     if entry.command.name == "auth" {
         return args.last().copied();
     }
-    args.get(2..)?.windows(3).find(|words| is_option(words[0], "auth")).map(|words| words[2])
+    args.get(2..)?.windows(3).find(|argv| is_option(argv[0], "auth")).map(|argv| argv[2])
 }
 
 /// Clients of Redis Cluster send PUBSUB to every node, and add up the replies.

@@ -51,9 +51,9 @@ fn looking_ahead_in_a_large_store_changes_no_reply() {
     for start in (0..70_000).step_by(1000) {
         let pairs: Vec<String> =
             (start..start + 1000).flat_map(|n| [format!("k{n}"), n.to_string()]).collect();
-        let words = std::iter::once("MSET").chain(pairs.iter().map(String::as_str));
-        let words: Vec<&[u8]> = words.map(str::as_bytes).collect();
-        assert_eq!(fixture.feed(&encode(&words)).0, b"+OK\r\n");
+        let args = std::iter::once("MSET").chain(pairs.iter().map(String::as_str));
+        let args: Vec<&[u8]> = args.map(str::as_bytes).collect();
+        assert_eq!(fixture.feed(&encode(&args)).0, b"+OK\r\n");
     }
     let (mut input, mut expected) = (Vec::new(), Vec::new());
     for n in 0..300 {
@@ -87,11 +87,11 @@ fn any_command_may_follow_a_quick_one() {
     let fixture = Fixture::asynchronous();
     for entry in table::entries() {
         let mut session = fixture.server.connect(local_peer(1)).expect("accepted");
-        let mut words: Vec<&str> = entry.full_name.split('|').collect();
+        let mut args: Vec<&str> = entry.full_name.split('|').collect();
         let needed = entry.command.arity.unsigned_abs() as usize;
-        words.resize(words.len().max(needed), "1");
-        let words: Vec<&[u8]> = words.into_iter().map(str::as_bytes).collect();
-        let input = [encode(&[b"HSET", b"1", b"1", b"1"]), encode(&words)].concat();
+        args.resize(args.len().max(needed), "1");
+        let args: Vec<&[u8]> = args.into_iter().map(str::as_bytes).collect();
+        let input = [encode(&[b"HSET", b"1", b"1", b"1"]), encode(&args)].concat();
         let mut out = Vec::new();
         fixture.server.execute(&mut session, &input, &mut out, false);
         // CLIENT PAUSE delays the following commands for a millisecond.
@@ -181,8 +181,8 @@ fn a_long_command_goes_to_a_dirty_scheduler() {
 #[test]
 fn replies_of_one_call_are_bounded() {
     let mut fixture = Fixture::new();
-    let word = vec![b'w'; 600 << 10];
-    let input = encode(&[b"ECHO", &word]).repeat(4);
+    let arg = vec![b'w'; 600 << 10];
+    let input = encode(&[b"ECHO", &arg]).repeat(4);
     let (mut out, mut progress) = fixture.feed(&input);
     let mut calls = 1;
     while progress.next == Next::Again {
@@ -196,7 +196,7 @@ fn replies_of_one_call_are_bounded() {
         }
     }
     assert_eq!(calls, 2);
-    assert_eq!(out.len(), 4 * (word.len() + b"$614400\r\n\r\n".len()));
+    assert_eq!(out.len(), 4 * (arg.len() + b"$614400\r\n\r\n".len()));
 }
 
 #[test]
@@ -268,13 +268,13 @@ fn a_command_with_a_job_replies_when_the_job_is_done() {
     let mut fixture = Fixture::new();
     let entry = Box::leak(Box::new(CommandEntry::of(&BACKGROUND)));
     let cases = [(&b"ok"[..], "+OK\r\n"), (b"no room", "-ERR no room\r\n"), (b"ok", "+OK\r\n")];
-    for (word, reply) in cases {
+    for (arg, reply) in cases {
         let mut out = Vec::new();
         let mut run = |session: &mut Session, expected: &str| {
             let permit = fixture.server.permit_call(session);
             let mut batch = Batch::new(&fixture.server, session, &permit, &mut out, false, 1_000);
             batch.functions = &[Some(background)];
-            let ran = batch.execute(entry, &[b"background", word]);
+            let ran = batch.execute(entry, &[b"background", arg]);
             batch.finish(&Next::Read, &mut out, 0, 0);
             assert_eq!(String::from_utf8_lossy(&out), expected);
             matches!(ran, Ran::Stopped(Next::Waiting))
@@ -347,14 +347,14 @@ fn nothing_without_authentication() {
 fn limits_change_with_authentication() {
     let mut fixture = with_password();
     let many: Vec<&[u8]> = std::iter::repeat_n(&b"key"[..], 12).collect();
-    let mut words = vec![&b"MGET"[..]];
-    words.extend(&many);
-    let input = [b"AUTH secret\r\n".to_vec(), encode(&words)].concat();
+    let mut args = vec![&b"MGET"[..]];
+    args.extend(&many);
+    let input = [b"AUTH secret\r\n".to_vec(), encode(&args)].concat();
     let (out, progress) = fixture.feed(&input);
     assert_eq!(progress.next, Next::Read);
     assert!(out.starts_with(b"+OK\r\n*12\r\n"));
     fixture.run("RESET");
-    let (out, progress) = fixture.feed(&encode(&words));
+    let (out, progress) = fixture.feed(&encode(&args));
     assert_eq!(out, b"-ERR Protocol error: unauthenticated multibulk length\r\n");
     assert_eq!(progress.next, Next::Control(Control::Close));
 }

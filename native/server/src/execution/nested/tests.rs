@@ -180,8 +180,8 @@ impl Store {
 }
 
 fn entry_of(example: &str) -> &'static CommandEntry {
-    let words: Vec<&[u8]> = example.split(' ').map(str::as_bytes).collect();
-    named_by(&words).expect("a command")
+    let args: Vec<&[u8]> = example.split(' ').map(str::as_bytes).collect();
+    named_by(&args).expect("a command")
 }
 
 #[test]

@@ -68,14 +68,14 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
     }
 
     /// Finds a command that the script may run.
-    fn admit(&self, words: Args<'_>) -> Result<&'static CommandEntry, Vec<u8>> {
+    fn admit(&self, args: Args<'_>) -> Result<&'static CommandEntry, Vec<u8>> {
         let unknown = || b"ERR Unknown Redis command called from script".to_vec();
-        let entry = named_by(words).ok_or_else(unknown)?;
+        let entry = named_by(args).ok_or_else(unknown)?;
         let refuse = |text: &[u8]| {
             self.ctx.caller.server.stats().rejected(entry.index);
             Err(text.to_vec())
         };
-        if !entry.is_callable() || !entry.accepts(words.len()) {
+        if !entry.is_callable() || !entry.accepts(args.len()) {
             return refuse(b"ERR Wrong number of args calling Redis command from script");
         }
         let may_debug = || self.ctx.caller.server.scripts().may_debug.load(Relaxed);
@@ -83,7 +83,7 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
             return refuse(b"ERR This Redis command is not allowed from script");
         }
         if let Err(text) =
-            self.ctx.caller.server.permit(self.ctx.caller.session, entry, words, CallOrigin::Script)
+            self.ctx.caller.server.permit(self.ctx.caller.session, entry, args, CallOrigin::Script)
         {
             return refuse(&text);
         }
@@ -96,7 +96,7 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
         if self.is_full && entry.has(Flag::DenyOom) {
             return refuse(refusal::OUT_OF_MEMORY.as_bytes());
         }
-        if entry.has(Flag::Blocking) && words.iter().any(|word| is_option(word, "BLOCK")) {
+        if entry.has(Flag::Blocking) && args.iter().any(|arg| is_option(arg, "BLOCK")) {
             let name = entry.command.name;
             let text = format!("ERR {name} command is not allowed with BLOCK option from scripts");
             return refuse(text.as_bytes());
@@ -106,11 +106,11 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
 }
 
 impl Host for Commands<'_, '_, '_> {
-    fn call(&mut self, words: &[&[u8]], protocol: Protocol) -> Result<&[u8], Refused> {
+    fn call(&mut self, args: &[&[u8]], protocol: Protocol) -> Result<&[u8], Refused> {
         if self.fault.is_some() {
             return Err(Refused::Stop);
         }
-        let entry = self.admit(words).map_err(|text| {
+        let entry = self.admit(args).map_err(|text| {
             self.ctx.caller.server.stats().error(&text);
             Refused::Error(text)
         })?;
@@ -124,7 +124,7 @@ impl Host for Commands<'_, '_, '_> {
             // Register all declared keys, as in Redis: the script's result may depend on any of
             // them.
             if !entry.has(Flag::Readonly) {
-                server.track(session.client(), (entry, words), Some(events));
+                server.track(session.client(), (entry, args), Some(events));
             } else if !self.is_registered {
                 server.register_all(session.client(), self.keys, events);
             }
@@ -134,7 +134,7 @@ impl Host for Commands<'_, '_, '_> {
         self.reply.set_protocol(protocol);
         std::mem::swap(self.ctx.reply, self.reply);
         // Partial changes after a panic are rolled back with the script.
-        let outcome = catch_unwind(AssertUnwindSafe(|| nested(self.ctx, entry, words)));
+        let outcome = catch_unwind(AssertUnwindSafe(|| nested(self.ctx, entry, args)));
         std::mem::swap(self.ctx.reply, self.reply);
         match outcome {
             Ok(Ok(())) => return Ok(self.reply.as_slice()),
@@ -144,9 +144,9 @@ impl Host for Commands<'_, '_, '_> {
         Err(Refused::Stop)
     }
 
-    fn may_run(&mut self, words: &[&[u8]]) -> Option<bool> {
-        let entry = named_by(words)?;
-        Some(self.ctx.caller.session.account().user().check(entry, words).is_ok())
+    fn may_run(&mut self, args: &[&[u8]]) -> Option<bool> {
+        let entry = named_by(args)?;
+        Some(self.ctx.caller.session.account().user().check(entry, args).is_ok())
     }
 
     fn log(&mut self, level: u8, text: &[u8]) {

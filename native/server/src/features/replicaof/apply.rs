@@ -368,9 +368,9 @@ fn transact(ctx: &mut Context<'_, '_>, work: &mut Work) -> Result<Result<(), Fai
     ctx.access.begin(None)?;
     ctx.access.let_transaction_wait();
     work.skipped.clear();
-    for (at, (entry, words)) in queue {
+    for (at, (entry, args)) in queue {
         ctx.reply.clear();
-        nested(ctx, entry, &words)?;
+        nested(ctx, entry, &args)?;
         let error = match ctx.reply.as_slice() {
             // With this reply, a stream that is loaded in chunks would lose a pending entry.
             b"*0\r\n" | b":0\r\n"
@@ -382,7 +382,7 @@ fn transact(ctx: &mut Context<'_, '_>, work: &mut Work) -> Result<Result<(), Fai
             reply => reply.strip_prefix(b"-"),
         };
         if let Some(error) = error {
-            let (name, message) = describe(entry, &words, error);
+            let (name, message) = describe(entry, &args, error);
             if !work.source.is_skipped(&name) {
                 return Ok(Err(Failure::Command { at: Some(at), name, message }));
             }

@@ -124,8 +124,8 @@ impl Connection {
         end
     }
 
-    pub(super) fn send<W: AsRef<[u8]>>(&self, words: &[W]) -> io::Result<()> {
-        self.writer.lock().write_all(&encode(words))
+    pub(super) fn send<W: AsRef<[u8]>>(&self, args: &[W]) -> io::Result<()> {
+        self.writer.lock().write_all(&encode(args))
     }
 
     fn receive(&self, mut reader: Box<dyn Read + Send>, store: &Store) {

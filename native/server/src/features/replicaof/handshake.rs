@@ -32,15 +32,15 @@ pub(super) fn run(
     drop(server);
     let user = source.user.clone().unwrap_or(user);
     let password = source.password.clone().unwrap_or(password);
-    let mut ask = |words: &[&[u8]]| {
-        connection.send(words)?;
+    let mut ask = |args: &[&[u8]]| {
+        connection.send(args)?;
         reply(input)
     };
     if !password.is_empty() || !user.is_empty() {
-        let words = [&b"AUTH"[..], &user, &password];
-        let words = if user.is_empty() { &[words[0], words[2]][..] } else { &words };
+        let args = [&b"AUTH"[..], &user, &password];
+        let args = if user.is_empty() { &[args[0], args[2]][..] } else { &args };
         // An error about an unknown command would quote the password.
-        ask(words)?.map_err(|why| refusal("the login", why.split(", with args").next()))?;
+        ask(args)?.map_err(|why| refusal("the login", why.split(", with args").next()))?;
     }
     // A user for replication may be allowed nothing but REPLCONF and PSYNC.
     let info = ask(&[b"INFO"])?.ok();

@@ -11,14 +11,14 @@ use smallvec::SmallVec;
 use crate::base::clock::wall_clock_us;
 use crate::execution::cold::{self, Keyspace};
 use crate::node::server::Server;
-use crate::state::transactions::{Multi, Words};
+use crate::state::transactions::{Multi, QueuedArgs};
 
 /// Commands whose index slots are loaded into the processor's caches together.
 const WINDOW: usize = 16;
 /// Prefetching is optional, so it waits no longer than this for a lock or for its reads.
 const TIMEOUT: Duration = Duration::from_millis(100);
 
-type Command<'w> = (&'static CommandEntry, Words<'w>);
+type Command<'w> = (&'static CommandEntry, QueuedArgs<'w>);
 
 /// Fetches the cold keys of commands that begin in the database `db`, and waits for them.
 pub(super) fn fetch<'w>(
@@ -74,15 +74,15 @@ fn note<'w>(
         }
         let Keyspace { db, shards } = keyspace;
         let hint = |key: &&[u8]| access.key(db, slot::shard_of(key, shards), key).into();
-        let keys = window.iter().filter_map(|(_, words)| words.get(1));
+        let keys = window.iter().filter_map(|(_, args)| args.get(1));
         let hints: SmallVec<[Hint; WINDOW]> = keys.map(hint).collect();
         access.warm_up(&hints);
-        for (entry, words) in window.drain(..) {
-            if cold::selects(words[0]) {
-                let db = str::from_utf8(words[1]).ok().and_then(|it| it.parse().ok());
+        for (entry, args) in window.drain(..) {
+            if cold::selects(args[0]) {
+                let db = str::from_utf8(args[1]).ok().and_then(|it| it.parse().ok());
                 keyspace.db = db.filter(|db| *db < server.databases()).unwrap_or(0);
             }
-            cold::note_command(access, keyspace, (entry, &words), cold::MAX_KEYS);
+            cold::note_command(access, keyspace, (entry, &args), cold::MAX_KEYS);
             if access.is_note_full() {
                 when_full(access);
             }

@@ -190,8 +190,8 @@ impl Loader<'_, '_> {
             let mut text = Text::default();
             reader.value(&mut text)?;
             let time = time(key.expiry_ms);
-            let words = [b"SET", &key.name[..], &text.0, b"PXAT", time.as_bytes()];
-            return self.run(&words[..if key.expiry_ms.is_some() { 5 } else { 3 }]);
+            let args = [b"SET", &key.name[..], &text.0, b"PXAT", time.as_bytes()];
+            return self.run(&args[..if key.expiry_ms.is_some() { 5 } else { 3 }]);
         }
         let limit = if shape == Shape::Stream { MAX_WHOLE_STREAM } else { MAX_WHOLE };
         match reader.whole_value(limit)? {
@@ -311,12 +311,12 @@ impl Loader<'_, '_> {
         self.run(&[b"SELECT", db.to_string().as_bytes()])
     }
 
-    fn add(&mut self, words: Args<'_>) -> Result<(), End> {
-        self.batch.add(named_by(words).expect("one of our commands"), words)
+    fn add(&mut self, args: Args<'_>) -> Result<(), End> {
+        self.batch.add(named_by(args).expect("one of our commands"), args)
     }
 
-    fn run(&mut self, words: Args<'_>) -> Result<(), End> {
-        self.add(words)?;
+    fn run(&mut self, args: Args<'_>) -> Result<(), End> {
+        self.add(args)?;
         self.end_unit()
     }
 
@@ -339,8 +339,8 @@ impl Output for Loader<'_, '_> {
         self.run(&[b"DEL", key]).map(|()| true)
     }
 
-    fn send(&mut self, _: &'static str, words: Args<'_>) -> Result<(), End> {
-        self.run(words)
+    fn send(&mut self, _: &'static str, args: Args<'_>) -> Result<(), End> {
+        self.run(args)
     }
 }
 

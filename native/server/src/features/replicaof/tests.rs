@@ -83,10 +83,10 @@ impl Rig {
         let mut session = self.server.connect(local_peer(7)).expect("accepted");
         let mut out = Vec::new();
         for command in commands.split(", ") {
-            let words: Vec<_> = command.split_whitespace().map(str::as_bytes).collect();
+            let argv: Vec<_> = command.split_whitespace().map(str::as_bytes).collect();
             let wait = wait_for("the command has run", || {
                 out.clear();
-                let progress = self.server.call(&mut session, &words, &mut out, true);
+                let progress = self.server.call(&mut session, &argv, &mut out, true);
                 self.server.engine().fetch(progress.missing, Box::new(|| ()));
                 (progress.next == Next::Read).then_some(progress.wait)
             });
@@ -188,8 +188,8 @@ impl Source {
         while self.socket.read(&mut byte).ok()? == 1 {
             let mut feed = self.decoder.feed(&byte, &Limits::authenticated());
             if feed.next() == Step::Command {
-                let words: Vec<_> = feed.args().iter().map(String::from_utf8_lossy).collect();
-                return Some(words.join(" "));
+                let argv: Vec<_> = feed.args().iter().map(String::from_utf8_lossy).collect();
+                return Some(argv.join(" "));
             }
         }
         None
@@ -197,8 +197,8 @@ impl Source {
 }
 
 fn encoded(commands: &str) -> Vec<u8> {
-    let words = |command: &str| encode(&command.split(' ').collect::<Vec<_>>());
-    commands.split(", ").flat_map(words).collect()
+    let argv = |command: &str| encode(&command.split(' ').collect::<Vec<_>>());
+    commands.split(", ").flat_map(argv).collect()
 }
 
 /// A snapshot without a checksum, of keys with values in `Writer`'s encoding.

@@ -357,7 +357,7 @@ impl Session {
 pub(crate) fn encode(out: &mut Vec<u8>, args: Args<'_>) {
     let mut encoder = Encoder::with_buffer(std::mem::take(out), Protocol::Resp2);
     encoder.array(args.len());
-    args.iter().for_each(|word| encoder.bulk(word));
+    args.iter().for_each(|arg| encoder.bulk(arg));
     *out = encoder.into_inner();
 }
 

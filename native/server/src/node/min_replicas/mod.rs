@@ -59,7 +59,7 @@ impl Server {
         };
         let queue_writes = || {
             let mut queue = session.multi().into_iter().flat_map(Multi::queue);
-            queue.any(|(entry, words)| writes(entry, &words))
+            queue.any(|(entry, argv)| writes(entry, &argv))
         };
         // A command that has waited for a job is admitted again, but may have had an effect.
         let has_begun = session.job().is_some() || session.running.migration.is_some();

@@ -5,6 +5,6 @@ pub(crate) const PREFIX: &str = "fst_";
 pub(crate) const RANDOM_BYTES: usize = 24;
 
 /// Whether an argument has the form of a token.
-pub(crate) fn is_token(word: &[u8]) -> bool {
-    word.len() == PREFIX.len() + 2 * RANDOM_BYTES && word.starts_with(PREFIX.as_bytes())
+pub(crate) fn is_token(arg: &[u8]) -> bool {
+    arg.len() == PREFIX.len() + 2 * RANDOM_BYTES && arg.starts_with(PREFIX.as_bytes())
 }

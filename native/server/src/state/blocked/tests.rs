@@ -27,16 +27,16 @@ fn execute(server: &Server, session: &mut Session, input: &[u8]) -> (String, Nex
     (String::from_utf8_lossy(&out).into_owned(), progress.next, progress.wait)
 }
 
-fn command(words: &str) -> Vec<u8> {
-    encode(&words.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+fn command(args: &str) -> Vec<u8> {
+    encode(&args.split(' ').map(str::as_bytes).collect::<Vec<_>>())
 }
 
 impl Waiting {
-    fn with(fixture: &Fixture, words: &str) -> Waiting {
+    fn with(fixture: &Fixture, args: &str) -> Waiting {
         let mut session = fixture.server.connect(local_peer(9)).expect("accepted");
-        let (out, next, _) = execute(&fixture.server, &mut session, &command(words));
-        assert_eq!(out, "", "{words}");
-        assert!(matches!(next, Next::Control(Control::Block(_))), "{words}: {next:?}");
+        let (out, next, _) = execute(&fixture.server, &mut session, &command(args));
+        assert_eq!(out, "", "{args}");
+        assert!(matches!(next, Next::Control(Control::Block(_))), "{args}: {next:?}");
         let woken = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&woken);
         assert!(
@@ -80,9 +80,8 @@ fn who_has_waited_gets_what_has_changed_first() {
     let mut streams = Waiting::with(&fixture, "XREAD BLOCK 0 STREAMS s t $ $");
     // The key with another type and the key that changed later are skipped, although they are
     // listed first.
-    for words in ["MULTI", "SET a x", "RPUSH c 1", "RPUSH b 2", "XADD t 1-1 f v", "XADD s 1-1 f v"]
-    {
-        fixture.run(words);
+    for args in ["MULTI", "SET a x", "RPUSH c 1", "RPUSH b 2", "XADD t 1-1 f v", "XADD s 1-1 f v"] {
+        fixture.run(args);
     }
     fixture.run("EXEC");
     assert_eq!(list.reply(&fixture), "*2\r\n$1\r\nc\r\n$1\r\n1\r\n");
@@ -96,12 +95,12 @@ fn who_has_waited_gets_what_has_changed_first() {
 fn a_transaction_is_done_before_anybody_is_served() {
     let mut fixture = Fixture::new();
     let mut waiting = Waiting::with(&fixture, "BLPOP l 0");
-    for words in ["MULTI", "RPUSH l 1", "DEL l", "EXEC"] {
-        fixture.run(words);
+    for args in ["MULTI", "RPUSH l 1", "DEL l", "EXEC"] {
+        fixture.run(args);
     }
     assert!(!waiting.is_woken());
-    for words in ["MULTI", "RPUSH l 1", "LPUSH l 2", "EXEC"] {
-        fixture.run(words);
+    for args in ["MULTI", "RPUSH l 1", "LPUSH l 2", "EXEC"] {
+        fixture.run(args);
     }
     assert_eq!(waiting.reply(&fixture), "*2\r\n$1\r\nl\r\n$1\r\n2\r\n");
 }
@@ -251,8 +250,8 @@ fn who_asks_for_replicas_waits_for_nothing() {
     let mut fixture = Fixture::new();
     assert_eq!(fixture.run("WAIT 0 0"), ":0\r\n");
     assert_eq!(fixture.run("WAITAOF 1 0 0"), "*2\r\n:1\r\n:0\r\n");
-    for (words, reply) in [("WAIT 1 10", ":0\r\n"), ("WAITAOF 1 1 10", "*2\r\n:1\r\n:0\r\n")] {
-        let mut waiting = Waiting::with(&fixture, words);
+    for (args, reply) in [("WAIT 1 10", ":0\r\n"), ("WAITAOF 1 1 10", "*2\r\n:1\r\n:0\r\n")] {
+        let mut waiting = Waiting::with(&fixture, args);
         assert!(!waiting.is_woken());
         waiting.session.end_wait();
         assert_eq!(waiting.reply(&fixture), reply);
@@ -311,10 +310,10 @@ impl Gate for Leader {
 
 #[test]
 fn wait_returns_once_enough_followers_have_the_earlier_writes() {
-    for (words, reply) in [("WAIT 2 0", ":2\r\n"), ("WAITAOF 1 2 0", "*2\r\n:1\r\n:2\r\n")] {
+    for (args, reply) in [("WAIT 2 0", ":2\r\n"), ("WAITAOF 1 2 0", "*2\r\n:1\r\n:2\r\n")] {
         let mut fixture = Fixture::new();
         let (leader, position) = Leader::with_a_write(&mut fixture);
-        let mut waiting = Waiting::with(&fixture, words);
+        let mut waiting = Waiting::with(&fixture, args);
         fixture.run("SET later 1");
         let end = fixture.server.engine().written();
         leader.sync([end, position - 1]);

@@ -350,7 +350,7 @@ impl Client {
     /// reported as empty. Pending output consists of a subscriber's messages and a large reply.
     /// `running` is the client's current command, or empty.
     pub fn describe(&self, line: &mut String, now_ms: u64, running: Args<'_>) {
-        let arguments: usize = running.iter().map(|word| word.len()).sum();
+        let arguments: usize = running.iter().map(|arg| arg.len()).sum();
         let identity = self.identity.lock().clone();
         let seconds = |since: u64| now_ms.saturating_sub(since) / 1000;
         let buffered = self.query_bytes() + wire_len(running);
@@ -428,10 +428,10 @@ impl Client {
 }
 
 /// The size of a command in RESP encoding, in bytes.
-fn wire_len(words: Args<'_>) -> usize {
+fn wire_len(args: Args<'_>) -> usize {
     let head = |number: usize| number.to_string().len() + 3;
-    let word = |word: &&[u8]| head(word.len()) + word.len() + 2;
-    if words.is_empty() { 0 } else { head(words.len()) + words.iter().map(word).sum::<usize>() }
+    let arg = |arg: &&[u8]| head(arg.len()) + arg.len() + 2;
+    if args.is_empty() { 0 } else { head(args.len()) + args.iter().map(arg).sum::<usize>() }
 }
 
 fn shown(address: &str, transport: Transport) -> String {

@@ -84,13 +84,13 @@ impl Source {
     }
 
     fn encode(mut self) -> Vec<u8> {
-        let mut words = vec![self.host.clone().into_bytes(), self.port.to_string().into_bytes()];
-        words.extend(self.is_tls.then(|| b"TLS".to_vec()));
+        let mut args = vec![self.host.clone().into_bytes(), self.port.to_string().into_bytes()];
+        args.extend(self.is_tls.then(|| b"TLS".to_vec()));
         for (name, value) in self.fields() {
-            words.extend(value.take().into_iter().flat_map(|value| [name.into(), value]));
+            args.extend(value.take().into_iter().flat_map(|value| [name.into(), value]));
         }
-        words.extend(self.skips.into_iter().flat_map(|name| [b"SKIP".to_vec(), name]));
-        encode(&words)
+        args.extend(self.skips.into_iter().flat_map(|name| [b"SKIP".to_vec(), name]));
+        encode(&args)
     }
 
     pub(crate) fn skip(&mut self, pattern: Vec<u8>) {
@@ -230,16 +230,16 @@ impl Position {
     }
 
     fn encode(mut self) -> Vec<u8> {
-        let mut words: Vec<_> = self.numbers().iter().map(ToString::to_string).collect();
-        words.extend([self.data.name(), self.consent.name(), self.link.name()].map(String::from));
-        words.extend([self.db.to_string(), self.replication_id, self.blocked_by, self.error]);
-        encode(&words)
+        let mut args: Vec<_> = self.numbers().iter().map(ToString::to_string).collect();
+        args.extend([self.data.name(), self.consent.name(), self.link.name()].map(String::from));
+        args.extend([self.db.to_string(), self.replication_id, self.blocked_by, self.error]);
+        encode(&args)
     }
 
     fn decode(bytes: &[u8]) -> Option<Position> {
         let mut position = Position::default();
-        let mut words = decode(bytes)?.into_iter();
-        let mut next = || str::from_utf8(words.next()?).ok();
+        let mut args = decode(bytes)?.into_iter();
+        let mut next = || str::from_utf8(args.next()?).ok();
         for number in position.numbers() {
             *number = next()?.parse().ok()?;
         }
@@ -262,16 +262,16 @@ impl Position {
 }
 
 /// Encodes a command or a record as a RESP array.
-pub(crate) fn encode<W: AsRef<[u8]>>(words: &[W]) -> Vec<u8> {
+pub(crate) fn encode<W: AsRef<[u8]>>(args: &[W]) -> Vec<u8> {
     let mut out = Encoder::new(Protocol::Resp2);
-    out.array(words.len());
-    words.iter().for_each(|word| out.bulk(word.as_ref()));
+    out.array(args.len());
+    args.iter().for_each(|arg| out.bulk(arg.as_ref()));
     out.into_inner()
 }
 
 fn decode(bytes: &[u8]) -> Option<Vec<&[u8]>> {
-    let Ok(Some((Value::Array(words), _))) = Value::borrow(bytes) else { return None };
-    words.iter().map(|word| if let Value::Bulk(word) = word { Some(*word) } else { None }).collect()
+    let Ok(Some((Value::Array(args), _))) = Value::borrow(bytes) else { return None };
+    args.iter().map(|arg| if let Value::Bulk(arg) = arg { Some(*arg) } else { None }).collect()
 }
 
 /// Both records.
@@ -295,7 +295,7 @@ impl Keys {
 
     pub(crate) fn read(&self, locked: &mut Locked<'_, '_>) -> Result<Option<Records>, Fault> {
         let Some(entry) = locked.get(&self.0[0])? else { return Ok(None) };
-        let source = decode(&entry.image()).and_then(|words| Source::parse(&words).ok());
+        let source = decode(&entry.image()).and_then(|args| Source::parse(&args).ok());
         let (source, _) = source.ok_or(UNREADABLE)?;
         let mut position = self.read_position(locked)?.ok_or(UNREADABLE)?;
         // Resuming automatically would undo the restore.

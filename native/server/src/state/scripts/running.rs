@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use super::call::{Call, Code};
 
 /// Maximum arguments shown of the command that called a function, and maximum bytes of each.
-const MAX_WORDS: usize = 32;
-const MAX_WORD: usize = 128;
+const MAX_ARGS: usize = 32;
+const MAX_ARG_BYTES: usize = 128;
 
 /// How a script was started, which determines the command that can kill it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,9 +109,9 @@ fn describe(call: &Call<'_>, started: Instant) -> RunningFunction {
     let name = call.code.name();
     let count = call.keys.len().to_string();
     let head = [if call.read_only { "fcall_ro" } else { "fcall" }, &name, &count];
-    let words = head.iter().map(|word| word.as_bytes());
-    let words = words.chain(call.keys.iter().chain(call.arguments).copied()).take(MAX_WORDS);
-    let command = words.map(|word| word[..word.len().min(MAX_WORD)].to_vec()).collect();
+    let args = head.iter().map(|arg| arg.as_bytes());
+    let args = args.chain(call.keys.iter().chain(call.arguments).copied()).take(MAX_ARGS);
+    let command = args.map(|arg| arg[..arg.len().min(MAX_ARG_BYTES)].to_vec()).collect();
     RunningFunction { name, command, started }
 }
 

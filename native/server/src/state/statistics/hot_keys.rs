@@ -17,7 +17,7 @@ const ONE_IN: u8 = 8;
 /// Maximum number of keys that are counted at a time.
 const KEYS: usize = 1024;
 /// Maximum arguments of a sampled command, and maximum bytes that are kept of a key.
-const WORDS: usize = 256;
+const MAX_ARGS: usize = 256;
 const KEY_BYTES: usize = 256;
 /// How long commands are sampled after a query.
 const SAMPLED_MS: u64 = 60_000;
@@ -54,7 +54,7 @@ impl HotKeys {
         let Some(mut samples) = self.samples.try_lock() else { return };
         if now_ms > samples.until_ms {
             self.on.store(false, Relaxed);
-        } else if args.len() <= WORDS {
+        } else if args.len() <= MAX_ARGS {
             samples.fade(now_ms);
             for key in keys_of(entry, args).unwrap_or_default() {
                 let key = args[key.position];
@@ -112,8 +112,8 @@ mod tests {
     use crate::testing::Fixture;
 
     fn get(hot: &HotKeys, key: &str, now_ms: u64) {
-        let words = [b"GET", key.as_bytes()];
-        hot.count(3, (named_by(&words).expect("GET"), &words), now_ms);
+        let args = [b"GET", key.as_bytes()];
+        hot.count(3, (named_by(&args).expect("GET"), &args), now_ms);
     }
 
     #[test]

@@ -117,9 +117,9 @@ pub(crate) fn line(
     let (seconds, micros) = (now_us / 1_000_000, now_us % 1_000_000);
     let mut text = format!("+{seconds}.{micros:06} [{db} {origin}]");
     let secrets = redaction::secrets(entry, args);
-    for (at, word) in args.iter().enumerate() {
+    for (at, arg) in args.iter().enumerate() {
         text.push(' ');
-        quote(&mut text, if secrets.contains(&at) { redaction::HIDDEN } else { word });
+        quote(&mut text, if secrets.contains(&at) { redaction::HIDDEN } else { arg });
     }
     text.push_str("\r\n");
     Some(text.into_bytes().into())

@@ -11,8 +11,8 @@ use crate::base::redaction;
 use crate::state::clients::Client;
 
 /// Maximum arguments that are kept of a command, and maximum bytes of each, as in Redis.
-const MAX_WORDS: usize = 32;
-const MAX_WORD: usize = 128;
+const MAX_ARGS: usize = 32;
+const MAX_ARG_BYTES: usize = 128;
 
 /// An entry of the slow log.
 #[derive(Debug)]
@@ -89,17 +89,17 @@ impl SlowLog {
 /// A command's arguments, redacted and truncated. If there are too many, the last one shown is the
 /// number of omitted ones.
 fn shortened(entry: &CommandEntry, args: Args<'_>) -> Vec<Box<[u8]>> {
-    let shown = if args.len() > MAX_WORDS { MAX_WORDS - 1 } else { args.len() };
+    let shown = if args.len() > MAX_ARGS { MAX_ARGS - 1 } else { args.len() };
     let secrets = redaction::secrets(entry, args);
-    let word = |(at, word): (usize, &&[u8])| match word {
+    let arg = |(at, arg): (usize, &&[u8])| match arg {
         _ if secrets.contains(&at) => redaction::HIDDEN.into(),
-        word if word.len() > MAX_WORD => {
-            let rest = format!("... ({} more bytes)", word.len() - MAX_WORD);
-            [&word[..MAX_WORD], rest.as_bytes()].concat().into()
+        arg if arg.len() > MAX_ARG_BYTES => {
+            let rest = format!("... ({} more bytes)", arg.len() - MAX_ARG_BYTES);
+            [&arg[..MAX_ARG_BYTES], rest.as_bytes()].concat().into()
         }
-        word => (*word).into(),
+        arg => (*arg).into(),
     };
-    let mut words: Vec<Box<[u8]>> = args.iter().take(shown).enumerate().map(word).collect();
+    let mut words: Vec<Box<[u8]>> = args.iter().take(shown).enumerate().map(arg).collect();
     if shown < args.len() {
         let rest = format!("... ({} more arguments)", args.len() - shown);
         words.push(rest.into_bytes().into());

@@ -278,8 +278,8 @@ fn take(cache: &mut [Option<u64>], key: usize, mut output: &str) {
     while let Some((value, len)) = Value::parse(output.as_bytes()).expect("RESP") {
         output = &output[len..];
         match value {
-            Value::Push(words) => {
-                let Some(Value::Array(keys)) = words.last() else { panic!("{words:?}") };
+            Value::Push(args) => {
+                let Some(Value::Array(keys)) = args.last() else { panic!("{args:?}") };
                 for name in keys {
                     let at =
                         (0..cache.len()).find(|at| *name == Value::Bulk(format!("k{at}").into()));

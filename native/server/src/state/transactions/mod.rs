@@ -25,7 +25,7 @@ pub(crate) struct Multi {
 }
 
 /// The arguments of a queued command.
-pub(crate) type Words<'w> = SmallVec<[&'w [u8]; 8]>;
+pub(crate) type QueuedArgs<'w> = SmallVec<[&'w [u8]; 8]>;
 
 /// A stored command that waits for something other than EXEC.
 pub(crate) struct Queued {
@@ -39,21 +39,21 @@ pub(crate) struct Queued {
 impl Queued {
     pub(crate) fn new(entry: &'static CommandEntry, args: Args<'_>) -> Queued {
         let text = args.concat().into_boxed_slice();
-        let end = |end: &mut usize, word: &&[u8]| {
-            *end += word.len();
+        let end = |end: &mut usize, arg: &&[u8]| {
+            *end += arg.len();
             Some(*end)
         };
         Queued { entry, text, ends: args.iter().scan(0, end).collect() }
     }
 
-    pub(crate) fn words(&self) -> Words<'_> {
+    pub(crate) fn words(&self) -> QueuedArgs<'_> {
         parted(&self.text, 0, &self.ends)
     }
 }
 
 /// Splits a text into arguments at `ends`. The first one begins at `start`.
-fn parted<'t>(text: &'t [u8], mut start: usize, ends: &[usize]) -> Words<'t> {
-    let mut words = Words::with_capacity(ends.len());
+fn parted<'t>(text: &'t [u8], mut start: usize, ends: &[usize]) -> QueuedArgs<'t> {
+    let mut words = QueuedArgs::with_capacity(ends.len());
     for &end in ends {
         words.push(&text[start..end]);
         start = end;
@@ -69,7 +69,7 @@ impl Multi {
         args: Args<'_>,
         limit: usize,
     ) -> Result<(), Fault> {
-        let len: usize = args.iter().map(|word| word.len()).sum();
+        let len: usize = args.iter().map(|arg| arg.len()).sum();
         let of_ends = size_of::<(&CommandEntry, usize)>() + args.len() * size_of::<usize>();
         if self.bytes() + len + of_ends > limit {
             return Err(TOO_LARGE);
@@ -80,8 +80,8 @@ impl Multi {
             self.ends.reserve(32);
             self.commands.reserve(16);
         }
-        for word in args {
-            self.text.extend_from_slice(word);
+        for arg in args {
+            self.text.extend_from_slice(arg);
             self.ends.push(self.text.len());
         }
         self.commands.push((entry, self.ends.len()));
@@ -106,7 +106,9 @@ impl Multi {
     }
 
     /// The commands with their arguments.
-    pub(crate) fn queue(&self) -> impl Iterator<Item = (&'static CommandEntry, Words<'_>)> + Clone {
+    pub(crate) fn queue(
+        &self,
+    ) -> impl Iterator<Item = (&'static CommandEntry, QueuedArgs<'_>)> + Clone {
         let (mut first, mut start) = (0, 0);
         self.commands.iter().map(move |&(entry, end)| {
             let ends = &self.ends[first..end];

@@ -43,20 +43,20 @@ const VALUES: &[&str] = &[
 ];
 
 /// Runs a call in its own session, because the call may block or disconnect the client.
-pub(super) fn run(fixture: &Fixture, words: &[Vec<u8>]) {
-    let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+pub(super) fn run(fixture: &Fixture, args: &[Vec<u8>]) {
+    let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
     let mut session = fixture.server.connect(local_peer(1)).expect("accepted");
-    let (mut out, mut input) = (Vec::new(), encode(&words));
+    let (mut out, mut input) = (Vec::new(), encode(&args));
     loop {
         let progress = fixture.server.execute(&mut session, &input, &mut out, true);
         input.clear();
-        assert!(out.len() <= MAX_REPLY, "{words:?}: a reply of {} bytes", out.len());
+        assert!(out.len() <= MAX_REPLY, "{args:?}: a reply of {} bytes", out.len());
         if progress.next != Next::Again {
             break;
         }
     }
     let reply = String::from_utf8_lossy(&out[..out.len().min(200)]);
-    let call: Vec<_> = words.iter().map(|word| word.escape_ascii().to_string()).collect();
+    let call: Vec<_> = args.iter().map(|arg| arg.escape_ascii().to_string()).collect();
     assert!(!reply.contains("internal error"), "{call:?}: {reply}");
 }
 
@@ -70,14 +70,14 @@ fn is_of_server(entry: &CommandEntry) -> bool {
 #[test]
 fn no_command_takes_a_value_for_another() {
     let mut fixture = Fixture::asynchronous();
-    for (_, words) in calls().filter(|(entry, _)| !is_of_server(entry)) {
-        if !words.iter().any(|word| word == b"key") {
+    for (_, args) in calls().filter(|(entry, _)| !is_of_server(entry)) {
+        if !args.iter().any(|arg| arg == b"key") {
             continue;
         }
         for value in VALUES {
             fixture.run("DEL key 1");
             fixture.run(value);
-            run(&fixture, &words);
+            run(&fixture, &args);
         }
     }
 }
@@ -86,19 +86,19 @@ fn no_command_takes_a_value_for_another() {
 #[test]
 fn no_number_is_too_much_for_who_looks_for_keys() {
     let mut fixture = Fixture::asynchronous();
-    for (entry, words) in calls() {
+    for (entry, args) in calls() {
         let names = 1 + usize::from(entry.full_name.contains('|'));
-        for at in names..=words.len() {
+        for at in names..=args.len() {
             for number in NUMBERS {
-                let mut words = words.clone();
-                words.resize(words.len().max(at + 1), Vec::new());
-                words[at] = number.as_bytes().to_vec();
+                let mut args = args.clone();
+                args.resize(args.len().max(at + 1), Vec::new());
+                args[at] = number.as_bytes().to_vec();
                 for before in ["COMMAND GETKEYSANDFLAGS", "ACL DRYRUN default"] {
-                    let before = before.split(' ').map(|word| word.as_bytes().to_vec());
-                    let call: Vec<_> = before.chain(words.iter().cloned()).collect();
+                    let before = before.split(' ').map(|arg| arg.as_bytes().to_vec());
+                    let call: Vec<_> = before.chain(args.iter().cloned()).collect();
                     let call: Vec<&[u8]> = call.iter().map(Vec::as_slice).collect();
                     let reply = fixture.feed(&encode(&call)).0;
-                    assert!(!reply.starts_with(b"-ERR internal"), "{words:?}");
+                    assert!(!reply.starts_with(b"-ERR internal"), "{args:?}");
                 }
             }
         }
@@ -111,21 +111,21 @@ fn no_number_is_too_much_for_any_command() {
     // Strings of 512 MB are allowed otherwise, and slow to make.
     fixture.run("CONFIG SET proto-max-bulk-len 1mb");
     let mut value = VALUES.iter().cycle();
-    for (entry, words) in calls() {
+    for (entry, args) in calls() {
         if is_of_server(entry) {
             continue;
         }
         let names = 1 + usize::from(entry.full_name.contains('|'));
         // One extra argument if the command is variadic.
-        let end = words.len() + usize::from(entry.command.arity < 0);
+        let end = args.len() + usize::from(entry.command.arity < 0);
         for at in names..end {
             for number in NUMBERS {
                 fixture.run("DEL key 1");
                 fixture.run(value.next().expect("endless"));
-                let mut words = words.clone();
-                words.resize(words.len().max(at + 1), Vec::new());
-                words[at] = number.as_bytes().to_vec();
-                run(&fixture, &words);
+                let mut args = args.clone();
+                args.resize(args.len().max(at + 1), Vec::new());
+                args[at] = number.as_bytes().to_vec();
+                run(&fixture, &args);
             }
         }
     }

@@ -9,18 +9,18 @@ use ferric_commands::table::{Begin, CommandEntry, Find, entries};
 
 /// A plausible call of a command: the minimum number of arguments, with `key` at each key position.
 fn call_of(entry: &CommandEntry) -> Vec<Vec<u8>> {
-    let mut words: Vec<Vec<u8>> = entry.full_name.split('|').map(|name| name.into()).collect();
+    let mut args: Vec<Vec<u8>> = entry.full_name.split('|').map(|name| name.into()).collect();
     let mut end = entry.command.arity.unsigned_abs() as usize;
-    words.resize(words.len().max(end), b"1".to_vec());
-    let mut put = |at: usize, word: &str| {
-        words.resize(words.len().max(at + 1), b"1".to_vec());
-        words[at] = word.into();
+    args.resize(args.len().max(end), b"1".to_vec());
+    let mut put = |at: usize, arg: &str| {
+        args.resize(args.len().max(at + 1), b"1".to_vec());
+        args[at] = arg.into();
     };
     for spec in entry.command.keys {
         let first = match spec.begin {
             Begin::Index(at) => at as usize,
-            Begin::Keyword(word, _) => {
-                put(end, word);
+            Begin::Keyword(arg, _) => {
+                put(end, arg);
                 end + 1
             }
             Begin::Unknown => continue,
@@ -40,7 +40,7 @@ fn call_of(entry: &CommandEntry) -> Vec<Vec<u8>> {
             end += 1;
         }
     }
-    words
+    args
 }
 
 /// All commands that can be called, with such a call.

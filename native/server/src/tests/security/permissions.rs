@@ -7,9 +7,9 @@ use crate::base::options::ServerOptions;
 use crate::state::acl::account::Account;
 use crate::testing::{Fixture, encode};
 
-fn run(fixture: &mut Fixture, words: &[Vec<u8>]) -> String {
-    let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-    String::from_utf8_lossy(&fixture.feed(&encode(&words)).0).into_owned()
+fn run(fixture: &mut Fixture, argv: &[Vec<u8>]) -> String {
+    let argv: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
+    String::from_utf8_lossy(&fixture.feed(&encode(&argv)).0).into_owned()
 }
 
 /// A server whose only client is a user with these rules.
@@ -30,10 +30,10 @@ fn no_command_runs_before_authentication() {
     let password = Some(b"secret".to_vec());
     let options = ServerOptions { password, ..ServerOptions::default() };
     let mut fixture = Fixture::with(options, |_| {});
-    for (_, words) in calls().filter(|(entry, _)| !is_exempt(entry, false)) {
-        let reply = run(&mut fixture, &words);
+    for (_, argv) in calls().filter(|(entry, _)| !is_exempt(entry, false)) {
+        let reply = run(&mut fixture, &argv);
         // EXEC also reports that its transaction is discarded.
-        assert!(reply.ends_with("NOAUTH Authentication required.\r\n"), "{words:?}: {reply}");
+        assert!(reply.ends_with("NOAUTH Authentication required.\r\n"), "{argv:?}: {reply}");
     }
 }
 
@@ -45,14 +45,14 @@ fn no_command_runs_that_is_not_allowed() {
             fixture.run("MULTI");
         }
         let allowed = ["multi", "exec"];
-        for (entry, words) in calls() {
+        for (entry, argv) in calls() {
             if is_exempt(entry, multi) || allowed.contains(&entry.command.name) {
                 continue;
             }
             let name = &entry.full_name;
             let expected =
                 format!("-NOPERM this user has no permissions to run the '{name}' command\r\n");
-            assert_eq!(run(&mut fixture, &words), expected);
+            assert_eq!(run(&mut fixture, &argv), expected);
         }
         let reply = fixture.run("EXEC");
         assert!(
@@ -73,15 +73,15 @@ fn no_key_is_read_or_written_that_is_not_allowed() {
         (b"%W~key", &["access"]),
     ] {
         let mut fixture = server_for(&[b"on", b"nopass", b"+@all", b"&*", rule]);
-        for (entry, words) in calls() {
-            let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+        for (entry, argv) in calls() {
+            let args: Vec<&[u8]> = argv.iter().map(Vec::as_slice).collect();
             let keys = keys_of(entry, &args).unwrap_or_default();
             let specified = entry.command.keys.iter().any(|spec| !spec.flags.contains(&"not_key"));
             assert_eq!(keys.is_empty(), !specified, "{}: a call with its keys", entry.full_name);
             let denied = missing.contains(&"") && specified;
             if denied || keys.iter().any(|key| key.flags.iter().any(|flag| missing.contains(flag)))
             {
-                assert_eq!(run(&mut fixture, &words), expected, "{}", entry.full_name);
+                assert_eq!(run(&mut fixture, &argv), expected, "{}", entry.full_name);
             }
         }
         assert_eq!(fixture.run("DBSIZE"), ":0\r\n");
@@ -94,12 +94,12 @@ fn no_channel_is_used_that_is_not_allowed() {
     let expected =
         "-NOPERM this user has no permissions to access one of the channels used as arguments\r\n";
     let mut denied = 0;
-    for (entry, words) in calls().filter(|(entry, _)| entry.has(Flag::Pubsub)) {
+    for (entry, argv) in calls().filter(|(entry, _)| entry.has(Flag::Pubsub)) {
         // Any user may inspect subscriptions, and unsubscribe.
         if entry.full_name.starts_with("pubsub|") || entry.command.name.contains("unsubscribe") {
             continue;
         }
-        assert_eq!(run(&mut fixture, &words), expected, "{}", entry.full_name);
+        assert_eq!(run(&mut fixture, &argv), expected, "{}", entry.full_name);
         denied += 1;
     }
     assert!(denied >= 5, "{denied}");

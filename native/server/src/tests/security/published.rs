@@ -150,8 +150,8 @@ fn published_calls_do_no_harm() {
         fixture.run("FLUSHALL");
         before.iter().for_each(|line| drop(fixture.run(line)));
         for call in *calls {
-            let words: Vec<_> = call.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-            run(&fixture, &words);
+            let args: Vec<_> = call.split(' ').map(|arg| arg.as_bytes().to_vec()).collect();
+            run(&fixture, &args);
             assert_eq!(fixture.run("PING"), "+PONG\r\n", "{name}: {call}");
         }
     }
@@ -209,7 +209,7 @@ fn a_corrupted_hyperloglog_does_no_harm() {
             &["PFDEBUG", "GETREG", "key"],
         ] {
             run(&fixture, &[b"SET".to_vec(), b"key".to_vec(), image.clone()]);
-            run(&fixture, &call.iter().map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>());
+            run(&fixture, &call.iter().map(|arg| arg.as_bytes().to_vec()).collect::<Vec<_>>());
         }
     }
 }

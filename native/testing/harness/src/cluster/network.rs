@@ -228,12 +228,12 @@ fn hardware(last: u8) -> String {
 }
 
 /// Runs a program with space-separated arguments.
-fn run(program: &str, words: &str) -> Result<(), Failure> {
-    let output = Command::new(program).args(words.split_whitespace()).output();
+fn run(program: &str, args: &str) -> Result<(), Failure> {
+    let output = Command::new(program).args(args.split_whitespace()).output();
     let output = output.map_err(Failure::io(program))?;
     if output.status.success() {
         return Ok(());
     }
     let text = String::from_utf8_lossy(&output.stderr);
-    Err(Failure::Program(format!("{program} {words}: {}", text.trim_end())))
+    Err(Failure::Program(format!("{program} {args}: {}", text.trim_end())))
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::library;
 use super::model::Key;
-use super::together::{Way, Words};
+use super::together::{Args, Way};
 use crate::rng::Rng;
 
 /// Keys for strings, counters and groups that a writer has in a database.
@@ -57,7 +57,7 @@ pub(super) enum Op {
 
 impl Op {
     /// The requests to send: one, unless several commands are grouped atomically.
-    pub(super) fn requests(&self) -> Vec<Words> {
+    pub(super) fn requests(&self) -> Vec<Args> {
         match self {
             Op::Together(way, ops) => way.requests(ops.iter().map(Op::words).collect()),
             op => vec![op.words()],
@@ -81,7 +81,7 @@ impl Op {
     }
 
     /// The name and arguments of a single command.
-    fn words(&self) -> Words {
+    fn words(&self) -> Args {
         let word = |text: &str| text.as_bytes().to_vec();
         let number = |number: i64| number.to_string().into_bytes();
         let seconds = FAR.as_secs() as i64;

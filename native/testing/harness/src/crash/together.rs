@@ -22,7 +22,7 @@ return replies";
 const DIGEST: &str = "047001fdbc03a2df2e92412c290fa61e73ee6a80";
 
 /// A command's name and arguments.
-pub(super) type Words = Vec<Vec<u8>>;
+pub(super) type Args = Vec<Vec<u8>>;
 
 /// How commands are grouped atomically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,9 +41,9 @@ impl Way {
     }
 
     /// The requests to send for `commands`. Only the reply to the last one carries their results.
-    pub(super) fn requests(self, commands: Vec<Words>) -> Vec<Words> {
+    pub(super) fn requests(self, commands: Vec<Args>) -> Vec<Args> {
         let word = |text: &str| text.as_bytes().to_vec();
-        let keys: Words = match self {
+        let keys: Args = match self {
             Way::Transaction => {
                 let end = [vec![word("EXEC")]];
                 return [vec![word("MULTI")]].into_iter().chain(commands).chain(end).collect();
@@ -74,7 +74,7 @@ impl Way {
 }
 
 /// The keys of a command that a writer sends.
-fn keys(words: &Words) -> Words {
+fn keys(words: &Args) -> Args {
     let some = |range: &[Vec<u8>]| range.to_vec();
     match &words[0][..] {
         b"DEL" => some(&words[1..]),
@@ -97,7 +97,7 @@ pub(super) fn prepare(mut client: Client) -> Result<Client, ClientError> {
 }
 
 /// Appends the encoded requests to `out`.
-pub(super) fn encode_all(out: &mut Vec<u8>, requests: &[Words]) {
+pub(super) fn encode_all(out: &mut Vec<u8>, requests: &[Args]) {
     requests.iter().for_each(|words| encode(out, words));
 }
 
@@ -117,7 +117,7 @@ pub(super) fn receive(client: &mut Client, replies: usize) -> Result<Value, Clie
 }
 
 /// Formats `requests` as one line.
-pub(super) fn line(requests: &[Words]) -> String {
+pub(super) fn line(requests: &[Args]) -> String {
     requests.iter().map(|words| command_line(words)).collect::<Vec<_>>().join("; ")
 }
 
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn each_way_names_what_it_needs() {
-        let command = |line: &str| line.split(' ').map(|word| word.into()).collect::<Words>();
+        let command = |line: &str| line.split(' ').map(|word| word.into()).collect::<Args>();
         let commands = || vec![command("MSET a 1 b 2"), command("SWAPDB 1 2"), command("GET c")];
         let sent = |way: Way| {
             let requests = way.requests(commands());

@@ -71,8 +71,8 @@ impl CuttableDisk {
     /// # Errors
     /// `sync` fails.
     pub fn sync(&self) -> Result<(), DiskError> {
-        let words = ["--file-system".as_ref(), self.path().as_os_str()];
-        program::run("sync", &words).map(drop)
+        let args = ["--file-system".as_ref(), self.path().as_os_str()];
+        program::run("sync", &args).map(drop)
     }
 
     /// Copies the device's current content to a file, and runs file system recovery on the copy, as

@@ -62,8 +62,8 @@ pub fn make_image(path: &Path, size: u64) -> Result<(), DiskError> {
     // No blocks are reserved for root, as which the test runs, and no lazy initialisation is left
     // to run during the test.
     let settings = ["-q", "-F", "-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0"];
-    let words = settings.iter().map(OsStr::new).chain([path.as_os_str()]);
-    run("mkfs.ext4", &words.collect::<Vec<_>>()).map(drop)
+    let args = settings.iter().map(OsStr::new).chain([path.as_os_str()]);
+    run("mkfs.ext4", &args.collect::<Vec<_>>()).map(drop)
 }
 
 /// A mounted image. Dropping it unmounts it and detaches its loop device.
@@ -92,10 +92,10 @@ impl Mount {
 
     fn new(image: &Path, dir: &Path, attach: &[&str], how: &str) -> Result<Mount, DiskError> {
         fs::create_dir_all(dir).map_err(failed(dir))?;
-        let words = attach.iter().chain(&["--show", "--find"]).map(OsStr::new);
-        let device = run("losetup", &words.chain([image.as_os_str()]).collect::<Vec<_>>())?;
-        let words = ["-t", "ext4", "-o", how, &device].map(OsStr::new).into_iter();
-        let mounted = run("mount", &words.chain([dir.as_os_str()]).collect::<Vec<_>>());
+        let args = attach.iter().chain(&["--show", "--find"]).map(OsStr::new);
+        let device = run("losetup", &args.chain([image.as_os_str()]).collect::<Vec<_>>())?;
+        let args = ["-t", "ext4", "-o", how, &device].map(OsStr::new).into_iter();
+        let mounted = run("mount", &args.chain([dir.as_os_str()]).collect::<Vec<_>>());
         // A device in use is only marked: the kernel detaches it when its last user is gone.
         let detached = run("losetup", &["--detach", &device]);
         mounted?;

@@ -32,8 +32,8 @@ fn sealed(name: &str, version: u16, parts: &[Part<'_>]) -> Vec<u8> {
     payload::seal_bytes(bytes)
 }
 
-fn call(fixture: &mut Fixture, words: &[&[u8]]) -> Value {
-    let (out, progress) = fixture.feed(&encode(words));
+fn call(fixture: &mut Fixture, args: &[&[u8]]) -> Value {
+    let (out, progress) = fixture.feed(&encode(args));
     fixture.settle(progress.wait);
     Value::parse(&out).expect("RESP").expect("a whole reply").0
 }
@@ -221,9 +221,8 @@ fn an_altered_payload_is_refused_or_gives_a_usable_value() {
         for (at, byte) in (0..value.len()).flat_map(|at| [(at, 0), (at, 0x3f), (at, 0xff)]) {
             let mut altered = value.to_vec();
             altered[at] = byte;
-            let words =
-                [&b"RESTORE"[..], b"copy", b"0", &payload::seal_as(altered, 10), b"REPLACE"];
-            let mut replies = fixture.feed(&encode(&words)).0;
+            let args = [&b"RESTORE"[..], b"copy", b"0", &payload::seal_as(altered, 10), b"REPLACE"];
+            let mut replies = fixture.feed(&encode(&args)).0;
             for command in [&read.replace("KEY", "copy"), "DUMP copy"] {
                 replies.extend(fixture.run(command).bytes());
             }

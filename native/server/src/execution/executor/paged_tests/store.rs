@@ -123,8 +123,8 @@ impl Store {
 
     /// Runs a command whose arguments are separated by spaces.
     pub fn run(&mut self, command: &str) -> String {
-        let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
-        String::from_utf8_lossy(&self.send(&encode(&words))).into_owned()
+        let args: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
+        String::from_utf8_lossy(&self.send(&encode(&args))).into_owned()
     }
 
     /// Runs a command that replies with an integer.

@@ -59,8 +59,8 @@ impl Client {
 
     /// Commands are separated by semicolons, and their arguments by spaces.
     pub(super) fn send(&mut self, commands: &str) {
-        let words = |command: &str| command.trim().split(' ').map(Vec::from).collect();
-        self.unsent.extend(commands.split(';').map(words));
+        let argv = |command: &str| command.trim().split(' ').map(Vec::from).collect();
+        self.unsent.extend(commands.split(';').map(argv));
     }
 
     /// Makes one call, or releases its replies, if either is due.
@@ -86,7 +86,7 @@ impl Client {
         }
         let mut replies = Vec::new();
         let commands: Vec<Vec<&[u8]>> =
-            self.unsent.iter().map(|words| words.iter().map(Vec::as_slice).collect()).collect();
+            self.unsent.iter().map(|argv| argv.iter().map(Vec::as_slice).collect()).collect();
         let progress = match commands.first() {
             Some(args) if self.is_embedded => {
                 server.call(&mut self.session, args, &mut replies, true)

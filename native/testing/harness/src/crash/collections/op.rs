@@ -3,7 +3,7 @@
 use super::element::Element;
 use super::model::{Model, Name, SETS};
 use super::text;
-use crate::crash::together::{Way, Words};
+use crate::crash::together::{Args, Way};
 use crate::rng::Rng;
 
 /// The length that a list tends towards, and the number of distinct field and member names.
@@ -116,7 +116,7 @@ pub(super) fn filling() -> impl Iterator<Item = Op> {
     })
 }
 
-fn numbers(numbers: &[u64]) -> Words {
+fn numbers(numbers: &[u64]) -> Args {
     numbers.iter().map(|number| number.to_string().into_bytes()).collect()
 }
 
@@ -128,7 +128,7 @@ pub(super) fn name(name: Name) -> Vec<u8> {
 impl Op {
     /// The requests that `writer` sends for this sequence number: one, unless several commands are
     /// grouped atomically.
-    pub(super) fn requests(&self, writer: usize, sequence: u64) -> Vec<Words> {
+    pub(super) fn requests(&self, writer: usize, sequence: u64) -> Vec<Args> {
         match self {
             Op::Together(way, ops) => {
                 way.requests(ops.iter().map(|op| op.words(writer, sequence)).collect())
@@ -146,12 +146,12 @@ impl Op {
     }
 
     /// The name and arguments of a single command.
-    fn words(&self, writer: usize, sequence: u64) -> Words {
+    fn words(&self, writer: usize, sequence: u64) -> Args {
         let element = |place| Element { sequence, place }.bytes(writer);
         let command = |word: &str, kind: &str, number: usize| {
             vec![word.as_bytes().to_vec(), key(writer, kind, number)]
         };
-        let with = |mut words: Words, more: Words| {
+        let with = |mut words: Args, more: Args| {
             words.extend(more);
             words
         };
