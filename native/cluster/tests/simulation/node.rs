@@ -335,7 +335,7 @@ impl World {
         if disk.fate.lock().is_failing {
             store.engine.abandon("input/output error");
         }
-        let mut goes_on = store.engine.flush();
+        let mut continues = store.engine.flush();
         let (has_jobs, last) = (!store.jobs.is_empty(), store.last());
         let event = match store.work() {
             Ok(None) if is_hasty && has_jobs && !store.is_prepared && store.jobs.is_empty() => {
@@ -348,12 +348,12 @@ impl World {
             }
             Err(reason) => return Err(format!("refused frames: {reason} (n{at})")),
         };
-        goes_on |= has_jobs;
+        continues |= has_jobs;
         if store.is_full && !store.jobs.is_empty() {
             disk.hung_until = self.now + 100;
         }
         drop(store);
-        if goes_on {
+        if continues {
             self.plan_work(at);
         }
         match event {

@@ -105,7 +105,7 @@ impl ReplicaSet {
         let is_waiting = log.persisted < log.last_index() || is_unsealed;
         let has_moved =
             std::mem::replace(&mut self.health.persisted, log.persisted) != log.persisted;
-        let count = |ticks: usize, goes_on: bool| if goes_on { ticks + 1 } else { 0 };
+        let count = |ticks: usize, continues: bool| if continues { ticks + 1 } else { 0 };
         self.health.stalled_ticks = count(self.health.stalled_ticks, is_waiting && !has_moved);
         self.health.impaired_ticks =
             count(self.health.impaired_ticks, self.disk() != Disk::Healthy);

@@ -165,7 +165,7 @@ impl Options {
     }
 
     /// Checks between the steps of opening that it is not cancelled or out of memory.
-    pub(crate) fn go_on(&self) -> Result<(), OpenError> {
+    pub(crate) fn check_can_continue(&self) -> Result<(), OpenError> {
         if self.cancelled.load(Ordering::Relaxed) {
             return Err(OpenError::Cancelled(self.dir.clone()));
         }

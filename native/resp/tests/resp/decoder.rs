@@ -10,14 +10,14 @@ const LIMITS: Limits = Limits::authenticated();
 /// A caller's action after a step.
 #[derive(Debug, Clone, Copy)]
 enum Act {
-    GoOn,
+    Continue,
     Stop,
     Unread,
     UnreadAndStop,
 }
 
 fn acts() -> impl Strategy<Value = Vec<Act>> {
-    let act = prop::sample::select(vec![Act::GoOn, Act::Stop, Act::Unread, Act::UnreadAndStop]);
+    let act = prop::sample::select(vec![Act::Continue, Act::Stop, Act::Unread, Act::UnreadAndStop]);
     prop::collection::vec(act, 1..40)
 }
 
@@ -45,7 +45,7 @@ fn decode_with_acts(chunks: &[&[u8]], acts: &[Act]) -> Vec<Command> {
                     continue;
                 }
                 match acts.next().expect("a cycle of at least one") {
-                    Act::GoOn => commands.push(command),
+                    Act::Continue => commands.push(command),
                     Act::Stop => {
                         commands.push(command);
                         break true;

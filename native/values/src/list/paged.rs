@@ -35,7 +35,7 @@ impl View<'_> {
     ) -> Result<(), E> {
         let range = range.start..range.end.min(self.len());
         let mut failure = None;
-        let mut goes_on = |element: &[u8]| match each(element) {
+        let mut continues = |element: &[u8]| match each(element) {
             Ok(flow) => flow.is_continue(),
             Err(error) => {
                 failure = Some(error);
@@ -44,11 +44,13 @@ impl View<'_> {
         };
         match self {
             _ if range.is_empty() => {}
-            View::List(list) if self.has_pages() => list.visit(range, from, pages, &mut goes_on)?,
-            _ if from == End::Left || range.len() == 1 => {
-                self.range(range.start, range.len()).all(goes_on);
+            View::List(list) if self.has_pages() => {
+                list.visit(range, from, pages, &mut continues)?
             }
-            _ => _ = self.backward(range.end).take(range.len()).all(goes_on),
+            _ if from == End::Left || range.len() == 1 => {
+                self.range(range.start, range.len()).all(continues);
+            }
+            _ => _ = self.backward(range.end).take(range.len()).all(continues),
         }
         failure.map_or(Ok(()), Err)
     }
@@ -82,7 +84,7 @@ impl List {
             let places =
                 (0..count).map(|step| if from == End::Left { at + step } else { at - step });
             match self.visit_node(node, places, pages, each) {
-                Ok(goes_on) => left = if goes_on { left - count } else { 0 },
+                Ok(continues) => left = if continues { left - count } else { 0 },
                 Err(error) => {
                     let last = start + node.len - 1;
                     outcome = Err(PageFault::new(error, || format!("elements {start} to {last}")));

@@ -45,7 +45,7 @@ impl View<'_> {
         mut each: impl FnMut(Entry<'_>) -> Result<ControlFlow<()>, E>,
     ) -> Result<(), E> {
         let mut failure = None;
-        let mut goes_on = |entry: Entry<'_>| match each(entry) {
+        let mut continues = |entry: Entry<'_>| match each(entry) {
             Ok(flow) => flow.is_continue(),
             Err(error) => {
                 failure = Some(error);
@@ -56,9 +56,9 @@ impl View<'_> {
             let entries = chunk.entries().skip_while(|entry| entry.id < from);
             let mut entries = entries.take_while(|entry| entry.id <= to);
             match order {
-                Order::Ascending => entries.all(&mut goes_on),
+                Order::Ascending => entries.all(&mut continues),
                 Order::Descending => {
-                    entries.collect::<Vec<_>>().into_iter().rev().all(&mut goes_on)
+                    entries.collect::<Vec<_>>().into_iter().rev().all(&mut continues)
                 }
             }
         })?;

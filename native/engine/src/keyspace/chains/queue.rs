@@ -168,7 +168,7 @@ pub(crate) enum Job {
     Begin(ColdValue),
     Fold(FoldJob),
     /// Continues the running base rewrite.
-    GoOn,
+    ContinueRewrite,
     Trim,
     Tidy,
 }
@@ -367,7 +367,7 @@ impl Objects {
             return Some(Job::Trim);
         }
         if folding {
-            return (!state.waits_for_space).then_some(Job::GoOn);
+            return (!state.waits_for_space).then_some(Job::ContinueRewrite);
         }
         let fold = state.folds.pop_front().map(Job::Fold);
         let tidy = fold.is_none() && state.tidied == 0 && std::mem::take(&mut state.tidy);

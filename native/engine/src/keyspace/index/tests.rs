@@ -243,7 +243,7 @@ fn what_is_due_is_known_without_a_look_at_the_slots() {
     assert_eq!(index.next_due(table, 1, 501), Due::Table(table, 500));
     assert_eq!(index.next_due(table + 1, 100, 501), Due::Nothing);
     if table > 0 {
-        assert_eq!(index.next_due(0, table, 501), Due::GoOn(table));
+        assert_eq!(index.next_due(0, table, 501), Due::Continue(table));
     }
     // A lower bound after the entry is gone; exact once the table has been scanned.
     index.set(place, slot(7));

@@ -318,7 +318,7 @@ impl Index {
         let end = self.due.len().min(from.saturating_add(max));
         match self.due.get(from..end).and_then(|due| due.iter().position(|&due| due < before_s)) {
             Some(step) => Due::Table(from + step, self.due[from + step]),
-            None if end < self.due.len() => Due::GoOn(end),
+            None if end < self.due.len() => Due::Continue(end),
             None => Due::Nothing,
         }
     }
@@ -412,7 +412,7 @@ pub(crate) enum Due {
     /// The table with this number, and the earliest expiry in it.
     Table(usize, u32),
     /// None so far; resume at this table.
-    GoOn(usize),
+    Continue(usize),
     /// No remaining table is due.
     Nothing,
 }

@@ -56,7 +56,7 @@ pub(crate) fn load(
     let parts: Result<Vec<Parts>, String> = in_parallel(sections, |(shard, section)| {
         let blocks = SectionReader::new(&*file, *section);
         load_section(shard as u32, blocks, &known, trash, |slots| {
-            options.go_on().map_err(|error| error.to_string())?;
+            options.check_can_continue().map_err(|error| error.to_string())?;
             adopt(slots, &footer, options)
         })
     })

@@ -281,7 +281,7 @@ fn read_index(
                 return read_end(files, inventory, context, loaded, report, trash);
             }
             Err(reason) => {
-                options.go_on()?;
+                options.check_can_continue()?;
                 note = note.or(Some(format!("checkpoint {id}: {reason}")));
             }
         }
@@ -309,7 +309,7 @@ fn read_end(
     let Loaded { footer, mut state } = loaded;
     let of = &footer.of;
     let begin = of.mark.position;
-    context.options.go_on()?;
+    context.options.check_can_continue()?;
     let behind: Vec<&SegmentFile> =
         inventory.log.iter().filter(|segment| segment.limit >= begin).collect();
     if let Some(first) = behind.first() {

@@ -78,7 +78,7 @@ impl Rebuild<'_> {
         let mut chain = Chain::new(self.log_id);
         let mut previous = None;
         for (at, segment) in self.inventory.log.iter().enumerate() {
-            self.options.go_on()?;
+            self.options.check_can_continue()?;
             chain.enter(previous, segment)?;
             previous = Some(segment);
             let Some(next) = self.inventory.log.get(at + 1) else {
@@ -120,7 +120,7 @@ impl Rebuild<'_> {
         let mut pass = Pass { from, to, limit, newest: HashMap::default() };
         let inventory = self.inventory;
         for segment in inventory.segments() {
-            self.options.go_on()?;
+            self.options.check_can_continue()?;
             self.read(segment, &mut pass)?;
         }
         for entry in pass.newest.into_values().filter(|entry| entry.put) {

@@ -125,7 +125,7 @@ fn read_tail<'a>(
 ) -> Result<(), OpenError> {
     let mut previous = None;
     for (segment, mapping) in &tail.segments {
-        context.options.go_on()?;
+        context.options.check_can_continue()?;
         if segment.start >= tail.begin {
             chain.enter(previous, segment)?;
         } else {

@@ -150,7 +150,7 @@ impl Expiry {
                     round.removed += removed;
                     *cursor = table + 1;
                 }
-                Due::GoOn(table) => *cursor = table,
+                Due::Continue(table) => *cursor = table,
                 Due::Nothing => break,
             }
             // Otherwise the next hold would overtake the threads that wait for the lock.

@@ -64,7 +64,7 @@ fn remove_marked(core: &Core) -> Option<bool> {
                         sweep_table(core, &mut shard, part, table, limit, &mut Missing::default());
                         cursor = table + 1;
                     }
-                    Due::GoOn(table) => cursor = table,
+                    Due::Continue(table) => cursor = table,
                     Due::Nothing => break,
                 }
                 RwLockWriteGuard::unlock_fair(shard);

@@ -97,7 +97,7 @@ pub(super) fn read_window(core: &Core, load: &Load, number: u64) -> Vec<ColdRef>
 
 /// Decodes the records read so far, and attaches the object to its chain. False if there is more to
 /// read.
-pub(super) fn go_on(core: &Core, load: &Load) -> bool {
+pub(super) fn advance(core: &Core, load: &Load) -> bool {
     if load.is_abandoned() {
         return true;
     }

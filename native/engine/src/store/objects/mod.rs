@@ -35,13 +35,13 @@ pub(crate) fn run(core: &Arc<Core>) {
     let mut fold: Option<(Fold, FoldJob)> = None;
     while let Some(job) = core.collections.objects().next(fold.is_some()) {
         match job {
-            Job::Finish(load) => match load::go_on(core, &load) {
+            Job::Finish(load) => match load::advance(core, &load) {
                 true => core.collections.objects().finished(&load),
                 false => read_window(core, load),
             },
             Job::Begin(value) => begin_load(core, value),
             Job::Fold(job) => fold = begin_fold(core, job),
-            Job::GoOn => fold = fold.and_then(|fold| go_on(core, fold)),
+            Job::ContinueRewrite => fold = fold.and_then(|fold| advance(core, fold)),
             Job::Trim => core.trim_objects(0),
             Job::Tidy => tidy(core),
         }
@@ -108,7 +108,7 @@ fn begin_fold(core: &Arc<Core>, mut job: FoldJob) -> Option<(Fold, FoldJob)> {
 }
 
 /// Writes the next part of a base; `None` when it is the last, or has failed.
-fn go_on(core: &Arc<Core>, (mut fold, job): (Fold, FoldJob)) -> Option<(Fold, FoldJob)> {
+fn advance(core: &Arc<Core>, (mut fold, job): (Fold, FoldJob)) -> Option<(Fold, FoldJob)> {
     match fold.step(core) {
         Folded::NotYet => return Some((fold, job)),
         Folded::Busy => {

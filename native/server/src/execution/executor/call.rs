@@ -71,7 +71,7 @@ impl Server {
     ) -> (Progress, bool) {
         let (start, now_us) = (out.len(), wall_clock_us());
         let mut batch = Batch::new(self, session, permit, out, long, now_us);
-        let (next, stopped) = match batch.call_or_go_on(args) {
+        let (next, stopped) = match batch.call_or_resume(args) {
             Ran::Done => (Next::Read, false),
             Ran::Control(control) => (Next::Control(control), false),
             Ran::Stopped(next) => (next, true),

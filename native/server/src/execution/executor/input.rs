@@ -115,7 +115,7 @@ impl Server {
         // the reply to a blocked command, which may precede the messages that it caused.
         let waited = batch.session.blocked().is_some();
         let flooded = !waited && !batch.take_mail(MAX_REPLY);
-        let stopped = if flooded { Some(Next::Again) } else { batch.go_on() };
+        let stopped = if flooded { Some(Next::Again) } else { batch.resume_blocked() };
         let resumed = stopped.is_some();
         let next = stopped
             .unwrap_or_else(|| batch.drain(&mut feed, &mut ahead, &mut input.slices, limits));

@@ -21,7 +21,7 @@ use crate::state::refusal::Refusal;
 impl Batch<'_> {
     /// Replies to a blocked command, or runs it again. Returns the reason if the call has to end
     /// before any further command.
-    pub(super) fn go_on(&mut self) -> Option<Next> {
+    pub(super) fn resume_blocked(&mut self) -> Option<Next> {
         if let Some(waiter) = self.session.blocked().cloned() {
             let Some(ending) = waiter.take_ending() else {
                 let left = waiter.alarm_ms().map(|end| end.saturating_sub(steady_ms()));
@@ -123,11 +123,11 @@ impl Batch<'_> {
     }
 
     /// Runs a command, or resumes the blocked one if there is one.
-    pub(super) fn call_or_go_on(&mut self, args: Args<'_>) -> Ran {
+    pub(super) fn call_or_resume(&mut self, args: Args<'_>) -> Ran {
         if self.session.blocked().is_none() && self.session.resuming().is_none() {
             return self.dispatch(args);
         }
-        match self.go_on() {
+        match self.resume_blocked() {
             None => Ran::Done,
             Some(Next::Control(control)) => Ran::Control(control),
             Some(next) => Ran::Stopped(next),

@@ -82,7 +82,7 @@ impl Server {
                 session.forward.unblock = unblock.filter(|_| stage != Stage::Done);
                 return end_round(session, stage, extra, out);
             }
-            stage => go_on(session, stage, extra),
+            stage => continue_round(session, stage, extra),
         };
         if takes_mail && !session.holds_mail() {
             take_mail(session, out);
@@ -165,7 +165,7 @@ fn take_mail(session: &Session, out: &mut Vec<u8>) {
 }
 
 /// Handles an update of a round that has not ended.
-fn go_on(session: &mut Session, stage: Option<Stage>, extra: Vec<u8>) -> Resumed {
+fn continue_round(session: &mut Session, stage: Option<Stage>, extra: Vec<u8>) -> Resumed {
     let id = session.id();
     let forward = &mut session.forward;
     match (stage, &forward.stream) {

@@ -117,7 +117,7 @@ impl Test {
         self.fixed_streams(seed)?;
         while self.tally.sessions < count
             && deadline.is_none_or(|deadline| Instant::now() < deadline)
-            && self.goes_on()
+            && self.should_continue()
         {
             self.session(seed.wrapping_add(self.tally.sessions))?;
             if self.tally.sessions.is_multiple_of(REPORT_EVERY) {
@@ -127,7 +127,7 @@ impl Test {
         self.finish()
     }
 
-    fn goes_on(&self) -> bool {
+    fn should_continue(&self) -> bool {
         self.found.is_empty() || self.options.has("keep-going")
     }
 
@@ -164,7 +164,7 @@ impl Test {
     fn fixed_streams(&mut self, seed: u64) -> Result<(), Failure> {
         for case in protocol::fixed_cases(&mut Rng::new(seed)) {
             self.stream(seed, &case)?;
-            if !self.goes_on() {
+            if !self.should_continue() {
                 break;
             }
         }

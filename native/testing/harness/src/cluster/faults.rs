@@ -143,7 +143,7 @@ impl Faults {
     }
 
     /// Starts and ends the faults that are due. `answered` counts successful requests.
-    pub(super) fn go_on(&mut self, nodes: &mut Nodes, answered: u64) -> Result<(), Failure> {
+    pub(super) fn tick(&mut self, nodes: &mut Nodes, answered: u64) -> Result<(), Failure> {
         while let Some(due) = self.lasting.iter().position(|(_, until)| *until <= Instant::now()) {
             let (effect, _) = self.lasting.swap_remove(due);
             self.say(&format!("    over: {effect}"));

@@ -101,7 +101,7 @@ fn round(
     shared.begin_round();
     let load = Load::start(clients, shared);
     while Instant::now() < end && !load.has_failed() {
-        faults.go_on(nodes, shared.answered())?;
+        faults.tick(nodes, shared.answered())?;
         std::thread::sleep(POLL_INTERVAL);
     }
     faults.heal(nodes)?;

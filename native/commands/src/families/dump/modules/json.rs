@@ -106,7 +106,7 @@ fn of_cbor(input: &mut Decoder<'_>, depth: usize) -> Result<Json, Error> {
             let depth = depth.checked_sub(1).ok_or(MALFORMED)?;
             let mut left = input.array().map_err(malformed)?;
             let mut elements = Vec::new();
-            while goes_on(input, &mut left)? {
+            while has_next(input, &mut left)? {
                 elements.push(of_cbor(input, depth)?);
             }
             Json::array(elements)
@@ -115,7 +115,7 @@ fn of_cbor(input: &mut Decoder<'_>, depth: usize) -> Result<Json, Error> {
             let depth = depth.checked_sub(1).ok_or(MALFORMED)?;
             let mut left = input.map().map_err(malformed)?;
             let mut members = Members::default();
-            while goes_on(input, &mut left)? {
+            while has_next(input, &mut left)? {
                 let name = cbor_text(input)?;
                 members.insert(&name, of_cbor(input, depth)?);
             }
@@ -144,11 +144,11 @@ fn cbor_text(input: &mut Decoder<'_>) -> Result<String, Error> {
 
 /// Whether another element follows. `left` is the remaining count, or `None` if a break marker ends
 /// the sequence.
-fn goes_on(input: &mut Decoder<'_>, left: &mut Option<u64>) -> Result<bool, Error> {
+fn has_next(input: &mut Decoder<'_>, left: &mut Option<u64>) -> Result<bool, Error> {
     if let Some(left) = left {
-        let goes_on = *left > 0;
+        let has_next = *left > 0;
         *left = left.saturating_sub(1);
-        return Ok(goes_on);
+        return Ok(has_next);
     }
     let ends = input.datatype().map_err(|_| MALFORMED)? == Type::Break;
     if ends {
