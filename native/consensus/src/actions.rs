@@ -84,5 +84,5 @@ pub enum Refused {
     NoVoters,
     /// A message that no member of this group can have sent.
     #[error("invalid Raft message: {0}")]
-    Odd(&'static str),
+    InvalidMessage(&'static str),
 }

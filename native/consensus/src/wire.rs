@@ -67,7 +67,7 @@ pub enum Malformed {
     Checksum,
     /// The packet's contents are invalid.
     #[error("malformed packet: {0}")]
-    Nonsense(&'static str),
+    Invalid(&'static str),
 }
 
 /// The contents of one packet.
@@ -111,9 +111,9 @@ pub fn body_len(header: &[u8; HEADER]) -> Result<usize, Malformed> {
 /// # Errors
 /// The bytes are not a valid packet.
 pub fn decode(packet: &[u8]) -> Result<Packet<'_>, Malformed> {
-    let (header, body) = packet.split_first_chunk().ok_or(Malformed::Nonsense("truncated"))?;
+    let (header, body) = packet.split_first_chunk().ok_or(Malformed::Invalid("truncated"))?;
     if body_len(header)? != body.len() {
-        return Err(Malformed::Nonsense("length mismatch"));
+        return Err(Malformed::Invalid("length mismatch"));
     }
     if Fields(&packet[4..]).u32()? != crc32c::crc32c(&packet[8..]) {
         return Err(Malformed::Checksum);
@@ -123,11 +123,11 @@ pub fn decode(packet: &[u8]) -> Result<Packet<'_>, Malformed> {
     let read = if kind == KIND_CHUNK {
         Packet::Chunk(read_chunk(&mut fields)?)
     } else {
-        let kind = KINDS.get(usize::from(kind)).ok_or(Malformed::Nonsense("unknown kind"))?;
+        let kind = KINDS.get(usize::from(kind)).ok_or(Malformed::Invalid("unknown kind"))?;
         Packet::Message(Box::new(read_message(&mut fields, *kind, flags)?))
     };
     if !fields.0.is_empty() {
-        return Err(Malformed::Nonsense("trailing bytes"));
+        return Err(Malformed::Invalid("trailing bytes"));
     }
     Ok(read)
 }
@@ -234,10 +234,10 @@ impl ExpectedChunks {
     /// # Errors
     /// The chunk is not the next one expected.
     pub fn place(&mut self, chunk: &Chunk<'_>) -> Result<u64, Malformed> {
-        let frame = self.frames.front().ok_or(Malformed::Nonsense("fragment without a frame"))?;
+        let frame = self.frames.front().ok_or(Malformed::Invalid("fragment without a frame"))?;
         let end = self.offset + chunk.bytes.len() as u64;
         if chunk.frame != frame.id || chunk.offset != self.offset || end > frame.len {
-            return Err(Malformed::Nonsense("fragment out of order"));
+            return Err(Malformed::Invalid("fragment out of order"));
         }
         let address = frame.address + self.offset;
         self.offset = end;
@@ -273,7 +273,7 @@ fn read_chunk<'a>(fields: &mut Fields<'a>) -> Result<Chunk<'a>, Malformed> {
     let offset = fields.u64()?;
     let bytes = std::mem::take(&mut fields.0);
     if bytes.is_empty() || bytes.len() > MAX_CHUNK_BYTES {
-        return Err(Malformed::Nonsense("invalid fragment length"));
+        return Err(Malformed::Invalid("invalid fragment length"));
     }
     Ok(Chunk { frame, offset, bytes })
 }
@@ -300,10 +300,10 @@ fn read_message(
     raft.context = fields.bytes(MAX_CONTEXT)?.to_vec();
     let count = usize::from(fields.u16()?);
     if count > 2 * MAX_LISTED || count > 0 && msg_type != MessageType::MsgAppend {
-        return Err(Malformed::Nonsense("too many frames"));
+        return Err(Malformed::Invalid("too many frames"));
     }
     if raft.index > u64::MAX / 2 {
-        return Err(Malformed::Nonsense("invalid frame number"));
+        return Err(Malformed::Invalid("invalid frame number"));
     }
     let first = raft.index + 1;
     let entries = (first..first + count as u64).map(|number| read_entry(fields, number));
@@ -322,14 +322,14 @@ fn read_message(
 fn read_entry(fields: &mut Fields<'_>, index: u64) -> Result<Entry, Malformed> {
     let (term, address, len) = (fields.u64()?, fields.u64()?, fields.u64()?);
     if len == 0 || len > MAX_FRAME || address > u64::MAX / 2 {
-        return Err(Malformed::Nonsense("invalid frame address"));
+        return Err(Malformed::Invalid("invalid frame address"));
     }
     let data = fields.bytes(MAX_CHANGE)?.to_vec();
     let mut entry_type = EntryType::EntryNormal;
     if !data.is_empty() {
         entry_type = EntryType::EntryConfChangeV2;
         protobuf::Message::merge_from_bytes(&mut ConfChangeV2::default(), &data)
-            .map_err(|_| Malformed::Nonsense("invalid membership change"))?;
+            .map_err(|_| Malformed::Invalid("invalid membership change"))?;
     }
     Ok(Entry { entry_type, term, index, data, context: encode_place(address, len) })
 }
@@ -339,13 +339,13 @@ struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
     fn take(&mut self, len: usize) -> Result<&'a [u8], Malformed> {
-        let (taken, rest) = self.0.split_at_checked(len).ok_or(Malformed::Nonsense("truncated"))?;
+        let (taken, rest) = self.0.split_at_checked(len).ok_or(Malformed::Invalid("truncated"))?;
         self.0 = rest;
         Ok(taken)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
-        self.take(N)?.try_into().map_err(|_| Malformed::Nonsense("truncated"))
+        self.take(N)?.try_into().map_err(|_| Malformed::Invalid("truncated"))
     }
 
     fn u16(&mut self) -> Result<u16, Malformed> {
@@ -363,7 +363,7 @@ impl<'a> Fields<'a> {
     fn bytes(&mut self, max_len: usize) -> Result<&'a [u8], Malformed> {
         let len = usize::from(self.u16()?);
         if len > max_len {
-            return Err(Malformed::Nonsense("field too long"));
+            return Err(Malformed::Invalid("field too long"));
         }
         self.take(len)
     }

@@ -33,10 +33,10 @@ impl ReplicaSet {
         let (message, log) = (&message.raft, self.raft.store());
         let committed = self.raft.raft.raft_log.committed;
         if message.to != self.settings.node {
-            return Err(Refused::Odd("it is addressed to another node"));
+            return Err(Refused::InvalidMessage("it is addressed to another node"));
         }
         if message.from == 0 || message.from == self.settings.node || message.term == 0 {
-            return Err(Refused::Odd("it has no sender or no term"));
+            return Err(Refused::InvalidMessage("it has no sender or no term"));
         }
         let contradicts = |entry: &Entry| {
             entry.index > log.before().number
@@ -44,7 +44,7 @@ impl ReplicaSet {
                 && log.term_of(entry.index) != Some(entry.term)
         };
         if message.term >= self.raft.raft.term && message.entries.iter().any(contradicts) {
-            return Err(Refused::Odd("it conflicts with a committed entry"));
+            return Err(Refused::InvalidMessage("it conflicts with a committed entry"));
         }
         let answers = message.msg_type == MessageType::MsgAppendResponse && !message.reject;
         if answers
@@ -52,7 +52,7 @@ impl ReplicaSet {
             && message.term == self.raft.raft.term
             && message.index > self.last().number
         {
-            return Err(Refused::Odd("it acknowledges a frame that was never sent"));
+            return Err(Refused::InvalidMessage("it acknowledges a frame that was never sent"));
         }
         Ok(())
     }

@@ -402,7 +402,7 @@ fn odd_messages_are_refused_and_change_nothing() {
         change(&mut message.raft);
         let to = if message.raft.msg_type == MessageType::MsgAppend { follower } else { leader };
         let last = group.set(to).last();
-        assert!(matches!(group.set(to).receive(message, 9), Err(Refused::Odd(_))));
+        assert!(matches!(group.set(to).receive(message, 9), Err(Refused::InvalidMessage(_))));
         assert_eq!(group.set(to).last(), last);
     };
     let answer = message(MessageType::MsgAppendResponse, follower, leader);

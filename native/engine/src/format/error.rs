@@ -163,7 +163,7 @@ pub enum CloseError {
 pub enum ReceiveError {
     /// The frames are corrupt, or do not follow this store's last frame.
     #[error("rejected a frame from the leader: {0}")]
-    Unfit(String),
+    Invalid(String),
     /// The disk has no space for the frames.
     #[error("the disk is full")]
     Full {

@@ -48,7 +48,7 @@ impl Log {
     /// The location of a received frame, which must be the next one. Begins a new segment where the
     /// leader did.
     fn place_of(&self, frame: &Frame) -> Result<Sealed, ReceiveError> {
-        let misplaced = || ReceiveError::Unfit("it is not where the log ends".into());
+        let misplaced = || ReceiveError::Invalid("it is not where the log ends".into());
         let mut tail = self.hold();
         let shift = self.segments.size().trailing_zeros();
         let number = frame.address >> shift;
@@ -72,7 +72,7 @@ impl Log {
             let span = (frame.end() - start).div_ceil(self.segments.size());
             let buffer = usize::try_from(span << shift).ok().map(Buffer::new);
             let buffer = buffer.and_then(Result::ok).ok_or_else(|| {
-                ReceiveError::Unfit(format!("no memory for {} bytes", span << shift))
+                ReceiveError::Invalid(format!("no memory for {} bytes", span << shift))
             })?;
             let span = u32::try_from(span).map_err(|_| misplaced())?;
             self.segments.add(number, span, Some(Memory::Buffer(buffer)), None);
@@ -139,12 +139,12 @@ impl Committer {
         durable_before: u64,
         run: &mut Option<Run>,
     ) -> Result<Received, ReceiveError> {
-        let unfit = |what: &str| ReceiveError::Unfit(what.into());
-        let address = Frame::address_in(bytes).ok_or_else(|| unfit("it is truncated"))?;
-        let (frame, records) = frame::read(bytes, self.files.log_id, address).map_err(unfit)?;
+        let invalid = |what: &str| ReceiveError::Invalid(what.into());
+        let address = Frame::address_in(bytes).ok_or_else(|| invalid("it is truncated"))?;
+        let (frame, records) = frame::read(bytes, self.files.log_id, address).map_err(invalid)?;
         if frame.number != self.number + 1 || !frame.may_follow(self.term) {
             let (number, term) = (frame.number, frame.term);
-            return Err(unfit(&format!(
+            return Err(invalid(&format!(
                 "frame {number} of incarnation {term} after {}",
                 self.number
             )));

@@ -378,7 +378,7 @@ fn a_follower_takes_no_writes_and_only_the_next_frames() {
     let bytes = |n: usize| pair.frames[n].1.clone();
     let refused = |bytes: Vec<u8>| {
         let outcome = pair.follower.engine.receive(&bytes);
-        assert!(matches!(outcome, Err(ReceiveError::Unfit(_))), "{outcome:?}");
+        assert!(matches!(outcome, Err(ReceiveError::Invalid(_))), "{outcome:?}");
     };
     refused(bytes(1));
     refused(bytes(1)[..60].to_vec());
