@@ -74,7 +74,7 @@ pub struct Settings {
     /// The directory that contains MEMBER and the store's directory.
     pub dir: PathBuf,
     /// Bytes of log retained for offline nodes. A node that is further behind gets a snapshot.
-    pub kept: u64,
+    pub retained_bytes: u64,
     /// The file system that contains `dir`.
     pub io: Arc<dyn Io>,
     /// The election timeout; at least 10 ms.

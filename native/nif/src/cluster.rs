@@ -27,7 +27,7 @@ use crate::{atoms, waiting};
 use operations::Responder;
 
 /// Bytes of log retained for offline nodes.
-const KEPT: u64 = 1 << 30;
+const RETAINED_LOG_BYTES: u64 = 1 << 30;
 
 /// How long clients wait while a leader finishes the commands that it has begun.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -277,7 +277,7 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
         io,
         election,
         read_index: options.read_index,
-        kept: KEPT,
+        retained_bytes: RETAINED_LOG_BYTES,
         segment_shift: options.segment_size.max(1).ilog2(),
     };
     match Node::start(settings, Arc::new(host)) {

@@ -238,8 +238,8 @@ impl<E: Environment> Machine<E> {
         self.conclude_snapshots(now);
         let Some(open) = &mut self.open else { return };
         let held = self.sending.iter().map(|sending| sending.from);
-        let kept = self.settings.kept.min(open.store.keepable_log());
-        let wanted = open.set.wanted_from(kept).into_iter();
+        let retained_bytes = self.settings.retained_bytes.min(open.store.keepable_log());
+        let wanted = open.set.wanted_from(retained_bytes).into_iter();
         if let Some(frame) = wanted.chain(held).min_by_key(|frame| frame.id.number) {
             open.store.keep_from(frame.address);
             let horizon = self.membership.as_ref().map_or(0, |membership| membership.horizon);

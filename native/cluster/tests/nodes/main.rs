@@ -22,7 +22,7 @@ use ferric_test_support::{Deadline, Receive, TIMEOUT, free_port, wait_for};
 const ELECTION: Duration = Duration::from_millis(400);
 const NOW: u64 = 1_000_000;
 /// Bytes of log retained for offline nodes. Only the snapshot test writes more than this.
-const KEPT: u64 = 256 << 10;
+const RETAINED_LOG_BYTES: u64 = 256 << 10;
 
 /// Asks the member's thread to reopen the store.
 struct Reopener(Mutex<Sender<bool>>);
@@ -60,7 +60,7 @@ impl Member {
             io: Arc::new(io.clone()),
             election: ELECTION,
             read_index: true,
-            kept: KEPT,
+            retained_bytes: RETAINED_LOG_BYTES,
             segment_shift: 16,
         };
         let (stop, reopen) = channel();
@@ -346,7 +346,8 @@ fn a_node_that_was_away_for_long_gets_a_copy() {
         let place = members[away].as_ref().map(Member::place);
         disks[away] = members[away].take().expect("it runs").kill(&disks[away]);
         let value = [round as u8; 8 << 10];
-        (0..2 * KEPT / value.len() as u64).for_each(|n| put(&members, &name(n), &value));
+        (0..2 * RETAINED_LOG_BYTES / value.len() as u64)
+            .for_each(|n| put(&members, &name(n), &value));
         // A node forgets old frames when it updates its status. After the first pass, the leader's
         // status covers all of these writes; after the second, so does that of its follower.
         for _ in 0..2 {

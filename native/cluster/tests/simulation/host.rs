@@ -113,7 +113,7 @@ impl World {
             announced: String::new(),
             secret: Vec::new(),
             dir: DIR.into(),
-            kept: self.habits.kept,
+            retained_bytes: self.habits.retained_bytes,
             io: Arc::new(self.nodes[at].disk.io.clone()),
             election: Duration::from_millis(self.nodes[at].election_ms),
             read_index: self.habits.read_index,

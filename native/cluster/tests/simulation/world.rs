@@ -68,7 +68,7 @@ pub struct Habits {
     pub isolated_leaders: f64,
     pub slow_writes: f64,
     pub read_index: bool,
-    pub kept: u64,
+    pub retained_bytes: u64,
     pub mixes_timeouts: bool,
     /// How many stores or data directories may still be destroyed.
     pub losses: u32,
@@ -78,7 +78,7 @@ pub struct Habits {
 
 impl Habits {
     fn new(rng: &mut Rng, nodes: usize, kind: Kind, has_readers: bool) -> Habits {
-        let kept = match kind {
+        let retained_bytes = match kind {
             Kind::Model => [0, 4 * STRIDE, 30 * STRIDE, 1 << 30],
             Kind::Real => [0, 70_000, 300_000, 1 << 30],
         };
@@ -91,7 +91,7 @@ impl Habits {
             isolated_leaders: [0.0, 0.0, 0.3, 0.7][rng.usize(..4)],
             slow_writes: [0.0, 0.05, 0.5][rng.usize(..3)],
             read_index: rng.u8(..3) == 0,
-            kept: kept[rng.usize(..4)],
+            retained_bytes: retained_bytes[rng.usize(..4)],
             mixes_timeouts: rng.bool(),
             losses: [0, 1, 2, 5][rng.usize(..4)],
             has_readers,

@@ -105,9 +105,9 @@ impl Engine {
         engine.start_threads(committer, start, options)?;
         engine.find_source();
         if options.replication.is_some() {
-            engine.core.read_lasting().map_err(OpenError::Config)?;
+            engine.core.load_retained().map_err(OpenError::Config)?;
         } else if options.replayable
-            && let Err(error) = engine.core.read_lasting()
+            && let Err(error) = engine.core.load_retained()
         {
             engine
                 .core

@@ -95,7 +95,7 @@ pub(crate) fn is_in_log(address: u64) -> bool {
 
 /// The record that an entry of a closed store points to; for a chain, the newest one.
 #[inline]
-pub(crate) fn lasting_record(address: u64) -> u64 {
+pub(crate) fn disk_record(address: u64) -> u64 {
     if region(address) == Region::Chain { position(address) } else { address }
 }
 

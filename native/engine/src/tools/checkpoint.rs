@@ -8,7 +8,7 @@ use ferric_runtime::random::HashSet;
 use super::layout::Layout;
 use super::report::{CheckReport, Meaning};
 use crate::base::io::{Io, OpenMode};
-use crate::format::address::lasting_record;
+use crate::format::address::disk_record;
 use crate::format::names::CHECKPOINT_PREFIX;
 use crate::format::spaces::is_hidden;
 use crate::keyspace::index::Slot;
@@ -79,7 +79,7 @@ fn verify(io: &dyn Io, layout: &Layout, id: u64, path: &Path) -> Result<Verified
         let mut reader = SectionReader::new(&*file, *section);
         while let Some(block) = reader.next().map_err(|what| Wrong { place, what })? {
             let is_known = |slot: &Slot| {
-                let address = lasting_record(slot.address());
+                let address = disk_record(slot.address());
                 let range = known.partition_point(|range| range.start <= address);
                 let range = range.checked_sub(1).and_then(|at| known.get(at));
                 slot.is_live() && range.is_some_and(|range| range.contains(&address))

@@ -211,7 +211,7 @@ impl Chain {
     }
 
     /// The address that the key's slot has in checkpoints, and once the chain has left memory.
-    pub(crate) fn lasting_address(&self) -> u64 {
+    pub(crate) fn disk_address(&self) -> u64 {
         match self.records.single_put() {
             Some(put) => put.address(),
             None => ChainPlace::Newest(self.records.newest().address()).address(),

@@ -249,11 +249,11 @@ impl Chains {
     }
 
     /// The slot in its on-disk form, without a handle, which is meaningful only in memory.
-    pub(crate) fn lasting(&self, slot: Slot) -> Slot {
+    pub(crate) fn disk_slot(&self, slot: Slot) -> Slot {
         debug_assert_ne!(region(slot.address()), Region::Cache, "the origin lasts");
         self.of_slot(slot).map_or(slot, |(_, chain)| {
             let newest = chain.records.newest();
-            slot.of_record(chain.lasting_address(), newest.size_bound())
+            slot.of_record(chain.disk_address(), newest.size_bound())
         })
     }
 

@@ -222,7 +222,7 @@ impl Checkpointer {
         for slot in &mut copy.slots {
             match region(slot.address()) {
                 Region::Cache => *slot = slot.moved_to(self.core.origin(*slot, &guard)),
-                Region::Chain => *slot = space.chains.lasting(*slot),
+                Region::Chain => *slot = space.chains.disk_slot(*slot),
                 Region::Log | Region::Merged => {}
             }
         }

@@ -2,7 +2,7 @@
 //! See [`crate::log::expiry_mark`].
 
 use super::state::State;
-use crate::format::address::lasting_record;
+use crate::format::address::disk_record;
 use crate::keyspace::index::{EXPIRY_UNIT_S, Slot};
 use crate::log::Segments;
 use crate::log::expiry_mark::Marks;
@@ -31,7 +31,7 @@ fn has_expired(slot: Slot, marks: &Marks, segments: &Segments) -> bool {
     if latest_ms == 0 || earliest_ms >= marks.horizon(0) {
         return false;
     }
-    let address = lasting_record(slot.address());
+    let address = disk_record(slot.address());
     let segment = segments.number_of(address).and_then(|number| segments.state(number));
     if let Some(summary) = segment.and_then(|segment| segment.summary) {
         if earliest_ms >= marks.horizon(summary.min_sequence) {

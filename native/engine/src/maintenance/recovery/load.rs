@@ -6,7 +6,7 @@ use super::inventory::{Inventory, SegmentFile};
 use super::state::{Parts, State, in_parallel};
 use crate::base::deferred_free::Trash;
 use crate::base::io::OpenMode;
-use crate::format::address::{MAX_LOG, POSITION_BITS, lasting_record, position};
+use crate::format::address::{MAX_LOG, POSITION_BITS, disk_record, position};
 use crate::format::record::manifest::Manifest;
 use crate::keyspace::index::{IndexLoader, Slot};
 use crate::log::Files;
@@ -92,7 +92,7 @@ fn load_section(
         if block.shard != shard {
             return Err("a block belongs to another shard".into());
         }
-        if !block.table.slots.iter().all(|slot| known.contains(lasting_record(slot.address()))) {
+        if !block.table.slots.iter().all(|slot| known.contains(disk_record(slot.address()))) {
             return Err("an entry points to no segment".into());
         }
         adopt(&mut block.table.slots)?;

@@ -12,7 +12,7 @@ use super::prehashed::Prehashed;
 use super::state::{Parts, State};
 use crate::base::deferred_free::Trash;
 use crate::base::io::Mapping;
-use crate::format::address::{Region, lasting_record};
+use crate::format::address::{Region, disk_record};
 use crate::format::error::OpenError;
 use crate::format::record::hint::{Hint, each_record};
 use crate::format::record::{Header, Kind};
@@ -243,7 +243,7 @@ impl Pass {
 
     fn add(&mut self, id: Identity, entry: Entry) {
         // Two records with the same key and sequence number are copies made by compaction.
-        let rank = |entry: &Entry| (entry.sequence, lasting_record(entry.slot.address()));
+        let rank = |entry: &Entry| (entry.sequence, disk_record(entry.slot.address()));
         let newest = self.newest.entry(id).or_insert(entry);
         if rank(&entry) > rank(newest) {
             *newest = entry;

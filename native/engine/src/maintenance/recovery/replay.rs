@@ -17,7 +17,7 @@ use super::resolve::{Question, answer, has_key};
 use super::state::{Parts, State, threads};
 use crate::base::deferred_free::Trash;
 use crate::base::io::Mapping;
-use crate::format::address::{is_in_log, lasting_record};
+use crate::format::address::{disk_record, is_in_log};
 use crate::format::error::OpenError;
 use crate::format::meta::End;
 use crate::format::record::hint::each_record;
@@ -280,7 +280,7 @@ impl<'t> Worker<'_, 't> {
             let index = index_of(self.context.trash, shards, key, winner);
             let before = questions.len();
             let place = index.find(winner.slot.hash(), |slot| {
-                let address = lasting_record(slot.address());
+                let address = disk_record(slot.address());
                 match tail.at(address) {
                     Some(record) => has_key(record, key.key),
                     None => {
@@ -309,7 +309,7 @@ impl<'t> Worker<'_, 't> {
                 let (key, winner) = &winners[number];
                 let index = index_of(self.context.trash, shards, key, winner);
                 let place = found.get(&number).and_then(|address| {
-                    let is_it = |slot: Slot| lasting_record(slot.address()) == *address;
+                    let is_it = |slot: Slot| disk_record(slot.address()) == *address;
                     index.find(winner.slot.hash(), is_it)
                 });
                 apply(index, place, winner);
@@ -336,7 +336,7 @@ fn index_of<'i>(
 fn apply(index: &mut Index, place: Option<Place>, winner: &Winner) {
     match place {
         Some(place) => {
-            let old = lasting_record(index.slot(place).address());
+            let old = disk_record(index.slot(place).address());
             let is_newer = is_in_log(old) && old > winner.address;
             match (is_newer, winner.put) {
                 (true, _) => {}

@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 
 use crossbeam_epoch as epoch;
 
-use crate::format::address::{ChainPlace, is_in_log, lasting_record};
+use crate::format::address::{ChainPlace, disk_record, is_in_log};
 use crate::format::meta::{Change, End};
 use crate::keyspace::index::EXPIRY_UNIT_S;
 use crate::keyspace::missing::{Missing, Part};
@@ -63,7 +63,7 @@ pub(crate) fn sweep_table(
             let of_record = || Some(core.record(slot.address(), &guard)?.header().end());
             let of_name = || Some(name()?.meta.end());
             let exact = chain.map(|chain| chain.meta.end()).or_else(of_record).or_else(of_name);
-            let on_disk = || core.log.segments.header_at(lasting_record(slot.address()));
+            let on_disk = || core.log.segments.header_at(disk_record(slot.address()));
             let exact = exact.or_else(|| Some(is_exact.then(on_disk)??.end()));
             if exact.is_none_or(|end| !end.is_over(now_ms)) {
                 return true;

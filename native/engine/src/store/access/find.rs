@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 
 use super::recent::Recent;
 use super::{Access, Key};
-use crate::format::address::{ChainPlace, lasting_record};
+use crate::format::address::{ChainPlace, disk_record};
 use crate::format::error::ReadError;
 use crate::format::meta::Meta;
 use crate::format::record::in_memory::RecordRef;
@@ -59,7 +59,7 @@ impl Found {
         let name = damage.name.as_ref();
         let (meta, value) =
             (damage.meta(slot), Location::Lost(name.is_some() && !damage.is_meta_doubtful));
-        Found { place, slot, meta, value, changed: lasting_record(slot.address()) }
+        Found { place, slot, meta, value, changed: disk_record(slot.address()) }
     }
 
     #[inline]

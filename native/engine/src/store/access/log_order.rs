@@ -1,7 +1,7 @@
 //! The entries of a store that does not change, in the order of their records on disk.
 
 use super::Access;
-use crate::format::address::lasting_record;
+use crate::format::address::disk_record;
 use crate::format::error::ReadError;
 use crate::keyspace::index::Slot;
 use crate::keyspace::missing::Part;
@@ -21,7 +21,7 @@ impl Access<'_> {
     pub(super) fn newest_record(&self, space: &Space, slot: Slot) -> u64 {
         match space.chains.of_slot(slot) {
             Some((_, chain)) => chain.records.newest().address(),
-            None => lasting_record(self.core.origin(slot, &self.guard)),
+            None => disk_record(self.core.origin(slot, &self.guard)),
         }
     }
 

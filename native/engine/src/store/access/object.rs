@@ -2,7 +2,7 @@
 
 use super::find::{Found, Location};
 use super::{Access, Key, Locked};
-use crate::format::address::{ChainPlace, lasting_record};
+use crate::format::address::{ChainPlace, disk_record};
 use crate::format::error::{ReadError, WriteError};
 use crate::format::meta::Meta;
 use crate::format::record::delta::{DeltaHead, LEAD, Member, change_head, change_len};
@@ -155,7 +155,7 @@ impl Locked<'_, '_> {
     /// The address of the newest record of an entry's value.
     pub(super) fn newest_record(&self, key: &Key<'_>, found: &Found) -> u64 {
         let chain = self.space(key).chains.of_slot(found.slot);
-        let alone = || lasting_record(found.slot.address());
+        let alone = || disk_record(found.slot.address());
         chain.map_or_else(alone, |(_, chain)| chain.records.newest().address())
     }
 
@@ -204,7 +204,7 @@ impl Locked<'_, '_> {
         let chain = space.chains.get(handle).ok_or(WriteError::NoObject)?;
         // Deltas are never compacted: the value gets a new base first.
         let put = chain.records.single_put().map(Member::address);
-        if put.is_none_or(|address| core.may_be_named(address)) {
+        if put.is_none_or(|address| core.may_be_referenced(address)) {
             return Ok(());
         }
         if core.storage.remote().is_base_unavailable(chain) {

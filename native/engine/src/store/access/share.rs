@@ -127,7 +127,7 @@ impl Locked<'_, '_> {
             Location::Disk | Location::Lost(_) => return None,
         };
         let stays = |member: &Member| {
-            core.may_be_named(member.address()) && !core.retention.is_leaving(member.address())
+            core.may_be_referenced(member.address()) && !core.retention.is_leaving(member.address())
         };
         let may_be =
             Base::fits(parts.len() + carried.len()) && parts.iter().chain(&carried).all(stays);

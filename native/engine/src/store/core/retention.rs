@@ -10,7 +10,7 @@ use crate::Lsn;
 use crate::store::access::Access;
 use crate::store::options::Options;
 use crate::store::pins::Pins;
-use crate::store::retained_segments::Lasting;
+use crate::store::retained_segments::RetainedSegments;
 
 /// The claims on the log that compaction has to respect.
 pub(crate) struct Retention {
@@ -18,7 +18,7 @@ pub(crate) struct Retention {
     required_from: AtomicU64,
     pins: Pins,
     /// The log segments that new records may refer to.
-    segments: Lasting,
+    segments: RetainedSegments,
     /// See [`Options::replayable`]. Always set in a cluster.
     is_replayable: bool,
     /// Addresses of records that compaction is about to remove, which no other key may come to
@@ -39,7 +39,7 @@ impl Retention {
     }
 
     #[inline]
-    pub(crate) fn segments(&self) -> &Lasting {
+    pub(crate) fn segments(&self) -> &RetainedSegments {
         &self.segments
     }
 

@@ -265,7 +265,7 @@ fn unsettle(shard: &mut Shard, at: u64, damage: &CorruptValue) -> Option<u64> {
         return None;
     }
     let place = space.index.find(damage.hash, |slot| slot.address() == at)?;
-    let slot = space.chains.lasting(space.index.slot(place));
+    let slot = space.chains.disk_slot(space.index.slot(place));
     space.chains.take(handle, live);
     space.chains.add_unsettled();
     space.index.set(place, slot);

@@ -18,20 +18,20 @@ pub(crate) const KEY: &[u8] = b"log segments";
 
 /// The log segments that no leader has compacted.
 #[derive(Debug, Default)]
-pub(crate) struct Lasting {
-    kept: RwLock<Kept>,
+pub(crate) struct RetainedSegments {
+    kept: RwLock<RetainedList>,
 }
 
 /// As logged: `next`, then the numbers, 8 bytes each.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Kept {
+struct RetainedList {
     /// All segments from this number on are retained.
     next: u64,
     /// The retained segments before `next`.
     numbers: BTreeSet<u64>,
 }
 
-impl Kept {
+impl RetainedList {
     fn has(&self, number: u64) -> bool {
         number >= self.next || self.numbers.contains(&number)
     }
@@ -40,13 +40,13 @@ impl Kept {
         std::iter::once(&self.next).chain(&self.numbers).flat_map(|n| n.to_le_bytes()).collect()
     }
 
-    fn decode(value: &[u8]) -> Kept {
+    fn decode(value: &[u8]) -> RetainedList {
         let mut words = value.chunks_exact(8).map(|word| u64_at(word, 0));
-        Kept { next: words.next().unwrap_or(0), numbers: words.collect() }
+        RetainedList { next: words.next().unwrap_or(0), numbers: words.collect() }
     }
 }
 
-impl Lasting {
+impl RetainedSegments {
     /// Whether the leader still has this segment of the log.
     pub(crate) fn has(&self, number: u64) -> bool {
         self.kept.read().has(number)
@@ -54,7 +54,7 @@ impl Lasting {
 
     /// Installs a list that was logged.
     pub(crate) fn set(&self, value: &[u8]) {
-        *self.kept.write() = Kept::decode(value);
+        *self.kept.write() = RetainedList::decode(value);
     }
 }
 
@@ -64,12 +64,12 @@ mod tests {
 
     #[test]
     fn a_list_says_which_segments_are_left() {
-        let kept = Kept { next: 9, numbers: [2, 7].into() };
-        let lasting = Lasting::default();
+        let kept = RetainedList { next: 9, numbers: [2, 7].into() };
+        let lasting = RetainedSegments::default();
         assert!((0..99).all(|number| lasting.has(number)), "nobody has merged anything");
         lasting.set(&kept.encode());
         let left: Vec<u64> = (0..12).filter(|&number| lasting.has(number)).collect();
         assert_eq!(left, [2, 7, 9, 10, 11]);
-        assert_eq!(Kept::decode(&kept.encode()), kept);
+        assert_eq!(RetainedList::decode(&kept.encode()), kept);
     }
 }

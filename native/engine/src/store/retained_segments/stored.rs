@@ -1,6 +1,6 @@
 //! Stores and loads the list of retained segments as a record.
 
-use super::{KEY, Kept};
+use super::{KEY, RetainedList};
 use crate::format::address::{Region, region};
 use crate::format::error::WriteError;
 use crate::format::meta::Meta;
@@ -10,7 +10,7 @@ use crate::store::core::Core;
 
 impl Core {
     /// Whether a record that is logged now may refer to the one at `address`.
-    pub(crate) fn may_be_named(&self, address: u64) -> bool {
+    pub(crate) fn may_be_referenced(&self, address: u64) -> bool {
         // Without a list, a single server's snapshots have every segment that it still has.
         !self.retention.is_replayable() || self.is_everywhere(address)
     }
@@ -38,7 +38,7 @@ impl Core {
         let is_kept = |number: &u64| {
             *number < next && !gone.contains(number) && self.retention.segments().has(*number)
         };
-        let kept = Kept { next, numbers: numbers.filter(is_kept).collect() };
+        let kept = RetainedList { next, numbers: numbers.filter(is_kept).collect() };
         let mut access = crate::Access::new(self, self.time.now_ms());
         access.tier = Tier::Compaction;
         let key = access.key(self.reserved_space(), self.shard_of(KEY), KEY);
@@ -59,7 +59,7 @@ impl Core {
     }
 
     /// Reads the list of a store that was just opened. May block.
-    pub(crate) fn read_lasting(&self) -> Result<(), String> {
+    pub(crate) fn load_retained(&self) -> Result<(), String> {
         let mut access = crate::Access::new(self, self.time.now_ms());
         let key = access.key(self.reserved_space(), self.shard_of(KEY), KEY);
         for attempts in 0.. {

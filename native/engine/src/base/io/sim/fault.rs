@@ -73,10 +73,10 @@ impl Faults {
     /// The fault that call `number` meets, if any.
     pub(super) fn take(&mut self, number: u64, kind: CallKind) -> Option<Fault> {
         let single = self.at.remove(&number).filter(|fault| fault.fits(kind));
-        let lasting = self.from.and_then(|(first, fault)| {
+        let persistent = self.from.and_then(|(first, fault)| {
             (number >= first && kind.mutates() && fault.fits(kind)).then_some(fault)
         });
-        let fault = single.or(lasting)?;
+        let fault = single.or(persistent)?;
         self.fired += 1;
         Some(fault)
     }
