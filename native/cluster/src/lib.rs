@@ -51,7 +51,7 @@ pub use cluster_view::{ClusterView, ViewMember};
 pub use event::{Command, Event, Received, Refusal, Snapshot};
 pub use ferric_consensus::Disk;
 pub use hello::Hello;
-pub use node::{Node, Place};
+pub use node::{Node, StoreParameters};
 pub use replicas::{Replica, Watcher};
 pub use status::{MemberStatus, NodeRole, PeerStatus, ReplicaStatus, Status, SyncStats};
 

@@ -33,7 +33,7 @@ const BLOCKED_MS: u64 = 3000;
 
 /// The parameters for opening a member's store.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct StoreParameters {
     /// The identity that all stores of the cluster share.
     pub identity: Identity,
     /// The last frame that the log may keep, if it has to be truncated.
@@ -90,7 +90,7 @@ impl Node {
     ///
     /// # Errors
     /// Describes what the node is still waiting for. Empty if the node has logged that itself.
-    pub fn wait_for_cluster(&self, timeout: Duration) -> Result<Place, String> {
+    pub fn wait_for_cluster(&self, timeout: Duration) -> Result<StoreParameters, String> {
         let mut opening = self.shared.opening.lock();
         if opening.identity.is_none() || opening.is_withheld {
             self.shared.joined.wait_for(&mut opening, timeout);
@@ -100,7 +100,7 @@ impl Node {
         }
         let identity = opening.identity.ok_or_else(|| opening.lacking.clone())?;
         let dir = self.shared.dir.join(&*self.shared.store.read());
-        Ok(Place { identity, last_frame: opening.last_frame, dir })
+        Ok(StoreParameters { identity, last_frame: opening.last_frame, dir })
     }
 
     /// The replication hooks to pass to the store when it is opened.

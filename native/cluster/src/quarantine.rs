@@ -13,7 +13,7 @@ const MAX_STORES: usize = 8;
 /// Every attempt to open a store creates this file.
 const LOCK: &str = "LOCK";
 
-fn places(dir: &Path) -> impl Iterator<Item = PathBuf> {
+fn quarantine_dirs(dir: &Path) -> impl Iterator<Item = PathBuf> {
     (1..=MAX_STORES).map(|number| dir.join(format!("corrupt-{number}")))
 }
 
@@ -32,17 +32,17 @@ pub(crate) fn move_store(io: &dyn Io, dir: &Path, store: &str) -> Result<PathBuf
     moving.retain(|path| !path.ends_with(LOCK));
     // The manifest moves first, so that the partial store left by a crash does not open.
     moving.sort_by_key(|path| !path.ends_with(MANIFEST));
-    for place in places(dir) {
-        let target = |path: &PathBuf| place.join(path.file_name().unwrap_or_default());
-        let present = files(io, &place)?;
+    for quarantine in quarantine_dirs(dir) {
+        let target = |path: &PathBuf| quarantine.join(path.file_name().unwrap_or_default());
+        let present = files(io, &quarantine)?;
         if moving.iter().any(|path| present.contains(&target(path))) {
             continue;
         }
-        io.create_dir(&place)?;
+        io.create_dir(&quarantine)?;
         // With hard links, the store is complete there before it loses any file here.
         let link = |path: &&PathBuf| io.hard_link(path, &target(path)).is_ok();
         let linked: Vec<&PathBuf> = moving.iter().filter(link).collect();
-        io.sync_dir(&place)?;
+        io.sync_dir(&quarantine)?;
         for group in <[_; 2]>::from(moving.split_at(moving.len().min(1))) {
             for path in group {
                 if linked.contains(&path) {
@@ -51,10 +51,10 @@ pub(crate) fn move_store(io: &dyn Io, dir: &Path, store: &str) -> Result<PathBuf
                     io.rename(path, &target(path))?;
                 }
             }
-            io.sync_dir(&place)?;
+            io.sync_dir(&quarantine)?;
             io.sync_dir(&store)?;
         }
-        return Ok(place);
+        return Ok(quarantine);
     }
     let dir = dir.display();
     Err(Error::other(format!("{dir} holds {MAX_STORES} corrupt stores; move them elsewhere")))
@@ -62,12 +62,12 @@ pub(crate) fn move_store(io: &dyn Io, dir: &Path, store: &str) -> Result<PathBuf
 
 /// Deletes all quarantined stores.
 pub(crate) fn remove_stores(io: &dyn Io, dir: &Path) -> Result<()> {
-    for place in places(dir) {
-        let files = files(io, &place)?;
+    for quarantine in quarantine_dirs(dir) {
+        let files = files(io, &quarantine)?;
         if !files.is_empty() {
             files.iter().try_for_each(|file| io.remove(file))?;
-            io.remove_dir(&place)?;
-            log::info!("deleted {}, which has been replaced", place.display());
+            io.remove_dir(&quarantine)?;
+            log::info!("deleted {}, which has been replaced", quarantine.display());
         }
     }
     Ok(())
@@ -117,7 +117,8 @@ mod tests {
                 assert!(matches!(open(&io.snapshot()), Err(OpenError::Corrupt { .. })), "{call}");
             }
             move_store(&io, Path::new(DIR), "store").expect("moved");
-            let kept = places(Path::new(DIR)).flat_map(|it| files(&io, &it).expect("listed"));
+            let kept =
+                quarantine_dirs(Path::new(DIR)).flat_map(|it| files(&io, &it).expect("listed"));
             let names: BTreeSet<_> =
                 kept.filter_map(|it| Some(it.file_name()?.to_owned())).collect();
             assert_eq!((count(&io, "store"), names.len()), (1, total), "call {call}");
@@ -127,9 +128,12 @@ mod tests {
     #[test]
     fn a_second_store_does_not_overwrite_the_first() {
         let io = SimIo::new();
-        for place in ["/node/corrupt-1", "/node/corrupt-2"] {
+        for quarantine in ["/node/corrupt-1", "/node/corrupt-2"] {
             fill(&io);
-            assert_eq!(move_store(&io, Path::new(DIR), "store").expect("moved"), Path::new(place));
+            assert_eq!(
+                move_store(&io, Path::new(DIR), "store").expect("moved"),
+                Path::new(quarantine)
+            );
         }
         remove_stores(&io, Path::new(DIR)).expect("removed");
         assert_eq!(io.file_names(), [Path::new("/node/store/LOCK")]);

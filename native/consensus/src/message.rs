@@ -104,17 +104,17 @@ impl Message {
 }
 
 /// Bytes of a frame's location (address and length) within an entry.
-const PLACE: usize = 16;
+const LOCATION_BYTES: usize = 16;
 
 /// Encodes a frame's address and length for an entry.
-pub(crate) fn encode_place(address: u64, len: u64) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(PLACE);
+pub(crate) fn encode_location(address: u64, len: u64) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(LOCATION_BYTES);
     bytes.extend_from_slice(&address.to_le_bytes());
     bytes.extend_from_slice(&len.to_le_bytes());
     bytes
 }
 
-/// The frame that an entry stands for. All entries here were made by [`encode_place`].
+/// The frame that an entry stands for. All entries here were made by [`encode_location`].
 pub(crate) fn frame_of(entry: &Entry) -> Frame {
     let word = |at: usize| {
         let bytes = entry.context.get(at..at + 8).and_then(|bytes| bytes.try_into().ok());

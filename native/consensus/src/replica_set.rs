@@ -340,7 +340,7 @@ impl ReplicaSet {
             self.can_change(change)?;
         }
         if self.opening.take().is_some() {
-            self.place_opening(frame);
+            self.set_opening_location(frame);
         } else {
             self.waiting.push_back(proposal(frame, change));
         }

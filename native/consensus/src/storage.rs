@@ -7,14 +7,14 @@ use raft::eraftpb::{Entry, EntryType, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 
 use crate::frame::{Change, Frame, FrameId};
-use crate::message::{encode_place, frame_of};
+use crate::message::{encode_location, frame_of};
 
 /// The maximum number of frames that one message lists, not counting one that has just been sealed.
 pub(crate) const MAX_LISTED: usize = 1024;
 
 /// A frame's location in the log. This costs 16 bytes for each frame that may still be sent.
 #[derive(Clone, Copy)]
-struct Place {
+struct FrameLocation {
     address: u64,
     len: u64,
 }
@@ -23,7 +23,7 @@ struct Place {
 pub(crate) struct LogView {
     /// The frame before the first retained one.
     before: FrameId,
-    places: VecDeque<Place>,
+    locations: VecDeque<FrameLocation>,
     /// The first retained frame of each term.
     terms: VecDeque<FrameId>,
     /// The encoded membership changes, by frame number.
@@ -39,7 +39,7 @@ impl LogView {
     pub(crate) fn new(before: FrameId) -> LogView {
         LogView {
             before,
-            places: VecDeque::new(),
+            locations: VecDeque::new(),
             terms: VecDeque::new(),
             changes: BTreeMap::new(),
             start: RaftState::default(),
@@ -57,7 +57,7 @@ impl LogView {
     }
 
     pub(crate) fn last(&self) -> FrameId {
-        let number = self.before.number + self.places.len() as u64;
+        let number = self.before.number + self.locations.len() as u64;
         FrameId { number, term: self.terms.back().map_or(self.before.term, |first| first.term) }
     }
 
@@ -77,9 +77,9 @@ impl LogView {
     }
 
     pub(crate) fn frame(&self, number: u64) -> Option<Frame> {
-        let place = self.places.get(number.checked_sub(self.before.number + 1)? as usize)?;
+        let location = self.locations.get(number.checked_sub(self.before.number + 1)? as usize)?;
         let id = FrameId { number, term: self.term_of(number)? };
-        Some(Frame { id, address: place.address, len: place.len })
+        Some(Frame { id, address: location.address, len: location.len })
     }
 
     /// Appends a frame.
@@ -88,7 +88,7 @@ impl LogView {
         if frame.id.term != self.last().term || self.terms.is_empty() {
             self.terms.push_back(frame.id);
         }
-        self.places.push_back(Place { address: frame.address, len: frame.len });
+        self.locations.push_back(FrameLocation { address: frame.address, len: frame.len });
         if let Some(change) = change {
             self.changes.insert(frame.id.number, change);
         }
@@ -96,7 +96,7 @@ impl LogView {
 
     /// Removes the frames from `number` on.
     pub(crate) fn cut(&mut self, number: u64) {
-        self.places.truncate(number.saturating_sub(self.before.number + 1) as usize);
+        self.locations.truncate(number.saturating_sub(self.before.number + 1) as usize);
         while self.terms.back().is_some_and(|first| first.number >= number) {
             self.terms.pop_back();
         }
@@ -118,13 +118,13 @@ impl LogView {
     pub(crate) fn forget(&mut self, number: u64) {
         let number = number.min(self.last().number);
         let Some(term) = self.term_of(number) else { return };
-        self.places.drain(..(number - self.before.number) as usize);
+        self.locations.drain(..(number - self.before.number) as usize);
         self.before = FrameId { number, term };
         // The first frame that is left may be in the middle of its term.
         while self.terms.get(1).is_some_and(|next| next.number <= number + 1) {
             self.terms.pop_front();
         }
-        if self.places.is_empty() {
+        if self.locations.is_empty() {
             self.terms.clear();
         } else if let Some(first) = self.terms.front_mut() {
             first.number = first.number.max(number + 1);
@@ -144,7 +144,7 @@ impl LogView {
             term: frame.id.term,
             index: frame.id.number,
             data: change.cloned().unwrap_or_default(),
-            context: encode_place(frame.address, frame.len),
+            context: encode_location(frame.address, frame.len),
         }
     }
 }
@@ -154,7 +154,7 @@ pub(crate) fn proposal(frame: Frame, change: Option<&Change>) -> Entry {
     Entry {
         entry_type: change.map_or(EntryType::EntryNormal, |_| EntryType::EntryConfChangeV2),
         data: change.map(Change::encode).unwrap_or_default(),
-        context: encode_place(frame.address, frame.len),
+        context: encode_location(frame.address, frame.len),
         ..Entry::default()
     }
 }

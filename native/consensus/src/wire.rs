@@ -10,7 +10,7 @@ use raft::eraftpb::{ConfChangeV2, Entry, EntryType, Message as RaftMessage, Mess
 use thiserror::Error;
 
 use crate::frame::{Change, Frame, FrameId};
-use crate::message::{Message, encode_place, frame_of};
+use crate::message::{Message, encode_location, frame_of};
 use crate::storage::MAX_LISTED;
 
 /// Bytes of the header: the body's length, a checksum of all that follows, version, kind and flags.
@@ -331,7 +331,7 @@ fn read_entry(fields: &mut Fields<'_>, index: u64) -> Result<Entry, Malformed> {
         protobuf::Message::merge_from_bytes(&mut ConfChangeV2::default(), &data)
             .map_err(|_| Malformed::Invalid("invalid membership change"))?;
     }
-    Ok(Entry { entry_type, term, index, data, context: encode_place(address, len) })
+    Ok(Entry { entry_type, term, index, data, context: encode_location(address, len) })
 }
 
 /// Bytes that have not been read yet.

@@ -17,7 +17,7 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Engine, OpenError, ReadError};
 use proptest::prelude::*;
 
-use common::disk::{self, BLOCK, FramePlace};
+use common::disk::{self, BLOCK, FrameLocation};
 use common::model::{Model, Step, execute, value};
 use common::rng::Rng;
 use common::{config, first_seed, put, quiet, rounds, wait};
@@ -147,7 +147,7 @@ impl Sample {
         assert!(self.outcome(what, None, damage), "{what} passed unnoticed");
     }
 
-    fn last_frame(&self) -> FramePlace {
+    fn last_frame(&self) -> FrameLocation {
         disk::frames(&self.io).into_iter().rfind(|frame| frame.records > 0).expect("frames")
     }
 
@@ -298,9 +298,9 @@ fn truncation_is_reported() {
 #[test]
 fn frames_in_the_wrong_place_are_reported() {
     let sample = Sample::new(true);
-    let frames: Vec<FramePlace> =
+    let frames: Vec<FrameLocation> =
         disk::frames(&sample.io).into_iter().filter(|frame| frame.records > 0).collect();
-    let read = |frame: &FramePlace| {
+    let read = |frame: &FrameLocation| {
         disk::bytes(&sample.io, &frame.file)[frame.offset..frame.offset + frame.len].to_vec()
     };
     for (one, other) in frames.iter().zip(&frames[1..]).chain([(&frames[1], &frames[20])]) {
@@ -491,7 +491,7 @@ fn after_closing_damage_to_the_last_write_is_reported() {
 
 /// Expects a report of corruption in `frame`, which holds the value of `k`: on opening if the frame
 /// is in the log's last segment, otherwise when the key is read.
-fn expect_report(io: &SimIo, frame: &FramePlace, what: &str) {
+fn expect_report(io: &SimIo, frame: &FrameLocation, what: &str) {
     let in_last = disk::segments(io).last() == Some(&frame.file);
     match Engine::open(quiet(Arc::new(io.snapshot()))) {
         Err(OpenError::Corrupt { file, offset, .. }) => {

@@ -67,7 +67,7 @@ pub struct Failure {
     /// The error line, code first.
     pub text: Vec<u8>,
     /// The chunk name and line where the error was raised.
-    pub place: Option<(String, i64)>,
+    pub location: Option<(String, i64)>,
     /// Whether the error came from a command, and so is already in the error statistics.
     pub counted: bool,
 }
@@ -93,9 +93,10 @@ impl Interpreter {
             stack.set_field(-2, name);
         }
         assert!(state.call(3), "the sandbox is made");
-        for (index, place) in (2..).zip([GLOBALS, state::LOAD, state::LOADED, state::LIBRARIES]) {
+        for (index, location) in (2..).zip([GLOBALS, state::LOAD, state::LOADED, state::LIBRARIES])
+        {
             stack.get_element(-1, index);
-            stack.set_element(ffi::LUA_REGISTRYINDEX, place);
+            stack.set_element(ffi::LUA_REGISTRYINDEX, location);
         }
         // Code compiled from now on gets this environment.
         stack.get_element(-1, 1);
@@ -146,7 +147,7 @@ impl Interpreter {
         let end = if !is_done {
             failure(stack)
         } else if let Some((text, counted)) = reply::error_in(stack) {
-            End::Failed(Failure { text, place: None, counted })
+            End::Failed(Failure { text, location: None, counted })
         } else if reply::write(out, stack, stack.runtime.protocol.get()).is_err() {
             failure(stack)
         } else {
@@ -229,7 +230,7 @@ pub(crate) fn failure(stack: Stack<'_>) -> End {
         }
         return End::Failed(Failure {
             text: [b"ERR ", text].concat(),
-            place: None,
+            location: None,
             counted: false,
         });
     }
@@ -240,5 +241,5 @@ pub(crate) fn failure(stack: Stack<'_>) -> End {
     stack.get_field(-2, "source");
     let source = stack.to_text(-1).map(|source| String::from_utf8_lossy(source).into_owned());
     stack.pop(2);
-    End::Failed(Failure { text, place: source.zip(line), counted })
+    End::Failed(Failure { text, location: source.zip(line), counted })
 }

@@ -84,7 +84,7 @@ pub(crate) fn annotate(stack: Stack<'_>) -> Result<c_int, Thrown> {
         push_error(stack, &[b"ERR ", text.as_slice()].concat(), false);
         stack.replace(1);
     }
-    if let Some((source, line)) = place(stack) {
+    if let Some((source, line)) = location(stack) {
         stack.push_text(source);
         stack.set_field(1, "source");
         stack.push_number(line.into());
@@ -95,7 +95,7 @@ pub(crate) fn annotate(stack: Stack<'_>) -> Result<c_int, Thrown> {
 }
 
 /// Source and line of the function that raised the error, or of its caller if it is a C function.
-fn place(stack: Stack<'_>) -> Option<(Vec<u8>, c_int)> {
+fn location(stack: Stack<'_>) -> Option<(Vec<u8>, c_int)> {
     let frame_at = |level| {
         stack.inspect(level, c"Sl", |frame: &ffi::lua_Debug| {
             // SAFETY: Lua has set both fields to NUL-terminated strings.

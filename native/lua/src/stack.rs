@@ -334,13 +334,13 @@ impl<'s> Stack<'s> {
     /// Raises an error as Lua's standard functions do, prefixed with the caller's location.
     #[cold]
     pub(crate) fn fail(self, text: impl AsRef<[u8]>) -> Thrown {
-        let place = self.inspect(1, c"Sl", |frame| {
+        let location = self.inspect(1, c"Sl", |frame| {
             // SAFETY: Lua has set the field to a NUL-terminated string.
             let source = unsafe { CStr::from_ptr(frame.short_src.as_ptr()) };
             let line = frame.currentline;
             if line > 0 { format!("{}:{line}: ", source.to_string_lossy()) } else { String::new() }
         });
-        self.push_text([place.unwrap_or_default().as_bytes(), text.as_ref()].concat());
+        self.push_text([location.unwrap_or_default().as_bytes(), text.as_ref()].concat());
         Thrown
     }
 

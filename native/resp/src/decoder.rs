@@ -188,14 +188,14 @@ fn parse_inline(
 /// The command last returned: where its bytes and its arguments are.
 #[derive(Debug, Clone, Copy, Default)]
 struct Last {
-    place: Place,
+    source: Source,
     /// Offset of the command's first byte in the input or the buffer.
     start: usize,
     inline: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Place {
+enum Source {
     #[default]
     None,
     Input,
@@ -222,8 +222,8 @@ impl Feed<'_, '_> {
         if let Some(error) = self.decoder.failed {
             return Step::Error(error);
         }
-        if self.last.place != Place::None {
-            self.last.place = Place::None;
+        if self.last.source != Source::None {
+            self.last.source = Source::None;
             self.decoder.clear_args();
         }
         if self.decoder.buffer.is_empty() { self.next_in_input() } else { self.next_in_buffer() }
@@ -239,7 +239,7 @@ impl Feed<'_, '_> {
                 Outcome::Command(len) => {
                     *progress = Progress::default();
                     let inline = data[0] != b'*';
-                    self.last = Last { place: Place::Input, start: self.at, inline };
+                    self.last = Last { source: Source::Input, start: self.at, inline };
                     self.at += len;
                     return Step::Command;
                 }
@@ -266,7 +266,7 @@ impl Feed<'_, '_> {
             match Decoder::parse(data, progress, spans, words, &self.limits) {
                 Outcome::Command(len) => {
                     let inline = data[0] != b'*';
-                    self.last = Last { place: Place::Buffer, start, inline };
+                    self.last = Last { source: Source::Buffer, start, inline };
                     self.consume_buffered(len);
                     return Step::Command;
                 }
@@ -310,11 +310,11 @@ impl Feed<'_, '_> {
     /// The arguments of the command the last step gave. None before the first one.
     #[inline]
     pub fn args(&self) -> Args<'_> {
-        let source: &[u8] = match self.last.place {
-            Place::None => return Args::new(&[], &[]),
+        let source: &[u8] = match self.last.source {
+            Source::None => return Args::new(&[], &[]),
             _ if self.last.inline => return Args::new(&self.decoder.words, &self.decoder.spans),
-            Place::Input => self.input,
-            Place::Buffer => &self.decoder.buffer,
+            Source::Input => self.input,
+            Source::Buffer => &self.decoder.buffer,
         };
         Args::new(&source[self.last.start..], &self.decoder.spans)
     }
@@ -322,12 +322,12 @@ impl Feed<'_, '_> {
     /// Puts the last command back: the next step, in this pass or a later one, gives it again.
     /// Without a last command, or a second time, it does nothing.
     pub fn unread(&mut self) {
-        match self.last.place {
-            Place::None => return,
-            Place::Input => self.at = self.last.start,
-            Place::Buffer => self.decoder.head = self.last.start,
+        match self.last.source {
+            Source::None => return,
+            Source::Input => self.at = self.last.start,
+            Source::Buffer => self.decoder.head = self.last.start,
         }
-        self.last.place = Place::None;
+        self.last.source = Source::None;
         self.decoder.clear_args();
     }
 
@@ -353,7 +353,7 @@ impl Feed<'_, '_> {
 impl Drop for Feed<'_, '_> {
     fn drop(&mut self) {
         let decoder = &mut *self.decoder;
-        if self.last.place != Place::None {
+        if self.last.source != Source::None {
             decoder.clear_args();
         }
         if decoder.failed.is_some() {

@@ -156,8 +156,8 @@ impl<E: Environment> Machine<E> {
                 self.publish_role();
             }
             Event::Lost(reason) => self.lost(reason),
-            Event::Unopenable(place, answer) => {
-                let _ = answer.send(self.unopenable(place));
+            Event::Unopenable(location, answer) => {
+                let _ = answer.send(self.unopenable(location));
             }
             Event::SnapshotReceived(snapshot, answer) => {
                 let _ = answer.send(self.install_snapshot(snapshot));

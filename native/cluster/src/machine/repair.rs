@@ -67,9 +67,9 @@ impl<E: Environment> Machine<E> {
         let Some(open) = self.open.as_mut().filter(|open| !open.closing) else { return };
         let (repair, found) = (&mut self.repair, open.store.corruption());
         match (&repair.corruption, &found) {
-            (None, Some(place)) => log::error!(
+            (None, Some(location)) => log::error!(
                 "this node's store is corrupt, and will be replaced by a snapshot if a healthy \
-                 node can lead: {place}"
+                 node can lead: {location}"
             ),
             (Some(_), None) => log::info!("this node's store is no longer corrupt"),
             _ => {}
@@ -196,17 +196,17 @@ impl<E: Environment> Machine<E> {
     }
 
     /// Handles a store that does not open. Returns whether another node may be able to replace it.
-    pub(super) fn unopenable(&mut self, place: String) -> bool {
+    pub(super) fn unopenable(&mut self, location: String) -> bool {
         let (id, members) = (self.id(), &self.member.member().members);
         if members.voters.iter().chain(&members.leaving).all(|voter| *voter == id) {
             return false;
         }
         log::error!(
-            "this node's store does not open: {place}. It will be restored once the other nodes \
+            "this node's store does not open: {location}. It will be restored once the other nodes \
              have a healthy leader, and is left as it is until then. If they have no majority \
              without this node, see docs/operations/cluster-repair.md"
         );
-        (self.repair.corruption, self.repair.is_unopenable) = (Some(place), true);
+        (self.repair.corruption, self.repair.is_unopenable) = (Some(location), true);
         self.published.opening.lock().is_withheld = true;
         self.publish_status(self.env.now_ms());
         true
@@ -216,15 +216,15 @@ impl<E: Environment> Machine<E> {
     fn set_store_aside(&mut self) {
         let (io, dir) = (&*self.settings.io, &self.settings.dir);
         let moved = quarantine::move_store(io, dir, &self.member.member().store);
-        let recorded = moved.map_err(|error| error.to_string()).and_then(|place| {
+        let recorded = moved.map_err(|error| error.to_string()).and_then(|location| {
             self.member.repair(io, dir).map_err(|error| error.to_string())?;
             ownership::check(io, dir, &mut self.member).map_err(|error| error.to_string())?;
-            Ok(place)
+            Ok(location)
         });
         match recorded {
-            Ok(place) => log::warn!(
+            Ok(location) => log::warn!(
                 "moved the corrupt store to {}; it is deleted once this node has caught up",
-                place.display()
+                location.display()
             ),
             // The next heartbeat tries again.
             Err(error) => {

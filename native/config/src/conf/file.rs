@@ -21,14 +21,18 @@ pub(crate) struct Directive {
     pub name: String,
     pub values: Vec<String>,
     /// The file and line, or the flag. Used as the prefix of error messages.
-    pub place: String,
+    pub location: String,
 }
 
 impl Directive {
     /// How a message names it: `--port`, or `redis.conf:7: port`.
     pub(super) fn source(&self) -> String {
-        let Directive { name, place, .. } = self;
-        if *place == format!("--{name}") { place.clone() } else { format!("{place}: {name}") }
+        let Directive { name, location, .. } = self;
+        if *location == format!("--{name}") {
+            location.clone()
+        } else {
+            format!("{location}: {name}")
+        }
     }
 }
 
@@ -68,8 +72,8 @@ fn parse_options(words: &[String]) -> Result<Vec<Directive>, String> {
                 }
                 let Some((name, values)) = parts.split_first() else { continue };
                 let name = name.to_ascii_lowercase();
-                let place = format!("--{name}");
-                directives.push(Directive { name, values: values.to_vec(), place });
+                let location = format!("--{name}");
+                directives.push(Directive { name, values: values.to_vec(), location });
             }
             (_, Some(last)) => last.values.push(word.clone()),
             (_, None) => return Err(format!("{word}: an option must begin with --")),
@@ -108,35 +112,35 @@ impl Files {
             if line.trim_ascii_start().starts_with(b"#") {
                 continue;
             }
-            let place = format!("{name}:{}", index + 1);
+            let location = format!("{name}:{}", index + 1);
             let line = str::from_utf8(line).map_err(|_| {
-                format!("{place}: the line is not valid UTF-8; save the file as UTF-8")
+                format!("{location}: the line is not valid UTF-8; save the file as UTF-8")
             })?;
             let line = line.trim();
             if line.is_empty() {
                 continue;
             }
-            let mut words = split(line).map_err(|why| format!("{place}: {why}"))?;
+            let mut words = split(line).map_err(|why| format!("{location}: {why}"))?;
             let name = words.remove(0).to_ascii_lowercase();
             if name == "include" {
-                words.iter().try_for_each(|pattern| self.include(pattern, &place, depth))?;
+                words.iter().try_for_each(|pattern| self.include(pattern, &location, depth))?;
             } else {
-                self.directives.push(Directive { name, values: words, place });
+                self.directives.push(Directive { name, values: words, location });
             }
         }
         Ok(())
     }
 
     /// As in Redis, a glob pattern may match nothing, but a plain file name must exist.
-    fn include(&mut self, pattern: &str, place: &str, depth: usize) -> Result<(), String> {
+    fn include(&mut self, pattern: &str, location: &str, depth: usize) -> Result<(), String> {
         if !pattern.contains(['*', '?', '[']) {
             return self
                 .open(Path::new(pattern), depth + 1)
-                .map_err(|why| format!("{place}: {why}"));
+                .map_err(|why| format!("{location}: {why}"));
         }
-        let paths = glob::glob(pattern).map_err(|error| format!("{place}: {error}"))?;
+        let paths = glob::glob(pattern).map_err(|error| format!("{location}: {error}"))?;
         for path in paths {
-            let path = path.map_err(|error| format!("{place}: {error}"))?;
+            let path = path.map_err(|error| format!("{location}: {error}"))?;
             self.open(&path, depth + 1)?;
         }
         Ok(())
@@ -285,7 +289,7 @@ mod tests {
         let read = start("redis.conf").expect("right");
         let names: Vec<_> = read.iter().map(|it| (&*it.name, &*it.values[0])).collect();
         assert_eq!(names, [("port", "7001"), ("timeout", "5"), ("port", "7000")]);
-        assert!(read[2].place.ends_with("redis.conf:4"));
+        assert!(read[2].location.ends_with("redis.conf:4"));
         assert!(start("loop.conf").expect_err("refused").contains("include each other"));
         assert!(start("none.conf").expect_err("refused").contains("none.conf: No such file"));
         std::fs::remove_dir_all(&dir).expect("removed");

@@ -5,7 +5,7 @@ use raft::eraftpb::MessageType;
 use super::ReplicaSet;
 use crate::actions::{Actions, Role};
 use crate::frame::{Frame, FrameId};
-use crate::message::encode_place;
+use crate::message::encode_location;
 use crate::pending::TermAndVote;
 use crate::reads::Lease;
 
@@ -63,12 +63,12 @@ impl ReplicaSet {
 
     /// `raft` has created the term's first entry by itself, and messages that contain it. This
     /// fills in the frame's address and length, now that they are known.
-    pub(super) fn place_opening(&mut self, frame: Frame) {
+    pub(super) fn set_opening_location(&mut self, frame: Frame) {
         let raft = &mut self.raft.raft;
         let sent = raft.msgs.iter_mut().flat_map(|message| message.entries.iter_mut());
         let kept = raft.r.raft_log.unstable.entries.iter_mut();
         for entry in sent.chain(kept).filter(|entry| entry.index == frame.id.number) {
-            entry.context = encode_place(frame.address, frame.len);
+            entry.context = encode_location(frame.address, frame.len);
         }
     }
 

@@ -54,9 +54,9 @@ proptest! {
             for number in 0..35 {
                 let id = list.get(number as usize).filter(|_| number >= first);
                 prop_assert_eq!(log.term_of(number), id.map(|id| id.term));
-                let place = log.frame(number).map(|frame| (frame.id, frame.address));
+                let location = log.frame(number).map(|frame| (frame.id, frame.address));
                 let id = id.filter(|_| number > first);
-                prop_assert_eq!(place, id.map(|id| (*id, number * 10)));
+                prop_assert_eq!(location, id.map(|id| (*id, number * 10)));
             }
         }
     }

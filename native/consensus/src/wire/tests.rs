@@ -9,7 +9,7 @@ fn entries() -> impl Strategy<Value = Vec<Entry>> {
             entry_type: if changes { EntryType::EntryConfChangeV2 } else { EntryType::EntryNormal },
             term,
             data: if changes { crate::Change::Finish.encode() } else { Vec::new() },
-            context: encode_place(address, len),
+            context: encode_location(address, len),
             ..Entry::default()
         });
         entries.collect()
@@ -61,7 +61,7 @@ proptest! {
     fn frames_come_in_pieces(len in 1..3 * MAX_CHUNK_BYTES, from in any::<u8>()) {
         let bytes: Vec<u8> = (0..len).map(|at| (at / 999) as u8 ^ from).collect();
         let id = FrameId { number: 1, term: 5 };
-        let entry = Entry { index: 1, term: 5, context: encode_place(4096, len as u64), ..Entry::default() };
+        let entry = Entry { index: 1, term: 5, context: encode_location(4096, len as u64), ..Entry::default() };
         let raft = RaftMessage { entries: vec![entry], ..RaftMessage::default() };
         let mut awaited = ExpectedChunks::new(&Message { raft, ..Message::default() });
         let mut log = vec![0; 4096];

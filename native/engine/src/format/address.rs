@@ -13,7 +13,7 @@ pub(crate) const MAX_POSITION: u64 = 1 << POSITION_BITS;
 pub(crate) const MERGED: u64 = 1 << POSITION_BITS;
 /// Added to positions in the read cache.
 pub(crate) const CACHE: u64 = 2 << POSITION_BITS;
-/// Added to the location of a chain; see [`ChainPlace`].
+/// Added to the location of a chain; see [`ChainLocation`].
 pub(crate) const CHAIN: u64 = 3 << POSITION_BITS;
 /// The bit that marks a chain's position as a handle.
 const HANDLE: u64 = 1 << (POSITION_BITS - 1);
@@ -47,7 +47,7 @@ pub(crate) fn region(address: u64) -> Region {
 
 /// The meaning of an address in [`Region::Chain`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ChainPlace {
+pub(crate) enum ChainLocation {
     /// The chain's number in the table of its key space.
     Handle(u32),
     /// The log address of the newest record of a chain that is in no table yet. Used in
@@ -55,25 +55,25 @@ pub(crate) enum ChainPlace {
     Newest(u64),
 }
 
-impl ChainPlace {
+impl ChainLocation {
     /// Decodes a slot's address, if it refers to a chain.
     #[inline]
-    pub(crate) fn of(address: u64) -> Option<ChainPlace> {
+    pub(crate) fn of(address: u64) -> Option<ChainLocation> {
         if region(address) != Region::Chain {
             return None;
         }
         Some(match address & HANDLE {
-            0 => ChainPlace::Newest(position(address)),
+            0 => ChainLocation::Newest(position(address)),
             // `address` puts 32 bits there.
-            _ => ChainPlace::Handle(((address & (HANDLE - 1)) / ALIGN) as u32),
+            _ => ChainLocation::Handle(((address & (HANDLE - 1)) / ALIGN) as u32),
         })
     }
 
     /// Encodes this location as an address.
     pub(crate) fn address(self) -> u64 {
         match self {
-            ChainPlace::Handle(handle) => CHAIN | HANDLE | (u64::from(handle) * ALIGN),
-            ChainPlace::Newest(newest) => {
+            ChainLocation::Handle(handle) => CHAIN | HANDLE | (u64::from(handle) * ALIGN),
+            ChainLocation::Newest(newest) => {
                 debug_assert!(newest < MAX_LOG);
                 CHAIN | newest
             }
@@ -105,16 +105,16 @@ mod tests {
 
     #[test]
     fn chains_are_told_by_their_address() {
-        for place in [0, 1, u32::MAX].map(ChainPlace::Handle) {
-            assert_eq!(ChainPlace::of(place.address()), Some(place));
+        for place in [0, 1, u32::MAX].map(ChainLocation::Handle) {
+            assert_eq!(ChainLocation::of(place.address()), Some(place));
             assert_eq!(region(place.address()), Region::Chain);
         }
-        for place in [8, MAX_LOG - ALIGN].map(ChainPlace::Newest) {
-            assert_eq!(ChainPlace::of(place.address()), Some(place));
+        for place in [8, MAX_LOG - ALIGN].map(ChainLocation::Newest) {
+            assert_eq!(ChainLocation::of(place.address()), Some(place));
             assert!(!is_in_log(place.address()));
         }
         for address in [8, MERGED | 8, CACHE | 8] {
-            assert_eq!(ChainPlace::of(address), None);
+            assert_eq!(ChainLocation::of(address), None);
         }
     }
 }

@@ -47,7 +47,7 @@ impl Log {
 
     /// The location of a received frame, which must be the next one. Begins a new segment where the
     /// leader did.
-    fn place_of(&self, frame: &Frame) -> Result<Sealed, ReceiveError> {
+    fn locate_frame(&self, frame: &Frame) -> Result<Sealed, ReceiveError> {
         let misplaced = || ReceiveError::Invalid("it is not where the log ends".into());
         let mut tail = self.hold();
         let shift = self.segments.size().trailing_zeros();
@@ -155,7 +155,7 @@ impl Committer {
         if frame.flags & frame::FLAG_FORMAT_5 != 0 {
             self.raise_format().map_err(not_stored)?;
         }
-        let place = self.log.place_of(&frame)?;
+        let place = self.log.locate_frame(&frame)?;
         if run.as_ref().is_some_and(|run| run.segment != place.segment) {
             // The next segment is made when this one is complete on disk.
             self.write_run(run)?;

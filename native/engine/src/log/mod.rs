@@ -61,7 +61,7 @@ use publish::{Advanced, Pending};
 use recycling::BufferPool;
 use reservation::{Claim, Reservation};
 use runway::Runway;
-pub(crate) use segments::{Memory, Place, SegmentState, Segments, heat};
+pub(crate) use segments::{FileLocation, Memory, SegmentState, Segments, heat};
 use settings::{Durability, LogSettings};
 use space::Standstill;
 use tail::Sealed;

@@ -18,7 +18,7 @@ use crate::format::record::hint::{Hint, HintBlocks};
 use crate::format::record::segment_header::SegmentHeader;
 use crate::format::record::{Header, Kind, View};
 use crate::format::stub::{Contents, HEADER_LEN, ObjectName, StubHeader, is_kept, prefix};
-use crate::log::Place;
+use crate::log::FileLocation;
 
 /// A truncated object is recovered in chunks of this size.
 const REMAINS_BYTES: u64 = 256 << 10;
@@ -159,16 +159,16 @@ impl RemoteFile {
     }
 
     /// Where a range of the hint is in the stub.
-    pub(crate) fn place_in_hint(&self, range: Range<u64>) -> Place {
+    pub(crate) fn place_in_hint(&self, range: Range<u64>) -> FileLocation {
         let file = Arc::clone(&self.stub);
-        Place { file, offset: HEADER_LEN + range.start, end: HEADER_LEN + range.end }
+        FileLocation { file, offset: HEADER_LEN + range.start, end: HEADER_LEN + range.end }
     }
 
     /// Where the stub has a copy of the record at `offset`, if it has one.
-    pub(crate) fn place_of_kept(&self, offset: u64) -> Option<Place> {
+    pub(crate) fn place_of_kept(&self, offset: u64) -> Option<FileLocation> {
         let kept = &self.index()?.kept;
         let (_, at) = kept[kept.binary_search_by_key(&offset, |(offset, _)| *offset).ok()?];
-        Some(Place { file: Arc::clone(&self.stub), offset: at, end: self.header.stub_len() })
+        Some(FileLocation { file: Arc::clone(&self.stub), offset: at, end: self.header.stub_len() })
     }
 
     /// The header and key of the record at `offset`, from the hint. The sequence is 0.

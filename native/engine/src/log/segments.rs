@@ -70,7 +70,7 @@ impl Memory {
 }
 
 /// The file location of an address.
-pub(crate) struct Place {
+pub(crate) struct FileLocation {
     pub file: Arc<dyn File>,
     /// Offset in the file, bytes.
     pub offset: u64,
@@ -280,13 +280,13 @@ impl Segments {
     }
 
     /// Where on disk the bytes at `address` are, if their segment is present and has a file.
-    pub(crate) fn on_disk(&self, address: u64) -> Option<Place> {
+    pub(crate) fn on_disk(&self, address: u64) -> Option<FileLocation> {
         let list = self.list.lock();
         let (&number, segment) = list.range(..=address >> self.shift).next_back()?;
         let offset = address - self.start(number);
         let end = u64::from(segment.span) << self.shift;
         let file = segment.file.clone()?;
-        (offset < end).then_some(Place { file, offset, end })
+        (offset < end).then_some(FileLocation { file, offset, end })
     }
 
     /// All segments by number.

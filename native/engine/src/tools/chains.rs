@@ -4,7 +4,7 @@ use ferric_runtime::channel::recv;
 
 use super::layout::Layout;
 use super::report::{CheckReport, Meaning};
-use crate::format::address::{ChainPlace, is_in_log};
+use crate::format::address::{ChainLocation, is_in_log};
 use crate::format::error::WriteError;
 use crate::format::meta::{End, Meta};
 use crate::format::record::compressed::decompress;
@@ -13,7 +13,7 @@ use crate::format::record::{Header, Kind, MAX_VALUE, View, total_len};
 use crate::keyspace::chains::follow::{Broken, Followed, Start, follow, missing};
 use crate::keyspace::index::Slot;
 use crate::keyspace::object::{Codec, Object};
-use crate::log::{Place, Write};
+use crate::log::{FileLocation, Write};
 use crate::store::core::Core;
 
 /// Chains that are followed at a time.
@@ -21,13 +21,13 @@ const BATCH: usize = 1024;
 
 impl Layout {
     /// Where on disk an address is, if one of the store's segments has it.
-    fn locate(&self, address: u64) -> Option<Place> {
+    fn locate(&self, address: u64) -> Option<FileLocation> {
         let shift = self.shift;
         let after = self.segments.partition_point(|segment| segment.start(shift) <= address);
         let segment = self.segments.get(after.checked_sub(1)?)?;
         let (offset, end) = (address - segment.start(shift), segment.covered(shift));
         let file = std::sync::Arc::clone(&segment.file);
-        (offset < end).then_some(Place { file, offset, end: end.min(segment.file_len) })
+        (offset < end).then_some(FileLocation { file, offset, end: end.min(segment.file_len) })
     }
 
     /// The intact record of a chain.
@@ -246,7 +246,8 @@ impl Copy<'_> {
     fn enter(&self, newest: Member) {
         let core = self.core;
         let now_s = core.time.now_s();
-        let (hash, address) = (core.hash(&self.followed.key), ChainPlace::Newest(newest.address()));
+        let (hash, address) =
+            (core.hash(&self.followed.key), ChainLocation::Newest(newest.address()));
         let len = newest.size_bound() / 2;
         let slot = Slot::new(hash, address.address(), len, self.end, now_s);
         let shard = &mut *core.keyspace.shards()[0].write();

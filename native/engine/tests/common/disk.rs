@@ -10,7 +10,7 @@ const FRAME_MAGIC: &[u8] = b"FRM1";
 
 /// Where a frame is in its file.
 #[derive(Clone, Debug)]
-pub struct FramePlace {
+pub struct FrameLocation {
     pub file: PathBuf,
     pub offset: usize,
     /// Header and records, in bytes.
@@ -49,11 +49,11 @@ pub fn replace(io: &SimIo, path: &Path, bytes: &[u8]) {
 }
 
 /// All frames of the store, in the order of the log.
-pub fn frames(io: &SimIo) -> Vec<FramePlace> {
+pub fn frames(io: &SimIo) -> Vec<FrameLocation> {
     segments(io).into_iter().flat_map(|file| frames_of(io, file)).collect()
 }
 
-fn frames_of(io: &SimIo, file: PathBuf) -> Vec<FramePlace> {
+fn frames_of(io: &SimIo, file: PathBuf) -> Vec<FrameLocation> {
     let bytes = bytes(io, &file);
     (BLOCK..bytes.len())
         .step_by(BLOCK)
@@ -62,14 +62,14 @@ fn frames_of(io: &SimIo, file: PathBuf) -> Vec<FramePlace> {
             let header = &bytes[offset..offset + 64];
             let len = u64::from_le_bytes(header[32..40].try_into().expect("eight")) as usize;
             let records = u32::from_le_bytes(header[48..52].try_into().expect("four"));
-            FramePlace { file: file.clone(), offset, len, records }
+            FrameLocation { file: file.clone(), offset, len, records }
         })
         .collect()
 }
 
 /// Where a record is in its file.
 #[derive(Clone, Debug)]
-pub struct RecordPlace {
+pub struct RecordLocation {
     pub file: PathBuf,
     pub offset: usize,
     /// Header, key and value, in bytes.
@@ -79,7 +79,7 @@ pub struct RecordPlace {
 }
 
 /// All records of the log, in its order.
-pub fn records(io: &SimIo) -> Vec<RecordPlace> {
+pub fn records(io: &SimIo) -> Vec<RecordLocation> {
     let mut records = Vec::new();
     for frame in frames(io) {
         let bytes = bytes(io, &frame.file);
@@ -92,7 +92,7 @@ pub fn records(io: &SimIo) -> Vec<RecordPlace> {
             let len = 32 + key_len + value_len;
             let key = bytes[offset + 32..offset + 32 + key_len].to_vec();
             let (file, kind) = (frame.file.clone(), bytes[offset + 16]);
-            records.push(RecordPlace { file, offset, len, kind, key });
+            records.push(RecordLocation { file, offset, len, kind, key });
             offset += len.next_multiple_of(8);
         }
     }

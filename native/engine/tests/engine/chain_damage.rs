@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 
 use crate::common::chains::{Change, Lists as Model, Step, execute, get, name};
-use crate::common::disk::{RecordPlace, bytes, overwrite, records};
+use crate::common::disk::{RecordLocation, bytes, overwrite, records};
 use crate::common::list::Lists;
 use crate::common::{NOW, quiet, wait};
 use ferric_engine::io::Io;
@@ -90,8 +90,8 @@ fn sample() -> (SimIo, Model) {
 }
 
 /// A list's newest record of this kind.
-fn of_kind(io: &SimIo, key: u64, kind: u8) -> RecordPlace {
-    let is_it = |record: &RecordPlace| record.key == name(key) && record.kind == kind;
+fn of_kind(io: &SimIo, key: u64, kind: u8) -> RecordLocation {
+    let is_it = |record: &RecordLocation| record.key == name(key) && record.kind == kind;
     records(io).into_iter().rfind(is_it).unwrap_or_else(|| panic!("no record of kind {kind}"))
 }
 
@@ -248,7 +248,7 @@ fn salvaging_keeps_a_value_as_it_was_before_the_damaged_change() {
     let (io, mut model) = sample();
     // Not the newest delta: without that one, the previous value would be a complete chain.
     let deltas = records(&io).into_iter().filter(|it| it.kind == DELTA && it.key == name(0));
-    let deltas: Vec<RecordPlace> = deltas.collect();
+    let deltas: Vec<RecordLocation> = deltas.collect();
     let record = &deltas[deltas.len() - 5];
     overwrite(&io, &record.file, record.offset + 40, &[0xff; 4]);
     let report = check_it(&io);

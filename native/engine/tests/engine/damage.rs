@@ -8,7 +8,7 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use crate::common::await_state;
-use crate::common::disk::{RecordPlace, bytes, overwrite, records};
+use crate::common::disk::{RecordLocation, bytes, overwrite, records};
 use crate::common::model::value;
 use crate::common::{NOW, get, key, options, put, run};
 use ferric_engine::io::sim::SimIo;
@@ -44,12 +44,12 @@ fn open(io: &SimIo, max_memory: u64) -> Arc<Engine> {
     Engine::open(options).expect("open")
 }
 
-fn place(io: &SimIo, key: &[u8]) -> RecordPlace {
+fn place(io: &SimIo, key: &[u8]) -> RecordLocation {
     records(io).into_iter().rfind(|record| record.key == key).expect("it is there")
 }
 
 /// Flips a bit of the key's value, or flips it back.
-fn flip(io: &SimIo, key: &[u8]) -> RecordPlace {
+fn flip(io: &SimIo, key: &[u8]) -> RecordLocation {
     let record = place(io, key);
     io.corrupt(&record.file, (record.offset + 500) as u64, 4).expect("the file is there");
     record

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use crate::common::disk::{RecordPlace, bytes, records};
+use crate::common::disk::{RecordLocation, bytes, records};
 use crate::common::model::value;
 use crate::common::{eventually, get, options, put, wait};
 use ferric_engine::io::Io;
@@ -40,7 +40,7 @@ fn filled(max_memory: u64) -> (SimIo, Arc<Engine>) {
 }
 
 /// Flips a bit of the key's value, or flips it back.
-fn flip(io: &SimIo, key: &[u8]) -> RecordPlace {
+fn flip(io: &SimIo, key: &[u8]) -> RecordLocation {
     let record = records(io).into_iter().rfind(|it| it.key == key).expect("it is there");
     io.corrupt(&record.file, record.offset as u64 + 500, 4).expect("the file is there");
     record

@@ -47,8 +47,8 @@ fn pattern(stack: Stack<'_>) -> Result<&[u8], Thrown> {
 /// Converts the third argument, which counts from 1 or if negative from the end, into a 0-based
 /// offset.
 fn start(stack: Stack<'_>, len: usize) -> Result<usize, Thrown> {
-    let place = stack.integer_or(3, 1)?;
-    let from_start = if place < 0 { place.saturating_add(len as i64) } else { place - 1 };
+    let offset = stack.integer_or(3, 1)?;
+    let from_start = if offset < 0 { offset.saturating_add(len as i64) } else { offset - 1 };
     Ok(from_start.clamp(0, len as i64) as usize)
 }
 
@@ -138,20 +138,20 @@ fn matches(stack: Stack<'_>) -> Outcome {
 fn next_match(stack: Stack<'_>) -> Outcome {
     const TEXT: c_int = ffi::lua_upvalueindex(1);
     const PATTERN: c_int = ffi::lua_upvalueindex(2);
-    const PLACE: c_int = ffi::lua_upvalueindex(3);
+    const OFFSET: c_int = ffi::lua_upvalueindex(3);
     let text = |at| stack.to_text(at).unwrap_or_default();
     let (text, pattern) = (text(TEXT), text(PATTERN));
-    let place = stack.to_number(PLACE).unwrap_or_default() as usize;
+    let offset = stack.to_number(OFFSET).unwrap_or_default() as usize;
     let mut matcher = Matcher::new(text, pattern, &stack.runtime.watch);
-    let found = matcher.find(place, false).map_err(|error| error.throw(stack))?;
+    let found = matcher.find(offset, false).map_err(|error| error.throw(stack))?;
     let Some(range) = found else {
         stack.push_number((text.len() + 1) as f64);
-        stack.replace(PLACE);
+        stack.replace(OFFSET);
         return Ok(0);
     };
     // After an empty match the next one begins a byte further.
     stack.push_number((range.end + usize::from(range.is_empty())) as f64);
-    stack.replace(PLACE);
+    stack.replace(OFFSET);
     push_captures(stack, text, Capture::Text(range.start, range.end), &matcher)
 }
 

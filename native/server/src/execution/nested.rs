@@ -35,7 +35,7 @@ pub(crate) fn nested(
         let transaction = ctx.access.is_in_transaction().then_some(ctx.events);
         server.track(session.client(), (entry, args), transaction);
     }
-    let (mark, place) = (ctx.reply.len(), session.place_to_show());
+    let (mark, position) = (ctx.reply.len(), session.place_to_show());
     let started = Instant::now();
     let (events, lookups) = (ctx.events.len(), ctx.tally.mark());
     let mut attempts = 0;
@@ -88,7 +88,7 @@ pub(crate) fn nested(
     let calls = u64::from(!session.acts_for_waiter());
     let (failed, run) = (u64::from(text.is_some()), started.elapsed());
     server.stats().executed(entry.index, calls, failed, run);
-    report(ctx, entry, args, run, place);
+    report(ctx, entry, args, run, position);
     Ok(())
 }
 
@@ -106,7 +106,7 @@ fn report(
     entry: &CommandEntry,
     args: Args<'_>,
     run: Duration,
-    place: usize,
+    position: usize,
 ) {
     let Invocation { server, session, entry: outer, .. } = &mut *ctx.caller;
     let (observation, tunables) = (server.observation(), server.config().tunables());
@@ -122,6 +122,6 @@ fn report(
         let in_script = !outer.is(Trait::RunsTransaction) && !outer.is(Trait::Wraps);
         let origin = if in_script { Origin::Script } else { Origin::Client(client) };
         let line = monitors::line(origin, db, (entry, args), ctx.now_us);
-        session.show_later(line, place);
+        session.show_later(line, position);
     }
 }

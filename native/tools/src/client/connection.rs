@@ -74,7 +74,7 @@ impl Connection {
         let socket = connect(endpoint)?;
         socket.set_read_timeout(endpoint.connect_timeout())?;
         let (input, stream): (Box<dyn Read + Send>, Box<dyn Write + Send>) = match &endpoint.tls {
-            Some(settings) => tls::secure(&socket, endpoint.place().0, settings)?,
+            Some(settings) => tls::secure(&socket, endpoint.host_and_port().0, settings)?,
             None => (Box::new(socket.try_clone()?), Box::new(socket.try_clone()?)),
         };
         let receiver = Receiver(BufReader::with_capacity(READ_SIZE, input));
@@ -160,7 +160,7 @@ fn connect(endpoint: &Endpoint) -> io::Result<Socket> {
         return Ok(UnixStream::connect(path)?.into());
     }
     let mut failure = ErrorKind::NotFound.into();
-    for address in endpoint.place().to_socket_addrs()? {
+    for address in endpoint.host_and_port().to_socket_addrs()? {
         let connected = match endpoint.connect_timeout() {
             Some(timeout) => TcpStream::connect_timeout(&address, timeout),
             None => TcpStream::connect(address),

@@ -80,14 +80,14 @@ impl Endpoint {
                 *field = Some(percent_decode_str(text).collect());
             }
         }
-        let (place, db) = rest.split_once('/').unwrap_or((rest, ""));
+        let (host_and_port, db) = rest.split_once('/').unwrap_or((rest, ""));
         if !db.is_empty() {
             self.db = db.parse().map_err(|_| "the database in the URL is not a number")?;
         }
-        let (host, port) = match place.rsplit_once(':') {
-            Some(parts) if !place.ends_with(']') => parts,
-            _ if place.bytes().all(|byte| byte.is_ascii_digit()) => ("", place),
-            _ => (place, ""),
+        let (host, port) = match host_and_port.rsplit_once(':') {
+            Some(parts) if !host_and_port.ends_with(']') => parts,
+            _ if host_and_port.bytes().all(|byte| byte.is_ascii_digit()) => ("", host_and_port),
+            _ => (host_and_port, ""),
         };
         self.host = Some(host.trim_matches(['[', ']']).to_owned()).filter(|host| !host.is_empty());
         if !port.is_empty() {
@@ -124,14 +124,14 @@ impl Endpoint {
     }
 
     /// Host and port.
-    pub(crate) fn place(&self) -> (&str, u16) {
+    pub(crate) fn host_and_port(&self) -> (&str, u16) {
         (self.host.as_deref().unwrap_or("127.0.0.1"), self.port.unwrap_or(DEFAULT_PORT))
     }
 }
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (&self.socket, self.place()) {
+        match (&self.socket, self.host_and_port()) {
             (Some(path), _) => write!(f, "{}", path.display()),
             (None, (host, port)) if host.contains(':') => write!(f, "[{host}]:{port}"),
             (None, (host, port)) => write!(f, "{host}:{port}"),
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn addresses_as_people_write_them() {
-        for (address, place) in [
+        for (address, host_and_port) in [
             ("7000", "127.0.0.1:7000"),
             (":7000", "127.0.0.1:7000"),
             ("store", "store:6379"),
@@ -159,7 +159,7 @@ mod tests {
             ("redis://[::1]:2/3", "[::1]:2"),
             ("unix:///run/a.sock", "/run/a.sock"),
         ] {
-            assert_eq!(parsed(address).expect(address).to_string(), place);
+            assert_eq!(parsed(address).expect(address).to_string(), host_and_port);
         }
         let all = parsed("rediss://shop:a%2Fb@c@store/5").expect("an address");
         assert_eq!((all.user, all.password), (Some(b"shop".to_vec()), Some(b"a/b@c".to_vec())));

@@ -71,13 +71,15 @@ fn io_uring(backend: Option<&str>, read: Read<'_>) -> Finding {
 /// `mounts` has the format of fstab(5). Of several mounts at one mount point the last one counts.
 fn file_system(dir: &Path, mounts: &str) -> Option<Finding> {
     let mounts = mounts.lines().filter_map(|line| match line.split(' ').collect::<Vec<_>>()[..] {
-        [_, place, kind, options, ..] => Some((place.replace("\\040", " "), kind, options)),
+        [_, mount_point, kind, options, ..] => {
+            Some((mount_point.replace("\\040", " "), kind, options))
+        }
         _ => None,
     });
-    let (place, kind, options) = mounts
-        .filter(|(place, ..)| dir.starts_with(place))
-        .max_by_key(|(place, ..)| place.len())?;
-    let finding = Finding::new("file system", format!("{kind}, mounted at {place}"));
+    let (mount_point, kind, options) = mounts
+        .filter(|(mount_point, ..)| dir.starts_with(mount_point))
+        .max_by_key(|(mount_point, ..)| mount_point.len())?;
+    let finding = Finding::new("file system", format!("{kind}, mounted at {mount_point}"));
     Some(match kind {
         "overlay" | "fuse.fuse-overlayfs" | "aufs" => finding.problem("The data is lost when the container is removed. Mount a volume at the data directory."),
         "tmpfs" | "ramfs" => finding.problem("The data is in memory and is lost at a reboot. Put FERRICSTORE_DATA_DIR on a disk."),

@@ -6,7 +6,7 @@ use ferric_commands::table::{CommandEntry, Flag, keys_of, lookup, named_by};
 use ferric_rdb::Error;
 
 use super::report::{Report, shown};
-use super::target::{Place, Target};
+use super::target::{Route, Target};
 use super::{Failure, log_forms};
 use crate::client::command::encode;
 use crate::input::words::{Args, MALFORMED, Reader};
@@ -154,24 +154,24 @@ impl Log<'_> {
         if let Some(at_ms) = log_forms::expiry_ms(&words) {
             self.target.note_expiry(at_ms);
         }
-        let place = match how {
-            Use::RunAlone => Place::Alone,
-            _ => self.place(&words),
+        let route = match how {
+            Use::RunAlone => Route::Alone,
+            _ => self.route(&words),
         };
         let key = words.get(1).map_or(&b""[..], Vec::as_slice);
-        match self.target.pipe(place)? {
+        match self.target.pipe(route)? {
             Some(pipe) => pipe.send(entry.command.name, key, &[&encode(&words)]),
             None => Ok(()),
         }
     }
 
     /// A command on a single key may overtake commands on other keys.
-    fn place<'w>(&self, words: &'w Args) -> Place<'w> {
+    fn route<'w>(&self, words: &'w Args) -> Route<'w> {
         let slices: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         let keys = named_by(&slices).and_then(|entry| keys_of(entry, &slices).ok());
         match keys.as_deref() {
-            Some([key]) => Place::Key(&words[key.position]),
-            _ => Place::Alone,
+            Some([key]) => Route::Key(&words[key.position]),
+            _ => Route::Alone,
         }
     }
 

@@ -56,7 +56,7 @@ impl Follow {
     }
 
     fn start_command(&self, replace: bool) -> Result<Vec<Vec<u8>>, String> {
-        let (host, port) = self.source.place();
+        let (host, port) = self.source.host_and_port();
         let mut args = [COMMAND, "START", host, &port.to_string()].map(Vec::from).to_vec();
         let mut options =
             vec![("USER", self.source.user.clone()), ("PASSWORD", self.source.password.clone())];

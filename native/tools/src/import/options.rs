@@ -166,7 +166,7 @@ mod tests {
         let line =
             "--port 7000 dump.rdb --db 3 --db 0:5 --replace --host there --password pw --whole 2";
         let options = parse_line(line).expect("valid").expect("not help");
-        assert_eq!(options.endpoint.place(), ("there", 7000));
+        assert_eq!(options.endpoint.host_and_port(), ("there", 7000));
         assert_eq!(options.file, PathBuf::from("dump.rdb"));
         assert_eq!(options.databases, BTreeMap::from([(3, 3), (0, 5)]));
         assert_eq!(options.endpoint.password, Some(b"pw".to_vec()));
@@ -180,7 +180,7 @@ mod tests {
     #[test]
     fn dash_h_names_the_host_unless_it_stands_alone() {
         let options = parse_line("-h there -p 7000 dump.rdb").expect("valid").expect("not help");
-        assert_eq!(options.endpoint.place(), ("there", 7000));
+        assert_eq!(options.endpoint.host_and_port(), ("there", 7000));
         assert_eq!(parse_line("-h"), Ok(None));
     }
 

@@ -11,7 +11,7 @@ use super::Failure;
 use super::group::MAX_STRING;
 use super::pipe::SET_NEW;
 use super::report::Report;
-use super::target::{Place, Target};
+use super::target::{Route, Target};
 use crate::client::command::{encode, encode_around};
 
 /// A serialized value of fewer bytes than this may be an empty collection.
@@ -91,7 +91,7 @@ impl<R: BufRead> Snapshot<'_, R> {
     }
 
     fn send(&mut self, name: &'static str, key: &[u8], args: &[&[u8]]) -> Result<(), Failure> {
-        match self.target.pipe(Place::Key(key))? {
+        match self.target.pipe(Route::Key(key))? {
             Some(pipe) => pipe.send(name, key, &[&encode(args)]),
             None => Ok(()),
         }
@@ -226,7 +226,7 @@ impl<R: BufRead> Snapshot<'_, R> {
 
     /// Writes a large value in chunks. Returns whether it is empty.
     fn pieces(&mut self, key: &Key, value: Option<&[u8]>) -> Result<bool, Failure> {
-        let Some(pipe) = self.target.pipe(Place::Key(&key.name))? else {
+        let Some(pipe) = self.target.pipe(Route::Key(&key.name))? else {
             let mut counted = Counted::default();
             self.reader.value(&mut counted)?;
             return Ok(counted.is_empty());
@@ -274,7 +274,7 @@ fn set(target: &mut Target, key: &[u8], value: &[u8]) -> Result<(), Failure> {
         let args = &args[..args.len() - usize::from(target.replace)];
         return send_around(target, SET_NEW, args, 2);
     }
-    match target.pipe(Place::Key(key))? {
+    match target.pipe(Route::Key(key))? {
         Some(pipe) => pipe.set(key, value),
         None => Ok(()),
     }
@@ -287,7 +287,7 @@ fn send_around(
     args: &[&[u8]],
     large: usize,
 ) -> Result<(), Failure> {
-    let Some(pipe) = target.pipe(Place::Key(args[1]))? else { return Ok(()) };
+    let Some(pipe) = target.pipe(Route::Key(args[1]))? else { return Ok(()) };
     let (front, behind) = encode_around(args, large);
     pipe.send(name, args[1], &[&front, args[large], &behind])
 }

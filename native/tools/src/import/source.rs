@@ -19,14 +19,14 @@ const TAR: (usize, &[u8]) = (257, b"ustar");
 
 /// One input of an import.
 pub(super) struct Source {
-    place: Place,
+    origin: Origin,
     /// The size in bytes, if it is known in advance.
     pub len: u64,
     /// A manifest names it, so it is part of a log.
     pub in_manifest: bool,
 }
 
-enum Place {
+enum Origin {
     File(PathBuf),
     Standard,
     /// A member of an archive: its name, and its offset in the decompressed archive. The archive is
@@ -36,10 +36,10 @@ enum Place {
 
 impl std::fmt::Display for Source {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match &self.place {
-            Place::File(path) => write!(f, "{}", path.display()),
-            Place::Standard => write!(f, "the standard input"),
-            Place::Member(path, name, _) => write!(f, "{}, {name}", path.display()),
+        match &self.origin {
+            Origin::File(path) => write!(f, "{}", path.display()),
+            Origin::Standard => write!(f, "the standard input"),
+            Origin::Member(path, name, _) => write!(f, "{}, {name}", path.display()),
         }
     }
 }
@@ -53,7 +53,7 @@ pub(super) fn find(path: &Path) -> Result<(Vec<Source>, Vec<String>), Failure> {
             ));
         }
         return Ok((
-            vec![Source { place: Place::Standard, len: 0, in_manifest: false }],
+            vec![Source { origin: Origin::Standard, len: 0, in_manifest: false }],
             Vec::new(),
         ));
     }
@@ -81,8 +81,8 @@ pub(super) fn find(path: &Path) -> Result<(Vec<Source>, Vec<String>), Failure> {
         let names: Vec<String> = members.keys().cloned().collect();
         let member = |name: &str| {
             let (start, len) = members.get(name).copied().unwrap_or_default();
-            let place = Place::Member(path.to_owned(), name.into(), start);
-            Source { place, len, in_manifest: false }
+            let origin = Origin::Member(path.to_owned(), name.into(), start);
+            Source { origin, len, in_manifest: false }
         };
         let settings = own_settings(&names, &member)?.unwrap_or_default();
         return chosen(&names, &settings, &member).map_err(|error| named(&error));
@@ -132,7 +132,7 @@ fn chosen(
 
 fn file(path: PathBuf) -> Source {
     let len = std::fs::metadata(&path).map_or(0, |about| about.len());
-    Source { place: Place::File(path), len, in_manifest: false }
+    Source { origin: Origin::File(path), len, in_manifest: false }
 }
 
 /// Reads a short text file.
@@ -149,10 +149,10 @@ impl Source {
 
     /// The bytes as they are stored; `read` counts them.
     fn raw(&self, read: &Arc<AtomicU64>) -> Result<Input, Failure> {
-        let input: Input = match &self.place {
-            Place::Standard => Box::new(io::stdin()),
-            Place::File(path) => Box::new(File::open(path).map_err(|error| self.failure(&error))?),
-            Place::Member(path, _, start) => {
+        let input: Input = match &self.origin {
+            Origin::Standard => Box::new(io::stdin()),
+            Origin::File(path) => Box::new(File::open(path).map_err(|error| self.failure(&error))?),
+            Origin::Member(path, _, start) => {
                 let (mut archive, _) = file(path.clone()).unpacked(&Arc::default())?;
                 let skipped = io::copy(&mut (&mut archive).take(*start), &mut io::sink());
                 skipped.map_err(|error| self.failure(&error))?;

@@ -24,7 +24,7 @@ const PIPES: u16 = 8;
 const ALONE: u32 = 4096;
 
 /// A command's ordering requirement, which decides its connection.
-pub(super) enum Place<'k> {
+pub(super) enum Route<'k> {
     /// The command affects only this key.
     Key(&'k [u8]),
     /// The command is a barrier: all earlier commands must have finished, and later ones must not
@@ -94,21 +94,21 @@ impl Target {
     }
 
     /// The connection for the next command. `None` if the command is not to be sent.
-    pub(super) fn pipe(&mut self, place: Place<'_>) -> Result<Option<&mut Pipe>, Failure> {
+    pub(super) fn pipe(&mut self, route: Route<'_>) -> Result<Option<&mut Pipe>, Failure> {
         if !self.wanted || self.pipes.is_empty() {
             return Ok(None);
         }
-        match (&place, self.alone) {
-            (Place::Alone, 0) => self.settle()?,
-            (Place::Key(_), 1) => self.settle()?,
+        match (&route, self.alone) {
+            (Route::Alone, 0) => self.settle()?,
+            (Route::Key(_), 1) => self.settle()?,
             _ => {}
         }
-        self.alone = match place {
-            Place::Alone => ALONE,
-            Place::Key(_) => self.alone.saturating_sub(1),
+        self.alone = match route {
+            Route::Alone => ALONE,
+            Route::Key(_) => self.alone.saturating_sub(1),
         };
-        let at = match place {
-            Place::Key(key) if self.alone == 0 => usize::from(shard_of(key, PIPES)),
+        let at = match route {
+            Route::Key(key) if self.alone == 0 => usize::from(shard_of(key, PIPES)),
             _ => 0,
         };
         let pipe = &mut self.pipes[at];
@@ -248,14 +248,14 @@ impl Target {
         let (wanted, number) = (self.wanted, self.number);
         self.wanted = true;
         if self.databases.is_empty()
-            && let Some(pipe) = self.pipe(Place::Alone)?
+            && let Some(pipe) = self.pipe(Route::Alone)?
         {
             pipe.send("FLUSHALL", b"", &[&encode(&["FLUSHALL"])])?;
         }
         for to in self.databases.values().copied().collect::<Vec<_>>() {
             self.number = to;
             if self.has(to)?
-                && let Some(pipe) = self.pipe(Place::Alone)?
+                && let Some(pipe) = self.pipe(Route::Alone)?
             {
                 pipe.send("FLUSHDB", b"", &[&encode(&["FLUSHDB"])])?;
             }

@@ -79,7 +79,7 @@ pub(crate) fn mounts(dir: &Path) -> Option<String> {
     let mut stat = MaybeUninit::<libc::statfs>::uninit();
     // SAFETY: `path` ends in NUL, and there is space for the result. It is read only after the call
     // has filled it, and its names end in NUL.
-    let [place, kind] = unsafe {
+    let [mount_point, kind] = unsafe {
         (libc::statfs(path.as_ptr(), stat.as_mut_ptr()) == 0).then(|| {
             let stat = stat.assume_init_ref();
             [stat.f_mntonname.as_ptr(), stat.f_fstypename.as_ptr()]
@@ -87,6 +87,6 @@ pub(crate) fn mounts(dir: &Path) -> Option<String> {
         })
     }?;
     // The data volume is mounted at /System/Volumes/Data, but its folders also appear in the root.
-    let place = if dir.starts_with(&place) { &place } else { "/" };
-    Some(format!("- {} {kind} rw 0 0", place.replace(' ', "\\040")))
+    let mount_point = if dir.starts_with(&mount_point) { &mount_point } else { "/" };
+    Some(format!("- {} {kind} rw 0 0", mount_point.replace(' ', "\\040")))
 }

@@ -102,7 +102,7 @@ pub fn bits_per_item(error: f64) -> f64 {
 }
 
 /// The byte of a bit, and the bit in it.
-fn place(bit: u64) -> (usize, u8) {
+fn byte_and_mask(bit: u64) -> (usize, u8) {
     ((bit / 8) as usize, 1 << (bit % 8))
 }
 
@@ -280,7 +280,10 @@ impl<'b> View<'b> {
         items.map(move |item| {
             let hash = Hash::new(item);
             layers.iter().rev().any(|(layer, cells)| {
-                layer.bits(hash).map(place).all(|(at, bit)| cells.get::<1>(at)[0] & bit != 0)
+                layer
+                    .bits(hash)
+                    .map(byte_and_mask)
+                    .all(|(at, bit)| cells.get::<1>(at)[0] & bit != 0)
             })
         })
     }
@@ -326,7 +329,7 @@ impl<'b> Addition<'b> {
     pub fn add(&mut self, item: &[u8]) -> Added {
         let hash = Hash::new(item);
         let known = self.layers.iter().rev().any(|NewLayer { layer, draft, .. }| {
-            layer.bits(hash).map(place).all(|(at, bit)| draft.get(at)[0] & bit != 0)
+            layer.bits(hash).map(byte_and_mask).all(|(at, bit)| draft.get(at)[0] & bit != 0)
         });
         if known {
             return Added::Known;
@@ -342,7 +345,7 @@ impl<'b> Addition<'b> {
         let Some(NewLayer { layer, draft, .. }) = self.layers.last_mut() else {
             return Added::Full;
         };
-        for (at, bit) in layer.bits(hash).map(place) {
+        for (at, bit) in layer.bits(hash).map(byte_and_mask) {
             draft.set(at, [draft.get(at)[0] | bit]);
         }
         layer.items += 1;

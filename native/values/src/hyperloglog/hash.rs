@@ -8,7 +8,7 @@ const SEED: u64 = 0xadc8_3b19;
 
 /// The register that an element hashes to, and the element's rank.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct RegisterRank {
     /// The register's index.
     pub register: usize,
     /// One more than the number of trailing zeros in the rest of the hash: 1 to 51.
@@ -16,9 +16,12 @@ pub struct Place {
 }
 
 /// Hashes an element to its register and rank.
-pub fn place(element: &[u8]) -> Place {
+pub fn place(element: &[u8]) -> RegisterRank {
     let hash = murmur64a(element, SEED);
     // A sentinel bit after the last hash bit bounds the run of zeros.
     let rest = hash >> PRECISION | 1 << RANK_BITS;
-    Place { register: hash as usize & (REGISTERS - 1), rank: rest.trailing_zeros() as u8 + 1 }
+    RegisterRank {
+        register: hash as usize & (REGISTERS - 1),
+        rank: rest.trailing_zeros() as u8 + 1,
+    }
 }

@@ -20,7 +20,7 @@ mod hash;
 mod registers;
 mod sparse;
 
-pub use hash::{Place, place};
+pub use hash::{RegisterRank, place};
 pub use registers::Registers;
 
 /// Bits of the hash that choose a register.
@@ -93,7 +93,7 @@ fn header(encoding: Encoding) -> Vec<u8> {
 /// The registers are corrupt. The value is unchanged.
 pub fn raise(
     value: &mut Cow<'_, [u8]>,
-    place: Place,
+    place: RegisterRank,
     sparse_max: usize,
 ) -> Result<bool, Corrupted> {
     if encoding(value) == Some(Encoding::Sparse) {

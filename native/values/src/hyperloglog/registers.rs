@@ -1,6 +1,6 @@
 //! One-byte registers, used to merge several HyperLogLogs.
 
-use super::{Corrupted, Encoding, HEADER, Histogram, Place, RANKS, REGISTERS};
+use super::{Corrupted, Encoding, HEADER, Histogram, RANKS, REGISTERS, RegisterRank};
 use super::{dense, encoding, estimate, sparse};
 
 /// All registers of the union of some HyperLogLogs.
@@ -68,8 +68,9 @@ impl Registers {
     }
 
     /// The non-zero registers and their ranks, in order.
-    pub fn places(&self) -> impl Iterator<Item = Place> {
-        let places = self.0.iter().enumerate().map(|(register, &rank)| Place { register, rank });
+    pub fn places(&self) -> impl Iterator<Item = RegisterRank> {
+        let places =
+            self.0.iter().enumerate().map(|(register, &rank)| RegisterRank { register, rank });
         places.filter(|place| place.rank != 0)
     }
 

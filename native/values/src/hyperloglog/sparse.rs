@@ -12,7 +12,7 @@
 
 use std::fmt::Write as _;
 
-use super::{Corrupted, HEADER, Histogram, Place, RANKS, REGISTERS};
+use super::{Corrupted, HEADER, Histogram, RANKS, REGISTERS, RegisterRank};
 
 const SHORT_ZEROS: usize = 64;
 const MAX_VALUE: u8 = 32;
@@ -96,7 +96,7 @@ pub(super) struct Opcode {
 }
 
 /// Finds the run that contains the register of `place`.
-pub(super) fn find(bytes: &[u8], place: Place) -> Result<Found, Corrupted> {
+pub(super) fn find(bytes: &[u8], place: RegisterRank) -> Result<Found, Corrupted> {
     if place.rank > MAX_VALUE {
         return Ok(Found::TooHigh);
     }
@@ -118,7 +118,7 @@ pub(super) fn find(bytes: &[u8], place: Place) -> Result<Found, Corrupted> {
 impl Opcode {
     /// Raises a register of this run in `value`. Returns false and changes nothing if the value
     /// would grow beyond `max` bytes.
-    pub(super) fn replace(&self, value: &mut Vec<u8>, place: Place, max: usize) -> bool {
+    pub(super) fn replace(&self, value: &mut Vec<u8>, place: RegisterRank, max: usize) -> bool {
         let raised = self.split(place);
         let len = value.len() - self.run.bytes + raised.len();
         if len > value.len() && len > max {
@@ -132,7 +132,7 @@ impl Opcode {
     }
 
     /// The run with one of its registers raised: up to three runs.
-    fn split(&self, place: Place) -> Vec<u8> {
+    fn split(&self, place: RegisterRank) -> Vec<u8> {
         let mut out = Vec::with_capacity(5);
         let same = |out: &mut Vec<u8>, len| match (self.run.rank, len) {
             (_, 0) => {}

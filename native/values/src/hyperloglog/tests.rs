@@ -107,9 +107,9 @@ fn a_run_that_is_cut_short() {
     let mut value = header(Encoding::Sparse);
     value.extend_from_slice(&[0x47, 0x08, 0x40]);
     let mut value = Cow::Owned(value);
-    assert_eq!(raise(&mut value, Place { register: 0, rank: 1 }, SPARSE_MAX), Ok(true));
+    assert_eq!(raise(&mut value, RegisterRank { register: 0, rank: 1 }, SPARSE_MAX), Ok(true));
     assert_eq!(value[HEADER..], [0x80, 0x47, 0x07, 0x40]);
-    let last = Place { register: 0x709, rank: 1 };
+    let last = RegisterRank { register: 0x709, rank: 1 };
     assert_eq!(raise(&mut value, last, SPARSE_MAX), Err(Corrupted));
 }
 
@@ -121,7 +121,7 @@ proptest! {
         let mut value = Cow::Owned(empty());
         for (register, rank) in places {
             let register = if near { register % 64 } else { register };
-            let raised = raise(&mut value, Place { register, rank }, max).expect("well formed");
+            let raised = raise(&mut value, RegisterRank { register, rank }, max).expect("well formed");
             prop_assert_eq!(raised, expected[register] < rank);
             expected[register] = rank.max(expected[register]);
         }
@@ -137,7 +137,7 @@ proptest! {
         let _ = describe_sparse(&value);
         let before = value.clone();
         let mut raised = Cow::Borrowed(&value[..]);
-        if raise(&mut raised, Place { register, rank }, SPARSE_MAX).is_err() {
+        if raise(&mut raised, RegisterRank { register, rank }, SPARSE_MAX).is_err() {
             prop_assert_eq!(raised, before);
         }
         let _ = make_dense(&mut value);

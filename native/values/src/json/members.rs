@@ -75,7 +75,7 @@ impl Members {
         }
         self.entries.push((Arc::from(name), value));
         if self.entries.len() > MAX_LINEAR_SEARCH || !self.places.is_empty() {
-            self.note_places();
+            self.index_new_members();
         }
         None
     }
@@ -84,7 +84,7 @@ impl Members {
     pub fn remove(&mut self, name: &str) -> Option<Json> {
         let place = self.place(name)?;
         if !self.places.is_empty() {
-            self.move_place(name, place);
+            self.unindex_member(name, place);
         }
         Some(self.entries.swap_remove(place).1)
     }
@@ -121,7 +121,7 @@ impl Members {
 
     /// Adds the members that are missing from the hash index: all of them when the object first
     /// exceeds `MAX_LINEAR_SEARCH`, afterwards only the new last one.
-    fn note_places(&mut self) {
+    fn index_new_members(&mut self) {
         let Members { entries, places } = self;
         for place in places.len()..entries.len() {
             places.insert_unique(hash(&entries[place].0), place, |&other| hash(&entries[other].0));
@@ -129,7 +129,7 @@ impl Members {
     }
 
     /// Removes a member from the hash index, and points the last member's entry to its position.
-    fn move_place(&mut self, name: &str, place: usize) {
+    fn unindex_member(&mut self, name: &str, place: usize) {
         let last = self.entries.len() - 1;
         let last_hash = hash(&self.entries[last].0);
         if let Ok(gone) = self.places.find_entry(hash(name), |&other| other == place) {

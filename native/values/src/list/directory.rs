@@ -115,7 +115,7 @@ impl Group {
 
 /// The position of an element in the directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct ElementPosition {
     /// Index of the block.
     pub(super) block: usize,
     /// Index of the chunk in the block.
@@ -245,19 +245,19 @@ impl Directory {
     }
 
     /// The nodes starting at `place`, moving away from the end `from`.
-    pub(super) fn nodes_from(&self, place: Place, from: End) -> Nodes<'_> {
+    pub(super) fn nodes_from(&self, place: ElementPosition, from: End) -> Nodes<'_> {
         Nodes { directory: self, next: Some((place.block, place.node)), from }
     }
 
     /// Finds element `index`, if it exists, by counting from the nearer end.
-    pub(super) fn locate(&self, index: usize) -> Option<Place> {
+    pub(super) fn locate(&self, index: usize) -> Option<ElementPosition> {
         if index >= self.len() {
             return None;
         }
         let (block, at) = skip(self.groups.iter().map(|group| group.len), index, self.len())?;
         let nodes = &self.groups[block].block.nodes;
         let (node, at) = skip(nodes.iter().map(|node| node.len), at, self.groups[block].len)?;
-        Some(Place { block, node, at })
+        Some(ElementPosition { block, node, at })
     }
 
     /// Changes a node if it is a resident chunk. [`Directory::tidy`] removes one that becomes
@@ -379,7 +379,7 @@ impl Directory {
     }
 
     /// Splits a node before an element other than its first. The block may then need splitting too.
-    fn split(&mut self, Place { block, node, at }: Place) {
+    fn split(&mut self, ElementPosition { block, node, at }: ElementPosition) {
         let len = self.node(block, node).len;
         let mut tail = self.node(block, node).slice().map(|slice| {
             self.keep(block, node, 0, at);
@@ -402,7 +402,7 @@ impl Directory {
         self.insert_node(first.block, first.node, Node::of_slice(slice, len));
         let mut left = len;
         while left > 0
-            && let Some(Place { block, node, .. }) = self.locate(at + len)
+            && let Some(ElementPosition { block, node, .. }) = self.locate(at + len)
         {
             let (nodes, rest) = whole(self.groups[block].block.nodes[node..].iter(), left);
             self.remove_chunks(block, node, node + nodes);
@@ -462,12 +462,12 @@ impl Directory {
     }
 
     /// Replaces the existing element at `place`.
-    pub(super) fn set(&mut self, place: Place, element: &[u8]) {
-        let Place { block, node, at } = place;
+    pub(super) fn set(&mut self, place: ElementPosition, element: &[u8]) {
+        let ElementPosition { block, node, at } = place;
         let Some(chunk) = self.node(block, node).chunk() else {
             let len = self.node(block, node).len;
             if at + 1 < len {
-                self.split(Place { at: at + 1, ..place });
+                self.split(ElementPosition { at: at + 1, ..place });
             }
             self.insert_node(block, node + 1, Node::new(Chunk::of(element)));
             match at {
@@ -486,8 +486,8 @@ impl Directory {
     }
 
     /// Inserts an element before the one at `place`, or at the end of its chunk.
-    pub(super) fn insert(&mut self, place: Place, element: &[u8]) {
-        let Place { block, node, at } = place;
+    pub(super) fn insert(&mut self, place: ElementPosition, element: &[u8]) {
+        let ElementPosition { block, node, at } = place;
         if self.takes(block, node, element.len()) {
             return self.edit(block, node, |chunk| chunk.insert(at, element));
         }
@@ -522,7 +522,7 @@ impl Directory {
     /// Replaces a slice with the slices between its removed elements, `gone`.
     fn remove_from_slice(
         &mut self,
-        Place { block, node, .. }: Place,
+        ElementPosition { block, node, .. }: ElementPosition,
         slice: Slice,
         gone: &[usize],
     ) {

@@ -122,7 +122,7 @@ impl Delta {
     }
 
     /// Sets the group's last delivered ID and read counter, creating the group if needed.
-    pub fn place_group(&mut self, last: Id, read: i64) {
+    pub fn set_group_position(&mut self, last: Id, read: i64) {
         self.bytes.push(PLACE);
         self.put_id(Id::MIN, last);
         put_signed(&mut self.bytes, read);

@@ -185,7 +185,7 @@ impl Group {
         let name: Name = name.into();
         let pending = Runs::default();
         let consumer = Consumer { name: name.clone(), seen_ms, active_ms, pending };
-        let number = self.free_place();
+        let number = self.free_slot();
         let number32 = u32::try_from(number).map_err(|_| Malformed)?;
         match self.consumers.get_mut(number) {
             Some(place) => *place = Some(Arc::new(consumer)),
@@ -196,7 +196,7 @@ impl Group {
     }
 
     /// A vacant slot, or the one after the last.
-    fn free_place(&mut self) -> usize {
+    fn free_slot(&mut self) -> usize {
         while let Some(place) = self.free.pop() {
             if matches!(self.consumers.get(place as usize), Some(None)) {
                 return place as usize;

@@ -36,7 +36,7 @@ impl<T> Default for Runs<T> {
 
 /// The position of an element: its run, and its index in the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct RunPosition {
     run: usize,
     at: usize,
 }
@@ -69,13 +69,13 @@ impl<T: Ordered> Runs<T> {
 
     /// The element with this ID.
     pub fn get(&self, id: Id) -> Option<&T> {
-        let Place { run, at } = self.find(id).ok()?;
+        let RunPosition { run, at } = self.find(id).ok()?;
         self.runs[run].get(at)
     }
 
     /// Mutable [`Runs::get`]. The element's ID must not change.
     pub fn get_mut(&mut self, id: Id) -> Option<&mut T> {
-        let Place { run, at } = self.find(id).ok()?;
+        let RunPosition { run, at } = self.find(id).ok()?;
         Arc::make_mut(&mut self.runs[run]).get_mut(at)
     }
 
@@ -89,7 +89,7 @@ impl<T: Ordered> Runs<T> {
     /// Inserts an element and returns the one that it replaces.
     pub fn insert(&mut self, item: T) -> Option<T> {
         match self.find(item.id()) {
-            Ok(Place { run, at }) => {
+            Ok(RunPosition { run, at }) => {
                 let place = &mut Arc::make_mut(&mut self.runs[run])[at];
                 Some(std::mem::replace(place, item))
             }
@@ -100,7 +100,7 @@ impl<T: Ordered> Runs<T> {
         }
     }
 
-    fn insert_at(&mut self, Place { run, at }: Place, item: T) {
+    fn insert_at(&mut self, RunPosition { run, at }: RunPosition, item: T) {
         self.len += 1;
         let Some(shared) = self.runs.get_mut(run) else {
             self.runs.push_back(Arc::new(vec![item]));
@@ -125,7 +125,7 @@ impl<T: Ordered> Runs<T> {
 
     /// Removes the element with this ID.
     pub fn remove(&mut self, id: Id) -> Option<T> {
-        let Place { run, at } = self.find(id).ok()?;
+        let RunPosition { run, at } = self.find(id).ok()?;
         let items = Arc::make_mut(&mut self.runs[run]);
         let item = items.remove(at);
         self.len -= 1;
@@ -177,10 +177,10 @@ impl<T: Ordered> Runs<T> {
 
     /// All elements in order.
     pub fn iter(&self) -> Iter<'_, T> {
-        self.iter_at(Place { run: 0, at: 0 })
+        self.iter_at(RunPosition { run: 0, at: 0 })
     }
 
-    fn iter_at(&self, Place { run, at }: Place) -> Iter<'_, T> {
+    fn iter_at(&self, RunPosition { run, at }: RunPosition) -> Iter<'_, T> {
         Iter { runs: &self.runs, run, at }
     }
 
@@ -211,15 +211,15 @@ impl<T: Ordered> Runs<T> {
     }
 
     /// The position of the element `id`, or else its insertion point.
-    fn find(&self, id: Id) -> Result<Place, Place> {
-        let Some(run) = self.run_of(id) else { return Err(Place { run: 0, at: 0 }) };
+    fn find(&self, id: Id) -> Result<RunPosition, RunPosition> {
+        let Some(run) = self.run_of(id) else { return Err(RunPosition { run: 0, at: 0 }) };
         let items = &self.runs[run];
         if items.last().is_some_and(|last| last.id() < id) {
-            return Err(Place { run, at: items.len() });
+            return Err(RunPosition { run, at: items.len() });
         }
         match items.binary_search_by_key(&id, T::id) {
-            Ok(at) => Ok(Place { run, at }),
-            Err(at) => Err(Place { run, at }),
+            Ok(at) => Ok(RunPosition { run, at }),
+            Err(at) => Err(RunPosition { run, at }),
         }
     }
 }

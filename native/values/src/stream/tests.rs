@@ -204,7 +204,7 @@ impl Pair {
             Step::Group { group, last } => {
                 let mut delta = Delta::default();
                 delta.group(&name("g", group));
-                delta.place_group(Id::new(last, 0), UNKNOWN);
+                delta.set_group_position(Id::new(last, 0), UNKNOWN);
                 self.apply(delta);
                 self.model.groups.entry(name("g", group)).or_default().last = Id::new(last, 0);
             }

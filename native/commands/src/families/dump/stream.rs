@@ -192,7 +192,7 @@ impl Builder {
         let read = group.read.map_or(UNKNOWN, |read| read as i64);
         let mut delta = Delta::default();
         delta.group(&self.group);
-        delta.place_group(inner(group.last), read);
+        delta.set_group_position(inner(group.last), read);
         self.apply(&delta)
     }
 

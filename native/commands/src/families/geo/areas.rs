@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::geohash::{Cell, LATITUDES, LONGITUDES, Place, STEPS};
+use super::geohash::{Cell, LATITUDES, LONGITUDES, Position, STEPS};
 use super::shape::{Bounds, Shape};
 
 /// Half of the equator's length on the Web Mercator projection, in metres.
@@ -22,7 +22,7 @@ const NEIGHBOURS: [(i32, i32); 8] =
 
 /// The cells that cover a shape around `centre`: the centre's cell and the neighbours that the
 /// shape reaches, on a grid whose cells are about as large as the shape.
-pub fn cells(shape: Shape, centre: Place) -> Cells {
+pub fn cells(shape: Shape, centre: Position) -> Cells {
     let bounds = shape.bounds(centre);
     let (west, east) = bounds.longitudes;
     let (south, north) = bounds.latitudes;
@@ -64,7 +64,7 @@ pub fn cells_within(
     Bounds { longitudes: (west, east), latitudes: (south, north) }: Bounds,
 ) -> Cells {
     let corners = [(west, south), (east, south), (west, north), (east, north)]
-        .map(|(longitude, latitude)| Place { longitude, latitude });
+        .map(|(longitude, latitude)| Position { longitude, latitude });
     let is_larger = |step: &u32| {
         let edges = Cell::of(corners[0], *step).edges();
         edges.longitudes.1 - edges.longitudes.0 > east - west
@@ -74,7 +74,7 @@ pub fn cells_within(
     let mut cells = Cells::new();
     for corner in corners {
         // The eastern and northern ends of the map belong to no cell.
-        let inside = Place {
+        let inside = Position {
             longitude: corner.longitude.min(LONGITUDES.end() - 1e-9),
             latitude: corner.latitude.min(LATITUDES.end() - 1e-9),
         };
@@ -135,10 +135,10 @@ mod tests {
             longitude in -170.0..170.0, latitude in -60.0..60.0, radius in 1.0..200_000.0,
             east in -1.0..1.0, north in -1.0..1.0
         ) {
-            let centre = Place { longitude, latitude };
+            let centre = Position { longitude, latitude };
             let degrees = radius / 60_000.0;
             let place =
-                Place { longitude: longitude + east * degrees, latitude: latitude + north * degrees };
+                Position { longitude: longitude + east * degrees, latitude: latitude + north * degrees };
             let shape = Shape::Circle { radius };
             prop_assume!(shape.distance_within(&Centre::of(centre), place).is_some());
             let score = place.score();

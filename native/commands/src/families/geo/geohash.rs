@@ -26,7 +26,7 @@ const DIGITS: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
 
 /// A geographic position, in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Place {
+pub struct Position {
     /// East of Greenwich.
     pub longitude: f64,
     /// North of the equator.
@@ -107,19 +107,19 @@ fn score_bits(score: f64) -> u64 {
     }
 }
 
-impl Place {
+impl Position {
     /// The sorted-set score of this position.
     pub fn score(self) -> f64 {
         Cell::of(self, STEPS).bits() as f64
     }
 
     /// The middle of the cell with this score.
-    pub fn of_score(score: f64) -> Place {
+    pub fn of_score(score: f64) -> Position {
         let edges = Cell::of_bits(score_bits(score), STEPS).edges();
         let middle = |(low, high): (f64, f64), range: &RangeInclusive<f64>| {
             ((low + high) / 2.0).clamp(*range.start(), *range.end())
         };
-        Place {
+        Position {
             longitude: middle(edges.longitudes, &LONGITUDES),
             latitude: middle(edges.latitudes, &LATITUDES),
         }
@@ -142,7 +142,7 @@ impl Place {
 
 impl Cell {
     /// The cell that contains a position.
-    pub fn of(place: Place, step: u32) -> Cell {
+    pub fn of(place: Position, step: u32) -> Cell {
         let column = part(place.longitude, &LONGITUDES, step);
         Cell { step, column, row: part(place.latitude, &LATITUDES, step) }
     }
@@ -184,17 +184,17 @@ mod tests {
 
     use super::*;
 
-    const PALERMO: Place = Place { longitude: 13.361389, latitude: 38.115556 };
+    const PALERMO: Position = Position { longitude: 13.361389, latitude: 38.115556 };
 
     // Expected values are redis-server 7.0.15's.
     #[test]
     fn scores_and_texts() {
         assert_eq!(PALERMO.score(), 3_479_099_956_230_698.0);
-        let place = Place::of_score(PALERMO.score());
+        let place = Position::of_score(PALERMO.score());
         assert_eq!(format!("{:.17}", place.longitude), "13.36138933897018433");
         assert_eq!(format!("{:.17}", place.latitude), "38.11555639549629859");
         assert_eq!(&place.text(), b"sqc8b49rny0");
-        let corner = Place { longitude: -180.0, latitude: *LATITUDES.start() };
+        let corner = Position { longitude: -180.0, latitude: *LATITUDES.start() };
         assert_eq!(corner.score(), 0.0);
     }
 
@@ -220,10 +220,10 @@ mod tests {
         fn places_lie_in_the_cells_of_all_their_grids(
             longitude in -180.0..180.0, latitude in -85.0..85.0, step in 1..STEPS
         ) {
-            let place = Place { longitude, latitude };
+            let place = Position { longitude, latitude };
             let (low, high) = Cell::of(place, step).scores();
             prop_assert!(low <= place.score() && place.score() < high);
-            let back = Place::of_score(place.score());
+            let back = Position::of_score(place.score());
             prop_assert!((back.longitude - longitude).abs() < 1e-5);
             prop_assert!((back.latitude - latitude).abs() < 1e-5);
         }

@@ -3,10 +3,10 @@
 use ferric_values::pattern::is_option;
 use ferric_values::sorted::View;
 
-use super::geohash::Place;
+use super::geohash::Position;
 use super::polygon::Polygon;
 use super::shape::Shape;
-use super::units::{parse_box, parse_circle, parse_place};
+use super::units::{parse_box, parse_circle, parse_position};
 use crate::arguments::parse_i64_or_fault;
 use crate::context::Args;
 use crate::fault::Fault;
@@ -59,7 +59,7 @@ impl Command {
 #[derive(Clone, Copy, Debug)]
 pub struct Origin {
     /// The centre.
-    pub centre: Place,
+    pub centre: Position,
     /// The shape around the centre.
     pub shape: Shape,
 }
@@ -78,7 +78,7 @@ pub struct Options<'a> {
     /// WITHHASH.
     pub with_hash: bool,
     /// WITHCOORD.
-    pub with_place: bool,
+    pub with_position: bool,
     /// Order by distance: true for the farthest first, `None` for unsorted.
     pub descending: Option<bool>,
     /// COUNT.
@@ -125,7 +125,7 @@ impl<'a> Options<'a> {
         view: Option<View<'_>>,
     ) -> Result<Options<'a>, Fault> {
         let origin = Origin {
-            centre: Place { longitude: 0.0, latitude: 0.0 },
+            centre: Position { longitude: 0.0, latitude: 0.0 },
             shape: Shape::Circle { radius: 0.0 },
         };
         let mut options = Options {
@@ -134,7 +134,7 @@ impl<'a> Options<'a> {
             metres: 1.0,
             with_distance: false,
             with_hash: false,
-            with_place: false,
+            with_position: false,
             descending: None,
             count: None,
             any: false,
@@ -170,7 +170,7 @@ impl<'a> Options<'a> {
             self.origin.centre = member(view, args[2])?;
             &args[3..5]
         } else {
-            self.origin.centre = parse_place(args[2], args[3])?;
+            self.origin.centre = parse_position(args[2], args[3])?;
             &args[4..6]
         };
         (self.origin.shape, self.metres) = parse_circle(circle[0], circle[1])?;
@@ -190,7 +190,7 @@ impl<'a> Options<'a> {
         } else if is_option(arg, "WITHHASH") {
             self.with_hash = true;
         } else if is_option(arg, "WITHCOORD") {
-            self.with_place = true;
+            self.with_position = true;
         } else if is_option(arg, "ANY") {
             self.any = true;
         } else if is_option(arg, "ASC") {
@@ -245,7 +245,7 @@ impl<'a> Options<'a> {
             [longitude, latitude, ref rest @ ..]
                 if !self.centres[0] && is_option(arg, "FROMLONLAT") =>
             {
-                self.origin.centre = parse_place(longitude, latitude)?;
+                self.origin.centre = parse_position(longitude, latitude)?;
                 self.centres[1] = true;
                 Ok(rest)
             }
@@ -265,7 +265,7 @@ impl<'a> Options<'a> {
 
     /// Checks that the options are compatible.
     fn check(&self, args: Args<'_>, command: Command) -> Result<(), Fault> {
-        if self.target.is_some() && (self.with_distance || self.with_hash || self.with_place) {
+        if self.target.is_some() && (self.with_distance || self.with_hash || self.with_position) {
             let what = match command {
                 Command::SearchStore => "GEOSEARCHSTORE",
                 _ => "STORE option in GEORADIUS",
@@ -294,8 +294,8 @@ fn is_store(arg: &[u8]) -> bool {
     is_option(arg, "STORE") || is_option(arg, "STOREDIST")
 }
 
-fn member(view: View<'_>, name: &[u8]) -> Result<Place, Fault> {
-    view.score(name).map(Place::of_score).ok_or(NO_MEMBER)
+fn member(view: View<'_>, name: &[u8]) -> Result<Position, Fault> {
+    view.score(name).map(Position::of_score).ok_or(NO_MEMBER)
 }
 
 /// The error quotes the command's name as the client wrote it.

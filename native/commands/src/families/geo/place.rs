@@ -4,9 +4,9 @@ use ferric_resp::Encoder;
 use ferric_values::pattern::is_option;
 use ferric_values::sorted::SortedSet;
 
-use super::geohash::Place;
+use super::geohash::Position;
 use super::shape::distance;
-use super::units::{parse_place, parse_unit};
+use super::units::{parse_position, parse_unit};
 use crate::context::{Args, Context};
 use crate::families::sorted_sets::add::{Options, add};
 use crate::fault::{Fault, Outcome};
@@ -30,41 +30,41 @@ pub fn geoadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         *option = true;
         argv = rest;
     }
-    let (places, rest) = argv.as_chunks::<3>();
-    if places.is_empty() || !rest.is_empty() || options.absent && options.present {
+    let (positions, rest) = argv.as_chunks::<3>();
+    if positions.is_empty() || !rest.is_empty() || options.absent && options.present {
         return Err(SYNTAX);
     }
-    ctx.bound(places.len(), MAX_KEYS)?;
-    let mut entries = Vec::with_capacity(places.len());
-    for [longitude, latitude, member] in places {
-        entries.push((parse_place(longitude, latitude)?.score(), *member));
+    ctx.bound(positions.len(), MAX_KEYS)?;
+    let mut entries = Vec::with_capacity(positions.len());
+    for [longitude, latitude, member] in positions {
+        entries.push((parse_position(longitude, latitude)?.score(), *member));
     }
     add(ctx, args[1], &entries, options)
 }
 
 /// The positions of `members` in the geo set at `key`; `None` if the key does not exist.
-fn places(
+fn positions(
     ctx: &mut Context<'_, '_>,
     key: &[u8],
     members: Args<'_>,
-) -> Result<Option<Vec<Option<Place>>>, Fault> {
+) -> Result<Option<Vec<Option<Position>>>, Fault> {
     ctx.bound(members.len(), MAX_KEYS)?;
     let (key, lookup) = (ctx.key(key), Lookup::new(ctx));
     lookup.view_as::<SortedSet, _>(ctx.access, &key, |held| {
         let Some(held) = held else { return Ok(None) };
-        let place = |member: &&[u8]| held.view.score(member).map(Place::of_score);
+        let place = |member: &&[u8]| held.view.score(member).map(Position::of_score);
         Ok(Some(members.iter().map(place).collect()))
     })
 }
 
 /// `GEOPOS key [member ...]`
 pub fn geopos(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let places = places(ctx, args[1], &args[2..])?;
-    let places = places.unwrap_or_else(|| vec![None; args.len() - 2]);
-    ctx.reply.array(places.len());
-    for place in places {
+    let positions = positions(ctx, args[1], &args[2..])?;
+    let positions = positions.unwrap_or_else(|| vec![None; args.len() - 2]);
+    ctx.reply.array(positions.len());
+    for place in positions {
         match place {
-            Some(place) => put_place(ctx.reply, place),
+            Some(place) => put_position(ctx.reply, place),
             None => ctx.reply.null_array(),
         }
     }
@@ -73,10 +73,10 @@ pub fn geopos(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `GEOHASH key [member ...]`
 pub fn geohash(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let places = places(ctx, args[1], &args[2..])?;
-    let places = places.unwrap_or_else(|| vec![None; args.len() - 2]);
-    ctx.reply.array(places.len());
-    for place in places {
+    let positions = positions(ctx, args[1], &args[2..])?;
+    let positions = positions.unwrap_or_else(|| vec![None; args.len() - 2]);
+    ctx.reply.array(positions.len());
+    for place in positions {
         match place {
             Some(place) => ctx.reply.bulk(&place.text()),
             None => ctx.reply.null(),
@@ -92,8 +92,8 @@ pub fn geodist(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         [unit] => parse_unit(unit)?,
         _ => return Err(SYNTAX),
     };
-    let places = places(ctx, args[1], &args[2..4])?;
-    match places.as_deref() {
+    let positions = positions(ctx, args[1], &args[2..4])?;
+    match positions.as_deref() {
         Some([Some(a), Some(b)]) => put_distance(ctx.reply, distance(*a, *b) / metres),
         _ => ctx.reply.null(),
     }
@@ -101,7 +101,7 @@ pub fn geodist(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// Replies with longitude and latitude to 17 decimals, without trailing zeros.
-pub fn put_place(reply: &mut Encoder, place: Place) {
+pub fn put_position(reply: &mut Encoder, place: Position) {
     reply.array(2);
     for degrees in [place.longitude, place.latitude] {
         let text = format!("{degrees:.17}");

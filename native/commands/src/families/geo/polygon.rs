@@ -4,16 +4,16 @@
 use ferric_values::numbers::parse_i64;
 
 use super::areas::{Cells, cells_within};
-use super::geohash::Place;
+use super::geohash::Position;
 use super::shape::{Bounds, Centre};
-use super::units::parse_place;
+use super::units::parse_position;
 use crate::context::Args;
 use crate::fault::Fault;
 
 /// A closed polygon of at least three vertices.
 #[derive(Debug)]
 pub struct Polygon {
-    vertices: Vec<Place>,
+    vertices: Vec<Position>,
 }
 
 impl Polygon {
@@ -28,7 +28,7 @@ impl Polygon {
             .filter(|count| *count >= 3)
             .and_then(|count| args.split_at_checked(count.checked_mul(2)?))
             .ok_or(Fault::error("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices"))?;
-        let vertices = coordinates.chunks_exact(2).map(|pair| parse_place(pair[0], pair[1]));
+        let vertices = coordinates.chunks_exact(2).map(|pair| parse_position(pair[0], pair[1]));
         Ok((Polygon { vertices: vertices.collect::<Result<_, _>>()? }, rest))
     }
 
@@ -38,7 +38,7 @@ impl Polygon {
     }
 
     /// Where distances are measured from: the direction of the sum of the vertices in space.
-    pub fn centre(&self) -> Place {
+    pub fn centre(&self) -> Position {
         let [mut x, mut y, mut z] = [0.0; 3];
         for vertex in &self.vertices {
             let (longitude, latitude) =
@@ -48,12 +48,12 @@ impl Polygon {
             z += latitude.sin();
         }
         let latitude = z.atan2(x.hypot(y)).to_degrees();
-        Place { longitude: y.atan2(x).to_degrees(), latitude }
+        Position { longitude: y.atan2(x).to_degrees(), latitude }
     }
 
     /// Distinct grid cells that cover the polygon.
     pub fn cells(&self) -> Cells {
-        let span = |coordinate: fn(&Place) -> f64| {
+        let span = |coordinate: fn(&Position) -> f64| {
             let all = self.vertices.iter().map(coordinate);
             all.fold((f64::MAX, f64::MIN), |(min, max), it| (min.min(it), max.max(it)))
         };
@@ -62,12 +62,12 @@ impl Polygon {
     }
 
     /// The distance of a position from the centre, if it is inside the polygon.
-    pub fn distance_within(&self, centre: &Centre, place: Place) -> Option<f64> {
+    pub fn distance_within(&self, centre: &Centre, place: Position) -> Option<f64> {
         self.contains(place).then(|| centre.distance(place))
     }
 
     /// The even-odd rule: an eastward ray from a point inside crosses an odd number of edges.
-    fn contains(&self, place: Place) -> bool {
+    fn contains(&self, place: Position) -> bool {
         let edges = self.vertices.iter().zip(self.vertices.iter().cycle().skip(1));
         let crossed = edges.filter(|(a, b)| {
             let along = (place.latitude - a.latitude) / (b.latitude - a.latitude);

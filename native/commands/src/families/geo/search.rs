@@ -7,10 +7,10 @@ use ferric_values::StoredValue;
 use ferric_values::sorted::{ScoreRange, SortedSet, View};
 
 use super::areas::cells;
-use super::geohash::Place;
+use super::geohash::Position;
 use super::options::{Command, Options, Origin};
 use super::partial_sort::sort_first;
-use super::place::{put_distance, put_place};
+use super::place::{put_distance, put_position};
 use super::polygon::Polygon;
 use super::shape::Centre;
 use crate::context::{Args, Context};
@@ -56,7 +56,7 @@ pub fn georadiusbymember_ro(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcom
 struct Found<'v> {
     member: &'v [u8],
     score: f64,
-    place: Place,
+    place: Position,
     /// From the centre, in metres.
     distance: f64,
 }
@@ -114,7 +114,7 @@ fn entries_to_store(
 }
 
 fn put_found(reply: &mut ferric_resp::Encoder, found: &Found<'_>, options: &Options<'_>) {
-    let more = [options.with_distance, options.with_hash, options.with_place];
+    let more = [options.with_distance, options.with_hash, options.with_position];
     let more = more.into_iter().filter(|wanted| *wanted).count();
     if more > 0 {
         reply.array(1 + more);
@@ -126,8 +126,8 @@ fn put_found(reply: &mut ferric_resp::Encoder, found: &Found<'_>, options: &Opti
     if options.with_hash {
         reply.integer(found.score as i64);
     }
-    if options.with_place {
-        put_place(reply, found.place);
+    if options.with_position {
+        put_position(reply, found.place);
     }
 }
 
@@ -156,7 +156,7 @@ fn find<'v>(
             if let Err(fault) = lookup.bound(visited, MAX_KEYS) {
                 return ControlFlow::Break(Some(fault));
             }
-            let place = Place::of_score(score);
+            let place = Position::of_score(score);
             let distance = match polygon {
                 Some(polygon) => polygon.distance_within(&from, place),
                 None => shape.distance_within(&from, place),

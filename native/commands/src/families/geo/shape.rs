@@ -1,6 +1,6 @@
 //! Circles and boxes on the globe, and distances.
 
-use super::geohash::Place;
+use super::geohash::Position;
 
 /// Radius of the sphere that distances are measured on, in metres.
 const EARTH_RADIUS: f64 = 6_372_797.560_856;
@@ -9,7 +9,7 @@ const EARTH_RADIUS: f64 = 6_372_797.560_856;
 const ROUNDING: f64 = 1e-9;
 
 /// The distance between two positions, in metres.
-pub fn distance(a: Place, b: Place) -> f64 {
+pub fn distance(a: Position, b: Position) -> f64 {
     Centre::of(a).distance(b)
 }
 
@@ -17,7 +17,7 @@ pub fn distance(a: Place, b: Place) -> f64 {
 #[derive(Clone, Copy, Debug)]
 pub struct Centre {
     /// The position, in degrees.
-    pub place: Place,
+    pub place: Position,
     /// In radians.
     longitude: f64,
     latitude: f64,
@@ -27,7 +27,7 @@ pub struct Centre {
 
 impl Centre {
     /// Precomputes the radians and cosine of a position.
-    pub fn of(place: Place) -> Centre {
+    pub fn of(place: Position) -> Centre {
         let latitude = place.latitude.to_radians_c();
         let longitude = place.longitude.to_radians_c();
         Centre { place, longitude, latitude, cosine: latitude.cos() }
@@ -35,7 +35,7 @@ impl Centre {
 
     /// The distance to `other` in metres, by the haversine formula (R. W. Sinnott, "Virtues of the
     /// Haversine", 1984).
-    pub fn distance(&self, other: Place) -> f64 {
+    pub fn distance(&self, other: Position) -> f64 {
         let half_longitude = ((other.longitude.to_radians_c() - self.longitude) / 2.0).sin();
         // The same meridian needs no cosines, and the result is more exact.
         if half_longitude == 0.0 {
@@ -111,7 +111,7 @@ impl Shape {
     }
 
     /// The shape's bounding box around `centre`.
-    pub fn bounds(self, centre: Place) -> Bounds {
+    pub fn bounds(self, centre: Position) -> Bounds {
         let (height, width) = match self {
             Shape::Circle { radius } => (radius, radius),
             Shape::Box { width, height } => (height / 2.0, width / 2.0),
@@ -128,7 +128,7 @@ impl Shape {
     }
 
     /// The distance of a position from the centre, if it is within the shape.
-    pub fn distance_within(self, centre: &Centre, place: Place) -> Option<f64> {
+    pub fn distance_within(self, centre: &Centre, place: Position) -> Option<f64> {
         let north = latitude_distance(place.latitude, centre.place.latitude);
         match self {
             Shape::Circle { radius } => {
@@ -142,7 +142,7 @@ impl Shape {
                 if north > height / 2.0 {
                     return None;
                 }
-                let beside = Place { longitude: centre.place.longitude, ..place };
+                let beside = Position { longitude: centre.place.longitude, ..place };
                 let within = distance(place, beside) <= width / 2.0;
                 within.then(|| centre.distance(place))
             }
@@ -154,13 +154,15 @@ impl Shape {
 mod tests {
     use super::*;
 
-    const PALERMO: Place = Place { longitude: 13.361389338970184, latitude: 38.1155563954963 };
-    const CATANIA: Place = Place { longitude: 15.087267458438873, latitude: 37.50266842333162 };
+    const PALERMO: Position =
+        Position { longitude: 13.361389338970184, latitude: 38.1155563954963 };
+    const CATANIA: Position =
+        Position { longitude: 15.087267458438873, latitude: 37.50266842333162 };
 
     #[test]
     fn distances() {
         assert_eq!(format!("{:.4}", distance(PALERMO, CATANIA)), "166274.1516");
-        let north = Place { latitude: 39.1155563954963, ..PALERMO };
+        let north = Position { latitude: 39.1155563954963, ..PALERMO };
         assert_eq!(format!("{:.4}", distance(PALERMO, north)), "111226.3000");
     }
 

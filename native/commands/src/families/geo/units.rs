@@ -3,7 +3,7 @@
 use ferric_values::numbers::parse_f64;
 use ferric_values::pattern::is_option;
 
-use super::geohash::{LATITUDES, LONGITUDES, Place};
+use super::geohash::{LATITUDES, LONGITUDES, Position};
 use super::shape::Shape;
 use crate::fault::Fault;
 
@@ -23,13 +23,13 @@ pub fn parse_unit(arg: &[u8]) -> Result<f64, Fault> {
 ///
 /// # Errors
 /// An argument is not a number, or is outside the range of a geohash.
-pub fn parse_place(longitude: &[u8], latitude: &[u8]) -> Result<Place, Fault> {
+pub fn parse_position(longitude: &[u8], latitude: &[u8]) -> Result<Position, Fault> {
     let number = |arg: &[u8]| parse_f64(arg).ok_or(Fault::error("ERR value is not a valid float"));
-    let place = Place { longitude: number(longitude)?, latitude: number(latitude)? };
+    let place = Position { longitude: number(longitude)?, latitude: number(latitude)? };
     if LONGITUDES.contains(&place.longitude) && LATITUDES.contains(&place.latitude) {
         return Ok(place);
     }
-    let Place { longitude, latitude } = place;
+    let Position { longitude, latitude } = place;
     Err(format!("ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}").into())
 }
 

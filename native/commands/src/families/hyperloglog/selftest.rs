@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use ferric_values::hyperloglog::{self, Place, REGISTERS, Registers};
+use ferric_values::hyperloglog::{self, REGISTERS, RegisterRank, Registers};
 
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
@@ -32,7 +32,7 @@ fn registers(seed: u64) -> Outcome {
     let rank = |register: usize| (register.wrapping_mul(odd) >> 3) as u8 % MAX_RANK + 1;
     // Multiples of an odd number modulo a power of two visit every register.
     for register in (0..REGISTERS).map(|number| number.wrapping_mul(odd) % REGISTERS) {
-        hyperloglog::raise(&mut value, Place { register, rank: rank(register) }, 0)?;
+        hyperloglog::raise(&mut value, RegisterRank { register, rank: rank(register) }, 0)?;
     }
     let mut read = Registers::new();
     read.merge(&value)?;

@@ -54,7 +54,7 @@ impl Edit<'_> {
     pub(super) fn each<T>(
         &mut self,
         path: &Path,
-        change: impl FnMut(&mut Draft, &mut Budget, Place<'_>) -> Result<T, Fault>,
+        change: impl FnMut(&mut Draft, &mut Budget, PathMatch<'_>) -> Result<T, Fault>,
     ) -> Result<Vec<T>, Fault> {
         if !path.is_disjoint() {
             // Up to the whole document may be copied.
@@ -66,7 +66,7 @@ impl Edit<'_> {
 }
 
 /// A value and where it is.
-pub(super) struct Place<'p> {
+pub(super) struct PathMatch<'p> {
     pub(super) location: &'p [Step<'p>],
     pub(super) value: &'p Json,
 }
@@ -78,7 +78,7 @@ pub(super) fn each<T>(
     path: &Path,
     budget: &mut Budget,
     limit: Limit,
-    mut change: impl FnMut(&mut Draft, &mut Budget, Place<'_>) -> Result<T, Fault>,
+    mut change: impl FnMut(&mut Draft, &mut Budget, PathMatch<'_>) -> Result<T, Fault>,
 ) -> Result<Vec<T>, Fault> {
     let mut results: Vec<Option<T>> = Vec::new();
     each_numbered(draft, root, path, budget, limit, &mut |number, draft, budget, place| {
@@ -90,7 +90,7 @@ pub(super) fn each<T>(
 }
 
 /// Changes one match, given its index in the path's order.
-type ChangeMatch<'c> = dyn FnMut(usize, &mut Draft, &mut Budget, Place<'_>) -> Outcome + 'c;
+type ChangeMatch<'c> = dyn FnMut(usize, &mut Draft, &mut Budget, PathMatch<'_>) -> Outcome + 'c;
 
 /// The non-generic part of [`each`], which is compiled only once.
 fn each_numbered(
@@ -110,7 +110,7 @@ fn each_numbered(
     for (number, location) in places {
         // A match can be missing only if an earlier change has replaced it.
         let Some(value) = draft.at(&root, &location).cloned() else { continue };
-        change(number, draft, budget, Place { location: &location, value: &value })?;
+        change(number, draft, budget, PathMatch { location: &location, value: &value })?;
         limit.check(draft.len())?;
     }
     Ok(())

@@ -9,7 +9,7 @@ use ferric_values::json::path::Budget;
 use ferric_values::json::{Document, Draft, Json, MAX_DEPTH, Members, Step};
 use ferric_values::pattern::is_option;
 
-use super::edit::{Place, each, edit};
+use super::edit::{PathMatch, each, edit};
 use super::{Limit, NO_KEY, PathArg, budget, json_only, parse_value, wrong_arity};
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
@@ -326,7 +326,7 @@ pub(super) fn merge(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// Merges a patch into a value (RFC 7396, §2).
-fn merge_into(draft: &mut Draft, place: &Place<'_>, patch: &Json) {
+fn merge_into(draft: &mut Draft, place: &PathMatch<'_>, patch: &Json) {
     let (Json::Object(patch), Json::Object(members)) = (patch, place.value) else {
         draft.put(place.location, &without_nulls(patch));
         return;
@@ -338,7 +338,7 @@ fn merge_into(draft: &mut Draft, place: &Place<'_>, patch: &Json) {
             (Json::Null, Some(_)) => draft.remove(&location),
             (Json::Null, None) => (),
             (patch, Some(value)) => {
-                merge_into(draft, &Place { location: &location, value }, patch);
+                merge_into(draft, &PathMatch { location: &location, value }, patch);
             }
             (patch, None) => draft.put(&location, &without_nulls(patch)),
         }

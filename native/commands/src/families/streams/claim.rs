@@ -222,7 +222,7 @@ impl<'a> Claim<'a> {
         let mut delta = Delta::default();
         delta.group(self.name);
         if moved {
-            delta.place_group(self.options.last, self.group.read);
+            delta.set_group_position(self.options.last, self.group.read);
         }
         let gone = self.changed.iter().filter(|(_, pending)| pending.is_none());
         delta.acknowledge(&gone.map(|(id, _)| *id).collect::<Vec<_>>());

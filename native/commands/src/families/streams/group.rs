@@ -87,7 +87,7 @@ pub fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let id = if is_sign(args[4], b'$') { last } else { parse(args[4])? };
     let mut delta = Delta::default();
     delta.group(args[3]);
-    delta.place_group(id, options.read);
+    delta.set_group_position(id, options.read);
     let change = match held {
         None => ValueChange::put(&Stream::default().after(&delta)?, 0, 0),
         Some(held) if held.view.to_stream()?.group(args[3]).is_some() => {
@@ -153,7 +153,7 @@ pub fn setid(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             return Err(wrong_subcommand("XGROUP", args[1]));
         }
         let id = if is_sign(args[4], b'$') { found.last } else { parse_or_end(args[4])? };
-        delta.place_group(id, options.read);
+        delta.set_group_position(id, options.read);
         Ok(Answer::Ok)
     })
 }

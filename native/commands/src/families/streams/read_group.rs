@@ -315,7 +315,7 @@ impl Delivery<'_, '_> {
             read = counting.advance(read, ids.last().copied().unwrap_or(group.last), entry.id);
             ids.push(entry.id);
         })?;
-        delta.place_group(ids.last().copied().unwrap_or(group.last), read);
+        delta.set_group_position(ids.last().copied().unwrap_or(group.last), read);
         if !self.request.no_ack {
             delta.deliver(self.now_ms, 1, &ids);
         }

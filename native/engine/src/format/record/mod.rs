@@ -12,7 +12,7 @@ pub(crate) mod segment_header;
 pub(crate) mod segments_file;
 pub(crate) mod summary;
 
-use crate::format::address::{ALIGN, ChainPlace};
+use crate::format::address::{ALIGN, ChainLocation};
 
 /// Length of a record's header.
 pub(crate) const HEADER: usize = 32;
@@ -64,7 +64,7 @@ impl Kind {
     /// The address that an index entry holds when its key's newest record is at `address`.
     pub(crate) fn entry_address(self, address: u64) -> u64 {
         match self {
-            Kind::Delta | Kind::Base | Kind::Shared => ChainPlace::Newest(address).address(),
+            Kind::Delta | Kind::Base | Kind::Shared => ChainLocation::Newest(address).address(),
             _ => address,
         }
     }

@@ -7,7 +7,7 @@
 use super::Records;
 use crate::format::record::delta::{Base, DeltaHead, Deltas, LEAD, Member};
 use crate::format::record::{HEADER, Header, Kind, View, u32_at};
-use crate::log::Place;
+use crate::log::FileLocation;
 use crate::log::remote_file::RemoteFile;
 
 /// Size of the first read of a record. It covers a typical delta, and all that is needed of an
@@ -54,7 +54,7 @@ pub(crate) struct Broken {
 /// order of `starts`.
 pub(crate) fn follow(
     starts: &[Start],
-    locate: &dyn Fn(u64) -> Option<Place>,
+    locate: &dyn Fn(u64) -> Option<FileLocation>,
 ) -> Vec<Result<Followed, Broken>> {
     let mut walks: Vec<Walk> = starts.iter().map(|start| Walk::new(*start)).collect();
     loop {
@@ -84,7 +84,7 @@ pub(crate) fn follow(
 /// records' headers and keys.
 pub(crate) fn missing(
     followed: &Followed,
-    locate: &dyn Fn(u64) -> Option<Place>,
+    locate: &dyn Fn(u64) -> Option<FileLocation>,
 ) -> Option<(u64, String)> {
     let (records, key) = (&followed.records, &*followed.key);
     let parts = records.base_and_parts().iter().skip(1).map(|part| (part, Kind::BasePart));
@@ -119,7 +119,7 @@ pub(crate) fn missing(
 
 /// The beginning of the record `ahead` bytes after `place`, if the segment is remote. Such a record
 /// is an image, for which the stub has enough information.
-fn remote_head(place: &Place, ahead: u64) -> Option<Vec<u8>> {
+fn remote_head(place: &FileLocation, ahead: u64) -> Option<Vec<u8>> {
     RemoteFile::of(&*place.file)?.head_bytes(place.offset + ahead)
 }
 
@@ -151,7 +151,7 @@ fn neighbours(wanted: &[Wanted], limit: u64) -> usize {
 }
 
 /// Performs the reads, the first of which begins at `place`, and advances their walks.
-fn read(place: &Place, wanted: &[Wanted], walks: &mut [Walk]) {
+fn read(place: &FileLocation, wanted: &[Wanted], walks: &mut [Walk]) {
     let start = wanted[0].at;
     let heads: Option<Vec<_>> =
         wanted.iter().map(|one| remote_head(place, one.at - start)).collect();
@@ -172,7 +172,7 @@ fn read(place: &Place, wanted: &[Wanted], walks: &mut [Walk]) {
             // Retry separately, so that one bad block does not fail its neighbours.
             Err(_) => {
                 let (file, offset) = (place.file.clone(), place.offset + from as u64);
-                read(&Place { file, offset, end: place.end }, &[*one], walks);
+                read(&FileLocation { file, offset, end: place.end }, &[*one], walks);
             }
         }
     }

@@ -24,7 +24,7 @@ pub(crate) use queue::{FoldJob, Folded, IdleCursor, Job, Objects};
 pub(crate) use table::Chains;
 
 use crate::base::deferred_free::Trash;
-use crate::format::address::{ALIGN, ChainPlace, is_in_log};
+use crate::format::address::{ALIGN, ChainLocation, is_in_log};
 use crate::format::meta::Meta;
 use crate::format::record::delta::{Base, Deltas, LEAD, Member};
 use crate::format::record::{HEADER, align_up};
@@ -214,7 +214,7 @@ impl Chain {
     pub(crate) fn disk_address(&self) -> u64 {
         match self.records.single_put() {
             Some(put) => put.address(),
-            None => ChainPlace::Newest(self.records.newest().address()).address(),
+            None => ChainLocation::Newest(self.records.newest().address()).address(),
         }
     }
 }

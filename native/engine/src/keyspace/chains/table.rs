@@ -6,7 +6,7 @@ use ferric_runtime::random::HashMap;
 
 use super::{Chain, Discarded, HeapGauge, Records, Usage};
 use crate::base::prefetch::prefetch;
-use crate::format::address::{ChainPlace, Region, region};
+use crate::format::address::{ChainLocation, Region, region};
 use crate::format::record::delta::Member;
 use crate::keyspace::index::Slot;
 use crate::keyspace::live::Live;
@@ -219,7 +219,7 @@ impl Chains {
 
     /// Prefetches the chain that a slot points to.
     pub(crate) fn prefetch(&self, slot: Slot) {
-        if let Some(ChainPlace::Handle(handle)) = ChainPlace::of(slot.address())
+        if let Some(ChainLocation::Handle(handle)) = ChainLocation::of(slot.address())
             && let Some(Some(chain)) = self.slots.get(handle as usize)
         {
             prefetch(std::ptr::from_ref::<Chain>(chain));
@@ -229,9 +229,9 @@ impl Chains {
     /// The chain that a slot leads to, if it leads to one in the table.
     #[inline]
     pub(crate) fn of_slot(&self, slot: Slot) -> Option<(u32, &Chain)> {
-        match ChainPlace::of(slot.address())? {
-            ChainPlace::Handle(handle) => Some((handle, self.get(handle)?)),
-            ChainPlace::Newest(_) => None,
+        match ChainLocation::of(slot.address())? {
+            ChainLocation::Handle(handle) => Some((handle, self.get(handle)?)),
+            ChainLocation::Newest(_) => None,
         }
     }
 

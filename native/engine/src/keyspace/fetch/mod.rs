@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ferric_runtime::sync::Mutex;
 
 use crate::base::io::{BatchReader, Waker};
-use crate::log::Place;
+use crate::log::FileLocation;
 
 mod batch;
 mod requests;
@@ -73,7 +73,7 @@ impl ColdRef {
 
 /// The file range to read for a [`ColdRef`].
 pub(crate) struct Extent {
-    pub place: Place,
+    pub place: FileLocation,
     /// Upper bound of its length in bytes.
     pub len: u32,
     /// See [`crate::base::io::Read::cached`].
@@ -82,7 +82,7 @@ pub(crate) struct Extent {
 
 impl Extent {
     /// The first `len` bytes of the record at `place`.
-    pub(crate) fn of_record(place: Place, len: u32) -> Extent {
+    pub(crate) fn of_record(place: FileLocation, len: u32) -> Extent {
         Extent { place, len, cached: false }
     }
 }
@@ -90,7 +90,7 @@ impl Extent {
 /// Handles completed reads. Called by the fetch threads.
 pub(crate) trait Landing: Send + Sync {
     /// The file location of an address; `None` if no file holds it.
-    fn locate(&self, address: u64) -> Option<Place>;
+    fn locate(&self, address: u64) -> Option<FileLocation>;
 
     /// The range to read: the whole record, unless less is enough.
     fn extent(&self, cold: &ColdRef) -> Option<Extent> {

@@ -12,7 +12,7 @@ use ferric_runtime::sync::{Mutex, RwLock};
 use ferric_runtime::thread;
 use ferric_test_support::{Receive, TIMEOUT, wait_until};
 
-use super::{ColdRef, Fetcher, Landing, Place};
+use super::{ColdRef, Fetcher, FileLocation, Landing};
 use crate::base::io::sim::{Fault, SimIo};
 use crate::base::io::{Backend, File, Io, OpenMode, PosixIo, open_backend};
 
@@ -35,9 +35,9 @@ struct Landed {
 }
 
 impl Landing for Landed {
-    fn locate(&self, address: u64) -> Option<Place> {
+    fn locate(&self, address: u64) -> Option<FileLocation> {
         let file = self.file.lock().clone()?;
-        (address < 1 << 40).then_some(Place { file, offset: address, end: RECORDS * RECORD })
+        (address < 1 << 40).then_some(FileLocation { file, offset: address, end: RECORDS * RECORD })
     }
 
     fn land(&self, cold: &ColdRef, bytes: &[u8]) {

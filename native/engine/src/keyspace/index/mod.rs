@@ -27,4 +27,4 @@ pub(crate) use directory::IndexReader;
 pub(crate) use scan::{CURSOR_BITS, Window};
 pub(crate) use slot::{ACCESS_SPAN, EXPIRY_UNIT_S, HASH_BITS, Slot};
 pub(crate) use transfer::{IndexLoader, TableCopy};
-pub(crate) use writer::{Due, Index, Place};
+pub(crate) use writer::{Due, Index, SlotPosition};

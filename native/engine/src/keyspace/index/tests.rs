@@ -25,7 +25,7 @@ fn index_of(keys: impl Iterator<Item = u64>) -> Index {
     index
 }
 
-fn find(index: &Index, n: u64) -> Option<Place> {
+fn find(index: &Index, n: u64) -> Option<SlotPosition> {
     index.find(hash(n), |slot| slot.address() == (n + 1) * 8)
 }
 

@@ -41,7 +41,7 @@ pub(crate) struct Index {
 
 /// The position of a slot. Any change to the index invalidates it, except a change to that slot.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct SlotPosition {
     table: u32,
     at: u32,
 }
@@ -120,7 +120,7 @@ impl Index {
 
     /// Finds the entry with this hash for which `is_key` holds.
     #[inline]
-    pub(crate) fn find(&self, hash: u32, is_key: impl FnMut(Slot) -> bool) -> Option<Place> {
+    pub(crate) fn find(&self, hash: u32, is_key: impl FnMut(Slot) -> bool) -> Option<SlotPosition> {
         self.find_slot(hash, is_key).map(|(place, _)| place)
     }
 
@@ -130,36 +130,36 @@ impl Index {
         &self,
         hash: u32,
         is_key: impl FnMut(Slot) -> bool,
-    ) -> Option<(Place, Slot)> {
+    ) -> Option<(SlotPosition, Slot)> {
         let table = self.table_of(hash)?;
         let (at, slot) = table.find(hash, is_key)?;
-        Some((Place { table: table.number(), at: at as u32 }, slot))
+        Some((SlotPosition { table: table.number(), at: at as u32 }, slot))
     }
 
     fn table(&self, number: u32) -> &Table {
         self.leaves[number as usize].table()
     }
 
-    pub(crate) fn slot(&self, place: Place) -> Slot {
+    pub(crate) fn slot(&self, place: SlotPosition) -> Slot {
         self.table(place.table).cells()[place.at as usize].load()
     }
 
     /// The entry at a position that may be stale, or belong to another index.
     #[inline]
-    pub(crate) fn live_slot(&self, place: Place) -> Option<Slot> {
+    pub(crate) fn live_slot(&self, place: SlotPosition) -> Option<Slot> {
         let table = self.leaves.get(place.table as usize)?.table();
         Some(table.cells().get(place.at as usize)?.load()).filter(|slot| slot.is_live())
     }
 
     /// Replaces the entry at `place` by another one of the same key.
-    pub(crate) fn set(&mut self, place: Place, slot: Slot) {
+    pub(crate) fn set(&mut self, place: SlotPosition, slot: Slot) {
         debug_assert_eq!(self.slot(place).hash(), slot.hash(), "another key");
         self.note_expiry(place.table, slot);
         self.table(place.table).cells()[place.at as usize].store(slot);
     }
 
     /// Records an access to the entry at `place`.
-    pub(crate) fn touch(&self, place: Place, stamp: u32) {
+    pub(crate) fn touch(&self, place: SlotPosition, stamp: u32) {
         self.table(place.table).cells()[place.at as usize].touch(self.slot(place), stamp);
     }
 
@@ -179,7 +179,7 @@ impl Index {
         self.len += 1;
     }
 
-    pub(crate) fn remove(&mut self, place: Place) {
+    pub(crate) fn remove(&mut self, place: SlotPosition) {
         let hash = self.slot(place).hash();
         self.leaves[place.table as usize].remove(place.at as usize);
         self.len -= 1;

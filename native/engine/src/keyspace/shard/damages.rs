@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use ferric_runtime::random::HashMap;
 
 use super::{Name, Shard, Space};
-use crate::format::address::ChainPlace;
+use crate::format::address::ChainLocation;
 use crate::format::meta::Meta;
 use crate::keyspace::index::Slot;
 
@@ -90,8 +90,8 @@ impl CorruptValue {
         let number = shard.spaces.iter().position(|space| space.id == self.space)?;
         let space = &shard.spaces[number];
         let (_, slot) = space.index.find_slot(self.hash, |slot| slot.address() == at)?;
-        let same = match ChainPlace::of(at) {
-            Some(ChainPlace::Handle(handle)) => space
+        let same = match ChainLocation::of(at) {
+            Some(ChainLocation::Handle(handle)) => space
                 .chains
                 .get(handle)
                 .is_some_and(|chain| chain.stamp() == self.stamp && chain.damaged),

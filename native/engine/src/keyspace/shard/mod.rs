@@ -10,10 +10,10 @@ use std::sync::Arc;
 use crossbeam_epoch::{self as epoch, Guard};
 
 use crate::base::deferred_free::Trash;
-use crate::format::address::ChainPlace;
+use crate::format::address::ChainLocation;
 use crate::keyspace::cache::Cache;
 use crate::keyspace::chains::{Chains, HeapGauge};
-use crate::keyspace::index::{Index, Place, Slot};
+use crate::keyspace::index::{Index, Slot, SlotPosition};
 use crate::keyspace::live::Live;
 
 pub(crate) use damages::{CorruptValue, CorruptValues};
@@ -43,14 +43,18 @@ impl Space {
     /// Finds the entry with this hash whose chain includes the record at `address`, and the chain's
     /// handle. There is no handle if the record is unreadable and is all that is known of the
     /// chain.
-    pub(crate) fn chain_with(&self, hash: u32, address: u64) -> Option<(Place, Option<u32>)> {
+    pub(crate) fn chain_with(
+        &self,
+        hash: u32,
+        address: u64,
+    ) -> Option<(SlotPosition, Option<u32>)> {
         let mut found = None;
-        let place = self.index.find(hash, |slot| match ChainPlace::of(slot.address()) {
-            Some(ChainPlace::Handle(handle)) => {
+        let place = self.index.find(hash, |slot| match ChainLocation::of(slot.address()) {
+            Some(ChainLocation::Handle(handle)) => {
                 found = Some(handle);
                 self.chains.get(handle).is_some_and(|chain| chain.records.contain(address))
             }
-            Some(ChainPlace::Newest(newest)) => {
+            Some(ChainLocation::Newest(newest)) => {
                 found = None;
                 newest == address
             }

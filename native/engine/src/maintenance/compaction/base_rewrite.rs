@@ -9,7 +9,7 @@ use ferric_runtime::channel::recv;
 use super::control::Throttle;
 use super::statistics::Known;
 use super::{CompactionError, Failure};
-use crate::format::address::ChainPlace;
+use crate::format::address::ChainLocation;
 use crate::format::record::delta::Member;
 use crate::format::record::frame::BLOCK;
 use crate::keyspace::chains::{Chain, ColdValue, Folded};
@@ -124,7 +124,7 @@ fn sharing(core: &Core, inputs: &[Known], which: impl Fn(&Chain) -> bool) -> BTr
                 shard: number,
                 space: space.id,
                 hash: chain.hash,
-                address: ChainPlace::Handle(handle).address(),
+                address: ChainLocation::Handle(handle).address(),
                 stamp: chain.stamp(),
             }));
         }
@@ -164,7 +164,7 @@ struct Needed {
 fn needed(core: &Core, value: &ColdValue, needs: impl Fn(&Chain) -> bool) -> Option<Needed> {
     let mut shard = core.keyspace.shards()[usize::from(value.shard)].write();
     let space = shard.spaces.iter_mut().find(|space| space.id == value.space)?;
-    let Some(ChainPlace::Handle(handle)) = ChainPlace::of(value.address) else { return None };
+    let Some(ChainLocation::Handle(handle)) = ChainLocation::of(value.address) else { return None };
     let chain = space.chains.with_stamp(handle, value.stamp)?;
     let is_unavailable = core.storage.remote().is_base_unavailable(chain);
     needs(chain).then_some(Needed {

@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering;
 use crossbeam_epoch::{self as epoch, Guard};
 
 use super::found::{Decision, Found};
-use crate::format::address::ChainPlace;
+use crate::format::address::ChainLocation;
 use crate::format::meta::End;
 use crate::format::record::{Header, Kind};
 use crate::keyspace::chains::ColdValue;
-use crate::keyspace::index::{Index, Place};
+use crate::keyspace::index::{Index, SlotPosition};
 use crate::keyspace::shard::{Shard, Space};
 use crate::store::core::Core;
 
@@ -22,9 +22,9 @@ const BATCH: usize = 64;
 struct Holder {
     /// Which of the shard's key spaces it is in.
     space: usize,
-    place: Place,
+    place: SlotPosition,
     /// Set if the entry points to a chain, which then contains the record.
-    chain: Option<ChainPlace>,
+    chain: Option<ChainLocation>,
 }
 
 /// Whether a key exists, as far as can be told without reading from disk.
@@ -161,11 +161,11 @@ impl<'c> RecordFilter<'c> {
         let Space { index, chains, .. } = &shard.spaces[space];
         let mut chain = None;
         let place = index.find(record.hash, |slot| {
-            chain = ChainPlace::of(slot.address());
+            chain = ChainLocation::of(slot.address());
             match chain {
                 None => self.core.origin(slot, guard) == record.address,
-                Some(ChainPlace::Newest(newest)) => newest == record.address,
-                Some(ChainPlace::Handle(handle)) => {
+                Some(ChainLocation::Newest(newest)) => newest == record.address,
+                Some(ChainLocation::Handle(handle)) => {
                     chains.get(handle).is_some_and(|chain| chain.records.contain(record.address))
                 }
             }
@@ -185,11 +185,11 @@ impl<'c> RecordFilter<'c> {
     ) -> Decision {
         let Holder { space, place, chain } = holder;
         match chain {
-            Some(ChainPlace::Handle(handle)) => {
+            Some(ChainLocation::Handle(handle)) => {
                 self.member(shard, record, (space, place, handle), now_ms, guard)
             }
             // The record is all that is known of the chain, which is unreadable.
-            Some(ChainPlace::Newest(_)) => Decision::Stay,
+            Some(ChainLocation::Newest(_)) => Decision::Stay,
             None if self.is_to_expire(shard, record.header.end(), now_ms) => {
                 self.core.note_expired(space, key, record.header.end());
                 self.expire(shard, (space, place), record.header.end(), guard);
@@ -213,7 +213,7 @@ impl<'c> RecordFilter<'c> {
         &mut self,
         shard: &mut Shard,
         record: &Found,
-        (number, place, handle): (usize, Place, u32),
+        (number, place, handle): (usize, SlotPosition, u32),
         now_ms: u64,
         guard: &Guard,
     ) -> Decision {
@@ -246,7 +246,13 @@ impl<'c> RecordFilter<'c> {
     }
 
     /// Removes an entry that has expired.
-    fn expire(&self, shard: &mut Shard, (number, place): (usize, Place), end: End, guard: &Guard) {
+    fn expire(
+        &self,
+        shard: &mut Shard,
+        (number, place): (usize, SlotPosition),
+        end: End,
+        guard: &Guard,
+    ) {
         let Shard { spaces, live, view, .. } = shard;
         let space = &mut spaces[number];
         let slot = space.index.slot(place);

@@ -13,7 +13,7 @@ use super::statistics::Known;
 use crate::base::io::File;
 use crate::format::record::hint::{Cursor, Hint, HintHeader, LEN};
 use crate::format::record::{Header, Kind, View};
-use crate::log::Place;
+use crate::log::FileLocation;
 
 /// Records decided on at a time.
 const GROUP: usize = 4096;
@@ -43,7 +43,7 @@ impl Hinted {
     /// The segment `input` of the store `log_id`, which is at `place`; `None` if it has no intact
     /// hint.
     pub(super) fn open(
-        place: &Place,
+        place: &FileLocation,
         log_id: u64,
         input: &Known,
         filter: &RecordFilter<'_>,

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use ferric_runtime::random::HashMap;
 
-use crate::format::address::{ChainPlace, is_in_log};
+use crate::format::address::{ChainLocation, is_in_log};
 use crate::format::record::delta::Member;
 use crate::keyspace::chains::{Chain, ColdValue};
 use crate::store::core::Core;
@@ -87,7 +87,7 @@ impl Scatter {
                 continue;
             };
             let (hash, stamp) = (chain.hash, chain.stamp());
-            let address = ChainPlace::Handle(handle).address();
+            let address = ChainLocation::Handle(handle).address();
             self.add(core, ColdValue { shard, space: space.id, hash, address, stamp }, chain);
         }
         (end as usize) < space.chains.handles()

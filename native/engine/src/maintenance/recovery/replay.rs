@@ -22,7 +22,7 @@ use crate::format::error::OpenError;
 use crate::format::meta::End;
 use crate::format::record::hint::each_record;
 use crate::format::record::{Kind, View};
-use crate::keyspace::index::{Index, Place, Slot};
+use crate::keyspace::index::{Index, Slot, SlotPosition};
 use crate::log::{Segments, expiry_mark};
 use crate::store::core::{index_hash, long_hash};
 use crate::store::options::Options;
@@ -333,7 +333,7 @@ fn index_of<'i>(
 
 /// Indexes the last record of a key whose entry is at `place`, unless the checkpoint has a later
 /// one.
-fn apply(index: &mut Index, place: Option<Place>, winner: &Winner) {
+fn apply(index: &mut Index, place: Option<SlotPosition>, winner: &Winner) {
     match place {
         Some(place) => {
             let old = disk_record(index.slot(place).address());

@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 
 use crossbeam_epoch as epoch;
 
-use crate::format::address::{ChainPlace, disk_record, is_in_log};
+use crate::format::address::{ChainLocation, disk_record, is_in_log};
 use crate::format::meta::{Change, End};
 use crate::keyspace::index::EXPIRY_UNIT_S;
 use crate::keyspace::missing::{Missing, Part};
@@ -51,9 +51,10 @@ pub(crate) fn sweep_table(
         let unit_ms = u64::from(EXPIRY_UNIT_S) * 1000;
         let may_have = !matches!(slot.expiry_s(), 0 | u32::MAX) && latest_ms < now_ms + unit_ms;
         // A chain stays until it has been resolved.
-        let place = ChainPlace::of(slot.address());
+        let place = ChainLocation::of(slot.address());
         let lost = damages.get(slot.address());
-        if !may_have || !is_exact && lost.is_none() && matches!(place, Some(ChainPlace::Newest(_)))
+        if !may_have
+            || !is_exact && lost.is_none() && matches!(place, Some(ChainLocation::Newest(_)))
         {
             return true;
         }

@@ -5,12 +5,12 @@ use smallvec::SmallVec;
 
 use super::recent::Recent;
 use super::{Access, Key};
-use crate::format::address::{ChainPlace, disk_record};
+use crate::format::address::{ChainLocation, disk_record};
 use crate::format::error::ReadError;
 use crate::format::meta::Meta;
 use crate::format::record::in_memory::RecordRef;
 use crate::keyspace::chains::Chain;
-use crate::keyspace::index::{Place, Slot};
+use crate::keyspace::index::{Slot, SlotPosition};
 use crate::keyspace::missing::{Missing, Part};
 use crate::keyspace::shard::{CorruptValue, Shard};
 
@@ -20,7 +20,7 @@ const SHORT_VALUE: u64 = 16 << 10;
 /// An entry found in the index.
 #[derive(Clone, Copy)]
 pub(super) struct Found {
-    pub place: Place,
+    pub place: SlotPosition,
     pub slot: Slot,
     pub meta: Meta,
     pub value: Location,
@@ -50,12 +50,12 @@ impl Found {
     }
 
     #[inline]
-    fn record(place: Place, slot: Slot, record: RecordRef) -> Found {
+    fn record(place: SlotPosition, slot: Slot, record: RecordRef) -> Found {
         let (meta, value) = (Meta::of(&record.header()), Location::Record(record));
         Found { place, slot, meta, value, changed: slot.address() }
     }
 
-    fn lost(place: Place, slot: Slot, damage: &CorruptValue) -> Found {
+    fn lost(place: SlotPosition, slot: Slot, damage: &CorruptValue) -> Found {
         let name = damage.name.as_ref();
         let (meta, value) =
             (damage.meta(slot), Location::Lost(name.is_some() && !damage.is_meta_doubtful));
@@ -63,7 +63,7 @@ impl Found {
     }
 
     #[inline]
-    fn chain(place: Place, slot: Slot, (handle, chain): (u32, &Chain)) -> Found {
+    fn chain(place: SlotPosition, slot: Slot, (handle, chain): (u32, &Chain)) -> Found {
         let value = Location::Chain(handle);
         Found { place, slot, meta: chain.meta, value, changed: chain.changed }
     }
@@ -292,7 +292,7 @@ impl Access<'_> {
         if self.core.storage.remote().is_unavailable(slot.address(), part) {
             return ReadError::Unavailable;
         }
-        match ChainPlace::of(slot.address()) {
+        match ChainLocation::of(slot.address()) {
             None => self.missing.add(number, space, slot, part),
             Some(_) => self.note_value(number, space, slot, 0, slot.size_bound()),
         }

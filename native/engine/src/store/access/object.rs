@@ -2,14 +2,14 @@
 
 use super::find::{Found, Location};
 use super::{Access, Key, Locked};
-use crate::format::address::{ChainPlace, disk_record};
+use crate::format::address::{ChainLocation, disk_record};
 use crate::format::error::{ReadError, WriteError};
 use crate::format::meta::Meta;
 use crate::format::record::delta::{DeltaHead, LEAD, Member, change_head, change_len};
 use crate::format::record::total_len;
 use crate::format::version::Format;
 use crate::keyspace::chains::{Chain, ColdValue};
-use crate::keyspace::index::{Place, Slot};
+use crate::keyspace::index::{Slot, SlotPosition};
 use crate::keyspace::missing::Part;
 use crate::keyspace::object::Object;
 use crate::keyspace::shard::{CorruptValue, Shard, Space};
@@ -218,7 +218,7 @@ impl Locked<'_, '_> {
             return core.fold_small(shard, number, handle);
         }
         let (hash, stamp, space) = (key.hash, chain.stamp(), space.id);
-        let address = ChainPlace::Handle(handle).address();
+        let address = ChainLocation::Handle(handle).address();
         self.access.missing.add_fold(ColdValue { shard: key.shard, space, hash, address, stamp });
         Err(WriteError::Cold)
     }
@@ -291,7 +291,7 @@ impl Locked<'_, '_> {
         let position = self.position(key);
         let Shard { spaces, live, .. } = &mut *self.shards[position].1;
         let Space { chains, index, .. } = &mut spaces[usize::from(key.space)];
-        let of_chain = ChainPlace::Handle(handle).address();
+        let of_chain = ChainLocation::Handle(handle).address();
         let place = index.find(key.hash, |slot| slot.address() == of_chain);
         if let Some(chain) = chains.get_mut(handle) {
             let member = Member::new(address, total_len(key.bytes.len(), LEAD + delta.len()));
@@ -313,7 +313,7 @@ impl Locked<'_, '_> {
     pub(super) fn make<'d>(
         &mut self,
         key: &Key<'_>,
-        place: Place,
+        place: SlotPosition,
         (handle, address): (u32, u64),
         meta: Meta,
         deltas: impl IntoIterator<Item = &'d [u8]>,
@@ -327,7 +327,7 @@ impl Locked<'_, '_> {
     fn apply_deltas<'d>(
         &mut self,
         key: &Key<'_>,
-        place: Place,
+        place: SlotPosition,
         (handle, address): (u32, u64),
         meta: Meta,
         deltas: impl IntoIterator<Item = &'d [u8]>,
@@ -385,7 +385,7 @@ impl Locked<'_, '_> {
         }
         chain.folding = true;
         let (hash, stamp) = (key.hash, chain.stamp());
-        let address = ChainPlace::Handle(handle).address();
+        let address = ChainLocation::Handle(handle).address();
         core.collections.objects().fold_later(ColdValue {
             shard: key.shard,
             space: space.id,

@@ -4,7 +4,7 @@
 use super::locks::KeptLock;
 use super::{Access, Key};
 use crate::keyspace::chains::Chain;
-use crate::keyspace::index::{Place, Slot};
+use crate::keyspace::index::{Slot, SlotPosition};
 use crate::keyspace::object::Upcoming;
 use crate::keyspace::shard::Space;
 
@@ -17,12 +17,12 @@ pub(super) struct Recent {
     space: u16,
     shard: u16,
     hash: u32,
-    place: Place,
+    place: SlotPosition,
 }
 
 impl Recent {
     #[inline]
-    pub(super) fn new(key: &Key<'_>, place: Place) -> Recent {
+    pub(super) fn new(key: &Key<'_>, place: SlotPosition) -> Recent {
         Recent { space: key.space, shard: key.shard, hash: key.hash, place }
     }
 
@@ -32,7 +32,7 @@ impl Recent {
         self,
         space: &'s Space,
         key: &Key<'_>,
-    ) -> Option<(Place, Slot, (u32, &'s Chain))> {
+    ) -> Option<(SlotPosition, Slot, (u32, &'s Chain))> {
         if self.hash != key.hash {
             return None;
         }

@@ -13,7 +13,7 @@ use crate::format::meta::{Change, End, Meta};
 use crate::format::record::delta::LEAD;
 use crate::format::record::{self, Kind, MAX_KEY, MAX_VALUE};
 use crate::format::spaces::Flush;
-use crate::keyspace::index::{Place, Slot};
+use crate::keyspace::index::{Slot, SlotPosition};
 use crate::log::{Tier, Write};
 
 /// One change of an atomic batch.
@@ -400,7 +400,7 @@ impl Locked<'_, '_> {
     pub(super) fn point(
         &mut self,
         key: &Key<'_>,
-        old: Option<(Place, Slot)>,
+        old: Option<(SlotPosition, Slot)>,
         address: u64,
         end: End,
         len: u64,
@@ -427,7 +427,7 @@ impl Locked<'_, '_> {
         }
     }
 
-    pub(super) fn remove(&mut self, key: &Key<'_>, place: Place, slot: Slot) {
+    pub(super) fn remove(&mut self, key: &Key<'_>, place: SlotPosition, slot: Slot) {
         let (position, core) = (self.position(key), self.access.core);
         let shard = &mut *self.shards[position].1;
         let space = &mut shard.spaces[usize::from(key.space)];

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crossbeam_epoch::Guard;
 
-use crate::format::address::{ChainPlace, Region, region};
+use crate::format::address::{ChainLocation, Region, region};
 use crate::format::record::in_memory::RecordRef;
 use crate::format::record::manifest::Manifest;
 use crate::format::spaces::PAGES;
@@ -197,18 +197,18 @@ impl Core {
     /// Updates the statistics for an index entry that is removed or replaced, under its shard's
     /// lock. `chains` are those of its key space. An object is freed in the background.
     pub(crate) fn leave(&self, live: &mut Live, chains: &mut Chains, slot: Slot, guard: &Guard) {
-        match ChainPlace::of(slot.address()) {
+        match ChainLocation::of(slot.address()) {
             None => {
                 let len = self.record(slot.address(), guard).map(|it| it.header().total_len());
                 live.remove(self.origin(slot, guard), slot, len);
             }
-            Some(ChainPlace::Handle(handle)) => {
+            Some(ChainLocation::Handle(handle)) => {
                 if let Some(discarded) = chains.take(handle, live) {
                     discarded.leave_to(&self.log.trash);
                 }
             }
             // The records of an unresolved chain are not yet counted as live.
-            Some(ChainPlace::Newest(newest)) => chains.settled(newest, live),
+            Some(ChainLocation::Newest(newest)) => chains.settled(newest, live),
         }
         if region(slot.address()) == Region::Cache {
             self.residency.chunks().forget(slot.address(), guard);

@@ -10,7 +10,7 @@ use ferric_runtime::random::HashSet;
 use ferric_runtime::time;
 
 use crate::base::io::File;
-use crate::format::address::ChainPlace;
+use crate::format::address::ChainLocation;
 use crate::format::meta::Meta;
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{Hint, HintEntry};
@@ -212,7 +212,7 @@ fn inspect_record(core: &Core, needed: Needed, downloaded: Option<&dyn File>) {
             Counters::add(&core.log.counters.damaged, 1);
         }
         Some(Holder::Chain(address, has_object)) => {
-            let Some(ChainPlace::Handle(handle)) = ChainPlace::of(address) else { return };
+            let Some(ChainLocation::Handle(handle)) = ChainLocation::of(address) else { return };
             let Some(space) = shard.spaces.iter_mut().find(|it| it.id == named.0) else { return };
             let Some(chain) = space.chains.get_mut(handle) else { return };
             let (space, stamp) = (space.id, chain.stamp());

@@ -17,7 +17,7 @@ use ferric_runtime::random::HashSet;
 
 pub(crate) use monitor::CorruptionMonitor;
 
-use crate::format::address::ChainPlace;
+use crate::format::address::ChainLocation;
 use crate::format::spaces::is_hidden;
 use crate::keyspace::shard::CorruptValue;
 use crate::log::Files;
@@ -104,10 +104,10 @@ impl Core {
         self.keyspace.shards().iter().any(|shard| {
             let shard = shard.read();
             shard.damages.by_entry.iter().any(|(at, damage)| {
-                let leads_on = match ChainPlace::of(*at) {
+                let leads_on = match ChainLocation::of(*at) {
                     None => false,
-                    Some(ChainPlace::Newest(_)) => true,
-                    Some(ChainPlace::Handle(_)) => {
+                    Some(ChainLocation::Newest(_)) => true,
+                    Some(ChainLocation::Handle(_)) => {
                         damage.find(&shard, *at).is_some_and(|(_, space, slot)| {
                             let chain = space.chains.of_slot(slot);
                             chain.is_some_and(|(_, chain)| chain.records.is_broken())

@@ -11,7 +11,7 @@ use ferric_runtime::time;
 
 use super::inspection::{Inspection, check, names, own_name};
 use super::restore::restore_from_memory;
-use crate::format::address::ChainPlace;
+use crate::format::address::ChainLocation;
 use crate::format::spaces::{PAGES, is_hidden};
 use crate::keyspace::chains::ColdValue;
 use crate::keyspace::index::Slot;
@@ -253,9 +253,9 @@ impl CorruptionMonitor {
 /// followed to its base, returns the entry's address: the chain must be resolved again before any
 /// compaction.
 fn unsettle(shard: &mut Shard, at: u64, damage: &CorruptValue) -> Option<u64> {
-    let handle = match ChainPlace::of(at)? {
-        ChainPlace::Newest(_) => return Some(at),
-        ChainPlace::Handle(handle) => handle,
+    let handle = match ChainLocation::of(at)? {
+        ChainLocation::Newest(_) => return Some(at),
+        ChainLocation::Handle(handle) => handle,
     };
     let Shard { spaces, live, .. } = shard;
     let space = spaces.iter_mut().find(|space| space.id == damage.space)?;

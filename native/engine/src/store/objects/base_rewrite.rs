@@ -8,7 +8,7 @@
 use crossbeam_epoch as epoch;
 use ferric_runtime::sync::RwLockWriteGuard;
 
-use crate::format::address::ChainPlace;
+use crate::format::address::ChainLocation;
 use crate::format::error::WriteError;
 use crate::format::meta::Meta;
 use crate::format::record::Kind;
@@ -169,7 +169,7 @@ impl Fold {
     /// The final outcome, if nothing more is to be done.
     pub(super) fn begin(core: &Core, value: ColdValue, asked: bool) -> Result<Fold, Folded> {
         let shard = &mut *core.keyspace.shards()[usize::from(value.shard)].write();
-        let (number, handle) = place_of(shard, value).ok_or(Folded::Gone)?;
+        let (number, handle) = locate_chain(shard, value).ok_or(Folded::Gone)?;
         let chain = shard.spaces[number].chains.get_mut(handle).ok_or(Folded::Gone)?;
         if !asked && !chain.folding {
             return Err(Folded::Gone);
@@ -214,7 +214,9 @@ impl Fold {
     /// Writes the next part, and the base after the last one.
     pub(super) fn step(&mut self, core: &Core) -> Folded {
         let mut shard = core.keyspace.shards()[usize::from(self.value.shard)].write();
-        let Some((number, handle)) = place_of(&mut shard, self.value) else { return Folded::Gone };
+        let Some((number, handle)) = locate_chain(&mut shard, self.value) else {
+            return Folded::Gone;
+        };
         let budget = part_len(core.log.segments.size());
         let mut more_of_part = Vec::new();
         let is_due = self.part.is_empty() || self.is_single;
@@ -263,7 +265,9 @@ impl Fold {
     /// Writes the whole image as a `Put`. `None` if the value has changed since it was frozen.
     fn put(&self, core: &Core) -> Option<Folded> {
         let shard = &mut *core.keyspace.shards()[usize::from(self.value.shard)].write();
-        let Some((number, handle)) = place_of(shard, self.value) else { return Some(Folded::Gone) };
+        let Some((number, handle)) = locate_chain(shard, self.value) else {
+            return Some(Folded::Gone);
+        };
         let Shard { spaces, live, .. } = shard;
         let Space { chains, id, .. } = &mut spaces[number];
         let chain = chains.get(handle).filter(|chain| chain.folding)?;
@@ -288,7 +292,7 @@ impl Fold {
     /// Writes the base, if the chain is still there and has not been given another one.
     fn end(&mut self, core: &Core) -> Folded {
         let shard = &mut *core.keyspace.shards()[usize::from(self.value.shard)].write();
-        let Some((number, handle)) = place_of(shard, self.value) else { return Folded::Gone };
+        let Some((number, handle)) = locate_chain(shard, self.value) else { return Folded::Gone };
         let Shard { spaces, live, .. } = shard;
         let Space { chains, id, .. } = &mut spaces[number];
         let Some(chain) = chains.get(handle).filter(|chain| chain.folding) else {
@@ -332,7 +336,7 @@ impl Fold {
     /// Abandons the rewrite. The parts already written become garbage.
     pub(super) fn give_up(self, core: &Core) {
         let shard = &mut *core.keyspace.shards()[usize::from(self.value.shard)].write();
-        if let Some((number, handle)) = place_of(shard, self.value)
+        if let Some((number, handle)) = locate_chain(shard, self.value)
             && let Some(chain) = shard.spaces[number].chains.get_mut(handle)
             && chain.folding
         {
@@ -344,8 +348,8 @@ impl Fold {
 }
 
 /// Where the chain of a value is: the number of its key space, and its handle.
-pub(crate) fn place_of(shard: &mut Shard, value: ColdValue) -> Option<(usize, u32)> {
-    let Some(ChainPlace::Handle(handle)) = ChainPlace::of(value.address) else { return None };
+pub(crate) fn locate_chain(shard: &mut Shard, value: ColdValue) -> Option<(usize, u32)> {
+    let Some(ChainLocation::Handle(handle)) = ChainLocation::of(value.address) else { return None };
     let number = shard.spaces.iter().position(|space| space.id == value.space)?;
     shard.spaces[number].chains.with_stamp(handle, value.stamp)?;
     Some((number, handle))

@@ -4,8 +4,8 @@
 //! it. Other chains stay without their object: the rule for new bases bounds the cost of reloading
 //! them.
 
-use super::base_rewrite::{SMALL_IMAGE, place_of};
-use crate::format::address::ChainPlace;
+use super::base_rewrite::{SMALL_IMAGE, locate_chain};
+use crate::format::address::ChainLocation;
 use crate::format::record::total_len;
 use crate::keyspace::chains::{Chain, ColdValue, Discarded, IdleCursor};
 use crate::keyspace::index::Slot;
@@ -151,7 +151,7 @@ impl Core {
     /// Evicts a value's object that was only needed briefly.
     pub(super) fn give_up_object(&self, value: ColdValue) {
         let shard = &mut *self.keyspace.shards()[usize::from(value.shard)].write();
-        let Some((space, handle)) = place_of(shard, value) else { return };
+        let Some((space, handle)) = locate_chain(shard, value) else { return };
         let end = shard.spaces[space].chains.get(handle).map(|chain| chain.end(false, true));
         let discarded = match end {
             Some(End::Plain) if !shard.is_reserved() => self.flatten(shard, space, handle),
@@ -182,7 +182,7 @@ impl Core {
                         |chain: &&Chain| chain.is_idle_and_small() && !shard.is_reserved();
                     let chain = chains.get(handle).filter(is_idle)?;
                     let (hash, stamp) = (chain.hash, chain.stamp());
-                    let address = ChainPlace::Handle(handle).address();
+                    let address = ChainLocation::Handle(handle).address();
                     Some(ColdValue { shard: number as u16, space: *id, hash, address, stamp })
                 };
                 values.extend(range.filter_map(idle).take(max - values.len()));

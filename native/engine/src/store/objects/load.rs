@@ -6,13 +6,13 @@ use crossbeam_epoch::{self as epoch, Guard};
 use ferric_runtime::sync::RwLockReadGuard;
 
 use super::resolve::settle_one;
-use crate::format::address::ChainPlace;
+use crate::format::address::ChainLocation;
 use crate::format::meta::Meta;
 use crate::format::record::delta::Member;
 use crate::format::record::in_memory::RecordRef;
 use crate::keyspace::chains::{Chain, ColdValue, Discarded, Load, Records, Source};
 use crate::keyspace::fetch::{ColdRef, Destination};
-use crate::keyspace::index::Place;
+use crate::keyspace::index::SlotPosition;
 use crate::keyspace::object::{Malformed, Object};
 use crate::keyspace::shard::{CorruptValue, Shard};
 use crate::log::LARGE_VALUE;
@@ -23,8 +23,8 @@ use crate::store::core::Core;
 pub(super) fn begin(core: &Core, value: ColdValue) -> Option<Load> {
     let guard = epoch::pin();
     let shard = core.keyspace.shards()[usize::from(value.shard)].read();
-    match ChainPlace::of(value.address) {
-        Some(ChainPlace::Handle(handle)) => {
+    match ChainLocation::of(value.address) {
+        Some(ChainLocation::Handle(handle)) => {
             let space = shard.spaces.iter().find(|space| space.id == value.space)?;
             let chain = space.chains.get(handle).filter(|it| it.stamp() == value.stamp)?;
             if chain.object.is_some() || chain.damaged {
@@ -33,7 +33,7 @@ pub(super) fn begin(core: &Core, value: ColdValue) -> Option<Load> {
             Some(Load::of_chain(value, chain))
         }
         // The value will be requested again, and its chain is in the table by then.
-        Some(ChainPlace::Newest(_)) => {
+        Some(ChainLocation::Newest(_)) => {
             drop(shard);
             settle_one(core, value);
             None
@@ -148,7 +148,7 @@ fn give(
     object: Result<Box<dyn Object>, Malformed>,
 ) -> Unused {
     let (ColdValue { space, address, stamp, .. }, now_s) = (load.value, core.time.now_s());
-    let Some(ChainPlace::Handle(handle)) = ChainPlace::of(address) else {
+    let Some(ChainLocation::Handle(handle)) = ChainLocation::of(address) else {
         return unused(object);
     };
     let Some(number) = shard.spaces.iter().position(|it| it.id == space) else {
@@ -235,7 +235,7 @@ impl Core {
         &self,
         shard: &mut Shard,
         number: usize,
-        place: Place,
+        place: SlotPosition,
         (named, meta, image_len): ((&[u8], u32), Meta, u64),
         object: Box<dyn Object>,
         guard: &Guard,
@@ -253,7 +253,7 @@ impl Core {
         &self,
         shard: &mut Shard,
         number: usize,
-        place: Place,
+        place: SlotPosition,
         chain: Chain,
         guard: &Guard,
     ) -> Option<u32> {
@@ -262,7 +262,7 @@ impl Core {
         let old = space.index.slot(place);
         let handle = space.chains.insert(chain, live)?;
         self.leave(live, &mut space.chains, old, guard);
-        space.index.set(place, old.moved_to(ChainPlace::Handle(handle).address()));
+        space.index.set(place, old.moved_to(ChainLocation::Handle(handle).address()));
         Some(handle)
     }
 }

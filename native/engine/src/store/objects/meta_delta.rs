@@ -2,7 +2,7 @@
 
 use crossbeam_epoch as epoch;
 
-use super::place_of;
+use super::locate_chain;
 use crate::format::record::Kind;
 use crate::format::record::delta::Member;
 use crate::keyspace::chains::ColdValue;
@@ -15,7 +15,7 @@ impl Core {
     /// that `is_leaving`. Otherwise the caller has the base rewritten.
     pub(crate) fn move_meta_delta(&self, value: ColdValue, is_leaving: impl Fn(&[Member]) -> bool) {
         let shard = &mut *self.keyspace.shards()[usize::from(value.shard)].write();
-        let Some((number, handle)) = place_of(shard, value) else { return };
+        let Some((number, handle)) = locate_chain(shard, value) else { return };
         let Shard { spaces, live, .. } = shard;
         let Some(chain) = spaces[number].chains.get_mut(handle) else { return };
         let Some(head) = chain.replacing_head(self.log.format.get()) else { return };

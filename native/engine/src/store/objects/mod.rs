@@ -21,7 +21,7 @@ use ferric_runtime::thread;
 use crate::keyspace::chains::{ColdValue, FoldJob, Folded, Job, Load};
 use crate::store::core::Core;
 use base_rewrite::Fold;
-pub(crate) use base_rewrite::{SMALL_IMAGE, place_of};
+pub(crate) use base_rewrite::{SMALL_IMAGE, locate_chain};
 pub(crate) use resolve::{Settling, follow_one, settle_one};
 
 /// Maximum loads of an object for one base rewrite, if it keeps being evicted.

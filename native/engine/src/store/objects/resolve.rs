@@ -5,12 +5,12 @@
 //! needs is resolved first; the others follow in the background. Nothing is compacted until all are
 //! resolved: before that, the records of a chain are not known to be live.
 
-use crate::format::address::ChainPlace;
+use crate::format::address::ChainLocation;
 use crate::format::meta::Meta;
 use crate::format::record::delta::Member;
 use crate::keyspace::chains::follow::{Broken, Followed, Start, follow};
 use crate::keyspace::chains::{Chain, ColdValue, Records};
-use crate::keyspace::index::{Place, Slot};
+use crate::keyspace::index::{Slot, SlotPosition};
 use crate::keyspace::shard::{CorruptValue, Shard};
 use crate::store::core::Core;
 
@@ -29,7 +29,9 @@ struct Unsettled {
 
 impl Unsettled {
     fn of(shard: u16, space: u32, slot: Slot) -> Option<Unsettled> {
-        let Some(ChainPlace::Newest(newest)) = ChainPlace::of(slot.address()) else { return None };
+        let Some(ChainLocation::Newest(newest)) = ChainLocation::of(slot.address()) else {
+            return None;
+        };
         let newest = Member::bounded(newest, slot.size_bound());
         Some(Unsettled { shard, space, slot, newest })
     }
@@ -41,13 +43,13 @@ impl Unsettled {
     }
 
     /// The entry, if it is still there.
-    fn find(&self, shard: &Shard) -> Option<(usize, Place, Slot)> {
+    fn find(&self, shard: &Shard) -> Option<(usize, SlotPosition, Slot)> {
         find(shard, self.space, self.slot.hash(), self.slot.address())
     }
 }
 
 /// Finds an entry: the number of its key space, its position, and its slot.
-fn find(shard: &Shard, space: u32, hash: u32, address: u64) -> Option<(usize, Place, Slot)> {
+fn find(shard: &Shard, space: u32, hash: u32, address: u64) -> Option<(usize, SlotPosition, Slot)> {
     let number = shard.spaces.iter().position(|it| it.id == space)?;
     let index = &shard.spaces[number].index;
     let place = index.find(hash, |slot| slot.address() == address)?;
@@ -122,7 +124,7 @@ fn enter(
     // Handles cannot run out: memory would be exhausted first.
     let handle = space.chains.insert(chain, live)?;
     space.chains.settled(entry.newest.address(), live);
-    space.index.set(place, slot.moved_to(ChainPlace::Handle(handle).address()));
+    space.index.set(place, slot.moved_to(ChainLocation::Handle(handle).address()));
     Some(handle)
 }
 
@@ -161,7 +163,7 @@ fn enter_broken(core: &Core, shard: &mut Shard, entry: &Unsettled, broken: Broke
     let chain = handle.and_then(|it| Some((it, shard.spaces[number].chains.get(it)?.stamp())));
     if let Some((handle, stamp)) = chain {
         let damage = damage.of_chain(stamp, &key, meta);
-        core.note_corrupt_value(shard, ChainPlace::Handle(handle).address(), damage);
+        core.note_corrupt_value(shard, ChainLocation::Handle(handle).address(), damage);
     }
 }
 

@@ -9,7 +9,7 @@ use ferric_test_support::{Receive, wait_until};
 use crate::base::clock::ManualClock;
 use crate::base::io::sim::SimIo;
 use crate::engine::Engine;
-use crate::format::address::{ChainPlace, MERGED, Region, region};
+use crate::format::address::{ChainLocation, MERGED, Region, region};
 use crate::format::error::{ReadError, WriteError};
 use crate::format::meta::Meta;
 use crate::format::record::delta::Member;
@@ -340,9 +340,9 @@ fn accounts(core: &Core) -> Result<(), String> {
             let (mut chains, mut expires) = (0, 0);
             for slot in slots {
                 expires += u64::from(slot.expiry_s() != 0);
-                let handle = match ChainPlace::of(slot.address()) {
-                    Some(ChainPlace::Handle(handle)) => handle,
-                    Some(ChainPlace::Newest(newest)) => {
+                let handle = match ChainLocation::of(slot.address()) {
+                    Some(ChainLocation::Handle(handle)) => handle,
+                    Some(ChainLocation::Newest(newest)) => {
                         return Err(format!("{newest:#x} has not been looked through"));
                     }
                     None => {

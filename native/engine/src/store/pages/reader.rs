@@ -49,7 +49,7 @@ pub struct PageReader<'e> {
     pub(crate) missing: Vec<(u16, Slot)>,
 }
 
-enum Place {
+enum PageLocation {
     Memory(RecordRef),
     /// The entries with the page's hash whose records are on disk only.
     Disk(u16, Vec<Slot>),
@@ -76,7 +76,7 @@ impl<'e> PageReader<'e> {
         self.core.residency.memory().max()
     }
 
-    fn find(&mut self, key: &PageKey, counts: bool) -> Place {
+    fn find(&mut self, key: &PageKey, counts: bool) -> PageLocation {
         let (core, guard) = (self.core, &*self.guard.get_or_insert_with(epoch::pin));
         let (shard, mut cold, mut record) = (core.shard_of(key), Vec::new(), None);
         let space = core.keyspace.views()[usize::from(shard)].space(core.page_space(), guard);
@@ -87,16 +87,18 @@ impl<'e> PageReader<'e> {
                 record.is_some_and(|record| record.has_key(key))
             })
         });
-        let (Some(slot), Some(record)) = (found, record) else { return Place::Disk(shard, cold) };
+        let (Some(slot), Some(record)) = (found, record) else {
+            return PageLocation::Disk(shard, cold);
+        };
         if counts && region(slot.address()) == Region::Cache {
             core.residency.chunks().touch(slot.address(), guard);
         }
-        Place::Memory(record)
+        PageLocation::Memory(record)
     }
 
     /// Records the page as missing if it is on disk only.
     pub(crate) fn look_for(&mut self, id: PageId) {
-        if let Place::Disk(shard, cold) = self.find(&keys::of_page(id), true) {
+        if let PageLocation::Disk(shard, cold) = self.find(&keys::of_page(id), true) {
             self.miss(shard, cold);
         }
     }
@@ -112,11 +114,11 @@ impl<'e> PageReader<'e> {
             // A long scan must not keep memory from being freed.
             (self.current, self.guard) = (None, None);
             let (shard, cold) = match self.find(&key, true) {
-                Place::Memory(record) => {
+                PageLocation::Memory(record) => {
                     self.current = Some((id, record));
                     return Ok(());
                 }
-                Place::Disk(shard, cold) => (shard, cold),
+                PageLocation::Disk(shard, cold) => (shard, cold),
             };
             self.guard = None;
             let entered = self.core.collections.pages().entered.load(Ordering::Acquire);
@@ -225,8 +227,8 @@ impl PageSource for PageReader<'_> {
         let mut wanted = Vec::new();
         for id in ids.take(MAX_AHEAD) {
             let len = match self.find(&keys::of_page(id), false) {
-                Place::Memory(record) => record.header().total_len(),
-                Place::Disk(shard, cold) => {
+                PageLocation::Memory(record) => record.header().total_len(),
+                PageLocation::Disk(shard, cold) => {
                     // Size classes end at 2^31.
                     wanted.extend(cold.iter().map(|slot| {
                         let of = (shard, PAGES, slot.hash());

@@ -14,7 +14,7 @@ use crate::keyspace::cache::{Candidate, Moved};
 use crate::keyspace::fetch::{ColdRef, Destination, Extent, Job, Landing, after_all};
 use crate::keyspace::missing::Missing;
 use crate::keyspace::shard::{CorruptValue, Shard, Space};
-use crate::log::Place;
+use crate::log::FileLocation;
 use crate::log::remote_file::{RemoteFile, is_unavailable};
 use crate::store::core::Core;
 
@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 const LONG_REMOTE_RECORD: u32 = 64 << 10;
 
 impl Landing for Core {
-    fn locate(&self, address: u64) -> Option<Place> {
+    fn locate(&self, address: u64) -> Option<FileLocation> {
         let mut place = self.log.segments.on_disk(address)?;
         // A merged segment's file ends with its last frame, and a backup's where the log ended.
         // That may be before the size bound of the last record.
@@ -56,7 +56,7 @@ impl Landing for Core {
         let len = head.flatten().map_or(cold.len, |(header, _)| header.total_len() as u32);
         let kept = is_kept.then(|| remote.place_of_kept(place.offset)).flatten();
         let end = place.end.min(remote.object_len());
-        Some(Extent::of_record(kept.unwrap_or(Place { end, ..place }), len))
+        Some(Extent::of_record(kept.unwrap_or(FileLocation { end, ..place }), len))
     }
 
     fn divert(&self, job: Job) -> Option<Job> {
@@ -244,7 +244,7 @@ pub(super) fn find(
     id: u32,
     hash: u32,
     from: u64,
-) -> Option<(&mut Space, crate::keyspace::index::Place)> {
+) -> Option<(&mut Space, crate::keyspace::index::SlotPosition)> {
     let space = spaces.iter_mut().find(|space| space.id == id)?;
     let place = space.index.find(hash, |slot| slot.address() == from)?;
     Some((space, place))

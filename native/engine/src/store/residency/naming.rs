@@ -16,7 +16,7 @@ use crate::format::record::{Header, Kind, View};
 use crate::keyspace::fetch::{ColdRef, Extent, Landing};
 use crate::keyspace::index::Slot;
 use crate::keyspace::shard::{Name, NameLimit};
-use crate::log::Place;
+use crate::log::FileLocation;
 use crate::log::remote_file::RemoteFile;
 use crate::store::core::{Core, HintState};
 
@@ -50,7 +50,7 @@ impl Core {
     }
 
     fn extent_in_hint(&self, address: u64, record_len: u32) -> Option<Extent> {
-        let Place { file, offset, end: hint_at } = self.log.segments.on_disk(address)?;
+        let FileLocation { file, offset, end: hint_at } = self.log.segments.on_disk(address)?;
         let (number, remote) = (self.log.segments.number_of(address)?, RemoteFile::of(&*file));
         let blocks = match remote {
             Some(remote) => self.blocks_of_stub(number, remote),
@@ -60,7 +60,7 @@ impl Core {
         let len = u32::try_from(range.end - range.start).ok()?;
         let place = match remote {
             Some(remote) => remote.place_in_hint(range),
-            None => Place { file, offset: hint_at + range.start, end: hint_at + range.end },
+            None => FileLocation { file, offset: hint_at + range.start, end: hint_at + range.end },
         };
         Some(Extent { place, len, cached: true })
     }
@@ -106,7 +106,7 @@ impl Core {
     }
 
     /// The segment's file and the header of its hint, if that describes the segment as it is.
-    fn hint_header(&self, number: u64) -> Option<(Place, HintHeader)> {
+    fn hint_header(&self, number: u64) -> Option<(FileLocation, HintHeader)> {
         let segments = &self.log.segments;
         let place = segments.on_disk(segments.start(number))?;
         let header = HintHeader::read(&place.file, place.end)?;

@@ -42,7 +42,7 @@ pub fn run(interpreter: &Interpreter, script: &str) -> String {
         (End::Failed(failure), _) => {
             let text = String::from_utf8_lossy(&failure.text).into_owned();
             failure
-                .place
+                .location
                 .map_or(text.clone(), |(source, line)| format!("{text}, on {source}:{line}"))
         }
         (End::Stopped(stop), _) => format!("{stop:?}"),

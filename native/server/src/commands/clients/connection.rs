@@ -98,9 +98,9 @@ fn authenticate(
     }
     let Some(account) = account else {
         acl.attempts().failed(ctx.caller.session.peer(), now_ms);
-        let place =
+        let origin =
             if ctx.access.is_in_transaction() { CallOrigin::Multi } else { CallOrigin::Top };
-        acl.note("auth", place, command, user, ctx.caller.session.client());
+        acl.note("auth", origin, command, user, ctx.caller.session.client());
         return Err(WRONG_PASSWORD);
     };
     ctx.caller.session.log_in(account);

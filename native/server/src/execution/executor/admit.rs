@@ -62,10 +62,10 @@ impl Batch<'_> {
         if entry.has(Flag::NoMulti) && self.session.multi().is_some() {
             return Err(refusal::not_in_multi(entry));
         }
-        let place =
+        let origin =
             if self.session.multi().is_some() { CallOrigin::Multi } else { CallOrigin::Top };
         self.server
-            .permit(self.session, entry, args, place)
+            .permit(self.session, entry, args, origin)
             .map_err(|text| Refusal { index: Some(entry.index), text })?;
         if self.session.service == Service::Cluster {
             redirect::check_slots(self.server, self.session, entry, args)

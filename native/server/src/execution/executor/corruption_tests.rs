@@ -168,8 +168,8 @@ fn after_one_flipped_bit_every_key_is_right_or_named() {
     let (intact, contents) = filled();
     for seed in seeds(60) {
         let disk = intact.snapshot();
-        let place = flip_a_bit(&disk, &mut fastrand::Rng::with_seed(seed));
-        println!("seed {seed}: {place:?}");
+        let location = flip_a_bit(&disk, &mut fastrand::Rng::with_seed(seed));
+        println!("seed {seed}: {location:?}");
         check_running_store(&disk.snapshot(), &contents);
         check_salvage(&disk, &contents);
     }

@@ -34,10 +34,10 @@ pub(crate) fn leaders_part<'a>(
 /// # Errors
 /// The error line, without its `-`.
 pub(crate) fn check_divisible(multi: &Multi) -> Result<(), String> {
-    let refuse = |entry: &CommandEntry, place: &str| {
+    let refuse = |entry: &CommandEntry, position: &str| {
         let name = entry.full_name.replace('|', " ").to_uppercase();
         Err(format!(
-            "EXECABORT Transaction discarded because a follower cannot run {name} {place}. \
+            "EXECABORT Transaction discarded because a follower cannot run {name} {position}. \
              Send it before MULTI."
         ))
     };

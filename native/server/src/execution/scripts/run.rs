@@ -140,10 +140,10 @@ fn run_once(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault
 
 /// The error reply of a failed script, with the cause and the source location.
 fn error_of(code: Code<'_>, failure: Failure) -> Fault {
-    let Failure { mut text, place, counted } = failure;
-    if let Some((source, line)) = place {
-        let place = format!(" script: {}, on {source}:{line}.", code.name());
-        text.extend_from_slice(place.as_bytes());
+    let Failure { mut text, location, counted } = failure;
+    if let Some((source, line)) = location {
+        let location = format!(" script: {}, on {source}:{line}.", code.name());
+        text.extend_from_slice(location.as_bytes());
     }
     if counted { Fault::Counted(text) } else { Fault::Bytes(text) }
 }

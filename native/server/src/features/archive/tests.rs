@@ -18,11 +18,11 @@ use crate::testing::Fixture;
 const DIR: &str = "/store";
 
 /// A directory for an archive, which is removed when this is dropped.
-struct Place(PathBuf);
+struct ArchiveDir(PathBuf);
 
-impl Place {
-    fn new() -> Place {
-        Place(std::env::temp_dir().join(format!("ferric-archive-{:x}", fastrand::u64(..))))
+impl ArchiveDir {
+    fn new() -> ArchiveDir {
+        ArchiveDir(std::env::temp_dir().join(format!("ferric-archive-{:x}", fastrand::u64(..))))
     }
 
     fn options(&self, restores: bool) -> ServerOptions {
@@ -33,7 +33,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ArchiveDir {
     fn drop(&mut self) {
         drop(std::fs::remove_dir_all(&self.0));
     }
@@ -63,8 +63,8 @@ fn create(disk: &SimIo, name: &str) {
 
 #[test]
 fn a_restore_leaves_alone_what_gets_into_the_directory_just_before_its_lock() {
-    let place = Place::new();
-    let fixture = start(SimIo::new(), place.options(false));
+    let dir = ArchiveDir::new();
+    let fixture = start(SimIo::new(), dir.options(false));
     assert!(fixture.server.flush_archive(TIMEOUT));
     let archive = fixture.server.archive().expect("an archive");
     for (name, is_locked, why) in [
@@ -93,8 +93,8 @@ fn a_restore_leaves_alone_what_gets_into_the_directory_just_before_its_lock() {
 
 #[test]
 fn a_delta_on_a_value_that_compaction_has_moved_since_the_snapshot_is_restored() {
-    let place = Place::new();
-    let mut fixture = start(SimIo::new(), place.options(false));
+    let dir = ArchiveDir::new();
+    let mut fixture = start(SimIo::new(), dir.options(false));
     assert!(fixture.server.flush_archive(TIMEOUT));
     fixture.run(&format!("SET long {}", "x".repeat(20_000)));
     (0..8).for_each(|_| drop(fixture.run(&format!("SET garbage {}", "y".repeat(20_000)))));
@@ -109,8 +109,8 @@ fn a_delta_on_a_value_that_compaction_has_moved_since_the_snapshot_is_restored()
 
 #[test]
 fn the_state_before_a_flush_has_every_earlier_write_and_the_users_of_that_time() {
-    let place = Place::new();
-    let mut fixture = start(SimIo::new(), place.options(false));
+    let dir = ArchiveDir::new();
+    let mut fixture = start(SimIo::new(), dir.options(false));
     assert!(fixture.server.flush_archive(TIMEOUT));
     fixture.run("ACL SETUSER shop on >secret +@all ~*");
     fixture.run("ACL SAVE");
@@ -130,8 +130,8 @@ fn the_state_before_a_flush_has_every_earlier_write_and_the_users_of_that_time()
 #[test]
 fn a_flush_of_several_databases_is_listed_as_flushall() {
     use ferric_engine::history::Flush;
-    let place = Place::new();
-    let mut fixture = start(SimIo::new(), place.options(false));
+    let dir = ArchiveDir::new();
+    let mut fixture = start(SimIo::new(), dir.options(false));
     assert!(fixture.server.flush_archive(TIMEOUT));
     for command in ["SET a 1", "COPY a a DB 1", "FLUSHALL", "SET a 2", "FLUSHDB"] {
         fixture.run(command);
@@ -145,12 +145,12 @@ fn a_flush_of_several_databases_is_listed_as_flushall() {
 
 #[test]
 fn an_empty_directory_never_hides_an_archive() {
-    let place = Place::new();
-    let mut fixture = start(SimIo::new(), place.options(true));
+    let dir = ArchiveDir::new();
+    let mut fixture = start(SimIo::new(), dir.options(true));
     fixture.run("SET a 1");
     assert!(fixture.server.flush_archive(TIMEOUT));
-    assert!(refusal(SimIo::new(), place.options(false)).contains("has a store"));
-    let unmounted = Place(place.0.join("volume/archive"));
+    assert!(refusal(SimIo::new(), dir.options(false)).contains("has a store"));
+    let unmounted = ArchiveDir(dir.0.join("volume/archive"));
     for restores in [true, false] {
         assert!(refusal(SimIo::new(), unmounted.options(restores)).contains("cannot be read"));
     }
@@ -162,27 +162,28 @@ fn an_empty_directory_never_hides_an_archive() {
         create(&disk, name);
     }
     assert!(refusal(disk.clone(), ServerOptions::default()).contains("has not finished"));
-    assert_eq!(start(disk, place.options(true)).run("GET a"), "$1\r\n1\r\n");
+    assert_eq!(start(disk, dir.options(true)).run("GET a"), "$1\r\n1\r\n");
 }
 
 #[test]
 fn a_full_backlog_refuses_all_but_deletions_until_the_archive_is_back() {
-    let (place, refusing) = (Place::new(), ("archive-refuse-writes".to_owned(), "yes".to_owned()));
+    let (dir, refusing) =
+        (ArchiveDir::new(), ("archive-refuse-writes".to_owned(), "yes".to_owned()));
     let alone = ServerOptions { parameters: vec![refusing.clone()], ..ServerOptions::default() };
     assert!(refusal(SimIo::new(), alone).contains("needs FERRICSTORE_ARCHIVE"));
-    let mut options = place.options(false);
+    let mut options = dir.options(false);
     options.parameters.extend([refusing, ("archive-max-backlog".into(), "1mb".into())]);
     let mut fixture = start(SimIo::new(), options);
     assert!(fixture.server.flush_archive(TIMEOUT));
-    let aside = Place::new();
-    std::fs::rename(&place.0, &aside.0).expect("it exists");
+    let aside = ArchiveDir::new();
+    std::fs::rename(&dir.0, &aside.0).expect("it exists");
     let write = format!("SET a {}", "x".repeat(400_000));
     let reply = (0..9).map(|_| fixture.run(&write)).find(|reply| reply != "+OK\r\n");
     assert!(reply.expect("refused").starts_with("-MISCONF the archive's backlog is full"));
     assert!(fixture.run("EVAL return(redis.call('set','a',1)) 0").contains("backlog is full"));
     assert!(fixture.run("INFO").contains("archive_refusing_writes:1"));
     assert_eq!([fixture.run("STRLEN a"), fixture.run("DEL a")], [":400000\r\n", ":1\r\n"]);
-    std::fs::rename(&aside.0, &place.0).expect("it exists");
+    std::fs::rename(&aside.0, &dir.0).expect("it exists");
     assert!(fixture.server.flush_archive(TIMEOUT));
     assert_eq!(fixture.run(&write), "+OK\r\n");
 }
@@ -201,19 +202,19 @@ fn no_tool_takes_an_unfinished_restore_for_a_store() {
 
 #[test]
 fn a_restart_without_the_archives_directory_is_an_outage() {
-    let (place, aside) = (Place::new(), Place::new());
-    let fixture = start(SimIo::new(), place.options(false));
+    let (dir, aside) = (ArchiveDir::new(), ArchiveDir::new());
+    let fixture = start(SimIo::new(), dir.options(false));
     assert!(fixture.server.flush_archive(TIMEOUT));
     fixture.server.engine().close().expect("closed");
     let disk = fixture.disk.snapshot();
-    std::fs::rename(&place.0, &aside.0).expect("it exists");
+    std::fs::rename(&dir.0, &aside.0).expect("it exists");
 
-    let mut fixture = start(disk, place.options(false));
+    let mut fixture = start(disk, dir.options(false));
     fixture.run("SET a 1");
     eventually("INFO says that the archive is not mounted", || {
-        assert!(!place.0.exists());
+        assert!(!dir.0.exists());
         fixture.run("INFO").contains("mount its file system")
     });
-    std::fs::rename(&aside.0, &place.0).expect("it exists");
+    std::fs::rename(&aside.0, &dir.0).expect("it exists");
     assert_eq!(restored(&fixture, Target::Latest).run("GET a"), "$1\r\n1\r\n");
 }

@@ -39,7 +39,7 @@ impl Server {
         session: &Session,
         entry: &CommandEntry,
         args: Args<'_>,
-        place: CallOrigin,
+        origin: CallOrigin,
     ) -> Result<(), Vec<u8>> {
         if let Some(disabled) = &self.node.disabled
             && disabled.contains(entry)
@@ -48,7 +48,7 @@ impl Server {
         }
         let account = session.account();
         if !account.is_unrestricted() {
-            self.node.acl.check(account, session.client(), (entry, args), place)?;
+            self.node.acl.check(account, session.client(), (entry, args), origin)?;
         }
         if entry.has(Flag::Write) && self.is_read_only() && refuses(session, entry) {
             return Err(READ_ONLY.into());

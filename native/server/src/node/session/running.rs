@@ -66,9 +66,9 @@ impl Session {
     }
 
     /// Buffers a MONITOR line at that position until the running command is done.
-    pub(crate) fn show_later(&mut self, line: Option<Arc<[u8]>>, place: usize) {
-        let place = place.min(self.running.shown.len());
-        self.running.shown.splice(place..place, line);
+    pub(crate) fn show_later(&mut self, line: Option<Arc<[u8]>>, position: usize) {
+        let position = position.min(self.running.shown.len());
+        self.running.shown.splice(position..position, line);
     }
 
     /// Takes the buffered MONITOR lines.

@@ -68,8 +68,8 @@ impl Denied {
     }
 
     /// The error line, without its `-`.
-    pub(super) fn text(self, entry: &CommandEntry, place: CallOrigin) -> Vec<u8> {
-        match place {
+    pub(super) fn text(self, entry: &CommandEntry, origin: CallOrigin) -> Vec<u8> {
+        match origin {
             CallOrigin::Top | CallOrigin::Multi => self.refusal(entry),
             CallOrigin::Exec => format!(
                 "NOPERM ACLs rules changed between the moment the transaction was accumulated and \

@@ -90,9 +90,9 @@ pub(super) fn parse(
             .split(|byte| matches!(byte, b' ' | b'\t'))
             .filter(|word| !word.is_empty())
             .collect();
-        let place = format!("{}:{}", path.display(), index + 1);
+        let location = format!("{}:{}", path.display(), index + 1);
         match parse_user(&words, open) {
-            Err(what) => errors.push_str(&format!("{place}: {what}. ")),
+            Err(what) => errors.push_str(&format!("{location}: {what}. ")),
             Ok((name, _)) if users.contains_key(name) => {
                 let name = String::from_utf8_lossy(name);
                 errors.push_str(&format!(

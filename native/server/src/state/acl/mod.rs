@@ -381,13 +381,13 @@ impl Acl {
         account: &Account,
         client: &Client,
         command: (&CommandEntry, Args<'_>),
-        place: CallOrigin,
+        origin: CallOrigin,
     ) -> Result<(), Vec<u8>> {
         let (entry, args) = command;
         account.user().check(entry, args).map_err(|denied| {
             let object = denied.object(entry, args);
-            self.note(denied.reason(), place, object, account.name(), client);
-            denied.text(entry, place)
+            self.note(denied.reason(), origin, object, account.name(), client);
+            denied.text(entry, origin)
         })
     }
 
@@ -396,7 +396,7 @@ impl Acl {
     pub(crate) fn note(
         &self,
         reason: &'static str,
-        place: CallOrigin,
+        origin: CallOrigin,
         object: &[u8],
         user: &[u8],
         client: &Client,
@@ -408,7 +408,7 @@ impl Acl {
         let mut line = String::new();
         client.describe(&mut line, steady_ms(), &[]);
         let (object, user) = (object.to_vec(), user.to_vec());
-        let context = place.name();
+        let context = origin.name();
         self.log.add(Denial { reason, context, object, user, client: line, time_ms });
     }
 }

@@ -269,7 +269,7 @@ impl Blocked {
         let steady_ms = steady_ms();
         let Waiting { client, db, protocol, seed, silent, before, since_us } = waiting;
         let (ticket, deadline_ms) = before.unwrap_or_else(|| {
-            let ticket = Ticket { since_us: self.place(since_us), client: client.id };
+            let ticket = Ticket { since_us: self.ticket_time(since_us), client: client.id };
             let end = steady_ms.saturating_add(request.timeout_ms);
             (ticket, (request.timeout_ms > 0).then_some(end))
         });
@@ -295,7 +295,7 @@ impl Blocked {
     }
 
     /// The time for a ticket: `since_us` if nonzero, otherwise a time after all other tickets.
-    fn place(&self, since_us: u64) -> u64 {
+    fn ticket_time(&self, since_us: u64) -> u64 {
         if since_us != 0 {
             self.latest_us.fetch_max(since_us, Ordering::AcqRel);
             return since_us;

@@ -105,10 +105,10 @@ impl Drop for Known {
 }
 
 /// The scripts that EVAL has run recently, which are found by text without computing a digest.
-pub(super) struct Recent([ArcSwapOption<Script>; Recent::PLACES]);
+pub(super) struct Recent([ArcSwapOption<Script>; Recent::SLOTS]);
 
 impl Recent {
-    const PLACES: usize = 64;
+    const SLOTS: usize = 64;
 
     pub(super) fn new() -> Recent {
         Recent(std::array::from_fn(|_| ArcSwapOption::empty()))
@@ -116,14 +116,14 @@ impl Recent {
 
     /// The slot for a text, by its length and middle byte, because scripts tend to begin and end
     /// alike.
-    fn place(&self, source: &[u8]) -> &ArcSwapOption<Script> {
+    fn slot(&self, source: &[u8]) -> &ArcSwapOption<Script> {
         let middle = source.get(source.len() / 2).copied().unwrap_or_default();
-        &self.0[(source.len() + 7 * usize::from(middle)) % Recent::PLACES]
+        &self.0[(source.len() + 7 * usize::from(middle)) % Recent::SLOTS]
     }
 
     /// The script with this text, if it is recent and still cached.
     pub(super) fn find(&self, source: &[u8]) -> Option<Arc<Script>> {
-        let found = self.place(source).load_full()?;
+        let found = self.slot(source).load_full()?;
         (*found.source == *source && !found.forgotten.load(Relaxed)).then_some(found)
     }
 
@@ -132,7 +132,7 @@ impl Recent {
         /// eviction.
         const MAX_SOURCE_BYTES: usize = 64 << 10;
         if script.source.len() <= MAX_SOURCE_BYTES {
-            self.place(&script.source).store(Some(Arc::clone(script)));
+            self.slot(&script.source).store(Some(Arc::clone(script)));
         }
     }
 }

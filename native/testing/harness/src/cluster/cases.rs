@@ -58,7 +58,7 @@ fn crash_writers(nodes: &mut Nodes, rng: Rng) -> Outcome {
     for _ in 0..20 {
         let (number, _) = leader(nodes)?;
         let node = &mut nodes.each[number];
-        test.under_load(node.place.port, Stop::Kill, || {
+        test.under_load(node.endpoint.port, Stop::Kill, || {
             node.kill();
             Ok(())
         })?;
@@ -131,7 +131,7 @@ fn the_next_leader_has_the_same(nodes: &mut Nodes) -> Outcome {
 fn leader(nodes: &mut Nodes) -> Outcome<(usize, Client)> {
     nodes.wait_until_serving()?;
     let number = nodes.leader().ok_or("nobody leads")?;
-    let mut client = Client::connect(nodes.each[number].place.port)?;
+    let mut client = Client::connect(nodes.each[number].endpoint.port)?;
     // Removes the key that the wait wrote.
     ask(&mut client, &["DEL", "serving"])?;
     Ok((number, client))

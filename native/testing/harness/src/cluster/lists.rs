@@ -102,9 +102,9 @@ fn digests(numbers: &[u64]) -> impl Iterator<Item = u64> {
 /// The first inconsistency.
 pub(super) fn check(list: &[u64], told: &[Told]) -> Result<(), String> {
     let digests: Vec<u64> = [0].into_iter().chain(digests(list)).collect();
-    let places: HashMap<u64, u64> =
+    let positions: HashMap<u64, u64> =
         list.iter().zip(1..).map(|(number, at)| (*number, at)).collect();
-    if places.len() < list.len() {
+    if positions.len() < list.len() {
         return Err("a number is there twice".into());
     }
     let pushed = told.iter().filter_map(|it| match it.event {
@@ -117,14 +117,14 @@ pub(super) fn check(list: &[u64], told: &[Told]) -> Result<(), String> {
     }
     for told in told {
         match told.event {
-            Event::Pushed(number, Some(len)) if places.get(&number) != Some(&len) => {
-                let place = places.get(&number);
+            Event::Pushed(number, Some(len)) if positions.get(&number) != Some(&len) => {
+                let position = positions.get(&number);
                 return Err(format!(
                     "{number} was acknowledged as element {len}, and is {}",
-                    place.map_or("gone".into(), |place| format!("element {place}"))
+                    position.map_or("gone".into(), |position| format!("element {position}"))
                 ));
             }
-            Event::Refused(number) if places.contains_key(&number) => {
+            Event::Refused(number) if positions.contains_key(&number) => {
                 return Err(format!("{number} was answered with an error, and is there"));
             }
             Event::Seen(len, digest) if digests.get(len as usize) != Some(&digest) => {
@@ -136,12 +136,12 @@ pub(super) fn check(list: &[u64], told: &[Told]) -> Result<(), String> {
             _ => {}
         }
     }
-    in_time(told, &places)
+    in_time(told, &positions)
 }
 
 /// Checks real-time order: no operation sees a shorter list than one that completed before it was
 /// sent.
-fn in_time(told: &[Told], places: &HashMap<u64, u64>) -> Result<(), String> {
+fn in_time(told: &[Told], positions: &HashMap<u64, u64>) -> Result<(), String> {
     // Each observed length, with the times of its request and its reply.
     let mut lengths: Vec<(u64, u64, u64)> = Vec::new();
     for told in told {
@@ -149,9 +149,13 @@ fn in_time(told: &[Told], places: &HashMap<u64, u64>) -> Result<(), String> {
             Event::Seen(len, _) => lengths.push((len, told.sent, told.at)),
             // A push must be placed after every element that was observed before it was sent.
             Event::Pushed(number, reply) => {
-                let Some(place) = places.get(&number) else { continue };
-                lengths.push((place - 1, told.sent, u64::MAX));
-                lengths.push((*place, u64::MAX, if reply.is_some() { told.at } else { u64::MAX }));
+                let Some(position) = positions.get(&number) else { continue };
+                lengths.push((position - 1, told.sent, u64::MAX));
+                lengths.push((
+                    *position,
+                    u64::MAX,
+                    if reply.is_some() { told.at } else { u64::MAX },
+                ));
             }
             Event::Refused(_) => {}
         }

@@ -58,7 +58,7 @@ pub fn enter(scratch: &Path) -> Result<ExitStatus, String> {
 
 /// A node's address and ports.
 #[derive(Debug, Clone, Copy)]
-pub struct Place {
+pub struct Endpoint {
     /// Its address.
     pub ip: IpAddr,
     /// The client port.
@@ -71,12 +71,12 @@ pub struct Place {
     namespace: Option<usize>,
 }
 
-impl Place {
+impl Endpoint {
     /// Free loopback ports.
-    pub(super) fn loopback() -> Result<Place, Failure> {
+    pub(super) fn loopback() -> Result<Endpoint, Failure> {
         let port = || free_port().map_err(Failure::io("free port"));
         let ip = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        Ok(Place { ip, port: port()?, health: port()?, cluster: port()?, namespace: None })
+        Ok(Endpoint { ip, port: port()?, health: port()?, cluster: port()?, namespace: None })
     }
 
     /// The address for clients.
@@ -106,7 +106,7 @@ impl Place {
 
 /// The nodes' endpoints, and the state of their links.
 pub struct Network {
-    places: Vec<Place>,
+    endpoints: Vec<Endpoint>,
     /// Number of active faults that cut each directed link.
     cuts: [[u32; NODES]; NODES],
     has_links: bool,
@@ -118,8 +118,8 @@ impl Network {
     /// # Errors
     /// There are no free ports.
     pub fn loopback() -> Result<Network, Failure> {
-        let places = (0..NODES).map(|_| Place::loopback()).collect::<Result<_, Failure>>()?;
-        Ok(Network { places, cuts: Default::default(), has_links: false })
+        let endpoints = (0..NODES).map(|_| Endpoint::loopback()).collect::<Result<_, Failure>>()?;
+        Ok(Network { endpoints, cuts: Default::default(), has_links: false })
     }
 
     /// Creates the nodes' namespaces inside those of this program, see [`enter`].
@@ -147,15 +147,15 @@ impl Network {
             teach(&format!("-n {node}"), "eth0", CLIENTS, CLIENTS)?;
             teach("", "faults", at, at)?;
         }
-        let place = |number| Place {
+        let endpoint = |number| Endpoint {
             ip: IpAddr::V4(address(digit(number))),
             port: 6379,
             health: 6380,
             cluster: 6381,
             namespace: Some(number),
         };
-        let places = (0..NODES).map(place).collect();
-        let network = Network { places, cuts: Default::default(), has_links: true };
+        let endpoints = (0..NODES).map(endpoint).collect();
+        let network = Network { endpoints, cuts: Default::default(), has_links: true };
         for (from, to) in ways() {
             network.show(from, to)?;
         }
@@ -163,8 +163,8 @@ impl Network {
     }
 
     /// The nodes' endpoints.
-    pub fn places(&self) -> &[Place] {
-        &self.places
+    pub fn endpoints(&self) -> &[Endpoint] {
+        &self.endpoints
     }
 
     /// Whether links can be cut.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::Failure;
 use super::disks::{FaultyDisk, Syncs};
-use super::network::Place;
+use super::network::Endpoint;
 use crate::server::process::Process;
 
 /// Timeout of an HTTP request to a node.
@@ -45,7 +45,7 @@ pub(super) struct Log {
 
 pub(super) struct Node {
     pub(super) name: String,
-    pub(super) place: Place,
+    pub(super) endpoint: Endpoint,
     pub(super) data: PathBuf,
     pub(super) state: State,
     /// The path of libfaketime, which gives the node its own clock.
@@ -64,12 +64,18 @@ pub(super) struct Node {
 impl Node {
     /// A node that is not started yet, with its files in `dir` and its data in `data`. `release`
     /// has the programs.
-    pub(super) fn new(name: &str, place: Place, release: &Path, dir: &Path, data: PathBuf) -> Node {
+    pub(super) fn new(
+        name: &str,
+        endpoint: Endpoint,
+        release: &Path,
+        dir: &Path,
+        data: PathBuf,
+    ) -> Node {
         let (name, release) = (name.to_owned(), release.to_owned());
         let log = dir.join(format!("{}.log", name.split('@').next().unwrap_or_default()));
         let mut node = Node {
             name,
-            place,
+            endpoint,
             data,
             state: State::Down,
             faketime: None,
@@ -81,7 +87,7 @@ impl Node {
             is_up: false,
         };
         // The test's clients are in a private network and have no password.
-        node.set(&[("BIND", &place.bind()), ("PROTECTED_MODE", "false")]);
+        node.set(&[("BIND", &endpoint.bind()), ("PROTECTED_MODE", "false")]);
         node
     }
 
@@ -101,12 +107,12 @@ impl Node {
         let log = log.map_err(Failure::io("log file"))?;
         let errors = log.try_clone().map_err(Failure::io("log file"))?;
         fs::create_dir_all(&self.data).map_err(Failure::io("data directory"))?;
-        let mut command = self.place.command(&self.script("ferricstore"));
+        let mut command = self.endpoint.command(&self.script("ferricstore"));
         command
             .arg("start")
-            .env("FERRICSTORE_PORT", self.place.port.to_string())
-            .env("FERRICSTORE_HEALTH_PORT", self.place.health.to_string())
-            .env("FERRICSTORE_CLUSTER_PORT", self.place.cluster.to_string())
+            .env("FERRICSTORE_PORT", self.endpoint.port.to_string())
+            .env("FERRICSTORE_HEALTH_PORT", self.endpoint.health.to_string())
+            .env("FERRICSTORE_CLUSTER_PORT", self.endpoint.cluster.to_string())
             .env("FERRICSTORE_DATA_DIR", &self.data)
             .env("RELEASE_TMP", self.log.with_extension("tmp"))
             .envs(self.settings.iter().map(|(name, value)| (format!("FERRICSTORE_{name}"), value)))
@@ -164,10 +170,10 @@ impl Node {
         let path = self.log.with_extension("command");
         let output = File::create(&path).map_err(failed())?;
         let errors = output.try_clone().map_err(failed())?;
-        let mut command = self.place.command(&self.script("ferricstore"));
+        let mut command = self.endpoint.command(&self.script("ferricstore"));
         command.arg("cluster").args(arguments).stdin(Stdio::null()).stdout(output).stderr(errors);
         command.env("FERRICSTORE_NODE_NAME", &self.name);
-        command.env("FERRICSTORE_PORT", self.place.port.to_string());
+        command.env("FERRICSTORE_PORT", self.endpoint.port.to_string());
         let status = Process::spawn(command).and_then(|mut it| it.wait(COMMAND_TIMEOUT));
         let output = fs::read_to_string(path).map_err(failed())?.trim_end().to_owned();
         match status.map_err(failed())? {
@@ -194,7 +200,7 @@ impl Node {
 
     /// As `FERRICSTORE_CLUSTER_NODES` and `cluster add` name it.
     pub(super) fn listing(&self) -> String {
-        format!("{}:{}", self.name, self.place.cluster)
+        format!("{}:{}", self.name, self.endpoint.cluster)
     }
 
     pub(super) fn kill(&mut self) {
@@ -260,7 +266,7 @@ impl Node {
     }
 
     fn health(&self) -> SocketAddr {
-        SocketAddr::new(self.place.ip, self.place.health)
+        SocketAddr::new(self.endpoint.ip, self.endpoint.health)
     }
 
     /// Reads the node's log position from its metrics; `None` if they are unavailable.
@@ -291,8 +297,8 @@ impl Node {
     /// The digest of all data. The node must be the leader.
     pub(super) fn digest(&self) -> Result<String, Failure> {
         // DEBUG is only allowed for local clients.
-        let mut command = self.place.command(Path::new("redis-cli"));
-        command.args(["-h", "127.0.0.1", "-p", &self.place.port.to_string(), "DEBUG", "DIGEST"]);
+        let mut command = self.endpoint.command(Path::new("redis-cli"));
+        command.args(["-h", "127.0.0.1", "-p", &self.endpoint.port.to_string(), "DEBUG", "DIGEST"]);
         let output = command.output().map_err(Failure::io("redis-cli"))?;
         let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
         match text.len() == DIGEST && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {

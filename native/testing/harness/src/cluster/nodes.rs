@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use ferric_resp::Value;
 
 use super::Failure;
-use super::network::{NODES, Network, Place};
+use super::network::{Endpoint, NODES, Network};
 use super::node::{Log, Node, State};
 use crate::client::{Client, encode};
 
@@ -41,11 +41,11 @@ impl Nodes {
         data: [PathBuf; NODES],
         settings: &[(&str, &str)],
     ) -> Nodes {
-        let places = network.places().to_vec();
+        let endpoints = network.endpoints().to_vec();
         let settings = settings.iter().map(|(name, value)| (name.to_string(), value.to_string()));
         let (release, dir, settings) = (release.to_owned(), dir.to_owned(), settings.collect());
         let mut nodes = Nodes { network, each: Vec::new(), release, dir, settings, created: 0 };
-        places.into_iter().zip(data).for_each(|(place, data)| nodes.create(place, data));
+        endpoints.into_iter().zip(data).for_each(|(endpoint, data)| nodes.create(endpoint, data));
         nodes
     }
 
@@ -81,15 +81,15 @@ impl Nodes {
 
     /// Appends a node on loopback ports, which is neither started nor a member.
     pub(super) fn append(&mut self) -> Result<(), Failure> {
-        self.create(Place::loopback()?, self.dir.join(format!("data{}", self.created + 1)));
+        self.create(Endpoint::loopback()?, self.dir.join(format!("data{}", self.created + 1)));
         Ok(())
     }
 
-    fn create(&mut self, place: Place, data: PathBuf) {
+    fn create(&mut self, endpoint: Endpoint, data: PathBuf) {
         self.created += 1;
         // A name unique to this run: the machine may run other servers of the same kind.
-        let name = format!("faults{}-{}@{}", std::process::id(), self.created, place.ip);
-        let mut node = Node::new(&name, place, &self.release, &self.dir, data);
+        let name = format!("faults{}-{}@{}", std::process::id(), self.created, endpoint.ip);
+        let mut node = Node::new(&name, endpoint, &self.release, &self.dir, data);
         node.set(&[("NODE_NAME", &name), ("COOKIE", "faults")]);
         self.settings.iter().for_each(|(name, value)| node.set(&[(name, value)]));
         self.each.push(node);
@@ -146,7 +146,7 @@ impl Nodes {
 
     /// The addresses for clients.
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
-        self.each.iter().map(|node| node.place.clients()).collect()
+        self.each.iter().map(|node| node.endpoint.clients()).collect()
     }
 
     /// The current leader, if there is one.
@@ -162,7 +162,7 @@ impl Nodes {
             self.each.iter_mut().try_for_each(Node::check_alive)?;
             let running = self.each.iter().filter(|node| node.state == State::Running);
             let missing = running.filter_map(|node| {
-                let why = serves(node.place.clients()).err()?;
+                let why = serves(node.endpoint.clients()).err()?;
                 Some(format!("{}: {why}", node.name))
             });
             let missing = missing.collect::<Vec<_>>();

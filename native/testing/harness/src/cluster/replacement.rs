@@ -67,13 +67,13 @@ pub fn run(release: &Path, dir: &Path, megabytes: u64) -> Result<(), Failure> {
     let (budget, keys) = (BUDGET.to_string(), megabytes * 1_000_000 / VALUE_BYTES);
     let (data, settings) = (Nodes::data_in(dir), [("MAX_MEMORY", budget.as_str())]);
     let mut nodes = Nodes::found(Network::loopback()?, release, dir, data, &settings, None)?;
-    let port = nodes.each[nodes.await_leader()?].place.port;
+    let port = nodes.each[nodes.await_leader()?].endpoint.port;
     let loaded = load(port, keys, Values::of(VALUE_BYTES as usize));
     loaded.map_err(|error| Failure::Broken(format!("loading the data failed: {error}")))?;
     nodes.wait_until_equal()?;
 
     let (leader, writers) = (nodes.await_leader()?, Writers::default());
-    let port = nodes.each[leader].place.port;
+    let port = nodes.each[leader].endpoint.port;
     thread::scope(|scope| {
         for number in 0..WRITERS {
             let writers = &writers;

@@ -7,7 +7,7 @@ use std::time::Instant;
 use super::dump::Dump;
 use super::journal::{Journal, Sent};
 use super::load::Load;
-use super::model::{Entry, Key, Model, Place};
+use super::model::{DbKey, Entry, Key, Model};
 use super::op::{self, Op};
 use crate::text::quote;
 
@@ -66,7 +66,7 @@ fn needed(journal: &Journal, load: &Load, promise: Promise) -> usize {
 /// The range of command counts, from `needed` on, that produce the writer's actual keys.
 fn check_writer(
     journal: &Journal,
-    actual: &BTreeMap<Place, Entry>,
+    actual: &BTreeMap<DbKey, Entry>,
     needed: usize,
 ) -> Result<RangeInclusive<usize>, String> {
     let mut model = journal.base.clone();
@@ -92,7 +92,7 @@ fn check_writer(
 /// Explains why no prefix of the commands produces `actual`.
 fn explain(
     journal: &Journal,
-    actual: &BTreeMap<Place, Entry>,
+    actual: &BTreeMap<DbKey, Entry>,
     needed: usize,
     min: &Model,
 ) -> String {
@@ -132,7 +132,7 @@ fn explain(
 }
 
 /// The length of a prefix, shorter than `needed`, that produces `actual`.
-fn earlier(journal: &Journal, actual: &BTreeMap<Place, Entry>, needed: usize) -> Option<usize> {
+fn earlier(journal: &Journal, actual: &BTreeMap<DbKey, Entry>, needed: usize) -> Option<usize> {
     let mut model = journal.base.clone();
     let mut found = None;
     for (count, sent) in journal.sent[..needed].iter().enumerate() {
@@ -145,9 +145,9 @@ fn earlier(journal: &Journal, actual: &BTreeMap<Place, Entry>, needed: usize) ->
 }
 
 /// Whether each key on its own matches some allowed prefix of the commands.
-fn each_key_is_possible(journal: &Journal, actual: &BTreeMap<Place, Entry>, needed: usize) -> bool {
+fn each_key_is_possible(journal: &Journal, actual: &BTreeMap<DbKey, Entry>, needed: usize) -> bool {
     let mut model = journal.base.clone();
-    let mut open: Vec<Place> = Vec::new();
+    let mut open: Vec<DbKey> = Vec::new();
     for count in 0..=journal.sent.len() {
         if count == needed {
             open = model.entries().keys().chain(actual.keys()).cloned().collect();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ferric_resp::Value;
 
-use super::model::{Entry, Expiry, Key, Place};
+use super::model::{DbKey, Entry, Expiry, Key};
 use super::{library, op};
 use crate::client::{Client, ClientError, encode};
 
@@ -14,11 +14,11 @@ const DATABASES: u8 = 16;
 /// All keys of a server, by owner.
 pub(super) struct Dump {
     /// Each writer's keys.
-    pub(super) writers: Vec<BTreeMap<Place, Entry>>,
+    pub(super) writers: Vec<BTreeMap<DbKey, Entry>>,
     /// The keys that writers share.
     pub(super) shared: BTreeMap<Key, Vec<u8>>,
     /// Keys that no writer can have written.
-    pub(super) strange: Vec<Place>,
+    pub(super) strange: Vec<DbKey>,
 }
 
 /// Reads all databases and function libraries.

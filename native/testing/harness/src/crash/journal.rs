@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use super::model::{Entry, Model, Place};
+use super::model::{DbKey, Entry, Model};
 use super::op::Op;
 
 /// A command that has been sent.
@@ -38,7 +38,7 @@ impl Journal {
     }
 
     /// Resets the journal, with the server's current data as the base.
-    pub(super) fn restart(&mut self, actual: BTreeMap<Place, Entry>) {
+    pub(super) fn restart(&mut self, actual: BTreeMap<DbKey, Entry>) {
         self.base = Model::new(actual);
         self.sent.clear();
         self.acknowledged = 0;

@@ -68,28 +68,28 @@ impl Answer {
 }
 
 /// A database number and a key.
-pub(super) type Place = (u8, Key);
+pub(super) type DbKey = (u8, Key);
 
 /// The keys of one writer.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Model {
     db: u8,
-    entries: BTreeMap<Place, Entry>,
+    entries: BTreeMap<DbKey, Entry>,
 }
 
 impl Model {
     /// The state of a server that holds `entries`, for a fresh connection.
-    pub(super) fn new(entries: BTreeMap<Place, Entry>) -> Model {
+    pub(super) fn new(entries: BTreeMap<DbKey, Entry>) -> Model {
         Model { db: 0, entries }
     }
 
     /// All keys.
-    pub(super) fn entries(&self) -> &BTreeMap<Place, Entry> {
+    pub(super) fn entries(&self) -> &BTreeMap<DbKey, Entry> {
         &self.entries
     }
 
     /// Whether a server that holds `actual` is in this state.
-    pub(super) fn matches(&self, actual: &BTreeMap<Place, Entry>) -> bool {
+    pub(super) fn matches(&self, actual: &BTreeMap<DbKey, Entry>) -> bool {
         self.entries.len() == actual.len()
             && self.entries.iter().zip(actual).all(|((place, entry), (actual_place, actual))| {
                 place == actual_place && entry.matches(actual)
@@ -184,7 +184,7 @@ impl Model {
         }
     }
 
-    fn place(&self, key: &Key) -> Place {
+    fn place(&self, key: &Key) -> DbKey {
         (self.db, key.clone())
     }
 

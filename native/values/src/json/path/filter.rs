@@ -131,7 +131,7 @@ fn is_match(expression: &Regex, text: &str, budget: &mut Budget) -> Result<bool,
 
 /// The value that a filter tests, and its document.
 #[derive(Clone, Copy)]
-struct Place<'j> {
+struct FilterInput<'j> {
     value: &'j Json,
     root: &'j Json,
 }
@@ -183,10 +183,10 @@ impl Filter {
         root: &Json,
         budget: &mut Budget,
     ) -> Result<bool, Stop> {
-        self.holds(Place { value, root }, budget)
+        self.holds(FilterInput { value, root }, budget)
     }
 
-    fn holds(&self, at: Place<'_>, budget: &mut Budget) -> Result<bool, Stop> {
+    fn holds(&self, at: FilterInput<'_>, budget: &mut Budget) -> Result<bool, Stop> {
         budget.spend(1)?;
         match self {
             Filter::All(filters) => each(filters, at, budget, false),
@@ -210,7 +210,12 @@ impl Filter {
 }
 
 /// Whether any of some filters is satisfied, or all of them.
-fn each(filters: &[Filter], at: Place<'_>, budget: &mut Budget, any: bool) -> Result<bool, Stop> {
+fn each(
+    filters: &[Filter],
+    at: FilterInput<'_>,
+    budget: &mut Budget,
+    any: bool,
+) -> Result<bool, Stop> {
     for filter in filters {
         if filter.holds(at, budget)? == any {
             return Ok(any);
@@ -220,7 +225,7 @@ fn each(filters: &[Filter], at: Place<'_>, budget: &mut Budget, any: bool) -> Re
 }
 
 impl Query {
-    fn values<'j>(&self, at: Place<'j>, budget: &mut Budget) -> Result<Values<'j>, Stop> {
+    fn values<'j>(&self, at: FilterInput<'j>, budget: &mut Budget) -> Result<Values<'j>, Stop> {
         let start = if self.from_root { at.root } else { at.value };
         if self.segments.iter().all(Segment::is_step) {
             budget.spend(1 + self.segments.len())?;
@@ -244,7 +249,7 @@ fn step<'j>(value: &'j Json, segment: &Segment, dialect: Dialect) -> Option<&'j 
 }
 
 impl Operand {
-    fn values<'v>(&'v self, at: Place<'v>, budget: &mut Budget) -> Result<Values<'v>, Stop> {
+    fn values<'v>(&'v self, at: FilterInput<'v>, budget: &mut Budget) -> Result<Values<'v>, Stop> {
         match self {
             Operand::Literal(value) => Ok(Values::One(value)),
             Operand::Query(query) => query.values(at, budget),
@@ -253,7 +258,7 @@ impl Operand {
     }
 
     /// The only value.
-    fn value<'v>(&'v self, at: Place<'v>, budget: &mut Budget) -> Result<Option<Json>, Stop> {
+    fn value<'v>(&'v self, at: FilterInput<'v>, budget: &mut Budget) -> Result<Option<Json>, Stop> {
         Ok(match self.values(at, budget)? {
             Values::One(value) => Some(value.clone()),
             Values::Number(value) => Some(value),
@@ -271,7 +276,7 @@ impl Call {
         self.function.needs_expression()
     }
 
-    fn values<'v>(&'v self, at: Place<'v>, budget: &mut Budget) -> Result<Values<'v>, Stop> {
+    fn values<'v>(&'v self, at: FilterInput<'v>, budget: &mut Budget) -> Result<Values<'v>, Stop> {
         let nothing = Values::Many(Vec::new());
         let number = |number: usize| Values::Number(Json::Integer(number as i64));
         let argument = &self.arguments[0];
@@ -296,7 +301,7 @@ impl Call {
         })
     }
 
-    fn holds(&self, at: Place<'_>, budget: &mut Budget) -> Result<bool, Stop> {
+    fn holds(&self, at: FilterInput<'_>, budget: &mut Budget) -> Result<bool, Stop> {
         let [text, pattern] = &self.arguments[..] else { return Ok(false) };
         let Some(Json::String(text)) = text.value(at, budget)? else { return Ok(false) };
         if let Some(expression) = &self.expression {

@@ -15,12 +15,12 @@ fn await_info(fixture: &mut Fixture, field: &str) {
 
 #[test]
 fn a_copy_names_the_command_that_makes_it_the_owner() {
-    let place = Place::new();
-    let mut original = start(SimIo::new(), place.options(false));
+    let dir = ArchiveDir::new();
+    let mut original = start(SimIo::new(), dir.options(false));
     original.run("SET a original");
     original.server.finish_archive();
     original.server.engine().close().expect("closed");
-    let mut copy = start(original.disk.copy_of_files(), place.options(false));
+    let mut copy = start(original.disk.copy_of_files(), dir.options(false));
     copy.run("SET a copy");
     await_info(&mut copy, "archive_take_over_with:FERRICSTORE.TAKEOVER");
     assert_eq!(restored(&copy, Target::Latest).run("GET a"), "$8\r\noriginal\r\n");
@@ -31,8 +31,8 @@ fn a_copy_names_the_command_that_makes_it_the_owner() {
 
 #[test]
 fn replacements_restore_deltas_across_their_timelines_without_a_snapshot() {
-    let place = Place::new();
-    let mut fixture = start(SimIo::new(), place.options(true));
+    let dir = ArchiveDir::new();
+    let mut fixture = start(SimIo::new(), dir.options(true));
     assert!(fixture.server.flush_archive(TIMEOUT));
     fixture.run(&format!("SET long {}", "x".repeat(20_000)));
     for round in 0..3 {
@@ -43,7 +43,7 @@ fn replacements_restore_deltas_across_their_timelines_without_a_snapshot() {
         fixture.run("APPEND long z");
         assert!(fixture.server.flush_archive(TIMEOUT));
         fixture.server.finish_archive();
-        fixture = start(SimIo::new(), place.options(true));
+        fixture = start(SimIo::new(), dir.options(true));
     }
     assert_eq!(fixture.run("GETRANGE long -7 -1"), "$7\r\nx0z1z2z\r\n");
     await_info(&mut fixture, "archive_role:owner");
@@ -53,8 +53,8 @@ fn replacements_restore_deltas_across_their_timelines_without_a_snapshot() {
 
 #[test]
 fn snapshots_and_verifications_run_on_request() {
-    let place = Place::new();
-    let mut fixture = start(SimIo::new(), place.options(false));
+    let dir = ArchiveDir::new();
+    let mut fixture = start(SimIo::new(), dir.options(false));
     assert!(fixture.server.flush_archive(TIMEOUT));
     let archive = fixture.server.archive().expect("an archive");
     let count =
@@ -77,13 +77,13 @@ fn an_empty_node_starts_only_on_an_archive_of_its_own_cluster() {
         fn sealed(&self, _: ferric_engine::replica::FrameAt) {}
         fn written(&self, _: u64, _: u32) {}
     }
-    let place = Place::new();
-    let fixture = start(SimIo::new(), place.options(false));
+    let dir = ArchiveDir::new();
+    let fixture = start(SimIo::new(), dir.options(false));
     assert!(fixture.server.flush_archive(TIMEOUT));
     let open = |identity| {
         let mut engine = Options::new(DIR, Arc::new(SimIo::new()));
         (engine.identity, engine.replication) = (Some(identity), Some(Arc::new(Unconnected) as _));
-        let options = ServerOptions { node: Some("a".into()), ..place.options(false) };
+        let options = ServerOptions { node: Some("a".into()), ..dir.options(false) };
         Server::open(engine, options).map(drop).map_err(|error| error.to_string())
     };
     assert!(open(Identity::new(1, 2, 16)).is_err_and(|why| why.contains("has another store")));

@@ -96,8 +96,8 @@ fn assert_restores_to_a_small_disk(mut original: Fixture) {
 
 #[test]
 fn a_log_that_is_longer_than_the_disk_is_restored_into_the_cloud_tier() {
-    let (place, node) = (Place::new(), Node::new());
-    let mut fixture = node.start(place.options(false));
+    let (dir, node) = (ArchiveDir::new(), Node::new());
+    let mut fixture = node.start(dir.options(false));
     assert!(fixture.server.flush_archive(TIMEOUT));
     write(&mut fixture, 1, 800);
     assert_restores_to_a_small_disk(fixture);
@@ -105,11 +105,11 @@ fn a_log_that_is_longer_than_the_disk_is_restored_into_the_cloud_tier() {
 
 #[test]
 fn a_snapshot_that_is_larger_than_the_disk_is_restored_into_the_cloud_tier() {
-    let (place, node) = (Place::new(), Node::new());
+    let (dir, node) = (ArchiveDir::new(), Node::new());
     let mut fixture = node.start(ServerOptions::default());
     write(&mut fixture, 2, 700);
     fixture.server.engine().close().expect("closed");
-    let mut fixture = node.start(place.options(false));
+    let mut fixture = node.start(dir.options(false));
     assert!(fixture.server.flush_archive(TIMEOUT));
     write(&mut fixture, 3, 200);
     assert_restores_to_a_small_disk(fixture);

@@ -4,19 +4,19 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Element {
     pub(super) sequence: u64,
-    pub(super) place: u32,
+    pub(super) position: u32,
 }
 
 /// Minimum and maximum padding, in bytes.
 const FILLING: (u64, u64) = (10, 220);
 
 impl Element {
-    /// The bytes that `writer` writes: `writer.sequence.place.`, then padding whose length and
+    /// The bytes that `writer` writes: `writer.sequence.position.`, then padding whose length and
     /// letters are derived from these numbers.
     pub(super) fn bytes(self, writer: usize) -> Vec<u8> {
-        let Element { sequence, place } = self;
-        let mut bytes = format!("{writer}.{sequence}.{place}.").into_bytes();
-        let salt = sequence.wrapping_mul(31).wrapping_add(u64::from(place) * 7);
+        let Element { sequence, position } = self;
+        let mut bytes = format!("{writer}.{sequence}.{position}.").into_bytes();
+        let salt = sequence.wrapping_mul(31).wrapping_add(u64::from(position) * 7);
         let len = FILLING.0 + salt % (FILLING.1 - FILLING.0);
         bytes.extend((0..len).map(|at| b'a' + ((salt + at) % 26) as u8));
         bytes
@@ -31,10 +31,10 @@ impl Element {
         let mut parts = bytes.splitn(4, |&byte| byte == b'.');
         let mut number =
             || -> Option<u64> { std::str::from_utf8(parts.next()?).ok()?.parse().ok() };
-        let (_, sequence, place) =
+        let (_, sequence, position) =
             (number(), number().ok_or_else(wrong)?, number().ok_or_else(wrong)?);
-        let place = u32::try_from(place).map_err(|_| wrong())?;
-        let element = Element { sequence, place };
+        let position = u32::try_from(position).map_err(|_| wrong())?;
+        let element = Element { sequence, position };
         if element.bytes(writer) == bytes { Ok(element) } else { Err(wrong()) }
     }
 }
@@ -45,8 +45,8 @@ mod tests {
 
     #[test]
     fn elements_are_told_by_their_bytes() {
-        for (sequence, place) in [(1, 0), (77, 3), (1 << 40, 99)] {
-            let element = Element { sequence, place };
+        for (sequence, position) in [(1, 0), (77, 3), (1 << 40, 99)] {
+            let element = Element { sequence, position };
             let mut bytes = element.bytes(4);
             assert_eq!(Element::parse(4, &bytes), Ok(element));
             assert!(Element::parse(3, &bytes).is_err());

@@ -63,7 +63,7 @@ impl Answer {
 impl Model {
     /// Applies the writer's command number `sequence`. Returns the expected reply.
     pub(super) fn apply(&mut self, op: &Op, sequence: u64) -> Answer {
-        let element = |place: u32| Element { sequence, place };
+        let element = |position: u32| Element { sequence, position };
         match op {
             Op::Together(_, ops) => {
                 Answer::Each(ops.iter().map(|op| self.apply(op, sequence)).collect())
@@ -91,7 +91,9 @@ impl Model {
             Op::Fields { hash, fields } => {
                 let hash = &mut self.hashes[*hash];
                 let before = hash.len();
-                hash.extend(fields.iter().zip(0..).map(|(&field, place)| (field, element(place))));
+                hash.extend(
+                    fields.iter().zip(0..).map(|(&field, position)| (field, element(position))),
+                );
                 Answer::Integer(hash.len() - before)
             }
             Op::RemoveFields { hash, fields } => {

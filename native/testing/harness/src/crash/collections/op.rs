@@ -147,7 +147,7 @@ impl Op {
 
     /// The name and arguments of a single command.
     fn words(&self, writer: usize, sequence: u64) -> Args {
-        let element = |place| Element { sequence, place }.bytes(writer);
+        let element = |position| Element { sequence, position }.bytes(writer);
         let command = |word: &str, kind: &str, number: usize| {
             vec![word.as_bytes().to_vec(), key(writer, kind, number)]
         };
@@ -171,7 +171,7 @@ impl Op {
                 vec![key(writer, "list", *to), b"LEFT".to_vec(), b"RIGHT".to_vec()],
             ),
             Op::Fields { hash, fields } => {
-                let pair = |(&field, place)| [name(field), element(place)];
+                let pair = |(&field, position)| [name(field), element(position)];
                 let pairs = fields.iter().zip(0..).flat_map(pair).collect();
                 with(command("HSET", "hash", *hash), pairs)
             }
