@@ -11,7 +11,7 @@ use crate::field_expiry::FieldExpiry;
 use crate::limits::Limits;
 use crate::notifications::Events;
 use crate::slot;
-use crate::tally::Tally;
+use crate::tally::LookupCounters;
 
 /// The arguments of one command, starting with its name.
 pub type Args<'a> = &'a [&'a [u8]];
@@ -101,7 +101,7 @@ pub struct Context<'c, 'e, C: ?Sized + 'c = dyn Caller + 'c> {
     /// The command's name. For a subcommand, without the parent's name.
     pub name: &'static str,
     /// Counters of key lookups; see [`crate::stored::Lookup`].
-    pub tally: &'c Tally,
+    pub tally: &'c LookupCounters,
     /// Collects the command's keyspace events.
     pub events: &'c Events<'c>,
     /// Size limits and encoding thresholds of values.

@@ -5,14 +5,14 @@ use std::cell::Cell;
 /// Buffers the key lookups of running commands, so that a command that is rerun does not count
 /// twice.
 #[derive(Debug, Default)]
-pub struct Tally {
+pub struct LookupCounters {
     hits: Cell<u64>,
     misses: Cell<u64>,
     /// Hits and misses of completed commands.
-    settled: Cell<(u64, u64)>,
+    confirmed: Cell<(u64, u64)>,
 }
 
-impl Tally {
+impl LookupCounters {
     /// Records a hit or a miss.
     #[inline]
     pub fn add(&self, hit: bool) {
@@ -22,16 +22,16 @@ impl Tally {
 
     /// Confirms the lookups of a completed command.
     #[inline]
-    pub fn settle(&self) {
-        self.settled.set((self.hits.get(), self.misses.get()));
+    pub fn confirm(&self) {
+        self.confirmed.set((self.hits.get(), self.misses.get()));
     }
 
     /// Discards the lookups of a command that will be rerun.
     pub fn forget(&self) {
-        self.rewind(self.settled.get());
+        self.rewind(self.confirmed.get());
     }
 
-    /// The lookups so far, for [`Tally::rewind`].
+    /// The lookups so far, for [`LookupCounters::rewind`].
     #[inline]
     pub fn mark(&self) -> (u64, u64) {
         (self.hits.get(), self.misses.get())
@@ -48,6 +48,6 @@ impl Tally {
         self.forget();
         self.hits.set(0);
         self.misses.set(0);
-        self.settled.take()
+        self.confirmed.take()
     }
 }

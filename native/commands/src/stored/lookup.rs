@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::fault::{Fault, Outcome, Rerun};
 use crate::field_expiry::has_field_expiry;
 use crate::notifications::{Class, Events};
-use crate::tally::Tally;
+use crate::tally::LookupCounters;
 
 /// Maximum bytes that a command may copy on a normal scheduler.
 pub const MAX_COPY: usize = 256 << 10;
@@ -20,7 +20,7 @@ pub const MAX_KEYS: usize = 1000;
 /// Copied from the context before shards are locked, because the lock borrows part of it.
 #[derive(Clone, Copy)]
 pub struct Lookup<'c> {
-    tally: &'c Tally,
+    tally: &'c LookupCounters,
     events: &'c Events<'c>,
     touch: bool,
     long: bool,

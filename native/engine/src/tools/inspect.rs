@@ -174,7 +174,7 @@ impl Inspector {
         let at_least = self.log_end.saturating_sub(start).min(len);
         let window = Window::new(&*segment.file, len);
         let mut reader = Reader::new(window, layout.log_id, start, self.seed);
-        let mut tally = Tally {
+        let mut collector = Collector {
             of: self,
             segment,
             meter,
@@ -185,8 +185,8 @@ impl Inspector {
             damaged: (0, 0),
             summary: Summary::default(),
         };
-        let walked = reader.walk(end, at_least, chain, &mut tally);
-        let Tally { records, fingerprint, damaged, mut summary, .. } = tally;
+        let walked = reader.walk(end, at_least, chain, &mut collector);
+        let Collector { records, fingerprint, damaged, mut summary, .. } = collector;
         summary.end = walked.frames.end;
         self.report.totals.frames += walked.count;
         if walked.torn {
@@ -422,7 +422,7 @@ struct Found {
 }
 
 /// Collects the findings in one segment.
-struct Tally<'t, 'm, 's> {
+struct Collector<'t, 'm, 's> {
     of: &'t mut Inspector,
     segment: &'t SegmentFile,
     meter: &'m Meter<'s>,
@@ -437,7 +437,7 @@ struct Tally<'t, 'm, 's> {
     summary: Summary,
 }
 
-impl Visit for Tally<'_, '_, '_> {
+impl Visit for Collector<'_, '_, '_> {
     fn record(&mut self, offset: u64, seen: &Seen) {
         self.summary.add(&seen.header, self.records == 0);
         self.records += 1;

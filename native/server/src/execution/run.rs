@@ -4,7 +4,7 @@ use ferric_commands::field_expiry::FieldExpiry;
 use ferric_commands::limits::Limits;
 use ferric_commands::notifications::Events;
 use ferric_commands::table::Flag;
-use ferric_commands::tally::Tally;
+use ferric_commands::tally::LookupCounters;
 use ferric_commands::{Args, Outcome};
 use ferric_engine::Access;
 use ferric_resp::Encoder;
@@ -15,7 +15,7 @@ use crate::node::context::{Context, Invocation};
 pub(crate) struct Surroundings<'c, 'e> {
     pub(crate) access: &'c mut Access<'e>,
     pub(crate) reply: &'c mut Encoder,
-    pub(crate) tally: &'c Tally,
+    pub(crate) tally: &'c LookupCounters,
     pub(crate) events: &'c Events<'c>,
     pub(crate) now_us: u64,
     pub(crate) long: bool,

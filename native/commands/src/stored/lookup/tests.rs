@@ -62,7 +62,7 @@ fn meanwhile(server: &Server, command: &str) {
     });
 }
 
-fn long<'c>(tally: &'c Tally, events: &'c Events<'c>) -> Lookup<'c> {
+fn long<'c>(tally: &'c LookupCounters, events: &'c Events<'c>) -> Lookup<'c> {
     Lookup { tally, events, touch: true, long: true, format: ferric_engine::Format::V5 }
 }
 
@@ -75,7 +75,7 @@ fn a_long_read_of_one_key_lets_writers_pass() {
     for (kind, add, change) in TYPES {
         let mut fixture = Fixture::asynchronous();
         fill(&mut fixture, add);
-        let (server, tally) = (&fixture.server, Tally::default());
+        let (server, tally) = (&fixture.server, LookupCounters::default());
         let wanted = Wanted::default();
         let events = Events::new(&wanted);
         let mut access = server.engine().enter(1);
@@ -94,7 +94,7 @@ fn a_long_read_of_one_key_lets_writers_pass() {
         let before = image(long(&tally, &events), &mut access, Some(change)).expect("read");
         let after = image(long(&tally, &events), &mut access, None).expect("read");
         assert!(before != after, "{kind}");
-        tally.settle();
+        tally.confirm();
         assert_eq!(tally.take(), (2, 0));
     }
 }
@@ -105,7 +105,7 @@ fn all_keys_of_a_long_read_are_as_of_one_time() {
         let mut fixture = Fixture::asynchronous();
         fill(&mut fixture, add);
         fixture.run("SET small 1");
-        let (server, tally) = (&fixture.server, Tally::default());
+        let (server, tally) = (&fixture.server, LookupCounters::default());
         let wanted = Wanted::default();
         let events = Events::new(&wanted);
         let mut access = server.engine().enter(1);
@@ -130,7 +130,7 @@ fn a_snapshot_of_expiring_fields_keeps_their_deadlines() {
     let mut fixture = Fixture::asynchronous();
     fill(&mut fixture, "HSET k f#");
     fixture.run("HPEXPIREAT k 4102444800000 FIELDS 2 f1 f2");
-    let (server, tally) = (&fixture.server, Tally::default());
+    let (server, tally) = (&fixture.server, LookupCounters::default());
     let wanted = Wanted::default();
     let events = Events::new(&wanted);
     let mut access = server.engine().enter(1);

@@ -7,7 +7,7 @@
 
 use std::time::{Duration, Instant};
 
-use ferric_commands::tally::Tally;
+use ferric_commands::tally::LookupCounters;
 
 use crate::state::statistics::Stats;
 
@@ -16,7 +16,7 @@ const RUN: u64 = 16;
 
 pub(super) struct Meter<'c> {
     /// Lookups of the running command and earlier ones that are not yet added to the statistics.
-    pub(super) tally: Tally,
+    pub(super) tally: LookupCounters,
     stats: &'c Stats,
     /// Each call is timed individually.
     exact: bool,
@@ -33,7 +33,7 @@ impl<'c> Meter<'c> {
     pub(super) fn new(stats: &'c Stats, slice: Duration, exact: bool) -> Meter<'c> {
         let started = Instant::now();
         Meter {
-            tally: Tally::default(),
+            tally: LookupCounters::default(),
             stats,
             exact,
             slice,
@@ -66,7 +66,7 @@ impl<'c> Meter<'c> {
     /// always is.
     #[inline]
     pub(super) fn end(&mut self) -> Option<Duration> {
-        self.tally.settle();
+        self.tally.confirm();
         self.calls += 1;
         let alone = self.calls == 1 && (self.exact || self.total == 0);
         if !alone && self.calls < RUN {

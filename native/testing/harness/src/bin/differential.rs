@@ -70,7 +70,8 @@ fn run() -> Result<bool, Failure> {
     }
     let pair = Pair::new(ours, Server::start(settings)?)?;
     let seed = options.number("seed")?.unwrap_or_else(fresh_seed);
-    let mut test = Test { pair, peer, found: BTreeMap::new(), tally: Tally::default(), options };
+    let mut test =
+        Test { pair, peer, found: BTreeMap::new(), counters: Counters::default(), options };
     println!("seed {seed}");
     let result = test.run(seed);
     if result.is_err() {
@@ -80,16 +81,16 @@ fn run() -> Result<bool, Failure> {
 }
 
 #[derive(Default)]
-struct Tally {
+struct Counters {
     sessions: u64,
     commands: u64,
     streams: u64,
     failed: u64,
 }
 
-impl Tally {
+impl Counters {
     fn show(&self) {
-        let Tally { sessions, commands, streams, failed } = self;
+        let Counters { sessions, commands, streams, failed } = self;
         println!("{commands} commands in {sessions} sessions, {streams} streams of bytes");
         println!("{} passed, {failed} failed", sessions + streams - failed);
     }
@@ -101,7 +102,7 @@ struct Test {
     peer: Option<Peer>,
     /// A description of each kind of difference found.
     found: BTreeMap<String, String>,
-    tally: Tally,
+    counters: Counters,
     options: Options,
 }
 
@@ -115,13 +116,13 @@ impl Test {
             _ => u64::MAX,
         };
         self.fixed_streams(seed)?;
-        while self.tally.sessions < count
+        while self.counters.sessions < count
             && deadline.is_none_or(|deadline| Instant::now() < deadline)
             && self.should_continue()
         {
-            self.session(seed.wrapping_add(self.tally.sessions))?;
-            if self.tally.sessions.is_multiple_of(REPORT_EVERY) {
-                self.tally.show();
+            self.session(seed.wrapping_add(self.counters.sessions))?;
+            if self.counters.sessions.is_multiple_of(REPORT_EVERY) {
+                self.counters.show();
             }
         }
         self.finish()
@@ -134,21 +135,21 @@ impl Test {
     fn session(&mut self, seed: u64) -> Result<(), Failure> {
         let session =
             self.peer.map_or_else(|| generate::session(seed), |it| newer::session(seed, it));
-        self.tally.sessions += 1;
-        self.tally.commands += session.commands() as u64;
+        self.counters.sessions += 1;
+        self.counters.commands += session.commands() as u64;
         let found = self.pair.run(&session);
         let found = found.map_err(|error| format!("seed {seed}: {error}\n{session}"))?;
         if let Some(mismatch) = found {
-            self.tally.failed += 1;
+            self.counters.failed += 1;
             let kind = mismatch.kind();
             if !self.found.contains_key(&kind) {
                 let (session, mismatch) = minimise(&mut self.pair, session, mismatch)?;
                 self.report(kind, format!("seed {seed}\n{session}{mismatch}"))?;
             }
-        } else if self.tally.sessions.is_multiple_of(REOPENED_EVERY)
+        } else if self.counters.sessions.is_multiple_of(REOPENED_EVERY)
             && let Some(mismatch) = self.pair.reopen()?
         {
-            self.tally.failed += 1;
+            self.counters.failed += 1;
             self.report(
                 "reopened".to_owned(),
                 format!("after kill -9, seed {seed}\n{session}{mismatch}"),
@@ -175,10 +176,10 @@ impl Test {
         if self.peer.is_some() {
             return Ok(());
         }
-        self.tally.streams += 1;
+        self.counters.streams += 1;
         let found = self.pair.run_case(case).map_err(|error| format!("seed {seed}: {error}"))?;
         let Some(found) = found else { return Ok(()) };
-        self.tally.failed += 1;
+        self.counters.failed += 1;
         let text = format!(
             "seed {seed}\n  bytes: {}\n  ours:    {}\n  redis:   {}",
             found.sent, found.ours, found.theirs
@@ -201,7 +202,7 @@ impl Test {
     }
 
     fn finish(&self) -> Result<bool, Failure> {
-        self.tally.show();
-        Ok(self.tally.failed == 0)
+        self.counters.show();
+        Ok(self.counters.failed == 0)
     }
 }
