@@ -225,12 +225,12 @@ fn a_flipped_bit_anywhere_is_harmless_or_reported() {
         for segment in disk::segments(&sample.io) {
             (0..64).for_each(|offset| flip(&segment, offset));
         }
-        let mut dice = Rng(first_seed() + 1);
+        let mut offset_rng = Rng(first_seed() + 1);
         for frame in disk::frames(&sample.io) {
             (0..64).for_each(|offset| flip(&frame.file, frame.offset + offset));
             for _ in 0..rounds(12) {
-                let offset =
-                    frame.offset + dice.below(frame.len.next_multiple_of(BLOCK) as u64) as usize;
+                let offset = frame.offset
+                    + offset_rng.below(frame.len.next_multiple_of(BLOCK) as u64) as usize;
                 let len = disk::bytes(&sample.io, &frame.file).len();
                 flip(&frame.file, offset.min(len - 1));
             }

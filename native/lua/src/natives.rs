@@ -237,11 +237,11 @@ fn clock(stack: Stack<'_>) -> Outcome {
 }
 
 fn random(stack: Stack<'_>) -> Outcome {
-    let dice = stack.runtime.random.next();
+    let sample = stack.runtime.random.next();
     let integer = |position| Ok::<_, Thrown>(stack.integer(position)? as i32);
     let (low, high, last) = match stack.len() {
         0 => {
-            stack.push_number(dice);
+            stack.push_number(sample);
             return Ok(1);
         }
         1 => (1, integer(1)?, 1),
@@ -252,7 +252,7 @@ fn random(stack: Stack<'_>) -> Outcome {
         return Err(stack.bad(last, "interval is empty"));
     }
     let span = f64::from(high) - f64::from(low) + 1.0;
-    stack.push_number((dice * span).floor() + f64::from(low));
+    stack.push_number((sample * span).floor() + f64::from(low));
     Ok(1)
 }
 

@@ -3,12 +3,12 @@
 /// A generator whose numbers depend on its seed only: SplitMix64 (Steele, Lea, Flood: "Fast
 /// splittable pseudorandom number generators", 2014).
 #[derive(Clone, Debug)]
-pub struct Dice(u64);
+pub struct SampleRng(u64);
 
-impl Dice {
+impl SampleRng {
     /// A generator for a command with this seed (`Context::seed`).
-    pub fn new(seed: u64) -> Dice {
-        Dice(seed)
+    pub fn new(seed: u64) -> SampleRng {
+        SampleRng(seed)
     }
 
     /// The next 64 random bits.
@@ -35,7 +35,7 @@ mod tests {
 
     #[test]
     fn every_number_below_the_bound_comes_about_equally_often() {
-        let mut dice = Dice::new(7);
+        let mut dice = SampleRng::new(7);
         let mut counts = [0u32; 5];
         (0..50_000).for_each(|_| counts[dice.below(5)] += 1);
         assert!(counts.iter().all(|&count| (9_500..10_500).contains(&count)), "{counts:?}");
@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn the_seed_decides() {
-        assert_eq!(Dice::new(3).bits(), Dice::new(3).bits());
-        assert_ne!(Dice::new(3).bits(), Dice::new(4).bits());
+        assert_eq!(SampleRng::new(3).bits(), SampleRng::new(3).bits());
+        assert_ne!(SampleRng::new(3).bits(), SampleRng::new(4).bits());
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use ferric_values::dice::Dice;
+use ferric_values::dice::SampleRng;
 
 use crate::arguments::parse_i64_or_fault;
 use crate::fault::{Fault, Outcome};
@@ -54,7 +54,7 @@ pub trait Urn<E> {
     fn size(&self) -> usize;
 
     /// Any element, each with the same probability.
-    fn random(&self, dice: &mut Dice) -> Option<E>;
+    fn random(&self, dice: &mut SampleRng) -> Option<E>;
 
     /// Visits all elements.
     fn for_each(&self, visit: impl FnMut(E));
@@ -74,7 +74,7 @@ pub trait Urn<E> {
 pub fn sample<E: Copy, U: Urn<E>>(
     urn: &U,
     count: Count,
-    dice: &mut Dice,
+    dice: &mut SampleRng,
     mut visit: impl FnMut(E) -> usize,
 ) -> Outcome {
     let len = urn.size();
@@ -107,7 +107,7 @@ pub fn sample<E: Copy, U: Urn<E>>(
 fn repeat<E: Copy, U: Urn<E>>(
     urn: &U,
     count: usize,
-    dice: &mut Dice,
+    dice: &mut SampleRng,
     mut visit: impl FnMut(E) -> usize,
 ) -> Outcome {
     let mut all = Vec::new();
@@ -141,7 +141,7 @@ mod tests {
             self.0
         }
 
-        fn random(&self, dice: &mut Dice) -> Option<usize> {
+        fn random(&self, dice: &mut SampleRng) -> Option<usize> {
             (self.0 > 0).then(|| dice.below(self.0))
         }
 
@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn samples_have_their_size_and_all_have_the_same_chance() {
         for (len, count) in [(10, 1), (10, 3), (10, 7), (10, 10), (10, 50), (100, 20), (0, 5)] {
-            let (mut dice, mut counts) = (Dice::new(1), vec![0u32; len]);
+            let (mut dice, mut counts) = (SampleRng::new(1), vec![0u32; len]);
             let rounds = 5000;
             for _ in 0..rounds {
                 let mut seen = HashSet::new();
@@ -179,7 +179,7 @@ mod tests {
     fn repeated_elements_are_bounded() {
         for count in [0, 1, 5, 20, 1000] {
             let mut drawn = 0;
-            sample(&Numbers(40), Count::Repeated(count), &mut Dice::new(2), |n| {
+            sample(&Numbers(40), Count::Repeated(count), &mut SampleRng::new(2), |n| {
                 drawn += usize::from(n < 40);
                 1
             })
@@ -187,7 +187,7 @@ mod tests {
             assert_eq!(drawn, count);
         }
         let huge = Count::Repeated(usize::MAX >> 1);
-        let refused = sample(&Numbers(4), huge, &mut Dice::new(3), |_| 64 << 20);
+        let refused = sample(&Numbers(4), huge, &mut SampleRng::new(3), |_| 64 << 20);
         assert_eq!(refused, Err(Fault::error("ERR value is out of range")));
         assert_eq!(huge.of(0), 0);
     }

@@ -72,9 +72,9 @@ fn cool(engine: &Engine) {
 fn filled(options: Options) -> Arc<Engine> {
     let engine = Engine::open(options).expect("open");
     for n in 0..KEYS {
-        let mut dice = fastrand::Rng::with_seed(n);
+        let mut rng = fastrand::Rng::with_seed(n);
         let value: Vec<u8> =
-            (0..VALUE).map(|at| if at < VALUE / 2 { dice.u8(..) } else { 0 }).collect();
+            (0..VALUE).map(|at| if at < VALUE / 2 { rng.u8(..) } else { 0 }).collect();
         store(&engine, &name(n), meta(n), &value);
     }
     cool(&engine);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::BufReader;
 
-use crate::common::Dice;
+use crate::common::Rng;
 use crate::common::redis::Redis;
 use crate::common::samples;
 use crate::common::value::{Stream, Value};
@@ -119,8 +119,8 @@ fn is_ordered(value: &Value, encoding: &str) -> bool {
 #[test]
 fn dumps_are_read_and_written_as_redis_does() {
     let redis = Redis::start(&[]);
-    let mut dice = Dice::new(1);
-    let (mut same, mut keys) = (0, samples::fill(&redis, &mut dice));
+    let mut rng = Rng::new(1);
+    let (mut same, mut keys) = (0, samples::fill(&redis, &mut rng));
     redis.run("XADD empty 5-5 a b");
     redis.run("XDEL empty 5-5");
     keys.push("empty".to_owned());
@@ -144,12 +144,12 @@ fn dumps_are_read_and_written_as_redis_does() {
 #[test]
 fn strings_are_compressed_as_redis_does() {
     let redis = Redis::start(&[]);
-    let mut dice = Dice::new(7);
+    let mut rng = Rng::new(7);
     let edges = (0..200).map(|len| vec![b'a'; len]).chain((0..40).map(|n| vec![b'b'; 250 + n]));
     let cycles = (18..60).flat_map(|len| {
         (1..19).map(move |cycle| (0..len).map(|at| b'a' + (at % cycle) as u8).collect())
     });
-    let random: Vec<Vec<u8>> = (0..2000).map(|n| dice.text(20 + n)).collect();
+    let random: Vec<Vec<u8>> = (0..2000).map(|n| rng.text(20 + n)).collect();
     for value in edges.chain(cycles).chain(random) {
         redis.call(&[b"SET", &b"key"[..], &value]);
         let (dump, value) = (redis.dump("key"), Value::String(value));
@@ -170,12 +170,12 @@ fn hex(bytes: &[u8]) -> String {
 #[test]
 fn lists_under_other_limits() {
     let redis = Redis::start(&[]);
-    let mut dice = Dice::new(3);
+    let mut rng = Rng::new(3);
     for parameter in [-1, -3, -5, 1, 7, 100, 0] {
         redis.run(&format!("CONFIG SET list-max-listpack-size {parameter}"));
         for longest in [5, 300, 9000] {
             redis.run("DEL key");
-            let list: Vec<Vec<u8>> = (0..60).map(|_| dice.text(longest)).collect();
+            let list: Vec<Vec<u8>> = (0..60).map(|_| rng.text(longest)).collect();
             for element in &list {
                 redis.call(&[b"RPUSH", &b"key"[..], element]);
             }
@@ -189,13 +189,13 @@ fn lists_under_other_limits() {
 #[test]
 fn streams_under_other_limits() {
     let redis = Redis::start(&[]);
-    let mut dice = Dice::new(5);
+    let mut rng = Rng::new(5);
     for (bytes, entries) in [(0, 100), (4096, 0), (300, 7), (0, 300), (0, 0)] {
         redis.run(&format!("CONFIG SET stream-node-max-bytes {bytes}"));
         redis.run(&format!("CONFIG SET stream-node-max-entries {entries}"));
         redis.run("DEL key");
         for at in 1..500 {
-            let (one, two) = (dice.text(20), dice.text(20));
+            let (one, two) = (rng.text(20), rng.text(20));
             let id = format!("{}-{at}", at / 3);
             redis.call(&[b"XADD", &b"key"[..], id.as_bytes(), b"one", &one, b"two", &two]);
         }
@@ -218,16 +218,16 @@ fn streams_under_other_limits() {
 #[test]
 fn changed_payloads_mean_the_same_to_redis() {
     let redis = Redis::start(&["--sanitize-dump-payload", "yes"]);
-    let mut dice = Dice::new(11);
-    let keys = samples::fill(&redis, &mut dice);
+    let mut rng = Rng::new(11);
+    let keys = samples::fill(&redis, &mut rng);
     let dumps: Vec<_> = keys.iter().map(|key| redis.dump(key)).collect();
     let (mut accepted, mut refused) = (0, 0);
     for dump in dumps.iter().filter(|dump| dump.len() < 3000) {
         for _ in 0..60 {
             let mut value = dump[..dump.len() - 10].to_vec();
-            for _ in 0..=dice.below(2) {
-                let at = 1 + dice.below(value.len() - 1);
-                value[at] = dice.roll() as u8 >> dice.below(8);
+            for _ in 0..=rng.below(2) {
+                let at = 1 + rng.below(value.len() - 1);
+                value[at] = rng.next_u64() as u8 >> rng.below(8);
             }
             let changed = payload::seal_bytes(value);
             match Value::of_payload(&changed) {
@@ -271,7 +271,7 @@ fn has_duplicates(value: &Value) -> bool {
 #[test]
 fn strings_of_a_file() {
     let redis = Redis::start(&[]);
-    let keys = samples::fill(&redis, &mut Dice::new(2));
+    let keys = samples::fill(&redis, &mut Rng::new(2));
     // Remove a key that `fill` writes but does not return.
     redis.run("DEL key");
     redis.run("SET 12345 -70000");

@@ -1,7 +1,7 @@
 //! Randomly mutated payloads and files: reading them never panics, and allocations stay
 //! proportional to their length.
 
-use crate::common::Dice;
+use crate::common::Rng;
 use ferric_rdb::encode::{GroupContents, NodeLimits, NodeSize, StreamWriter, Writer};
 use ferric_rdb::file::{Item, Reader};
 use ferric_rdb::{Consumer, Discard, Group, Id, Pending, StreamState, payload};
@@ -14,8 +14,8 @@ fn peak(work: impl FnOnce()) -> usize {
 
 /// Values of all types, prefixed with their type byte.
 fn seeds() -> Vec<Vec<u8>> {
-    let mut dice = Dice::new(5);
-    let texts: Vec<Vec<u8>> = (0..40).map(|_| dice.text(60)).collect();
+    let mut rng = Rng::new(5);
+    let texts: Vec<Vec<u8>> = (0..40).map(|_| rng.text(60)).collect();
     let words = || texts.iter().map(Vec::as_slice);
     let write = |write: &dyn Fn(&mut Writer)| {
         let mut writer = Writer::default();

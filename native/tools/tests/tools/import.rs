@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::support::common::redis::{Redis, bytes};
-use crate::support::common::{self, Dice, samples};
+use crate::support::common::{self, Rng, samples};
 use crate::support::{Target, command, source, tool};
 use ferric_resp::Value as Reply;
 use ferric_test_support::eventually;
@@ -18,13 +18,13 @@ fn saved(redis: &Redis) -> PathBuf {
 }
 
 /// Values of more than a megabyte of every type.
-fn fill_large(redis: &Redis, dice: &mut Dice) -> Vec<&'static str> {
+fn fill_large(redis: &Redis, rng: &mut Rng) -> Vec<&'static str> {
     let random =
-        |dice: &mut Dice, len: usize| (0..len).map(|_| dice.roll() as u8).collect::<Vec<u8>>();
-    redis.call(&[b"SET", &b"large:string"[..], &random(dice, 3_000_000)]);
+        |rng: &mut Rng, len: usize| (0..len).map(|_| rng.next_u64() as u8).collect::<Vec<u8>>();
+    redis.call(&[b"SET", &b"large:string"[..], &random(rng, 3_000_000)]);
     redis.call(&[b"SET", &b"large:zeros"[..], &vec![0; 5_000_000]]);
     for part in 0..100 {
-        let texts: Vec<Vec<u8>> = (0..200).map(|_| random(dice, 100)).collect();
+        let texts: Vec<Vec<u8>> = (0..200).map(|_| random(rng, 100)).collect();
         for (command, key) in [("RPUSH", "large:list"), ("SADD", "large:set")] {
             let mut words = vec![command.as_bytes(), key.as_bytes()];
             words.extend(texts.iter().map(Vec::as_slice));
@@ -32,7 +32,7 @@ fn fill_large(redis: &Redis, dice: &mut Dice) -> Vec<&'static str> {
         }
         let (mut hash, mut zset) =
             (vec![&b"HSET"[..], b"large:hash"], vec![&b"ZADD"[..], b"large:zset"]);
-        let scores: Vec<_> = (0..200).map(|_| (dice.roll() as f64 / 1e17).to_string()).collect();
+        let scores: Vec<_> = (0..200).map(|_| (rng.next_u64() as f64 / 1e17).to_string()).collect();
         for (text, score) in texts.iter().zip(&scores) {
             hash.extend([&text[..20], text]);
             zset.extend([score.as_bytes(), text]);
@@ -75,13 +75,13 @@ fn stream(redis: &Redis, key: &str, seen: bool) -> common::value::Value {
 #[test]
 fn a_snapshot_arrives_whole() {
     let redis = source(&[]);
-    let mut dice = Dice::new(21);
-    let keys = samples::fill(&redis, &mut dice);
-    let large = fill_large(&redis, &mut dice);
+    let mut rng = Rng::new(21);
+    let keys = samples::fill(&redis, &mut rng);
+    let large = fill_large(&redis, &mut rng);
     redis.run("PEXPIREAT string:0 4102444800123");
     redis.run("PEXPIREAT large:hash 4102444800124");
     redis.run("SELECT 5");
-    samples::fill(&redis, &mut dice);
+    samples::fill(&redis, &mut rng);
     redis.run("SELECT 0");
     let file = saved(&redis);
 
@@ -191,15 +191,15 @@ fn what_is_in_a_file_is_named() {
 fn append_only_files_arrive_whole() {
     let options = ["--appendonly", "yes", "--appendfsync", "no"];
     let redis = source(&options);
-    let mut dice = Dice::new(31);
-    samples::fill(&redis, &mut dice);
+    let mut rng = Rng::new(31);
+    samples::fill(&redis, &mut rng);
     redis.run("BGREWRITEAOF");
     eventually("the rewrite has ended", || {
         let info = String::from_utf8(bytes(redis.run("INFO persistence"))).expect("text");
         info.contains("aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0")
     });
     redis.run("SELECT 2");
-    samples::fill(&redis, &mut dice);
+    samples::fill(&redis, &mut rng);
     redis.run("MULTI");
     redis.run("SET one 1");
     redis.run("RPUSH two 2");

@@ -1,7 +1,7 @@
 //! A hash at a point in time, without its expired fields.
 
 use super::{Field, FormView, View};
-use crate::dice::Dice;
+use crate::dice::SampleRng;
 
 /// Random draws that may hit expired fields before a full scan is used instead.
 const DRAWS: usize = 64;
@@ -141,7 +141,7 @@ impl<'a> Live<'a> {
     }
 
     /// A uniformly random field; `None` if there is none.
-    pub fn random(&self, dice: &mut Dice) -> Option<(&'a [u8], Field<'a>)> {
+    pub fn random(&self, dice: &mut SampleRng) -> Option<(&'a [u8], Field<'a>)> {
         let FormView::Table(fields) = self.form else {
             let chosen = dice.below(self.len());
             return self.packed().nth(chosen);

@@ -25,7 +25,7 @@ use integers::Integers;
 use packed::Packed;
 
 use super::collection::{Collection, MAX_PACKED, encode_by_parts};
-use super::dice::Dice;
+use super::dice::SampleRng;
 use super::table::{Table, scan_list};
 use super::{Kind, wire};
 use crate::numbers::parse_i64;
@@ -190,7 +190,7 @@ impl<'a> View<'a> {
 
     /// A uniformly random member; `None` if there is none. The choice depends only on the members
     /// and the generator, not on whether the set is packed or a table.
-    pub fn random(&self, dice: &mut Dice) -> Option<Member<'a>> {
+    pub fn random(&self, dice: &mut SampleRng) -> Option<Member<'a>> {
         match self.form {
             FormView::Table(table) => table.random(dice).map(|(text, _)| Member::Text(text)),
             _ if self.is_empty() => None,

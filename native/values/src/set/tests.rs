@@ -84,7 +84,7 @@ proptest! {
         let at = usize::from(at) % image.len();
         image[at] ^= 1 << (at % 8);
         if let Ok(set) = Set::decode(&image) {
-            let _ = set.view().random(&mut Dice::new(1));
+            let _ = set.view().random(&mut SampleRng::new(1));
         }
     }
 }
@@ -114,7 +114,7 @@ fn what_is_drawn_does_not_depend_on_how_the_set_is_kept() {
     let mut table = Table::new();
     packed.view().for_each(|member| assert!(member.with(|bytes| table.insert(bytes, &[]))));
     let table = Set { form: Form::Table(table) };
-    let (mut a, mut b) = (Dice::new(5), Dice::new(5));
+    let (mut a, mut b) = (SampleRng::new(5), SampleRng::new(5));
     for _ in 0..500 {
         assert_eq!(packed.view().random(&mut a), table.view().random(&mut b));
     }
@@ -131,7 +131,7 @@ fn every_member_is_drawn_about_equally_often() {
     for make in [|n: usize| n.to_string(), |n: usize| format!("m{n}")] {
         let mut set = Set::default();
         (0..50).for_each(|n| assert!(set.insert(make(n).as_bytes())));
-        let (mut dice, mut counts) = (Dice::new(8), std::collections::BTreeMap::new());
+        let (mut dice, mut counts) = (SampleRng::new(8), std::collections::BTreeMap::new());
         for _ in 0..50 * 200 {
             let member = set.view().random(&mut dice).expect("not empty");
             *counts.entry(member.with(<[u8]>::to_vec)).or_insert(0u32) += 1;

@@ -28,7 +28,7 @@ use hash::{Hash, POSITION_BITS};
 
 pub use hash::Keyed;
 
-use super::dice::Dice;
+use super::dice::SampleRng;
 
 /// Average weight of a chunk's entries. One chunk holds any set whose image takes a kilobyte,
 /// because random draws from such a set must not depend on whether it is a table.
@@ -222,7 +222,7 @@ impl Table {
     /// Uses rejection sampling: draws a chunk and a rank below a bound until the chunk has that
     /// rank. The bound is four times the average number of entries. A chunk exceeds it with a
     /// probability below 10^-6, even where chunks have few entries.
-    pub fn random(&self, dice: &mut Dice) -> Option<(&[u8], &[u8])> {
+    pub fn random(&self, dice: &mut SampleRng) -> Option<(&[u8], &[u8])> {
         if self.is_empty() {
             return None;
         }

@@ -176,7 +176,7 @@ fn scans_visit_about_as_many_as_asked_for_and_take_any_cursor() {
 fn every_entry_is_drawn_about_equally_often() {
     for len in [1, 2, 10, 90, 300] {
         let table = filled(0..len);
-        let (mut dice, mut counts) = (Dice::new(len.into()), HashMap::new());
+        let (mut dice, mut counts) = (SampleRng::new(len.into()), HashMap::new());
         let draws = 200 * len;
         for _ in 0..draws {
             let (key, _) = table.random(&mut dice).expect("not empty");
@@ -189,7 +189,7 @@ fn every_entry_is_drawn_about_equally_often() {
         assert_eq!(counts.len(), len as usize);
         assert!(chi <= mean + 6.0 * (2.0 * mean).sqrt(), "{len} entries: {chi}");
     }
-    assert!(Table::new().random(&mut Dice::new(1)).is_none());
+    assert!(Table::new().random(&mut SampleRng::new(1)).is_none());
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn which_entry_is_drawn_does_not_depend_on_history() {
     (2000..4000).for_each(|number| assert!(winding.remove(&key(number))));
     (0..1000).for_each(|number| assert!(!winding.insert(&key(number), b"payload")));
     let draws = |table: &Table| -> Vec<Vec<u8>> {
-        let mut dice = Dice::new(9);
+        let mut dice = SampleRng::new(9);
         (0..200).filter_map(|_| table.random(&mut dice).map(|(key, _)| key.to_vec())).collect()
     };
     assert_eq!(draws(&straight), draws(&winding));

@@ -14,7 +14,7 @@ pub struct Addition<'t> {
     kept: Vec<Kept>,
     /// Indexes in `kept` that have changed.
     changed: BTreeSet<usize>,
-    dice: u64,
+    rng_state: u64,
 }
 
 impl<'t> Addition<'t> {
@@ -22,7 +22,7 @@ impl<'t> Addition<'t> {
     pub fn new(parts: Parts<'t>, seed: u64) -> Addition<'t> {
         let Parts { shape, table, kept } = parts;
         let (table, changed) = (Draft::new(table), BTreeSet::new());
-        Addition { shape, table, kept: Arc::unwrap_or_clone(kept), changed, dice: seed }
+        Addition { shape, table, kept: Arc::unwrap_or_clone(kept), changed, rng_state: seed }
     }
 
     /// Counts an item `by` times; returns the item that it displaces.
@@ -75,7 +75,8 @@ impl<'t> Addition<'t> {
     /// becomes free, otherwise `Err` with the remaining count.
     fn attack(&mut self, mut count: u32, by: u32) -> Result<u32, u32> {
         for left in (1..=by).rev() {
-            if self.roll() < self.shape.decay.powi(i32::try_from(count).unwrap_or(i32::MAX)) {
+            if self.next_random() < self.shape.decay.powi(i32::try_from(count).unwrap_or(i32::MAX))
+            {
                 count -= 1;
                 if count == 0 {
                     return Ok(left);
@@ -86,9 +87,9 @@ impl<'t> Addition<'t> {
     }
 
     /// A random number in `0..1` (splitmix64, Steele et al., 2014).
-    fn roll(&mut self) -> f64 {
-        self.dice = self.dice.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut bits = self.dice;
+    fn next_random(&mut self) -> f64 {
+        self.rng_state = self.rng_state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut bits = self.rng_state;
         bits = (bits ^ bits >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         bits = (bits ^ bits >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
         ((bits ^ bits >> 31) >> 11) as f64 / (1u64 << 53) as f64

@@ -1,6 +1,6 @@
 //! Reading fields.
 
-use ferric_values::dice::Dice;
+use ferric_values::dice::SampleRng;
 use ferric_values::hash::{Field, HASHTABLE, Hash, Live};
 use ferric_values::pattern::is_option;
 
@@ -144,7 +144,7 @@ pub fn hscan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `HRANDFIELD key [count [WITHVALUES]]`
 pub fn hrandfield(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let mut dice = Dice::new(ctx.seed);
+    let mut dice = SampleRng::new(ctx.seed);
     let (count, with_values) = match args[2..] {
         [] => {
             return view(ctx, args[1], |live, reply, _| {
@@ -199,7 +199,7 @@ impl<'a> Urn<(&'a [u8], Field<'a>)> for Live<'a> {
         Live::len(self)
     }
 
-    fn random(&self, dice: &mut Dice) -> Option<(&'a [u8], Field<'a>)> {
+    fn random(&self, dice: &mut SampleRng) -> Option<(&'a [u8], Field<'a>)> {
         Live::random(self, dice)
     }
 

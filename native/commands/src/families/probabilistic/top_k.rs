@@ -99,7 +99,7 @@ const DECAY: f64 = 0.9;
 const MAX_INCREMENT: u32 = 100_000;
 
 /// Maximum number of random draws on a normal scheduler.
-const MAX_ROLLS: usize = 20_000;
+const MAX_DRAWS: usize = 20_000;
 
 const MISSING: Fault = Fault::error("TopK: key does not exist");
 
@@ -165,9 +165,9 @@ fn add_items(ctx: &mut Context<'_, '_>, name: &[u8], items: &[(&[u8], Option<u32
     let mut locked = ctx.access.acquire(&key)?;
     let held = lookup.modify_as::<TopK>(&mut locked, &key)?.ok_or(MISSING)?;
     let parts = held.view.parts()?;
-    let rolls: usize = items.iter().map(|(_, by)| by.unwrap_or(0) as usize).sum();
-    lookup.bound(rolls.saturating_mul(parts.shape.depth as usize), MAX_ROLLS)?;
-    lookup.bound(items.len().saturating_mul(parts.shape.kept as usize), MAX_ROLLS)?;
+    let draws: usize = items.iter().map(|(_, by)| by.unwrap_or(0) as usize).sum();
+    lookup.bound(draws.saturating_mul(parts.shape.depth as usize), MAX_DRAWS)?;
+    lookup.bound(items.len().saturating_mul(parts.shape.kept as usize), MAX_DRAWS)?;
     let mut addition = Addition::new(parts, seed);
     let displaced: Vec<Option<Option<Arc<[u8]>>>> =
         items.iter().map(|(item, by)| by.map(|by| addition.add(item, by))).collect();

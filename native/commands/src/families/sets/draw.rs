@@ -1,6 +1,6 @@
 //! SRANDMEMBER and SPOP: members chosen at random.
 
-use ferric_values::dice::Dice;
+use ferric_values::dice::SampleRng;
 use ferric_values::set::{Builder, Edit, Member, Set, View};
 use ferric_values::{StoredValue, ValueChange};
 
@@ -24,7 +24,7 @@ pub fn srandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         _ => return Err(SYNTAX),
     };
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
-    let mut dice = Dice::new(ctx.seed);
+    let mut dice = SampleRng::new(ctx.seed);
     let Context { access, reply, .. } = ctx;
     lookup.view_as::<Set, _>(access, &key, |held| {
         let Some(count) = count else {
@@ -66,7 +66,7 @@ pub fn spop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let thresholds = &ctx.limits.thresholds;
-    let mut dice = Dice::new(ctx.seed);
+    let mut dice = SampleRng::new(ctx.seed);
     let mut locked = ctx.access.acquire(&key)?;
     let Some(held) = lookup.modify_as::<Set>(&mut locked, &key)? else {
         if count.is_some() {
@@ -122,7 +122,7 @@ impl<'a> Urn<Member<'a>> for View<'a> {
         View::len(self)
     }
 
-    fn random(&self, dice: &mut Dice) -> Option<Member<'a>> {
+    fn random(&self, dice: &mut SampleRng) -> Option<Member<'a>> {
         View::random(self, dice)
     }
 

@@ -1,7 +1,7 @@
 //! ZRANDMEMBER.
 
 use ferric_resp::Encoder;
-use ferric_values::dice::Dice;
+use ferric_values::dice::SampleRng;
 use ferric_values::pattern::is_option;
 use ferric_values::sorted::{SortedSet, View};
 
@@ -39,7 +39,7 @@ impl Urn<usize> for Ranks {
         self.0
     }
 
-    fn random(&self, dice: &mut Dice) -> Option<usize> {
+    fn random(&self, dice: &mut SampleRng) -> Option<usize> {
         (self.0 > 0).then(|| dice.below(self.0))
     }
 
@@ -53,7 +53,7 @@ impl Urn<usize> for Ranks {
 }
 
 fn one(ctx: &mut Context<'_, '_>, name: &[u8]) -> Outcome {
-    let (key, lookup, mut dice) = (ctx.key(name), Lookup::new(ctx), Dice::new(ctx.seed));
+    let (key, lookup, mut dice) = (ctx.key(name), Lookup::new(ctx), SampleRng::new(ctx.seed));
     let Context { access, reply, .. } = ctx;
     lookup.view_as::<SortedSet, ()>(access, &key, |held| {
         match held {
@@ -65,7 +65,7 @@ fn one(ctx: &mut Context<'_, '_>, name: &[u8]) -> Outcome {
 }
 
 fn several(ctx: &mut Context<'_, '_>, name: &[u8], count: Count, with_scores: bool) -> Outcome {
-    let (key, lookup, mut dice) = (ctx.key(name), Lookup::new(ctx), Dice::new(ctx.seed));
+    let (key, lookup, mut dice) = (ctx.key(name), Lookup::new(ctx), SampleRng::new(ctx.seed));
     let Context { access, reply, .. } = ctx;
     lookup.view_as::<SortedSet, ()>(access, &key, |held| {
         let Some(held) = held else {

@@ -138,10 +138,10 @@ mod tests {
             let mut compressor = compressor(codec);
             assert!(compressor.compress(&[7; MIN_VALUE - 1]).is_none());
             assert!(compressor.compress(&[7; MIN_VALUE]).is_some());
-            let mut dice = 1u64;
+            let mut state = 1u64;
             let noise: Vec<u8> = std::iter::repeat_with(|| {
-                dice = dice.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-                (dice >> 56) as u8
+                state = state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
+                (state >> 56) as u8
             })
             .take(10_000)
             .collect();

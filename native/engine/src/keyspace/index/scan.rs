@@ -212,12 +212,12 @@ mod tests {
         let counts = [12, 100, 3_000, 5_000, 40_000];
         let shapes = counts.map(index_of);
         for seed in 0..100 {
-            let mut dice = fastrand::Rng::with_seed(seed);
+            let mut rng = fastrand::Rng::with_seed(seed);
             let smallest = seed as usize % (counts.len() - 1);
             let (mut cursor, mut seen) = (0, HashSet::default());
             loop {
-                let index = &shapes[dice.usize(smallest..shapes.len())];
-                let budget = dice.usize(1..=index.len() as usize / 12);
+                let index = &shapes[rng.usize(smallest..shapes.len())];
+                let budget = rng.usize(1..=index.len() as usize / 12);
                 (cursor, _) = index.scan(cursor, budget, |slot| _ = seen.insert(slot.address()));
                 assert!(cursor < 1 << CURSOR_BITS);
                 if cursor == 0 {
@@ -233,16 +233,16 @@ mod tests {
     fn windows_and_scans_continue_each_other() {
         let index = index_of(20_000);
         for seed in 0..20 {
-            let mut dice = fastrand::Rng::with_seed(seed);
+            let mut rng = fastrand::Rng::with_seed(seed);
             let (mut cursor, mut seen) = (0, HashSet::default());
             loop {
                 let (budget, visit) =
-                    (dice.usize(1..500), |slot: Slot| _ = seen.insert(slot.address()));
-                if dice.bool() {
+                    (rng.usize(1..500), |slot: Slot| _ = seen.insert(slot.address()));
+                if rng.bool() {
                     (cursor, _) = index.scan(cursor, budget, visit);
                 } else {
                     // Other indexes may hold any number of further entries.
-                    let window = Window::at(cursor, index.len() << dice.u32(..6), budget);
+                    let window = Window::at(cursor, index.len() << rng.u32(..6), budget);
                     index.scan_window(window, visit);
                     cursor = window.next();
                 }

@@ -30,19 +30,19 @@ fn find(index: &Index, n: u64) -> Option<SlotPosition> {
 }
 
 /// Advances Knuth's MMIX generator.
-fn next(dice: &mut u64) -> u64 {
-    *dice = dice.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-    *dice
+fn next(rng: &mut u64) -> u64 {
+    *rng = rng.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
+    *rng
 }
 
 #[test]
 fn behaves_like_a_map() {
     let mut index = Index::new(nowhere());
     let mut model = HashMap::<_, _>::default();
-    let mut dice = 1u64;
+    let mut rng = 1u64;
     for _ in 0..200_000 {
-        let n = (next(&mut dice) >> 40) % 30_000;
-        match (find(&index, n), (dice >> 20) % 3) {
+        let n = (next(&mut rng) >> 40) % 30_000;
+        match (find(&index, n), (rng >> 20) % 3) {
             (Some(place), 0) => {
                 index.remove(place);
                 model.remove(&n);
@@ -157,8 +157,8 @@ fn random_finds_the_last_key() {
         let place = find(&index, n).expect("inserted");
         index.remove(place);
     }
-    for dice in 0..100u64 {
-        let found = index.random(dice.wrapping_mul(0x9e3779b97f4a7c15)).expect("one key left");
+    for rng in 0..100u64 {
+        let found = index.random(rng.wrapping_mul(0x9e3779b97f4a7c15)).expect("one key left");
         assert_eq!(found.address(), 20_000 * 8);
     }
     assert!(Index::new(nowhere()).random(7).is_none());
@@ -379,12 +379,12 @@ fn version_of(slot: Slot) -> u64 {
 
 /// Searches without the lock until `done`; `written[n]` is the version that was last finished.
 fn read_all_the_time(reader: &IndexReader, written: &[AtomicU64], done: &AtomicBool, seed: u64) {
-    let (mut dice, mut last) = (seed, vec![0; KEYS as usize]);
+    let (mut rng, mut last) = (seed, vec![0; KEYS as usize]);
     while !done.load(Ordering::Relaxed) {
         let guard = crossbeam_epoch::pin();
         for _ in 0..50 {
-            let dice = next(&mut dice) >> 33;
-            let n = if dice.is_multiple_of(2) { dice / 2 % STABLE } else { dice / 2 % KEYS };
+            let rng = next(&mut rng) >> 33;
+            let n = if rng.is_multiple_of(2) { rng / 2 % STABLE } else { rng / 2 % KEYS };
             let finished = written[n as usize].load(Ordering::SeqCst);
             let found = reader.find(crowded(n), &guard, |slot| {
                 assert_eq!(slot.hash(), crowded(n), "an entry of another hash");
@@ -406,9 +406,9 @@ fn read_all_the_time(reader: &IndexReader, written: &[AtomicU64], done: &AtomicB
 
 /// Replaces, removes and inserts keys, and then records each write in `written`.
 fn write_for_a_while(index: &mut Index, written: &[AtomicU64], rounds: u64, bin: &TrashBin) {
-    let mut dice = 42;
+    let mut rng = 42;
     for round in 2..rounds {
-        let n = (next(&mut dice) >> 33) % KEYS;
+        let n = (next(&mut rng) >> 33) % KEYS;
         let place = index.find(crowded(n), |slot| is_of(n, slot));
         match place {
             Some(place) if n >= STABLE && round % 3 == 0 => index.remove(place),

@@ -355,12 +355,12 @@ impl Index {
         table.cells().len()
     }
 
-    /// Visits up to `max` adjacent entries of one table, from a position chosen by `dice`. With
+    /// Visits up to `max` adjacent entries of one table, from a position chosen by `random`. With
     /// `expiring`, it visits only keys that have their own expiry, and may miss them if they are
     /// rare.
-    pub(crate) fn sample(&self, dice: u64, max: usize, expiring: bool, visit: impl FnMut(Slot)) {
+    pub(crate) fn sample(&self, random: u64, max: usize, expiring: bool, visit: impl FnMut(Slot)) {
         let Some(directory) = self.directory() else { return };
-        let from = directory.prefix((dice >> 33) as u32);
+        let from = directory.prefix((random >> 33) as u32);
         let from = self.table_at(directory, from).number() as usize;
         let may_have = |&number: &usize| {
             if expiring { self.due[number] != NEVER } else { self.leaves[number].live() > 0 }
@@ -372,7 +372,7 @@ impl Index {
             .take(SAMPLED_TABLES)
             .map(|number| {
                 let cells = self.leaves[number].table().cells();
-                let (before, behind) = cells.split_at(dice as usize % cells.len());
+                let (before, behind) = cells.split_at(random as usize % cells.len());
                 behind.iter().chain(before).map(Cell::load).filter(is_wanted).take(max)
             })
             .find_map(|entries| {
@@ -382,20 +382,20 @@ impl Index {
         sample.into_iter().flatten().for_each(visit);
     }
 
-    /// A live entry near a position chosen by `dice`, if the index is not empty.
-    pub(crate) fn random(&self, dice: u64) -> Option<Slot> {
+    /// A live entry near a position chosen by `random`, if the index is not empty.
+    pub(crate) fn random(&self, random: u64) -> Option<Slot> {
         if self.len == 0 {
             return None;
         }
         let directory = self.directory()?;
         // Tables fill evenly, but young ones are small: choose by prefix, then walk on.
-        let start = directory.prefix((dice >> 33) as u32);
+        let start = directory.prefix((random >> 33) as u32);
         (0..directory.len())
             .map(|step| self.table_at(directory, (start + step) % directory.len()))
             .find(|table| self.leaves[table.number() as usize].live() > 0)
             .and_then(|table| {
                 let cells = table.cells();
-                let first = dice as usize % cells.len();
+                let first = random as usize % cells.len();
                 (0..cells.len())
                     .map(|step| cells[(first + step) % cells.len()].load())
                     .find(|slot| slot.is_live())

@@ -849,10 +849,10 @@ fn random_write(store: &mut Store, rng: &mut Rng) {
         0 => store.flush(space),
         1 => store.swap(space, (space + 1) % SPACES),
         2..=12 => store.delete(space, &key),
-        dice => {
-            let len = if dice == 13 { 30_000 } else { rng.below(600) as usize };
+        choice => {
+            let len = if choice == 13 { 30_000 } else { rng.below(600) as usize };
             let value = vec![rng.below(256) as u8; len];
-            let expiry = if dice < 22 { store.now + 1 + rng.below(4_000) } else { 0 };
+            let expiry = if choice < 22 { store.now + 1 + rng.below(4_000) } else { 0 };
             store.put_expiring(space, &key, &value, expiry);
         }
     }

@@ -356,13 +356,13 @@ impl Access<'_> {
     /// # Errors
     /// The key that was chosen is not in memory, or damaged.
     pub fn random(&mut self, space: u16, seed: u64) -> Result<Option<Vec<u8>>, ReadError> {
-        let mut dice = seed | 1;
+        let mut rng = seed | 1;
         let pending = self.pending_of(space);
         let PendingSpace { space, live, .. } = pending;
         for _ in 0..RANDOM_TRIES {
             // splitmix64 (Steele, Lea, Flood, OOPSLA 2014).
-            dice = dice.wrapping_add(0x9e37_79b9_7f4a_7c15);
-            let mut mixed = (dice ^ (dice >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+            rng = rng.wrapping_add(0x9e37_79b9_7f4a_7c15);
+            let mut mixed = (rng ^ (rng >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
             mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
             let further = mixed ^ (mixed >> 31);
             let stored = self.without_timeout(|access| access.stored_len(pending)).unwrap_or(0);
@@ -389,13 +389,13 @@ impl Access<'_> {
         &mut self,
         space: u16,
         mut rank: u64,
-        dice: u64,
+        rng: u64,
     ) -> Result<Option<Vec<u8>>, ReadError> {
         for number in 0..self.core.keyspace.shards().len() {
             // There are at most 2^16 - 1.
             let shard = self.hold(number as u16)?;
             let keys = shard.spaces[usize::from(space)].index.len();
-            let found = (rank < keys).then(|| self.random_of(&shard, (number, space), dice));
+            let found = (rank < keys).then(|| self.random_of(&shard, (number, space), rng));
             self.let_go(shard);
             if let Some(found) = found {
                 return found;
@@ -409,10 +409,10 @@ impl Access<'_> {
         &mut self,
         shard: &Shard,
         (number, space): (usize, u16),
-        dice: u64,
+        rng: u64,
     ) -> Result<Option<Vec<u8>>, ReadError> {
         let index = &shard.spaces[usize::from(space)].index;
-        let Some(slot) = index.random(dice) else { return Ok(None) };
+        let Some(slot) = index.random(rng) else { return Ok(None) };
         let entry = match self.entry_of(shard, number as u16, space, slot, Part::Name) {
             // A damaged key is skipped, and another one chosen.
             Ok(Visit::Lost(_)) | Err(ReadError::Damaged) => return Ok(None),

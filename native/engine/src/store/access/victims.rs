@@ -76,7 +76,7 @@ impl Access<'_> {
     ) -> Result<Option<Victim>, Contended> {
         self.release_kept();
         let (core, now_s) = (self.core, self.now_s);
-        let (first, dice) = (fastrand::usize(..core.keyspace.shards().len()), fastrand::u64(..));
+        let (first, seed) = (fastrand::usize(..core.keyspace.shards().len()), fastrand::u64(..));
         let mut missed = false;
         for number in (first..core.keyspace.shards().len()).chain(0..first) {
             let mut best: Option<(u32, Victim)> = None;
@@ -86,7 +86,7 @@ impl Access<'_> {
                     continue;
                 }
                 missed |= part.index.len() > 0;
-                part.index.sample(dice, samples, expiring, |slot| {
+                part.index.sample(seed, samples, expiring, |slot| {
                     // A damaged entry whose key is unknown cannot be deleted.
                     if shard.damages.get(slot.address()).is_some_and(|it| it.name.is_none()) {
                         return;

@@ -7,14 +7,14 @@ pub mod samples;
 pub mod value;
 
 /// A deterministic random number generator (xorshift64*, Vigna 2016).
-pub struct Dice(u64);
+pub struct Rng(u64);
 
-impl Dice {
-    pub fn new(seed: u64) -> Dice {
-        Dice(seed | 1)
+impl Rng {
+    pub fn new(seed: u64) -> Rng {
+        Rng(seed | 1)
     }
 
-    pub fn roll(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
         self.0 ^= self.0 >> 27;
@@ -22,14 +22,14 @@ impl Dice {
     }
 
     pub fn below(&mut self, limit: usize) -> usize {
-        (self.roll() % limit as u64) as usize
+        (self.next_u64() % limit as u64) as usize
     }
 
     /// Bytes with repetitions in them, or digits.
     pub fn text(&mut self, longest: usize) -> Vec<u8> {
         let len = self.below(longest + 1);
         if self.below(4) == 0 {
-            let number = self.roll() as i64 >> self.below(64);
+            let number = self.next_u64() as i64 >> self.below(64);
             return number.to_string().into_bytes();
         }
         let letters = [2, 20, 256][self.below(3)];

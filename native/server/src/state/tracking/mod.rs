@@ -283,14 +283,14 @@ impl Tracking {
     /// Evicts keys until there are at most `max_keys` (0: no limit). Their clients are notified as if
     /// the keys had changed.
     pub(crate) fn shrink(&self, max_keys: usize, sending: Sending<'_>) {
-        let mut dice = sending.now_ms;
+        let mut rng_state = sending.now_ms;
         while self.is_over(max_keys) {
-            dice = self.random.hash_one(dice);
+            rng_state = self.random.hash_one(rng_state);
             // Take from the first non-empty partition, starting at a random one.
-            let parts = (0..PARTS).map(|step| &self.parts[(dice as usize + step) % PARTS]);
+            let parts = (0..PARTS).map(|step| &self.parts[(rng_state as usize + step) % PARTS]);
             let taken = parts.filter_map(|part| {
                 let mut part = part.lock();
-                let at = (dice >> 32) as usize % part.len().max(1);
+                let at = (rng_state >> 32) as usize % part.len().max(1);
                 part.swap_remove_index(at)
             });
             let Some((key, clients)) = { taken }.next() else { return };

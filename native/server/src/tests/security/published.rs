@@ -186,14 +186,14 @@ fn a_corrupted_hyperloglog_does_no_harm() {
         let reply = fixture.feed(&encode(&[b"GET", b"real"])).0;
         let start = reply.iter().position(|&byte| byte == b'\n').expect("a length") + 1;
         let real = &reply[start..reply.len() - 2];
-        let mut dice = 7u64;
+        let mut rng_state = 7u64;
         for _ in 0..50 {
             let mut image = real.to_vec();
             for _ in 0..4 {
-                dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+                rng_state = rng_state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
                 // Keep the four magic bytes, which are checked first.
-                let at = 4 + (dice >> 33) as usize % (image.len() - 4);
-                image[at] = (dice >> 20) as u8;
+                let at = 4 + (rng_state >> 33) as usize % (image.len() - 4);
+                image[at] = (rng_state >> 20) as u8;
             }
             images.push(image);
         }
