@@ -32,7 +32,7 @@ fn renewing_the_expiry_of_a_cold_string_never_reads_or_rewrites_it() {
         assert!(logged <= 12 << 10, "{logged}");
     }
     let after = store.engine().stats();
-    assert_eq!((after.objects_loaded, after.folds), (0, 0));
+    assert_eq!((after.objects_loaded, after.base_rewrites), (0, 0));
     assert!(after.fetch_bytes - before.fetch_bytes < LEN as u64 / 4);
     assert!(after.object_bytes < 1 << 10, "the chain has not grown");
     for mut store in [store.crashed(), store.reopened()] {
@@ -80,7 +80,7 @@ fn compaction_moves_a_change_of_expiry_without_its_value() {
     store.compact();
     let after = store.engine().stats();
     assert!(after.disk_bytes < before.disk_bytes);
-    assert_eq!(after.folds, 0);
+    assert_eq!(after.base_rewrites, 0);
     store.synced();
     for mut store in [store.crashed(), store.reopened()] {
         assert_eq!(store.run("EXPIRETIME key"), format!(":{LATER}"));

@@ -49,7 +49,7 @@ impl Engine {
             objects_unfreed: unfreed,
             objects_freed: freed,
             pages_written: get(&core.collections.pages().written),
-            folds: get(&counters.folds),
+            base_rewrites: get(&counters.base_rewrites),
             recovery: self.report.kind,
             recovery_note: self.report.note.clone(),
             replayed: self.report.replayed,

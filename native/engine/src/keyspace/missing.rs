@@ -33,7 +33,7 @@ pub struct Missing {
     values: Vec<ColdValue>,
     value_bytes: u64,
     /// Values whose bases have to be rewritten first.
-    folds: Vec<ColdValue>,
+    base_rewrites: Vec<ColdValue>,
     /// How often the command has been run before.
     attempts: u32,
     /// While this is set, longer values are not noted.
@@ -48,7 +48,7 @@ impl Missing {
 
     /// Whether more than names is missing.
     pub(crate) fn has_values(&self) -> bool {
-        !(self.records.is_empty() && self.values.is_empty() && self.folds.is_empty())
+        !(self.records.is_empty() && self.values.is_empty() && self.base_rewrites.is_empty())
     }
 
     /// How many names are missing.
@@ -93,8 +93,8 @@ impl Missing {
     }
 
     /// Takes the values whose bases have to be rewritten.
-    pub(crate) fn take_folds(&mut self) -> Vec<ColdValue> {
-        std::mem::take(&mut self.folds)
+    pub(crate) fn take_rewrites(&mut self) -> Vec<ColdValue> {
+        std::mem::take(&mut self.base_rewrites)
     }
 
     /// The records to read, the records whose names to read, and the values to load as objects.
@@ -137,8 +137,8 @@ impl Missing {
     }
 
     /// Adds a value whose base has to be rewritten.
-    pub(crate) fn add_fold(&mut self, value: ColdValue) {
-        self.folds.push(value);
+    pub(crate) fn add_rewrite(&mut self, value: ColdValue) {
+        self.base_rewrites.push(value);
     }
 
     /// Adds a value with an image of about `len` bytes.

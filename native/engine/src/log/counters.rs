@@ -16,7 +16,7 @@ pub(crate) struct Counters {
     pub damaged: AtomicU64,
     /// Objects loaded in the background, bases written, and objects evicted.
     pub loaded: AtomicU64,
-    pub folds: AtomicU64,
+    pub base_rewrites: AtomicU64,
     pub evicted: AtomicU64,
     pub merges: AtomicU64,
     pub hints: AtomicU64,

@@ -70,7 +70,7 @@ pub struct Stats {
     /// Pages that were written since the store was opened.
     pub pages_written: u64,
     /// Base rewrites: images that were written in place of deltas.
-    pub folds: u64,
+    pub base_rewrites: u64,
     /// Memory of log segments that are not served from mapped files.
     pub buffer_bytes: u64,
     /// Bytes of mapped segment files.

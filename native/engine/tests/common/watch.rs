@@ -50,7 +50,7 @@ pub struct Watch {
     pub acked: AtomicUsize,
     pub images: AtomicU64,
     /// Bases written, and objects brought into memory, by the workload.
-    pub folds: AtomicU64,
+    pub base_rewrites: AtomicU64,
     pub loads: AtomicU64,
     failures: Mutex<Vec<String>>,
 }
@@ -112,7 +112,7 @@ impl Watch {
     /// Closes the workload's engine.
     pub fn close(&self, engine: &Engine) {
         let stats = engine.stats();
-        self.folds.fetch_add(stats.folds, Ordering::Relaxed);
+        self.base_rewrites.fetch_add(stats.base_rewrites, Ordering::Relaxed);
         self.loads.fetch_add(stats.objects_loaded, Ordering::Relaxed);
         engine.close().expect("close");
     }

@@ -77,7 +77,7 @@ fn sample() -> (SimIo, Model) {
         patch(&engine, &mut model, 1, place, 9_000);
         patch(&engine, &mut model, 1, place, 13_001);
     }
-    wait_until!(engine.stats().folds != 0, engine.stats());
+    wait_until!(engine.stats().base_rewrites != 0, engine.stats());
     for place in 0..3 {
         patch(&engine, &mut model, 1, place, 100);
     }

@@ -68,20 +68,23 @@ fn run(seed: u64, steps: u64) -> Arc<Watch> {
 
 #[test]
 fn what_was_acknowledged_survives_a_crash_at_every_call() {
-    let (mut images, mut folds, mut loads) = (0, 0, 0);
+    let (mut images, mut base_rewrites, mut loads) = (0, 0, 0);
     let first = first_seed();
     // How much a seed covers also depends on the engine's threads.
     for seed in first..first + rounds(30) {
         let watch = run(seed, 70);
         images += watch.images.load(Ordering::Relaxed);
-        folds += watch.folds.load(Ordering::Relaxed);
+        base_rewrites += watch.base_rewrites.load(Ordering::Relaxed);
         loads += watch.loads.load(Ordering::Relaxed);
-        let is_covered = images > 300 && folds > 10 && loads > 10 && SHARED.get() > 10;
+        let is_covered = images > 300 && base_rewrites > 10 && loads > 10 && SHARED.get() > 10;
         if is_covered && seed + 1 - first >= rounds(3) {
             return;
         }
     }
-    panic!("only {images} images, {folds} bases, {loads} loads and {} shared lists", SHARED.get());
+    panic!(
+        "only {images} images, {base_rewrites} bases, {loads} loads and {} shared lists",
+        SHARED.get()
+    );
 }
 
 /// Changes, compacts and closes a store, with one I/O call failing.
@@ -203,11 +206,11 @@ fn merging_gives_back_the_room_of_what_values_had_changed() {
     assert!(engine.stats().segments > 20);
     merge(&engine).expect("merge");
     let after = engine.stats();
-    assert!(after.folds >= 6 && after.segments <= 3, "{after:?}");
+    assert!(after.base_rewrites >= 6 && after.segments <= 3, "{after:?}");
     // A second compaction does not rewrite the new bases again.
     merge(&engine).expect("merge");
     let again = engine.stats();
-    assert!(again.folds == after.folds && again.dead_bytes < 100_000, "{again:?}");
+    assert!(again.base_rewrites == after.base_rewrites && again.dead_bytes < 100_000, "{again:?}");
     for shards in [2, 3] {
         let engine = open(&io.crash_images(1, 1)[0], shards).expect("open");
         assert!(Model::read(&engine).as_ref() == Ok(&model));
@@ -227,6 +230,6 @@ fn merging_waits_for_room_in_the_log() {
     let options = Options { shards: 2, max_undurable: 12 << 10, ..options };
     let engine = Engine::open(options).expect("open");
     merge(&engine).expect("merge");
-    assert!(engine.stats().folds >= 6 && Model::read(&engine) == Ok(model));
+    assert!(engine.stats().base_rewrites >= 6 && Model::read(&engine) == Ok(model));
     engine.close().expect("close");
 }

@@ -290,7 +290,7 @@ fn large_collections_leave_and_their_chains_survive_an_outage() {
     append(&engine, value(30, 0));
     // The first pass makes one record of the chain, and the second moves that.
     change(&engine, b"filler", Some(&[0; 200_000])).expect("written");
-    eventually("the chain has a new base", || engine.stats().folds > 0);
+    eventually("the chain has a new base", || engine.stats().base_rewrites > 0);
     send_away(&engine);
     engine.pause_compaction(true);
     let list = append(&engine, value(31, 0));

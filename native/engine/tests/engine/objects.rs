@@ -258,7 +258,7 @@ fn a_large_object_is_written_in_parts_while_it_changes() {
     put(&engine, b"large", &strings);
     let mut rounds = 0;
     // A base rewrite is due when half of its bytes have changed.
-    while engine.stats().folds < 2 {
+    while engine.stats().base_rewrites < 2 {
         let (place, string) = (rounds * 7 % strings.len(), vec![rounds as u8; 2_000]);
         patch(&engine, b"large", place, &string);
         strings[place] = string;
@@ -564,13 +564,13 @@ fn a_value_that_only_grows_is_not_written_again_and_again() {
     put(&engine, &bytes, &strings);
     patch(&engine, &bytes, 0, b"now it is an object");
     strings[0] = b"now it is an object".to_vec();
-    let folds = engine.stats().folds;
+    let base_rewrites = engine.stats().base_rewrites;
     for n in 200..2_000 {
         let string = vec![n as u8; 500];
         patch(&engine, &bytes, n, &string);
         strings.push(string);
     }
-    assert_eq!(engine.stats().folds, folds);
+    assert_eq!(engine.stats().base_rewrites, base_rewrites);
     assert_eq!(get(&engine, &bytes), Some(strings));
     engine.close().expect("close");
 }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(crate) use load::{Load, Source};
-pub(crate) use queue::{FoldJob, Folded, IdleCursor, Job, Objects};
+pub(crate) use queue::{IdleCursor, Job, Objects, RewriteJob, RewriteOutcome};
 pub(crate) use table::Chains;
 
 use crate::base::deferred_free::Trash;
@@ -49,7 +49,7 @@ pub(crate) struct Chain {
     /// base rewrite does not update it.
     pub changed: u64,
     /// A base is being written in the background, or is going to be.
-    pub folding: bool,
+    pub is_rewriting: bool,
     /// The newest record is a delta that may be extended. Only this table, under the shard's lock,
     /// knows its length, or whether a base contains it.
     pub open: bool,
@@ -69,7 +69,7 @@ pub(crate) struct Chain {
     /// Its table lists it among those with a large object.
     is_large: bool,
     /// After a failed base rewrite, the number of deltas at which it is retried.
-    pub fold_at: u32,
+    pub rewrite_at: u32,
     /// The object could not be built from the records.
     pub damaged: bool,
     /// How [`large::LargeChains`] counts it.
@@ -117,7 +117,7 @@ impl Chain {
             object,
             records,
             changed: if is_in_log(newest) { newest } else { 0 },
-            folding: false,
+            is_rewriting: false,
             open: false,
             ends_in_meta: false,
             is_being_written: false,
@@ -126,7 +126,7 @@ impl Chain {
             in_use_s: 0,
             is_reported: false,
             is_large: false,
-            fold_at: 0,
+            rewrite_at: 0,
             damaged: false,
             size_class: 0,
             stamp: 0,

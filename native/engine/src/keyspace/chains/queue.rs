@@ -27,7 +27,7 @@ const OTHERS_PART: u64 = 8;
 
 /// The outcome of a base rewrite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Folded {
+pub(crate) enum RewriteOutcome {
     /// The base has been written.
     Done,
     /// There is no such chain any more.
@@ -51,7 +51,7 @@ pub(crate) struct IdleCursor {
 }
 
 /// Called with the outcome of writing a new base.
-pub(crate) type FoldDone = Box<dyn FnOnce(Folded) + Send>;
+pub(crate) type RewriteDone = Box<dyn FnOnce(RewriteOutcome) + Send>;
 
 /// The thread's queue, and statistics for other threads.
 pub(crate) struct Objects {
@@ -78,7 +78,7 @@ pub(crate) struct Objects {
     /// Warnings that wait for `next_warning_s`.
     pub warnings: Mutex<VecDeque<String>>,
     /// The log position at which the running base rewrite began; `u64::MAX` if there is none.
-    folding_from: AtomicU64,
+    rewriting_from: AtomicU64,
     /// The thread has ended.
     ended: AtomicBool,
     waiters_called: Arc<dyn Fn() + Send + Sync>,
@@ -95,7 +95,7 @@ struct State {
     next_load: u64,
     /// Loads whose records have been read.
     landed: VecDeque<Arc<Load>>,
-    folds: VecDeque<FoldJob>,
+    base_rewrites: VecDeque<RewriteJob>,
     /// The log had no space for the base that is being written.
     waits_for_space: bool,
     /// Objects may have to be evicted.
@@ -110,22 +110,22 @@ struct State {
 }
 
 /// A base to be written.
-pub(crate) struct FoldJob {
+pub(crate) struct RewriteJob {
     pub value: ColdValue,
     /// The callback, if the base was requested: then it is always written, and the object is loaded
     /// first if need be.
-    done: Option<FoldDone>,
+    done: Option<RewriteDone>,
     /// How often the object has been brought into memory for it.
     pub loads: u32,
 }
 
-impl FoldJob {
+impl RewriteJob {
     /// Whether the base was requested, and not merely due.
     pub(crate) fn is_asked_for(&self) -> bool {
         self.done.is_some()
     }
 
-    pub(crate) fn end(self, outcome: Folded) {
+    pub(crate) fn end(self, outcome: RewriteOutcome) {
         if let Some(done) = self.done {
             done(outcome);
         }
@@ -136,7 +136,7 @@ impl FoldJob {
 #[derive(Default)]
 struct Left {
     waiters: Vec<Waiter>,
-    folds: VecDeque<FoldJob>,
+    base_rewrites: VecDeque<RewriteJob>,
 }
 
 impl State {
@@ -144,7 +144,10 @@ impl State {
         self.wanted.clear();
         self.landed.clear();
         self.reading.clear();
-        Left { waiters: self.flights.abandon(), folds: std::mem::take(&mut self.folds) }
+        Left {
+            waiters: self.flights.abandon(),
+            base_rewrites: std::mem::take(&mut self.base_rewrites),
+        }
     }
 }
 
@@ -166,7 +169,7 @@ impl Drop for Ended<'_> {
 pub(crate) enum Job {
     Finish(Arc<Load>),
     Begin(ColdValue),
-    Fold(FoldJob),
+    BaseRewrite(RewriteJob),
     /// Continues the running base rewrite.
     ContinueRewrite,
     Trim,
@@ -189,7 +192,7 @@ impl Objects {
             oversized: AtomicU64::new(0),
             next_warning_s: AtomicU32::new(0),
             warnings: Mutex::default(),
-            folding_from: AtomicU64::new(u64::MAX),
+            rewriting_from: AtomicU64::new(u64::MAX),
             ended: AtomicBool::new(false),
             waiters_called,
         }
@@ -260,12 +263,12 @@ impl Objects {
     /// The log position at which the running base rewrite began; `u64::MAX` if there is none. Its
     /// parts, which belong to no chain yet, lie after this position. Compaction checks it after
     /// choosing segments, and skips those that extend beyond it.
-    pub(crate) fn folding_from(&self) -> u64 {
-        self.folding_from.load(Ordering::Acquire)
+    pub(crate) fn rewriting_from(&self) -> u64 {
+        self.rewriting_from.load(Ordering::Acquire)
     }
 
-    pub(crate) fn set_folding_from(&self, position: u64) {
-        self.folding_from.store(position, Ordering::Release);
+    pub(crate) fn set_rewriting_from(&self, position: u64) {
+        self.rewriting_from.store(position, Ordering::Release);
     }
 
     /// Makes objects of `values`, and calls `waiter` when each of them is in memory or has turned
@@ -283,23 +286,23 @@ impl Objects {
     }
 
     /// Queues a base rewrite that is due, without a callback.
-    pub(crate) fn fold_later(&self, value: ColdValue) {
-        self.push_fold(FoldJob { value, done: None, loads: 0 });
+    pub(crate) fn rewrite_later(&self, value: ColdValue) {
+        self.push_rewrite(RewriteJob { value, done: None, loads: 0 });
     }
 
     /// Queues writing a new base of the value, whose object need not be in memory; `done` is called
     /// once.
-    pub(crate) fn fold(&self, value: ColdValue, done: FoldDone) {
-        self.push_fold(FoldJob { value, done: Some(done), loads: 0 });
+    pub(crate) fn fold(&self, value: ColdValue, done: RewriteDone) {
+        self.push_rewrite(RewriteJob { value, done: Some(done), loads: 0 });
     }
 
-    pub(crate) fn push_fold(&self, job: FoldJob) {
+    pub(crate) fn push_rewrite(&self, job: RewriteJob) {
         let mut state = self.state.lock();
         if state.stopped {
             drop(state);
-            return job.end(Folded::Refused);
+            return job.end(RewriteOutcome::Refused);
         }
-        state.folds.push_back(job);
+        state.base_rewrites.push_back(job);
         drop(state);
         self.wake.notify_one();
     }
@@ -320,7 +323,7 @@ impl Objects {
     }
 
     fn give_up(&self, left: Left) {
-        left.folds.into_iter().for_each(|job| job.end(Folded::Refused));
+        left.base_rewrites.into_iter().for_each(|job| job.end(RewriteOutcome::Refused));
         self.call(left.waiters);
     }
 
@@ -338,14 +341,14 @@ impl Objects {
         self.call(waiters);
     }
 
-    /// Waits for the next job; `None` when stopped. `folding` says that a base is being written.
-    pub(crate) fn next(&self, folding: bool) -> Option<Job> {
+    /// Waits for the next job; `None` when stopped. `is_rewriting` says that a base is being written.
+    pub(crate) fn next(&self, is_rewriting: bool) -> Option<Job> {
         let mut state = self.state.lock();
         loop {
             if state.stopped {
                 return None;
             }
-            if let Some(job) = self.take(&mut state, folding) {
+            if let Some(job) = self.take(&mut state, is_rewriting) {
                 return Some(job);
             }
             self.wake.wait(&mut state);
@@ -353,7 +356,7 @@ impl Objects {
     }
 
     /// Jobs that a command waits for come first.
-    fn take(&self, state: &mut State, folding: bool) -> Option<Job> {
+    fn take(&self, state: &mut State, is_rewriting: bool) -> Option<Job> {
         if let Some(load) = state.landed.pop_front() {
             return Some(Job::Finish(load));
         }
@@ -366,10 +369,10 @@ impl Objects {
         if std::mem::take(&mut state.trim) {
             return Some(Job::Trim);
         }
-        if folding {
+        if is_rewriting {
             return (!state.waits_for_space).then_some(Job::ContinueRewrite);
         }
-        let fold = state.folds.pop_front().map(Job::Fold);
+        let fold = state.base_rewrites.pop_front().map(Job::BaseRewrite);
         let tidy = fold.is_none() && state.tidied == 0 && std::mem::take(&mut state.tidy);
         if tidy { Some(Job::Tidy) } else { fold }
     }
@@ -430,11 +433,11 @@ impl Objects {
     }
 
     /// Notes that the rewrite of one such chain has finished or failed.
-    pub(crate) fn tidied(&self, outcome: Folded) {
+    pub(crate) fn tidied(&self, outcome: RewriteOutcome) {
         let mut state = self.state.lock();
         state.tidied -= 1;
         // If the log takes no writes, the next round of the budget retries.
-        state.tidy |= outcome == Folded::Done && self.is_untidy();
+        state.tidy |= outcome == RewriteOutcome::Done && self.is_untidy();
     }
 
     /// Sets whether the running base rewrite waits for space in the log.

@@ -297,7 +297,7 @@ impl Chains {
         old.count_out(live);
         chain.root.iter_mut().for_each(|root| root.surplus = 0);
         chain.count_size(live);
-        (chain.folding, chain.open, chain.fold_at) = (false, false, 0);
+        (chain.is_rewriting, chain.open, chain.rewrite_at) = (false, false, 0);
         (chain.ends_in_meta, chain.is_being_written) = (false, false);
         self.sharing.remove(&handle);
         self.measure(handle);

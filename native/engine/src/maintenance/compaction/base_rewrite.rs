@@ -12,7 +12,7 @@ use super::{CompactionError, Failure};
 use crate::format::address::ChainLocation;
 use crate::format::record::delta::Member;
 use crate::format::record::frame::BLOCK;
-use crate::keyspace::chains::{Chain, ColdValue, Folded};
+use crate::keyspace::chains::{Chain, ColdValue, RewriteOutcome};
 use crate::store::core::Core;
 use crate::store::objects::SMALL_IMAGE;
 
@@ -23,7 +23,7 @@ pub(super) const PAUSE: Duration = Duration::from_millis(20);
 
 /// Rewrites the base of each of `values` that has records in the `inputs`, so that none remains
 /// there.
-pub(super) fn fold_all(
+pub(super) fn rewrite_bases(
     core: &Core,
     values: &BTreeSet<ColdValue>,
     inputs: &[Known],
@@ -31,13 +31,13 @@ pub(super) fn fold_all(
 ) -> Result<(), Failure> {
     for value in values {
         core.move_meta_delta(*value, |members| are_in(inputs, members));
-        fold_while(core, value, |chain| are_in(inputs, chain.records.members()), throttle)?;
+        rewrite_while(core, value, |chain| are_in(inputs, chain.records.members()), throttle)?;
     }
     Ok(())
 }
 
 /// Rewrites a value's base for as long as its chain `needs` it; false if it needed no rewrite.
-pub(super) fn fold_while(
+pub(super) fn rewrite_while(
     core: &Core,
     value: &ColdValue,
     needs: impl Fn(&Chain) -> bool,
@@ -60,7 +60,7 @@ pub(super) fn fold_while(
         if tries == 0 {
             throttle.spend(needed.len)?;
         }
-        if fold(core, value) != Some(Folded::Done) {
+        if fold(core, value) != Some(RewriteOutcome::Done) {
             throttle.rest(PAUSE)?;
         }
         tries += 1;
@@ -70,7 +70,7 @@ pub(super) fn fold_while(
 
 /// Writes a separate base for each value that uses records of other keys in the `inputs`: a key may
 /// have received another key's value while the inputs were read.
-pub(super) fn fold_sharing(
+pub(super) fn rewrite_shared(
     core: &Core,
     inputs: &[Known],
     throttle: &mut Throttle<'_>,
@@ -83,7 +83,7 @@ pub(super) fn fold_sharing(
         if values.is_empty() {
             return Ok(());
         }
-        fold_all(core, &values, inputs, throttle)?;
+        rewrite_bases(core, &values, inputs, throttle)?;
     }
 }
 
@@ -141,7 +141,7 @@ fn are_in(inputs: &[Known], members: &[Member]) -> bool {
 }
 
 /// Requests a base rewrite and waits for it; `None` if no thread serves such requests any more.
-fn fold(core: &Core, value: &ColdValue) -> Option<Folded> {
+fn fold(core: &Core, value: &ColdValue) -> Option<RewriteOutcome> {
     let (sender, receiver) = sync_channel(1);
     let notify = move |outcome| {
         let _ = sender.send(outcome);

@@ -242,7 +242,7 @@ impl<'c> RecordFilter<'c> {
             address: space.index.slot(place).address(),
             stamp: chain.stamp(),
         });
-        Decision::Fold
+        Decision::BaseRewrite
     }
 
     /// Removes an entry that has expired.

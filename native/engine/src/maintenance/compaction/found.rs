@@ -40,7 +40,7 @@ pub(super) enum Decision {
     /// It is replaced by a tombstone.
     End,
     /// It belongs to a chain that needs a new base first.
-    Fold,
+    BaseRewrite,
     /// It belongs to a corrupt chain, whose remaining records stay in place.
     Stay,
 }

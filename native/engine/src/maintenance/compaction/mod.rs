@@ -221,7 +221,7 @@ impl Compactor {
         // Parts of a base that is being written belong to no chain yet. This is read before the
         // segment statistics: in the other order, a base completed in between would have parts that
         // neither covers.
-        let folding_from = self.core.collections.objects().folding_from();
+        let rewriting_from = self.core.collections.objects().rewriting_from();
         let mut survey = Survey::take(&self.core, &self.retired);
         survey.record_bytes.clone_from(&self.record_bytes);
         let is_tight = matches!(goal.effort, Effort::Tight { .. });
@@ -234,7 +234,7 @@ impl Compactor {
             left_alone.extend(remote::bound_to_log(&self.core));
         }
         let must_stay = |known: &&Known| {
-            !self.may_go(known, folding_from)
+            !self.may_go(known, rewriting_from)
                 || is_in_log(known.start) && known.summary.end > holds.required.min(holds.pinned)
                 || goal.costly.range(known.start..known.summary.end).next().is_some()
                 || goal.effort != Effort::Everything && self.is_postponed(known)
@@ -267,10 +267,10 @@ impl Compactor {
     }
 
     /// Whether neither a value nor another node still needs the segment where it is.
-    fn may_go(&self, known: &Known, folding_from: u64) -> bool {
+    fn may_go(&self, known: &Known, rewriting_from: u64) -> bool {
         let (lasting, end) = (self.core.retention.segments(), known.summary.end);
         let is_kept =
-            || end >= folding_from || self.core.log.follows() && lasting.has(known.number);
+            || end >= rewriting_from || self.core.log.follows() && lasting.has(known.number);
         let is_held = known.live.shared > 0 && base_rewrite::is_held(&self.core, known);
         !(is_held || is_in_log(known.start) && is_kept())
     }
@@ -320,7 +320,7 @@ impl Compactor {
             pinned_from,
         );
         round.skips_corruption = skips_corruption;
-        let outcome = if is_tight { round.fold_first(&inputs) } else { Ok(()) };
+        let outcome = if is_tight { round.rewrite_bases_first(&inputs) } else { Ok(()) };
         let outcome = outcome.and_then(|()| inputs.iter().try_for_each(|input| round.merge(input)));
         let outcome = outcome.and_then(|()| round.finish(&inputs));
         let outcome = outcome.and_then(|()| Ok(round.log_compacted(&inputs)?));
@@ -340,7 +340,7 @@ impl Compactor {
     /// See [`CompactionError`].
     pub(crate) fn rewrite(&self, rewrite: &Rewrite) -> Result<bool, CompactionError> {
         let mut throttle = Throttle::new(&self.control, 0);
-        base_rewrite::fold_while(
+        base_rewrite::rewrite_while(
             &self.core,
             &rewrite.value,
             |chain| rewrite.is_due(chain),

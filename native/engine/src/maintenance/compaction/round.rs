@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::base_rewrite::{PAUSE, fold_all, fold_sharing};
+use super::base_rewrite::{PAUSE, rewrite_bases, rewrite_shared};
 use super::control::Throttle;
 use super::decision::RecordFilter;
 use super::found::{Decision, Found};
@@ -44,7 +44,7 @@ pub(super) struct Round<'m> {
     /// The newest table found. Whether it is the newest of all does not matter: the one with the
     /// highest sequence counts.
     spaces: Option<Spaces>,
-    /// Records are decided on but not copied; see [`Round::fold_first`].
+    /// Records are decided on but not copied; see [`Round::rewrite_bases_first`].
     is_dry_run: bool,
     /// See `Plan::skips_corruption`.
     pub skips_corruption: bool,
@@ -79,14 +79,19 @@ impl<'m> Round<'m> {
 
     /// Writes the new bases before anything is copied. If one lacks space, the round then fails
     /// without having spent space on copies that free nothing.
-    pub(super) fn fold_first(&mut self, inputs: &[Known]) -> Result<(), Failure> {
+    pub(super) fn rewrite_bases_first(&mut self, inputs: &[Known]) -> Result<(), Failure> {
         let mut with_chains = inputs.iter().filter(|input| input.has_chains());
         self.is_dry_run = true;
         let decided = with_chains.try_for_each(|input| self.merge(input));
         self.is_dry_run = false;
         decided?;
-        fold_all(self.core, &std::mem::take(&mut self.filter.folds), inputs, &mut self.throttle)?;
-        fold_sharing(self.core, inputs, &mut self.throttle)
+        rewrite_bases(
+            self.core,
+            &std::mem::take(&mut self.filter.folds),
+            inputs,
+            &mut self.throttle,
+        )?;
+        rewrite_shared(self.core, inputs, &mut self.throttle)
     }
 
     /// Copies the needed records of a segment.
@@ -217,7 +222,7 @@ impl<'m> Round<'m> {
                 note_newest(&mut self.spaces, &record.header, value);
                 Ok(())
             }
-            (_, Decision::Drop | Decision::Fold) => Ok(()),
+            (_, Decision::Drop | Decision::BaseRewrite) => Ok(()),
             (Kind::Put, Decision::Copy) => self.copy_value(record, key, value),
             (Kind::Delete, Decision::Copy) | (_, Decision::End) => self.end(record, key),
             (_, Decision::Copy) => self.copy(record, &record.header, key, value),
@@ -312,8 +317,8 @@ impl<'m> Round<'m> {
             self.write(&header, &[], &value)?;
         }
         self.finish_output()?;
-        fold_all(self.core, &self.filter.folds, inputs, &mut self.throttle)?;
-        fold_sharing(self.core, inputs, &mut self.throttle)?;
+        rewrite_bases(self.core, &self.filter.folds, inputs, &mut self.throttle)?;
+        rewrite_shared(self.core, inputs, &mut self.throttle)?;
         match self.skipped.iter().find(|&&number| Survey::live_in(self.core, &[number]) > 0) {
             Some(&number) => {
                 let what = "a key still needs a corrupt record; FERRICSTORE.DAMAGED lists it";

@@ -237,7 +237,7 @@ impl Worker {
         let is_expected = is_sealing
             || self.reclaim.awaited.is_some()
             || core.keyspace.spaces().uncounted.load(Ordering::Relaxed) > 0
-            || core.collections.objects().folding_from() != u64::MAX
+            || core.collections.objects().rewriting_from() != u64::MAX
             || self.compactor.retired_bytes() > 0
             || self.expects_uploads();
         is_expected && !log.admission.is_stuck()

@@ -215,11 +215,17 @@ impl Locked<'_, '_> {
         }
         let is_small = |object: &dyn Object| object.image_len() as u64 <= SMALL_IMAGE;
         if chain.object.as_deref().is_some_and(is_small) {
-            return core.fold_small(shard, number, handle);
+            return core.rewrite_small(shard, number, handle);
         }
         let (hash, stamp, space) = (key.hash, chain.stamp(), space.id);
         let address = ChainLocation::Handle(handle).address();
-        self.access.missing.add_fold(ColdValue { shard: key.shard, space, hash, address, stamp });
+        self.access.missing.add_rewrite(ColdValue {
+            shard: key.shard,
+            space,
+            hash,
+            address,
+            stamp,
+        });
         Err(WriteError::Cold)
     }
 
@@ -273,7 +279,7 @@ impl Locked<'_, '_> {
         // Can be skipped: a new record follows within 4 KiB of changes, and always does both.
         if !self.space(key).chains.get(handle).is_some_and(Chain::is_about_as_measured) {
             self.space_mut(key).chains.measure(handle);
-            self.fold_if_due(key, handle);
+            self.rewrite_if_due(key, handle);
         }
         self.access.note_change(key, self.access.update());
         Ok(true)
@@ -304,7 +310,7 @@ impl Locked<'_, '_> {
         }
         if let Some(place) = place {
             self.make(key, place, (handle, address), meta, [delta]);
-            self.fold_if_due(key, handle);
+            self.rewrite_if_due(key, handle);
         }
     }
 
@@ -370,7 +376,7 @@ impl Locked<'_, '_> {
 
     /// Rewrites the value's base if it has too many deltas: at once if it is small, else in the
     /// background. If the write fails now, a later change retries it.
-    fn fold_if_due(&mut self, key: &Key<'_>, handle: u32) {
+    fn rewrite_if_due(&mut self, key: &Key<'_>, handle: u32) {
         let (position, core) = (self.position(key), self.access.core);
         let (number, shard) = (usize::from(key.space), &mut *self.shards[position].1);
         let space = &mut shard.spaces[number];
@@ -378,15 +384,17 @@ impl Locked<'_, '_> {
         if chain.object.as_deref().is_some_and(|object| core.is_spill_due(object)) {
             self.access.note_spill(key, space.id);
         }
-        let Some(image_len) = chain.is_fold_due(|| core.log.admission.is_tight()) else { return };
+        let Some(image_len) = chain.is_rewrite_due(|| core.log.admission.is_tight()) else {
+            return;
+        };
         if image_len <= SMALL_IMAGE {
-            let _ = core.fold_small(shard, number, handle);
+            let _ = core.rewrite_small(shard, number, handle);
             return;
         }
-        chain.folding = true;
+        chain.is_rewriting = true;
         let (hash, stamp) = (key.hash, chain.stamp());
         let address = ChainLocation::Handle(handle).address();
-        core.collections.objects().fold_later(ColdValue {
+        core.collections.objects().rewrite_later(ColdValue {
             shard: key.shard,
             space: space.id,
             hash,

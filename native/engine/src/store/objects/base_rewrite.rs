@@ -13,7 +13,7 @@ use crate::format::error::WriteError;
 use crate::format::meta::Meta;
 use crate::format::record::Kind;
 use crate::format::record::delta::{Base, Member};
-use crate::keyspace::chains::{Chain, ColdValue, Folded, Records};
+use crate::keyspace::chains::{Chain, ColdValue, Records, RewriteOutcome};
 use crate::keyspace::object::{Image, LiveImage, Object};
 use crate::keyspace::shard::{Shard, Space};
 use crate::log::Write;
@@ -52,7 +52,7 @@ impl Chain {
 
     /// If the value has become so much more expensive to read than its image that its base should
     /// be rewritten, the length of the new image.
-    pub(crate) fn is_fold_due(&self, is_tight: impl FnOnce() -> bool) -> Option<u64> {
+    pub(crate) fn is_rewrite_due(&self, is_tight: impl FnOnce() -> bool) -> Option<u64> {
         let (image, deltas) = (self.records.image_len, self.records.deltas);
         let now = self.object.as_ref()?.image_len() as u64;
         let longer = image.max(now);
@@ -65,7 +65,7 @@ impl Chain {
         let due = u64::from(deltas.count) >= count + longer / BYTES_A_DELTA
             || deltas.bytes >= longer.max(bytes)
             || self.has_shrunk(now, is_tight);
-        (due && !self.folding && deltas.count >= self.fold_at).then_some(now)
+        (due && !self.is_rewriting && deltas.count >= self.rewrite_at).then_some(now)
     }
 
     /// Whether the value, whose image is `now` bytes long, has lost much since its base.
@@ -101,7 +101,7 @@ impl Core {
     }
 
     /// Writes the image of an object as a `Put`, at once. On failure the chain is unchanged.
-    pub(crate) fn fold_small(
+    pub(crate) fn rewrite_small(
         &self,
         shard: &mut Shard,
         number: usize,
@@ -121,12 +121,12 @@ impl Core {
         let (mut address, len) = (0, write.total_len());
         let written = self.log.append(&[write], &epoch::pin(), |_, at| address = at);
         if written.is_err() {
-            chain.fold_at = chain.records.deltas.count.saturating_add(RETRY_AFTER);
+            chain.rewrite_at = chain.records.deltas.count.saturating_add(RETRY_AFTER);
             return written;
         }
         let records = Records::put(Member::new(address, len), image.len() as u64);
         space.chains.rebase(handle, records, live);
-        Counters::add(&self.log.counters.folds, 1);
+        Counters::add(&self.log.counters.base_rewrites, 1);
         Ok(())
     }
 }
@@ -143,7 +143,7 @@ enum Parts {
 }
 
 /// A base that is being written.
-pub(super) struct Fold {
+pub(super) struct BaseRewrite {
     value: ColdValue,
     key: Box<[u8]>,
     tag: u8,
@@ -157,46 +157,54 @@ pub(super) struct Fold {
     /// meanwhile, so that compaction can move it out of the log and into the cloud tier.
     is_single: bool,
     /// Deltas that were there when the image was frozen.
-    folded: usize,
-    folded_bytes: u64,
+    frozen_deltas: usize,
+    frozen_delta_bytes: u64,
 }
 
-impl Fold {
+impl BaseRewrite {
     /// Begins to write a base of a value; a small one is written at once. Unless it was `asked`
     /// for, the rewrite is skipped if another base has been written since it became due.
     ///
     /// # Errors
     /// The final outcome, if nothing more is to be done.
-    pub(super) fn begin(core: &Core, value: ColdValue, asked: bool) -> Result<Fold, Folded> {
+    pub(super) fn begin(
+        core: &Core,
+        value: ColdValue,
+        asked: bool,
+    ) -> Result<BaseRewrite, RewriteOutcome> {
         let shard = &mut *core.keyspace.shards()[usize::from(value.shard)].write();
-        let (number, handle) = locate_chain(shard, value).ok_or(Folded::Gone)?;
-        let chain = shard.spaces[number].chains.get_mut(handle).ok_or(Folded::Gone)?;
-        if !asked && !chain.folding {
-            return Err(Folded::Gone);
+        let (number, handle) = locate_chain(shard, value).ok_or(RewriteOutcome::Gone)?;
+        let chain = shard.spaces[number].chains.get_mut(handle).ok_or(RewriteOutcome::Gone)?;
+        if !asked && !chain.is_rewriting {
+            return Err(RewriteOutcome::Gone);
         }
         let Some(object) = &chain.object else {
-            chain.folding = false;
-            return Err(if chain.damaged { Folded::Refused } else { Folded::NotInMemory });
+            chain.is_rewriting = false;
+            return Err(if chain.damaged {
+                RewriteOutcome::Refused
+            } else {
+                RewriteOutcome::NotInMemory
+            });
         };
         if object.image_len() as u64 <= SMALL_IMAGE {
-            chain.folding = false;
-            let written = core.fold_small(shard, number, handle);
-            return Err(written.map_or(Folded::Refused, |()| Folded::Done));
+            chain.is_rewriting = false;
+            let written = core.rewrite_small(shard, number, handle);
+            return Err(written.map_or(RewriteOutcome::Refused, |()| RewriteOutcome::Done));
         }
         // Parts of a base that cannot be finished would only fill the disk further.
         if !core.log.has_space_for_image(core.image_space(chain.image_len())) {
-            chain.folding = false;
-            return Err(Folded::Refused);
+            chain.is_rewriting = false;
+            return Err(RewriteOutcome::Refused);
         }
         // The newest delta is in the image as it is now.
-        (chain.folding, chain.is_being_written, chain.open) = (true, true, false);
+        (chain.is_rewriting, chain.is_being_written, chain.open) = (true, true, false);
         // Set before the log grows: merging leaves alone what is behind this position.
-        core.collections.objects().set_folding_from(core.log.submitted());
+        core.collections.objects().set_rewriting_from(core.log.submitted());
         let len = object.image_len() as u64;
         let is_single = asked
             && len <= core.max_single_image()
             && core.log.has_space_for_image(len + 2 * core.log.segments.size());
-        Ok(Fold {
+        Ok(BaseRewrite {
             is_single,
             value,
             key: chain.key.clone(),
@@ -206,16 +214,16 @@ impl Fold {
             part: Vec::new(),
             is_last: false,
             parts: Vec::new(),
-            folded: chain.records.deltas().len(),
-            folded_bytes: chain.records.deltas.bytes,
+            frozen_deltas: chain.records.deltas().len(),
+            frozen_delta_bytes: chain.records.deltas.bytes,
         })
     }
 
     /// Writes the next part, and the base after the last one.
-    pub(super) fn step(&mut self, core: &Core) -> Folded {
+    pub(super) fn step(&mut self, core: &Core) -> RewriteOutcome {
         let mut shard = core.keyspace.shards()[usize::from(self.value.shard)].write();
         let Some((number, handle)) = locate_chain(&mut shard, self.value) else {
-            return Folded::Gone;
+            return RewriteOutcome::Gone;
         };
         let budget = part_len(core.log.segments.size());
         let mut more_of_part = Vec::new();
@@ -230,7 +238,7 @@ impl Fold {
             Parts::Live(image) => {
                 let object = shard.spaces[number].chains.object(handle);
                 let more = object.map(|object| image.write(object, part, budget));
-                let Some(Ok(more)) = more else { return Folded::Refused };
+                let Some(Ok(more)) = more else { return RewriteOutcome::Refused };
                 self.is_last = !more;
                 // The next step would otherwise come before commands that wait for the lock.
                 RwLockWriteGuard::unlock_fair(shard);
@@ -238,7 +246,7 @@ impl Fold {
         }
         self.part.append(&mut more_of_part);
         if self.is_single {
-            let outcome = if self.is_last { self.put(core) } else { Some(Folded::NotYet) };
+            let outcome = if self.is_last { self.put(core) } else { Some(RewriteOutcome::NotYet) };
             match outcome {
                 Some(outcome) => return outcome,
                 None => self.is_single = false,
@@ -252,26 +260,26 @@ impl Fold {
             let written = core.log.append(&[write], &epoch::pin(), |_, at| address = at);
             match written {
                 Ok(()) => self.parts.push(Member::new(address, len)),
-                Err(WriteError::Busy) => return Folded::Busy,
-                Err(_) => return Folded::Refused,
+                Err(WriteError::Busy) => return RewriteOutcome::Busy,
+                Err(_) => return RewriteOutcome::Refused,
             }
             core.log.kick();
             self.image_len += self.part.len() as u64;
             self.part.clear();
         }
-        if self.is_last { self.end(core) } else { Folded::NotYet }
+        if self.is_last { self.end(core) } else { RewriteOutcome::NotYet }
     }
 
     /// Writes the whole image as a `Put`. `None` if the value has changed since it was frozen.
-    fn put(&self, core: &Core) -> Option<Folded> {
+    fn put(&self, core: &Core) -> Option<RewriteOutcome> {
         let shard = &mut *core.keyspace.shards()[usize::from(self.value.shard)].write();
         let Some((number, handle)) = locate_chain(shard, self.value) else {
-            return Some(Folded::Gone);
+            return Some(RewriteOutcome::Gone);
         };
         let Shard { spaces, live, .. } = shard;
         let Space { chains, id, .. } = &mut spaces[number];
-        let chain = chains.get(handle).filter(|chain| chain.folding)?;
-        if chain.records.deltas().len() != self.folded {
+        let chain = chains.get(handle).filter(|chain| chain.is_rewriting)?;
+        if chain.records.deltas().len() != self.frozen_deltas {
             return None;
         }
         let (key, value, expiry_ms) = (&*self.key, &*self.part, chain.meta.end_ms());
@@ -280,34 +288,36 @@ impl Fold {
         let (mut address, len) = (0, write.total_len());
         match core.log.append(&[write], &epoch::pin(), |_, at| address = at) {
             Ok(()) => {}
-            Err(WriteError::Busy) => return Some(Folded::Busy),
-            Err(_) => return Some(Folded::Refused),
+            Err(WriteError::Busy) => return Some(RewriteOutcome::Busy),
+            Err(_) => return Some(RewriteOutcome::Refused),
         }
         chains.rebase(handle, Records::put(Member::new(address, len), value.len() as u64), live);
         core.log.kick();
-        Counters::add(&core.log.counters.folds, 1);
-        Some(Folded::Done)
+        Counters::add(&core.log.counters.base_rewrites, 1);
+        Some(RewriteOutcome::Done)
     }
 
     /// Writes the base, if the chain is still there and has not been given another one.
-    fn end(&mut self, core: &Core) -> Folded {
+    fn end(&mut self, core: &Core) -> RewriteOutcome {
         let shard = &mut *core.keyspace.shards()[usize::from(self.value.shard)].write();
-        let Some((number, handle)) = locate_chain(shard, self.value) else { return Folded::Gone };
+        let Some((number, handle)) = locate_chain(shard, self.value) else {
+            return RewriteOutcome::Gone;
+        };
         let Shard { spaces, live, .. } = shard;
         let Space { chains, id, .. } = &mut spaces[number];
-        let Some(chain) = chains.get(handle).filter(|chain| chain.folding) else {
-            return Folded::Gone;
+        let Some(chain) = chains.get(handle).filter(|chain| chain.is_rewriting) else {
+            return RewriteOutcome::Gone;
         };
         let deltas = chain.records.deltas();
-        let carried = deltas.get(self.folded..).unwrap_or_default().to_vec();
+        let carried = deltas.get(self.frozen_deltas..).unwrap_or_default().to_vec();
         let base = Base {
             image_len: self.image_len,
             parts: std::mem::take(&mut self.parts),
-            carried_bytes: chain.records.deltas.bytes.saturating_sub(self.folded_bytes),
+            carried_bytes: chain.records.deltas.bytes.saturating_sub(self.frozen_delta_bytes),
             carried,
         };
         if !Base::fits(base.parts.len() + base.carried.len()) {
-            return Folded::Refused;
+            return RewriteOutcome::Refused;
         }
         let (value, meta) = (base.encode(), chain.meta);
         let (tag, expiry_ms) = (meta.tag(), meta.end_ms());
@@ -318,19 +328,19 @@ impl Fold {
             Ok(()) => {}
             Err(WriteError::Busy) => {
                 self.parts = base.parts;
-                return Folded::Busy;
+                return RewriteOutcome::Busy;
             }
-            Err(_) => return Folded::Refused,
+            Err(_) => return RewriteOutcome::Refused,
         }
         chains.rebase(handle, Records::based(Member::new(address, len), base), live);
         core.log.kick();
-        Counters::add(&core.log.counters.folds, 1);
-        Folded::Done
+        Counters::add(&core.log.counters.base_rewrites, 1);
+        RewriteOutcome::Done
     }
 
     /// Finishes a successful rewrite.
     pub(super) fn conclude(self, core: &Core) {
-        core.collections.objects().set_folding_from(u64::MAX);
+        core.collections.objects().set_rewriting_from(u64::MAX);
     }
 
     /// Abandons the rewrite. The parts already written become garbage.
@@ -338,12 +348,12 @@ impl Fold {
         let shard = &mut *core.keyspace.shards()[usize::from(self.value.shard)].write();
         if let Some((number, handle)) = locate_chain(shard, self.value)
             && let Some(chain) = shard.spaces[number].chains.get_mut(handle)
-            && chain.folding
+            && chain.is_rewriting
         {
-            (chain.folding, chain.is_being_written) = (false, false);
-            chain.fold_at = chain.records.deltas.count.saturating_add(RETRY_AFTER);
+            (chain.is_rewriting, chain.is_being_written) = (false, false);
+            chain.rewrite_at = chain.records.deltas.count.saturating_add(RETRY_AFTER);
         }
-        core.collections.objects().set_folding_from(u64::MAX);
+        core.collections.objects().set_rewriting_from(u64::MAX);
     }
 }
 

@@ -34,7 +34,7 @@ enum End {
     /// The chain is one `Put`, to which the key's entry points from now on.
     Plain,
     /// Like `Plain`, after that `Put` has been written.
-    Fold,
+    BaseRewrite,
     Stays,
 }
 
@@ -42,7 +42,7 @@ impl Chain {
     fn is_idle_and_small(&self) -> bool {
         let small = self.records.image_len <= SMALL_IMAGE;
         let is_final = self.paged_bytes() > 0 && self.records.single_put().is_some();
-        self.object.is_none() && small && !is_final && !self.damaged && !self.folding
+        self.object.is_none() && small && !is_final && !self.damaged && !self.is_rewriting
     }
 
     /// `save` means that chains without an object already take too much memory; `is_done_with`,
@@ -52,12 +52,12 @@ impl Chain {
         let now = self.object.as_ref().map_or(0, |object| object.image_len() as u64);
         let worth = save || now <= TINY_IMAGE || deltas.bytes >= image / REWRITE_DIVISOR;
         // The chain of a large object remembers its eviction, see [`super::keep`].
-        if self.folding || self.is_large() && !is_done_with {
+        if self.is_rewriting || self.is_large() && !is_done_with {
             End::Stays
         } else if self.records.single_put().is_some() {
             End::Plain
         } else if now <= SMALL_IMAGE && worth {
-            End::Fold
+            End::BaseRewrite
         } else {
             End::Stays
         }
@@ -129,16 +129,16 @@ impl Core {
             }
             freed += chain.heap() as u64;
             let mut end = if shard.is_reserved() { End::Stays } else { chain.end(save, false) };
-            if end == End::Fold {
+            if end == End::BaseRewrite {
                 written += chain.records.image_len;
                 // If the write fails, the chain stays but the object is still evicted, because
                 // memory is short.
-                let folded = self.fold_small(shard, space, handle);
-                end = if folded.is_ok() { End::Plain } else { End::Stays };
+                let rewritten = self.rewrite_small(shard, space, handle);
+                end = if rewritten.is_ok() { End::Plain } else { End::Stays };
             }
             let discarded = match end {
                 End::Plain => self.flatten(shard, space, handle),
-                End::Fold | End::Stays => {
+                End::BaseRewrite | End::Stays => {
                     let chains = &mut shard.spaces[space].chains;
                     chains.get_mut(handle).into_iter().for_each(|chain| chain.was_evicted = true);
                     chains.set_object(handle, None)

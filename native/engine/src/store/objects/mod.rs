@@ -18,9 +18,9 @@ use std::sync::Arc;
 
 use ferric_runtime::thread;
 
-use crate::keyspace::chains::{ColdValue, FoldJob, Folded, Job, Load};
+use crate::keyspace::chains::{ColdValue, Job, Load, RewriteJob, RewriteOutcome};
 use crate::store::core::Core;
-use base_rewrite::Fold;
+use base_rewrite::BaseRewrite;
 pub(crate) use base_rewrite::{SMALL_IMAGE, locate_chain};
 pub(crate) use resolve::{Settling, follow_one, settle_one};
 
@@ -32,7 +32,7 @@ const MAX_TIDIED: usize = 32;
 /// Works until [`crate::keyspace::chains::Objects::stop`].
 pub(crate) fn run(core: &Arc<Core>) {
     let _ended = core.collections.objects().begin();
-    let mut fold: Option<(Fold, FoldJob)> = None;
+    let mut fold: Option<(BaseRewrite, RewriteJob)> = None;
     while let Some(job) = core.collections.objects().next(fold.is_some()) {
         match job {
             Job::Finish(load) => match load::advance(core, &load) {
@@ -40,7 +40,7 @@ pub(crate) fn run(core: &Arc<Core>) {
                 false => read_window(core, load),
             },
             Job::Begin(value) => begin_load(core, value),
-            Job::Fold(job) => fold = begin_fold(core, job),
+            Job::BaseRewrite(job) => fold = begin_rewrite(core, job),
             Job::ContinueRewrite => fold = fold.and_then(|fold| advance(core, fold)),
             Job::Trim => core.trim_objects(0),
             Job::Tidy => tidy(core),
@@ -48,7 +48,7 @@ pub(crate) fn run(core: &Arc<Core>) {
     }
     if let Some((fold, job)) = fold {
         fold.give_up(core);
-        job.end(Folded::Refused);
+        job.end(RewriteOutcome::Refused);
     }
 }
 
@@ -83,7 +83,7 @@ fn tidy(core: &Arc<Core>) {
     for value in core.collections.objects().tidy(|from| core.idle_values(from, MAX_TIDIED)) {
         let shared = Arc::clone(core);
         let tidied = move |outcome| {
-            if outcome == Folded::Done {
+            if outcome == RewriteOutcome::Done {
                 shared.give_up_object(value);
             }
             shared.collections.objects().tidied(outcome);
@@ -92,15 +92,16 @@ fn tidy(core: &Arc<Core>) {
     }
 }
 
-fn begin_fold(core: &Arc<Core>, mut job: FoldJob) -> Option<(Fold, FoldJob)> {
-    match Fold::begin(core, job.value, job.is_asked_for()) {
+fn begin_rewrite(core: &Arc<Core>, mut job: RewriteJob) -> Option<(BaseRewrite, RewriteJob)> {
+    match BaseRewrite::begin(core, job.value, job.is_asked_for()) {
         Ok(fold) => return Some((fold, job)),
-        Err(Folded::NotInMemory) if job.is_asked_for() && job.loads < MAX_LOADS => {
+        Err(RewriteOutcome::NotInMemory) if job.is_asked_for() && job.loads < MAX_LOADS => {
             job.loads += 1;
             let (shared, value) = (Arc::clone(core), job.value);
-            core.collections
-                .objects()
-                .load(vec![value], Box::new(move || shared.collections.objects().push_fold(job)));
+            core.collections.objects().load(
+                vec![value],
+                Box::new(move || shared.collections.objects().push_rewrite(job)),
+            );
         }
         Err(outcome) => job.end(outcome),
     }
@@ -108,16 +109,19 @@ fn begin_fold(core: &Arc<Core>, mut job: FoldJob) -> Option<(Fold, FoldJob)> {
 }
 
 /// Writes the next part of a base; `None` when it is the last, or has failed.
-fn advance(core: &Arc<Core>, (mut fold, job): (Fold, FoldJob)) -> Option<(Fold, FoldJob)> {
+fn advance(
+    core: &Arc<Core>,
+    (mut fold, job): (BaseRewrite, RewriteJob),
+) -> Option<(BaseRewrite, RewriteJob)> {
     match fold.step(core) {
-        Folded::NotYet => return Some((fold, job)),
-        Folded::Busy => {
+        RewriteOutcome::NotYet => return Some((fold, job)),
+        RewriteOutcome::Busy => {
             set_waits_for_space(core);
             return Some((fold, job));
         }
-        Folded::Done => {
+        RewriteOutcome::Done => {
             fold.conclude(core);
-            job.end(Folded::Done);
+            job.end(RewriteOutcome::Done);
         }
         outcome => {
             fold.give_up(core);

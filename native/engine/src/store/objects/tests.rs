@@ -385,7 +385,7 @@ fn accounts(core: &Core) -> Result<(), String> {
 
 #[test]
 fn objects_are_what_maps_are() {
-    let (mut evicted, mut loaded, mut folds) = (0, 0, 0);
+    let (mut evicted, mut loaded, mut base_rewrites) = (0, 0, 0);
     for seed in 1..=4 {
         let mut store = Store::new(seed, BUDGET);
         for number in 0..3_000 {
@@ -397,7 +397,7 @@ fn objects_are_what_maps_are() {
                 let stats = store.engine.stats();
                 evicted += stats.objects_evicted;
                 loaded += stats.objects_loaded;
-                folds += stats.folds;
+                base_rewrites += stats.base_rewrites;
                 store.reopen();
                 store.check_all();
             }
@@ -407,5 +407,8 @@ fn objects_are_what_maps_are() {
         store.check_all();
         store.engine.close().expect("close");
     }
-    assert!(evicted > 20 && loaded > 20 && folds > 20, "{evicted} {loaded} {folds}");
+    assert!(
+        evicted > 20 && loaded > 20 && base_rewrites > 20,
+        "{evicted} {loaded} {base_rewrites}"
+    );
 }

@@ -118,8 +118,8 @@ impl Landing for Core {
 impl Core {
     /// Requests that records be loaded into memory; see [`crate::Engine::fetch`].
     pub(crate) fn fetch(&self, mut missing: Missing, waiter: Box<dyn FnOnce() + Send>) {
-        let folds = missing.take_folds();
-        if let [value, ..] = folds[..] {
+        let base_rewrites = missing.take_rewrites();
+        if let [value, ..] = base_rewrites[..] {
             // A command needs few of them: it asks for the next one when it is run again.
             return self.collections.objects().fold(value, Box::new(move |_| waiter()));
         }

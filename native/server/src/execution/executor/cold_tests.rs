@@ -355,7 +355,7 @@ fn collections_leave_memory_and_come_back_as_they_were() {
         assert_eq!(send(&[b"TYPE", &zset]), "+none\r\n");
     }
     let stats = fixture.server.engine().stats();
-    assert!(stats.objects_evicted > 100 && stats.folds > 100, "{stats:?}");
+    assert!(stats.objects_evicted > 100 && stats.base_rewrites > 100, "{stats:?}");
     let fits = |stats: &ferric_engine::Stats| stats.memory_bytes() <= BUDGET;
     wait_until(&fixture, fits);
 }
