@@ -253,7 +253,7 @@ impl Copy<'_> {
         let shard = &mut *core.keyspace.shards()[0].write();
         let space = &mut shard.spaces[usize::from(self.space)];
         space.index.insert(slot);
-        space.chains.add_unsettled();
+        space.chains.add_unresolved();
         space.ends.add(slot);
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct Chains {
     /// Number of chains with an object.
     objects: u64,
     /// Number of entries whose chains have not been resolved since the store was opened.
-    unsettled: u64,
+    unresolved: u64,
     /// The newest records of chains that could not be resolved: see [`Chains::keep_unreadable`].
     unreadable: HashMap<u64, Member>,
     /// Chains with records of other keys.
@@ -50,7 +50,7 @@ impl Chains {
             gauge,
             usage: Usage::default(),
             objects: 0,
-            unsettled: 0,
+            unresolved: 0,
             unreadable: HashMap::default(),
             sharing: BTreeSet::new(),
             large: BTreeSet::new(),
@@ -58,19 +58,19 @@ impl Chains {
     }
 
     /// Notes an entry whose chain is unresolved.
-    pub(crate) fn add_unsettled(&mut self) {
-        self.unsettled += 1;
+    pub(crate) fn add_unresolved(&mut self) {
+        self.unresolved += 1;
     }
 
     /// Whether any entry's chain is unresolved.
-    pub(crate) fn has_unsettled(&self) -> bool {
-        self.unsettled > 0
+    pub(crate) fn has_unresolved(&self) -> bool {
+        self.unresolved > 0
     }
 
     /// Notes that the unresolved entry whose newest record is at `newest` has been removed, or now
     /// points to a chain in the table.
-    pub(crate) fn settled(&mut self, newest: u64, live: &mut Live) {
-        self.unsettled = self.unsettled.saturating_sub(1);
+    pub(crate) fn note_resolved(&mut self, newest: u64, live: &mut Live) {
+        self.unresolved = self.unresolved.saturating_sub(1);
         if let Some(member) = self.unreadable.remove(&newest) {
             live.remove_member(member);
         }

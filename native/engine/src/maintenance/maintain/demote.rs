@@ -49,7 +49,7 @@ impl Worker {
 
     /// Resolving chains counts as work too, because compaction begins only after it.
     pub(super) fn has_compaction_work(&self) -> bool {
-        self.more_to_compact || self.background && !self.settling.is_done(&self.shared.core)
+        self.more_to_compact || self.background && !self.resolver.is_done(&self.shared.core)
     }
 
     /// Reports the retired segments and `is_compacting` to the cloud tier.

@@ -35,7 +35,7 @@ impl Worker {
         let tolerated = if is_exact { 0 } else { budget.unit / 2 };
         let is_current = |then: &[u64; 2]| (0..2).all(|at| then[at].abs_diff(now[at]) <= tolerated);
         if self.gather.survey.as_ref().is_some_and(|(_, then)| is_current(then))
-            || !self.settling.is_done(core)
+            || !self.resolver.is_done(core)
         {
             return budget;
         }

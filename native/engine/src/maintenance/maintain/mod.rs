@@ -25,7 +25,7 @@ use crate::maintenance::compaction::{Compactor, Control};
 use crate::maintenance::disk::Disk;
 use crate::store::core::Core;
 use crate::store::damage::CorruptionMonitor;
-use crate::store::objects::Settling;
+use crate::store::objects::ChainResolver;
 use crate::store::options::Options;
 use crate::store::seal::seal;
 use crate::store::stats::Stats;
@@ -111,7 +111,7 @@ pub(crate) struct Worker {
     /// Segments whose hints wait for disk space.
     unhinted: Vec<u64>,
     /// The chains that must be resolved before any compaction.
-    settling: Settling,
+    resolver: ChainResolver,
     monitor: CorruptionMonitor,
     compactor: Compactor,
     reclaim: Reclaim,
@@ -288,7 +288,7 @@ impl Worker {
             checkpoint_bytes: options.checkpoint_bytes,
             checkpoint_interval: options.checkpoint_interval,
             unsealed: start.unsealed,
-            settling: Settling::new(),
+            resolver: ChainResolver::new(),
             monitor,
             compactor,
             failed_seals: Vec::new(),
@@ -314,7 +314,7 @@ impl Worker {
         loop {
             let round = self.next_round();
             if self.background && !round.ending {
-                self.settling.step(&self.shared.core);
+                self.resolver.step(&self.shared.core);
                 self.monitor.round(&self.shared.core);
                 self.urgent |= self.monitor.take_checkpoint_request();
             }
@@ -395,7 +395,7 @@ impl Worker {
                 && self.manual.is_none()
                 && !state.space_wanted
                 && !((self.more_to_compact || self.monitor.is_busy()) && self.background)
-                && (self.settling.is_done(&self.shared.core) || !self.background)
+                && (self.resolver.is_done(&self.shared.core) || !self.background)
                 && (state.sealed.is_empty() || !self.background)
         };
         if idle(&state) {

@@ -140,7 +140,7 @@ impl Worker {
 
     fn step(&mut self, budget: &Budget) -> Progress {
         let core = &*self.shared.core;
-        if !self.settling.is_done(core) {
+        if !self.resolver.is_done(core) {
             return Progress::Pending;
         }
         if budget.blocked().is_some() && core.storage.snapshots().revoke_removed(core, &self.files)
@@ -369,7 +369,7 @@ impl Worker {
     /// Begins a manual compaction of the segments that are sealed now.
     pub(super) fn begin_manual(&mut self, waiting: Vec<Done>) {
         let core = &*self.shared.core;
-        while self.settling.step(core) {}
+        while self.resolver.step(core) {}
         self.compactor.retry_unreadable();
         self.failed_seals.retain(|&number| {
             if core.is_corrupt_at(core.log.segments.start(number)) {

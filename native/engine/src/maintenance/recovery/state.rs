@@ -118,7 +118,7 @@ fn with_spaces(
         }
         for slot in (0..space.index.tables()).flat_map(|table| space.index.entries(table)) {
             match region(slot.address()) {
-                Region::Chain => space.chains.add_unsettled(),
+                Region::Chain => space.chains.add_unresolved(),
                 _ => shard.live.add(slot.address(), slot, slot.weight()),
             }
             space.ends.add(slot);

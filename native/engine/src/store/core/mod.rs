@@ -208,7 +208,7 @@ impl Core {
                 }
             }
             // The records of an unresolved chain are not yet counted as live.
-            Some(ChainLocation::Newest(newest)) => chains.settled(newest, live),
+            Some(ChainLocation::Newest(newest)) => chains.note_resolved(newest, live),
         }
         if region(slot.address()) == Region::Cache {
             self.residency.chunks().forget(slot.address(), guard);

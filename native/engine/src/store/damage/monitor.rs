@@ -18,7 +18,7 @@ use crate::keyspace::index::Slot;
 use crate::keyspace::shard::{CorruptValue, Name, Shard};
 use crate::log::Files;
 use crate::store::core::Core;
-use crate::store::objects::settle_one;
+use crate::store::objects::resolve_one;
 
 /// Corrupt records that are named and reported in one round.
 const BATCH: usize = 4096;
@@ -183,11 +183,11 @@ impl CorruptionMonitor {
             return;
         }
         shard.damages.forget(at);
-        let unsettled = unsettle(&mut shard, at, damage);
+        let unresolved = mark_unresolved(&mut shard, at, damage);
         drop(shard);
         let CorruptValue { space, hash, .. } = *damage;
-        if let Some(address) = unsettled {
-            settle_one(core, ColdValue { shard: number as u16, space, hash, address, stamp: 0 });
+        if let Some(address) = unresolved {
+            resolve_one(core, ColdValue { shard: number as u16, space, hash, address, stamp: 0 });
         }
         // A chain may have further unreadable records, or be malformed although all are readable.
         let shard = &mut *core.keyspace.shards()[number].write();
@@ -252,7 +252,7 @@ impl CorruptionMonitor {
 /// Turns a damaged entry back into one whose value is read on demand. If its chain could not be
 /// followed to its base, returns the entry's address: the chain must be resolved again before any
 /// compaction.
-fn unsettle(shard: &mut Shard, at: u64, damage: &CorruptValue) -> Option<u64> {
+fn mark_unresolved(shard: &mut Shard, at: u64, damage: &CorruptValue) -> Option<u64> {
     let handle = match ChainLocation::of(at)? {
         ChainLocation::Newest(_) => return Some(at),
         ChainLocation::Handle(handle) => handle,
@@ -267,7 +267,7 @@ fn unsettle(shard: &mut Shard, at: u64, damage: &CorruptValue) -> Option<u64> {
     let place = space.index.find(damage.hash, |slot| slot.address() == at)?;
     let slot = space.chains.disk_slot(space.index.slot(place));
     space.chains.take(handle, live);
-    space.chains.add_unsettled();
+    space.chains.add_unresolved();
     space.index.set(place, slot);
     Some(slot.address())
 }

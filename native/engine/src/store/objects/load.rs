@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use crossbeam_epoch::{self as epoch, Guard};
 use ferric_runtime::sync::RwLockReadGuard;
 
-use super::resolve::settle_one;
+use super::resolve::resolve_one;
 use crate::format::address::ChainLocation;
 use crate::format::meta::Meta;
 use crate::format::record::delta::Member;
@@ -35,7 +35,7 @@ pub(super) fn begin(core: &Core, value: ColdValue) -> Option<Load> {
         // The value will be requested again, and its chain is in the table by then.
         Some(ChainLocation::Newest(_)) => {
             drop(shard);
-            settle_one(core, value);
+            resolve_one(core, value);
             None
         }
         None => of_record(core, shard, value, &guard),

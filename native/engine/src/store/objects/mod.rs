@@ -22,7 +22,7 @@ use crate::keyspace::chains::{ColdValue, Job, Load, RewriteJob, RewriteOutcome};
 use crate::store::core::Core;
 use base_rewrite::BaseRewrite;
 pub(crate) use base_rewrite::{SMALL_IMAGE, locate_chain};
-pub(crate) use resolve::{Settling, follow_one, settle_one};
+pub(crate) use resolve::{ChainResolver, follow_one, resolve_one};
 
 /// Maximum loads of an object for one base rewrite, if it keeps being evicted.
 const MAX_LOADS: u32 = 3;

@@ -19,7 +19,7 @@ const BATCH: usize = 256;
 
 /// An entry whose chain has not been followed.
 #[derive(Clone, Copy, Debug)]
-struct Unsettled {
+struct UnresolvedEntry {
     shard: u16,
     /// Generation of the key space.
     space: u32,
@@ -27,13 +27,13 @@ struct Unsettled {
     newest: Member,
 }
 
-impl Unsettled {
-    fn of(shard: u16, space: u32, slot: Slot) -> Option<Unsettled> {
+impl UnresolvedEntry {
+    fn of(shard: u16, space: u32, slot: Slot) -> Option<UnresolvedEntry> {
         let Some(ChainLocation::Newest(newest)) = ChainLocation::of(slot.address()) else {
             return None;
         };
         let newest = Member::bounded(newest, slot.size_bound());
-        Some(Unsettled { shard, space, slot, newest })
+        Some(UnresolvedEntry { shard, space, slot, newest })
     }
 
     /// The corruption report for this entry, whose chain is `broken`.
@@ -58,11 +58,11 @@ fn find(shard: &Shard, space: u32, hash: u32, address: u64) -> Option<(usize, Sl
 
 /// Follows the chain of one value, if the entry still exists and its chain has not been followed.
 /// Reads from disk.
-pub(crate) fn settle_one(core: &Core, value: ColdValue) {
+pub(crate) fn resolve_one(core: &Core, value: ColdValue) {
     let ColdValue { shard, space, hash, address, .. } = value;
     let found = find(&core.keyspace.shards()[usize::from(shard)].read(), space, hash, address);
-    let entry = found.and_then(|(_, _, slot)| Unsettled::of(shard, space, slot));
-    settle(core, entry.as_slice());
+    let entry = found.and_then(|(_, _, slot)| UnresolvedEntry::of(shard, space, slot));
+    resolve(core, entry.as_slice());
 }
 
 /// The records of a value, from its newest one on. Reads from disk.
@@ -78,7 +78,7 @@ pub(crate) fn follow_one(core: &Core, start: Start) -> Result<Records, String> {
     }
 }
 
-fn settle(core: &Core, entries: &[Unsettled]) {
+fn resolve(core: &Core, entries: &[UnresolvedEntry]) {
     let starts: Vec<Start> =
         entries.iter().map(|entry| Start { newest: entry.newest, space: entry.space }).collect();
     let outcomes = follow(&starts, &|address| core.log.segments.on_disk(address));
@@ -97,7 +97,7 @@ fn settle(core: &Core, entries: &[Unsettled]) {
 }
 
 /// The chain, if it is of a key with the entry's hash.
-fn with_hash(core: &Core, entry: &Unsettled, followed: Followed) -> Result<Followed, Broken> {
+fn with_hash(core: &Core, entry: &UnresolvedEntry, followed: Followed) -> Result<Followed, Broken> {
     if core.hash(&followed.key) == entry.slot.hash() {
         return Ok(followed);
     }
@@ -110,7 +110,7 @@ fn with_hash(core: &Core, entry: &Unsettled, followed: Followed) -> Result<Follo
 fn enter(
     core: &Core,
     shard: &mut Shard,
-    entry: &Unsettled,
+    entry: &UnresolvedEntry,
     (key, meta, records): (&[u8], Meta, Records),
     describe: impl FnOnce(&mut Chain),
 ) -> Option<u32> {
@@ -123,13 +123,13 @@ fn enter(
     let space = &mut spaces[number];
     // Handles cannot run out: memory would be exhausted first.
     let handle = space.chains.insert(chain, live)?;
-    space.chains.settled(entry.newest.address(), live);
+    space.chains.note_resolved(entry.newest.address(), live);
     space.index.set(place, slot.moved_to(ChainLocation::Handle(handle).address()));
     Some(handle)
 }
 
 /// The chain of an entry cannot be followed: its key is damaged, unless it has expired.
-fn enter_broken(core: &Core, shard: &mut Shard, entry: &Unsettled, broken: Broken) {
+fn enter_broken(core: &Core, shard: &mut Shard, entry: &UnresolvedEntry, broken: Broken) {
     let Some((number, place, slot)) = entry.find(shard) else { return };
     let damage = entry.damage(core, &broken);
     let newest = broken.newest.filter(|(key, _)| core.hash(key) == slot.hash());
@@ -148,7 +148,7 @@ fn enter_broken(core: &Core, shard: &mut Shard, entry: &Unsettled, broken: Broke
         let space = &mut spaces[number];
         space.ends.remove(slot);
         space.index.remove(place);
-        space.chains.settled(entry.newest.address(), live);
+        space.chains.note_resolved(entry.newest.address(), live);
         core.count_expired(end);
         return;
     }
@@ -168,7 +168,7 @@ fn enter_broken(core: &Core, shard: &mut Shard, entry: &Unsettled, broken: Broke
 }
 
 /// One pass through all entries, in the background.
-pub(crate) struct Settling {
+pub(crate) struct ChainResolver {
     /// The shard that is being scanned, and the generations of its remaining key spaces.
     shard: usize,
     spaces: Option<Vec<u32>>,
@@ -176,9 +176,9 @@ pub(crate) struct Settling {
     table: u64,
 }
 
-impl Settling {
-    pub(crate) fn new() -> Settling {
-        Settling { shard: 0, spaces: None, table: 0 }
+impl ChainResolver {
+    pub(crate) fn new() -> ChainResolver {
+        ChainResolver { shard: 0, spaces: None, table: 0 }
     }
 
     /// Whether the pass is done.
@@ -191,7 +191,7 @@ impl Settling {
         let Some(shard) = core.keyspace.shards().get(self.shard) else { return false };
         let spaces = self.spaces.get_or_insert_with(|| {
             let shard = shard.read();
-            let with = shard.spaces.iter().filter(|space| space.chains.has_unsettled());
+            let with = shard.spaces.iter().filter(|space| space.chains.has_unresolved());
             with.map(|space| space.id).collect()
         });
         let Some(&id) = spaces.last() else {
@@ -209,11 +209,11 @@ impl Settling {
             return true;
         };
         self.table = copy.next;
-        let of_slot = |slot: &Slot| Unsettled::of(self.shard as u16, id, *slot);
-        let entries: Vec<Unsettled> = copy.slots.iter().filter_map(of_slot).collect();
+        let of_slot = |slot: &Slot| UnresolvedEntry::of(self.shard as u16, id, *slot);
+        let entries: Vec<UnresolvedEntry> = copy.slots.iter().filter_map(of_slot).collect();
         // Closing the store does not wait for the remaining chains.
-        let open = |_: &&[Unsettled]| !core.is_closed();
-        entries.chunks(BATCH).take_while(open).for_each(|batch| settle(core, batch));
+        let open = |_: &&[UnresolvedEntry]| !core.is_closed();
+        entries.chunks(BATCH).take_while(open).for_each(|batch| resolve(core, batch));
         true
     }
 }
