@@ -93,7 +93,7 @@ impl Load {
     }
 
     /// Takes the bytes that were read from disk at `address`.
-    pub(crate) fn land(&self, address: u64, bytes: &[u8]) {
+    pub(crate) fn deliver(&self, address: u64, bytes: &[u8]) {
         match View::read(bytes, address) {
             Ok(view) => self.take(address, (view.header, view.key, view.value)),
             Err(what) => self.fail(address, what),

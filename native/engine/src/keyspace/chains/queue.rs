@@ -94,7 +94,7 @@ struct State {
     bytes: u64,
     next_load: u64,
     /// Loads whose records have been read.
-    landed: VecDeque<Arc<Load>>,
+    reads_done: VecDeque<Arc<Load>>,
     base_rewrites: VecDeque<RewriteJob>,
     /// The log had no space for the base that is being written.
     waits_for_space: bool,
@@ -142,7 +142,7 @@ struct Left {
 impl State {
     fn abandon(&mut self) -> Left {
         self.wanted.clear();
-        self.landed.clear();
+        self.reads_done.clear();
         self.reading.clear();
         Left {
             waiters: self.flights.abandon(),
@@ -357,7 +357,7 @@ impl Objects {
 
     /// Jobs that a command waits for come first.
     fn take(&self, state: &mut State, is_rewriting: bool) -> Option<Job> {
-        if let Some(load) = state.landed.pop_front() {
+        if let Some(load) = state.reads_done.pop_front() {
             return Some(Job::Finish(load));
         }
         let max_bytes = (self.limit() / LOADING_PART).min(MAX_LOADING_BYTES);
@@ -378,10 +378,10 @@ impl Objects {
     }
 
     /// Notes that all reads of a load have completed or failed.
-    pub(crate) fn landed(&self, number: u64) {
+    pub(crate) fn reads_done(&self, number: u64) {
         let mut state = self.state.lock();
         if let Some(load) = state.reading.remove(&number) {
-            state.landed.push_back(load);
+            state.reads_done.push_back(load);
         }
         drop(state);
         self.wake.notify_one();
@@ -406,11 +406,11 @@ impl Objects {
     }
 
     /// Keeps a numbered load until it can continue: at once if it needs no reads, or else when the
-    /// records of its window have [`landed`](Objects::landed).
+    /// records of its window have [`reads_done`](Objects::reads_done).
     pub(crate) fn keep(&self, number: u64, load: Arc<Load>, is_complete: bool) {
         let mut state = self.state.lock();
         if is_complete {
-            state.landed.push_back(load);
+            state.reads_done.push_back(load);
         } else {
             state.reading.insert(number, load);
         }

@@ -3,7 +3,7 @@
 use std::io::{Error, ErrorKind};
 use std::sync::Arc;
 
-use super::{ColdRef, Destination, Extent, Landing};
+use super::{ColdRef, Destination, Extent, ReadHandler};
 use crate::base::io::File;
 
 /// Records at most this many bytes apart are read together: reading the gap costs the device less
@@ -38,9 +38,9 @@ impl Job {
     /// The read of one record, which begins inside the file's data.
     ///
     /// # Errors
-    /// See [`Landing::failed`].
-    pub(super) fn of(cold: ColdRef, landing: &dyn Landing) -> Result<Job, Error> {
-        let Extent { place, len, cached } = landing.extent(&cold).ok_or(ErrorKind::NotFound)?;
+    /// See [`ReadHandler::failed`].
+    pub(super) fn of(cold: ColdRef, handler: &dyn ReadHandler) -> Result<Job, Error> {
+        let Extent { place, len, cached } = handler.extent(&cold).ok_or(ErrorKind::NotFound)?;
         let start = place.offset;
         let end = start.saturating_add(u64::from(len)).min(place.end);
         if end <= start {

@@ -1,7 +1,7 @@
 //! Loads records from disk into memory.
 //!
 //! Callers submit addresses and a callback. Dedicated threads read many records at a time and pass
-//! the bytes to a [`Landing`]. Concurrent requests for one record share a read, and nearby records
+//! the bytes to a [`ReadHandler`]. Concurrent requests for one record share a read, and nearby records
 //! are coalesced into one read.
 
 use std::collections::VecDeque;
@@ -33,7 +33,7 @@ pub(crate) struct ColdRef {
     pub address: u64,
     /// Upper bound of its length in bytes.
     pub len: u32,
-    /// The shard, keyspace generation and key hash by which the [`Landing`] finds the index slot.
+    /// The shard, keyspace generation and key hash by which the [`ReadHandler`] finds the index slot.
     pub shard: u16,
     pub space: u32,
     pub hash: u32,
@@ -88,7 +88,7 @@ impl Extent {
 }
 
 /// Handles completed reads. Called by the fetch threads.
-pub(crate) trait Landing: Send + Sync {
+pub(crate) trait ReadHandler: Send + Sync {
     /// The file location of an address; `None` if no file holds it.
     fn locate(&self, address: u64) -> Option<FileLocation>;
 
@@ -105,7 +105,7 @@ pub(crate) trait Landing: Send + Sync {
 
     /// Receives the bytes of the extent, or fewer if the file's data ends earlier. They have not
     /// been verified.
-    fn land(&self, cold: &ColdRef, bytes: &[u8]);
+    fn deliver(&self, cold: &ColdRef, bytes: &[u8]);
 
     /// Reports a failed read: `NotFound` if no file holds the address, `UnexpectedEof` if it is
     /// past the end of its file's data, otherwise the I/O error.
@@ -199,29 +199,29 @@ impl Fetcher {
 
     /// The body of a fetch thread: serves the queue with its own `reader` until [`Fetcher::stop`].
     /// When the last thread ends, for any reason, the fetcher stops.
-    pub(crate) fn run(&self, mut reader: Box<dyn BatchReader>, landing: &dyn Landing) {
-        if let Some(mut worker) = Worker::start(self, landing, reader.waker()) {
+    pub(crate) fn run(&self, mut reader: Box<dyn BatchReader>, handler: &dyn ReadHandler) {
+        if let Some(mut worker) = Worker::start(self, handler, reader.waker()) {
             worker.work(&mut *reader);
         }
     }
 
-    /// Ends a [diverted](Landing::divert) read, and calls its waiters.
+    /// Ends a [diverted](ReadHandler::divert) read, and calls its waiters.
     pub(crate) fn finish(
         &self,
         job: &Job,
-        landing: &dyn Landing,
+        handler: &dyn ReadHandler,
         outcome: &Result<Vec<u8>, Error>,
     ) {
-        let landed = catch_unwind(AssertUnwindSafe(|| {
+        let delivered = catch_unwind(AssertUnwindSafe(|| {
             job.parts.iter().for_each(|part| match outcome {
-                Ok(bytes) => landing.land(&part.cold, job.slice(part, bytes)),
-                Err(error) => landing.failed(&part.cold, error),
+                Ok(bytes) => handler.deliver(&part.cold, job.slice(part, bytes)),
+                Err(error) => handler.failed(&part.cold, error),
             });
         }));
         let flights = job.parts.iter().map(|part| part.cold.flight());
         let waiters = self.state.lock().flights.finish(flights);
         self.call(waiters);
-        landed.unwrap_or_else(|panic| resume_unwind(panic));
+        delivered.unwrap_or_else(|panic| resume_unwind(panic));
     }
 
     /// Ends the threads once the reads in flight have completed. All other waiters are called by

@@ -12,7 +12,7 @@ use ferric_runtime::sync::{Mutex, RwLock};
 use ferric_runtime::thread;
 use ferric_test_support::{Receive, TIMEOUT, wait_until};
 
-use super::{ColdRef, Fetcher, FileLocation, Landing};
+use super::{ColdRef, Fetcher, FileLocation, ReadHandler};
 use crate::base::io::sim::{Fault, SimIo};
 use crate::base::io::{Backend, File, Io, OpenMode, PosixIo, open_backend};
 
@@ -25,28 +25,28 @@ const MAX_BYTES: u64 = 1 << 20;
 type Gate = RwLock<()>;
 
 #[derive(Default)]
-struct Landed {
+struct TestHandler {
     file: Mutex<Option<Arc<dyn File>>>,
-    landed: Mutex<Vec<u64>>,
+    delivered: Mutex<Vec<u64>>,
     failed: Mutex<Vec<(u64, ErrorKind)>>,
     gate: Gate,
     /// The address whose completion panics.
     poison: AtomicU64,
 }
 
-impl Landing for Landed {
+impl ReadHandler for TestHandler {
     fn locate(&self, address: u64) -> Option<FileLocation> {
         let file = self.file.lock().clone()?;
         (address < 1 << 40).then_some(FileLocation { file, offset: address, end: RECORDS * RECORD })
     }
 
-    fn land(&self, cold: &ColdRef, bytes: &[u8]) {
+    fn deliver(&self, cold: &ColdRef, bytes: &[u8]) {
         drop(self.gate.read());
         assert_ne!(cold.address, self.poison.load(Ordering::Relaxed), "as the test wants it");
         let expected = u64::from(cold.len).min(RECORDS * RECORD - cold.address);
         assert_eq!(bytes.len() as u64, expected);
         assert_eq!(bytes[..8], cold.address.to_le_bytes());
-        self.landed.lock().push(cold.address);
+        self.delivered.lock().push(cold.address);
     }
 
     fn failed(&self, cold: &ColdRef, error: &Error) {
@@ -62,7 +62,7 @@ fn cold(number: u64) -> ColdRef {
 /// A fetcher with its threads, on a file of records.
 struct Setup {
     fetcher: Arc<Fetcher>,
-    landed: Arc<Landed>,
+    delivered: Arc<TestHandler>,
     hooks: Arc<AtomicUsize>,
     threads: Vec<thread::JoinHandle<()>>,
 }
@@ -80,24 +80,24 @@ impl Setup {
             bytes[address as usize..][..8].copy_from_slice(&address.to_le_bytes());
         }
         file.write_durable(&bytes, 0).unwrap();
-        let landed = Arc::new(Landed::default());
-        *landed.file.lock() = Some(file);
-        landed.poison.store(u64::MAX, Ordering::Relaxed);
+        let delivered = Arc::new(TestHandler::default());
+        *delivered.file.lock() = Some(file);
+        delivered.poison.store(u64::MAX, Ordering::Relaxed);
         let hooks = Arc::new(AtomicUsize::new(0));
         let hook = Arc::clone(&hooks);
         let called = Arc::new(move || {
             hook.fetch_add(1, Ordering::Relaxed);
         });
         let fetcher = Arc::new(Fetcher::new(max_bytes, called));
-        let mut setup = Setup { fetcher, landed, hooks, threads: Vec::new() };
+        let mut setup = Setup { fetcher, delivered, hooks, threads: Vec::new() };
         (0..threads).for_each(|_| setup.start(io));
         setup
     }
 
     fn start(&mut self, io: &dyn Io) {
         let reader = io.reader(16).unwrap();
-        let (fetcher, landed) = (Arc::clone(&self.fetcher), Arc::clone(&self.landed));
-        self.threads.push(thread::spawn(move || fetcher.run(reader, &*landed)));
+        let (fetcher, delivered) = (Arc::clone(&self.fetcher), Arc::clone(&self.delivered));
+        self.threads.push(thread::spawn(move || fetcher.run(reader, &*delivered)));
     }
 
     /// Requests records. The receiver gets one message when they have been read.
@@ -111,20 +111,20 @@ impl Setup {
         assert_called_once(&self.ask(refs));
     }
 
-    fn landed(&self) -> Vec<u64> {
-        let mut landed = self.landed.landed.lock().clone();
-        landed.sort_unstable();
-        landed
+    fn delivered(&self) -> Vec<u64> {
+        let mut delivered = self.delivered.delivered.lock().clone();
+        delivered.sort_unstable();
+        delivered
     }
 
     fn counter(&self, of: impl Fn(&super::Counters) -> &AtomicU64) -> u64 {
         of(&self.fetcher.counters).load(Ordering::Relaxed)
     }
 
-    fn finish(self) -> Arc<Landed> {
+    fn finish(self) -> Arc<TestHandler> {
         self.fetcher.stop();
         self.threads.into_iter().for_each(|thread| thread.join().unwrap());
-        self.landed
+        self.delivered
     }
 }
 
@@ -159,12 +159,12 @@ fn on_each(test: impl Fn(Setup)) {
 fn a_request_is_answered_when_all_of_it_has_landed() {
     on_each(|setup| {
         setup.fetch(vec![cold(7)]);
-        assert_eq!(setup.landed(), [7 * RECORD]);
+        assert_eq!(setup.delivered(), [7 * RECORD]);
         setup.fetch((0..500).map(|n| cold(n * 8 + 3)).collect());
-        assert_eq!(setup.landed().len(), 501);
+        assert_eq!(setup.delivered().len(), 501);
         // The last record ends before its upper bound does.
         setup.fetch(vec![cold(RECORDS - 1), cold(0)]);
-        assert_eq!(setup.landed().len(), 503);
+        assert_eq!(setup.delivered().len(), 503);
         setup.fetch(Vec::new());
         // The hook runs after the waiters, so the threads must end before it is counted.
         let hooks = Arc::clone(&setup.hooks);
@@ -191,7 +191,7 @@ fn many_callers_are_each_told_once() {
             }
         });
         assert_eq!(calls.into_inner(), 1600);
-        let fetched = setup.landed().len() as u64 + setup.counter(|c| &c.joined);
+        let fetched = setup.delivered().len() as u64 + setup.counter(|c| &c.joined);
         assert_eq!(fetched, 8 * (0..200u64).map(|round| 1 + round % 9).sum::<u64>());
         let state = setup.fetcher.state.lock();
         assert!(state.flights.is_empty() && state.queue.is_empty());
@@ -201,7 +201,7 @@ fn many_callers_are_each_told_once() {
 #[test]
 fn who_asks_for_what_is_on_its_way_joins() {
     let setup = on_sim(1);
-    let closed = setup.landed.gate.write();
+    let closed = setup.delivered.gate.write();
     let first = setup.ask(vec![cold(1)]);
     wait_until!(setup.counter(|c| &c.reads) != 0);
     let others: Vec<_> = (0..5).map(|_| setup.ask(vec![cold(1), cold(1)])).collect();
@@ -209,10 +209,10 @@ fn who_asks_for_what_is_on_its_way_joins() {
     drop(closed);
     assert_called_once(&first);
     others.iter().for_each(assert_called_once);
-    assert_eq!(setup.landed(), [RECORD]);
+    assert_eq!(setup.delivered(), [RECORD]);
     assert_eq!((setup.counter(|c| &c.joined), setup.counter(|c| &c.reads)), (10, 1));
     setup.fetch(vec![cold(1)]);
-    assert_eq!(setup.landed().len(), 2, "what has landed may be fetched again");
+    assert_eq!(setup.delivered().len(), 2, "what has landed may be fetched again");
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn neighbours_are_one_read() {
     let end = (105 + gap) * RECORD + u64::from(cold(0).len);
     let bytes = end - 100 * RECORD + u64::from(cold(0).len);
     assert_eq!(setup.counter(|c| &c.bytes), bytes);
-    assert_eq!(setup.landed().len(), 7);
+    assert_eq!(setup.delivered().len(), 7);
     // Coalescing stops at the length limit.
     setup.fetch((0..16).map(|n| cold(n * 255)).collect());
     assert!(setup.counter(|c| &c.reads) > 2 + 1);
@@ -242,7 +242,7 @@ fn failures_are_reported_and_spare_the_neighbours() {
     let (nowhere, behind) = (1 << 41, RECORDS * RECORD);
     let odd = [nowhere, behind].map(|address| ColdRef { address, ..cold(0) });
     setup.fetch([&[cold(1), cold(2), cold(3)][..], &odd].concat());
-    assert_eq!(setup.landed(), [RECORD, 3 * RECORD]);
+    assert_eq!(setup.delivered(), [RECORD, 3 * RECORD]);
     assert_eq!(setup.counter(|c| &c.failures), 3);
     let failed = setup.finish().failed.lock().clone();
     let kind = |address| failed.iter().find(|(at, _)| *at == address).map(|(_, kind)| *kind);
@@ -258,14 +258,14 @@ fn bytes_in_flight_are_bounded_but_a_long_record_passes() {
     let mut refs: Vec<ColdRef> = (0..100).map(|n| cold(n * 40 + 20)).collect();
     refs.insert(50, long);
     setup.fetch(refs);
-    assert_eq!(setup.landed().len(), 101);
+    assert_eq!(setup.delivered().len(), 101);
     assert_eq!(setup.counter(|c| &c.merged), 0, "two records are more than the bound");
 }
 
 #[test]
 fn stopping_leaves_nobody_waiting() {
     let setup = on_sim(2);
-    let closed = setup.landed.gate.write();
+    let closed = setup.delivered.gate.write();
     let asked: Vec<_> = (0..300).map(|n| setup.ask(vec![cold(n * 3), cold(n * 3 + 1)])).collect();
     let fetcher = Arc::clone(&setup.fetcher);
     let stopper = thread::spawn(move || fetcher.stop());
@@ -276,7 +276,7 @@ fn stopping_leaves_nobody_waiting() {
     let hooks = setup.hooks.load(Ordering::Relaxed);
     assert_called_once(&setup.ask(Vec::new()));
     assert_eq!(setup.hooks.load(Ordering::Relaxed), hooks + 1);
-    assert!(setup.landed().len() < 600, "what was queued is not read any more");
+    assert!(setup.delivered().len() < 600, "what was queued is not read any more");
     setup.finish();
 }
 
@@ -290,13 +290,13 @@ fn a_fetcher_that_never_ran_stops_as_well() {
     assert_called_once(&asked);
     // A thread that starts after the stop ends at once.
     setup.start(&io);
-    assert!(setup.finish().landed.lock().is_empty());
+    assert!(setup.finish().delivered.lock().is_empty());
 }
 
 #[test]
 fn a_landing_that_panics_leaves_nobody_waiting() {
     let setup = on_sim(1);
-    setup.landed.poison.store(2 * RECORD, Ordering::Relaxed);
+    setup.delivered.poison.store(2 * RECORD, Ordering::Relaxed);
     let asked: Vec<_> = (0..40).map(|n| setup.ask(vec![cold(n), cold(n + 1000)])).collect();
     asked.iter().for_each(assert_called_once);
     assert!(setup.threads.into_iter().all(|thread| thread.join().is_err()));

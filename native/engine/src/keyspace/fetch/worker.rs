@@ -7,14 +7,14 @@ use std::sync::Arc;
 use ferric_runtime::random::HashMap;
 
 use super::batch::{Job, coalesce};
-use super::{ColdRef, Fetcher, Flight, Landing, State, count};
+use super::{ColdRef, Fetcher, Flight, ReadHandler, State, count};
 use crate::base::io::{BatchReader, Read, Waker, lacks_descriptors};
 
 /// The state of one fetch thread. Dropping it, even during a panic, ends every request that it had
 /// taken, so that no caller waits forever.
 pub(super) struct Worker<'a> {
     fetcher: &'a Fetcher,
-    landing: &'a dyn Landing,
+    handler: &'a dyn ReadHandler,
     number: usize,
     waker: Waker,
     /// Reads in flight by token, and their total bytes.
@@ -33,7 +33,7 @@ impl<'a> Worker<'a> {
     /// Registers a new thread; `None` if the fetcher has stopped.
     pub(super) fn start(
         fetcher: &'a Fetcher,
-        landing: &'a dyn Landing,
+        handler: &'a dyn ReadHandler,
         waker: Waker,
     ) -> Option<Self> {
         let mut state = fetcher.state.lock();
@@ -44,7 +44,7 @@ impl<'a> Worker<'a> {
         state.running += 1;
         Some(Self {
             fetcher,
-            landing,
+            handler,
             number: state.started,
             waker,
             jobs: HashMap::default(),
@@ -123,7 +123,7 @@ impl<'a> Worker<'a> {
         }
         let (mut jobs, mut failed) = (Vec::with_capacity(self.taken.len()), Vec::new());
         for cold in &self.taken {
-            match Job::of(*cold, self.landing) {
+            match Job::of(*cold, self.handler) {
                 Ok(job) => jobs.push(job),
                 Err(error) => {
                     self.fail(cold, &error);
@@ -139,7 +139,7 @@ impl<'a> Worker<'a> {
         let reads = merged.len();
         count(&self.fetcher.counters.merged, (records - reads) as u64);
         let local: Vec<Job> =
-            merged.into_iter().filter_map(|job| self.landing.divert(job)).collect();
+            merged.into_iter().filter_map(|job| self.handler.divert(job)).collect();
         let has_diverted = local.len() < reads;
         // Taken from the end, so that addresses ascend.
         self.backlog.extend(local.into_iter().rev());
@@ -173,7 +173,7 @@ impl<'a> Worker<'a> {
             Ok(bytes) => {
                 self.finished.extend(job.parts.iter().map(|part| part.cold.flight()));
                 for part in &job.parts {
-                    self.landing.land(&part.cold, job.slice(part, bytes));
+                    self.handler.deliver(&part.cold, job.slice(part, bytes));
                 }
             }
             // The records are intact, so retry. The code that opens files has already waited for a
@@ -190,7 +190,7 @@ impl<'a> Worker<'a> {
 
     fn fail(&self, cold: &ColdRef, error: &Error) {
         count(&self.fetcher.counters.failures, 1);
-        self.landing.failed(cold, error);
+        self.handler.failed(cold, error);
     }
 }
 

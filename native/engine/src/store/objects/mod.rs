@@ -70,7 +70,7 @@ fn read_window(core: &Arc<Core>, load: Arc<Load>) {
         let shared = Arc::clone(core);
         core.residency
             .fetcher()
-            .fetch(cold, Box::new(move || shared.collections.objects().landed(number)));
+            .fetch(cold, Box::new(move || shared.collections.objects().reads_done(number)));
     }
 }
 

@@ -12,7 +12,7 @@ use crate::format::record::compressed::decompress;
 use crate::format::record::in_memory::RecordRef;
 use crate::format::record::{HEADER, Header, Kind, MAX_VALUE, View};
 use crate::format::spaces::PAGES;
-use crate::keyspace::fetch::{ColdRef, Landing};
+use crate::keyspace::fetch::{ColdRef, ReadHandler};
 use crate::keyspace::index::Slot;
 use crate::keyspace::missing::Part;
 use crate::keyspace::paged::{PageError, PageId, PageSource};

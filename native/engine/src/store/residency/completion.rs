@@ -11,7 +11,7 @@ use crate::format::record::compressed::decompress;
 use crate::format::record::{Header, Kind, MAX_VALUE, View};
 use crate::format::spaces::RESERVED;
 use crate::keyspace::cache::{Candidate, Moved};
-use crate::keyspace::fetch::{ColdRef, Destination, Extent, Job, Landing, after_all};
+use crate::keyspace::fetch::{ColdRef, Destination, Extent, Job, ReadHandler, after_all};
 use crate::keyspace::missing::Missing;
 use crate::keyspace::shard::{CorruptValue, Shard, Space};
 use crate::log::FileLocation;
@@ -31,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// Beyond this bound on its length, a remote record's exact length is looked up before it is read.
 const LONG_REMOTE_RECORD: u32 = 64 << 10;
 
-impl Landing for Core {
+impl ReadHandler for Core {
     fn locate(&self, address: u64) -> Option<FileLocation> {
         let mut place = self.log.segments.on_disk(address)?;
         // A merged segment's file ends with its last frame, and a backup's where the log ended.
@@ -67,13 +67,13 @@ impl Landing for Core {
         None
     }
 
-    fn land(&self, cold: &ColdRef, bytes: &[u8]) {
+    fn deliver(&self, cold: &ColdRef, bytes: &[u8]) {
         if cold.to == Destination::Name {
-            return self.land_name(cold, bytes);
+            return self.complete_name(cold, bytes);
         }
         if let Destination::Object(number) = cold.to {
             let load = self.collections.objects().reading(number);
-            return load.into_iter().for_each(|load| load.land(cold.address, bytes));
+            return load.into_iter().for_each(|load| load.deliver(cold.address, bytes));
         }
         let view = match View::read(bytes, cold.address) {
             Ok(view) => view,
@@ -103,7 +103,7 @@ impl Landing for Core {
         }
         if cold.to == Destination::Name {
             // A hint that cannot be read says nothing about the record.
-            return self.land_name(cold, &[]);
+            return self.complete_name(cold, &[]);
         }
         if let Destination::Object(number) = cold.to {
             return self.collections.objects().reading(number).into_iter().for_each(|load| {

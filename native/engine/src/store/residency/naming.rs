@@ -13,7 +13,7 @@ use crate::base::io::lacks_descriptors;
 use crate::format::meta::Meta;
 use crate::format::record::hint::{Hint, HintBlocks, HintHeader};
 use crate::format::record::{Header, Kind, View};
-use crate::keyspace::fetch::{ColdRef, Extent, Landing};
+use crate::keyspace::fetch::{ColdRef, Extent, ReadHandler};
 use crate::keyspace::index::Slot;
 use crate::keyspace::shard::{Name, NameLimit};
 use crate::log::FileLocation;
@@ -130,7 +130,7 @@ impl Core {
     }
 
     /// Handles the bytes read for [`Core::name_extent`], which are empty if the read failed.
-    pub(super) fn land_name(&self, cold: &ColdRef, bytes: &[u8]) {
+    pub(super) fn complete_name(&self, cold: &ColdRef, bytes: &[u8]) {
         let found = self.entry_in_hint(cold.address, bytes).or_else(|| head_of(cold, bytes));
         if found.is_some_and(|(header, key)| self.keep_name(cold, &header, key, true)) {
             return;

@@ -215,7 +215,7 @@ impl UringReader {
             Progress::Failed(error) => Err(error),
             Progress::More if self.push(number) => return false,
             Progress::More | Progress::Abandoned => {
-                self.land_plainly(number);
+                self.fall_back(number);
                 return false;
             }
         };
@@ -227,7 +227,7 @@ impl UringReader {
     }
 
     /// Falls back to a system call for a read that the kernel no longer holds.
-    fn land_plainly(&mut self, number: usize) {
+    fn fall_back(&mut self, number: usize) {
         let Some(flight) = self.flights[number].take() else { return };
         self.vacant.push(number);
         self.memory.put(flight.memory);
@@ -303,7 +303,7 @@ impl BatchReader for UringReader {
                 let number = self.vacant.pop().expect("fewer in flight than the depth");
                 self.flights[number] = Some(flight);
                 if !self.push(number) {
-                    self.land_plainly(number);
+                    self.fall_back(number);
                 }
             }
             Err(Refusal::Plain(read)) => self.read_plainly(read),
