@@ -7,24 +7,24 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 
 /// The sending end, which takes values to be freed later.
 #[derive(Clone)]
-pub(crate) struct Trash(Sender<Arc<dyn Any + Send + Sync>>);
+pub(crate) struct DeferredFree(Sender<Arc<dyn Any + Send + Sync>>);
 
 /// The receiving end, which frees the values on the thread that drains it.
-pub(crate) struct TrashBin(Receiver<Arc<dyn Any + Send + Sync>>);
+pub(crate) struct DeferredFreeQueue(Receiver<Arc<dyn Any + Send + Sync>>);
 
-pub(crate) fn trash() -> (Trash, TrashBin) {
+pub(crate) fn trash() -> (DeferredFree, DeferredFreeQueue) {
     let (sender, receiver) = channel();
-    (Trash(sender), TrashBin(receiver))
+    (DeferredFree(sender), DeferredFreeQueue(receiver))
 }
 
-impl Trash {
+impl DeferredFree {
     pub(crate) fn put(&self, thing: Arc<dyn Any + Send + Sync>) {
         // Without a receiver the store is closing, and freeing the value here is fine.
         drop(self.0.send(thing));
     }
 }
 
-impl TrashBin {
+impl DeferredFreeQueue {
     pub(crate) fn empty(&self) {
         while self.0.try_recv().is_ok() {}
     }

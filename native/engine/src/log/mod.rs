@@ -70,7 +70,7 @@ pub use waiters::Waiter;
 use waiters::Waiters;
 
 use crate::Lsn;
-use crate::base::deferred_free::Trash;
+use crate::base::deferred_free::DeferredFree;
 use crate::format::address::{ALIGN, MAX_LOG, is_in_log};
 use crate::format::error::{Failure, WriteError};
 use crate::format::record::frame::{BLOCK, HEADER as FRAME_HEADER, Term};
@@ -146,7 +146,7 @@ pub(crate) struct Mark {
 pub(crate) struct Log {
     pub segments: Segments,
     pub counters: Counters,
-    pub trash: Trash,
+    pub trash: DeferredFree,
     pub expiry_holds: ExpiryHolds,
     pub admission: Admission,
     pub runway: Runway,
@@ -211,7 +211,7 @@ impl Log {
         mut tail: Tail,
         (number, term): (u64, Term),
         settings: &LogSettings,
-        trash: Trash,
+        trash: DeferredFree,
     ) -> Log {
         let (position, previous_end) = (tail.frame_start, tail.previous_end);
         // One writer for each shard, and one without a shard.

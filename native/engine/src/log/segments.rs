@@ -15,7 +15,7 @@ use crossbeam_epoch::{self as epoch, Atomic, Guard, Owned};
 use ferric_runtime::sync::Mutex;
 
 use super::buffer::{Buffer, page_size};
-use crate::base::deferred_free::Trash;
+use crate::base::deferred_free::DeferredFree;
 use crate::base::io::{File, Mapping};
 use crate::format::address::{Region, position, region};
 use crate::format::record::summary::Summary;
@@ -345,7 +345,7 @@ impl Segments {
 
     /// Serves a sealed segment from `memory` from now on, or from disk only. The old memory goes to
     /// `trash` when no reader can be using it any more.
-    pub(crate) fn replace(&self, number: u64, memory: Option<Memory>, trash: &Trash) {
+    pub(crate) fn replace(&self, number: u64, memory: Option<Memory>, trash: &DeferredFree) {
         let mut list = self.list.lock();
         let Some(segment) = list.get_mut(&number) else { return };
         let guard = epoch::pin();
@@ -358,7 +358,7 @@ impl Segments {
 
     /// Releases the memory of whole granules below `end`, in a segment that may still be open. They
     /// must already be on disk.
-    pub(crate) fn release(&self, number: u64, end: u64, trash: &Trash) {
+    pub(crate) fn release(&self, number: u64, end: u64, trash: &DeferredFree) {
         let mut list = self.list.lock();
         let Some(segment) = list.get_mut(&number) else { return };
         let Some(memory) = segment.memory.clone() else { return };
@@ -376,7 +376,7 @@ impl Segments {
     }
 
     /// Forgets a segment to which nothing refers any more, and returns its file.
-    pub(crate) fn remove(&self, number: u64, trash: &Trash) -> Option<Arc<dyn File>> {
+    pub(crate) fn remove(&self, number: u64, trash: &DeferredFree) -> Option<Arc<dyn File>> {
         let mut list = self.list.lock();
         let mut segment = list.remove(&number)?;
         let guard = epoch::pin();
@@ -473,7 +473,7 @@ impl Drop for Released {
 }
 
 /// Frees memory when no reader can be using it, on the thread that drains the deferred free queue.
-fn retire<T: Send + Sync + 'static>(old: Option<Arc<T>>, guard: Guard, trash: &Trash) {
+fn retire<T: Send + Sync + 'static>(old: Option<Arc<T>>, guard: Guard, trash: &DeferredFree) {
     let Some(old) = old else { return };
     let trash = trash.clone();
     guard.defer(move || trash.put(old));

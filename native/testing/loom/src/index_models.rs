@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use crate::base::deferred_free::DeferredFree;
+use crate::base::sync::{Guard, pin};
 use crate::explore;
 use crate::keyspace::index::{HASH_BITS, Index, IndexReader, Slot};
-use crate::base::sync::{Guard, pin};
-use crate::base::deferred_free::Trash;
 
 /// A key: its number and its hash.
 #[derive(Clone, Copy)]
@@ -72,10 +72,10 @@ fn beside(
     prepare: fn(&mut Index),
     write: fn(&mut Index),
     read: fn(&IndexReader, &Guard),
-    then: fn(&Index, &Trash),
+    then: fn(&Index, &DeferredFree),
 ) {
     explore(preemptions, move || {
-        let trash = Trash::default();
+        let trash = DeferredFree::default();
         let mut index = Index::new(trash.clone());
         prepare(&mut index);
         // Keeps a second handle: without any, memory is freed immediately.
@@ -226,7 +226,7 @@ pub fn a_shrunk_table_has_everything() {
 /// Recording an access concurrently with a write does not undo the write.
 pub fn noting_an_access_undoes_nothing() {
     explore(3, || {
-        let mut index = Index::new(Trash::default());
+        let mut index = Index::new(DeferredFree::default());
         set(&mut index, A, 1);
         let reader: Arc<IndexReader> = index.reader();
         let thread = loom::thread::spawn(move || {
@@ -247,7 +247,7 @@ pub fn noting_an_access_undoes_nothing() {
 /// An index is dropped while it is being searched.
 pub fn a_dropped_index_is_searched_to_the_end() {
     explore(3, || {
-        let trash = Trash::default();
+        let trash = DeferredFree::default();
         let mut index = Index::new(trash.clone());
         set(&mut index, A, 1);
         let (reader, _handle) = (index.reader(), index.reader());

@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 use crossbeam_epoch::Guard;
 use ferric_runtime::sync::Mutex;
 
-use crate::base::deferred_free::Trash;
+use crate::base::deferred_free::DeferredFree;
 use crate::format::address::{CACHE, POSITION_BITS, position};
 use crate::log::Buffer;
 
@@ -46,7 +46,7 @@ pub(crate) struct Chunks {
     /// Bytes allocated from the system.
     allocated: AtomicU64,
     hits: [Stripe; STRIPES],
-    trash: Trash,
+    trash: DeferredFree,
 }
 
 #[derive(Default)]
@@ -62,7 +62,7 @@ struct Pool {
 impl Chunks {
     /// Chunks for the caches of `shards` shards that will use about `budget` bytes together. Memory
     /// is returned to the system by the thread that drains the queue of `trash`.
-    pub(crate) fn new(budget: u64, shards: u16, trash: Trash) -> Arc<Chunks> {
+    pub(crate) fn new(budget: u64, shards: u16, trash: DeferredFree) -> Arc<Chunks> {
         let share = budget / u64::from(shards.max(1)) / CHUNKS_PER_SHARD;
         let shift = share.max(1).ilog2().clamp(*SHIFTS.start(), *SHIFTS.end());
         let chunks = Chunks {

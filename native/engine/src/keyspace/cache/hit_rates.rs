@@ -119,7 +119,7 @@ struct Real {
     chunks: std::sync::Arc<Chunks>,
     index: Vec<u64>,
     record: Vec<u8>,
-    bin: crate::base::deferred_free::TrashBin,
+    bin: crate::base::deferred_free::DeferredFreeQueue,
 }
 
 impl Real {

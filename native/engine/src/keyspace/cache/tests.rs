@@ -12,14 +12,14 @@ use ferric_test_support::{Deadline, eventually};
 use proptest::prelude::*;
 
 use super::*;
-use crate::base::deferred_free::{TrashBin, trash};
+use crate::base::deferred_free::{DeferredFreeQueue, trash};
 use crate::format::address::CACHE;
 use crate::format::record::in_memory::RecordRef;
 use crate::format::record::{self, Header, Kind};
 
 const SPACE: u32 = 3;
 
-fn bed(limit: u64) -> (Arc<Chunks>, Cache, TrashBin) {
+fn bed(limit: u64) -> (Arc<Chunks>, Cache, DeferredFreeQueue) {
     let (trash, bin) = trash();
     let chunks = Chunks::new(limit, 1, trash);
     (Arc::clone(&chunks), Cache::new(chunks, limit), bin)
@@ -57,7 +57,7 @@ struct Slot {
 struct Model {
     chunks: Arc<Chunks>,
     cache: Cache,
-    bin: TrashBin,
+    bin: DeferredFreeQueue,
     index: HashMap<u32, Slot>,
     limit: u64,
     next_origin: u64,

@@ -23,7 +23,7 @@ pub(crate) use load::{Load, Source};
 pub(crate) use queue::{IdleCursor, Job, Objects, RewriteJob, RewriteOutcome};
 pub(crate) use table::Chains;
 
-use crate::base::deferred_free::Trash;
+use crate::base::deferred_free::DeferredFree;
 use crate::format::address::{ALIGN, ChainLocation, is_in_log};
 use crate::format::meta::Meta;
 use crate::format::record::delta::{Base, Deltas, LEAD, Member};
@@ -522,7 +522,7 @@ impl Discarded {
     }
 
     /// Frees it in the background, or at once if it is small.
-    pub(crate) fn leave_to(mut self, trash: &Trash) {
+    pub(crate) fn leave_to(mut self, trash: &DeferredFree) {
         /// Freeing up to this many bytes takes only microseconds.
         const SMALL: usize = 4 << 10;
         if self.bytes > SMALL {

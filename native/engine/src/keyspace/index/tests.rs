@@ -5,7 +5,7 @@ use ferric_runtime::thread;
 
 use super::transfer::LoadError;
 use super::*;
-use crate::base::deferred_free::{Trash, TrashBin, trash};
+use crate::base::deferred_free::{DeferredFree, DeferredFreeQueue, trash};
 
 fn hash(n: u64) -> u32 {
     (xxhash_rust::xxh3::xxh3_64(&n.to_le_bytes()) >> 33) as u32
@@ -15,7 +15,7 @@ fn slot(n: u64) -> Slot {
     Slot::new(hash(n), (n + 1) * 8, 40, 0, 0)
 }
 
-fn nowhere() -> Trash {
+fn nowhere() -> DeferredFree {
     trash().0
 }
 
@@ -405,7 +405,12 @@ fn read_all_the_time(reader: &IndexReader, written: &[AtomicU64], done: &AtomicB
 }
 
 /// Replaces, removes and inserts keys, and then records each write in `written`.
-fn write_for_a_while(index: &mut Index, written: &[AtomicU64], rounds: u64, bin: &TrashBin) {
+fn write_for_a_while(
+    index: &mut Index,
+    written: &[AtomicU64],
+    rounds: u64,
+    bin: &DeferredFreeQueue,
+) {
     let mut rng = 42;
     for round in 2..rounds {
         let n = (next(&mut rng) >> 33) % KEYS;

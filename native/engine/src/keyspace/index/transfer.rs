@@ -7,7 +7,7 @@ use super::leaf::Leaf;
 use super::size::MIN_BITS;
 use super::slot::{HASH_BITS, Slot};
 use super::writer::Index;
-use crate::base::deferred_free::Trash;
+use crate::base::deferred_free::DeferredFree;
 
 /// The exclusive upper bound of hashes.
 const END: u64 = 1 << HASH_BITS;
@@ -100,7 +100,7 @@ pub(crate) enum LoadError {
 /// Builds an index from tables in the order of [`Index::copy_table`]. Assumes that no key has two
 /// entries.
 pub(crate) struct IndexLoader {
-    trash: Trash,
+    trash: DeferredFree,
     leaves: Vec<Leaf>,
     /// Where the tables so far end.
     next: u64,
@@ -109,7 +109,7 @@ pub(crate) struct IndexLoader {
 
 impl IndexLoader {
     /// A loader without tables; see [`Index::new`].
-    pub(crate) fn new(trash: Trash) -> IndexLoader {
+    pub(crate) fn new(trash: DeferredFree) -> IndexLoader {
         IndexLoader { trash, leaves: Vec::new(), next: 0, depth: 0 }
     }
 

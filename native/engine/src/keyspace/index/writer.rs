@@ -9,7 +9,7 @@ use super::leaf::{Capacity, Leaf};
 use super::size::MIN_BITS;
 use super::slot::{HASH_BITS, Slot};
 use super::table::Table;
-use crate::base::deferred_free::Trash;
+use crate::base::deferred_free::DeferredFree;
 use crate::base::prefetch::prefetch;
 use crate::base::sync::pin;
 
@@ -36,7 +36,7 @@ pub(crate) struct Index {
     len: u64,
     /// Memory of the tables.
     bytes: u64,
-    trash: Trash,
+    trash: DeferredFree,
 }
 
 /// The position of a slot. Any change to the index invalidates it, except a change to that slot.
@@ -48,7 +48,7 @@ pub(crate) struct SlotPosition {
 
 impl Index {
     /// An index without keys. Memory that a reader could be using goes to `trash`.
-    pub(crate) fn new(trash: Trash) -> Index {
+    pub(crate) fn new(trash: DeferredFree) -> Index {
         Index {
             reader: Arc::default(),
             published: None,
@@ -63,7 +63,7 @@ impl Index {
     }
 
     /// An index of these leaves, to which `directory` points.
-    pub(super) fn of(directory: Directory, leaves: Vec<Leaf>, trash: Trash) -> Index {
+    pub(super) fn of(directory: Directory, leaves: Vec<Leaf>, trash: DeferredFree) -> Index {
         let due = leaves.iter().map(|leaf| earliest(leaf.table().entries())).collect();
         let len = leaves.iter().map(|leaf| u64::from(leaf.live())).sum();
         let bytes = leaves.iter().map(|leaf| leaf.table().bytes()).sum();

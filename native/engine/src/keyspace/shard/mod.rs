@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crossbeam_epoch::{self as epoch, Guard};
 
-use crate::base::deferred_free::Trash;
+use crate::base::deferred_free::DeferredFree;
 use crate::format::address::ChainLocation;
 use crate::keyspace::cache::Cache;
 use crate::keyspace::chains::{Chains, HeapGauge};
@@ -35,7 +35,7 @@ pub(crate) struct Space {
 }
 
 impl Space {
-    pub(crate) fn new(id: u32, trash: &Trash, heap: &HeapGauge) -> Space {
+    pub(crate) fn new(id: u32, trash: &DeferredFree, heap: &HeapGauge) -> Space {
         let (index, chains) = (Index::new(trash.clone()), Chains::new(heap.clone()));
         Space { id, index, ends: Ends::default(), lsn: 0, chains }
     }

@@ -12,7 +12,7 @@ use ferric_test_support::{Receive, seeds};
 use super::*;
 use crate::Lsn;
 use crate::base::clock::ManualClock;
-use crate::base::deferred_free::TrashBin;
+use crate::base::deferred_free::DeferredFreeQueue;
 use crate::base::io::sim::{Fault, SimIo};
 use crate::format::address::{Region, region};
 use crate::format::meta::Meta;
@@ -50,7 +50,7 @@ struct Store {
     hinted: bool,
     model: Content,
     committer: Option<JoinHandle<()>>,
-    _trash: TrashBin,
+    _trash: DeferredFreeQueue,
 }
 
 impl Compactor {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::inventory::{Inventory, SegmentFile};
 use super::state::{Parts, State, in_parallel};
-use crate::base::deferred_free::Trash;
+use crate::base::deferred_free::DeferredFree;
 use crate::base::io::OpenMode;
 use crate::format::address::{MAX_LOG, POSITION_BITS, disk_record, position};
 use crate::format::record::manifest::Manifest;
@@ -28,7 +28,7 @@ pub(crate) fn load(
     inventory: &Inventory,
     options: &Options,
     manifest: &Manifest,
-    trash: &Trash,
+    trash: &DeferredFree,
     id: u64,
 ) -> Result<Loaded, String> {
     let path = files.checkpoint_path(id);
@@ -83,7 +83,7 @@ fn load_section(
     shard: u32,
     mut blocks: SectionReader<'_>,
     known: &Known,
-    trash: &Trash,
+    trash: &DeferredFree,
     adopt: impl Fn(&mut [Slot]) -> Result<(), String>,
 ) -> Result<Parts, String> {
     let mut parts = Parts::default();

@@ -26,7 +26,7 @@ use std::sync::atomic::Ordering;
 use ferric_runtime::random::random_u64;
 use ferric_runtime::time;
 
-use crate::base::deferred_free::{Trash, TrashBin, trash};
+use crate::base::deferred_free::{DeferredFree, DeferredFreeQueue, trash};
 use crate::base::io::{File, LOCK_FILE, LockGuard, Mapping, OpenMode};
 use crate::format::error::OpenError;
 use crate::format::names::MANIFEST_FILE;
@@ -64,7 +64,7 @@ pub(crate) struct Recovered {
     /// For the maintenance thread.
     pub start: Start,
     pub report: Report,
-    pub trash: TrashBin,
+    pub trash: DeferredFreeQueue,
     pub lock: Box<dyn LockGuard>,
     pub identity: Identity,
     /// The end of the log, if it is shared with other stores.
@@ -177,8 +177,8 @@ struct Found {
     inventory: Inventory,
     segments: Segments,
     index: Read,
-    trash: Trash,
-    bin: TrashBin,
+    trash: DeferredFree,
+    bin: DeferredFreeQueue,
 }
 
 impl Found {
@@ -265,7 +265,7 @@ fn read_index(
     options: &Options,
     manifest: &Manifest,
     segments: &Segments,
-    trash: &Trash,
+    trash: &DeferredFree,
 ) -> Result<Read, OpenError> {
     let mut note = None;
     let ids = inventory.list.as_ref().map_or([0, 0], |list| [list.newest, list.older]);
@@ -304,7 +304,7 @@ fn read_end(
     context: Context<'_>,
     loaded: Loaded,
     report: Report,
-    trash: &Trash,
+    trash: &DeferredFree,
 ) -> Result<Read, OpenError> {
     let Loaded { footer, mut state } = loaded;
     let of = &footer.of;
@@ -355,7 +355,7 @@ fn keep(
     segments: &Segments,
     segment: &SegmentFile,
     mapping: Mapping,
-    trash: &Trash,
+    trash: &DeferredFree,
 ) -> Arc<Memory> {
     segments.replace(segment.number, Some(Memory::Mapped(mapping)), trash);
     segments.memory(segment.number).expect("just given")
@@ -490,7 +490,7 @@ fn resume(
     segments: &Segments,
     index: &Read,
     options: &Options,
-    trash: &Trash,
+    trash: &DeferredFree,
 ) -> Result<Resume, OpenError> {
     let is_shared = options.replication.is_some();
     let size = segments.size();

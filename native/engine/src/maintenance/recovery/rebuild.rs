@@ -10,7 +10,7 @@ use super::chain::Chain;
 use super::inventory::{Inventory, SegmentFile};
 use super::prehashed::Prehashed;
 use super::state::{Parts, State};
-use crate::base::deferred_free::Trash;
+use crate::base::deferred_free::DeferredFree;
 use crate::base::io::Mapping;
 use crate::format::address::{Region, disk_record};
 use crate::format::error::OpenError;
@@ -57,7 +57,7 @@ pub(crate) fn rebuild(
     inventory: &Inventory,
     options: &Options,
     (log_id, hash_seed): (u64, u64),
-    trash: &Trash,
+    trash: &DeferredFree,
 ) -> Result<Rebuilt, OpenError> {
     let state = State::new((0..options.shards).map(|_| Parts::default()).collect(), trash.clone());
     let hinted = HashMap::default();

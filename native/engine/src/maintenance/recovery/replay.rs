@@ -15,7 +15,7 @@ use super::inventory::SegmentFile;
 use super::prehashed::Prehashed;
 use super::resolve::{Question, answer, has_key};
 use super::state::{Parts, State, threads};
-use crate::base::deferred_free::Trash;
+use crate::base::deferred_free::DeferredFree;
 use crate::base::io::Mapping;
 use crate::format::address::{disk_record, is_in_log};
 use crate::format::error::OpenError;
@@ -73,7 +73,7 @@ pub(crate) struct Context<'a> {
     pub options: &'a Options,
     pub segments: &'a Segments,
     pub hash_seed: u64,
-    pub trash: &'a Trash,
+    pub trash: &'a DeferredFree,
 }
 
 /// Applies the records of the tail to `state` and follows the chain to its end.
@@ -320,7 +320,7 @@ impl<'t> Worker<'_, 't> {
 }
 
 fn index_of<'i>(
-    trash: &Trash,
+    trash: &DeferredFree,
     shards: &'i mut [(usize, Parts)],
     key: &Hashed<'_>,
     winner: &Winner,

@@ -6,7 +6,7 @@ use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread;
 
-use crate::base::deferred_free::Trash;
+use crate::base::deferred_free::DeferredFree;
 use crate::format::address::{Region, region};
 use crate::format::spaces::{HIDDEN, SpaceTable, is_hidden};
 use crate::keyspace::cache::Cache;
@@ -34,7 +34,7 @@ pub(crate) struct State {
     pub unreadable: bool,
     /// Which keys had expired.
     pub expiry_marks: Marks,
-    pub trash: Trash,
+    pub trash: DeferredFree,
 }
 
 /// The recovered state in the form that an open store uses.
@@ -45,7 +45,7 @@ pub(crate) struct Finished {
 }
 
 impl State {
-    pub(crate) fn new(parts: Vec<Parts>, trash: Trash) -> State {
+    pub(crate) fn new(parts: Vec<Parts>, trash: DeferredFree) -> State {
         let table = SpaceTable::first(0);
         let expiry_marks = Marks::default();
         State { parts, table, sequence: 0, replayed: 0, unreadable: false, expiry_marks, trash }
@@ -108,7 +108,7 @@ fn with_spaces(
     mut shard: Shard,
     mut parts: Parts,
     ids: &[u32],
-    trash: &Trash,
+    trash: &DeferredFree,
     heap: &HeapGauge,
 ) -> Shard {
     for &id in ids {

@@ -15,7 +15,7 @@ mod table;
 mod unnamed;
 mod watchdog;
 
-use crate::base::deferred_free::TrashBin;
+use crate::base::deferred_free::DeferredFreeQueue;
 use crate::log::Files;
 use crate::log::settings::Durability;
 use crate::maintenance::disk::Disk;
@@ -53,7 +53,7 @@ pub(crate) struct Sweeper {
     watches_files: bool,
     /// The caller's callback, once it is set.
     chore: OnceLock<Chore>,
-    trash: Mutex<TrashBin>,
+    trash: Mutex<DeferredFreeQueue>,
     stopping: Mutex<bool>,
     wake: Condvar,
     /// Set by a wake-up during a round, so that the next round begins at once.
@@ -71,7 +71,7 @@ impl Sweeper {
         files: Arc<Files>,
         disk: Arc<Disk>,
         options: &Options,
-        trash: TrashBin,
+        trash: DeferredFreeQueue,
     ) -> Sweeper {
         let is_async = matches!(options.durability, Durability::Async { .. });
         Sweeper {

@@ -8,9 +8,9 @@ use crate::keyspace::index::{Directory, Table};
 /// Takes objects that no reader may use any more, and poisons them: tables are emptied, and
 /// directories point to an empty table. The memory stays allocated until the model ends.
 #[derive(Clone, Default)]
-pub(crate) struct Trash(Arc<Mutex<Vec<Arc<dyn Any + Send + Sync>>>>);
+pub(crate) struct DeferredFree(Arc<Mutex<Vec<Arc<dyn Any + Send + Sync>>>>);
 
-impl Trash {
+impl DeferredFree {
     pub(crate) fn put(&self, thing: Arc<dyn Any + Send + Sync>) {
         if let Some(table) = thing.downcast_ref::<Table>() {
             table.cells().iter().for_each(|cell| cell.clear(true));
