@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use ferric_resp::pool;
 use ferric_server::clients::Client;
-use ferric_server::{Lent, MailEvent, Next, Server, Session};
+use ferric_server::{MailEvent, Next, PinnedReply, Server, Session};
 
 use crate::byte_queue::ByteQueue;
 use crate::inbox::{Address, LoopEvent, Place};
@@ -170,7 +170,7 @@ impl Connection {
 
     /// Inserts the pinned value into `replies`. If they are due and no output is queued, sends as
     /// much as the socket accepts without copying. Leaves a copy of the unsent rest in `replies`.
-    pub(crate) fn fill_in(&mut self, replies: &mut Vec<u8>, lent: &Lent<'_>, is_due: bool) {
+    pub(crate) fn fill_in(&mut self, replies: &mut Vec<u8>, lent: &PinnedReply<'_>, is_due: bool) {
         let (head, tail) = replies.split_at(lent.at);
         let mut parts = [head, lent.value.bytes(), tail].map(IoSlice::new);
         let mut unsent = &mut parts[..];

@@ -322,7 +322,7 @@ impl EventLoop {
         let Some(session) = &mut connection.session else { return };
         (connection.mail, connection.woken, connection.deadlock_at) = (false, false, None);
         connection.executed += bytes.len();
-        match unless_panicked(|| server.execute_lending(session, bytes, &mut replies)) {
+        match unless_panicked(|| server.execute_pinning(session, bytes, &mut replies)) {
             Some((progress, lent)) => {
                 if let Some(lent) = lent {
                     let is_due = progress.wait == 0 || server.engine().is_durable(progress.wait);

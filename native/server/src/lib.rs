@@ -20,7 +20,7 @@ mod tests;
 pub use base::codec::value_codec;
 pub use base::control::Control;
 pub use base::options::ServerOptions;
-pub use base::progress::{Exclusive, Lent, Next, Progress};
+pub use base::progress::{Exclusive, Next, PinnedReply, Progress};
 pub use base::redaction::has_secrets;
 pub use base::{clock, control, job, listeners, machine, options, platform};
 pub use features::archive;

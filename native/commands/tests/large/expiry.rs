@@ -114,6 +114,6 @@ fn a_string_whose_expiry_was_changed_is_still_sent_without_a_copy() {
     let mut access = engine.enter(SystemClock.now_ms());
     let shard = ferric_commands::slot::shard_of(b"key", engine.shards() as u16);
     let key = access.key(0, shard, b"key");
-    assert!(meter::allocated(|| assert_eq!(access.lend(&key, |_| true), Some(LEN))) < 4 << 10);
-    assert!(access.take_loan().expect("lent").bytes() == value);
+    assert!(meter::allocated(|| assert_eq!(access.pin_value(&key, |_| true), Some(LEN))) < 4 << 10);
+    assert!(access.take_pinned().expect("lent").bytes() == value);
 }

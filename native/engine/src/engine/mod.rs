@@ -28,7 +28,7 @@ use crate::maintenance::maintain::{LogEnded, Maintainer, Start, Worker};
 use crate::maintenance::recovery::{Recovered, Report};
 use crate::maintenance::scrub;
 use crate::maintenance::sweep::Sweeper;
-use crate::store::access::{Access, Loan};
+use crate::store::access::{Access, PinnedValue};
 use crate::store::core::Core;
 use crate::store::damage::DamagedKey;
 use crate::store::options::Options;
@@ -230,7 +230,7 @@ impl Engine {
     }
 
     /// Lets a pinned value outlive the batch that pinned it; `None` if it is from another store.
-    pub fn extend(&self, loan: Loan<'_>) -> Option<Loan<'_>> {
+    pub fn extend(&self, loan: PinnedValue<'_>) -> Option<PinnedValue<'_>> {
         loan.of(&self.core)
     }
 

@@ -177,9 +177,9 @@ fn a_lent_value_outlasts_its_record() {
     set(1);
     let mut access = engine.enter(NOW);
     let name = key(&engine, &access, 0, b"key");
-    assert_eq!(access.lend(&name, |_| false), None);
-    assert_eq!(access.lend(&name, |_| true), Some(40_000));
-    let loan = access.take_loan().and_then(|loan| engine.extend(loan)).expect("a loan");
+    assert_eq!(access.pin_value(&name, |_| false), None);
+    assert_eq!(access.pin_value(&name, |_| true), Some(40_000));
+    let loan = access.take_pinned().and_then(|loan| engine.extend(loan)).expect("a loan");
     drop(access);
     for byte in 2..10 {
         set(byte);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ferric_engine::{Loan, Locking, Lsn, Missing};
+use ferric_engine::{Locking, Lsn, Missing, PinnedValue};
 
 use crate::base::control::Control;
 
@@ -56,11 +56,11 @@ pub enum Next {
 }
 
 /// A pinned value that the transport inserts into the replies when it sends them.
-pub struct Lent<'s> {
+pub struct PinnedReply<'s> {
     /// Its offset in the replies.
     pub at: usize,
     /// Its bytes.
-    pub value: Loan<'s>,
+    pub value: PinnedValue<'s>,
 }
 
 /// Time that the commands of a call spent with a single shard locked. An estimate: no clock is read

@@ -57,7 +57,7 @@ fn get_in_place(
     lookup: &Lookup<'_>,
     key: &Key<'_>,
 ) -> Outcome {
-    if let Some(len) = access.lend(key, is_sent_in_place) {
+    if let Some(len) = access.pin_value(key, is_sent_in_place) {
         reply.bulk_with_gap(len);
         return Ok(());
     }

@@ -46,7 +46,7 @@ use locks::KeptLock;
 pub use locks::{Locked, Locking};
 pub(crate) use log_order::Located;
 pub use pages::Keep;
-pub use pinned_value::Loan;
+pub use pinned_value::PinnedValue;
 pub use plain::{MAX_REWRITTEN, MAX_REWRITTEN_FOR_META};
 use recent::Recent;
 pub use share::Source;
@@ -123,7 +123,7 @@ pub struct Access<'e> {
     /// Accesses to objects in this batch.
     uses: u64,
     recent: Option<Recent>,
-    loan: Option<Loan<'e>>,
+    loan: Option<PinnedValue<'e>>,
     /// Whether the caller takes care of syncing the log.
     commits: bool,
     /// Whether writes are reported as [`crate::Change::Tended`], see [`Locked::tend`].

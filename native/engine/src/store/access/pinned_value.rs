@@ -9,7 +9,7 @@ use crate::store::core::Core;
 
 /// The bytes of a pinned value. No store reclaims memory while it exists, so its holder must not
 /// block.
-pub struct Loan<'e> {
+pub struct PinnedValue<'e> {
     bytes: *const [u8],
     /// The snapshot that has the bytes, unless they are in a record.
     snapshot: Option<Box<dyn Object>>,
@@ -17,7 +17,7 @@ pub struct Loan<'e> {
     core: &'e Core,
 }
 
-impl Loan<'_> {
+impl PinnedValue<'_> {
     /// The value's bytes.
     pub fn bytes(&self) -> &[u8] {
         // SAFETY: the bytes are in a record that no longer changes. It was found under a pin of the
@@ -27,17 +27,17 @@ impl Loan<'_> {
     }
 
     /// Rebinds the value to the lifetime of `core`, if it came from that store.
-    pub(crate) fn of(self, core: &Core) -> Option<Loan<'_>> {
-        let Loan { bytes, snapshot, guard, .. } = self;
-        std::ptr::eq(self.core, core).then_some(Loan { bytes, snapshot, guard, core })
+    pub(crate) fn of(self, core: &Core) -> Option<PinnedValue<'_>> {
+        let PinnedValue { bytes, snapshot, guard, .. } = self;
+        std::ptr::eq(self.core, core).then_some(PinnedValue { bytes, snapshot, guard, core })
     }
 }
 
 impl<'e> Access<'e> {
-    /// Pins the key's value for [`Access::take_loan`] and returns its length. Requires that
+    /// Pins the key's value for [`Access::take_pinned`] and returns its length. Requires that
     /// `is_wanted` accepts the value, and that it is readable without a lock or is an object only
     /// because its metadata has changed. Notes no access to the key.
-    pub fn lend(
+    pub fn pin_value(
         &mut self,
         key: &Key<'_>,
         is_wanted: impl FnOnce(&Entry<'_>) -> bool,
@@ -65,12 +65,12 @@ impl<'e> Access<'e> {
                 (std::ptr::from_ref(snapshot.bytes()), Some(snapshot))
             }
         };
-        self.loan = Some(Loan { bytes, snapshot, guard: crossbeam_epoch::pin(), core });
+        self.loan = Some(PinnedValue { bytes, snapshot, guard: crossbeam_epoch::pin(), core });
         Some(bytes.len())
     }
 
     /// Takes the most recently pinned value.
-    pub fn take_loan(&mut self) -> Option<Loan<'e>> {
+    pub fn take_pinned(&mut self) -> Option<PinnedValue<'e>> {
         self.loan.take()
     }
 }

@@ -14,7 +14,7 @@ use super::lookahead::Lookahead;
 use super::meter::Meter;
 use super::{Ran, find, reads};
 use crate::base::control::Control;
-use crate::base::progress::{Exclusive, Lent, Next};
+use crate::base::progress::{Exclusive, Next, PinnedReply};
 use crate::execution::scripts;
 use crate::node::context::{Args, Handler};
 use crate::node::forward::drain::Permit;
@@ -291,12 +291,12 @@ impl<'c> Batch<'c> {
 
     /// Takes the pinned value for the gap in the replies. `server` is the batch's own, with a
     /// longer lifetime.
-    pub(super) fn take_lent<'s>(&mut self, server: &'s Server) -> Option<Lent<'s>> {
+    pub(super) fn take_pinned_reply<'s>(&mut self, server: &'s Server) -> Option<PinnedReply<'s>> {
         let at = self.reply.gap()?;
-        let value = self.access.take_loan().and_then(|loan| server.engine().extend(loan));
+        let value = self.access.take_pinned().and_then(|loan| server.engine().extend(loan));
         let value = value.expect("a gap is left only for a value that is lent");
         server.stats().sent(value.bytes().len());
-        Some(Lent { at, value })
+        Some(PinnedReply { at, value })
     }
 
     /// Whether replies wait for the disk.

@@ -9,7 +9,7 @@ use super::lookahead::Lookahead;
 use super::not_here;
 use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::base::control::Control;
-use crate::base::progress::{Lent, Next, Progress};
+use crate::base::progress::{Next, PinnedReply, Progress};
 use crate::node::forward::replies::Resumed;
 use crate::node::server::Server;
 use crate::node::session::Session;
@@ -44,23 +44,23 @@ impl Server {
 
     /// [`Server::execute`] for a caller that sends the replies at once and must not block. The last
     /// value in the replies may be returned pinned instead of copied.
-    pub fn execute_lending(
+    pub fn execute_pinning(
         &self,
         session: &mut Session,
         bytes: &[u8],
         out: &mut Vec<u8>,
-    ) -> (Progress, Option<Lent<'_>>) {
-        let (mut lent, now_us) = (None, wall_clock_us());
-        let progress = self.execute_with(session, bytes, (out, Some(&mut lent)), false, now_us);
+    ) -> (Progress, Option<PinnedReply<'_>>) {
+        let (mut pinned, now_us) = (None, wall_clock_us());
+        let progress = self.execute_with(session, bytes, (out, Some(&mut pinned)), false, now_us);
         // The replies may have been withdrawn.
-        (progress, lent.filter(|lent| lent.at < out.len()))
+        (progress, pinned.filter(|pinned| pinned.at < out.len()))
     }
 
     fn execute_with<'s>(
         &'s self,
         session: &mut Session,
         bytes: &[u8],
-        (out, lent): (&mut Vec<u8>, Option<&mut Option<Lent<'s>>>),
+        (out, pinned): (&mut Vec<u8>, Option<&mut Option<PinnedReply<'s>>>),
         long: bool,
         now_us: u64,
     ) -> Progress {
@@ -108,7 +108,7 @@ impl Server {
         let mut ahead = Lookahead::new(ahead.feed(fresh, &limits), fresh);
         let mut feed = input.decoder.feed(bytes, &limits);
         let mut batch = Batch::new(self, session, &permit, out, long, now_us);
-        if lent.is_some() && !batch.measures {
+        if pinned.is_some() && !batch.measures {
             batch.reply.allow_gap();
         }
         // Deliver messages first, so that no reply overtakes an earlier message. The exception is
@@ -132,8 +132,8 @@ impl Server {
             _ => Missing::default(),
         };
         let now_ms = steady_ms();
-        if let Some(lent) = lent {
-            *lent = batch.take_lent(self);
+        if let Some(pinned) = pinned {
+            *pinned = batch.take_pinned_reply(self);
         }
         let (wait, took, exclusive) = batch.finish(&next, out, bytes.len(), now_ms);
         session.restore(input);
