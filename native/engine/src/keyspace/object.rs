@@ -62,17 +62,17 @@ pub trait Object: Send + Sync + Any {
     /// overlap. There are at most [`Upcoming::WINDOW`].
     fn prefetch(&self, _commands: &[Upcoming<'_>]) {}
 
-    /// Begins to record changes so that [`Object::end_trial`] can revert them. A transaction then
+    /// Begins to record changes so that [`Object::end_tentative`] can revert them. A transaction then
     /// changes the object itself. Returns false and does nothing if changing a snapshot is cheap.
-    fn begin_trial(&mut self) -> bool {
+    fn begin_tentative(&mut self) -> bool {
         false
     }
 
-    /// Reverts all changes since [`Object::begin_trial`].
+    /// Reverts all changes since [`Object::begin_tentative`].
     ///
     /// # Errors
     /// That was not possible, and the object must not be used any more.
-    fn end_trial(&mut self) -> Result<(), Malformed> {
+    fn end_tentative(&mut self) -> Result<(), Malformed> {
         Err(Malformed)
     }
 

@@ -17,7 +17,7 @@ use ferric_engine::Malformed;
 use smallvec::SmallVec;
 
 use super::image::{name_len, put, read, read_text};
-use super::trial::Trial;
+use super::trial::UndoLog;
 use super::{Json, MAX_DEPTH, Members, Weight, member_weight};
 use crate::wire::{Reader, put_bytes, put_number};
 
@@ -96,7 +96,7 @@ pub(super) fn replay(
     root: &mut Json,
     weight: &mut Weight,
     delta: &[u8],
-    mut trial: Option<&mut Trial>,
+    mut trial: Option<&mut UndoLog>,
 ) -> Result<(), Malformed> {
     let mut reader = Reader::new(delta);
     while !reader.is_empty() {

@@ -151,7 +151,7 @@ fn member_weight(name: &str, value: &Json) -> Weight {
 pub struct Document {
     root: Json,
     weight: Weight,
-    trial: Option<trial::Trial>,
+    trial: Option<trial::UndoLog>,
 }
 
 impl Document {
@@ -182,12 +182,12 @@ impl Object for Document {
         Some(Box::new(Document { root: self.root.clone(), weight: self.weight, trial: None }))
     }
 
-    fn begin_trial(&mut self) -> bool {
-        self.trial = Some(trial::Trial::default());
+    fn begin_tentative(&mut self) -> bool {
+        self.trial = Some(trial::UndoLog::default());
         true
     }
 
-    fn end_trial(&mut self) -> Result<(), Malformed> {
+    fn end_tentative(&mut self) -> Result<(), Malformed> {
         self.trial.take().ok_or(Malformed)?.undo(&mut self.root, &mut self.weight)
     }
 }

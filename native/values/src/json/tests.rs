@@ -130,13 +130,13 @@ proptest! {
         members.insert("value", value.clone());
         let root = Json::array(vec![Json::Object(Arc::new(members)), value]);
         let mut object = Document::new(root.clone());
-        prop_assert!(object.begin_trial());
+        prop_assert!(object.begin_tentative());
         for (at, what, value) in steps {
             let mut draft = Draft::dependent(object.root.clone());
             change(&mut draft, &object.root, at, what, &value);
             prop_assert_eq!(object.apply(&draft.into_delta()), Ok(()));
         }
-        prop_assert_eq!(object.end_trial(), Ok(()));
+        prop_assert_eq!(object.end_tentative(), Ok(()));
         prop_assert_eq!(image(&object.root), image(&root));
         prop_assert_eq!(object.image_len(), image(&root).len());
         prop_assert!(root == object.root, "all members are found");

@@ -17,7 +17,7 @@ const MAX_SINGLE_UNDOS: usize = 16;
 
 /// Undo records for the changes so far, oldest first.
 #[derive(Clone, Default)]
-pub(super) struct Trial(Vec<Undo>);
+pub(super) struct UndoLog(Vec<Undo>);
 
 /// Locations are encoded as in a delta.
 #[derive(Clone)]
@@ -35,7 +35,7 @@ fn encoded(tag: Option<u8>, location: &[Step<'_>]) -> Vec<u8> {
     out
 }
 
-impl Trial {
+impl UndoLog {
     /// Records how to undo the change that is about to be made. `rest` is the delta after the
     /// change's location.
     pub(super) fn note(

@@ -28,11 +28,11 @@ use crate::wire::{MAX_NUMBER, Reader, put_number};
 pub struct LongString {
     pages: Arc<Pages>,
     is_sparse: bool,
-    trial: Option<Box<Trial>>,
+    undo_log: Option<Box<UndoLog>>,
 }
 
 /// The state needed to undo a transaction's changes to the string.
-struct Trial {
+struct UndoLog {
     len: usize,
     is_sparse: bool,
     /// The bytes that were overwritten, with their offsets, in order.
@@ -48,7 +48,7 @@ impl LongString {
     }
 
     pub(super) fn of(pages: Pages, is_sparse: bool) -> LongString {
-        LongString { pages: Arc::new(pages), is_sparse, trial: None }
+        LongString { pages: Arc::new(pages), is_sparse, undo_log: None }
     }
 
     pub(super) fn pages(&self) -> &Pages {
@@ -89,9 +89,9 @@ impl Object for LongString {
             let end = offset.checked_add(bytes.len()).filter(|end| *end <= len.max(MAX_LEN));
             let end = end.ok_or(Malformed)?;
             self.is_sparse |= offset >= len + PAGE;
-            if let Some(trial) = &mut self.trial {
+            if let Some(undo_log) = &mut self.undo_log {
                 pages.lengthen(end);
-                trial.overwritten.push((offset, pages.bytes()[offset..end].to_vec()));
+                undo_log.overwritten.push((offset, pages.bytes()[offset..end].to_vec()));
             }
             pages.write(offset, bytes);
         }
@@ -116,21 +116,21 @@ impl Object for LongString {
 
     fn snapshot(&self) -> Option<Box<dyn Object>> {
         let (pages, is_sparse) = (Arc::clone(&self.pages), self.is_sparse);
-        Some(Box::new(LongString { pages, is_sparse, trial: None }))
+        Some(Box::new(LongString { pages, is_sparse, undo_log: None }))
     }
 
-    fn begin_trial(&mut self) -> bool {
+    fn begin_tentative(&mut self) -> bool {
         let (len, is_sparse) = (self.bytes().len(), self.is_sparse);
-        self.trial = Some(Box::new(Trial { len, is_sparse, overwritten: Vec::new() }));
+        self.undo_log = Some(Box::new(UndoLog { len, is_sparse, overwritten: Vec::new() }));
         true
     }
 
-    fn end_trial(&mut self) -> Result<(), Malformed> {
-        let trial = self.trial.take().ok_or(Malformed)?;
+    fn end_tentative(&mut self) -> Result<(), Malformed> {
+        let undo_log = self.undo_log.take().ok_or(Malformed)?;
         let pages = Arc::make_mut(&mut self.pages);
-        trial.overwritten.iter().rev().for_each(|(offset, bytes)| pages.write(*offset, bytes));
-        pages.shorten(trial.len);
-        self.is_sparse = trial.is_sparse;
+        undo_log.overwritten.iter().rev().for_each(|(offset, bytes)| pages.write(*offset, bytes));
+        pages.shorten(undo_log.len);
+        self.is_sparse = undo_log.is_sparse;
         Ok(())
     }
 
@@ -192,10 +192,10 @@ mod tests {
         #[test]
         fn a_trial_leaves_no_trace(value: Vec<u8>, tried in overwrites(), made in overwrites()) {
             let (mut object, mut expected) = (LongString::new(&value), value.clone());
-            prop_assert!(object.begin_trial());
+            prop_assert!(object.begin_tentative());
             prop_assert_eq!(object.apply(&delta_of(&tried, &mut expected)), Ok(()));
             prop_assert_eq!(object.bytes(), &expected);
-            prop_assert_eq!(object.end_trial(), Ok(()));
+            prop_assert_eq!(object.end_tentative(), Ok(()));
             prop_assert_eq!((object.bytes(), object.image_flags(0)), (&value[..], 0));
             let mut expected = value;
             prop_assert_eq!(object.apply(&delta_of(&made, &mut expected)), Ok(()));

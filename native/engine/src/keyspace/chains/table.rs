@@ -167,7 +167,7 @@ impl Chains {
     /// stamp. The object's memory still counts.
     pub(crate) fn lend(&mut self, handle: u32) -> Option<(u64, Box<dyn Object>)> {
         let chain = self.get_mut(handle)?;
-        let lent = (chain.stamp, chain.object.take_if(|object| object.begin_trial())?);
+        let lent = (chain.stamp, chain.object.take_if(|object| object.begin_tentative())?);
         self.unlink(handle);
         Some(lent)
     }

@@ -205,7 +205,7 @@ impl<'e> Locked<'_, 'e> {
 
     /// Runs `act` without the locks of the shards, which are reserved.
     fn unlocked<R>(&mut self, act: impl FnOnce(&mut Access<'e>) -> R) -> R {
-        self.end_trials();
+        self.revert_tentative();
         let numbers: SmallVec<[u16; 8]> = self.shards.drain(..).map(|(number, _)| number).collect();
         let (core, result) = (self.access.core, act(self.access));
         self.shards.extend(

@@ -3,7 +3,7 @@
 use hashbrown::HashTable;
 use smallvec::SmallVec;
 
-use super::tentative::Trial;
+use super::tentative::TentativeObject;
 use super::{Entry, Key, Op};
 use crate::format::error::WriteError;
 use crate::format::meta::{Change as Becomes, Meta};
@@ -25,7 +25,7 @@ pub(super) struct Pending {
     /// How many times a key was given a value or deleted.
     made: u64,
     /// Borrowed objects of keys that have since been overwritten, deleted or flushed.
-    replaced: Vec<Trial>,
+    replaced: Vec<TentativeObject>,
 }
 
 /// A pending write or deletion.
@@ -56,7 +56,7 @@ pub(super) enum Value {
     /// Deltas, and a copy of the stored object to which they have been applied.
     Patched(Text, Box<dyn Object>),
     /// Deltas, and the stored object itself, to which they have been applied tentatively.
-    Borrowed(Text, Box<Trial>),
+    Borrowed(Text, Box<TentativeObject>),
 }
 
 impl Value {
@@ -92,7 +92,7 @@ impl Change {
     }
 
     /// Gives up a borrowed object. The deltas stay.
-    fn take_trial(&mut self) -> Option<Trial> {
+    fn take_tentative(&mut self) -> Option<TentativeObject> {
         if !matches!(self.value, Value::Borrowed(..)) {
             return None;
         }
@@ -135,7 +135,7 @@ impl Change {
     }
 
     /// Applies the deltas to the stored object itself.
-    pub(super) fn patch_on_trial(&mut self, trial: Trial) -> Result<(), Malformed> {
+    pub(super) fn patch_tentatively(&mut self, trial: TentativeObject) -> Result<(), Malformed> {
         let Value::Delta(deltas) = &mut self.value else { return Err(Malformed) };
         let mut trial = Box::new(trial);
         let applied = trial.apply(deltas);
@@ -243,7 +243,7 @@ impl Pending {
             if !before.exists() {
                 before.came = self.made;
             }
-            self.replaced.extend(before.take_trial());
+            self.replaced.extend(before.take_tentative());
             before.update = more(before.update, update);
             (before.meta, before.value) = (meta, value);
             return;
@@ -270,14 +270,14 @@ impl Pending {
     }
 
     /// All borrowed objects. A later read borrows its object again.
-    pub(super) fn take_trials(&mut self) -> impl Iterator<Item = Trial> {
-        self.replaced.drain(..).chain(self.changes.iter_mut().filter_map(Change::take_trial))
+    pub(super) fn take_all_tentative(&mut self) -> impl Iterator<Item = TentativeObject> {
+        self.replaced.drain(..).chain(self.changes.iter_mut().filter_map(Change::take_tentative))
     }
 
     /// Forgets all writes to a key space.
     pub(super) fn forget(&mut self, space: u16) {
         let of_space = self.changes.iter_mut().filter(|change| change.space == space);
-        self.replaced.extend(of_space.filter_map(Change::take_trial));
+        self.replaced.extend(of_space.filter_map(Change::take_tentative));
         self.changes.retain(|change| change.space != space);
         self.places.clear();
         self.note_places();

@@ -9,7 +9,7 @@ use super::locks::LockedShards;
 use crate::keyspace::object::{Malformed, Object};
 
 /// An object that has been taken from its chain.
-pub(super) struct Trial {
+pub(super) struct TentativeObject {
     shard: u16,
     /// The number of the key space before the transaction.
     space: u16,
@@ -20,14 +20,14 @@ pub(super) struct Trial {
     is_intact: bool,
 }
 
-impl Trial {
+impl TentativeObject {
     /// `object` must already be recording tentative changes.
     pub(super) fn new(
         (shard, space): (u16, u16),
         (handle, stamp): (u32, u64),
         object: Box<dyn Object>,
-    ) -> Trial {
-        Trial { shard, space, handle, stamp, object, is_intact: true }
+    ) -> TentativeObject {
+        TentativeObject { shard, space, handle, stamp, object, is_intact: true }
     }
 
     pub(super) fn object(&self) -> &dyn Object {
@@ -43,7 +43,7 @@ impl Trial {
 
     /// Reverts the changes and returns the object to its chain.
     pub(super) fn end(mut self, shards: &mut LockedShards<'_>, now_s: u32) {
-        let is_restored = self.is_intact && self.object.end_trial().is_ok();
+        let is_restored = self.is_intact && self.object.end_tentative().is_ok();
         let Some((_, shard)) = shards.iter_mut().find(|(number, _)| *number == self.shard) else {
             return;
         };

@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use super::arrange::Arrangement;
 use super::locks::{LockedShards, ascending};
 use super::pending::{Change, Pending, Value};
-use super::tentative::Trial;
+use super::tentative::TentativeObject;
 use super::write::check_sizes;
 use super::{About, Access, Entry, Key, Locked, Op};
 use crate::format::error::{Contended, ReadError, WriteError};
@@ -28,7 +28,7 @@ use crate::store::core::Core;
 const MAX_PENDING: usize = 1 << 30;
 /// After this many pauses a transaction copies objects instead of changing them in place: each
 /// pause reverts its tentative changes, and the next read applies them all again.
-const MAX_PAUSES_WITH_TRIALS: u32 = 4;
+const MAX_TENTATIVE_PAUSES: u32 = 4;
 
 /// An open transaction.
 pub(super) struct Transaction<'e> {
@@ -39,7 +39,7 @@ pub(super) struct Transaction<'e> {
     /// Its shard reservations, from the first wait on.
     reserved: Vec<Reserved>,
     /// Whether it has borrowed objects, and how often it has returned some to release its locks.
-    has_trials: bool,
+    has_tentative: bool,
     pauses: u32,
     /// A command needed a shard that is not locked.
     widen: bool,
@@ -69,7 +69,7 @@ impl<'e> Transaction<'e> {
             shards,
             waits: false,
             reserved: Vec::new(),
-            has_trials: false,
+            has_tentative: false,
             pauses: 0,
             widen: false,
             arrangement: None,
@@ -96,15 +96,15 @@ impl<'e> Transaction<'e> {
 
     /// See [`Access::wait_for_missing`].
     pub(super) fn wait(&mut self, access: &mut Access<'e>, attempts: u32) {
-        self.end_trials(access.now_s);
+        self.revert_tentative(access.now_s);
         access.wait_reserved(&mut self.shards, &mut self.reserved, attempts);
     }
 
     /// Reverts the objects that were changed in place, and returns them to their chains.
-    fn end_trials(&mut self, now_s: u32) {
-        if std::mem::take(&mut self.has_trials) {
+    fn revert_tentative(&mut self, now_s: u32) {
+        if std::mem::take(&mut self.has_tentative) {
             self.pauses += 1;
-            self.pending.take_trials().for_each(|trial| trial.end(&mut self.shards, now_s));
+            self.pending.take_all_tentative().for_each(|trial| trial.end(&mut self.shards, now_s));
         }
     }
 
@@ -250,7 +250,7 @@ impl<'e> Access<'e> {
     /// not locked: it has to be run again with all shards locked.
     pub fn roll_back(&mut self) -> bool {
         let Some(mut transaction) = self.transaction.take() else { return false };
-        transaction.end_trials(self.now_s);
+        transaction.revert_tentative(self.now_s);
         transaction.widen
     }
 
@@ -260,7 +260,7 @@ impl<'e> Access<'e> {
     /// See [`WriteError`]; nothing has happened then.
     pub fn commit(&mut self) -> Result<(), WriteError> {
         let Some(mut transaction) = self.transaction.take() else { return Ok(()) };
-        transaction.end_trials(self.now_s);
+        transaction.revert_tentative(self.now_s);
         let Transaction { shards, waits, mut reserved, arrangement, pending, claimed, .. } =
             *transaction;
         let plan = arrangement.as_ref().filter(|it| !it.is_nothing());
@@ -338,11 +338,11 @@ impl<'e> Locked<'_, 'e> {
 
     /// Returns the objects that an open transaction has changed in place, before others see the
     /// shards.
-    pub(super) fn end_trials(&mut self) {
+    pub(super) fn revert_tentative(&mut self) {
         let now_s = self.access.now_s;
         if let Some(transaction) = &mut self.access.transaction {
             transaction.take_back(std::mem::take(&mut self.shards));
-            transaction.end_trials(now_s);
+            transaction.revert_tentative(now_s);
             self.shards = std::mem::take(&mut transaction.shards);
         }
     }
@@ -399,12 +399,12 @@ impl<'e> Locked<'_, 'e> {
         // A long value may get its first delta.
         let found = self.decode(key, found)?;
         let handle = found.handle().ok_or(ReadError::Damaged)?;
-        let may_borrow = self.transaction().pauses < MAX_PAUSES_WITH_TRIALS;
+        let may_borrow = self.transaction().pauses < MAX_TENTATIVE_PAUSES;
         let applied = match may_borrow.then(|| self.space_mut(key).chains.lend(handle)).flatten() {
             Some((stamp, object)) => {
-                self.transaction().has_trials = true;
-                let trial = Trial::new((key.shard, key.space), (handle, stamp), object);
-                self.transaction().pending.at(place).patch_on_trial(trial)
+                self.transaction().has_tentative = true;
+                let trial = TentativeObject::new((key.shard, key.space), (handle, stamp), object);
+                self.transaction().pending.at(place).patch_tentatively(trial)
             }
             None => {
                 let stored = self.entry(key, &found);
