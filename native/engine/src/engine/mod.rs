@@ -239,11 +239,11 @@ impl Engine {
         Access::new(&self.core, now_ms)
     }
 
-    /// Calls `chore` about ten times a second from now on, on a background thread. It may block,
+    /// Calls `task` about ten times a second from now on, on a background thread. It may block,
     /// but not for longer than the time between two calls. Only the first task that is set takes
     /// effect.
-    pub fn set_chore(&self, chore: Box<dyn Fn(&mut Access<'_>) + Send + Sync>) {
-        self.sweeper.set_chore(chore);
+    pub fn set_periodic_task(&self, task: Box<dyn Fn(&mut Access<'_>) + Send + Sync>) {
+        self.sweeper.set_periodic_task(task);
     }
 
     /// Number of shards.

@@ -67,7 +67,7 @@ pub struct Options {
     /// ranges: `floor(x * shards)`, for some `x` in `0..1` that depends on the key alone.
     pub route: fn(&[u8], u16) -> u16,
     /// Called on an engine thread after it has called waiters, [`Observer::expired`] or the
-    /// periodic task (see [`crate::Engine::set_chore`]). A caller whose waiters only queue
+    /// periodic task (see [`crate::Engine::set_periodic_task`]). A caller whose waiters only queue
     /// notifications can then send them all at once.
     pub waiters_called: Arc<dyn Fn() + Send + Sync>,
     /// Which values are kept as objects in memory, and how they are made.

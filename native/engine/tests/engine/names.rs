@@ -272,7 +272,7 @@ fn a_transaction_that_waits_for_the_disk_stays_isolated() {
     put(&engine, b"warm", b"before").expect("put");
     let rounds = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&rounds);
-    engine.set_chore(Box::new(move |_| _ = counted.fetch_add(1, Ordering::Relaxed)));
+    engine.set_periodic_task(Box::new(move |_| _ = counted.fetch_add(1, Ordering::Relaxed)));
     // This waiter stalls the fetch thread.
     let (resume, stalled) = mpsc::channel::<()>();
     let (stands, standing) = mpsc::channel();

@@ -211,7 +211,7 @@ impl Server {
         options.observer = Arc::clone(observer) as _;
         observer.feed.reopen();
         let (engine, regular) = (Engine::open(options)?, Arc::clone(observer));
-        engine.set_chore(Box::new(move |access| {
+        engine.set_periodic_task(Box::new(move |access| {
             // This also ends a pause whose time is up, so that keys expire without any command.
             if !regular.pause.is_in_effect(steady_ms()) {
                 regular.evict(access);

@@ -40,7 +40,7 @@ const SPARE_PAUSE: u32 = 50;
 const LARGE_FRAME_BYTES: u64 = 96 << 10;
 
 /// A callback that is run in each round.
-pub(crate) type Chore = Box<dyn Fn(&mut Access<'_>) + Send + Sync>;
+pub(crate) type PeriodicTask = Box<dyn Fn(&mut Access<'_>) + Send + Sync>;
 
 /// The background thread's state, and the signals that other threads send it.
 pub(crate) struct Sweeper {
@@ -52,7 +52,7 @@ pub(crate) struct Sweeper {
     /// Whether to detect deleted files.
     watches_files: bool,
     /// The caller's callback, once it is set.
-    chore: OnceLock<Chore>,
+    task: OnceLock<PeriodicTask>,
     trash: Mutex<DeferredFreeQueue>,
     stopping: Mutex<bool>,
     wake: Condvar,
@@ -81,7 +81,7 @@ impl Sweeper {
             // Spares speed up syncs, for which no client waits in async mode.
             spares: options.spare_segments && !is_async,
             watches_files: options.maintenance && !options.is_read_only,
-            chore: OnceLock::new(),
+            task: OnceLock::new(),
             trash: Mutex::new(trash),
             stopping: Mutex::new(false),
             wake: Condvar::new(),
@@ -155,7 +155,7 @@ impl Sweeper {
                 self.core.collections.objects().heap.released(),
             );
             self.discount_emptied();
-            self.do_chore();
+            self.run_periodic_task();
             self.disk.refresh();
             watchdog.iter_mut().for_each(|it| it.round(&self.core, &self.files));
             self.free_retired();
@@ -186,18 +186,18 @@ impl Sweeper {
         (counters.groups.load(Ordering::Relaxed), counters.group_bytes.load(Ordering::Relaxed))
     }
 
-    /// See [`crate::Engine::set_chore`].
-    pub(crate) fn set_chore(&self, chore: Chore) {
+    /// See [`crate::Engine::set_periodic_task`].
+    pub(crate) fn set_periodic_task(&self, task: PeriodicTask) {
         // Only the first callback is kept.
-        let _ = self.chore.set(chore);
+        let _ = self.task.set(task);
     }
 
-    fn do_chore(&self) {
-        let Some(chore) = self.chore.get() else { return };
+    fn run_periodic_task(&self) {
+        let Some(task) = self.task.get() else { return };
         let mut access = Access::new(&self.core, self.core.time.now_ms());
         access.set_blocking(true);
         access.set_adds_data(false);
-        chore(&mut access);
+        task(&mut access);
         drop(access);
         self.core.log.notify_waiters_called();
     }
