@@ -272,7 +272,7 @@ mod tests {
             at(&mut fixture, NOW, "PERSIST h");
             let mut access = fixture.server.engine().enter(NOW);
             let key = access.key(0, crate::slot::shard_of(b"h", 3), b"h");
-            let meta = access.about(&key).expect("in memory").expect("there").meta;
+            let meta = access.value_info(&key).expect("in memory").expect("there").meta;
             assert_eq!(meta.end_ms(), NOW + 500);
         }
     }

@@ -54,7 +54,8 @@ pub use maintenance::scrub::{Verifier, VerifyError};
 pub use open::offload::offload;
 pub use open::read_only::{ReadOnlyStore, ScanError, TemporaryCopy, Visitor};
 pub use store::access::{
-    About, Access, Entry, Hint, Keep, Key, Locked, Locking, Op, Order, PinnedValue, Source, Victim,
+    Access, Entry, Hint, Keep, Key, Locked, Locking, Op, Order, PinnedValue, Source, ValueInfo,
+    Victim,
 };
 pub use store::access::{MAX_REWRITTEN, MAX_REWRITTEN_FOR_META};
 pub use store::core::CLOCK_SETTLING_MS;

@@ -206,7 +206,7 @@ impl ValueChange {
     }
 
     /// The value's metadata after the change; `None` for a deletion.
-    pub fn described(&self) -> Option<Meta> {
+    pub fn new_meta(&self) -> Option<Meta> {
         match self {
             ValueChange::Put { meta, .. } | ValueChange::Patch { meta, .. } => Some(*meta),
             ValueChange::Delete => None,

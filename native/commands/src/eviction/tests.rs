@@ -138,7 +138,7 @@ fn the_key_that_was_not_used_for_longest_goes() {
     let mut is_there = |n: u32| {
         let name = name(n);
         let key = access.key(0, crate::slot::shard_of(&name, 3), &name);
-        access.lock(&key).about(&key).expect("in memory").is_some()
+        access.lock(&key).value_info(&key).expect("in memory").is_some()
     };
     // The shard is chosen at random, and evicts its own oldest key.
     for shard in 0..3 {

@@ -1,6 +1,6 @@
 //! Looking keys up on behalf of a command.
 
-use ferric_engine::{About, Access, Entry, Format, Key, Locked, Meta, ReadError};
+use ferric_engine::{Access, Entry, Format, Key, Locked, Meta, ReadError, ValueInfo};
 use ferric_values::{Collection, StoredValue, string};
 
 use super::{Snapshot, Values, snapshot};
@@ -152,10 +152,10 @@ impl<'c> Lookup<'c> {
     /// # Errors
     /// As for [`Lookup::view`].
     #[inline]
-    pub fn look(&self, access: &mut Access<'_>, key: &Key) -> Result<Option<About>, Fault> {
-        let about = access.about(key)?;
-        self.count(key, about.is_some());
-        Ok(about)
+    pub fn look(&self, access: &mut Access<'_>, key: &Key) -> Result<Option<ValueInfo>, Fault> {
+        let value_info = access.value_info(key)?;
+        self.count(key, value_info.is_some());
+        Ok(value_info)
     }
 
     /// [`Lookup::look`] while the key is locked.
@@ -205,9 +205,9 @@ impl<'c> Lookup<'c> {
         locked: &mut Locked<'_, '_>,
         key: &Key,
     ) -> Result<Option<Meta>, ReadError> {
-        let Some(about) = locked.about(key)? else { return Ok(None) };
+        let Some(value_info) = locked.value_info(key)? else { return Ok(None) };
         self.note_use(locked, key)?;
-        Ok(Some(about.meta))
+        Ok(Some(value_info.meta))
     }
 
     /// Records an access to an existing key without reading its value.

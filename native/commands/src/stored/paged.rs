@@ -34,7 +34,8 @@ impl Lookup<'_> {
         key: &Key<'_>,
         use_entry: impl FnOnce(Option<Entry<'_>>, &mut PageReader<'_>) -> Result<R, Fault>,
     ) -> Result<R, Fault> {
-        if self.is_long() && access.about(key)?.is_some_and(|about| registry::is_paged(about.meta))
+        if self.is_long()
+            && access.value_info(key)?.is_some_and(|value_info| registry::is_paged(value_info.meta))
         {
             let mut locked = access.acquire(key)?;
             self.read(&mut locked, key)?;

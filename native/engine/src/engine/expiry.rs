@@ -30,7 +30,7 @@ impl Engine {
         let mut access = self.enter(0);
         let key = access.key(self.reserved_space(), self.core().shard_of(SOURCE_KEY), SOURCE_KEY);
         for attempt in 0.. {
-            match access.about(&key) {
+            match access.value_info(&key) {
                 Err(ReadError::Cold) => access.wait_for_missing(attempt),
                 found => return self.set_has_source(!matches!(found, Ok(None))),
             }

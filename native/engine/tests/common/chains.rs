@@ -217,7 +217,7 @@ fn give(
     let names = [name(from), name(to)];
     let [source, target] = names.each_ref().map(|bytes| key(engine, access, 0, bytes));
     let mut locked = access.lock_all([&source, &target]);
-    let meta = locked.about(&source)?.expect("it is there").meta;
+    let meta = locked.value_info(&source)?.expect("it is there").meta;
     if locked.share(&source, &target, meta, becomes)? {
         SHARED.set(SHARED.get() + 1);
         return Ok(());

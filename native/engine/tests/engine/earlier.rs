@@ -54,7 +54,7 @@ fn a_checkpoint_that_does_not_say_whose_an_expiry_is_leads_to_the_records() {
         ] {
             let key = key(&engine, &access, 0, name);
             let Meta { expiry_ms, contents_expiry_ms, kind, flags } =
-                access.about(&key).expect("in memory").expect("there").meta;
+                access.value_info(&key).expect("in memory").expect("there").meta;
             assert_eq!((expiry_ms, contents_expiry_ms, kind, flags), expected, "{opened}");
         }
         // The hash whose fields expire would be the first victim if that counted as its own expiry.

@@ -93,9 +93,9 @@ fn with_hints(options: Options) -> Arc<Engine> {
     engine
 }
 
-fn about(engine: &Engine, bytes: &[u8]) -> Result<Option<Meta>, ReadError> {
-    let about = |access: &mut Access<'_>| access.about(&key(engine, access, 0, bytes));
-    Ok(run(engine, NOW, about)?.0.map(|about| about.meta))
+fn value_info(engine: &Engine, bytes: &[u8]) -> Result<Option<Meta>, ReadError> {
+    let value_info = |access: &mut Access<'_>| access.value_info(&key(engine, access, 0, bytes));
+    Ok(run(engine, NOW, value_info)?.0.map(|value_info| value_info.meta))
 }
 
 fn names(engine: &Engine) -> BTreeMap<Vec<u8>, Meta> {
@@ -119,7 +119,7 @@ fn assert_names_suffice(
     let count = keys.clone().count() as u64;
     assert_eq!(names(engine), keys.clone().map(|n| (name(n), meta(n))).collect());
     for n in keys {
-        assert_eq!(about(engine, &name(n)), Ok(Some(meta(n))));
+        assert_eq!(value_info(engine, &name(n)), Ok(Some(meta(n))));
         write(engine, 0, &[(&name(n), None)]).expect("deleted");
     }
     assert!(engine.enter(NOW).is_empty(0));
@@ -177,7 +177,7 @@ fn a_long_hint_is_loaded_once_it_is_in_demand() {
     let mut numbers = (0..300).cycle();
     let mut cost = || {
         let (n, before) = (numbers.next().expect("endless"), engine.stats().fetch_bytes);
-        assert_eq!(about(&engine, &long(n)), Ok(Some(meta(n))));
+        assert_eq!(value_info(&engine, &long(n)), Ok(Some(meta(n))));
         engine.stats().fetch_bytes - before
     };
     assert_eq!(cost(), 4096, "one name is not worth the hint");
@@ -190,13 +190,13 @@ fn a_damaged_hint_is_not_believed() {
         let io = SimIo::new();
         let engine = with_hints(options(&io));
         if is_loaded {
-            assert_eq!(about(&engine, b"k0"), Ok(Some(meta(0))));
+            assert_eq!(value_info(&engine, b"k0"), Ok(Some(meta(0))));
         }
         let file = &segments(&io)[0];
         let key_at = bytes(&io, file).windows(2).rposition(|it| it == b"k1").expect("in the hint");
         // The type: before the key come its space (1 byte), expiry (3) and two lengths (1, 2).
         io.corrupt(file, key_at as u64 - 8, 4).expect("the file is there");
-        assert_eq!(about(&engine, b"k1"), Ok(Some(meta(1))));
+        assert_eq!(value_info(&engine, b"k1"), Ok(Some(meta(1))));
         assert_eq!(engine.stats().damaged, 0);
     }
 }
@@ -210,7 +210,7 @@ fn a_record_that_does_not_fit_its_index_entry_is_damaged() {
         let record = records(&io).into_iter().find(|it| it.key == b"k1").expect("it is there");
         io.corrupt(&record.file, (record.offset + at) as u64, 1).expect("the file is there");
         // Its name may have been recovered by the time it is asked for again.
-        let found = about(&engine, b"k1");
+        let found = value_info(&engine, b"k1");
         assert!(found == Err(ReadError::Damaged) || found == Ok(Some(meta(1))), "{found:?}");
         assert_eq!(engine.stats().damaged, 1, "byte {at}");
     }

@@ -192,7 +192,7 @@ fn what_is_not_in_memory_is_deleted_overwritten_expired_flushed_and_exchanged() 
         let mut access = engine.enter(NOW);
         let bytes = name(n);
         let key = key(&engine, &access, 0, &bytes);
-        matches!(access.lock(&key).about(&key), Ok(Some(about)) if about.is_object)
+        matches!(access.lock(&key).value_info(&key), Ok(Some(value_info)) if value_info.is_object)
     };
     let deadline = Deadline::start();
     let cold = loop {
@@ -327,11 +327,11 @@ fn a_read_depends_on_the_newest_change() {
     let lsn = patch(&engine, b"k", 0, b"in flight");
     gate.await_arrival();
     assert_eq!(depends(&read), lsn);
-    let about = |access: &mut Access<'_>| {
+    let value_info = |access: &mut Access<'_>| {
         let key = key(&engine, access, 0, b"k");
-        assert!(access.about(&key).expect("in memory").expect("there").is_object);
+        assert!(access.value_info(&key).expect("in memory").expect("there").is_object);
     };
-    assert_eq!(depends(&about), lsn);
+    assert_eq!(depends(&value_info), lsn);
     gate.open();
     assert!(wait(&engine, lsn));
     assert_eq!(depends(&read), 0);
@@ -652,7 +652,7 @@ fn changes_without_the_object_are_bounded() {
             let key = key(&engine, access, 0, &bytes);
             let op = Op::Patch { key, meta: Meta { expiry_ms, ..META }, delta: &[] };
             let mut locked = access.lock(&key);
-            if !matches!(locked.about(&key), Ok(Some(about)) if about.is_object) {
+            if !matches!(locked.value_info(&key), Ok(Some(value_info)) if value_info.is_object) {
                 // It has become an ordinary record: reading it makes it an object again.
                 locked.get(&key)?;
             }

@@ -155,7 +155,7 @@ fn short_values_are_written_again() {
     let outcome = crate::common::run(&engine, crate::common::NOW, |access| {
         let [from, to] = [&key[..], b"to"].map(|bytes| access.key(0, 0, bytes));
         let mut locked = access.lock_all([&from, &to]);
-        let meta = locked.about(&from)?.expect("there").meta;
+        let meta = locked.value_info(&from)?.expect("there").meta;
         locked.share(&from, &to, meta, Source::Goes)
     });
     assert!(!outcome.expect("no error").0);

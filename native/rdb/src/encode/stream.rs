@@ -242,8 +242,8 @@ impl Node {
         let bytes = if limits.bytes == 0 { MAX_NODE } else { limits.bytes.min(MAX_NODE) };
         let entries = if limits.entries == 0 { usize::MAX } else { limits.entries };
         // The exact length is slower to compute, so it is used only close to the limit.
-        let about = self.head.len() + self.entries.len() + added;
-        self.count >= entries || (about + COUNTS >= bytes && self.len() + added >= bytes)
+        let estimate = self.head.len() + self.entries.len() + added;
+        self.count >= entries || (estimate + COUNTS >= bytes && self.len() + added >= bytes)
     }
 
     /// Its length as a listpack, in bytes.

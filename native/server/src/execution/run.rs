@@ -40,8 +40,8 @@ pub(crate) fn run<'c>(
         watches.before_command(session.db(), &caller.entry.full_name, args, session.watching());
     }
     if let Some(handler) = caller.entry.command.handler {
-        let about = About::of(caller);
-        return handler(&mut around.context(about, caller), args);
+        let info = CallerInfo::of(caller);
+        return handler(&mut around.context(info, caller), args);
     }
     match caller.functions.get(caller.entry.index).copied().flatten() {
         Some(handler) => handler(&mut around.of(caller), args),
@@ -51,7 +51,7 @@ pub(crate) fn run<'c>(
 }
 
 /// The part of a command's context that comes from its caller.
-struct About<'c> {
+struct CallerInfo<'c> {
     name: &'static str,
     limits: &'c Limits,
     field_expiry: &'c FieldExpiry,
@@ -61,11 +61,11 @@ struct About<'c> {
     seed: u64,
 }
 
-impl<'c> About<'c> {
+impl<'c> CallerInfo<'c> {
     #[inline]
-    fn of(caller: &Invocation<'c>) -> About<'c> {
+    fn of(caller: &Invocation<'c>) -> CallerInfo<'c> {
         let Invocation { server, session, entry, .. } = caller;
-        About {
+        CallerInfo {
             name: entry.command.name,
             limits: server.config().limits(),
             field_expiry: server.field_expiry(),
@@ -81,18 +81,18 @@ impl<'c, 'e> Surroundings<'c, 'e> {
     /// Builds the context of a server command.
     #[inline]
     pub(crate) fn of(self, caller: &'c mut Invocation<'c>) -> Context<'c, 'e> {
-        let about = About::of(caller);
-        self.context(about, caller)
+        let info = CallerInfo::of(caller);
+        self.context(info, caller)
     }
 
     #[inline]
     fn context<C: ?Sized>(
         self,
-        about: About<'c>,
+        info: CallerInfo<'c>,
         caller: &'c mut C,
     ) -> ferric_commands::Context<'c, 'e, C> {
         let Surroundings { access, reply, tally, events, now_us, long, in_script } = self;
-        let About { name, limits, field_expiry, db, shards, touches, seed } = about;
+        let CallerInfo { name, limits, field_expiry, db, shards, touches, seed } = info;
         ferric_commands::Context {
             access,
             reply,

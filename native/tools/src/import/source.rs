@@ -59,8 +59,8 @@ pub(super) fn find(path: &Path) -> Result<(Vec<Source>, Vec<String>), Failure> {
     }
     let named =
         |error: &dyn std::fmt::Display| Failure::Refused(format!("{}: {error}", path.display()));
-    let about = std::fs::metadata(path).map_err(|error| named(&error))?;
-    if about.is_dir() {
+    let metadata = std::fs::metadata(path).map_err(|error| named(&error))?;
+    if metadata.is_dir() {
         let names = folder::list(path)?;
         let member = |name: &str| file(path.join(name));
         let settings = own_settings(&names, &member)?;
@@ -76,7 +76,7 @@ pub(super) fn find(path: &Path) -> Result<(Vec<Source>, Vec<String>), Failure> {
     }
     // A pipe cannot be read twice, so only a regular file is checked for being a tar.
     let whole = file(path.to_owned());
-    if about.is_file() && is_tar(&whole.unpacked(&Arc::default())?.1) {
+    if metadata.is_file() && is_tar(&whole.unpacked(&Arc::default())?.1) {
         let members = members(&whole).map_err(|error| named(&error))?;
         let names: Vec<String> = members.keys().cloned().collect();
         let member = |name: &str| {
@@ -131,7 +131,7 @@ fn chosen(
 }
 
 fn file(path: PathBuf) -> Source {
-    let len = std::fs::metadata(&path).map_or(0, |about| about.len());
+    let len = std::fs::metadata(&path).map_or(0, |metadata| metadata.len());
     Source { origin: Origin::File(path), len, in_manifest: false }
 }
 

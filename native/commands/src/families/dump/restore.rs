@@ -104,7 +104,7 @@ pub(super) fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     ctx.reply.ok();
     let change = if gone { ValueChange::Delete } else { value.change(expiry as u64) };
-    let meta = change.described();
+    let meta = change.new_meta();
     commit(&mut locked, &[(key, change)])?;
     if let Some(used) = options.used.filter(|_| !gone) {
         locked.set_use(&key, used);

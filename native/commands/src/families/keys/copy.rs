@@ -21,12 +21,12 @@ pub fn copy(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut locked = ctx.access.acquire_all([&source, &target])?;
     let there = lookup.exists(&mut locked, &source)?;
     let free = !locked.exists(&target)? || replace;
-    let Some(about) = locked.about(&source)?.filter(|_| there && free) else {
+    let Some(value_info) = locked.value_info(&source)?.filter(|_| there && free) else {
         ctx.reply.integer(0);
         return Ok(());
     };
     lookup.note_use(&mut locked, &source)?;
-    let meta = about.meta;
+    let meta = value_info.meta;
     locked.share_pages(&source, &target)?;
     if !locked.share(&source, &target, meta, Source::Stays)? {
         let entry = locked.peek(&source)?.ok_or(Fault::Rerun(Rerun::Cold))?;

@@ -1,6 +1,6 @@
 //! EXPIRE, TTL and their relatives: when keys expire.
 
-use ferric_engine::{About, Key, Locked, Meta};
+use ferric_engine::{Key, Locked, Meta, ValueInfo};
 use ferric_values::hash::{EXPIRING, Hash};
 use ferric_values::pattern::is_option;
 use ferric_values::{Collection, StoredValue, ValueChange};
@@ -101,10 +101,10 @@ fn set_expiry(ctx: &mut Context<'_, '_>, args: Args<'_>, unit: Unit) -> Outcome 
         .ok_or_else(|| invalid_expire_time(ctx.name))?;
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;
-    let about = match locked.about(&key)? {
-        Some(about) if conditions.allow(about.meta.expiry_ms, time) => about,
-        about => {
-            if about.is_some() {
+    let value_info = match locked.value_info(&key)? {
+        Some(value_info) if conditions.allow(value_info.meta.expiry_ms, time) => value_info,
+        value_info => {
+            if value_info.is_some() {
                 lookup.note_use(&mut locked, &key)?;
             }
             ctx.reply.integer(0);
@@ -113,8 +113,8 @@ fn set_expiry(ctx: &mut Context<'_, '_>, args: Args<'_>, unit: Unit) -> Outcome 
     };
     match u64::try_from(time) {
         Ok(time) if time > now => {
-            let meta = Meta { expiry_ms: time, ..about.meta };
-            change_meta(&lookup, &mut locked, &key, about, meta)?;
+            let meta = Meta { expiry_ms: time, ..value_info.meta };
+            change_meta(&lookup, &mut locked, &key, value_info, meta)?;
             ctx.events.note(Class::Generic, "expire", &key);
         }
         // The time has passed already.
@@ -131,23 +131,23 @@ fn set_expiry(ctx: &mut Context<'_, '_>, args: Args<'_>, unit: Unit) -> Outcome 
 pub fn persist(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;
-    let about = match locked.about(&key)? {
-        Some(about) if about.meta.expiry_ms != 0 => about,
-        about => {
-            if about.is_some() {
+    let value_info = match locked.value_info(&key)? {
+        Some(value_info) if value_info.meta.expiry_ms != 0 => value_info,
+        value_info => {
+            if value_info.is_some() {
                 lookup.note_use(&mut locked, &key)?;
             }
             ctx.reply.integer(0);
             return Ok(());
         }
     };
-    let mut meta = Meta { expiry_ms: 0, ..about.meta };
+    let mut meta = Meta { expiry_ms: 0, ..value_info.meta };
     if meta.kind == Hash::KIND as u8 && meta.flags & EXPIRING != 0 {
         // Without an expiry of its own, the hash may now expire with its last field.
         let Some(entry) = lookup.modify(&mut locked, &key)? else { return Ok(()) };
         meta.contents_expiry_ms = StoredValue::<Hash>::of(entry)?.view.last_expiry();
     }
-    change_meta(&lookup, &mut locked, &key, about, meta)?;
+    change_meta(&lookup, &mut locked, &key, value_info, meta)?;
     ctx.events.note(Class::Generic, "persist", &key);
     ctx.reply.integer(1);
     Ok(())
@@ -159,10 +159,10 @@ fn change_meta(
     lookup: &Lookup<'_>,
     locked: &mut Locked<'_, '_>,
     key: &Key<'_>,
-    about: About,
+    value_info: ValueInfo,
     meta: Meta,
 ) -> Outcome {
-    let change = if about.is_object {
+    let change = if value_info.is_object {
         lookup.note_use(locked, key)?;
         ValueChange::Patch { meta, delta: Default::default() }
     } else {
@@ -202,7 +202,7 @@ fn reply_expiry(ctx: &mut Context<'_, '_>, args: Args<'_>, show: fn(u64, u64) ->
     let (key, lookup, now) = (ctx.key(args[1]), Lookup::new(ctx), ctx.now_ms());
     let reply = match lookup.look(ctx.access, &key)? {
         None => -2,
-        Some(about) => match about.meta.expiry_ms {
+        Some(value_info) => match value_info.meta.expiry_ms {
             0 => -1,
             expiry_ms => show(expiry_ms, now) as i64,
         },

@@ -45,8 +45,8 @@ fn count(
 /// `TYPE key`
 pub fn type_of(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
-    let about = lookup.look(ctx.access, &key)?;
-    let name = about.map_or("none", |about| type_name(about.meta.kind));
+    let value_info = lookup.look(ctx.access, &key)?;
+    let name = value_info.map_or("none", |value_info| type_name(value_info.meta.kind));
     ctx.reply.simple(name);
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! OBJECT: how a value is stored.
 
-use ferric_engine::{About, Entry};
+use ferric_engine::{Entry, ValueInfo};
 use ferric_values::{Kind, registry, string};
 
 use crate::context::{Args, Context};
@@ -90,7 +90,7 @@ fn help(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
 
 /// `OBJECT ENCODING key`
 fn encoding(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let Some(encoding) = about(ctx, args, registry::encoding)? else {
+    let Some(encoding) = value_info(ctx, args, registry::encoding)? else {
         return Ok(());
     };
     ctx.reply.bulk_str(encoding);
@@ -117,7 +117,7 @@ fn freq(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `OBJECT IDLETIME key`
 fn idletime(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let Some(About { idle_seconds: seconds, .. }) = metadata(ctx, args)? else { return Ok(()) };
+    let Some(ValueInfo { idle_seconds: seconds, .. }) = metadata(ctx, args)? else { return Ok(()) };
     if ctx.limits.eviction.usage().keeps_frequencies() {
         return Err(Fault::error(
             "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when \
@@ -131,7 +131,7 @@ fn idletime(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `OBJECT REFCOUNT key`
 fn refcount(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let shares = !ctx.limits.eviction.keeps_use();
-    let Some(references) = about(ctx, args, |entry| match Kind::of(entry.meta.kind) {
+    let Some(references) = value_info(ctx, args, |entry| match Kind::of(entry.meta.kind) {
         Some(Kind::String) if shares => string::references(entry.meta.flags, entry.value),
         _ => 1,
     })?
@@ -143,18 +143,18 @@ fn refcount(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// The key's metadata, without reading its value. Replies with null if the key does not exist.
-fn metadata(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Result<Option<About>, Fault> {
+fn metadata(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Result<Option<ValueInfo>, Fault> {
     let key = ctx.key(args[2]);
-    let about = ctx.access.about(&key)?;
-    ctx.tally.add(about.is_some());
-    if about.is_none() {
+    let value_info = ctx.access.value_info(&key)?;
+    ctx.tally.add(value_info.is_some());
+    if value_info.is_none() {
         ctx.reply.null();
     }
-    Ok(about)
+    Ok(value_info)
 }
 
 /// Applies `describe` to the key's entry. Replies with null if the key does not exist.
-fn about<T>(
+fn value_info<T>(
     ctx: &mut Context<'_, '_>,
     args: Args<'_>,
     describe: impl FnOnce(&Entry<'_>) -> T,

@@ -15,7 +15,7 @@ pub fn rename(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (source, target) = (ctx.key(args[1]), ctx.key(args[2]));
     let lookup = Lookup::new(ctx);
     let mut locked = ctx.access.acquire_all([&source, &target])?;
-    if locked.about(&source)?.is_none() {
+    if locked.value_info(&source)?.is_none() {
         return Err(NO_SUCH_KEY);
     }
     ctx.reply.ok();
@@ -32,7 +32,7 @@ pub fn renamenx(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (source, target) = (ctx.key(args[1]), ctx.key(args[2]));
     let lookup = Lookup::new(ctx);
     let mut locked = ctx.access.acquire_all([&source, &target])?;
-    if locked.about(&source)?.is_none() {
+    if locked.value_info(&source)?.is_none() {
         return Err(NO_SUCH_KEY);
     }
     // This covers a key that is to be renamed to itself.
@@ -60,7 +60,7 @@ pub fn move_key(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (source, target) = (ctx.key(args[1]), ctx.key_in(db, args[1]));
     let lookup = Lookup::new(ctx);
     let mut locked = ctx.access.acquire_all([&source, &target])?;
-    if locked.about(&source)?.is_none() || (locked.exists(&target)? && !replaces) {
+    if locked.value_info(&source)?.is_none() || (locked.exists(&target)? && !replaces) {
         ctx.reply.integer(0);
         return Ok(());
     }
@@ -86,10 +86,10 @@ fn relocate(
     source: Key<'_>,
     target: Key<'_>,
 ) -> Outcome {
-    let about = locked.about(&source)?.ok_or(NO_SUCH_KEY)?;
+    let value_info = locked.value_info(&source)?.ok_or(NO_SUCH_KEY)?;
     locked.share_pages(&source, &target)?;
-    if locked.share(&source, &target, about.meta, Source::Goes)? {
-        field_expiry.note_value(&target, about.meta);
+    if locked.share(&source, &target, value_info.meta, Source::Goes)? {
+        field_expiry.note_value(&target, value_info.meta);
         return Ok(());
     }
     let entry = locked.peek(&source)?.ok_or(NO_SUCH_KEY)?;

@@ -38,12 +38,12 @@ fn change<'a>(
     };
     let mut locked = ctx.access.acquire(&key)?;
     let mut planned = None;
-    if members.len() > MAX_KEYS && locked.about(&key)?.is_none() {
+    if members.len() > MAX_KEYS && locked.value_info(&key)?.is_none() {
         // Build a large new set without holding the shard's lock.
         drop(locked);
         planned = Some(plan(None)?);
         locked = ctx.access.acquire(&key)?;
-        if locked.about(&key)?.is_some() {
+        if locked.value_info(&key)?.is_some() {
             planned = None;
         }
     }

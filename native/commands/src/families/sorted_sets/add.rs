@@ -118,12 +118,12 @@ pub fn add(
     let (key, lookup, limits) = (ctx.key(key), Lookup::new(ctx), Limits::of(ctx));
     let mut locked = ctx.access.acquire(&key)?;
     let mut planned = None;
-    if entries.len() > MAX_KEYS && locked.about(&key)?.is_none() {
+    if entries.len() > MAX_KEYS && locked.value_info(&key)?.is_none() {
         // Build a large new set without holding the shard's lock.
         drop(locked);
         planned = Some(plan(None, limits, entries, options)?);
         locked = ctx.access.acquire(&key)?;
-        if locked.about(&key)?.is_some() {
+        if locked.value_info(&key)?.is_some() {
             planned = None;
         }
     }

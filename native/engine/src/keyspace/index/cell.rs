@@ -5,21 +5,21 @@
 //! everything that writers did before it, including the record's bytes and earlier stores to other
 //! slots.
 //!
-//! **Word order.** An entry is written `about` first, `place` second, and read `place` first,
-//! `about` second; removal writes only `place`. `place` is authoritative: it says whether there is
-//! an entry, and which record to compare the key with. `about` is never older than `place`. A
+//! **Word order.** An entry is written `meta` first, `place` second, and read `place` first,
+//! `meta` second; removal writes only `place`. `place` is authoritative: it says whether there is
+//! an entry, and which record to compare the key with. `meta` is never older than `place`. A
 //! change between a reader's two loads has these effects:
 //!
-//! - *Replaced, same key.* The reader sees the old `place` with the new `about`. Both have the
+//! - *Replaced, same key.* The reader sees the old `place` with the new `meta`. Both have the
 //!   key's hash, so the entry is not missed; the record at the old address is the key's and was
 //!   current when `place` was read. Expiry and size class may be the newer write's: lock-free
 //!   readers treat them as hints, and the record's header is authoritative.
-//! - *Removed.* `about` is not touched, so the reader finds the entry that was there when it read
+//! - *Removed.* `meta` is not touched, so the reader finds the entry that was there when it read
 //!   `place`.
 //! - *Removed and reused by another key.* The reader sees the old `place` with another key's
-//!   `about`. If the hashes match, the record decides: it is the old key's, current when `place`
+//!   `meta`. If the hashes match, the record decides: it is the old key's, current when `place`
 //!   was read. If they do not, the old key is not found here. It was removed before the other key's
-//!   `about` was stored, which the reader has seen, so the key was absent at some moment during the
+//!   `meta` was stored, which the reader has seen, so the key was absent at some moment during the
 //!   search. The two words together may match a third key; comparing the record rejects that.
 
 use super::slot::{EMPTY, GONE, Slot};
@@ -28,13 +28,13 @@ use crate::base::sync::{AtomicU64, Ordering};
 /// One slot of a table.
 pub(crate) struct Cell {
     place: AtomicU64,
-    about: AtomicU64,
+    meta: AtomicU64,
 }
 
 impl Cell {
     /// A slot that was never used.
     pub(crate) fn empty() -> Cell {
-        Cell { place: AtomicU64::new(EMPTY.place), about: AtomicU64::new(EMPTY.about) }
+        Cell { place: AtomicU64::new(EMPTY.place), meta: AtomicU64::new(EMPTY.meta) }
     }
 
     /// Loads the slot. A lock-free reader may get a mixed pair, as the module documentation
@@ -42,7 +42,7 @@ impl Cell {
     #[inline]
     pub(crate) fn load(&self) -> Slot {
         let place = self.place.load(Ordering::Acquire);
-        Slot { place, about: self.about.load(Ordering::Acquire) }
+        Slot { place, meta: self.meta.load(Ordering::Acquire) }
     }
 
     /// Loads the slot if it may be the entry of a key with this hash. Reads the second word only if
@@ -50,18 +50,18 @@ impl Cell {
     #[inline]
     pub(crate) fn probe(&self, hash: u32) -> Probe {
         let place = self.place.load(Ordering::Acquire);
-        let first = Slot { place, about: 0 };
+        let first = Slot { place, meta: 0 };
         if !first.has_tag_of(hash) {
             return if first.is_empty() { Probe::End } else { Probe::Other };
         }
-        let slot = Slot { place, about: self.about.load(Ordering::Acquire) };
+        let slot = Slot { place, meta: self.meta.load(Ordering::Acquire) };
         if slot.has_low_bits_of(hash) { Probe::Match(slot) } else { Probe::Other }
     }
 
     /// Stores `slot` in an unused cell, or over the same key's entry. Writer only.
     #[inline]
     pub(crate) fn store(&self, slot: Slot) {
-        self.about.store(slot.about, Ordering::Release);
+        self.meta.store(slot.meta, Ordering::Release);
         self.place.store(slot.place, Ordering::Release);
     }
 
@@ -88,10 +88,10 @@ impl Cell {
             (slot.address(), slot.expiry_s()),
             (touched.address(), touched.expiry_s())
         );
-        if slot.about != touched.about {
+        if slot.meta != touched.meta {
             let (done, failed) = (Ordering::AcqRel, Ordering::Relaxed);
             // Failure means that another thread has recorded an access, or the entry is newer.
-            let _ = self.about.compare_exchange(slot.about, touched.about, done, failed);
+            let _ = self.meta.compare_exchange(slot.meta, touched.meta, done, failed);
         }
     }
 }

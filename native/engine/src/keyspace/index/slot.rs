@@ -38,13 +38,13 @@ const ACCESS_MASK: u64 = ACCESS_SPAN as u64 - 1;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Slot {
     pub(super) place: u64,
-    pub(super) about: u64,
+    pub(super) meta: u64,
 }
 
 /// Never used: a probe ends here.
-pub(crate) const EMPTY: Slot = Slot { place: 0, about: 0 };
+pub(crate) const EMPTY: Slot = Slot { place: 0, meta: 0 };
 /// A tombstone: a probe continues past it.
-pub(crate) const GONE: Slot = Slot { place: 1, about: 0 };
+pub(crate) const GONE: Slot = Slot { place: 1, meta: 0 };
 
 impl Slot {
     /// An entry for the record of `len` bytes at `address`.
@@ -55,7 +55,7 @@ impl Slot {
         let class = u64::from(u64::BITS - len.leading_zeros()) & SIZE_MASK;
         Slot {
             place: (address / ALIGN) << ADDRESS_SHIFT | tag,
-            about: coarse(end.into())
+            meta: coarse(end.into())
                 | class << SIZE_SHIFT
                 | (u64::from(stamp) & ACCESS_MASK) << ACCESS_SHIFT
                 | u64::from(hash) & ((1 << LOW_BITS) - 1),
@@ -64,12 +64,12 @@ impl Slot {
 
     /// The entry as two words, as it is written to a checkpoint.
     pub(crate) fn words(self) -> [u64; 2] {
-        [self.place, self.about]
+        [self.place, self.meta]
     }
 
     /// The inverse of [`Slot::words`]. Accepts any words, so the result may not be live.
-    pub(crate) fn from_words([place, about]: [u64; 2]) -> Slot {
-        Slot { place, about }
+    pub(crate) fn from_words([place, meta]: [u64; 2]) -> Slot {
+        Slot { place, meta }
     }
 
     #[inline]
@@ -98,13 +98,13 @@ impl Slot {
     /// another address.
     pub(crate) fn of_record(self, address: u64, size_bound: u64) -> Slot {
         let class = u64::from(size_bound.trailing_zeros()) & SIZE_MASK;
-        let about = self.about & !(SIZE_MASK << SIZE_SHIFT) | class << SIZE_SHIFT;
-        Slot { about, ..self.moved_to(address) }
+        let meta = self.meta & !(SIZE_MASK << SIZE_SHIFT) | class << SIZE_SHIFT;
+        Slot { meta, ..self.moved_to(address) }
     }
 
     /// The record is shorter than this, in bytes.
     pub(crate) fn size_bound(self) -> u64 {
-        1 << (self.about >> SIZE_SHIFT & SIZE_MASK)
+        1 << (self.meta >> SIZE_SHIFT & SIZE_MASK)
     }
 
     /// The record's estimated size for space statistics: three quarters of its size bound, which is
@@ -116,7 +116,7 @@ impl Slot {
     /// The hash bits the entry was made with.
     #[inline]
     pub(crate) fn hash(self) -> u32 {
-        ((self.place & TAG_MASK) as u32) << LOW_BITS | (self.about as u32 & ((1 << LOW_BITS) - 1))
+        ((self.place & TAG_MASK) as u32) << LOW_BITS | (self.meta as u32 & ((1 << LOW_BITS) - 1))
     }
 
     /// Whether the hash bits in the first word match `hash`.
@@ -128,14 +128,14 @@ impl Slot {
     /// Whether the hash bits in the second word match `hash`.
     #[inline]
     pub(super) fn has_low_bits_of(self, hash: u32) -> bool {
-        (self.about ^ u64::from(hash)) & ((1 << LOW_BITS) - 1) == 0
+        (self.meta ^ u64::from(hash)) & ((1 << LOW_BITS) - 1) == 0
     }
 
     /// When the key expires, in Unix seconds, rounded up; 0 = never. `u32::MAX` stands for later
     /// times.
     #[inline]
     pub(crate) fn expiry_s(self) -> u32 {
-        match (self.about >> EXPIRY_SHIFT) as u32 {
+        match (self.meta >> EXPIRY_SHIFT) as u32 {
             LATEST => u32::MAX,
             units => units * EXPIRY_UNIT_S,
         }
@@ -145,23 +145,23 @@ impl Slot {
     #[inline]
     pub(crate) fn end(self) -> End {
         let at_ms = u64::from(self.expiry_s()) * 1000;
-        End { at_ms, of_contents: self.about & OF_CONTENTS != 0 }
+        End { at_ms, of_contents: self.meta & OF_CONTENTS != 0 }
     }
 
     /// Whether the key was given an expiry.
     pub(crate) fn has_own_expiry(self) -> bool {
-        self.expiry_s() != 0 && self.about & OF_CONTENTS == 0
+        self.expiry_s() != 0 && self.meta & OF_CONTENTS == 0
     }
 
     /// Whether an entry of a version 1 checkpoint has an expiry. That format has 32 bits of
     /// seconds.
     pub(crate) fn expired_in_first_version(self) -> bool {
-        self.about >> 32 != 0
+        self.meta >> 32 != 0
     }
 
     /// The key's access time or frequency.
     pub(crate) fn stamp(self) -> u32 {
-        (self.about >> ACCESS_SHIFT & ACCESS_MASK) as u32
+        (self.meta >> ACCESS_SHIFT & ACCESS_MASK) as u32
     }
 
     /// Seconds since the last access, modulo `ACCESS_SPAN`, if stamps are access times.
@@ -174,7 +174,7 @@ impl Slot {
 
     /// Records an access.
     pub(crate) fn touch(&mut self, stamp: u32) {
-        self.about = self.about & !(ACCESS_MASK << ACCESS_SHIFT)
+        self.meta = self.meta & !(ACCESS_MASK << ACCESS_SHIFT)
             | (u64::from(stamp) & ACCESS_MASK) << ACCESS_SHIFT;
     }
 }

@@ -312,7 +312,7 @@ mod tests {
             let mut access = Access::new(&core, clock.now_ms());
             let bytes = n.to_le_bytes();
             let key = access.key(1, u16::from(bytes[0]) % 2, &bytes);
-            access.about(&key).expect("in memory").expect("there").idle_seconds
+            access.value_info(&key).expect("in memory").expect("there").idle_seconds
         };
         put(&core, 1, 0);
         clock.set(NOW_MS + 100_000);

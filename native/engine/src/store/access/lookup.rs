@@ -2,7 +2,7 @@
 
 use super::find::{Found, Location};
 use super::transaction::Newest;
-use super::{About, Entry, Key, Locked};
+use super::{Entry, Key, Locked, ValueInfo};
 use crate::Lsn;
 use crate::format::address::is_in_log;
 use crate::format::error::ReadError;
@@ -82,17 +82,17 @@ impl Locked<'_, '_> {
     ///
     /// # Errors
     /// The key is not in memory, or damaged.
-    pub fn about(&mut self, key: &Key<'_>) -> Result<Option<About>, ReadError> {
+    pub fn value_info(&mut self, key: &Key<'_>) -> Result<Option<ValueInfo>, ReadError> {
         let key = match self.newest(key) {
             Newest::Stored(key) => key,
-            Newest::Pending(place) => return Ok(self.about_pending(place)),
+            Newest::Pending(place) => return Ok(self.pending_info(place)),
             Newest::Gone => return Ok(None),
         };
         let found = self.read(&key, Part::Name)?;
         if found.as_ref().is_some_and(|found| matches!(found.value, Location::Lost(false))) {
             return Err(ReadError::Damaged);
         }
-        Ok(found.map(|found| About {
+        Ok(found.map(|found| ValueInfo {
             meta: found.meta,
             is_object: self.prefers_meta_delta(&found),
             idle_seconds: found.slot.idle_s(self.access.now_s),
@@ -106,7 +106,7 @@ impl Locked<'_, '_> {
     pub fn exists(&mut self, key: &Key<'_>) -> Result<bool, ReadError> {
         match self.newest(key) {
             Newest::Stored(key) => Ok(self.read(&key, Part::Name)?.is_some()),
-            Newest::Pending(place) => Ok(self.about_pending(place).is_some()),
+            Newest::Pending(place) => Ok(self.pending_info(place).is_some()),
             Newest::Gone => Ok(false),
         }
     }

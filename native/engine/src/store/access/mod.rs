@@ -51,7 +51,7 @@ pub use plain::{MAX_REWRITTEN, MAX_REWRITTEN_FOR_META};
 use recent::Recent;
 pub use share::Source;
 use transaction::Transaction;
-pub use value::{About, Entry};
+pub use value::{Entry, ValueInfo};
 pub use victims::{Order, Victim};
 pub use write::Op;
 

@@ -221,7 +221,7 @@ impl<'e> Locked<'_, 'e> {
     /// See [`WriteError`].
     pub fn share_pages(&mut self, source: &Key<'_>, target: &Key<'_>) -> Result<(), WriteError> {
         let core = self.access.core;
-        if !self.about(source)?.is_some_and(|about| core.is_root(about.meta)) {
+        if !self.value_info(source)?.is_some_and(|value_info| core.is_root(value_info.meta)) {
             return Ok(());
         }
         let paged = self.peek(source)?.and_then(|entry| entry.object?.paged());

@@ -9,7 +9,7 @@
 use super::find::{Found, Location};
 use super::locks::KeptLock;
 use super::object::Need;
-use super::{About, Access, Entry, Key};
+use super::{Access, Entry, Key, ValueInfo};
 use crate::format::address::is_in_log;
 use crate::format::error::ReadError;
 use crate::format::meta::Meta;
@@ -143,24 +143,24 @@ impl Access<'_> {
         Ok(Together::Done(result))
     }
 
-    /// The metadata of the key's live value; see [`super::Locked::about`].
+    /// The metadata of the key's live value; see [`super::Locked::value_info`].
     ///
     /// # Errors
     /// As for [`Access::read`].
-    pub fn about(&mut self, key: &Key<'_>) -> Result<Option<About>, ReadError> {
+    pub fn value_info(&mut self, key: &Key<'_>) -> Result<Option<ValueInfo>, ReadError> {
         let (lookup, depends) = match self.has_locked(key.shard) {
             true => (Lookup::Unclear, 0),
             false => self.look_up_unlocked(key, Purpose { touch: false, value: false }),
         };
-        let about = match lookup {
-            Lookup::Unclear => return self.acquire(key)?.about(key),
+        let value_info = match lookup {
+            Lookup::Unclear => return self.acquire(key)?.value_info(key),
             Lookup::Absent => None,
             Lookup::Entry(Entry { meta, idle_seconds, .. }, _) => {
-                Some(About { meta, is_object: false, idle_seconds })
+                Some(ValueInfo { meta, is_object: false, idle_seconds })
             }
         };
         self.depends = self.depends.max(depends);
-        Ok(about)
+        Ok(value_info)
     }
 
     /// A version of the key's live value, which the key never has for another value while the store

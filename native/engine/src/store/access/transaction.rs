@@ -16,7 +16,7 @@ use super::locks::{LockedShards, ascending};
 use super::pending::{Change, Pending, Value};
 use super::tentative::TentativeObject;
 use super::write::check_sizes;
-use super::{About, Access, Entry, Key, Locked, Op};
+use super::{Access, Entry, Key, Locked, Op, ValueInfo};
 use crate::format::error::{Contended, ReadError, WriteError};
 use crate::format::meta::{Change as Becomes, Meta};
 use crate::keyspace::missing::Part;
@@ -380,11 +380,11 @@ impl<'e> Locked<'_, 'e> {
         Ok(Some(self.transaction().pending.at(place).entry()))
     }
 
-    /// [`Locked::about`] of a pending value.
-    pub(super) fn about_pending(&mut self, place: usize) -> Option<About> {
+    /// [`Locked::value_info`] of a pending value.
+    pub(super) fn pending_info(&mut self, place: usize) -> Option<ValueInfo> {
         let now_ms = self.access.now_ms;
         let change = self.transaction().pending.at(place);
-        change.is_live(now_ms).then_some(About {
+        change.is_live(now_ms).then_some(ValueInfo {
             meta: change.meta,
             is_object: true,
             idle_seconds: 0,

@@ -45,7 +45,7 @@ impl<'a> Entry<'a> {
 
 /// The metadata of a live value, available without reading the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct About {
+pub struct ValueInfo {
     /// Type, flags and expiry.
     pub meta: Meta,
     /// Whether [`crate::Op::Patch`] is the way to change `meta`. Else the value has to be put

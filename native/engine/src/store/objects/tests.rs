@@ -248,9 +248,9 @@ impl Store {
         self.run(|access| {
             let key = self.key(access, name.0, &name.1);
             let mut locked = access.lock(&key);
-            let about = locked.about(&key)?.expect("it is there");
-            let meta = Meta { expiry_ms, ..about.meta };
-            if about.is_object {
+            let value_info = locked.value_info(&key)?.expect("it is there");
+            let meta = Meta { expiry_ms, ..value_info.meta };
+            if value_info.is_object {
                 return Ok(locked.write(&[Op::Patch { key, meta, delta: &[] }])?);
             }
             let image = locked.peek(&key)?.expect("it is there").image().into_owned();

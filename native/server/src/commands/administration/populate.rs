@@ -41,7 +41,7 @@ fn add(ctx: &mut Context<'_, '_>, name: &[u8], value: &[u8]) -> Outcome {
     let key = ctx.key(name);
     for attempt in 0.. {
         let mut locked = ctx.access.acquire(&key)?;
-        match locked.about(&key) {
+        match locked.value_info(&key) {
             Ok(None) => locked.put(&key, string::meta(0), value)?,
             Ok(Some(_)) => {}
             Err(ReadError::Cold) => {

@@ -64,8 +64,8 @@ fn watch(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     for name in &args[1..] {
         let key = ctx.key(name);
         // Taking the lock waits for any writer that has not seen the new watch.
-        let about = ctx.access.acquire(&key)?.about(&key)?;
-        let expiry_ms = about.map_or(0, |about| about.meta.end_ms());
+        let value_info = ctx.access.acquire(&key)?.value_info(&key)?;
+        let expiry_ms = value_info.map_or(0, |value_info| value_info.meta.end_ms());
         ctx.caller.session.watch(ctx.caller.server.watches()).set_expiry(db, name, expiry_ms);
     }
     ctx.reply.ok();

@@ -96,8 +96,8 @@ impl Batch<'_> {
     fn kind_of(&mut self, db: u16, name: &[u8]) -> Result<Option<Kind>, ReadError> {
         let shard = ferric_commands::slot::shard_of(name, self.server.shards());
         let key = self.access.key(db, shard, name);
-        let about = self.access.about(&key)?;
-        Ok(about.and_then(|about| Kind::of(about.meta.kind)))
+        let value_info = self.access.value_info(&key)?;
+        Ok(value_info.and_then(|value_info| Kind::of(value_info.meta.kind)))
     }
 
     fn try_waiter(&mut self, waiter: &Waiter, name: &[u8]) -> Served {

@@ -181,7 +181,7 @@ impl Server {
         let deleted = self.with_access(|access| {
             let key = self.catalog_key(access);
             let mut locked = access.acquire(&key)?;
-            if locked.about(&key)?.is_some() {
+            if locked.value_info(&key)?.is_some() {
                 locked.delete(&key)?;
             }
             Ok(())

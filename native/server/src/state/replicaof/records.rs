@@ -115,10 +115,10 @@ impl Source {
 
 /// Defines an enum whose variants are stored by name.
 macro_rules! named {
-    ($(#[$doc:meta])* $name:ident { $($(#[$about:meta])* $variant:ident = $text:literal,)+ }) => {
+    ($(#[$doc:meta])* $name:ident { $($(#[$variant_meta:meta])* $variant:ident = $text:literal,)+ }) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-        pub(crate) enum $name { $($(#[$about])* $variant,)+ }
+        pub(crate) enum $name { $($(#[$variant_meta])* $variant,)+ }
 
         impl $name {
             pub(crate) fn name(self) -> &'static str {
