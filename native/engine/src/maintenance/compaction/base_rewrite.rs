@@ -7,7 +7,7 @@ use std::time::Duration;
 use ferric_runtime::channel::recv;
 
 use super::control::Throttle;
-use super::statistics::Known;
+use super::statistics::SegmentInfo;
 use super::{CompactionError, Failure};
 use crate::format::address::ChainLocation;
 use crate::format::record::delta::Member;
@@ -26,7 +26,7 @@ pub(super) const PAUSE: Duration = Duration::from_millis(20);
 pub(super) fn rewrite_bases(
     core: &Core,
     values: &BTreeSet<ColdValue>,
-    inputs: &[Known],
+    inputs: &[SegmentInfo],
     throttle: &mut Throttle<'_>,
 ) -> Result<(), Failure> {
     for value in values {
@@ -72,7 +72,7 @@ pub(super) fn rewrite_while(
 /// have received another key's value while the inputs were read.
 pub(super) fn rewrite_shared(
     core: &Core,
-    inputs: &[Known],
+    inputs: &[SegmentInfo],
     throttle: &mut Throttle<'_>,
 ) -> Result<(), Failure> {
     // Shards are scanned one by one, so a value that moves between keys meanwhile could be missed
@@ -91,7 +91,7 @@ pub(super) fn rewrite_shared(
 pub(super) struct Leaving<'c>(&'c Core);
 
 impl Leaving<'_> {
-    pub(super) fn announce<'c>(core: &'c Core, inputs: &[Known]) -> Leaving<'c> {
+    pub(super) fn announce<'c>(core: &'c Core, inputs: &[SegmentInfo]) -> Leaving<'c> {
         let ranges = inputs.iter().map(|input| input.start..input.summary.end);
         core.retention.set_leaving(ranges.collect());
         Leaving(core)
@@ -106,12 +106,16 @@ impl Drop for Leaving<'_> {
 
 /// Whether a corrupt value uses records of other keys in a segment. Its remaining records must stay
 /// in place.
-pub(super) fn is_held(core: &Core, input: &Known) -> bool {
+pub(super) fn is_held(core: &Core, input: &SegmentInfo) -> bool {
     !sharing(core, std::slice::from_ref(input), |chain| chain.damaged).is_empty()
 }
 
 /// The values with records of other keys in the `inputs`.
-fn sharing(core: &Core, inputs: &[Known], which: impl Fn(&Chain) -> bool) -> BTreeSet<ColdValue> {
+fn sharing(
+    core: &Core,
+    inputs: &[SegmentInfo],
+    which: impl Fn(&Chain) -> bool,
+) -> BTreeSet<ColdValue> {
     let mut values = BTreeSet::new();
     for (shard, number) in core.keyspace.shards().iter().zip(0..) {
         let shard = shard.read();
@@ -133,7 +137,7 @@ fn sharing(core: &Core, inputs: &[Known], which: impl Fn(&Chain) -> bool) -> BTr
 }
 
 /// Whether one of the records is in one of the segments.
-fn are_in(inputs: &[Known], members: &[Member]) -> bool {
+fn are_in(inputs: &[SegmentInfo], members: &[Member]) -> bool {
     let is_in = |member: &Member| {
         inputs.iter().any(|input| (input.start..input.summary.end).contains(&member.address()))
     };

@@ -7,7 +7,7 @@ use ferric_runtime::random::HashSet;
 
 use super::estimate::Estimate;
 use super::remote::coldest_of_log;
-use super::statistics::{Known, Survey};
+use super::statistics::{SegmentInfo, SegmentStats};
 use crate::format::address::Region;
 use crate::store::disk_budget::DEFAULT_GARBAGE_PERMILLE;
 
@@ -65,9 +65,13 @@ pub(crate) struct Goal<'g> {
 
 /// The inputs of the next round; empty if nothing is worth it. Segments in `left_alone` are
 /// excluded.
-pub(super) fn choose(survey: &Survey, goal: &Goal<'_>, left_alone: &HashSet<u64>) -> Vec<Known> {
-    let is_usable = |known: &Known| is_usable(survey, goal, left_alone, known);
-    let usable: Vec<Known> = survey.known.iter().copied().filter(is_usable).collect();
+pub(super) fn choose(
+    survey: &SegmentStats,
+    goal: &Goal<'_>,
+    left_alone: &HashSet<u64>,
+) -> Vec<SegmentInfo> {
+    let is_usable = |known: &SegmentInfo| is_usable(survey, goal, left_alone, known);
+    let usable: Vec<SegmentInfo> = survey.known.iter().copied().filter(is_usable).collect();
     let round = |candidates| limited(survey, goal.copy.0, candidates);
     let (chosen, is_blocked) = match goal.effort {
         Effort::Tight { min_garbage, is_blocked, .. } => {
@@ -90,10 +94,10 @@ pub(super) fn choose(survey: &Survey, goal: &Goal<'_>, left_alone: &HashSet<u64>
 
 /// Whether a segment may be an input, whatever that would gain.
 pub(super) fn is_usable(
-    survey: &Survey,
+    survey: &SegmentStats,
     goal: &Goal<'_>,
     left_alone: &HashSet<u64>,
-    known: &Known,
+    known: &SegmentInfo,
 ) -> bool {
     !left_alone.contains(&known.number)
         && goal.only.is_none_or(|only| only.contains(&known.number))
@@ -103,9 +107,14 @@ pub(super) fn is_usable(
 }
 
 /// The segments with the most garbage first: that frees space soonest.
-fn by_garbage(survey: &Survey, usable: &[Known], min_garbage: u64, is_blocked: bool) -> Vec<Known> {
+fn by_garbage(
+    survey: &SegmentStats,
+    usable: &[SegmentInfo],
+    min_garbage: u64,
+    is_blocked: bool,
+) -> Vec<SegmentInfo> {
     let scored = usable.iter().map(|known| (Estimate::of(survey, known), *known));
-    let mut scored: Vec<(Estimate, Known)> = scored
+    let mut scored: Vec<(Estimate, SegmentInfo)> = scored
         .filter(|(estimate, known)| {
             // New bases can be far larger than the segment, so they are not written for a small
             // gain.
@@ -133,7 +142,7 @@ fn by_garbage(survey: &Survey, usable: &[Known], min_garbage: u64, is_blocked: b
 
 /// The youngest tombstone that has to stay, if writes are waiting and such tombstones take a good
 /// part of a segment and a hundredth of the store.
-fn worth_unpinning(survey: &Survey, is_blocked: bool) -> Option<u64> {
+fn worth_unpinning(survey: &SegmentStats, is_blocked: bool) -> Option<u64> {
     let (mut size, mut pinned, mut youngest) = (0, 0, None);
     for known in survey.known.iter().filter(|_| is_blocked) {
         let estimate = Estimate::of(survey, known);
@@ -146,8 +155,8 @@ fn worth_unpinning(survey: &Survey, is_blocked: bool) -> Option<u64> {
 /// The segments that free the most space for the least copying, weighted by age, since old data
 /// tends to stay unchanged: cost-benefit, M. Rosenblum, J. Ousterhout, "The Design and
 /// Implementation of a Log-Structured File System", ACM TOCS 10(1), 1992, §3.5.
-fn by_benefit(survey: &Survey, usable: &[Known], effort: Effort) -> Vec<Known> {
-    let min_dead = |known: &Known| match effort {
+fn by_benefit(survey: &SegmentStats, usable: &[SegmentInfo], effort: Effort) -> Vec<SegmentInfo> {
+    let min_dead = |known: &SegmentInfo| match effort {
         Effort::Everything => 0,
         // The records of chains take no memory.
         Effort::Idle if !known.has_chains() => {
@@ -156,7 +165,7 @@ fn by_benefit(survey: &Survey, usable: &[Known], effort: Effort) -> Vec<Known> {
         _ => MIN_DEAD,
     };
     let newest = usable.iter().map(|known| known.summary.max_sequence).max().unwrap_or(0);
-    let mut scored: Vec<(f64, Known)> = usable
+    let mut scored: Vec<(f64, SegmentInfo)> = usable
         .iter()
         .filter(|known| is_gainful(survey, known))
         .map(|known| (utilisation(known), known))
@@ -174,8 +183,8 @@ fn by_benefit(survey: &Survey, usable: &[Known], effort: Effort) -> Vec<Known> {
 
 /// Whether compacting the segment makes it smaller. A merged segment whose garbage is tombstones
 /// that have to stay would be copied again and again.
-fn is_gainful(survey: &Survey, known: &Known) -> bool {
-    let Known { region, summary, .. } = known;
+fn is_gainful(survey: &SegmentStats, known: &SegmentInfo) -> bool {
+    let SegmentInfo { region, summary, .. } = known;
     let droppable = || survey.pinned_from(&[*known]) >= summary.max_sequence;
     match region {
         // A log segment is copied only once, and its frames are padded.
@@ -189,7 +198,7 @@ fn is_gainful(survey: &Survey, known: &Known) -> bool {
 }
 
 /// The live fraction of the segment's size, from 0 to 1.
-fn utilisation(known: &Known) -> f64 {
+fn utilisation(known: &SegmentInfo) -> f64 {
     // Weights are three quarters of a record's length at least. So this is the share of the weights
     // in a segment that is packed well, and less in one with much padding.
     let whole = known.summary.bytes.max(known.size() / 4 * 3).max(1);
@@ -197,10 +206,10 @@ fn utilisation(known: &Known) -> f64 {
 }
 
 /// Takes inputs up to the limits of a round, but at least one.
-fn limited(survey: &Survey, target: u64, candidates: Vec<Known>) -> Vec<Known> {
+fn limited(survey: &SegmentStats, target: u64, candidates: Vec<SegmentInfo>) -> Vec<SegmentInfo> {
     let size = survey.segment_size;
     let (mut copied, mut written, mut read) = (0, 0, 0);
-    let fits = |known: &Known| {
+    let fits = |known: &SegmentInfo| {
         copied += known.live.bytes;
         // A round that runs out of space halfway has used some and freed none.
         written += Estimate::of(survey, known).worst_copy;
@@ -209,7 +218,7 @@ fn limited(survey: &Survey, target: u64, candidates: Vec<Known>) -> Vec<Known> {
     };
     let mut candidates = candidates.into_iter().take(MAX_INPUTS).peekable();
     let first = candidates.peek().copied();
-    let mut inputs: Vec<Known> = candidates.take_while(fits).collect();
+    let mut inputs: Vec<SegmentInfo> = candidates.take_while(fits).collect();
     if inputs.is_empty() {
         inputs.extend(first);
     }
@@ -217,9 +226,10 @@ fn limited(survey: &Survey, target: u64, candidates: Vec<Known>) -> Vec<Known> {
 }
 
 /// The sequence of the youngest copied tombstone, if copied tombstones exceed their share.
-fn too_many_pinned(usable: &[Known]) -> Option<u64> {
+fn too_many_pinned(usable: &[SegmentInfo]) -> Option<u64> {
     let records: u64 = usable.iter().map(|known| known.summary.records).sum();
-    let merged = |known: &&Known| known.region == Region::Merged && known.summary.tombstones > 0;
+    let merged =
+        |known: &&SegmentInfo| known.region == Region::Merged && known.summary.tombstones > 0;
     let with_tombstones = || usable.iter().filter(merged).map(|known| known.summary);
     let carried: u64 = with_tombstones().map(|summary| summary.tombstones).sum();
     let youngest = with_tombstones().map(|summary| summary.max_sequence).max();
@@ -227,17 +237,19 @@ fn too_many_pinned(usable: &[Known]) -> Option<u64> {
 }
 
 /// The segments with the oldest garbage, which keep tombstones up to `youngest` from being dropped.
-fn oldest(usable: &[Known], youngest: u64) -> Vec<Known> {
-    let pins = |known: &&Known| known.dead_values() > 0 && known.summary.min_sequence < youngest;
-    let mut chosen: Vec<Known> = usable.iter().filter(pins).copied().collect();
+fn oldest(usable: &[SegmentInfo], youngest: u64) -> Vec<SegmentInfo> {
+    let pins =
+        |known: &&SegmentInfo| known.dead_values() > 0 && known.summary.min_sequence < youngest;
+    let mut chosen: Vec<SegmentInfo> = usable.iter().filter(pins).copied().collect();
     chosen.sort_by_key(|known| known.summary.min_sequence);
     chosen
 }
 
 /// Merged segments that hold little, if there are many: each costs a file.
-fn fragments(survey: &Survey, usable: &[Known]) -> Vec<Known> {
-    let small =
-        |known: &&Known| known.region == Region::Merged && known.size() < survey.segment_size / 4;
-    let fragments: Vec<Known> = usable.iter().filter(small).copied().collect();
+fn fragments(survey: &SegmentStats, usable: &[SegmentInfo]) -> Vec<SegmentInfo> {
+    let small = |known: &&SegmentInfo| {
+        known.region == Region::Merged && known.size() < survey.segment_size / 4
+    };
+    let fragments: Vec<SegmentInfo> = usable.iter().filter(small).copied().collect();
     if fragments.len() < FRAGMENTS { Vec::new() } else { fragments }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use ferric_runtime::random::HashMap;
 
-use super::statistics::Known;
+use super::statistics::SegmentInfo;
 use crate::format::address::Region;
 
 /// Minimum time between two samples of a segment.
@@ -30,7 +30,7 @@ struct Sample {
 
 impl Decay {
     /// The numbers of the segments that are better compacted later.
-    pub(super) fn worth_waiting_for(&mut self, segments: &[Known], now: Instant) -> Vec<u64> {
+    pub(super) fn worth_waiting_for(&mut self, segments: &[SegmentInfo], now: Instant) -> Vec<u64> {
         let before = std::mem::take(&mut self.0);
         let mut waiting = Vec::new();
         for segment in segments.iter().filter(|segment| segment.region == Region::Log) {
@@ -68,7 +68,7 @@ mod tests {
             let summary = Summary { bytes: 1_000_000, ..Summary::default() };
             let live = Share { bytes, ..Share::default() };
             now += step;
-            let segment = Known { number: 7, region: Region::Log, start: 0, summary, live };
+            let segment = SegmentInfo { number: 7, region: Region::Log, start: 0, summary, live };
             decay.worth_waiting_for(&[segment], now) == [7]
         })
     }

@@ -75,7 +75,7 @@ impl ByShard {
 pub(super) struct RecordFilter<'c> {
     core: &'c Core,
     route: fn(&[u8], u16) -> u16,
-    /// See `Survey::pinned_from`.
+    /// See `SegmentStats::pinned_from`.
     pinned_from: u64,
     /// Values that need a new base, because they have records in the inputs.
     pub folds: BTreeSet<ColdValue>,

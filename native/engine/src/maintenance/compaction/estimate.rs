@@ -1,6 +1,6 @@
 //! Estimates the disk bytes that compacting a segment would copy and free.
 
-use super::statistics::{Known, Survey};
+use super::statistics::{SegmentInfo, SegmentStats};
 use crate::format::address::Region;
 use crate::format::record::frame::BLOCK;
 
@@ -22,8 +22,8 @@ pub(super) struct Estimate {
 }
 
 impl Estimate {
-    pub(super) fn of(survey: &Survey, known: &Known) -> Estimate {
-        let Known { summary, live, .. } = known;
+    pub(super) fn of(survey: &SegmentStats, known: &SegmentInfo) -> Estimate {
+        let SegmentInfo { summary, live, .. } = known;
         let counted = survey.record_bytes.get(&known.number).copied();
         let records = counted.unwrap_or_else(|| Estimate::max_record_bytes(known));
         let part = |part: u64, whole: u64| (records as f64 * part as f64 / whole as f64) as u64;
@@ -53,7 +53,7 @@ impl Estimate {
     }
 
     /// A bound on the bytes of a segment's records: weights are at least three quarters of lengths.
-    pub(super) fn max_record_bytes(known: &Known) -> u64 {
+    pub(super) fn max_record_bytes(known: &SegmentInfo) -> u64 {
         known.size().saturating_sub(BLOCK).min(known.summary.bytes / 3 * 4)
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::decision::RecordFilter;
 use super::found::{Decision, Found};
 use super::reader::ReadFailure;
-use super::statistics::Known;
+use super::statistics::SegmentInfo;
 use crate::base::io::File;
 use crate::format::record::hint::{Cursor, Hint, HintHeader, LEN};
 use crate::format::record::{Header, Kind, View};
@@ -45,7 +45,7 @@ impl Hinted {
     pub(super) fn open(
         place: &FileLocation,
         log_id: u64,
-        input: &Known,
+        input: &SegmentInfo,
         filter: &RecordFilter<'_>,
     ) -> Option<Hinted> {
         let (file, start, summary) = (Arc::clone(&place.file), input.start, input.summary);

@@ -56,7 +56,7 @@ use decay::Decay;
 use estimate::Estimate;
 use reader::ReadFailure;
 use round::Round;
-use statistics::{Known, Survey};
+use statistics::{SegmentInfo, SegmentStats};
 
 /// Compaction ignores its rate limit when sealed segments hold more than this multiple of the live
 /// bytes.
@@ -143,8 +143,8 @@ pub(crate) enum Planned {
 
 /// A round that is about to run.
 pub(crate) struct Plan {
-    inputs: Vec<Known>,
-    /// See [`Survey::pinned_from`].
+    inputs: Vec<SegmentInfo>,
+    /// See [`SegmentStats::pinned_from`].
     pinned_from: u64,
     rate: u64,
     /// Corrupt records that no key needs are dropped. One of them may be a tombstone, so only a
@@ -169,7 +169,7 @@ pub(crate) struct Compactor {
     unreadable: HashMap<u64, (Instant, Duration)>,
     /// Inputs of failed rounds: when that was, and their live bytes then.
     postponed: HashMap<u64, (Instant, u64)>,
-    /// See [`Survey::record_bytes`].
+    /// See [`SegmentStats::record_bytes`].
     record_bytes: HashMap<u64, u64>,
     decay: Decay,
 }
@@ -222,7 +222,7 @@ impl Compactor {
         // segment statistics: in the other order, a base completed in between would have parts that
         // neither covers.
         let rewriting_from = self.core.collections.objects().rewriting_from();
-        let mut survey = Survey::take(&self.core, &self.retired);
+        let mut survey = SegmentStats::take(&self.core, &self.retired);
         survey.record_bytes.clone_from(&self.record_bytes);
         let is_tight = matches!(goal.effort, Effort::Tight { .. });
         let mut left_alone = self.left_alone();
@@ -233,14 +233,14 @@ impl Compactor {
         if matches!(goal.effort, Effort::Demote(_)) {
             left_alone.extend(remote::bound_to_log(&self.core));
         }
-        let must_stay = |known: &&Known| {
+        let must_stay = |known: &&SegmentInfo| {
             !self.may_go(known, rewriting_from)
                 || is_in_log(known.start) && known.summary.end > holds.required.min(holds.pinned)
                 || goal.costly.range(known.start..known.summary.end).next().is_some()
                 || goal.effort != Effort::Everything && self.is_postponed(known)
         };
         left_alone.extend(survey.known.iter().filter(must_stay).map(|known| known.number));
-        let is_unread = |it: &&Known| is_in_log(it.start) && it.summary.end > unread_from;
+        let is_unread = |it: &&SegmentInfo| is_in_log(it.start) && it.summary.end > unread_from;
         let mut spared = left_alone.clone();
         spared.extend(survey.known.iter().filter(is_unread).map(|known| known.number));
         let mut inputs = choice::choose(&survey, goal, &spared);
@@ -249,8 +249,8 @@ impl Compactor {
         }
         let is_manual = goal.effort == Effort::Everything;
         if inputs.is_empty() && is_manual {
-            let is_corrupt = |it: &&Known| self.core.is_corrupt_at(it.start);
-            let is_usable = |it: &&Known| choice::is_usable(&survey, goal, &left_alone, it);
+            let is_corrupt = |it: &&SegmentInfo| self.core.is_corrupt_at(it.start);
+            let is_usable = |it: &&SegmentInfo| choice::is_usable(&survey, goal, &left_alone, it);
             inputs.extend(survey.known.iter().filter(is_usable).find(is_corrupt));
         }
         if inputs.is_empty() {
@@ -267,7 +267,7 @@ impl Compactor {
     }
 
     /// Whether neither a value nor another node still needs the segment where it is.
-    fn may_go(&self, known: &Known, rewriting_from: u64) -> bool {
+    fn may_go(&self, known: &SegmentInfo, rewriting_from: u64) -> bool {
         let (lasting, end) = (self.core.retention.segments(), known.summary.end);
         let is_kept =
             || end >= rewriting_from || self.core.log.follows() && lasting.has(known.number);
@@ -275,7 +275,7 @@ impl Compactor {
         !(is_held || is_in_log(known.start) && is_kept())
     }
 
-    fn is_postponed(&self, known: &Known) -> bool {
+    fn is_postponed(&self, known: &SegmentInfo) -> bool {
         let failed = self.postponed.get(&known.number);
         failed.is_some_and(|(at, live)| {
             time::since(*at) < POSTPONED && known.live.bytes >= live / 4 * 3
@@ -284,9 +284,10 @@ impl Compactor {
 
     /// Reads the hints of some log segments to measure their padding, which size classes do not
     /// show. False if all have been measured.
-    fn count_records(&mut self, survey: &Survey) -> bool {
-        let is_new =
-            |it: &&Known| is_in_log(it.start) && !survey.record_bytes.contains_key(&it.number);
+    fn count_records(&mut self, survey: &SegmentStats) -> bool {
+        let is_new = |it: &&SegmentInfo| {
+            is_in_log(it.start) && !survey.record_bytes.contains_key(&it.number)
+        };
         for known in survey.known.iter().filter(is_new).take(COUNTED_AT_ONCE) {
             let place = self.core.log.segments.on_disk(known.start);
             let hint =
@@ -351,7 +352,7 @@ impl Compactor {
     /// The configured rate, or 0 (unlimited) when garbage far exceeds the live data and could
     /// otherwise fill the disk. It is also unlimited above the cloud tier's limit, where every
     /// write has to be copied and the rate would cap the writers.
-    fn rate_for(&self, survey: &Survey) -> u64 {
+    fn rate_for(&self, survey: &SegmentStats) -> u64 {
         let (live, all) = survey.live_and_all();
         if all > UNTHROTTLED_RATIO * live || self.core.storage.remote().is_over_limit() {
             0
@@ -428,7 +429,7 @@ impl Compactor {
     /// made their records obsolete.
     pub(crate) fn retired(&self) -> &[u64] {
         // Records of a flushed key space count as live until they have been subtracted.
-        let in_use = Survey::live_in(&self.core, &self.retired) > 0;
+        let in_use = SegmentStats::live_in(&self.core, &self.retired) > 0;
         if in_use { &[] } else { &self.retired }
     }
 

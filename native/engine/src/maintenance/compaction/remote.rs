@@ -4,7 +4,7 @@
 use ferric_runtime::random::HashSet;
 
 use super::choice::Effort;
-use super::statistics::{Known, Survey};
+use super::statistics::{SegmentInfo, SegmentStats};
 use crate::format::address::Region;
 use crate::format::record::summary::Summary;
 use crate::keyspace::live::Share;
@@ -22,7 +22,7 @@ pub(crate) fn is_mostly_dead(summary: &Summary, live: Share) -> bool {
 }
 
 /// The remote segments that are not to be compacted now.
-pub(super) fn left_in_bucket(core: &Core, survey: &Survey, effort: Effort) -> Vec<u64> {
+pub(super) fn left_in_bucket(core: &Core, survey: &SegmentStats, effort: Effort) -> Vec<u64> {
     let Some(cloud) = core.storage.remote().offload().filter(|_| !survey.remote.is_empty()) else {
         return Vec::new();
     };
@@ -31,11 +31,11 @@ pub(super) fn left_in_bucket(core: &Core, survey: &Survey, effort: Effort) -> Ve
     let pinned: u64 = merged.clone().map(|known| known.summary.tombstones).sum();
     // A download takes local space, and frees hardly any.
     let may_download = !matches!(effort, Effort::Tight { .. }) && cloud.is_available();
-    let is_worth_it = |known: &Known| {
+    let is_worth_it = |known: &SegmentInfo| {
         is_mostly_dead(&known.summary, known.live) || pinned * MAX_PINNED_PART > records
     };
-    let is_empty = |known: &Known| known.live.records + known.live.shared == 0;
-    let stays = |known: &&Known| {
+    let is_empty = |known: &SegmentInfo| known.live.records + known.live.shared == 0;
+    let stays = |known: &&SegmentInfo| {
         survey.remote.contains(&known.number)
             && !is_empty(known)
             && !(may_download && is_worth_it(known))
@@ -68,8 +68,12 @@ pub(super) fn bound_to_log(core: &Core) -> HashSet<u64> {
 }
 
 /// The least-read segments of the log that together have at least `bytes`, if there are as many.
-pub(super) fn coldest_of_log(survey: &Survey, usable: &[Known], bytes: u64) -> Vec<Known> {
-    let mut log: Vec<Known> =
+pub(super) fn coldest_of_log(
+    survey: &SegmentStats,
+    usable: &[SegmentInfo],
+    bytes: u64,
+) -> Vec<SegmentInfo> {
+    let mut log: Vec<SegmentInfo> =
         usable.iter().filter(|it| it.region == Region::Log).copied().collect();
     log.sort_by_key(|known| (survey.heat.get(&known.number), known.number));
     let mut before = 0;

@@ -10,7 +10,7 @@ use super::hinted::{Hinted, Run, needs_value};
 use super::output::Output;
 use super::reader::{ReadFailure, Reader};
 use super::repoint::{Move, repoint_all};
-use super::statistics::{Known, Survey};
+use super::statistics::{SegmentInfo, SegmentStats};
 use super::{CompactionError, Failure, should_compress};
 use crate::base::io::File;
 use crate::format::address::is_in_log;
@@ -79,7 +79,7 @@ impl<'m> Round<'m> {
 
     /// Writes the new bases before anything is copied. If one lacks space, the round then fails
     /// without having spent space on copies that free nothing.
-    pub(super) fn rewrite_bases_first(&mut self, inputs: &[Known]) -> Result<(), Failure> {
+    pub(super) fn rewrite_bases_first(&mut self, inputs: &[SegmentInfo]) -> Result<(), Failure> {
         let mut with_chains = inputs.iter().filter(|input| input.has_chains());
         self.is_dry_run = true;
         let decided = with_chains.try_for_each(|input| self.merge(input));
@@ -95,7 +95,7 @@ impl<'m> Round<'m> {
     }
 
     /// Copies the needed records of a segment.
-    pub(super) fn merge(&mut self, input: &Known) -> Result<(), Failure> {
+    pub(super) fn merge(&mut self, input: &SegmentInfo) -> Result<(), Failure> {
         let Some(place) = self.core.log.segments.on_disk(input.start) else { return Ok(()) };
         match Hinted::open(&place, self.files.log_id, input, &self.filter) {
             Some(hinted) => self.compact_hinted(input, hinted),
@@ -107,7 +107,7 @@ impl<'m> Round<'m> {
     }
 
     /// Copies the needed records that are intact in a corrupt segment.
-    fn compact_intact(&mut self, input: &Known, file: &dyn File) -> Result<(), Failure> {
+    fn compact_intact(&mut self, input: &SegmentInfo, file: &dyn File) -> Result<(), Failure> {
         let (start, mut intact) = (input.start, Vec::new());
         let segment = (self.files.log_id, start, input.summary.end - start);
         visit_intact(file, segment, &mut |offset, header| intact.push((offset, *header)));
@@ -148,7 +148,7 @@ impl<'m> Round<'m> {
     }
 
     /// Copies the needed records of a segment through its hint, reading only their values.
-    fn compact_hinted(&mut self, input: &Known, mut hinted: Hinted) -> Result<(), Failure> {
+    fn compact_hinted(&mut self, input: &SegmentInfo, mut hinted: Hinted) -> Result<(), Failure> {
         let unreadable = |failure| Failure::Read(input.number, failure);
         self.account(hinted.hint_bytes())?;
         let mut found: Vec<Found> = Vec::new();
@@ -180,7 +180,7 @@ impl<'m> Round<'m> {
     }
 
     /// Copies the needed records of a segment by scanning all of it.
-    fn compaction_read(&mut self, input: &Known, file: Arc<dyn File>) -> Result<(), Failure> {
+    fn compaction_read(&mut self, input: &SegmentInfo, file: Arc<dyn File>) -> Result<(), Failure> {
         let mut reader = Reader::new(file, self.files.log_id, input.start, input.summary.end);
         let mut found: Vec<Found> = Vec::new();
         loop {
@@ -208,7 +208,7 @@ impl<'m> Round<'m> {
 
     fn settle(
         &mut self,
-        input: &Known,
+        input: &SegmentInfo,
         record: &Found,
         key: &[u8],
         value: &[u8],
@@ -312,14 +312,14 @@ impl<'m> Round<'m> {
     }
 
     /// Finishes the round after all inputs have been read.
-    pub(super) fn finish(&mut self, inputs: &[Known]) -> Result<(), Failure> {
+    pub(super) fn finish(&mut self, inputs: &[SegmentInfo]) -> Result<(), Failure> {
         if let Some(Spaces { header, value }) = self.spaces.take() {
             self.write(&header, &[], &value)?;
         }
         self.finish_output()?;
         rewrite_bases(self.core, &self.filter.folds, inputs, &mut self.throttle)?;
         rewrite_shared(self.core, inputs, &mut self.throttle)?;
-        match self.skipped.iter().find(|&&number| Survey::live_in(self.core, &[number]) > 0) {
+        match self.skipped.iter().find(|&&number| SegmentStats::live_in(self.core, &[number]) > 0) {
             Some(&number) => {
                 let what = "a key still needs a corrupt record; FERRICSTORE.DAMAGED lists it";
                 Err(Failure::Read(number, ReadFailure::Corruption { offset: 0, what }))
@@ -329,7 +329,7 @@ impl<'m> Round<'m> {
     }
 
     /// Records in a replicated log that nothing refers to records of the `inputs` any more.
-    pub(super) fn log_compacted(&mut self, inputs: &[Known]) -> Result<(), CompactionError> {
+    pub(super) fn log_compacted(&mut self, inputs: &[SegmentInfo]) -> Result<(), CompactionError> {
         let log = &self.core.log;
         let gone: Vec<u64> = inputs.iter().map(|input| input.number).collect();
         // The restore of a tiered store compacts as a follower does.

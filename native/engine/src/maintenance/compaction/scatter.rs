@@ -64,7 +64,7 @@ pub(crate) struct Scatter {
 
 impl Scatter {
     /// Scans every chain of the store.
-    pub(crate) fn survey(core: &Core) -> Scatter {
+    pub(crate) fn scan(core: &Core) -> Scatter {
         let mut scatter = Scatter::default();
         for shard in 0..core.keyspace.shards().len() as u16 {
             for space in 0..usize::from(core.keyspace.spaces().count) {

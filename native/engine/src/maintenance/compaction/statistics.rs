@@ -10,7 +10,7 @@ use crate::store::core::Core;
 
 /// A segment whose contents are known.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Known {
+pub(super) struct SegmentInfo {
     pub number: u64,
     pub region: Region,
     /// First address.
@@ -19,7 +19,7 @@ pub(super) struct Known {
     pub live: Share,
 }
 
-impl Known {
+impl SegmentInfo {
     /// Values that are not needed any more.
     pub(super) fn dead_values(&self) -> u64 {
         let values = self.summary.records.saturating_sub(self.summary.tombstones);
@@ -44,11 +44,11 @@ struct Pin {
 }
 
 /// The segments at one moment.
-pub(super) struct Survey {
+pub(super) struct SegmentStats {
     /// Size of a segment in bytes.
     pub segment_size: u64,
     /// Sealed segments with their contents, without the retired ones.
-    pub known: Vec<Known>,
+    pub known: Vec<SegmentInfo>,
     /// The exact bytes of records in segments of the log, as far as they have been counted.
     pub record_bytes: HashMap<u64, u64>,
     /// For the cloud tier: the remote segments, and how much the others are read.
@@ -60,7 +60,7 @@ pub(super) struct Survey {
     pins: Vec<Pin>,
 }
 
-impl Survey {
+impl SegmentStats {
     /// Bytes of records that are needed, and of all, by size classes.
     pub(super) fn live_and_all(&self) -> (u64, u64) {
         let live = self.known.iter().map(|known| known.live.bytes).sum();
@@ -69,7 +69,7 @@ impl Survey {
 
     /// Collects statistics of all segments except the `retired` ones, which are about to be
     /// removed.
-    pub(super) fn take(core: &Core, retired: &[u64]) -> Survey {
+    pub(super) fn take(core: &Core, retired: &[u64]) -> SegmentStats {
         let segments = &core.log.segments;
         let durable = core.log.durable();
         let states: Vec<SegmentState> =
@@ -82,7 +82,7 @@ impl Survey {
             let (number, region) = (state.number, region(start));
             match state.summary {
                 Some(summary) if state.has_file => {
-                    known.push(Known { number, region, start, summary, live });
+                    known.push(SegmentInfo { number, region, start, summary, live });
                 }
                 // Still written to: everything in it is younger than any segment that is sealed.
                 _ if region == Region::Log && end > durable => {}
@@ -90,21 +90,23 @@ impl Survey {
             }
         }
         let tiered = states.iter().filter(|_| core.storage.remote().offload().is_some());
-        Survey {
+        SegmentStats {
             remote: tiered.clone().filter(|it| it.is_remote).map(|it| it.number).collect(),
             heat: tiered.map(|it| (it.number, heat(it))).collect(),
-            ..Survey::of(segments.size(), known, unknown)
+            ..SegmentStats::of(segments.size(), known, unknown)
         }
     }
 
-    pub(super) fn of(segment_size: u64, known: Vec<Known>, unknown: bool) -> Survey {
+    pub(super) fn of(segment_size: u64, known: Vec<SegmentInfo>, unknown: bool) -> SegmentStats {
         let pinning = known.iter().filter(|known| known.dead_values() > 0);
-        let pin =
-            |known: &Known| Pin { number: known.number, min_sequence: known.summary.min_sequence };
+        let pin = |known: &SegmentInfo| Pin {
+            number: known.number,
+            min_sequence: known.summary.min_sequence,
+        };
         let mut pins: Vec<Pin> = pinning.map(pin).collect();
         pins.sort_unstable_by_key(|pin| pin.min_sequence);
         let (record_bytes, remote, heat) = Default::default();
-        Survey { segment_size, known, record_bytes, remote, heat, unknown, pins }
+        SegmentStats { segment_size, known, record_bytes, remote, heat, unknown, pins }
     }
 
     /// The sequence number from which tombstones must be kept when the segments `going` are
@@ -113,7 +115,7 @@ impl Survey {
     ///
     /// This holds throughout a round with these inputs: every record that their tombstones hide is
     /// already dead, and no older record can appear later.
-    pub(super) fn pinned_from(&self, going: &[Known]) -> u64 {
+    pub(super) fn pinned_from(&self, going: &[SegmentInfo]) -> u64 {
         let stays = |pin: &&Pin| !going.iter().any(|input| input.number == pin.number);
         match self.pins.iter().find(stays) {
             _ if self.unknown => 0,

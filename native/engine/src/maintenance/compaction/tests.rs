@@ -364,7 +364,7 @@ impl Store {
         let emptied = self.core.keyspace.spaces().emptied.lock();
         emptied.iter().for_each(|(_, space)| count_entries(space, &mut counted));
         for state in self.core.log.segments.states() {
-            let live = Survey::live_in(&self.core, &[state.number]);
+            let live = SegmentStats::live_in(&self.core, &[state.number]);
             let numbers = state.number..state.number + u64::from(state.span);
             let of: u64 = numbers.filter_map(|number| counted.remove(&number)).sum();
             assert_eq!(live, of, "{:x}", state.number);
@@ -440,7 +440,7 @@ fn a_value_is_written_again_for_another_key_while_merging_takes_its_records_away
         let mut locked = access.lock_all([&from, &to]);
         locked.share(&from, &to, Meta::default(), Source::Goes).expect("no error")
     };
-    let everything = Known {
+    let everything = SegmentInfo {
         number: 0,
         region: Region::Log,
         start: 0,

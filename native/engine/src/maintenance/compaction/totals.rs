@@ -4,7 +4,7 @@
 //! all have the same length. The totals correct that with other statistics of each segment.
 
 use super::estimate::Estimate;
-use super::statistics::{Known, Survey};
+use super::statistics::{SegmentInfo, SegmentStats};
 use crate::format::address::is_in_log;
 use crate::format::record::frame::BLOCK;
 use crate::keyspace::live::Plain;
@@ -21,7 +21,7 @@ pub(crate) struct Totals {
 }
 
 pub(crate) fn totals(core: &Core) -> Totals {
-    let (survey, segments) = (Survey::take(core, &[]), &core.log.segments);
+    let (survey, segments) = (SegmentStats::take(core, &[]), &core.log.segments);
     let mut totals = Totals::default();
     let states = segments.states();
     for (state, plain) in states.iter().zip(core.plain_records(&states)) {
@@ -39,7 +39,7 @@ pub(crate) fn totals(core: &Core) -> Totals {
 }
 
 impl Totals {
-    fn add(&mut self, survey: &Survey, known: &Known, plain: Plain) {
+    fn add(&mut self, survey: &SegmentStats, known: &SegmentInfo, plain: Plain) {
         let (size, weight) = (known.size().saturating_sub(BLOCK), known.summary.bytes);
         // If the records fill the segment, its size gives their length; otherwise the difference is
         // padding.

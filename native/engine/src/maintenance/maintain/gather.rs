@@ -15,7 +15,7 @@ use crate::store::disk_budget::Budget;
 pub(super) struct Gather {
     /// The last scan of the chains, with the end of the log and the bytes of values with deltas at
     /// that time.
-    survey: Option<(Scatter, [u64; 2])>,
+    scan: Option<(Scatter, [u64; 2])>,
     /// A gathering is under way.
     is_active: bool,
 }
@@ -25,7 +25,7 @@ impl Worker {
     pub(super) fn current_budget(&mut self) -> Budget {
         let (core, budget) = (&*self.shared.core, self.disk.refresh());
         if budget.affords_all_bases() && !self.is_gathering() {
-            if self.gather.survey.take().is_some() {
+            if self.gather.scan.take().is_some() {
                 self.disk.set_peak(None);
             }
             return budget;
@@ -34,22 +34,22 @@ impl Worker {
         let is_exact = budget.blocked().is_some() || self.is_gathering();
         let tolerated = if is_exact { 0 } else { budget.unit / 2 };
         let is_current = |then: &[u64; 2]| (0..2).all(|at| then[at].abs_diff(now[at]) <= tolerated);
-        if self.gather.survey.as_ref().is_some_and(|(_, then)| is_current(then))
+        if self.gather.scan.as_ref().is_some_and(|(_, then)| is_current(then))
             || !self.resolver.is_done(core)
         {
             return budget;
         }
-        let scatter = Scatter::survey(core);
+        let scatter = Scatter::scan(core);
         self.disk.set_peak(Some((scatter.peak(), now[0])));
-        self.gather.survey = Some((scatter, now));
+        self.gather.scan = Some((scatter, now));
         self.disk.refresh()
     }
 
     /// Segments that must wait for a gathering: rewriting their values out of order could use up
     /// the reserve without releasing anything.
     pub(super) fn costly_segments(&self, budget: &Budget) -> BTreeSet<u64> {
-        let survey = self.gather.survey.as_ref();
-        survey.map(|(it, _)| it.costlier_than(budget.bases_of_a_round())).unwrap_or_default()
+        let scan = self.gather.scan.as_ref();
+        scan.map(|(it, _)| it.costlier_than(budget.bases_of_a_round())).unwrap_or_default()
     }
 
     pub(super) fn is_gathering(&self) -> bool {
@@ -75,7 +75,7 @@ impl Worker {
             self.current_budget();
         }
         let mut written = 0;
-        for next in self.gather.survey.iter().flat_map(|(scatter, _)| &scatter.rewrites) {
+        for next in self.gather.scan.iter().flat_map(|(scatter, _)| &scatter.rewrites) {
             match self.compactor.rewrite(next) {
                 Ok(true) => written += next.bytes.max(1),
                 // A value that cannot be rewritten only keeps its own segments.
@@ -92,7 +92,7 @@ impl Worker {
     }
 
     fn is_worth_gathering(&self, budget: &Budget) -> bool {
-        let Some((scatter, _)) = &self.gather.survey else { return false };
+        let Some((scatter, _)) = &self.gather.scan else { return false };
         budget.scattered() > 0
             || scatter.excess > budget.unit / 2
             || !self.costly_segments(budget).is_empty()
