@@ -248,7 +248,7 @@ fn finish<'a>(
 
 fn next_term<'a>(env: Env<'a>, session: &Session, next: &Next) -> Term<'a> {
     match next {
-        Next::Read if session.holds_for_stranger() => atoms::unfinished().encode(env),
+        Next::Read if session.has_large_unauthenticated_input() => atoms::unfinished().encode(env),
         Next::Read => atoms::read().encode(env),
         Next::Again => atoms::again().encode(env),
         Next::Long => atoms::dirty().encode(env),

@@ -13,7 +13,7 @@ const MAX_KEPT_BYTES: usize = 64 * 1024;
 const COPY_STEP: usize = 64;
 /// Maximum spare capacity in an unauthenticated client's buffer, in bytes. Such a client may send
 /// only little, so the more frequent reallocations are cheap.
-const STRANGER_SLACK: usize = 8 * 1024;
+const UNAUTHENTICATED_SLACK: usize = 8 * 1024;
 
 /// The result of [`Feed::next`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,7 +138,7 @@ impl Decoder {
             let len = (self.buffer.len() + bytes.len()).max(self.head + self.progress.announced());
             pool::grow(&mut self.buffer, len);
         } else {
-            let growth = self.buffer.len().min(STRANGER_SLACK);
+            let growth = self.buffer.len().min(UNAUTHENTICATED_SLACK);
             if self.buffer.capacity() - self.buffer.len() < bytes.len() {
                 self.buffer.reserve_exact(bytes.len().max(growth));
             }

@@ -159,10 +159,10 @@ fn all_buffers_together_are_bound_by_maxmemory_clients(setup: &Setup) {
 
 fn nothing_is_buffered_for_a_client_that_has_not_authenticated(setup: &Setup) {
     assert_eq!(setup.call("CONFIG SET requirepass sesame"), "+OK");
-    let mut stranger = setup.connect();
-    assert!(stranger.call("PING").starts_with("-NOAUTH"));
+    let mut unauthenticated = setup.connect();
+    assert!(unauthenticated.call("PING").starts_with("-NOAUTH"));
     let id = setup.node().server.clients().list()[1].id;
-    setup.expect_disconnect(id, "has not authenticated", || flood(&mut stranger, "GET a\n"));
+    setup.expect_disconnect(id, "has not authenticated", || flood(&mut unauthenticated, "GET a\n"));
     // A client that authenticates first is served like any other.
     let replies = format!("+OK\n{}", "+PONG\n".repeat(100_000));
     setup.connect().ask(&format!("AUTH sesame\n{}", "PING\n".repeat(100_000)), &replies);

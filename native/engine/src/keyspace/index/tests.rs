@@ -318,8 +318,8 @@ fn tables_that_make_no_index_are_refused() {
     assert!(matches!(broken(&|c| drop(c.pop())), Some(LoadError::Incomplete(_))));
     assert!(matches!(broken(&|c| c[1].prefix += 1), Some(LoadError::Misplaced { .. })));
     assert!(matches!(broken(&|c| c[0].depth = 32), Some(LoadError::Misplaced { .. })));
-    let stranger = good[1].slots[0];
-    assert_eq!(broken(&|c| c[0].slots.push(stranger)), Some(LoadError::Foreign));
+    let foreign = good[1].slots[0];
+    assert_eq!(broken(&|c| c[0].slots.push(foreign)), Some(LoadError::Foreign));
     let none = Slot::from_words([1, 0]);
     assert_eq!(broken(&|c| c[0].slots.push(none)), Some(LoadError::Foreign));
     // One table for each bit of a prefix: the directory would have 2^31 entries.

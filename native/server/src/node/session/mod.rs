@@ -31,7 +31,7 @@ use freshness::Freshness;
 use running::Running;
 
 /// Size from which an unauthenticated client's partial command counts as large, in bytes.
-const MUCH_OF_A_STRANGER: usize = 16 << 10;
+const LARGE_UNAUTHENTICATED_BYTES: usize = 16 << 10;
 
 /// Whether replies are sent (CLIENT REPLY).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -321,8 +321,8 @@ impl Session {
     }
 
     /// Whether an unauthenticated client has a large partial command buffered.
-    pub fn holds_for_stranger(&self) -> bool {
-        !self.authenticated && self.input.decoder.buffered() >= MUCH_OF_A_STRANGER
+    pub fn has_large_unauthenticated_input(&self) -> bool {
+        !self.authenticated && self.input.decoder.buffered() >= LARGE_UNAUTHENTICATED_BYTES
     }
 
     /// Stops executing commands. The next call asks for the connection to be closed.
