@@ -87,17 +87,17 @@ impl Core {
         number.is_some() && self.health.scrub().state.lock().findings.contains_key(&number)
     }
 
-    /// Records corruption in a segment or elsewhere, and logs it once if `is_news`. Triggers a
+    /// Records corruption in a segment or elsewhere, and logs it once if `should_log`. Triggers a
     /// search for the affected keys.
     pub(crate) fn note_corruption(
         &self,
         segment: Option<u64>,
         corruption: Corruption,
-        is_news: bool,
+        should_log: bool,
     ) {
         let text = corruption.to_string();
         let known = self.health.scrub().update(|state| state.findings.insert(segment, corruption));
-        if known.is_none() && is_news {
+        if known.is_none() && should_log {
             self.health.notices().push(true, text);
         }
         segment.into_iter().for_each(|number| self.health.confirm(number));

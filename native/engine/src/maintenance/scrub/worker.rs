@@ -219,13 +219,13 @@ impl Worker {
     }
 
     /// Verifies a segment, if it still exists, and records the result.
-    fn check_segment(&self, number: u64, rate: u64, is_news: bool) -> Result<(), VerifyError> {
-        let outcome = self.verify_segment(number, rate, !is_news);
+    fn check_segment(&self, number: u64, rate: u64, should_log: bool) -> Result<(), VerifyError> {
+        let outcome = self.verify_segment(number, rate, !should_log);
         let is_gone = self.core.log.segments.state(number).is_none();
         match outcome {
             Ok(false) if !is_gone => {}
             Err(VerifyError::Corrupt(found)) if !is_gone => {
-                self.core.note_corruption(Some(number), found.clone(), is_news);
+                self.core.note_corruption(Some(number), found.clone(), should_log);
                 return Err(found.into());
             }
             Err(error) if !is_gone => return Err(error),
