@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use ferric_commands::table::{CommandEntry, Trait};
 
 use crate::execution::cold::{self, Keyspace};
-use crate::execution::run::{Surroundings, run};
+use crate::execution::run::{ExecutionEnv, run};
 use crate::node::context::{Args, Context, Fault, Invocation, Outcome, Rerun};
 use crate::state::statistics::key_profile::Cost;
 use crate::state::statistics::monitors::{self, Origin};
@@ -41,7 +41,7 @@ pub(crate) fn nested(
     let mut attempts = 0;
     let outcome = loop {
         let outcome = run(
-            Surroundings {
+            ExecutionEnv {
                 access: &mut *ctx.access,
                 reply: &mut *ctx.reply,
                 tally: ctx.tally,

@@ -12,7 +12,7 @@ use ferric_resp::Encoder;
 use crate::node::context::{Context, Invocation};
 
 /// The part of a command's context that is independent of its caller.
-pub(crate) struct Surroundings<'c, 'e> {
+pub(crate) struct ExecutionEnv<'c, 'e> {
     pub(crate) access: &'c mut Access<'e>,
     pub(crate) reply: &'c mut Encoder,
     pub(crate) tally: &'c LookupCounters,
@@ -25,15 +25,15 @@ pub(crate) struct Surroundings<'c, 'e> {
 /// The only place that calls a command's handler.
 #[inline]
 pub(crate) fn run<'c>(
-    around: Surroundings<'c, '_>,
+    env: ExecutionEnv<'c, '_>,
     caller: &'c mut Invocation<'c>,
     args: Args<'_>,
 ) -> Outcome {
     // On a full disk a transaction is refused if any of its commands may add data. A script's host
     // decides for the script.
     let adds_data = caller.entry.has(Flag::DenyOom);
-    if !around.in_script && (adds_data || !around.access.is_in_transaction()) {
-        around.access.set_adds_data(adds_data);
+    if !env.in_script && (adds_data || !env.access.is_in_transaction()) {
+        env.access.set_adds_data(adds_data);
     }
     let (watches, session) = (caller.server.watches(), &*caller.session);
     if watches.are_any() {
@@ -41,10 +41,10 @@ pub(crate) fn run<'c>(
     }
     if let Some(handler) = caller.entry.command.handler {
         let info = CallerInfo::of(caller);
-        return handler(&mut around.context(info, caller), args);
+        return handler(&mut env.context(info, caller), args);
     }
     match caller.functions.get(caller.entry.index).copied().flatten() {
-        Some(handler) => handler(&mut around.of(caller), args),
+        Some(handler) => handler(&mut env.of(caller), args),
         // A container has no handler. Admission rejects calls of it.
         None => Ok(()),
     }
@@ -77,7 +77,7 @@ impl<'c> CallerInfo<'c> {
     }
 }
 
-impl<'c, 'e> Surroundings<'c, 'e> {
+impl<'c, 'e> ExecutionEnv<'c, 'e> {
     /// Builds the context of a server command.
     #[inline]
     pub(crate) fn of(self, caller: &'c mut Invocation<'c>) -> Context<'c, 'e> {
@@ -91,7 +91,7 @@ impl<'c, 'e> Surroundings<'c, 'e> {
         info: CallerInfo<'c>,
         caller: &'c mut C,
     ) -> ferric_commands::Context<'c, 'e, C> {
-        let Surroundings { access, reply, tally, events, now_us, long, in_script } = self;
+        let ExecutionEnv { access, reply, tally, events, now_us, long, in_script } = self;
         let CallerInfo { name, limits, field_expiry, db, shards, touches, seed } = info;
         ferric_commands::Context {
             access,

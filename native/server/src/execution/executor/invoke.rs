@@ -9,7 +9,7 @@ use super::limits::MAX_QUICK_ARGS;
 use super::{Ran, reads};
 use crate::base::control::Control;
 use crate::base::progress::Next;
-use crate::execution::run::{Surroundings, run};
+use crate::execution::run::{ExecutionEnv, run};
 use crate::node::context::{Args, Fault, Invocation, Outcome, Rerun};
 use crate::state::refusal::{self, Refusal};
 use crate::state::scripts::Kind;
@@ -122,7 +122,7 @@ impl Batch<'_> {
         // reply is truncated, each session setting is set in one step, and the engine's locks are
         // released by unwinding.
         let outcome = catch_unwind(AssertUnwindSafe(|| {
-            let around = Surroundings {
+            let env = ExecutionEnv {
                 access: &mut self.access,
                 reply: &mut self.reply,
                 tally: &self.meter.tally,
@@ -133,7 +133,7 @@ impl Batch<'_> {
             };
             let (server, functions) = (self.server, self.functions);
             let session = &mut *self.session;
-            run(around, &mut Invocation { server, session, entry, functions }, args)
+            run(env, &mut Invocation { server, session, entry, functions }, args)
         }));
         self.access.set_replaying(false);
         let running = &mut self.session.running;

@@ -10,7 +10,7 @@ use ferric_values::Kind;
 use super::batch::Batch;
 use crate::base::clock::steady_ms;
 use crate::execution::nested::nested;
-use crate::execution::run::Surroundings;
+use crate::execution::run::ExecutionEnv;
 use crate::node::context::{Fault, Invocation};
 use crate::node::session::Session;
 use crate::state::acl::CallOrigin;
@@ -142,7 +142,7 @@ impl Batch<'_> {
             return Ok(reply.into_inner());
         }
         let noted = self.events.len();
-        let around = Surroundings {
+        let env = ExecutionEnv {
             access: &mut self.access,
             reply: &mut reply,
             tally: &self.meter.tally,
@@ -153,7 +153,7 @@ impl Batch<'_> {
         };
         let (server, functions) = (self.server, self.functions);
         let mut invocation = Invocation { server, session: &mut session, entry, functions };
-        if let Err(fault) = nested(&mut around.of(&mut invocation), entry, &words) {
+        if let Err(fault) = nested(&mut env.of(&mut invocation), entry, &words) {
             self.events.truncate(noted);
             return Err(fault);
         }

@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use super::call::{Call, Subject};
 use super::reply;
-use crate::execution::run::Surroundings;
+use crate::execution::run::ExecutionEnv;
 use crate::node::context::{Args, Context, Fault, Invocation, Outcome};
 use crate::node::once::count;
 use crate::node::session::Session;
@@ -187,7 +187,7 @@ fn capture(
     let mut reply = Encoder::recording();
     reply.set_limit(MAX_REPLY_BYTES);
     let Invocation { server, session, entry, functions } = &mut *ctx.caller;
-    let around = Surroundings {
+    let env = ExecutionEnv {
         access: &mut *ctx.access,
         reply: &mut reply,
         tally: ctx.tally,
@@ -196,7 +196,7 @@ fn capture(
         long: ctx.long,
         in_script: false,
     };
-    run(&mut around.of(&mut Invocation { server, session, entry, functions }))?;
+    run(&mut env.of(&mut Invocation { server, session, entry, functions }))?;
     if reply.is_overflown() || reply.len() > MAX_REPLY_BYTES {
         return Err(REPLY_TOO_LARGE);
     }
