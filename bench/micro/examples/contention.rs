@@ -9,10 +9,10 @@
 //! favours the lock.
 
 /// Nanoseconds for a writer's private work, and for copying a short record.
-const OWN: f64 = 60.0;
-const COPY: f64 = 15.0;
+const PRIVATE_WORK_NS: f64 = 60.0;
+const COPY_NS: f64 = 15.0;
 /// Nanoseconds to access a cache line that the processor already holds.
-const LOCAL: f64 = 5.0;
+const LOCAL_ACCESS_NS: f64 = 5.0;
 const WRITES: u32 = 200_000;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -49,7 +49,7 @@ fn rate(way: Way, processors: usize, transfer: f64) -> f64 {
     // Varies by up to 50% either way, so that the writers do not run in lockstep.
     let mut own = || {
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        OWN * (0.5 + (random >> 33) as f64 / f64::from(1u32 << 31))
+        PRIVATE_WORK_NS * (0.5 + (random >> 33) as f64 / f64::from(1u32 << 31))
     };
     let mut writers = vec![Writer { asks: 0.0, known: None }; processors];
     writers.iter_mut().for_each(|writer| writer.asks = own());
@@ -58,16 +58,16 @@ fn rate(way: Way, processors: usize, transfer: f64) -> f64 {
         let first = |&a: &usize, &b: &usize| writers[a].asks.total_cmp(&writers[b].asks);
         let next = (0..processors).min_by(first).expect("one at least");
         let writer = &mut writers[next];
-        let line = if at == next { LOCAL } else { transfer };
+        let line = if at == next { LOCAL_ACCESS_NS } else { transfer };
         at = next;
         free = free.max(writer.asks) + line;
         let is_done = way != Way::Exchange || writer.known == Some(version);
         if way == Way::Lock {
-            free += line + COPY;
+            free += line + COPY_NS;
         }
         if is_done {
             version += 1;
-            let copy = if way == Way::Lock { 0.0 } else { COPY };
+            let copy = if way == Way::Lock { 0.0 } else { COPY_NS };
             *writer = Writer { asks: free + copy + own(), known: None };
         } else {
             *writer = Writer { asks: free, known: Some(version) };

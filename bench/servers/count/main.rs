@@ -29,7 +29,7 @@ const CLIENTS: [usize; 2] = [50, 1];
 const DURABLE_SHARE: usize = 20;
 
 /// Number of requests run under valgrind.
-const OBSERVED: usize = 2000;
+const PROFILED_REQUESTS: usize = 2000;
 
 fn main() -> ExitCode {
     program("count", HELP, run)
@@ -155,8 +155,9 @@ fn instructions(options: &Options) -> Result<Vec<Vec<String>>, Failure> {
 
 fn observe(server: &mut Observed, kind: Kind) -> Result<f64, Failure> {
     let mut clients = Clients::connect(server.port, 1, kind)?;
-    let count = server.during(&format!("{kind:?}"), || clients.send(OBSERVED).map(|_| ()))?;
-    Ok(count / OBSERVED as f64)
+    let count =
+        server.during(&format!("{kind:?}"), || clients.send(PROFILED_REQUESTS).map(|_| ()))?;
+    Ok(count / PROFILED_REQUESTS as f64)
 }
 
 /// Rounds to two significant digits: the third varies between runs, because servers also do

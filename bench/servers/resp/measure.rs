@@ -13,7 +13,7 @@ use crate::Failure;
 use crate::matrix::{Client, Workload};
 
 /// Pipelines per client in the calibration run, which estimates a server's speed.
-const TRIAL_PIPELINES: u64 = 20;
+const CALIBRATION_PIPELINES: u64 = 20;
 
 /// Minimum and maximum number of requests in a run.
 const REQUESTS: std::ops::RangeInclusive<u64> = 200..=50_000_000;
@@ -47,7 +47,7 @@ impl Measured {
 
 /// How many requests take about `time`.
 pub fn requests_for(server: &Server, load: &Workload, time: Duration) -> Result<u64, Failure> {
-    let trial = u64::from(load.clients) * u64::from(load.pipeline) * TRIAL_PIPELINES;
+    let trial = u64::from(load.clients) * u64::from(load.pipeline) * CALIBRATION_PIPELINES;
     // Handshakes would dominate a short calibration over TLS and so make the runs too short. They
     // take the same time at any depth, so the minimum is counted in pipelines.
     let fewest = if load.tls_port.is_some() { 20_000 * u64::from(load.pipeline) } else { 2_000 };

@@ -13,7 +13,7 @@ use crate::program::{Line, Workload};
 use crate::trace::{Event, Writer};
 
 /// Bytes read at a time.
-const READ: usize = 64 << 10;
+const READ_BUFFER_BYTES: usize = 64 << 10;
 
 /// Duration of a phase while recording.
 const SECONDS: f64 = 1.0;
@@ -89,7 +89,7 @@ fn accept(listener: &TcpListener, server_port: u16, recorder: &Recorder) {
 
 /// Forwards bytes, recording them first so that the receiver's reaction is recorded after them.
 fn pass(mut from: TcpStream, mut to: TcpStream, mut note: impl FnMut(&[u8]) -> io::Result<()>) {
-    let mut buffer = vec![0; READ];
+    let mut buffer = vec![0; READ_BUFFER_BYTES];
     while let Ok(count @ 1..) = from.read(&mut buffer) {
         if note(&buffer[..count]).and_then(|()| to.write_all(&buffer[..count])).is_err() {
             break;

@@ -15,9 +15,9 @@ use crate::machine::Store;
 use crate::shared::Shared;
 
 /// Interval between retries while the disk is full.
-const PAUSE: Duration = Duration::from_millis(100);
+const FULL_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Queued frames are added to one write until it has this many bytes.
-const AT_ONCE: usize = 4 << 20;
+const BATCH_BYTES: usize = 4 << 20;
 
 enum Job {
     /// Concatenated frames that continue the store's log.
@@ -148,7 +148,7 @@ fn work(engine: &Engine, shared: &Shared, queue: &Receiver<Job>) {
             } else {
                 frames.extend_from_slice(&more);
             }
-            next = if frames.len() < AT_ONCE { queue.try_recv().ok() } else { None };
+            next = if frames.len() < BATCH_BYTES { queue.try_recv().ok() } else { None };
         }
         let outcome = if frames.is_empty() { Ok(()) } else { receive(engine, &frames) };
         let outcome = outcome.and_then(|()| match next {
@@ -178,7 +178,7 @@ fn receive(engine: &Engine, mut frames: &[u8]) -> Result<(), ReceiveError> {
         match engine.receive(frames) {
             Err(ReceiveError::Full { taken }) => {
                 frames = &frames[taken..];
-                std::thread::sleep(PAUSE);
+                std::thread::sleep(FULL_RETRY_INTERVAL);
             }
             outcome => return outcome,
         }

@@ -20,10 +20,10 @@ use sha2::Sha256;
 use crate::stream::Stream;
 
 const MAGIC: &[u8; 8] = b"FERNODE1";
-const NONCE: usize = 16;
+const NONCE_BYTES: usize = 16;
 /// Leaves 80 random bits. An older node sends it by chance once in 2^48 connections.
 const OFFERS_TLS: &[u8; 6] = b"TLS1.3";
-const DIGEST: usize = 32;
+const DIGEST_BYTES: usize = 32;
 /// Enough for a hello message with a hundred long names.
 const MAX_HELLO_BYTES: usize = 64 << 10;
 /// How long another node may take for each step.
@@ -59,11 +59,11 @@ impl Handshake {
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(TIMEOUT))?;
         socket.set_write_timeout(Some(TIMEOUT))?;
-        let mut own = [0; NONCE];
+        let mut own = [0; NONCE_BYTES];
         getrandom::fill(&mut own).map_err(Error::other)?;
         own[..OFFERS_TLS.len()].copy_from_slice(OFFERS_TLS);
         socket.write_all(&[&MAGIC[..], &own].concat())?;
-        let mut other = [0; MAGIC.len() + NONCE];
+        let mut other = [0; MAGIC.len() + NONCE_BYTES];
         socket.read_exact(&mut other)?;
         let other = other
             .strip_prefix(MAGIC)
@@ -106,7 +106,7 @@ impl Handshake {
         if len > MAX_HELLO_BYTES {
             return Err(refused("the peer's handshake is too long"));
         }
-        let mut hello = vec![0; len + DIGEST];
+        let mut hello = vec![0; len + DIGEST_BYTES];
         self.stream.read_exact(&mut hello)?;
         let proof = hello.split_off(len);
         let proven = self.proof(!self.dials, &hello).verify_slice(&proof);
@@ -131,7 +131,7 @@ mod tests {
     use std::net::Shutdown;
     use std::thread::{JoinHandle, spawn};
 
-    const OPENING: usize = MAGIC.len() + NONCE;
+    const OPENING: usize = MAGIC.len() + NONCE_BYTES;
     const OTHER_COOKIE: &str = "the peer has a different FERRICSTORE_COOKIE";
 
     /// The peer's hello message, and whether the connection is encrypted.
@@ -262,7 +262,7 @@ mod tests {
         pass_openings(&near, &far, |_| {});
         let mut near = Stream::encrypt(near, false).expect("a session");
         let mut far = Stream::encrypt(far, true).expect("a session");
-        let mut hello = [0; 4 + "the dialer".len() + DIGEST];
+        let mut hello = [0; 4 + "the dialer".len() + DIGEST_BYTES];
         near.read_exact(&mut hello).expect("received");
         far.write_all(&hello).expect("sent");
         assert_eq!(outcome(acceptor), Err(OTHER_COOKIE.into()));

@@ -20,7 +20,7 @@ use crate::shared::Shared;
 use crate::stream::Stream;
 
 /// Queue capacity of one connection. Further messages are dropped; Raft resends those it needs.
-const WAITING: usize = 512;
+const QUEUE_CAPACITY: usize = 512;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A connection is closed when sent data stays unacknowledged for this long. TCP would otherwise
 /// back off exponentially, and after an outage stay silent for about as long as the outage lasted.
@@ -70,7 +70,7 @@ impl Link {
     /// dropped.
     pub(crate) fn start(peer: Peer, shared: &Arc<Shared>) -> Result<Link> {
         let start = |purpose: Purpose| {
-            let (sender, queue) = sync_channel(WAITING);
+            let (sender, queue) = sync_channel(QUEUE_CAPACITY);
             let (shared, peer) = (Arc::downgrade(shared), peer.clone());
             let thread = std::thread::Builder::new().name("ferric-link".into());
             thread.spawn(move || keep(&shared, &peer, purpose, &queue))?;
@@ -140,7 +140,7 @@ fn keep(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiver<Q
             // Appends and heartbeats from before this connection must not arrive: a peer that has
             // lost its store takes the end of the leader's log from them.
             let is_recent = unsent.is_some();
-            let earlier = unsent.take().into_iter().chain(queue.try_iter().take(WAITING));
+            let earlier = unsent.take().into_iter().chain(queue.try_iter().take(QUEUE_CAPACITY));
             let kept = earlier.filter(|it: &Queued| is_recent && !it.message.is_from_leader());
             let _noted = (purpose == Purpose::Control).then(|| Connected::note(shared, &peer.name));
             unsent = serve(shared, &mut stream, kept.collect(), queue);

@@ -9,7 +9,7 @@ use rustls::Connection;
 use crate::tls;
 
 /// Bytes per system call. On its own, rustls would read 4 KiB at a time.
-const BUFFER: usize = 128 << 10;
+const BUFFER_BYTES: usize = 128 << 10;
 const EXPORTER_LABEL: &[u8] = b"EXPORTER-ferricstore-peer";
 
 /// A write is complete when it returns, so there is nothing to flush. A read that has timed out
@@ -23,12 +23,12 @@ impl Stream {
     /// Runs the TLS handshake, which does not authenticate the peer.
     pub(crate) fn encrypt(mut socket: TcpStream, dials: bool) -> Result<Stream> {
         let mut session = tls::session(dials)?;
-        session.set_buffer_limit(Some(BUFFER));
+        session.set_buffer_limit(Some(BUFFER_BYTES));
         while session.is_handshaking() {
             session.complete_io(&mut socket)?;
         }
         send_records(&mut session, &socket)?;
-        Ok(Stream::Tls(Box::new(session), BufReader::with_capacity(BUFFER, socket)))
+        Ok(Stream::Tls(Box::new(session), BufReader::with_capacity(BUFFER_BYTES, socket)))
     }
 
     /// A value that only the two ends of this TLS session know. Empty without TLS.
@@ -154,11 +154,11 @@ pub(crate) mod tests {
     #[test]
     fn data_flows_one_way_across_many_key_updates() {
         let (mut dialer, mut acceptor) = encrypted();
-        let data: Vec<u8> = (0..3 * BUFFER).map(|n| (n % 251) as u8).collect();
+        let data: Vec<u8> = (0..3 * BUFFER_BYTES).map(|n| (n % 251) as u8).collect();
         let mut received = Vec::new();
         std::thread::scope(|scope| {
             scope.spawn(|| acceptor.read_to_end(&mut received).expect("received"));
-            let (large, rest) = data.split_at(2 * BUFFER + 1);
+            let (large, rest) = data.split_at(2 * BUFFER_BYTES + 1);
             for part in std::iter::once(large).chain(rest.chunks(1000)) {
                 dialer.write_all(part).expect("sent");
                 update_keys(&mut dialer);

@@ -17,13 +17,13 @@ use crate::notifications::{Class, Events};
 /// Maximum number of evictions per command, which take about 0.1 ms.
 const MAX_EVICTIONS: usize = 32;
 /// Number of key names read from disk in one batch.
-const NAMES: usize = 32;
+const NAME_BATCH_SIZE: usize = 32;
 /// Time budget of each background round. The engine thread runs ten rounds per second.
-const ROUND: Duration = Duration::from_millis(50);
+const ROUND_DURATION: Duration = Duration::from_millis(50);
 /// Index entries examined per unit of `maxmemory-samples`. They are adjacent, so each costs less
 /// than a Redis sample. This many approximate the true order as well as Redis's pool of candidates
 /// does.
-const ENTRIES_A_SAMPLE: usize = 16;
+const ENTRIES_PER_SAMPLE: usize = 16;
 /// A limit below this many bytes always counts as exceeded, because an empty redis-server uses
 /// more.
 const MIN_LIMIT_BYTES: u64 = 1 << 10;
@@ -183,7 +183,7 @@ impl Eviction {
         let began = Instant::now();
         while self.is_pressed(access)
             && self.evict(access, events, true) == EvictionOutcome::OverLimit
-            && began.elapsed() < ROUND
+            && began.elapsed() < ROUND_DURATION
         {}
     }
 
@@ -227,7 +227,7 @@ impl Eviction {
         let Some(order) = policy.order else { return Ok(false) };
         let samples = match order {
             Order::Random => 1,
-            _ => self.samples().saturating_mul(ENTRIES_A_SAMPLE),
+            _ => self.samples().saturating_mul(ENTRIES_PER_SAMPLE),
         };
         let Some(victim) = access.victim(order, policy.volatile, samples)? else {
             return Ok(false);
@@ -239,8 +239,8 @@ impl Eviction {
                 return outcome.map(|()| true);
             }
         }
-        let mut victims: SmallVec<[Victim; NAMES]> = SmallVec::from_slice(&[victim]);
-        while victims.len() < NAMES
+        let mut victims: SmallVec<[Victim; NAME_BATCH_SIZE]> = SmallVec::from_slice(&[victim]);
+        while victims.len() < NAME_BATCH_SIZE
             && let Some(victim) = access.victim(order, policy.volatile, samples)?
         {
             victims.push(victim);

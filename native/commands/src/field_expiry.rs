@@ -26,7 +26,7 @@ use crate::slot;
 use crate::stored::commit_as;
 
 /// Maximum number of registered hashes, which keeps the registry within about 100 MB.
-const MAX_NOTED: usize = 1 << 20;
+const MAX_HASHES: usize = 1 << 20;
 
 /// Maximum number of hashes per call. Each loses at most a few tens of fields at a time.
 const MAX_HASHES_PER_CALL: usize = 32;
@@ -66,7 +66,7 @@ impl FieldExpiry {
             Some(&noted) => {
                 notes.order.remove(&(noted, name.clone()));
             }
-            None if notes.times.len() >= MAX_NOTED => return,
+            None if notes.times.len() >= MAX_HASHES => return,
             None => {}
         }
         notes.times.insert(name.clone(), at_ms);

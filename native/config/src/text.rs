@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// Converts the text to UTF-8 with `\n` line endings and no byte-order mark.
 ///
@@ -19,7 +19,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, [u8]>, String> {
         // Without a byte-order mark, UTF-16 is detected by the zero byte in each ASCII character.
         [1..=0xff, 0, 1..=0xff, 0, ..] => Cow::Owned(utf16(bytes, u16::from_le_bytes)?),
         [0, 1..=0xff, 0, 1..=0xff, ..] => Cow::Owned(utf16(bytes, u16::from_be_bytes)?),
-        _ => Cow::Borrowed(bytes.strip_prefix(UTF8_MARK).unwrap_or(bytes)),
+        _ => Cow::Borrowed(bytes.strip_prefix(UTF8_BOM).unwrap_or(bytes)),
     };
     if !text.contains(&b'\r') {
         return Ok(text);

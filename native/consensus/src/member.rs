@@ -20,7 +20,7 @@ use crate::pending::TermAndVote;
 /// The file's name, beside the store's directory.
 pub const NAME: &str = "MEMBER";
 /// The file's name while it is being created.
-const NEW: &str = "MEMBER.new";
+const TEMPORARY_NAME: &str = "MEMBER.new";
 
 const BLOCK: usize = 4096;
 const MAGIC: &[u8; 8] = b"FERMEMB1";
@@ -151,7 +151,7 @@ impl MemberFile {
         if io.list(dir)?.contains(&path) {
             return Err(io::Error::from(io::ErrorKind::AlreadyExists).into());
         }
-        let new = dir.join(NEW);
+        let new = dir.join(TEMPORARY_NAME);
         if io.list(dir)?.contains(&new) {
             io.remove(&new)?;
         }

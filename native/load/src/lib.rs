@@ -26,7 +26,7 @@ use request::Pipeline;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Size of the read buffer, in bytes.
-const READ: usize = 256 << 10;
+const READ_BUFFER_BYTES: usize = 256 << 10;
 
 /// The workload to send.
 pub struct Load<'a> {
@@ -73,7 +73,8 @@ pub fn run(sockets: Vec<OwnedFd>, load: &Load<'_>, length: Length) -> Result<Out
     let (depth, started) = (u64::from(load.depth), Instant::now());
     let (mut sent, mut active) = (0, clients.len());
     let mut latency = Histogram::default();
-    let (mut events, mut buffer, mut answered) = (Events::with_capacity(1024), vec![0; READ], 0);
+    let (mut events, mut buffer, mut answered) =
+        (Events::with_capacity(1024), vec![0; READ_BUFFER_BYTES], 0);
     while active > 0 {
         match poll.poll(&mut events, Some(REPLY_TIMEOUT)) {
             Err(error) if error.kind() == ErrorKind::Interrupted => continue,

@@ -3,7 +3,7 @@
 use std::io::{Error, Result};
 
 /// Maximum length of a value's header line, in bytes.
-const MAX_LINE: usize = 1 << 20;
+const MAX_LINE_BYTES: usize = 1 << 20;
 
 /// Parser state for a reply stream that may be split at any byte.
 #[derive(Default)]
@@ -33,7 +33,7 @@ impl Replies {
             bytes = &bytes[skipped..];
             let Some(end) = bytes.iter().position(|byte| *byte == b'\n') else {
                 self.line.extend_from_slice(bytes);
-                return if self.line.len() > MAX_LINE {
+                return if self.line.len() > MAX_LINE_BYTES {
                     Err(Error::other("the reply is no RESP"))
                 } else {
                     Ok(())

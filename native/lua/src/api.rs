@@ -11,9 +11,9 @@ use crate::stack::{Kind, Outcome, Stack, native, truncated};
 use crate::watch::Stop;
 
 /// Maximum length of a log line, in bytes.
-const MAX_LINE: usize = 16 << 10;
+const MAX_LOG_LINE_BYTES: usize = 16 << 10;
 /// Maximum size of a command, in bytes. Equal to the limit for clients.
-const MAX_COMMAND: usize = 1 << 30;
+const MAX_COMMAND_BYTES: usize = 1 << 30;
 
 /// Pushes the `redis` table.
 pub(crate) fn push_library(stack: Stack<'_>, version: &str) {
@@ -140,7 +140,7 @@ fn read_args<'w>(
             _ => return Err("Lua redis lib command arguments must be strings or integers"),
         };
         len += word.len();
-        if len > MAX_COMMAND {
+        if len > MAX_COMMAND_BYTES {
             return Err("the command is too long");
         }
         args.push(word);
@@ -198,13 +198,13 @@ fn log(stack: Stack<'_>) -> Outcome {
     let mut line = Vec::new();
     for position in 2..=stack.len() {
         if let Some(text) = stack.to_text(position)
-            && line.len() < MAX_LINE
+            && line.len() < MAX_LOG_LINE_BYTES
         {
             line.extend_from_slice(if position > 2 { b" " } else { b"" });
-            line.extend_from_slice(&text[..text.len().min(MAX_LINE)]);
+            line.extend_from_slice(&text[..text.len().min(MAX_LOG_LINE_BYTES)]);
         }
     }
-    line.truncate(MAX_LINE);
+    line.truncate(MAX_LOG_LINE_BYTES);
     stack.runtime.ask(|host| host.log(level as u8, &line));
     Ok(0)
 }

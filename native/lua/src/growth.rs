@@ -5,9 +5,9 @@
 use crate::raised::{self, Thrown};
 use crate::stack::Stack;
 
-/// The limits are checked after this many bytes, or after `VALUES` values.
-const BYTES: usize = 16 << 10;
-const VALUES: usize = 1 << 10;
+/// The limits are checked after this many bytes, or after `VALUES_PER_CHECK` values.
+const BYTES_PER_CHECK: usize = 16 << 10;
+const VALUES_PER_CHECK: usize = 1 << 10;
 
 /// Enforces the limits while one string is built, or decoded into values.
 pub(crate) struct Growth<'s> {
@@ -20,7 +20,7 @@ pub(crate) struct Growth<'s> {
 
 impl<'s> Growth<'s> {
     pub(crate) fn new(stack: Stack<'s>) -> Growth<'s> {
-        Growth { stack, next: BYTES, values: 0 }
+        Growth { stack, next: BYTES_PER_CHECK, values: 0 }
     }
 
     /// Call before adding each value, or part of one, to an output of `len` bytes.
@@ -30,7 +30,7 @@ impl<'s> Growth<'s> {
     #[inline]
     pub(crate) fn check(&mut self, len: usize) -> Result<(), Thrown> {
         self.values += 1;
-        if len < self.next && self.values < VALUES {
+        if len < self.next && self.values < VALUES_PER_CHECK {
             return Ok(());
         }
         self.check_limits(len)
@@ -38,7 +38,7 @@ impl<'s> Growth<'s> {
 
     #[cold]
     fn check_limits(&mut self, len: usize) -> Result<(), Thrown> {
-        (self.next, self.values) = (len + BYTES, 0);
+        (self.next, self.values) = (len + BYTES_PER_CHECK, 0);
         let runtime = self.stack.runtime;
         if let Some(why) = runtime.watch.check() {
             return Err(raised::stop(self.stack, why));
@@ -60,9 +60,9 @@ impl<'s> Growth<'s> {
         text: &[u8],
         mut add: impl FnMut(&[u8]) -> usize,
     ) -> Result<(), Thrown> {
-        if text.len() <= BYTES {
+        if text.len() <= BYTES_PER_CHECK {
             return self.check(add(text));
         }
-        text.chunks(BYTES).try_for_each(|part| self.check(add(part)))
+        text.chunks(BYTES_PER_CHECK).try_for_each(|part| self.check(add(part)))
     }
 }

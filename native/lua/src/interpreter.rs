@@ -79,7 +79,7 @@ impl Interpreter {
         let stack = state.stack();
         let text = include_str!("sandbox.lua").as_bytes();
         assert!(state::compile(stack, text, SANDBOX.to_bytes()), "the sandbox compiles");
-        stack.get_element(ffi::LUA_REGISTRYINDEX, state::SHOWN);
+        stack.get_element(ffi::LUA_REGISTRYINDEX, state::PROXIES);
         api::push_library(stack, version);
         stack.push_table(0, 4);
         let json = cjson::push_library(stack);

@@ -17,7 +17,7 @@
 //! | C libraries (CVE-2022-24834, CVE-2024-31449) | cjson, cmsgpack, struct, bit and patterns are bounds-checked Rust |
 //! | the collector frees a chunk's name during parsing (CVE-2025-49844) | the name is kept on the stack meanwhile |
 //! | integer overflow in `unpack` (CVE-2025-46817) or in the lexer (CVE-2025-46819) | the range is checked first; a script has at most [`MAX_SOURCE`] bytes |
-//! | endless loops, also in patterns | a [`Watch`] checks the clock every [`STEP`] instructions, and the pattern matcher checks it too |
+//! | endless loops, also in patterns | a [`Watch`] checks the clock every [`INSTRUCTIONS_PER_CHECK`] instructions, and the pattern matcher checks it too |
 //! | C functions that loop over nonexistent elements, such as `table.insert` | positions are checked first |
 //! | memory exhaustion | a limit for each interpreter, and for the output that native functions build from its values |
 //! | C stack overflow | Lua allows 200 nested calls, and the native functions use little stack |
@@ -46,7 +46,7 @@ mod watch;
 pub use digest::{ByDigest, Digest};
 pub use interpreter::{Chunk, End, Failure, Interpreter, Run};
 pub use library::Registered;
-pub use watch::{Allowance, STEP, Stop, Watch};
+pub use watch::{Allowance, INSTRUCTIONS_PER_CHECK, Stop, Watch};
 
 use ferric_resp::Protocol;
 

@@ -10,7 +10,7 @@ use crate::state;
 use crate::watch::Allowance;
 
 /// The chunk name of a library in Lua's error messages.
-const CHUNK: &[u8] = b"@user_function";
+const CHUNK_NAME: &[u8] = b"@user_function";
 
 /// A function that a library has registered.
 pub struct Registered {
@@ -36,7 +36,7 @@ impl Interpreter {
     ) -> Result<Vec<Registered>, Vec<u8>> {
         let stack = self.begin(allowance);
         stack.get_element(ffi::LUA_REGISTRYINDEX, state::LOAD);
-        let loaded = if !state::compile(stack, source, CHUNK) {
+        let loaded = if !state::compile(stack, source, CHUNK_NAME) {
             Err([b"ERR Error compiling function: ", stack.to_text(-1).unwrap_or_default()].concat())
         } else {
             self.state.make_library();

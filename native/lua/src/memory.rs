@@ -10,11 +10,11 @@ use std::ptr::{self, NonNull};
 use crate::runtime::Runtime;
 
 /// Small blocks are multiples of this many bytes, up to `MAX_SMALL_BYTES`.
-const GRAIN: usize = 16;
+const SIZE_CLASS_BYTES: usize = 16;
 const MAX_SMALL_BYTES: usize = 256;
 /// Size of the chunks that small blocks are carved from, in bytes.
 const CHUNK_BYTES: usize = 16 << 10;
-const CHUNK_LAYOUT: Layout = match Layout::from_size_align(CHUNK_BYTES, GRAIN) {
+const CHUNK_LAYOUT: Layout = match Layout::from_size_align(CHUNK_BYTES, SIZE_CLASS_BYTES) {
     Ok(layout) => layout,
     Err(_) => panic!("no layout"),
 };
@@ -32,7 +32,7 @@ pub(crate) struct Memory {
     /// The running script's limit.
     of_script: Cell<usize>,
     /// One free list per size class.
-    free: [Cell<Option<NonNull<Link>>>; MAX_SMALL_BYTES / GRAIN],
+    free: [Cell<Option<NonNull<Link>>>; MAX_SMALL_BYTES / SIZE_CLASS_BYTES],
     /// The list of chunks. The unused part of the first one starts at offset `cut`.
     chunks: Cell<Option<NonNull<Link>>>,
     cut: Cell<usize>,
@@ -41,11 +41,11 @@ pub(crate) struct Memory {
 /// The size class for `len` bytes, or `None` for a large block. `len` must be at least 1.
 #[inline]
 fn size_of_small(len: usize) -> Option<usize> {
-    (len <= MAX_SMALL_BYTES).then_some((len - 1) / GRAIN)
+    (len <= MAX_SMALL_BYTES).then_some((len - 1) / SIZE_CLASS_BYTES)
 }
 
 fn layout_of_large(len: usize) -> Option<Layout> {
-    Layout::from_size_align(len, GRAIN).ok()
+    Layout::from_size_align(len, SIZE_CLASS_BYTES).ok()
 }
 
 impl Memory {
@@ -107,7 +107,9 @@ impl Memory {
         let Some(size) = size_of_small(len) else {
             return layout_of_large(len).map_or(ptr::null_mut(), |layout| self.take(layout));
         };
-        let Some(block) = self.free[size].get() else { return self.cut((size + 1) * GRAIN) };
+        let Some(block) = self.free[size].get() else {
+            return self.cut((size + 1) * SIZE_CLASS_BYTES);
+        };
         // SAFETY: every free block begins with a link.
         self.free[size].set(unsafe { block.read() }.0);
         block.as_ptr().cast()
@@ -121,7 +123,7 @@ impl Memory {
             // SAFETY: the chunk is newly allocated, and large enough for a link.
             unsafe { chunk.write(Link(self.chunks.get())) };
             self.chunks.set(Some(chunk));
-            self.cut.set(GRAIN);
+            self.cut.set(SIZE_CLASS_BYTES);
         }
         let start = self.cut.replace(self.cut.get() + len);
         let chunk = self.chunks.get().map_or(ptr::null_mut(), |chunk| chunk.as_ptr().cast::<u8>());
@@ -243,7 +245,7 @@ mod tests {
         unsafe { block.cast::<u8>().write(7) };
         for new in [16, 17, 200, 256, 257, 70_000, 300, 256, 40, 3] {
             (block, len) = (ask(&runtime, block, len, new), new);
-            assert_eq!(block.addr() % GRAIN, 0);
+            assert_eq!(block.addr() % SIZE_CLASS_BYTES, 0);
             // SAFETY: as above.
             assert_eq!(unsafe { block.cast::<u8>().read() }, 7, "{new}");
         }
@@ -260,8 +262,10 @@ mod tests {
                 assert!(ask(&runtime, block, len, 0).is_null());
             }
         }
-        let of_each_size: usize =
-            (GRAIN..=MAX_SMALL_BYTES).step_by(GRAIN).map(|len| len * 100).sum();
+        let of_each_size: usize = (SIZE_CLASS_BYTES..=MAX_SMALL_BYTES)
+            .step_by(SIZE_CLASS_BYTES)
+            .map(|len| len * 100)
+            .sum();
         assert!(runtime.memory.held() <= of_each_size * 5 / 4 + CHUNK_BYTES);
     }
 

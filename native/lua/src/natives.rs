@@ -7,7 +7,7 @@ use mlua_sys as ffi;
 
 use crate::raised::{self, Thrown, check_caught};
 use crate::stack::{Kind, Outcome, Stack, enter, native};
-use crate::state::{self, SHOWN};
+use crate::state::{self, PROXIES};
 use crate::watch::Stop;
 use crate::{MAX_SOURCE, patterns};
 
@@ -106,7 +106,7 @@ fn get_shown(stack: Stack<'_>, at: c_int) -> bool {
         return false;
     }
     stack.pop(1);
-    stack.get_element(ffi::LUA_REGISTRYINDEX, SHOWN);
+    stack.get_element(ffi::LUA_REGISTRYINDEX, PROXIES);
     stack.push_copy(at);
     stack.get(-2);
     let is_shown = !stack.is_nothing(-1);
@@ -389,7 +389,7 @@ unsafe extern "C-unwind" fn load(state: *mut ffi::lua_State) -> c_int {
     }
 }
 
-/// The hook that checks the deadline and the kill flag every `STEP` instructions.
+/// The hook that checks the deadline and the kill flag every `INSTRUCTIONS_PER_CHECK` instructions.
 pub(crate) unsafe extern "C-unwind" fn check_deadline(
     state: *mut ffi::lua_State,
     _: *mut ffi::lua_Debug,

@@ -9,12 +9,12 @@ use crate::natives::check_deadline;
 use crate::raised::annotate;
 use crate::runtime::Runtime;
 use crate::stack::{Stack, native};
-use crate::watch::STEP;
+use crate::watch::INSTRUCTIONS_PER_CHECK;
 use crate::{MAX_SOURCE, natives};
 
 /// The first of the fixed slots in Lua's registry, which precede the references to stored
 /// functions. It maps each empty read-only proxy to the shared table behind it.
-pub(crate) const SHOWN: c_int = 1;
+pub(crate) const PROXIES: c_int = 1;
 /// The function `next`.
 pub(crate) const NEXT: c_int = 2;
 /// The message handler for uncaught errors.
@@ -55,13 +55,18 @@ impl State {
                 ffi::lua_pushstring_(raw, c"".as_ptr());
                 ffi::lua_call(raw, 1, 0);
             }
-            ffi::lua_sethook(raw, Some(check_deadline), ffi::LUA_MASKCOUNT, STEP as c_int);
+            ffi::lua_sethook(
+                raw,
+                Some(check_deadline),
+                ffi::LUA_MASKCOUNT,
+                INSTRUCTIONS_PER_CHECK as c_int,
+            );
             state
         };
         let stack = state.stack();
         stack.truncate(0);
         stack.push_table(0, 0);
-        stack.set_element(ffi::LUA_REGISTRYINDEX, SHOWN);
+        stack.set_element(ffi::LUA_REGISTRYINDEX, PROXIES);
         stack.get_field(ffi::LUA_GLOBALSINDEX, "next");
         stack.set_element(ffi::LUA_REGISTRYINDEX, NEXT);
         stack.push_function(native(annotate), 0);
@@ -133,8 +138,8 @@ unsafe extern "C-unwind" fn panic(_: *mut ffi::lua_State) -> c_int {
 /// Compiles `text` and pushes the function. On failure, pushes the error and returns false.
 pub(crate) fn compile(stack: Stack<'_>, text: &[u8], name: &[u8]) -> bool {
     /// The first byte of bytecode, which the interpreter would run without verification.
-    const COMPILED: u8 = 0x1b;
-    if text.first() == Some(&COMPILED) {
+    const BYTECODE_MARK: u8 = 0x1b;
+    if text.first() == Some(&BYTECODE_MARK) {
         stack.push_text("attempt to load a compiled chunk");
         return false;
     }

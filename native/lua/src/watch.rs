@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 pub(crate) const NO_MEMORY: &[u8] = b"not enough memory";
 
 /// Lua instructions between two checks of the clock.
-pub const STEP: u32 = 1_000;
+pub const INSTRUCTIONS_PER_CHECK: u32 = 1_000;
 
 /// Why a script was stopped from outside. The script cannot catch this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -34,7 +34,7 @@ use crate::workers::Workers;
 /// The token of the inbox. A client socket's token is its slot.
 const INBOX: Token = Token(usize::MAX);
 /// The token of the first listener.
-const LISTENERS: usize = usize::MAX - 1;
+const FIRST_LISTENER: usize = usize::MAX - 1;
 /// Maximum number of listeners. Their tokens are not slots.
 const MAX_LISTENERS: usize = 1 << 16;
 /// Maximum socket events per round, after which the log is synced for all of them and the inbox is
@@ -50,7 +50,7 @@ pub(crate) struct EventLoop {
     workers: Arc<Workers>,
     poll: Poll,
     inbox: Arc<Inbox>,
-    /// Listening sockets. Their tokens count down from [`LISTENERS`].
+    /// Listening sockets. Their tokens count down from [`FIRST_LISTENER`].
     listeners: Vec<Listener>,
     connections: Slab<Connection>,
     events: Option<Events>,
@@ -152,7 +152,7 @@ impl EventLoop {
 
     /// Prepares the loop to continue on another thread, because the disk has become slow.
     pub(crate) fn take_over(&mut self) {
-        self.delegated_syncs = replies::LEFT_TO_OTHERS;
+        self.delegated_syncs = replies::DELEGATED_SYNCS;
         self.load = LoadMeter::new(Instant::now());
     }
 
@@ -170,8 +170,8 @@ impl EventLoop {
         for event in &events {
             match event.token() {
                 INBOX => {}
-                Token(token) if token > LISTENERS - MAX_LISTENERS => {
-                    self.accept(LISTENERS - token, inboxes);
+                Token(token) if token > FIRST_LISTENER - MAX_LISTENERS => {
+                    self.accept(FIRST_LISTENER - token, inboxes);
                 }
                 _ => self.note_event(event),
             }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use crate::connection::Connection;
 use crate::listener::Listener;
-use crate::load::{Load, STALE};
+use crate::load::{Load, STALE_AFTER};
 use crate::stream::Stream;
 
 /// Identifies a connection within its event loop. The client id detects that a slot has been
@@ -117,7 +117,7 @@ impl Inbox {
 
 /// The loads of these threads; `None` for one that has ended.
 pub(crate) fn loads(inboxes: &[Arc<Inbox>], now: Instant) -> Vec<Option<Load>> {
-    let current = |(load, at)| if now < at + STALE { load } else { Load::default() };
+    let current = |(load, at)| if now < at + STALE_AFTER { load } else { Load::default() };
     inboxes.iter().map(|inbox| inbox.load.lock().map(current)).collect()
 }
 

@@ -25,7 +25,7 @@ const SOCKET: Token = Token(0);
 const WAKER: Token = Token(1);
 const HEARTBEAT: Duration = Duration::from_millis(HEARTBEAT_MS);
 /// Commands wait for a leader, and links for a sign of life, for this many election timeouts.
-const ELECTIONS: u32 = 4;
+const TIMEOUT_ELECTIONS: u32 = 4;
 const MIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The minimum and maximum time for which a stopping node keeps its links. The minimum lets it
 /// decline commands that are in flight.
@@ -83,7 +83,8 @@ impl Links {
         peers: Arc<dyn Peers>,
         election: Duration,
     ) -> io::Result<Links> {
-        server.enable_forwarding((election * ELECTIONS).max(MIN_TIMEOUT).as_millis() as u64);
+        server
+            .enable_forwarding((election * TIMEOUT_ELECTIONS).max(MIN_TIMEOUT).as_millis() as u64);
         let shared = Arc::new(Shared {
             server: server.current(),
             peers,

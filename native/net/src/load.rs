@@ -10,7 +10,7 @@ use crate::platform::{Os, Platform};
 /// The interval at which a thread measures its CPU use.
 const WINDOW: Duration = Duration::from_millis(100);
 /// A thread that has not measured its load for this long is taken to be asleep.
-pub(crate) const STALE: Duration = WINDOW.saturating_mul(3);
+pub(crate) const STALE_AFTER: Duration = WINDOW.saturating_mul(3);
 /// CPU use, in percent, from which a thread has too many clients.
 pub(crate) const BUSY_PERCENT: u8 = 90;
 /// Idle time, in percent of one processor, that another thread needs. If clients on the same
@@ -58,7 +58,7 @@ impl LoadMeter {
         let over = std::mem::replace(self, LoadMeter::new(now));
         let used = self.used.saturating_sub(over.used);
         let percent = (used.as_nanos() * 100 / window.as_nanos()).min(100) as u8;
-        if window > STALE && percent < BUSY_PERCENT {
+        if window > STALE_AFTER && percent < BUSY_PERCENT {
             return None;
         }
         if percent >= BUSY_PERCENT {
@@ -87,7 +87,7 @@ mod tests {
         let mut meter = LoadMeter::new(Instant::now());
         meter.add(Exclusive { shard: 5, time: 2 * WINDOW });
         assert_eq!(meter.sample(meter.since + WINDOW / 2), None);
-        let load = meter.sample(meter.since + STALE).expect("it is over");
+        let load = meter.sample(meter.since + STALE_AFTER).expect("it is over");
         assert!(load.percent < BUSY_PERCENT && load.hot_shard == Some(5), "{load:?}");
         assert_eq!(meter.sample(meter.since + WINDOW).expect("the next one").hot_shard, None);
     }

@@ -16,7 +16,7 @@ use rustler::{Env, OwnedEnv};
 use crate::{atoms, platform};
 
 /// Signals that request a shutdown.
-const ENDING: [Signal; 3] = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP];
+const SHUTDOWN_SIGNALS: [Signal; 3] = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP];
 
 /// The Erlang process that is notified of shutdown signals.
 static LISTENER: Mutex<Option<LocalPid>> = Mutex::new(None);
@@ -29,7 +29,7 @@ static LISTENER: Mutex<Option<LocalPid>> = Mutex::new(None);
 #[rustler::nif]
 fn await_signals(env: Env<'_>) -> Result<bool, String> {
     let mut held = SigSet::thread_get_mask().map_err(|error| error.to_string())?;
-    for signal in Signal::iterator().filter(|signal| !ENDING.contains(signal)) {
+    for signal in Signal::iterator().filter(|signal| !SHUTDOWN_SIGNALS.contains(signal)) {
         held.remove(signal);
     }
     if held.iter().next().is_none() {

@@ -6,7 +6,7 @@ use crate::packed::Element;
 use crate::{Error, MAX_STRING, lzf};
 
 /// Maximum allocation for a string before any of its bytes have been read.
-const FIRST_PART: usize = 64 << 10;
+const FIRST_READ_BYTES: usize = 64 << 10;
 
 /// A decoded length prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,7 +112,7 @@ impl<R: Read> Input<R> {
         }
         let mut left = len as usize;
         while left > 0 {
-            let part = left.min(out.len().max(FIRST_PART));
+            let part = left.min(out.len().max(FIRST_READ_BYTES));
             let start = out.len();
             out.resize(start + part, 0);
             self.0.read_exact(&mut out[start..])?;

@@ -22,7 +22,7 @@ pub(crate) const MALFORMED: Error = Error::Malformed("a module's data are malfor
 const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 /// The length of a type name.
-const NAME: usize = 9;
+const NAME_LEN: usize = 9;
 
 /// The type of a module's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub struct ModuleType {
 impl ModuleType {
     /// Decodes a type id: the name, and the version in the lowest ten bits.
     pub(crate) fn of(id: u64) -> ModuleType {
-        let letters = (0..NAME).map(|at| LETTERS[(id >> (58 - 6 * at)) as usize & 63]);
+        let letters = (0..NAME_LEN).map(|at| LETTERS[(id >> (58 - 6 * at)) as usize & 63]);
         ModuleType { name: letters.map(char::from).collect(), version: (id & 1023) as u16 }
     }
 
@@ -44,7 +44,8 @@ impl ModuleType {
     pub fn id(&self) -> Option<u64> {
         let letters = self.name.bytes().map(|byte| LETTERS.iter().position(|one| *one == byte));
         let id = letters.into_iter().try_fold(0, |id, letter| Some(id << 6 | letter? as u64))?;
-        (self.name.len() == NAME && self.version < 1024).then(|| id << 10 | u64::from(self.version))
+        (self.name.len() == NAME_LEN && self.version < 1024)
+            .then(|| id << 10 | u64::from(self.version))
     }
 }
 

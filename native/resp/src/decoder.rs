@@ -10,7 +10,7 @@ use crate::{pool, work};
 /// Maximum capacity that an empty buffer keeps, in bytes.
 const MAX_KEPT_BYTES: usize = 64 * 1024;
 /// Minimum number of bytes copied to complete a command. Any surplus is returned to the input.
-const COPY_STEP: usize = 64;
+const MIN_COPY_BYTES: usize = 64;
 /// Maximum spare capacity in an unauthenticated client's buffer, in bytes. Such a client may send
 /// only little, so the more frequent reallocations are cheap.
 const UNAUTHENTICATED_SLACK: usize = 8 * 1024;
@@ -283,7 +283,7 @@ impl Feed<'_, '_> {
     /// Appends the next input to the buffer, `need` bytes of it or a few more.
     fn borrow(&mut self, need: usize) {
         let rest = &self.input[self.at..];
-        let taken = &rest[..rest.len().min(need.max(COPY_STEP))];
+        let taken = &rest[..rest.len().min(need.max(MIN_COPY_BYTES))];
         self.decoder.keep(taken, &self.limits);
         self.at += taken.len();
         self.borrowed += taken.len();

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService};
 
 /// Each attempt discards one dead connection, and several uploads may have been refused at once.
-const ATTEMPTS: usize = 16;
+const MAX_ATTEMPTS: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct Reconnecting(pub reqwest::Client);
@@ -26,7 +26,7 @@ impl HttpService for Reconnecting {
         'own: 'future,
     {
         Box::pin(async move {
-            for _ in 1..ATTEMPTS {
+            for _ in 1..MAX_ATTEMPTS {
                 match self.0.call(request.clone()).await {
                     Err(error) if is_disconnect(&error) => {}
                     outcome => return outcome,

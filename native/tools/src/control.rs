@@ -13,7 +13,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::instance::{self, Identity, Server, TOKEN, process};
-use crate::{Outcome, WELL, distribution, doctor, print, start};
+use crate::{EXIT_OK, Outcome, distribution, doctor, print, start};
 
 const CLUSTER_USAGE: &str = "\
 cluster status [--json] | add NAME[:PORT] | replace NAME | remove NAME | transfer-leader [NAME]
@@ -45,22 +45,22 @@ pub(crate) fn run(command: &str, args: &[OsString]) -> Outcome<u8> {
         _ => (&[][..], &args[..]),
     };
     match (command, own.first().map(String::as_str), start::help(address)) {
-        (_, _, Some(help)) => return Ok(print(&help, WELL)),
-        ("cluster", Some("--help" | "-h" | "help"), _) => return Ok(print(CLUSTER_USAGE, WELL)),
+        (_, _, Some(help)) => return Ok(print(&help, EXIT_OK)),
+        ("cluster", Some("--help" | "-h" | "help"), _) => return Ok(print(CLUSTER_USAGE, EXIT_OK)),
         ("rpc", None | Some(""), _) => return Err("an expression is required".into()),
         _ => {}
     }
     let (env, server) = locate(address)?;
     let request: Vec<&str> = [command].into_iter().chain(own.iter().map(String::as_str)).collect();
     match (command, server.as_ref().and_then(|server| server.pid)) {
-        ("pid", Some(pid)) => Ok(print(&format!("{pid}\n"), WELL)),
+        ("pid", Some(pid)) => Ok(print(&format!("{pid}\n"), EXIT_OK)),
         ("stop", Some(pid)) => {
             // A signal also reaches a server that boots. Root may lack CAP_KILL in a container.
             let status = match kill(Pid::from_raw(pid.try_into()?), Signal::SIGTERM) {
-                Ok(()) => WELL,
+                Ok(()) => EXIT_OK,
                 Err(_) => call(&env, server, &request)?,
             };
-            if status == WELL { await_exit(pid).map(|()| WELL) } else { Ok(status) }
+            if status == EXIT_OK { await_exit(pid).map(|()| EXIT_OK) } else { Ok(status) }
         }
         _ => call(&env, server, &request),
     }

@@ -22,7 +22,7 @@ use crate::client::command::encode;
 use crate::client::{Connection, Endpoint, items, pairs, text};
 use crate::import::options::password;
 use crate::progress::Counter;
-use crate::{FAILED, Outcome, WELL, print, show};
+use crate::{EXIT_FAILED, EXIT_OK, Outcome, print, show};
 
 const EXIT_UNSUPPORTED: u8 = 1;
 
@@ -111,7 +111,7 @@ fn parse(args: &[OsString]) -> Outcome<Option<Options>> {
 /// messages go to the standard error.
 pub(crate) fn run(args: &[OsString]) -> u8 {
     let outcome = match parse(args) {
-        Ok(None) => return print(HELP, WELL),
+        Ok(None) => return print(HELP, EXIT_OK),
         Ok(Some(options)) => export(&options),
         Err(error) => Err(Error::failed(error)),
     };
@@ -119,7 +119,7 @@ pub(crate) fn run(args: &[OsString]) -> u8 {
         Ok(Summary { keys, libraries, left_out }) => {
             left_out.iter().for_each(|line| eprintln!("left out: {line}"));
             eprintln!("exported {keys} keys and {libraries} function libraries");
-            WELL
+            EXIT_OK
         }
         Err(Error::Unsupported(text)) => {
             eprintln!("ferricstore export: {text}");
@@ -131,7 +131,7 @@ pub(crate) fn run(args: &[OsString]) -> u8 {
         }
         Err(error) => {
             eprintln!("ferricstore export: {error}");
-            FAILED
+            EXIT_FAILED
         }
     }
 }

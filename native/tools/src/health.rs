@@ -8,7 +8,7 @@ use std::time::Duration;
 use ferric_config::{Environment, table};
 
 use crate::instance::{self, Identity, Server};
-use crate::{DAMAGED, Outcome, WELL, control, print, variables};
+use crate::{EXIT_OK, EXIT_PROBLEM, Outcome, control, print, variables};
 
 const HELP: &str = "\
 health [FILE] [--NAME VALUE...]...
@@ -20,13 +20,13 @@ Exit status: 0 = ready, 1 = not ready.
 ";
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-const MAX_ANSWER: u64 = 1 << 20;
+const MAX_RESPONSE_BYTES: u64 = 1 << 20;
 
 /// Runs the command and returns its exit status.
 pub(crate) fn run(args: &[OsString]) -> Outcome<u8> {
     let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
     if matches!(args.first().map(String::as_str), Some("--help" | "-h" | "help")) {
-        return Ok(print(HELP, WELL));
+        return Ok(print(HELP, EXIT_OK));
     }
     let (env, server) = control::locate(&args)?;
     let port = env.value(table::get("health-port"))?.integer().unwrap_or_default();
@@ -56,12 +56,12 @@ fn over_http(env: &Environment, port: u16) -> Outcome<u8> {
     let answer = ask(&host, port, "/health/ready")
         .map_err(|error| format!("cannot reach {host}:{port}: {error}"))?;
     let (head, body) = answer.split_once("\r\n\r\n").ok_or("the response is not HTTP")?;
-    Ok(print(body, if head.split(' ').nth(1) == Some("200") { WELL } else { DAMAGED }))
+    Ok(print(body, if head.split(' ').nth(1) == Some("200") { EXIT_OK } else { EXIT_PROBLEM }))
 }
 
 pub(crate) fn ask(host: &str, port: u16, path: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect((host, port))?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
-    std::io::read_to_string(stream.take(MAX_ANSWER))
+    std::io::read_to_string(stream.take(MAX_RESPONSE_BYTES))
 }

@@ -38,9 +38,9 @@ use ferric_engine::tools::{Settings, check, salvage, stat};
 use progress::Display;
 
 /// Exit statuses: success, a problem such as corruption or data loss, and failure without a result.
-const WELL: u8 = 0;
-const DAMAGED: u8 = 1;
-const FAILED: u8 = 2;
+const EXIT_OK: u8 = 0;
+const EXIT_PROBLEM: u8 = 1;
+const EXIT_FAILED: u8 = 2;
 
 /// A result whose error is a message for the user.
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
@@ -68,23 +68,23 @@ fn main() -> ExitCode {
             eprintln!("ferricstore {name}: {error}");
         }
         // Status 1, as redis-cli uses and as Docker expects from a failed health check.
-        DAMAGED
+        EXIT_PROBLEM
     }))
 }
 
 /// The commands that read a store, a snapshot or a configuration.
 fn run_on_files(name: &str, args: &[OsString]) -> ExitCode {
     let status = match arguments::parse(args) {
-        Ok(Invocation::Help(text)) => print(text, WELL),
+        Ok(Invocation::Help(text)) => print(text, EXIT_OK),
         Ok(Invocation::Import(options)) => import::run(&options),
         Ok(Invocation::Settings(args)) => start::run(&args),
         Ok(Invocation::Run(command)) => run(&command).unwrap_or_else(|error| {
             eprintln!("ferricstore {name}: {error}");
-            FAILED
+            EXIT_FAILED
         }),
         Err(message) => {
             eprintln!("ferricstore {name}: {message}");
-            FAILED
+            EXIT_FAILED
         }
     };
     ExitCode::from(status)
@@ -108,7 +108,7 @@ fn run(command: &Command) -> Result<u8, OpenError> {
             let mut report = check(&dir, &mut settings)?;
             companions::verify(&mut report);
             let text = if command.json { json::check(&report) } else { show::check(&report) };
-            Ok(print(&text, if report.is_intact() { WELL } else { DAMAGED }))
+            Ok(print(&text, if report.is_intact() { EXIT_OK } else { EXIT_PROBLEM }))
         }
         "salvage" => {
             let mut report = salvage(&dir, &command.out, &mut settings)?;
@@ -117,13 +117,13 @@ fn run(command: &Command) -> Result<u8, OpenError> {
                 OpenError::Config(format!("cannot write to {}: {error}", command.out.display()))
             })?;
             let text = if command.json { json::salvage(&report) } else { show::salvage(&report) };
-            Ok(print(&text, if report.is_complete() { WELL } else { DAMAGED }))
+            Ok(print(&text, if report.is_complete() { EXIT_OK } else { EXIT_PROBLEM }))
         }
         _ => {
             let mut report = stat(&dir, &mut settings)?;
             companions::note_strangers(&report.others, &mut report.notes);
             let text = if command.json { json::stat(&report) } else { show::stat(&report) };
-            Ok(print(&text, WELL))
+            Ok(print(&text, EXIT_OK))
         }
     }
 }
@@ -131,7 +131,7 @@ fn run(command: &Command) -> Result<u8, OpenError> {
 /// Writes the result to the standard output. A broken pipe does not change the exit status.
 fn print(text: &str, status: u8) -> u8 {
     match std::io::stdout().write_all(text.as_bytes()) {
-        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => FAILED,
+        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => EXIT_FAILED,
         _ => status,
     }
 }

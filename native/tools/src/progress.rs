@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use ferric_engine::tools::Progress;
 
 /// Time between two lines, on a terminal and elsewhere.
-const ON_TERMINAL: Duration = Duration::from_millis(200);
-const ELSEWHERE: Duration = Duration::from_secs(5);
+const TERMINAL_INTERVAL: Duration = Duration::from_millis(200);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// A stage shows no progress until it has run for this long.
 const INITIAL_DELAY: Duration = Duration::from_secs(1);
 
@@ -39,7 +39,7 @@ impl Display {
             self.stage.set(progress.stage);
             self.began.set(now);
         }
-        let pause = if self.terminal { ON_TERMINAL } else { ELSEWHERE };
+        let pause = if self.terminal { TERMINAL_INTERVAL } else { LOG_INTERVAL };
         let due = now - self.shown.get() >= pause && now - self.began.get() >= INITIAL_DELAY;
         if !self.wanted || !(due || done && self.shown.get() > self.began.get()) {
             return;
@@ -75,7 +75,7 @@ impl Counter {
 
     /// Shows a line, if one is due.
     pub(crate) fn show(&mut self, line: impl FnOnce() -> String) {
-        let interval = if self.is_terminal { ON_TERMINAL } else { ELSEWHERE };
+        let interval = if self.is_terminal { TERMINAL_INTERVAL } else { LOG_INTERVAL };
         if self.is_wanted && self.shown.elapsed() >= interval {
             (self.shown, self.has_line) = (Instant::now(), self.is_terminal);
             let (begin, end) = if self.is_terminal { ("\r\x1b[K", "") } else { ("", "\n") };

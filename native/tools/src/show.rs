@@ -5,7 +5,7 @@ use std::fmt::Write;
 use ferric_engine::tools::{ChangedKey, CheckReport, CorruptRange, SalvageReport, StatReport};
 
 /// The maximum number of corruptions that are listed individually.
-const SHOWN: usize = 200;
+const MAX_LISTED: usize = 200;
 
 /// The result of `check`.
 pub(crate) fn check(report: &CheckReport) -> String {
@@ -138,7 +138,7 @@ fn closed(clean: bool) -> &'static str {
 }
 
 fn corruptions(out: &mut String, report: &CheckReport) {
-    for damage in report.corruptions.iter().take(SHOWN) {
+    for damage in report.corruptions.iter().take(MAX_LISTED) {
         let CorruptRange { file, offset, len, what, meaning } = damage;
         let file = file.display();
         match len {
@@ -147,7 +147,7 @@ fn corruptions(out: &mut String, report: &CheckReport) {
         }
         line(out, format_args!("    {}", meaning.explanation()));
     }
-    let more = report.corruptions.len().saturating_sub(SHOWN) as u64 + report.more_corruptions;
+    let more = report.corruptions.len().saturating_sub(MAX_LISTED) as u64 + report.more_corruptions;
     if more > 0 {
         line(out, format_args!("… and {more} more"));
     }

@@ -16,7 +16,7 @@ use crate::results::Results;
 use crate::store::Store;
 use crate::{Failure, Plan};
 
-const VALUES: usize = 1000;
+const VALUE_BYTES: usize = 1000;
 
 /// Interval between samples of the size on disk.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -35,7 +35,7 @@ pub fn run(plan: &Plan, report: &mut Report) -> Result<(), Failure> {
     }
     report.section("Amplification");
     report.paragraph(&format!(
-        "{} keys of {KEY_BYTES} B with values of {VALUES} B, loaded and then overwritten {} times each at random, \
+        "{} keys of {KEY_BYTES} B with values of {VALUE_BYTES} B, loaded and then overwritten {} times each at random, \
          every put on its own and not synced; one run. Write amplification: bytes the process has caused to be \
          written (`write_bytes` in /proc/self/io) for the overwrites, background work after them included, \
          divided by the bytes of their keys and values. Space amplification: what the directory takes (`du`) \
@@ -50,7 +50,7 @@ fn measure<S: Store>(plan: &Plan, name: &str, results: &mut Results) -> Result<(
     let scratch = Scratch::below(&plan.base, name)?;
     let store = S::open(&unsynced(plan, scratch.path()))?;
     let keys = plan.overwrite_keys;
-    let values = Values::of(VALUES);
+    let values = Values::of(VALUE_BYTES);
     load(&store, keys, values)?;
     wait_until_quiet()?;
     let before = bytes_written()?;
@@ -73,7 +73,7 @@ fn measure<S: Store>(plan: &Plan, name: &str, results: &mut Results) -> Result<(
     wait_until_quiet()?;
     let written = bytes_written()? - before;
     let space = disk_usage(scratch.path())?;
-    let pair = (KEY_BYTES + VALUES) as f64;
+    let pair = (KEY_BYTES + VALUE_BYTES) as f64;
     results.add(name, "puts/s", rate);
     results.add(name, "write amplification", written as f64 / (puts as f64 * pair));
     results.add(name, "space amplification", space as f64 / (keys as f64 * pair));
@@ -89,14 +89,14 @@ fn overwrite<S: Store>(
     versions: &mut [u64],
     values: Values,
 ) -> Result<(), Failure> {
-    let mut bytes = Vec::with_capacity(BATCH * VALUES);
+    let mut bytes = Vec::with_capacity(BATCH * VALUE_BYTES);
     let keys: [[u8; KEY_BYTES]; BATCH] = std::array::from_fn(|_| {
         let n = rng.below(versions.len() as u64);
         versions[n as usize] += 1;
         values.append(n, versions[n as usize], &mut bytes);
         key(n)
     });
-    store.put_all(keys.iter().map(|key| &key[..]).zip(bytes.chunks_exact(VALUES)))
+    store.put_all(keys.iter().map(|key| &key[..]).zip(bytes.chunks_exact(VALUE_BYTES)))
 }
 
 /// Reads every key; its value must be the newest, in every byte.

@@ -12,11 +12,11 @@ use crate::store::Store;
 use crate::{Failure, Plan};
 
 const KEYS: usize = 10_000;
-const VALUES: usize = 1024;
+const VALUE_BYTES: usize = 1024;
 
 /// Measures all stores in turn.
 pub fn run(plan: &Plan, report: &mut Report) -> Result<(), Failure> {
-    let values = Values::of(VALUES);
+    let values = Values::of(VALUE_BYTES);
     let pairs = Pairs::of(0..KEYS as u64, values);
     let columns = ["put", "put, 100 a call", "get", "get, 100 a call", "scan"];
     let mut results = Results::new(columns);
@@ -27,7 +27,7 @@ pub fn run(plan: &Plan, report: &mut Report) -> Result<(), Failure> {
     }
     report.section("1 KB values, not synced before put returns: operations a second");
     report.paragraph(&format!(
-        "{KEYS} keys in turn, values of {VALUES} B, one thread. put: each key once, into an empty store."
+        "{KEYS} keys in turn, values of {VALUE_BYTES} B, one thread. put: each key once, into an empty store."
     ));
     results.publish(report, short);
     Ok(())

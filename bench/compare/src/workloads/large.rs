@@ -16,7 +16,7 @@ use crate::results::Results;
 use crate::store::{Setup, Store};
 use crate::{Failure, Plan};
 
-const VALUES: usize = 100;
+const VALUE_BYTES: usize = 100;
 
 /// Generous estimate of FerricStore's index size per key.
 const INDEX_BYTES: u64 = 32;
@@ -24,7 +24,7 @@ const INDEX_BYTES: u64 = 32;
 /// Measures all stores, one after another: loading takes most of the time, so there is one run.
 pub fn run(plan: &Plan, report: &mut Report) -> Result<(), Failure> {
     let keys = plan.large_keys;
-    let memory = plan.memory.unwrap_or(keys * (INDEX_BYTES + (KEY_BYTES + VALUES) as u64 / 8));
+    let memory = plan.memory.unwrap_or(keys * (INDEX_BYTES + (KEY_BYTES + VALUE_BYTES) as u64 / 8));
     let kinds = ["GET", "SET"];
     let columns = kinds.iter().flat_map(|kind| THREADS.map(|threads| column(kind, threads)));
     let mut results = Results::new(columns);
@@ -41,7 +41,7 @@ pub fn run(plan: &Plan, report: &mut Report) -> Result<(), Failure> {
     }
     report.section(&format!("{keys} keys in random order: operations a second"));
     report.paragraph(&format!(
-        "Keys of {KEY_BYTES} B, values of {VALUES} B, {BATCH} a call, not synced before SET returns; median of {} \
+        "Keys of {KEY_BYTES} B, values of {VALUE_BYTES} B, {BATCH} a call, not synced before SET returns; median of {} \
          runs on one store. Limited memory: {} MiB.",
         plan.runs,
         memory >> 20
@@ -57,7 +57,7 @@ fn measure<S: Store>(
     results: &mut Results,
 ) -> Result<(), Failure> {
     let store = S::open(setup)?;
-    let values = Values::of(VALUES);
+    let values = Values::of(VALUE_BYTES);
     load(&store, plan.large_keys, values)?;
     for run in 0..plan.runs {
         for threads in THREADS {
@@ -114,8 +114,8 @@ fn get<S: Store>(
 /// Writes version 1 of keys.
 fn set<S: Store>(store: &S, picks: &[u64; BATCH], values: Values) -> Result<u64, Failure> {
     let keys = picks.map(key);
-    let mut bytes = Vec::with_capacity(BATCH * VALUES);
+    let mut bytes = Vec::with_capacity(BATCH * VALUE_BYTES);
     picks.iter().for_each(|n| values.append(*n, 1, &mut bytes));
-    store.put_all(keys.iter().map(|key| &key[..]).zip(bytes.chunks_exact(VALUES)))?;
+    store.put_all(keys.iter().map(|key| &key[..]).zip(bytes.chunks_exact(VALUE_BYTES)))?;
     Ok(BATCH as u64)
 }

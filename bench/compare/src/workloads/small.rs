@@ -19,8 +19,8 @@ const KEYS: usize = 10_000;
 /// Filler data, written after the keys so that their segments become sealed and the oldest: values
 /// of 1,000 bytes, 256 MiB or 1 GiB in total.
 const FILLER: usize = 1000;
-const SEALING: u64 = 256 << 20;
-const CHILLING: u64 = 1 << 30;
+const SEALED_FILL_BYTES: u64 = 256 << 20;
+const COLD_FILL_BYTES: u64 = 1 << 30;
 
 /// FerricStore's memory limit for the reads from disk.
 const COLD_MEMORY: u64 = 160 << 20;
@@ -44,9 +44,9 @@ pub fn run(plan: &Plan, report: &mut Report) -> Result<(), Failure> {
     report.paragraph(&format!(
         "`key:<n>` and `value:<n>` in turn, {BATCH} a call, 1, 2 and 4 threads. Sealed: after {} MiB of other data. \
          From disk: with a memory limit of {} MiB, after {} MiB of other data; each key once. Again: once more.",
-        SEALING >> 20,
+        SEALED_FILL_BYTES >> 20,
         COLD_MEMORY >> 20,
-        CHILLING >> 20
+        COLD_FILL_BYTES >> 20
     ));
     results.publish(report, short);
     Ok(())
@@ -117,7 +117,7 @@ fn sealed(plan: &Plan, pairs: &Pairs, results: &mut Results) -> Result<(), Failu
     let scratch = Scratch::below(&plan.base, "sealed")?;
     let store = Ferric::open(&unsynced(plan, scratch.path()))?;
     store.load(pairs.part(0..KEYS))?;
-    load(&store, SEALING / FILLER as u64, Values::of(FILLER))?;
+    load(&store, SEALED_FILL_BYTES / FILLER as u64, Values::of(FILLER))?;
     gets(plan, &store, "ferric, sealed", pairs, results)?;
     store.close()
 }
@@ -129,7 +129,7 @@ fn cold(plan: &Plan, pairs: &Pairs, results: &mut Results) -> Result<(), Failure
     setup.memory = Some(COLD_MEMORY);
     let store = Ferric::open(&setup)?;
     store.load(pairs.part(0..KEYS))?;
-    load(&store, CHILLING / FILLER as u64, Values::of(FILLER))?;
+    load(&store, COLD_FILL_BYTES / FILLER as u64, Values::of(FILLER))?;
     let started = Instant::now();
     for from in (0..KEYS).step_by(BATCH) {
         get(&store, pairs, from)?;

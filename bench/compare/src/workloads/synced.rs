@@ -13,7 +13,7 @@ use crate::store::{Setup, Store};
 use crate::{Failure, Plan};
 
 const KEYS: u64 = 10_000;
-const VALUES: usize = 1024;
+const VALUE_BYTES: usize = 1024;
 
 /// Measures all stores in turn.
 pub fn run(plan: &Plan, report: &mut Report) -> Result<(), Failure> {
@@ -28,7 +28,7 @@ pub fn run(plan: &Plan, report: &mut Report) -> Result<(), Failure> {
     }
     report.section("1 KB values, synced before put returns: puts a second");
     report.paragraph(&format!(
-        "{KEYS} keys, values of {VALUES} B; the threads overwrite keys of their own. Then all are read and compared."
+        "{KEYS} keys, values of {VALUE_BYTES} B; the threads overwrite keys of their own. Then all are read and compared."
     ));
     results.publish(report, short);
     Ok(())
@@ -38,7 +38,7 @@ fn measure<S: Store>(plan: &Plan, name: &str, threads: usize) -> Result<f64, Fai
     let scratch = Scratch::below(&plan.base, name)?;
     let setup = Setup { dir: scratch.path(), synced: true, shards: plan.shards, memory: None };
     let store = S::open(&setup)?;
-    let values = Values::of(VALUES);
+    let values = Values::of(VALUE_BYTES);
     // Puts per thread. A thread writes its keys in turn, so the count gives each key's version.
     let puts: Vec<AtomicU64> = (0..threads).map(|_| AtomicU64::new(0)).collect();
     let own = KEYS / threads as u64;

@@ -2,12 +2,12 @@
 
 use ferric_engine::history::{LogFrame, LogPosition, frames};
 
-use super::codec::{Decoder, ENVELOPE, Encoder, compress, decompress};
+use super::codec::{Decoder, ENVELOPE_BYTES, Encoder, compress, decompress};
 use crate::{Error, Result};
 
 const MAGIC: &[u8; 8] = b"FRCACHNK";
 /// The length of a chunk's header.
-pub(super) const HEADER: usize = ENVELOPE + 15 * 8;
+pub(super) const HEADER_BYTES: usize = ENVELOPE_BYTES + 15 * 8;
 
 /// The number of databases takes the low bits of a header field, and the writer's ID the rest.
 const SPACES_BITS: u32 = 16;
@@ -92,7 +92,7 @@ impl ChunkHeader {
 
     /// Reads the header of the chunk that is named for the frame `first`.
     pub(super) fn decode(name: &str, first: u64, object: &[u8]) -> Result<ChunkHeader> {
-        let mut input = Decoder::new(name, MAGIC, object.get(..HEADER).unwrap_or(object))?;
+        let mut input = Decoder::new(name, MAGIC, object.get(..HEADER_BYTES).unwrap_or(object))?;
         let mut header = ChunkHeader {
             run: input.number()?,
             from: input.position()?,
@@ -128,7 +128,7 @@ pub(crate) struct Chunk {
 impl Chunk {
     pub(super) fn decode(name: String, first: u64, object: &[u8]) -> Result<Chunk> {
         let header = ChunkHeader::decode(&name, first, object)?;
-        let bytes = decompress(&name, &object[HEADER..], header.crc, header.len)?;
+        let bytes = decompress(&name, &object[HEADER_BYTES..], header.crc, header.len)?;
         if digest(&bytes) != header.digest {
             return Err(Error::damaged(&name, "its frames do not match its header"));
         }

@@ -6,7 +6,7 @@ use crate::{Error, Result};
 
 const VERSION: u64 = 1;
 /// Length of the magic number, the version and the checksum.
-pub(super) const ENVELOPE: usize = 20;
+pub(super) const ENVELOPE_BYTES: usize = 20;
 
 pub(super) struct Encoder(Vec<u8>);
 

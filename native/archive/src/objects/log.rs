@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ferric_engine::history::{Flush, LogPosition, Timeline};
 
-use super::chunk::{Chunk, ChunkHeader, HEADER};
+use super::chunk::{Chunk, ChunkHeader, HEADER_BYTES};
 use super::{Folder, SnapshotId};
 use crate::Result;
 use crate::error::optional;
@@ -13,10 +13,10 @@ const LOG: &str = "log";
 const FLUSHES: &str = "flushes";
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Names in one request of a listing.
-const PAGE: usize = 1000;
+const LIST_PAGE_SIZE: usize = 1000;
 /// The number of preceding chunks that are searched for a frame. A superseded writer may add chunks
 /// that overlap others, under names that have expired or after a corrupt chunk.
-pub(crate) const OVERLAP: usize = 16;
+pub(crate) const MAX_OVERLAP: usize = 16;
 
 /// A FLUSHALL or FLUSHDB that has deleted keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,7 +69,7 @@ impl Folder {
 
     pub(crate) fn chunk_header(&self, first: u64) -> Result<ChunkHeader> {
         let name = self.chunk_name(first);
-        let header = self.bucket.get_range(&name, 0..HEADER as u64, HEADER_TIMEOUT)?;
+        let header = self.bucket.get_range(&name, 0..HEADER_BYTES as u64, HEADER_TIMEOUT)?;
         ChunkHeader::decode(&name, first, &header)
     }
 
@@ -104,7 +104,7 @@ impl Folder {
     pub(crate) fn chunks_between(&self, mut after: u64, last: u64) -> Result<Vec<u64>> {
         let mut firsts = Vec::new();
         loop {
-            let page = self.chunks_after(after, PAGE)?;
+            let page = self.chunks_after(after, LIST_PAGE_SIZE)?;
             firsts.extend(page.iter().map(|(first, _)| *first).filter(|first| *first <= last));
             match page.last() {
                 Some(&(first, _)) if first < last => after = first,
@@ -132,7 +132,7 @@ impl Folder {
         if let Some(chunk) = optional(self.chunk_header(frame))?.filter(fits) {
             return Ok(Some(chunk));
         }
-        for (tried, first) in self.chunks_before(frame, OVERLAP)?.into_iter().enumerate() {
+        for (tried, first) in self.chunks_before(frame, MAX_OVERLAP)?.into_iter().enumerate() {
             match optional(self.chunk_header(first)) {
                 Ok(Some(chunk)) if fits(&chunk) => return Ok(Some(chunk)),
                 // Only the nearest chunk is likely to have the frame.

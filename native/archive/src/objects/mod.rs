@@ -23,7 +23,7 @@ use codec::{Decoder, Encoder};
 pub(crate) use epoch::Epoch;
 pub(crate) use link::{Link, Parent, Source, Span};
 pub use log::FlushMark;
-pub(crate) use log::{End, ListedChunk, OVERLAP};
+pub(crate) use log::{End, ListedChunk, MAX_OVERLAP};
 pub(crate) use manifest::{FileEntry, Manifest, Part, PartId, SnapshotId, is_store_file};
 pub(crate) use owner::{Liveness, Owner, Owners, Tenure};
 pub use reports::Report;
@@ -37,9 +37,9 @@ use crate::{Error, Result};
 const IDENTITY: &str = "ARCHIVE";
 const IDENTITY_MAGIC: &[u8; 8] = b"FRCARCHV";
 /// Attempts per download, on top of the back end's own retries.
-const ATTEMPTS: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 /// The maximum number of concurrent requests.
-pub(crate) const PARALLEL: usize = 8;
+pub(crate) const MAX_PARALLEL: usize = 8;
 
 /// An archive in a bucket. Its methods block.
 #[derive(Clone, Debug)]
@@ -230,7 +230,7 @@ impl Folder {
 
     pub(crate) fn get(&self, name: &str) -> Result<Vec<u8>> {
         let mut outcome = self.bucket.get(name);
-        for _ in 1..ATTEMPTS {
+        for _ in 1..MAX_ATTEMPTS {
             if matches!(outcome, Err(ferric_bucket::Error::Unavailable(_))) {
                 outcome = self.bucket.get(name);
             }
@@ -249,7 +249,7 @@ impl Folder {
 
     /// Deletes objects in order, in concurrent batches, because a week has 600,000 chunks.
     pub(crate) fn delete_all(&self, names: &[String]) -> Result<()> {
-        names.chunks(PARALLEL).try_for_each(|batch| {
+        names.chunks(MAX_PARALLEL).try_for_each(|batch| {
             in_parallel(&*self.bucket, batch, |name| self.delete(name)).into_iter().collect()
         })
     }

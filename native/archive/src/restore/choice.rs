@@ -9,7 +9,7 @@ use crate::{Error, Result};
 
 /// Without owner records, a timeline has replaced an older one once it has been written to for
 /// this much longer.
-const RIVALRY_MS: u64 = 3_600_000;
+const SUPERSEDED_AFTER_MS: u64 = 3_600_000;
 /// The maximum number of skipped timelines that a restore names in its notes.
 const MAX_NAMED: usize = 5;
 
@@ -145,7 +145,9 @@ fn by_activity<'h>(all: &[&'h History], time_ms: u64) -> Result<&'h History> {
     let is_candidate = |it: &&History| match it.started_ms > chosen.started_ms {
         _ if it.timeline == chosen.timeline || is_ahead(it) => true,
         true => it.changed_ms > 0,
-        false => changed(it) > chosen.started_ms && changed(it) + RIVALRY_MS > activity(chosen),
+        false => {
+            changed(it) > chosen.started_ms && changed(it) + SUPERSEDED_AFTER_MS > activity(chosen)
+        }
     };
     match &begun().filter(is_candidate).collect::<Vec<_>>()[..] {
         [] | [_] => Ok(chosen),

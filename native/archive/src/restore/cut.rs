@@ -9,7 +9,7 @@ use crate::time::show;
 use crate::{Error, Result};
 
 /// Chunks per listing, and the maximum number of chunks that are sampled for an earlier time.
-const PAGE: usize = 1000;
+const LIST_PAGE_SIZE: usize = 1000;
 const MAX_SAMPLED: usize = 1 << 16;
 
 pub(super) struct Cut<'f> {
@@ -77,7 +77,7 @@ impl<'f> Cut<'f> {
     fn resolve_early_upload(&mut self, chunk: &Chunk, frame: u64, time_ms: u64) -> Result<bool> {
         let (mut last, mut next) = (chunk.header.from.frame, None);
         while next.is_none() {
-            let page = self.folder.dated_chunks_after(last, PAGE)?;
+            let page = self.folder.dated_chunks_after(last, LIST_PAGE_SIZE)?;
             let early = page.iter().take_while(|it| it.uploaded_ms + TOLERANCE_MS < self.end_ms);
             let count = early.count();
             next = page.get(count).map(|it| it.first);

@@ -17,7 +17,7 @@ use super::tiering::Tiering;
 use super::{OnProgress, Target};
 use crate::marker::Saved;
 use crate::objects::{
-    FileEntry, Folder, Lease, Manifest, PARALLEL, Parent, Source, Span, frame_time_ms,
+    FileEntry, Folder, Lease, MAX_PARALLEL, Manifest, Parent, Source, Span, frame_time_ms,
     is_store_file,
 };
 use crate::{Archive, Error, Result};
@@ -28,7 +28,7 @@ const LEASE_MS: u64 = 3_600_000;
 /// The maximum number of snapshots that are tried if some are corrupt.
 const MAX_SNAPSHOTS: usize = 3;
 /// Blocks of this size that are all zeros are left as holes, as they are in merged segments.
-const HOLE: usize = 64 << 10;
+const HOLE_BYTES: usize = 64 << 10;
 
 /// The parameters of a restore.
 pub struct Request<'a> {
@@ -253,14 +253,14 @@ impl Job<'_, '_> {
         let path = self.request.dir.join(&entry.name);
         let file = self.request.io.open(&path, OpenMode::Create)?;
         let (mut offset, len) = (0, entry.parts.iter().map(|part| part.len).sum::<u64>());
-        for parts in entry.parts.chunks(PARALLEL) {
+        for parts in entry.parts.chunks(MAX_PARALLEL) {
             self.keep_leased(manifest)?;
             let names: Vec<_> =
                 parts.iter().map(|part| self.source.folder.part_name(part.id)).collect();
             for (part, object) in parts.iter().zip(self.source.folder.get_all(&names)) {
-                for block in self.source.folder.decode_part(part, &object?)?.chunks(HOLE) {
+                for block in self.source.folder.decode_part(part, &object?)?.chunks(HOLE_BYTES) {
                     let end = offset + block.len() as u64;
-                    if end == len || block != &[0; HOLE][..block.len()] {
+                    if end == len || block != &[0; HOLE_BYTES][..block.len()] {
                         file.write_all_at(block, offset)?;
                     }
                     offset = end;

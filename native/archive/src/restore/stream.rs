@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 
 use crate::Result;
-use crate::objects::{Chunk, Folder, ListedChunk, PARALLEL};
+use crate::objects::{Chunk, Folder, ListedChunk, MAX_PARALLEL};
 
 /// Chunks per listing, and bytes of chunks per batch of concurrent downloads.
-const LISTED: usize = 1000;
+const LIST_PAGE_SIZE: usize = 1000;
 const BATCH_BYTES: u64 = 64 << 20;
 
 pub(super) struct ChunkStream<'f> {
@@ -52,11 +52,11 @@ impl<'f> ChunkStream<'f> {
     fn peek(&mut self) -> Result<Option<u64>> {
         if let (Some(cursor), true) = (self.cursor, self.fetched.is_empty()) {
             if self.listed.is_empty() {
-                self.listed = self.folder.dated_chunks_after(cursor, LISTED)?.into();
+                self.listed = self.folder.dated_chunks_after(cursor, LIST_PAGE_SIZE)?.into();
                 self.cursor = self.listed.back().map(|it| it.first).or(self.cursor);
             }
             let (mut batch, mut bytes) = (Vec::new(), 0);
-            while batch.len() < PARALLEL
+            while batch.len() < MAX_PARALLEL
                 && bytes < BATCH_BYTES
                 && let Some(listed) = self.listed.pop_front()
             {

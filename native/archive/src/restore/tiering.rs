@@ -17,7 +17,7 @@ use crate::Result;
 const DEFAULT_PORTION_DIVISOR: u64 = 8;
 /// Divisor for the smallest portion. If no space can be freed, ever smaller portions would only
 /// delay the error.
-const MIN_PORTION_PART: u64 = 64;
+const MIN_PORTION_DIVISOR: u64 = 64;
 /// The pause after a failed upload doubles between these bounds, for about a minute in total.
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
 const LAST_PAUSE: Duration = Duration::from_secs(30);
@@ -70,7 +70,7 @@ impl Tiering {
         let allowed =
             self.limit.saturating_sub(self.local).max(self.limit / DEFAULT_PORTION_DIVISOR);
         let free = io.settle_removals(dir).and_then(|()| io.free_space(dir)).unwrap_or(u64::MAX);
-        let portion = allowed.min(free / 2).max(self.limit / MIN_PORTION_PART);
+        let portion = allowed.min(free / 2).max(self.limit / MIN_PORTION_DIVISOR);
         self.portion_end = address.saturating_add(portion);
     }
 

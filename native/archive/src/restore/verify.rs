@@ -8,7 +8,7 @@ use ferric_engine::tools::Progress;
 use super::OnProgress;
 use super::overview::{History, histories};
 use super::stream::ChunkStream;
-use crate::objects::{Folder, PARALLEL, Part};
+use crate::objects::{Folder, MAX_PARALLEL, Part};
 use crate::{Archive, Error, Result};
 
 /// The result of [`verify`].
@@ -104,7 +104,7 @@ fn files(
     progress: &mut OnProgress<'_>,
 ) -> Result<()> {
     let (mut done, total) = (0, parts.iter().map(|part| part.len).sum());
-    for batch in parts.chunks(PARALLEL) {
+    for batch in parts.chunks(MAX_PARALLEL) {
         let names: Vec<_> = batch.iter().map(|part| folder.part_name(part.id)).collect();
         for (part, object) in batch.iter().zip(folder.get_all(&names)) {
             found.note(object.and_then(|object| folder.decode_part(part, &object)))?;

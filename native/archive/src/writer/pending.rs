@@ -16,7 +16,7 @@ use crate::objects::{ChunkHeader, End, FlushMark, frame_time_ms};
 
 /// Log that is not yet archived cannot move to the cloud tier, so a chunk is due at the local limit
 /// divided by this.
-const LOCAL_LIMIT_PART: u64 = 16;
+const LOCAL_LIMIT_DIVISOR: u64 = 16;
 /// The end of an archive that is empty.
 const START: LogPosition = LogPosition { frame: 1, address: 0 };
 
@@ -74,7 +74,7 @@ impl Session {
         // An upper bound, because frames are padded.
         let bytes = committed.address.saturating_sub(end.position.address);
         let limit = engine.cloud().and_then(|tier| tier.local_limit()).unwrap_or(u64::MAX);
-        let max_bytes = (settings.max_backlog / 2).min(limit / LOCAL_LIMIT_PART);
+        let max_bytes = (settings.max_backlog / 2).min(limit / LOCAL_LIMIT_DIVISOR);
         let is_full = bytes >= max_bytes.min(settings.chunk_bytes as u64);
         let interval_ms = settings.interval_ms.min(shared.max_chunk_interval_ms());
         Ok(is_full || self.cut_ms.is_none_or(|at| shared.steady_ms() >= at + interval_ms))

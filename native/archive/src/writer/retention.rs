@@ -10,7 +10,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use super::expiry;
 use super::shared::{Claim, Role, Shared};
 use crate::Result;
-use crate::objects::{Folder, OVERLAP, PartId, SnapshotId, Source};
+use crate::objects::{Folder, MAX_OVERLAP, PartId, SnapshotId, Source};
 use crate::time::show;
 
 /// A superseded writer's requests are assumed to have ended after this long, or after the retention
@@ -171,7 +171,7 @@ pub(super) fn delete(
 /// its log with the last chunk.
 fn chunks_below(folder: &Folder, floor: u64) -> Result<Vec<u64>> {
     let mut firsts = folder.chunks_between(0, floor)?;
-    let near = firsts.split_off(firsts.len().saturating_sub(OVERLAP));
+    let near = firsts.split_off(firsts.len().saturating_sub(MAX_OVERLAP));
     for first in near {
         match folder.chunk_header(first) {
             Ok(chunk) => firsts.extend((chunk.to.frame < floor).then_some(first)),

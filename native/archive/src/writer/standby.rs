@@ -19,11 +19,11 @@ const MIN_TIMEOUT_MS: u64 = 5000;
 const FLUSH_TIMEOUT_MS: u64 = 2000;
 const FLUSH_POLL_MS: u64 = 200;
 /// Timeout multiplier for a node that lacks the next frames, so that other nodes go first.
-const WITHOUT_FRAMES: u64 = 3;
+const NO_FRAMES_FACTOR: u64 = 3;
 /// Timeout multiplier while waiting for a part of a snapshot, or after this node has lost the
 /// writer role: a slow bucket must not make the nodes take turns, since each change restarts a
 /// snapshot.
-const RELUCTANCE: u64 = 6;
+const SLOW_TAKEOVER_FACTOR: u64 = 6;
 const DISPLACEMENT_MEMORY_MS: u64 = 600_000;
 /// Time between two listings of the snapshots and the reports.
 const SNAPSHOTS_INTERVAL_MS: u64 = 60_000;
@@ -91,7 +91,7 @@ impl Session {
         if is_flushing && is_behind {
             timeout_ms = FLUSH_TIMEOUT_MS;
         } else if was_displaced || !is_behind {
-            timeout_ms *= RELUCTANCE;
+            timeout_ms *= SLOW_TAKEOVER_FACTOR;
         }
         if stalled_ms < timeout_ms {
             return Ok(false);
@@ -104,7 +104,7 @@ impl Session {
             return self.adopt(shared, end).map(|()| true);
         }
         self.may_skip = is_behind && !self.has_next_frame(shared)?;
-        if self.may_skip && stalled_ms < WITHOUT_FRAMES * timeout_ms {
+        if self.may_skip && stalled_ms < NO_FRAMES_FACTOR * timeout_ms {
             return Ok(false);
         }
         self.take_over(shared).map(|()| true)

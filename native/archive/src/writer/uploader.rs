@@ -8,7 +8,7 @@ use super::pending::Pending;
 use super::shared::{Claim, Phase, Retries, Role, Shared, Status, Worker};
 use super::standby::Watch;
 use super::{PIN, lineage};
-use crate::objects::{ChunkHeader, End, Folder, OVERLAP, SnapshotId};
+use crate::objects::{ChunkHeader, End, Folder, MAX_OVERLAP, SnapshotId};
 use crate::{Error, Result};
 
 const MAX_RETRY_DELAY_MS: u64 = 2000;
@@ -272,7 +272,7 @@ impl Session {
             lineage::check(shared, &self.folder, &end, false)?;
         }
         let firsts = self.folder.chunks_between(0, u64::MAX)?;
-        let last: Vec<u64> = firsts.into_iter().rev().take(OVERLAP).collect();
+        let last: Vec<u64> = firsts.into_iter().rev().take(MAX_OVERLAP).collect();
         let Some(chunk) = self.folder.last_intact_chunk(&last)? else { return Ok(()) };
         lineage::check(shared, &self.folder, &End::after(chunk), false).map(drop)
     }

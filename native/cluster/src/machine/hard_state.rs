@@ -13,7 +13,7 @@ use crate::ownership;
 /// Time between two attempts to resume.
 const RETRY_MS: u64 = 2000;
 /// Time between two checks that MEMBER still exists.
-const CHECK_MS: u64 = 2000;
+const CHECK_INTERVAL_MS: u64 = 2000;
 
 /// The state of a node that has stopped participating because it could not persist its state.
 pub(super) struct Suspension {
@@ -70,7 +70,7 @@ impl<E: Environment> Machine<E> {
 
     /// Calls [`Self::recreate_member_file`] periodically.
     pub(super) fn watch_member_file(&mut self, now: u64) {
-        if now >= self.member_checked_at + CHECK_MS {
+        if now >= self.member_checked_at + CHECK_INTERVAL_MS {
             self.member_checked_at = now;
             self.recreate_member_file();
         }

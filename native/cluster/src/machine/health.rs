@@ -11,7 +11,7 @@ use crate::replicas::Replica;
 use crate::status::{MemberStatus, NodeRole, PeerStatus, ReplicaStatus};
 
 /// How long a former leader counts as full if its free space does not grow, as under a quota.
-const FULL_MS: u64 = 600_000;
+const SHORTAGE_EXPIRY_MS: u64 = 600_000;
 
 /// Frames are padded to a multiple of this; see the engine's FORMAT.md.
 const FRAME_ALIGNMENT: u64 = 4096;
@@ -48,7 +48,7 @@ impl<E: Environment> Machine<E> {
         } else {
             let segment = 1 << self.settings.segment_shift;
             self.shortage.filter(|last| {
-                let is_recent = last.has_led && now < last.at + FULL_MS;
+                let is_recent = last.has_led && now < last.at + SHORTAGE_EXPIRY_MS;
                 !leads && is_recent && free_bytes() < last.free_bytes + segment
             })
         };

@@ -15,7 +15,7 @@ use crate::{ownership, quarantine};
 /// A follower whose log has not grown for this many election timeouts is stuck.
 const STUCK_ELECTIONS: u64 = 3;
 /// A store that rejects frames again within this time is not reopened at once.
-const REPEATED_LOSS_MS: u64 = 10_000;
+const REPEATED_REJECTION_MS: u64 = 10_000;
 
 /// A node's corruption and repair state. It survives reopening the store.
 #[derive(Default)]
@@ -51,7 +51,7 @@ impl Repair {
     /// Records that the store has rejected frames, and returns whether it also did so recently. A
     /// leader of release 1eb4713 keeps resending a corrupt frame.
     pub(super) fn is_repeated_loss(&mut self, now: u64) -> bool {
-        self.lost_at.replace(now).is_some_and(|before| now < before + REPEATED_LOSS_MS)
+        self.lost_at.replace(now).is_some_and(|before| now < before + REPEATED_REJECTION_MS)
     }
 
     /// Records that the node's store is about to be replaced.

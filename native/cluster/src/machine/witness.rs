@@ -13,7 +13,7 @@ use crate::hello::Hello;
 use crate::status::NodeRole;
 
 /// Minimum interval between saves to MEMBER. A crash loses what was learned since the last save.
-const SAVE_MS: u64 = 5000;
+const SAVE_INTERVAL_MS: u64 = 5000;
 
 impl<E: Environment> Machine<E> {
     /// The last frame that each other member is known to have acknowledged, saved or not.
@@ -35,7 +35,7 @@ impl<E: Environment> Machine<E> {
         // The write blocks this thread, which a leader cannot afford.
         let can_write = (self.open.as_ref())
             .is_some_and(|it| it.role != NodeRole::Leader && it.set.disk() == Disk::Healthy);
-        let is_due = now >= self.witnessed_at + SAVE_MS;
+        let is_due = now >= self.witnessed_at + SAVE_INTERVAL_MS;
         if can_write && is_due && acknowledged != self.member.member().acknowledged {
             self.witnessed_at = now;
             let member = Member { acknowledged, ..self.member.member().clone() };

@@ -21,7 +21,7 @@ use super::{Error, Result, file_name, remove_dir};
 /// must never be written to here, because backups may be hard links to them.
 const MARKER: &str = "PARTIAL";
 /// Bytes between two syncs. A log sync on the same disk may have to wait for that many bytes.
-const SYNC_EVERY: usize = 4 << 20;
+const SYNC_INTERVAL_BYTES: usize = 4 << 20;
 /// The disk space that a file may take beyond its length.
 const FILE_OVERHEAD: u64 = 8 << 10;
 const MAX_NAME: usize = 255;
@@ -197,7 +197,7 @@ impl PartialFile {
     pub(super) fn write(&mut self, chunk: &[u8], at: u64) -> Result<()> {
         self.file.write_all_at(chunk, at).map_err(Error::disk(&self.path))?;
         self.unsynced += chunk.len();
-        if self.unsynced >= SYNC_EVERY { self.sync() } else { Ok(()) }
+        if self.unsynced >= SYNC_INTERVAL_BYTES { self.sync() } else { Ok(()) }
     }
 
     pub(super) fn sync(&mut self) -> Result<()> {

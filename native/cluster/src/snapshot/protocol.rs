@@ -32,10 +32,10 @@ pub(super) const CHUNK: usize = 1 << 20;
 const MAX_PAYLOAD: usize = 64 << 20;
 /// How long the other side may be silent, or read nothing.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
-const HEARTBEAT: Duration = Duration::from_secs(1);
-/// Work that takes longer than this, plus its bytes at [`SLOWEST_DISK`], counts as hung.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// Work that takes longer than this, plus its bytes at [`MIN_DISK_RATE`], counts as hung.
 const MAX_WORK: Duration = Duration::from_secs(600);
-const SLOWEST_DISK: u64 = 4 << 20;
+const MIN_DISK_RATE: u64 = 4 << 20;
 
 /// Not CRC-32C: data that contains its own CRC can change without changing the CRC of the whole.
 pub(super) type Digest = [u8; 16];
@@ -142,12 +142,12 @@ impl<'s> Channel<'s> {
 
     /// Runs `work`, which handles about `bytes` on disk, and sends the peer heartbeats meanwhile.
     pub(super) fn working<T>(&mut self, bytes: u64, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        let limit = MAX_WORK + Duration::from_secs(bytes / SLOWEST_DISK);
+        let limit = MAX_WORK + Duration::from_secs(bytes / MIN_DISK_RATE);
         let (started, (running, ended)) = (Instant::now(), channel::<()>());
         std::thread::scope(|scope| {
             // A broken connection is detected at the next message.
             let heartbeat = move || {
-                while ended.recv_timeout(HEARTBEAT) == Err(RecvTimeoutError::Timeout)
+                while ended.recv_timeout(HEARTBEAT_INTERVAL) == Err(RecvTimeoutError::Timeout)
                     && started.elapsed() < limit
                     && self.send(Kind::Working, &[]).is_ok()
                 {}

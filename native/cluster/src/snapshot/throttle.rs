@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 /// Bytes per second on the network.
-const RATE: f64 = (128 << 20) as f64;
+const MAX_BYTES_PER_SECOND: f64 = (128 << 20) as f64;
 
 /// Limits the bytes sent per second, and reading and verifying to half of the time. Time lost in
 /// a pause is not made up for by a burst.
@@ -35,7 +35,9 @@ impl Throttle {
 fn delay(sent: usize, busy: Duration, elapsed: Duration) -> Duration {
     // The receiver's timeout runs meanwhile.
     let rest = busy.min(super::protocol::TIMEOUT / 4);
-    Duration::from_secs_f64(sent as f64 / RATE).max(busy + rest).saturating_sub(elapsed)
+    Duration::from_secs_f64(sent as f64 / MAX_BYTES_PER_SECOND)
+        .max(busy + rest)
+        .saturating_sub(elapsed)
 }
 
 #[cfg(test)]

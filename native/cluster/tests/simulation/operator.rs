@@ -8,7 +8,7 @@ use ferric_cluster::{Command, Disk, Event, Status};
 
 use crate::checks::Outcome;
 use crate::node::Node;
-use crate::world::{TROUBLE_MS, World, address_of, name_of};
+use crate::world::{FAULT_PHASE_MS, World, address_of, name_of};
 
 /// Time between two attempts to promote the learners.
 const PROMOTION_MS: u64 = 300;
@@ -125,7 +125,7 @@ impl World {
             }
         }
         let history = self.nodes.iter().filter_map(|node| node.record.history).max();
-        if let Some(history) = history.filter(|_| self.now > TROUBLE_MS + LEADERLESS_MS / 2) {
+        if let Some(history) = history.filter(|_| self.now > FAULT_PHASE_MS + LEADERLESS_MS / 2) {
             self.salvage(history)?;
         }
         let leads = |node: &Node| node.leads() && node.record.history == history;

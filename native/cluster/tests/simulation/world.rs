@@ -21,7 +21,7 @@ pub const MAX_NODES: usize = 5;
 pub const MAX_KEYS: u64 = 20;
 pub const ELECTION_MS: [u64; 4] = [400, 600, 1000, 1000];
 /// The duration of the fault phase, and the time that the cluster and its operator have to recover.
-pub const TROUBLE_MS: u64 = 15_000;
+pub const FAULT_PHASE_MS: u64 = 15_000;
 const RECOVERY_MS: u64 = 45_000;
 /// From this seed on, runs have [`Habits::has_readers`]. Lower seeds that once showed a bug keep
 /// their runs.
@@ -198,7 +198,7 @@ impl World {
             }
         }
         (0..self.nodes.len()).try_for_each(|at| self.start(at))?;
-        while self.now < TROUBLE_MS {
+        while self.now < FAULT_PHASE_MS {
             let step = self.rng.u64(1..100);
             self.pass(step)?;
             self.inject_fault()?;
@@ -209,7 +209,7 @@ impl World {
         let mut stable_since = self.now;
         // Delayed messages may still disturb the cluster, and a write has to get through.
         while self.now < stable_since + 300 || !self.has_converged() {
-            if self.now > TROUBLE_MS + RECOVERY_MS {
+            if self.now > FAULT_PHASE_MS + RECOVERY_MS {
                 return Err(format!("no progress: {}", self.describe()));
             }
             self.pass(100)?;

@@ -195,7 +195,7 @@ fn what_is_on_disk_only_can_go() {
         assert_eq!(fixture.run(&format!("SET new:{n} {value}")), "+OK\r\n");
     }
     // Names are read in batches, and all keys of a batch are evicted.
-    let spare = 2 * NAMES as u64 * 1200;
+    let spare = 2 * NAME_BATCH_SIZE as u64 * 1200;
     let bytes = data_bytes(&fixture);
     assert!((limit - spare..=limit + 3000).contains(&bytes), "{bytes} of {limit}");
 }

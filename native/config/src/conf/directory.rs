@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 /// The file that marks a directory as a store.
 const MANIFEST: &str = "STORE";
 /// The subdirectory for the store when `dir` holds Redis's files.
-const BESIDE: &str = "ferricstore";
+const STORE_SUBDIR: &str = "ferricstore";
 /// The default names of Redis's files.
-const OF_REDIS: &[&str] = &["dump.rdb", "appendonly.aof", "appendonlydir"];
+const REDIS_FILES: &[&str] = &["dump.rdb", "appendonly.aof", "appendonlydir"];
 
 /// The store's directory for this `dir`, and an optional note for the operator.
 pub(super) fn of_store(dir: &Path) -> (PathBuf, Option<String>) {
-    let beside = dir.join(BESIDE);
+    let beside = dir.join(STORE_SUBDIR);
     let has_store = |dir: &Path| dir.join(MANIFEST).exists();
-    let is_of_redis = OF_REDIS.iter().any(|name| dir.join(name).exists());
+    let is_of_redis = REDIS_FILES.iter().any(|name| dir.join(name).exists());
     if has_store(dir) || !(is_of_redis || has_store(&beside)) {
         return (dir.to_owned(), None);
     }
@@ -34,7 +34,7 @@ mod tests {
     #[test]
     fn a_store_is_not_mixed_up_with_what_redis_has_saved() {
         let dir = std::env::temp_dir().join(format!("ferricstore-dir-{}", std::process::id()));
-        let beside = dir.join(BESIDE);
+        let beside = dir.join(STORE_SUBDIR);
         std::fs::create_dir_all(&beside).expect("a folder");
         assert_eq!(of_store(&dir), (dir.clone(), None));
         std::fs::write(dir.join("dump.rdb"), "").expect("written");

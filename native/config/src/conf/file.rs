@@ -8,9 +8,9 @@ use std::path::Path;
 use crate::text;
 
 /// Largest file that is read, in bytes.
-const MAX_LEN: u64 = 16 << 20;
+const MAX_FILE_BYTES: u64 = 16 << 20;
 /// Maximum nesting depth of `include`.
-const MAX_DEPTH: usize = 16;
+const MAX_INCLUDE_DEPTH: usize = 16;
 /// Maximum number of files in total, since each may include many.
 const MAX_FILES: usize = 1_000;
 
@@ -97,14 +97,14 @@ impl Files {
 
     fn add(&mut self, file: impl Read, name: &str, depth: usize) -> Result<(), String> {
         self.count += 1;
-        if depth > MAX_DEPTH || self.count > MAX_FILES {
+        if depth > MAX_INCLUDE_DEPTH || self.count > MAX_FILES {
             return Err(format!("{name}: too many files include each other"));
         }
         let mut bytes = Vec::new();
-        let read = file.take(MAX_LEN + 1).read_to_end(&mut bytes);
+        let read = file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes);
         read.map_err(|error| format!("{name}: {error}"))?;
-        if bytes.len() as u64 > MAX_LEN {
-            return Err(format!("{name}: the file is larger than {MAX_LEN} bytes"));
+        if bytes.len() as u64 > MAX_FILE_BYTES {
+            return Err(format!("{name}: the file is larger than {MAX_FILE_BYTES} bytes"));
         }
         let text = text::decode(&bytes).map_err(|why| format!("{name}: {why}"))?;
         for (index, line) in text.split(|byte| *byte == b'\n').enumerate() {

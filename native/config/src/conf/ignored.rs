@@ -1,7 +1,7 @@
 //! Parameters of Redis and Valkey, of all their versions, that have no meaning here.
 
 /// Name prefixes of features that FerricStore lacks or implements differently.
-const GROUPS: &[&str] = &[
+const PREFIXES: &[&str] = &[
     "active-defrag-",
     "aof-",
     "aof_",
@@ -83,7 +83,7 @@ const NAMES: &[&str] = &[
 
 /// Whether such a parameter exists in Redis or Valkey.
 pub(crate) fn is_known(name: &str) -> bool {
-    NAMES.contains(&name) || GROUPS.iter().any(|group| name.starts_with(group))
+    NAMES.contains(&name) || PREFIXES.iter().any(|group| name.starts_with(group))
 }
 
 /// Why an unimplemented directive must be refused instead of ignored, if the operator would rely on

@@ -38,7 +38,7 @@ use crate::store::core::Core;
 
 /// Bytes copied at once, and between two syncs. A sync of the log waits for at most that much.
 const COPY_BUFFER_BYTES: u64 = 1 << 20;
-const SYNC_EVERY: u64 = 16 << 20;
+const SYNC_INTERVAL_BYTES: u64 = 16 << 20;
 
 /// Called once with a backup's summary, or the reason why it failed.
 pub type BackupDone = Box<dyn FnOnce(Result<BackupSummary, String>) + Send>;
@@ -404,7 +404,7 @@ impl Backup {
             }
             to.write_all_at(chunk, at).map_err(failed)?;
             at += chunk.len() as u64;
-            if at.is_multiple_of(SYNC_EVERY) {
+            if at.is_multiple_of(SYNC_INTERVAL_BYTES) {
                 to.sync_data().map_err(failed)?;
             }
         }

@@ -17,7 +17,7 @@ const MAX_COUNT: u32 = (1 << COUNT_BITS) - 1;
 /// `sweep/expiry.rs`.
 const MINUTES: u32 = ACCESS_SPAN >> COUNT_BITS;
 /// A stamp up to this many minutes ahead, modulo `MINUTES`, counts as in the future.
-const AHEAD: u32 = 4;
+const MAX_AHEAD_MINUTES: u32 = 4;
 
 /// Selects what the stamps hold: the second of the last access (the default), or the frequency. May
 /// be changed at any time; existing stamps are then read as the other kind, and adjust with use.
@@ -101,7 +101,7 @@ pub(crate) fn frequency(slot: Slot, now_s: u32) -> u32 {
     let (count, minute) = (slot.stamp() & MAX_COUNT, slot.stamp() >> COUNT_BITS);
     match (now_s / 60).wrapping_sub(minute) % MINUTES {
         // The clock was slightly ahead when the stamp was updated.
-        ahead if ahead >= MINUTES - AHEAD => count,
+        ahead if ahead >= MINUTES - MAX_AHEAD_MINUTES => count,
         minutes => count.saturating_sub(minutes),
     }
 }

@@ -24,7 +24,7 @@ use crate::format::version::{Format, write_manifest};
 use crate::log::settings::Durability;
 
 /// Time between attempts to write a frame that lacked disk space or a descriptor.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a stopping log waits for a descriptor.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -146,7 +146,7 @@ impl Log {
         };
         if is_waiting {
             // New frames cannot be written either.
-            thread::park_timeout(RETRY);
+            thread::park_timeout(RETRY_INTERVAL);
             return self.handover.is_stopping();
         }
         self.handover.wait(|| self.has_work(), rest)
@@ -270,7 +270,7 @@ impl Committer {
             if time::since(since) > SHUTDOWN_TIMEOUT {
                 return Err(Error::other("too many files are open"));
             }
-            thread::sleep(RETRY);
+            thread::sleep(RETRY_INTERVAL);
             self.commit_all()?;
         }
         Ok(())

@@ -13,7 +13,7 @@ use super::waiters::{Waiter, Waiters};
 use crate::Lsn;
 
 /// Tickets are counted from here.
-const BASE: Lsn = 1 << 56;
+const TICKET_BASE: Lsn = 1 << 56;
 
 #[derive(Default)]
 pub(super) struct Confirmations {
@@ -40,7 +40,7 @@ impl Log {
             return position;
         };
         let mut state = confirmations.state.lock();
-        let ticket = state.taken.max(BASE) + 1;
+        let ticket = state.taken.max(TICKET_BASE) + 1;
         match state.held.back_mut() {
             Some((open, needed)) if *open == ticket => *needed = position.max(*needed),
             _ => {
@@ -109,6 +109,6 @@ impl Log {
 
     #[inline]
     fn confirmations_of(&self, wait: Lsn) -> Option<&Confirmations> {
-        self.confirmations.as_ref().filter(|_| wait > BASE)
+        self.confirmations.as_ref().filter(|_| wait > TICKET_BASE)
     }
 }

@@ -87,13 +87,13 @@ pub(crate) const LARGE_VALUE: usize = 64 << 10;
 const LARGE_WRITES: u64 = 4096;
 /// Maximum bytes that a writer appends at a time without the tail's lock. Longer records take
 /// longer to copy than the lock takes.
-const SHORT: u64 = 4 << 10;
+const MAX_SHORT_WRITE: u64 = 4 << 10;
 /// Data that is not durable yet takes at most the memory budget divided by this.
 const UNDURABLE_PART: u64 = 8;
 /// How often a thread that waits for durability checks for a full disk or a stopping log.
 const SPACE_POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// In async mode the committer is woken early when this many bytes are unsynced.
-const ASYNC_WAKE: u64 = 8 << 20;
+const ASYNC_WAKE_BYTES: u64 = 8 << 20;
 
 /// A record to be appended.
 pub(crate) struct Write<'a> {
@@ -157,7 +157,7 @@ pub(crate) struct Log {
     durability: Durability,
     max_undurable: u64,
     /// Writers reserve space here without a lock, and fall back to the tail's lock.
-    reservation: Reservation<SHORT>,
+    reservation: Reservation<MAX_SHORT_WRITE>,
     tail: Mutex<Tail>,
     /// The number of shards. It is also the writer number of a writer that has no shard locked.
     shards: u16,
@@ -679,7 +679,7 @@ impl Log {
             Durability::Quorum => self.handover.wake(),
             Durability::Async { .. } => {
                 let next = self.reservation.next().unwrap_or_else(|| self.lock_tail().address);
-                if next.saturating_sub(self.durable()) > ASYNC_WAKE {
+                if next.saturating_sub(self.durable()) > ASYNC_WAKE_BYTES {
                     self.kick_now();
                 }
             }
@@ -731,7 +731,7 @@ fn numbering(address: u64, sequence: u64) -> u64 {
 
 /// The locked tail, with lock-free appends stopped.
 struct HeldTail<'a> {
-    reservation: &'a Reservation<SHORT>,
+    reservation: &'a Reservation<MAX_SHORT_WRITE>,
     tail: MutexGuard<'a, Tail>,
 }
 

@@ -26,7 +26,7 @@
 //! | 1. `at := frame_start` | 1. `at := address` | 1. hold `next`, and release it after the new frame's header |
 //! | 2. add to `next` | 2. below `frame_start`? then it is sealed: go to 4 | 2. `frame_start :=` the new frame |
 //! | 3. fill the record | 3. overwrite it | 3. wait for each `at` below it |
-//! | 4. `at := NOWHERE` | 4. `at := NOWHERE` | 4. the old frame never changes again |
+//! | 4. `at := IDLE` | 4. `at := IDLE` | 4. the old frame never changes again |
 //!
 //! - *A new record.* If its step 2 comes before the committer's step 1, the committer has read what
 //!   the writer stored in `next`, and so sees its `at`. If it comes after, the record is in the new
@@ -48,7 +48,7 @@ use crate::base::sync::{AtomicU64, CachePadded, Ordering, pause};
 /// and when the log is closed.
 const HELD: u64 = 1 << 63;
 /// The `at` of an idle writer.
-const NOWHERE: u64 = u64::MAX;
+const IDLE: u64 = u64::MAX;
 
 /// The end of the log, as writers see it. `SHORT` is the largest lock-free reservation.
 pub(crate) struct Reservation<const SHORT: u64> {
@@ -90,7 +90,7 @@ impl<const SHORT: u64> Reservation<SHORT> {
     /// [`Reservation::resume`].
     pub(crate) fn new(writers: usize, end: End, closed: bool) -> Self {
         let writer = |_| Writer {
-            at: AtomicU64::new(NOWHERE),
+            at: AtomicU64::new(IDLE),
             seen: AtomicU64::new(0),
             appended: AtomicU64::new(0),
             updated: AtomicU64::new(0),
@@ -227,7 +227,7 @@ pub(crate) struct Claim<'a> {
 impl<'a> Claim<'a> {
     #[inline]
     fn new(writer: &'a Writer, address: u64, order: Ordering) -> Claim<'a> {
-        debug_assert_eq!(writer.at.load(Ordering::Relaxed), NOWHERE, "one thing at a time");
+        debug_assert_eq!(writer.at.load(Ordering::Relaxed), IDLE, "one thing at a time");
         writer.at.store(address, order);
         Claim { writer, address }
     }
@@ -254,6 +254,6 @@ fn add(count: &AtomicU64, n: u64) {
 impl Drop for Claim<'_> {
     #[inline]
     fn drop(&mut self) {
-        self.writer.at.store(NOWHERE, Ordering::Release);
+        self.writer.at.store(IDLE, Ordering::Release);
     }
 }

@@ -34,9 +34,9 @@ const MIN_GARBAGE_PERMILLE: u64 = 10;
 const FLUSH_PART: u64 = 32;
 const MAX_FLUSH_BYTES: u64 = 16 * BLOCK;
 /// Bytes that a segment takes in the list of segments.
-const LISTED: u64 = 64;
+const LIST_ENTRY_BYTES: u64 = 64;
 /// More space than this makes no difference, and sums of it do not overflow.
-pub(crate) const AMPLE: u64 = 1 << 56;
+pub(crate) const MAX_SPACE_BYTES: u64 = 1 << 56;
 
 /// The state of the disk and the store at one moment. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -141,7 +141,9 @@ impl Budget {
 
     /// For the list of segments, headers of files, and a small checkpoint.
     pub(crate) fn margin(&self) -> u64 {
-        (2 * BLOCK).min(self.unit / 2) + self.measured.segments * LISTED + self.small_checkpoint()
+        (2 * BLOCK).min(self.unit / 2)
+            + self.measured.segments * LIST_ENTRY_BYTES
+            + self.small_checkpoint()
     }
 
     /// A checkpoint of up to this size is always taken: the reserve includes it.
@@ -327,7 +329,7 @@ impl Budget {
         // Without writers, compaction can lend a little: the padding of new bases comes back late.
         let image =
             self.beside_compaction() + if self.measured.holds_writes { unit / 2 } else { 0 };
-        let allowances = [write, write + unit / 2, delete, image, AMPLE as i64];
+        let allowances = [write, write + unit / 2, delete, image, MAX_SPACE_BYTES as i64];
         std::array::from_fn(|tier| {
             if tier == Tier::Flush as usize {
                 return self.physical_end();

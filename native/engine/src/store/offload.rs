@@ -23,7 +23,7 @@ use crate::store::disk_budget::Budget;
 use crate::store::stats::CloudStats;
 
 /// How long a failed download is remembered, and for how many records.
-const FAILURE_MEMORY: Duration = Duration::from_secs(1);
+const FAILURE_TTL: Duration = Duration::from_secs(1);
 const MAX_FAILURES: usize = 1 << 16;
 /// The longest value that compaction rewrites as one record, which can then leave the log. It is
 /// also limited to `1 / IMAGE_MEMORY_PART` of the memory budget.
@@ -131,7 +131,7 @@ impl Remote {
     /// Whether downloading this part of the record at `address` has just failed.
     #[inline]
     pub(crate) fn is_unavailable(&self, address: u64, part: Part) -> bool {
-        let is_recent = |at: &Instant| time::since(*at) < FAILURE_MEMORY;
+        let is_recent = |at: &Instant| time::since(*at) < FAILURE_TTL;
         self.has_failures.load(Ordering::Acquire)
             && self.failures.lock().get(&(address, part == Part::Name)).is_some_and(is_recent)
     }

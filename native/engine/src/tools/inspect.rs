@@ -31,7 +31,7 @@ use crate::log::remote_file::RemoteFile;
 /// Maximum number of keyspace generations that are tracked. Each flush creates one.
 const MAX_SPACES: usize = 1 << 20;
 /// Bytes of memory per key while keys are counted.
-const COUNTED_KEY: u64 = 80;
+const BYTES_PER_KEY: u64 = 80;
 /// A longer hint block is not read: a valid one holds only part of its segment, without the values.
 const MAX_HINT: u64 = 1 << 30;
 
@@ -71,7 +71,7 @@ pub(super) fn inspect(
         report,
         seed: random_u64(),
         keys: Some(HashMap::default()),
-        max_keys: memory / COUNTED_KEY,
+        max_keys: memory / BYTES_PER_KEY,
         key_records: 0,
         log_end: 0,
         table: None,

@@ -22,7 +22,7 @@ use crate::log::files::{merged_path, segment_path};
 use crate::log::remote_file::RemoteFile;
 
 /// Unfinished and spare files, which hold no data of the store.
-const MEANINGLESS: [&str; 9] = [
+const TEMPORARY_FILES: [&str; 9] = [
     NEW_STUB,
     NEW_CACHE,
     names::SPARE,
@@ -36,7 +36,7 @@ const MEANINGLESS: [&str; 9] = [
 
 /// Whether `name` is a file that an open store creates but that holds none of its data.
 pub fn is_auxiliary_file(name: &str) -> bool {
-    MEANINGLESS.contains(&name)
+    TEMPORARY_FILES.contains(&name)
         || name == crate::maintenance::scrub::PROGRESS_FILE
         || name == EXTENT_FILE
         || name.starts_with(crate::log::reserve::RESERVE_PREFIX)
@@ -143,7 +143,7 @@ fn names(io: &dyn Io, dir: &Path, report: &mut CheckReport) -> Result<Names, Ope
             names.merged.insert(id, path);
         } else if let Some(id) = id(names::CHECKPOINT_PREFIX) {
             names.checkpoints.insert(id, path);
-        } else if MEANINGLESS.contains(&name.as_str()) {
+        } else if TEMPORARY_FILES.contains(&name.as_str()) {
             report.note(format!("{name}: unfinished or spare file, ignored"));
         } else if name != LOCK_FILE
             && name != crate::format::names::OWNER_FILE

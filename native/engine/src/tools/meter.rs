@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 /// Bytes between two reports.
-const STEP: u64 = 4 << 20;
+const STEP_BYTES: u64 = 4 << 20;
 
 /// How much of the work is done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl<'t> Meter<'t> {
     pub(super) fn reach(&self, done: u64) {
         let mut state = self.state.borrow_mut();
         state.progress.done = state.progress.done.max(done.min(state.progress.total));
-        if state.progress.done >= state.reported + STEP
+        if state.progress.done >= state.reported + STEP_BYTES
             || state.progress.done == state.progress.total
         {
             state.report_now();

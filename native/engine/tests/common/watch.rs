@@ -15,10 +15,10 @@ use super::quiet;
 
 /// Images taken per I/O call; one in `THOROUGH_ONE_IN` is also compacted and reopened. The two are
 /// coprime, because the kinds of images come in a fixed order and each must be covered.
-const IMAGES_A_CALL: usize = 2;
+const IMAGES_PER_CALL: usize = 2;
 const THOROUGH_ONE_IN: u64 = 11;
 /// A memory budget that fits the log and almost no objects.
-pub const LITTLE: u64 = (4 << 20) + (128 << 10);
+pub const SMALL_BUDGET: u64 = (4 << 20) + (128 << 10);
 
 pub fn with_lists(options: Options) -> Options {
     Options { codec: Arc::new(Lists), ..options }
@@ -74,7 +74,7 @@ impl Watch {
     /// Checks crash images of the disk as it is before an I/O call.
     pub fn check_images(&self, io: &SimIo, seed: u64) {
         let from = self.acked.load(Ordering::SeqCst);
-        let images = io.crash_images(seed, IMAGES_A_CALL);
+        let images = io.crash_images(seed, IMAGES_PER_CALL);
         let to = self.history.lock().len() - 1;
         for (number, image) in images.iter().enumerate() {
             if let Err(reason) = self.check(image, (from, to)) {

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use crate::common::chains::{Change, Lists as Model, SHARED, Step, execute, random_step};
 use crate::common::rng::Rng;
-use crate::common::watch::{LITTLE, Watch, assert_none, checkpoint, merge, open, with_lists};
+use crate::common::watch::{SMALL_BUDGET, Watch, assert_none, checkpoint, merge, open, with_lists};
 use crate::common::{first_seed, options, quiet, rounds, wait};
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::{Engine, Options};
@@ -19,7 +19,7 @@ fn settings(io: &SimIo, rng: &mut Rng) -> Options {
     options.shards = if rng.one_in(4) { 3 } else { 2 };
     options.checkpoint_bytes = rng.below(400_000);
     if rng.one_in(2) {
-        options.max_memory = LITTLE;
+        options.max_memory = SMALL_BUDGET;
     }
     options
 }

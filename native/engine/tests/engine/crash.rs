@@ -21,7 +21,7 @@ use crate::common::{first_seed, options, quiet, rounds, wait};
 /// Images taken per I/O call; one in `THOROUGH_ONE_IN` is examined thoroughly. The two are coprime,
 /// because the kinds of images come in a fixed order and each must be covered. Nearly all of the
 /// time goes into opening stores, most of them after a second crash.
-const IMAGES_A_CALL: usize = 10;
+const IMAGES_PER_CALL: usize = 10;
 const THOROUGH_ONE_IN: u64 = 37;
 
 /// State shared between the workload and the I/O hook.
@@ -46,7 +46,7 @@ struct Watch {
 impl Watch {
     /// Checks crash images of the disk as it is before an I/O call.
     fn check_images(&self, io: &SimIo, seed: u64, steps: Range) {
-        let images = io.crash_images(seed, IMAGES_A_CALL);
+        let images = io.crash_images(seed, IMAGES_PER_CALL);
         let steps = Range { to: self.issued.load(Ordering::SeqCst), ..steps };
         for (number, image) in images.iter().enumerate() {
             let count = self.images.fetch_add(1, Ordering::Relaxed);

@@ -18,9 +18,9 @@ use ferric_engine::{
 use ferric_test_support::Receive;
 
 const KEYS: u64 = 400;
-const LATER: Durability = Durability::Async { interval: Duration::from_secs(60) };
+const ASYNC: Durability = Durability::Async { interval: Duration::from_secs(60) };
 /// Memory for one segment of 64 KiB being written, and little more.
-const LITTLE: u64 = (4 << 20) + (64 << 10) + (256 << 10);
+const SMALL_BUDGET: u64 = (4 << 20) + (64 << 10) + (256 << 10);
 
 fn name(n: u64) -> Vec<u8> {
     format!("k{n}").into_bytes()
@@ -30,7 +30,7 @@ fn name(n: u64) -> Vec<u8> {
 fn filled() -> SimIo {
     let io = SimIo::new();
     // A frame per value would leave so much padding that segments would be compacted.
-    let options = Options { durability: LATER, ..options(Arc::new(io.clone())) };
+    let options = Options { durability: ASYNC, ..options(Arc::new(io.clone())) };
     let engine = Engine::open(options).expect("open");
     for n in 0..KEYS {
         put(&engine, &name(n), &value(n, 1_000)).expect("put");
@@ -102,7 +102,7 @@ fn logged_errors(engine: &Engine) -> Vec<String> {
 fn a_damaged_value_is_named_and_everything_else_goes_on() {
     let io = filled();
     let record = flip(&io, b"k7");
-    let engine = open(&io, LITTLE);
+    let engine = open(&io, SMALL_BUDGET);
     assert_eq!(read(&engine, b"k7"), Err(ReadError::Damaged));
     let lines = logged_errors(&engine);
     let place = format!("damaged data in {} at offset {}: ", record.file.display(), record.offset);
@@ -136,7 +136,7 @@ fn a_damaged_value_is_named_and_everything_else_goes_on() {
     engine.close().expect("close");
 
     // After a restart, a read finds the corruption again and it is logged again.
-    let engine = open(&io, LITTLE);
+    let engine = open(&io, SMALL_BUDGET);
     assert_eq!(read(&engine, b"k7"), Err(ReadError::Damaged));
     assert_eq!(logged_errors(&engine).len(), 1);
     engine.close().expect("close");
@@ -163,7 +163,7 @@ fn a_damaged_value_is_mended_by_writing_or_deleting_it() {
     }
     for wait in [false, true] {
         let io = io.snapshot();
-        let engine = open(&io, LITTLE);
+        let engine = open(&io, SMALL_BUDGET);
         for n in [7, 8, 9] {
             assert_eq!(read(&engine, &name(n)), Err(ReadError::Damaged));
         }
@@ -196,7 +196,7 @@ fn a_damaged_value_is_mended_by_writing_or_deleting_it() {
                 false => Arc::clone(&engine),
                 true => {
                     engine.close().expect("close");
-                    open(&io, LITTLE)
+                    open(&io, SMALL_BUDGET)
                 }
             };
             assert_eq!(get(&engine, b"k7").as_deref(), Some(&b"new"[..]));
@@ -230,7 +230,7 @@ fn what_can_be_read_after_all_is_no_damage_any_more() {
     flip(&io, b"k7");
     let clock = Arc::new(ManualClock::new(NOW));
     let options = Options {
-        max_memory: LITTLE,
+        max_memory: SMALL_BUDGET,
         clock: Arc::clone(&clock) as _,
         ..options(Arc::new(io.clone()))
     };
@@ -267,7 +267,7 @@ fn wreck(io: &SimIo, key: &[u8], hint: bool) -> PathBuf {
 
 #[test]
 fn a_segment_that_is_damaged_as_a_whole_costs_its_keys_and_no_others() {
-    for (hint, max_memory) in [(false, LITTLE), (false, u64::MAX), (true, LITTLE)] {
+    for (hint, max_memory) in [(false, SMALL_BUDGET), (false, u64::MAX), (true, SMALL_BUDGET)] {
         let io = filled();
         let lost: Vec<u64> = {
             let file = place(&io, b"k100").file;
@@ -311,7 +311,7 @@ fn a_segment_that_is_damaged_as_a_whole_costs_its_keys_and_no_others() {
 fn damaged_keys_expire_and_can_be_given_up_for_others() {
     let (io, clock) = (SimIo::new(), Arc::new(ManualClock::new(NOW)));
     let options = || Options {
-        max_memory: LITTLE,
+        max_memory: SMALL_BUDGET,
         clock: Arc::clone(&clock) as _,
         ..options(Arc::new(io.clone()))
     };

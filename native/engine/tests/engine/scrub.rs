@@ -16,7 +16,7 @@ use ferric_test_support::Receive;
 const KEYS: u64 = 300;
 const SEGMENT: usize = 64 << 10;
 /// Memory for the open segment, and little more.
-const LITTLE: u64 = (4 << 20) + (64 << 10) + (256 << 10);
+const SMALL_BUDGET: u64 = (4 << 20) + (64 << 10) + (256 << 10);
 
 fn name(n: u64) -> Vec<u8> {
     format!("k{n}").into_bytes()
@@ -94,11 +94,12 @@ fn an_intact_store_passes_while_it_is_written_and_compacted() {
 
 #[test]
 fn a_scheduled_pass_names_a_damaged_key_that_nobody_has_read() {
-    let (io, engine) = filled(LITTLE);
+    let (io, engine) = filled(SMALL_BUDGET);
     engine.close().expect("close");
     let record = flip(&io, b"k7");
     let scrub_interval = Duration::from_millis(1);
-    let engine = Engine::open(Options { max_memory: LITTLE, scrub_interval, ..settings(&io) });
+    let engine =
+        Engine::open(Options { max_memory: SMALL_BUDGET, scrub_interval, ..settings(&io) });
     let engine = engine.expect("open");
     eventually("the key is named", || engine.damaged(9).iter().any(|it| it.key == Some(name(7))));
     eventually("the file is listed", || !engine.corruption().is_empty());
@@ -112,19 +113,19 @@ fn a_value_that_is_intact_in_memory_is_written_again() {
     eventually("all is in memory", || engine.stats().cold_segments == 0);
     flip(&io, b"k7");
     eventually("the file is repaired", || scrub(&engine).is_empty());
-    let engine = Engine::open(Options { max_memory: LITTLE, ..settings(&io.snapshot()) });
+    let engine = Engine::open(Options { max_memory: SMALL_BUDGET, ..settings(&io.snapshot()) });
     assert_eq!(get(&engine.expect("open"), b"k7"), Some(value(7, 1_000)));
 }
 
 #[test]
 fn a_finding_outlasts_a_restart() {
-    let (io, engine) = filled(LITTLE);
+    let (io, engine) = filled(SMALL_BUDGET);
     let record = flip(&io, b"k7");
     assert_eq!(scrub(&engine), [record.file.as_path()]);
     assert_eq!(engine.stats().corrupt_files, 1);
     engine.close().expect("close");
 
-    let engine = Engine::open(Options { max_memory: LITTLE, ..settings(&io) }).expect("open");
+    let engine = Engine::open(Options { max_memory: SMALL_BUDGET, ..settings(&io) }).expect("open");
     assert_eq!(engine.corruption().len(), 1);
     io.corrupt(&record.file, record.offset as u64 + 500, 4).expect("flipped back");
     assert_eq!(scrub(&engine), Vec::<PathBuf>::new());
@@ -132,7 +133,7 @@ fn a_finding_outlasts_a_restart() {
 
 #[test]
 fn overwriting_the_key_and_compacting_ends_the_corruption() {
-    let (io, engine) = filled(LITTLE);
+    let (io, engine) = filled(SMALL_BUDGET);
     let record = flip(&io, b"k7");
     assert_eq!(scrub(&engine), [record.file]);
     put(&engine, b"k7", b"restored").expect("put");
@@ -141,7 +142,7 @@ fn overwriting_the_key_and_compacting_ends_the_corruption() {
 
 #[test]
 fn a_failed_read_makes_the_store_corrupt_without_a_pass() {
-    let (io, engine) = filled(LITTLE);
+    let (io, engine) = filled(SMALL_BUDGET);
     let record = flip(&io, b"k7");
     let read = |access: &mut ferric_engine::Access<'_>| {
         let key = crate::common::key(&engine, access, 0, b"k7");

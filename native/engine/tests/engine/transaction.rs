@@ -14,7 +14,7 @@ use crate::common::chains::{self, Step};
 use crate::common::list::{KIND, List, Lists, delta, strings};
 use crate::common::model::{Model, execute_in, random_step};
 use crate::common::rng::Rng;
-use crate::common::watch::{LITTLE, Watch, assert_none, checkpoint, merge, with_lists};
+use crate::common::watch::{SMALL_BUDGET, Watch, assert_none, checkpoint, merge, with_lists};
 use crate::common::{NOW, get, key, put, quiet, rounds, run, wait, wait_for_space};
 
 fn open(io: &SimIo) -> Arc<Engine> {
@@ -254,7 +254,7 @@ fn run_groups_with_crashes(seed: u64, groups: u64) -> (u64, Arc<Watch>) {
     watch.watch(&io, seed, 4);
     let open = || {
         let options = with_lists(quiet(Arc::new(io.clone())));
-        Engine::open(Options { max_memory: LITTLE, ..options }).expect("open")
+        Engine::open(Options { max_memory: SMALL_BUDGET, ..options }).expect("open")
     };
     let (mut engine, mut done, mut again) = (open(), 0, 0);
     for number in 0..groups {

@@ -11,7 +11,7 @@ const MAX_CAPTURES: usize = 32;
 /// Maximum recursion depth of the matcher.
 const MAX_DEPTH: usize = 200;
 /// Matcher steps between two checks of the clock.
-const STEPS: u32 = 4_096;
+const STEPS_PER_CHECK: u32 = 4_096;
 
 /// Why matching failed without a result.
 #[derive(Debug, PartialEq, Eq)]
@@ -87,7 +87,7 @@ impl<'m> Matcher<'m> {
 
     fn count_step(&mut self) -> Result<()> {
         self.steps += 1;
-        if self.steps.is_multiple_of(STEPS)
+        if self.steps.is_multiple_of(STEPS_PER_CHECK)
             && let Some(stop) = self.watch.check()
         {
             return Err(Error::Stop(stop));

@@ -168,10 +168,10 @@ struct Progress {
 
 /// `gsub` checks the clock after this many matches, because a table or a C function as replacement
 /// executes no Lua instructions.
-const MATCHES: i64 = 256;
+const MATCHES_PER_CHECK: i64 = 256;
 
 /// The stack position of the replacement argument of `gsub`.
-const BY: c_int = 3;
+const REPLACEMENT: c_int = 3;
 
 /// `gsub`.
 unsafe extern "C-unwind" fn substitute(state: *mut ffi::lua_State) -> c_int {
@@ -184,7 +184,7 @@ unsafe extern "C-unwind" fn substitute(state: *mut ffi::lua_State) -> c_int {
             if by_function {
                 ffi::lua_call(state, arguments, 1);
             } else {
-                ffi::lua_gettable_(state, BY);
+                ffi::lua_gettable_(state, REPLACEMENT);
             }
             found = enter(state, |stack| {
                 put(stack, &mut progress, (start, end))?;
@@ -204,7 +204,7 @@ unsafe extern "C-unwind" fn substitute(state: *mut ffi::lua_State) -> c_int {
 /// Checks the arguments of `gsub`. With a string as replacement, does the whole substitution and
 /// returns `None`. Otherwise returns the initial state and whether the replacement is a function.
 fn begin(stack: Stack<'_>) -> Result<Option<(Progress, bool)>, Thrown> {
-    let (text, by) = (stack.text(1)?, stack.kind(BY));
+    let (text, by) = (stack.text(1)?, stack.kind(REPLACEMENT));
     let pattern = pattern(stack)?;
     let max_matches = i64::from(stack.integer_or(4, text.len() as i64 + 1)? as i32);
     match by {
@@ -213,9 +213,9 @@ fn begin(stack: Stack<'_>) -> Result<Option<(Progress, bool)>, Thrown> {
             return Ok(None);
         }
         Kind::Function | Kind::Table => {}
-        _ => return Err(stack.bad(BY, "string/function/table expected")),
+        _ => return Err(stack.bad(REPLACEMENT, "string/function/table expected")),
     }
-    stack.truncate(BY);
+    stack.truncate(REPLACEMENT);
     stack.push_text(pattern);
     stack.replace(2);
     let output = Output::new(stack, text.len() + text.len() / 4);
@@ -230,7 +230,7 @@ fn step(
     progress: &mut Progress,
 ) -> Result<Option<(usize, usize, c_int)>, Thrown> {
     let (text, (pattern, anchored)) = (stack.text(1)?, anchor(stack.text(2)?));
-    if progress.matches % MATCHES == MATCHES - 1
+    if progress.matches % MATCHES_PER_CHECK == MATCHES_PER_CHECK - 1
         && let Some(why) = stack.runtime.watch.check()
     {
         return Err(raised::stop(stack, why));
@@ -245,8 +245,8 @@ fn step(
     progress.matches += 1;
     progress.output.add(stack, &text[progress.at..range.start]);
     let whole = Capture::Text(range.start, range.end);
-    let arguments = if stack.kind(BY) == Kind::Function {
-        stack.push_copy(BY);
+    let arguments = if stack.kind(REPLACEMENT) == Kind::Function {
+        stack.push_copy(REPLACEMENT);
         push_captures(stack, text, whole, &matcher)?
     } else {
         push_capture(stack, text, matcher.captures().first().copied().unwrap_or(whole))?;
@@ -283,7 +283,8 @@ fn put(
 fn by_template(stack: Stack<'_>, max_matches: i64) -> Result<(), Thrown> {
     let (text, (pattern, anchored)) = (stack.text(1)?, anchor(pattern(stack)?));
     let mut matcher = Matcher::new(text, pattern, &stack.runtime.watch);
-    let mut by = Template { stack, text, template: stack.text(BY)?, growth: Growth::new(stack) };
+    let mut by =
+        Template { stack, text, template: stack.text(REPLACEMENT)?, growth: Growth::new(stack) };
     let (mut out, mut at, mut matches) = (stack.runtime.take_buffer(), 0, 0);
     while matches < max_matches && at <= text.len() {
         let found = matcher.find(at, anchored).map_err(|error| error.throw(stack))?;

@@ -8,7 +8,7 @@ use ferric_server::gate::Place as Served;
 use mio::unix::SourceFd;
 use mio::{Interest, Token};
 
-use super::{EventLoop, LISTENERS, MAX_LISTENERS};
+use super::{EventLoop, FIRST_LISTENER, MAX_LISTENERS};
 use crate::balance::receiving;
 use crate::connection::{Connection, State};
 use crate::inbox::{Inbox, LoopEvent, Place, loads};
@@ -21,7 +21,7 @@ const NO_LEADER: &str = "-CLUSTERDOWN No node leads at the moment\r\n";
 impl EventLoop {
     pub(super) fn listen(&mut self, listener: Listener) {
         let number = self.listeners.len();
-        let registered = || listener.register(self.poll.registry(), Token(LISTENERS - number));
+        let registered = || listener.register(self.poll.registry(), Token(FIRST_LISTENER - number));
         if self.stop.is_none() && number < MAX_LISTENERS && registered().is_ok() {
             self.listeners.push(listener);
         }

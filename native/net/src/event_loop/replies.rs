@@ -14,7 +14,7 @@ use crate::inbox::{LoopEvent, Place};
 
 /// The number of syncs left to the log's own thread after a sync on this thread delayed a client
 /// that needed none.
-pub(super) const LEFT_TO_OTHERS: u32 = 100;
+pub(super) const DELEGATED_SYNCS: u32 = 100;
 /// Held work that justifies waking the log's own thread, which then writes it while the event loop
 /// continues.
 const EARLY_SYNC_MIN_WORK: Duration = Duration::from_micros(700);
@@ -32,7 +32,7 @@ impl EventLoop {
         let durable = wait == 0 || self.server.engine().is_durable(wait);
         if durable && self.has_synced && !replies.is_empty() {
             // This reply could have been sent while this thread waited for the disk.
-            self.delegated_syncs = LEFT_TO_OTHERS;
+            self.delegated_syncs = DELEGATED_SYNCS;
         }
         let Some(connection) = self.get(place) else { return };
         connection.next = next;

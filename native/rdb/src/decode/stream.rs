@@ -18,7 +18,7 @@ const MALFORMED: Error = Error::Malformed("a stream is malformed");
 
 /// The placeholder consumer for pending entries without an owner, so that they can be claimed.
 /// Redis 8.8 releases entries with XNACK, and streams of old versions may have lost a consumer.
-pub const NOBODY: &[u8] = b"nobody";
+pub const PLACEHOLDER_CONSUMER: &[u8] = b"nobody";
 
 /// Reads a stream in version 1 (Redis 5.0), 2 (7.0), 3 (7.2), 4 (8.6) or 5 (8.8) of this format.
 pub(super) fn stream<S: Sink>(
@@ -203,7 +203,7 @@ fn group<S: Sink>(
     };
     sink.group(&Group { name, last, read })?;
     let mut pending = PendingEntries::read(input)?;
-    let mut nobody = NOBODY.to_vec();
+    let mut nobody = PLACEHOLDER_CONSUMER.to_vec();
     for _ in 0..input.count()? {
         if consumer(input, sink, &mut pending, version)? == nobody {
             nobody.push(b'_');

@@ -11,7 +11,7 @@ const PACKED: u64 = 2;
 const OVERHEAD: usize = 8;
 
 /// Maximum size of a node, in bytes, when the limit is a number of elements.
-const SAFE_BYTES: usize = 8192;
+const MAX_NODE_BYTES: usize = 8192;
 
 /// How large the nodes of a list become: Redis's `list-max-listpack-size`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl NodeSize {
     fn admits(self, count: usize, bytes: usize) -> bool {
         match self {
             NodeSize::Bytes(limit) => bytes <= limit,
-            NodeSize::Elements(limit) => bytes <= SAFE_BYTES && count < limit,
+            NodeSize::Elements(limit) => bytes <= MAX_NODE_BYTES && count < limit,
         }
     }
 }

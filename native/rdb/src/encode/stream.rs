@@ -1,14 +1,14 @@
 //! Streams, in the form of Redis 7.0 or 8.8; `decode::stream` describes it.
 
 use super::Writer;
-use crate::decode::stream::NOBODY;
+use crate::decode::stream::PLACEHOLDER_CONSUMER;
 use crate::packed::listpack::Builder;
 use crate::{Consumer, Group, Id, Idempotence, Pending, StreamState, ValueType};
 
 const SAME_FIELDS: i64 = 2;
 
 /// Upper bound on the size of the two counts at the start of a node, in bytes.
-const COUNTS: usize = 32;
+const MAX_COUNTS_BYTES: usize = 32;
 
 /// Maximum size of a node, in bytes, whatever the configured limits.
 const MAX_NODE: usize = 1 << 30;
@@ -175,7 +175,7 @@ fn adopt_released(mut contents: GroupContents) -> GroupContents {
     if contents.released.is_empty() {
         return contents;
     }
-    let mut name = NOBODY.to_vec();
+    let mut name = PLACEHOLDER_CONSUMER.to_vec();
     while contents.consumers.iter().any(|(consumer, _)| consumer.name == name) {
         name.push(b'_');
     }
@@ -243,7 +243,8 @@ impl Node {
         let entries = if limits.entries == 0 { usize::MAX } else { limits.entries };
         // The exact length is slower to compute, so it is used only close to the limit.
         let estimate = self.head.len() + self.entries.len() + added;
-        self.count >= entries || (estimate + COUNTS >= bytes && self.len() + added >= bytes)
+        self.count >= entries
+            || (estimate + MAX_COUNTS_BYTES >= bytes && self.len() + added >= bytes)
     }
 
     /// Its length as a listpack, in bytes.

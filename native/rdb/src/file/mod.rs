@@ -44,13 +44,13 @@ pub const MAGIC: &[u8; 5] = b"REDIS";
 pub const VALKEY_MAGIC: &[u8; 6] = b"VALKEY";
 
 /// Length of the header (magic and version), in bytes.
-const HEAD: usize = 9;
+const HEADER_BYTES: usize = 9;
 
 /// First version with a checksum at the end.
 const CHECKSUM_SINCE: u16 = 5;
 
 /// Maximum number of auxiliary fields read to identify the writer of a file of an unknown version.
-const MAX_REMARKS: usize = 16;
+const MAX_AUX_FIELDS: usize = 16;
 
 /// An item of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -136,7 +136,7 @@ impl<R: BufRead> Reader<R> {
     /// The input is not an RDB file, or its version is unknown.
     pub fn new(input: R) -> Result<Reader<R>, Error> {
         let mut input = Tap::new(input);
-        let head: [u8; HEAD] = Input(&mut input).array()?;
+        let head: [u8; HEADER_BYTES] = Input(&mut input).array()?;
         let digits = head.strip_prefix(MAGIC).or_else(|| head.strip_prefix(VALKEY_MAGIC));
         let digits = digits.ok_or(Error::Malformed("it does not begin as a file of Redis does"))?;
         let version = str::from_utf8(digits).ok().and_then(|digits| digits.parse::<u16>().ok());
@@ -152,7 +152,7 @@ impl<R: BufRead> Reader<R> {
     /// position in every version.
     fn writer(&mut self) -> String {
         let mut writer = String::new();
-        for _ in 0..MAX_REMARKS {
+        for _ in 0..MAX_AUX_FIELDS {
             match self.next_item() {
                 Ok(Some(Item::Auxiliary { name, value })) => {
                     writer = program(&name, &value).unwrap_or(writer);

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use crate::CRC;
 
 /// Bytes of a compressed part that are decompressed at a time.
-const UNPACKED: usize = 64 << 10;
+const PART_BUFFER_BYTES: usize = 64 << 10;
 
 /// An input that counts and checksums the bytes read from it.
 pub(super) struct Tap<R> {
@@ -48,7 +48,7 @@ impl<R: BufRead> Tap<R> {
 
     /// Reads from `part` until `leave` is called.
     pub(super) fn enter(&mut self, part: Box<dyn Read + Send>) {
-        self.part = Some(BufReader::with_capacity(UNPACKED, part));
+        self.part = Some(BufReader::with_capacity(PART_BUFFER_BYTES, part));
     }
 
     /// Returns to the file. False if no compressed part was being read.

@@ -15,7 +15,7 @@ use crate::node::context::{
 use crate::state::blocked::WakeReason;
 
 /// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[("wait", wait), ("waitaof", waitaof)];
+pub(crate) const HANDLERS: Functions = &[("wait", wait), ("waitaof", waitaof)];
 
 /// `WAIT numreplicas timeout`
 fn wait(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {

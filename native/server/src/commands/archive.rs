@@ -7,7 +7,7 @@ use crate::base::job::Done;
 use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 
 /// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("ferricstore.archive|help", print_help),
     ("ferricstore.archive|snapshot", snapshot),
     ("ferricstore.archive|verify", verify),

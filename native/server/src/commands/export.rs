@@ -19,7 +19,7 @@ use crate::state::clients::Transport;
 use crate::state::export::queue::{Event, Transfer};
 use crate::state::export::{Exporting, Framing, Stream, put_summary};
 
-pub(crate) const FUNCTIONS: Functions =
+pub(crate) const HANDLERS: Functions =
     &[("ferricstore.export", export), ("psync", sync), ("replconf", replconf), ("sync", sync)];
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");

@@ -17,7 +17,7 @@ use crate::state::acl::CallOrigin;
 use crate::state::transactions::{Queued, Shards};
 
 /// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("once", once),
     ("ferricstore.once|flush", flush),
     ("ferricstore.once|get", get),
@@ -38,7 +38,7 @@ fn once(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     let origin = if is_queued { CallOrigin::Exec } else { CallOrigin::Top };
     ctx.caller.server.permit(ctx.caller.session, entry, inner, origin)?;
-    ctx.bound(args.iter().map(|arg| arg.len()).sum(), attempt::MAX_HASHED)?;
+    ctx.bound(args.iter().map(|arg| arg.len()).sum(), attempt::MAX_HASHED_BYTES)?;
     let attempt = Attempt::of_commands(ctx, &call, [(entry, inner)]);
     if is_queued {
         return run(ctx, &attempt, (entry, inner));
@@ -112,7 +112,7 @@ fn run(
 /// `FERRICSTORE.ONCE GET id request`
 fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     call::check_id(args[2])?;
-    ctx.bound(args[3].len(), attempt::MAX_HASHED)?;
+    ctx.bound(args[3].len(), attempt::MAX_HASHED_BYTES)?;
     let call = Call { id: args[2], seconds: 0, subject: Subject::Transaction(Some(args[3])) };
     if !Attempt::of_request(ctx, &call, args[3]).replay(ctx)? {
         ctx.reply.null_array();

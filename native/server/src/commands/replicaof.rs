@@ -10,7 +10,7 @@ use crate::state::replicaof::records::{
     Consent, Data, Keys, Link, Position, Records, SYNTAX, Source,
 };
 
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("ferricstore.follow|help", print_help),
     ("ferricstore.follow|resume", resume),
     ("ferricstore.follow|start", start),

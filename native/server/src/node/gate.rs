@@ -9,7 +9,7 @@ use crate::node::discovery::Members;
 use crate::node::server::Server;
 
 /// The reply of a node that lost leadership while it ran a command.
-pub(crate) const UNKNOWN: &str =
+pub(crate) const OUTCOME_UNKNOWN: &str =
     "ERR another node leads now; the command may or may not have been applied";
 
 /// The server's view of cluster leadership and membership.

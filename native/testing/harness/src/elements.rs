@@ -8,7 +8,7 @@ use crate::client::{Client, ClientError, encode};
 pub const SMALL: u64 = 20;
 
 /// Elements added by one command.
-const AT_ONCE: u64 = 10;
+const ELEMENTS_PER_COMMAND: u64 = 10;
 
 /// Commands sent before their replies are read.
 const PIPELINE: u64 = 500;
@@ -71,7 +71,7 @@ impl Kind {
     }
 
     fn at_once(self) -> u64 {
-        if self == Kind::Stream { 1 } else { AT_ONCE }
+        if self == Kind::Stream { 1 } else { ELEMENTS_PER_COMMAND }
     }
 }
 

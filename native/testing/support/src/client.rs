@@ -12,9 +12,9 @@ pub const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum bytes per read from the socket.
 const READ_SIZE: usize = 64 * 1024;
 /// A partial reply is parsed again once it has grown by one part in this many, or when no more data
-/// arrives within `MOMENT`.
-const LOOKED_THROUGH: usize = 8;
-const MOMENT: Duration = Duration::from_millis(1);
+/// arrives within `REPARSE_DELAY`.
+const REPARSE_DIVISOR: usize = 8;
+const REPARSE_DELAY: Duration = Duration::from_millis(1);
 
 /// Why no reply came.
 #[derive(Debug, thiserror::Error)]
@@ -162,9 +162,9 @@ impl Client {
         let before = self.input.len();
         let mut received = self.read(timeout)?;
         while matches!(received, Received::Bytes)
-            && self.input.len() - before < before / LOOKED_THROUGH
+            && self.input.len() - before < before / REPARSE_DIVISOR
         {
-            received = self.read(MOMENT)?;
+            received = self.read(REPARSE_DELAY)?;
         }
         Ok(if self.input.len() > before { Received::Bytes } else { received })
     }

@@ -10,10 +10,10 @@ use ferric_load::{Histogram, Load};
 use options::{HELP, Options, Output};
 
 use crate::client::Connection;
-use crate::{Outcome, WELL, print};
+use crate::{EXIT_OK, Outcome, print};
 
 /// Width in characters of the bar of a histogram row that holds all requests.
-const BAR: f64 = 50.0;
+const BAR_WIDTH: f64 = 50.0;
 
 /// All runs of a command on a server.
 #[derive(Default)]
@@ -39,7 +39,7 @@ impl Measured {
 
 /// Runs the command, and returns the exit status.
 pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
-    let Some(options) = options::parse(words)? else { return Ok(print(HELP, WELL)) };
+    let Some(options) = options::parse(words)? else { return Ok(print(HELP, EXIT_OK)) };
     if options.output == Output::Csv {
         writeln!(stdout(), "command,server,requests,per_second,p50_ms,p99_ms,p999_ms,max_ms")?;
     }
@@ -53,7 +53,7 @@ pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
             results.iter().try_for_each(histogram)?;
         }
     }
-    Ok(WELL)
+    Ok(EXIT_OK)
 }
 
 /// The servers take turns, so that other load on the machine affects all of them equally.
@@ -128,7 +128,7 @@ fn histogram(result: &Measured) -> io::Result<()> {
                 stdout(),
                 "  <= {ms:5} ms {:7.3} % {}",
                 share * 100.0,
-                "#".repeat((share * BAR).round() as usize)
+                "#".repeat((share * BAR_WIDTH).round() as usize)
             )?;
         }
         below = within;

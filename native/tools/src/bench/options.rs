@@ -47,7 +47,7 @@ const TESTS: [(&str, &str); 10] = [
 ];
 
 /// The maximum total size in bytes of the requests that the clients prepare.
-const MAX_PREPARED: u128 = 4 << 30;
+const MAX_PREPARED_BYTES: u128 = 4 << 30;
 
 /// How results are shown.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -101,7 +101,7 @@ pub(super) fn parse(args: &[OsString]) -> Outcome<Option<Options>> {
     }
     // A request has a few dozen bytes in addition to its value.
     let each = u128::from(options.value) + 64;
-    if u128::from(options.clients) * u128::from(options.depth) * each > MAX_PREPARED {
+    if u128::from(options.clients) * u128::from(options.depth) * each > MAX_PREPARED_BYTES {
         return Err("the requests would take more than 4 GiB: lower -c, -P or -d".into());
     }
     Ok(Some(options))

@@ -15,7 +15,7 @@ use crate::client::{Connection, items, text};
 use crate::show::size;
 
 /// Keys in a list of the largest or hottest.
-const SHOWN: usize = 20;
+const MAX_SHOWN_KEYS: usize = 20;
 
 /// `--scan`
 pub(super) fn list(connection: &mut Connection, options: &Options) -> Outcome<()> {
@@ -46,7 +46,7 @@ pub(super) fn largest(connection: &mut Connection, options: &Options) -> Outcome
                     let (keys, sum) = sums.entry(text(kind).into()).or_default();
                     (*keys, *sum) = (*keys + 1, *sum + bytes.unsigned_abs());
                     largest.insert((bytes.unsigned_abs(), text(kind).into_owned(), name.to_vec()));
-                    if largest.len() > SHOWN {
+                    if largest.len() > MAX_SHOWN_KEYS {
                         largest.pop_first();
                     }
                 }
@@ -68,7 +68,7 @@ pub(super) fn largest(connection: &mut Connection, options: &Options) -> Outcome
 
 /// `--hotkeys`
 pub(super) fn hottest(connection: &mut Connection, options: &Options) -> Outcome<()> {
-    let question = ["FERRICSTORE.HOTKEYS", "COUNT", &SHOWN.to_string()];
+    let question = ["FERRICSTORE.HOTKEYS", "COUNT", &MAX_SHOWN_KEYS.to_string()];
     // The first call makes the server start counting.
     connection.ask(&question)?;
     std::thread::sleep(options.interval.unwrap_or(Duration::from_secs(3)));

@@ -19,14 +19,14 @@ use session::Session;
 use crate::client::Connection;
 use crate::input::read_text_file;
 use crate::input::words::Args;
-use crate::{DAMAGED, Outcome, WELL, print};
+use crate::{EXIT_OK, EXIT_PROBLEM, Outcome, print};
 
 /// Runs the command, and returns the exit status.
 pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
-    let Some(mut options) = options::parse(words)? else { return Ok(print(HELP, WELL)) };
+    let Some(mut options) = options::parse(words)? else { return Ok(print(HELP, EXIT_OK)) };
     if matches!(options.mode, Mode::Version) {
         let own = env!("CARGO_PKG_VERSION");
-        return Ok(print(&format!("ferricstore-cli {own} (Redis {REDIS_VERSION})\n"), WELL));
+        return Ok(print(&format!("ferricstore-cli {own} (Redis {REDIS_VERSION})\n"), EXIT_OK));
     }
     if options.asks_password {
         options.endpoint.password = Some(ask_password()?.into_bytes());
@@ -41,7 +41,7 @@ pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
         Mode::Stat => watch::stats(&mut connection, &options)?,
         Mode::Latency => watch::latency(&mut connection, &options)?,
     }
-    Ok(WELL)
+    Ok(EXIT_OK)
 }
 
 /// Prompts on a terminal; otherwise the password is the first line of the standard input.
@@ -61,7 +61,7 @@ fn commands(connection: Connection, options: &Options) -> Outcome<u8> {
         for round in 0..options.repeat.unwrap_or(1) {
             std::thread::sleep(options.interval.filter(|_| round > 0).unwrap_or_default());
             if !session.run(&words)? && options.stops_at_error {
-                return Ok(DAMAGED);
+                return Ok(EXIT_PROBLEM);
             }
         }
     } else if stdin().is_terminal() {
@@ -70,11 +70,11 @@ fn commands(connection: Connection, options: &Options) -> Outcome<u8> {
         let mut input = pipe::standard_input()?;
         while let Some(words) = pipe::next_command(&mut input)? {
             if !session.run(&words)? && options.stops_at_error {
-                return Ok(DAMAGED);
+                return Ok(EXIT_PROBLEM);
             }
         }
     }
-    Ok(WELL)
+    Ok(EXIT_OK)
 }
 
 fn given_command(options: &Options) -> Outcome<Args> {

@@ -12,11 +12,11 @@ use crate::client::command::encode;
 use crate::client::{Connection, Receiver, Sender, text};
 use crate::input::words::{Args, Reader};
 use crate::input::{self, Input, READ_SIZE};
-use crate::{DAMAGED, Outcome, WELL, print};
+use crate::{EXIT_OK, EXIT_PROBLEM, Outcome, print};
 
 /// Bytes of commands that are sent together; a longer command is sent alone. They fit into the
 /// socket buffers, so a send completes even while the server waits for its replies to be read.
-const WINDOW: usize = 32 << 10;
+const WINDOW_BYTES: usize = 32 << 10;
 
 /// Windows that `--pipe` sends ahead of their replies.
 const MAX_WINDOWS: usize = 256;
@@ -80,7 +80,7 @@ pub(super) fn run(connection: Connection, timeout: Option<Duration>) -> Outcome<
     };
     let (replies, errors) = (counts.replies.load(Relaxed), counts.errors.load(Relaxed));
     let summary = format!("errors: {errors}, replies: {replies}\n");
-    let status = print(&summary, if errors == 0 { WELL } else { DAMAGED });
+    let status = print(&summary, if errors == 0 { EXIT_OK } else { EXIT_PROBLEM });
     sent.and(received).map(|()| status)
 }
 
@@ -102,7 +102,7 @@ fn send(sender: &mut Sender, expect: SyncSender<Expected>) -> Outcome<()> {
         }
         window.extend(encode(&words));
         count += 1;
-        if window.len() >= WINDOW || input.is_drained() {
+        if window.len() >= WINDOW_BYTES || input.is_drained() {
             // Announce before sending: the server may stop reading until its replies are read.
             if marker.is_none() {
                 announce(Expected::Replies(std::mem::take(&mut count)));
@@ -170,7 +170,7 @@ pub(super) fn exchange(
     let mut commands = commands.fuse().peekable();
     while let Some(mut bytes) = commands.next() {
         let mut count = 1;
-        while let Some(more) = commands.next_if(|more| bytes.len() + more.len() <= WINDOW) {
+        while let Some(more) = commands.next_if(|more| bytes.len() + more.len() <= WINDOW_BYTES) {
             bytes.extend(more);
             count += 1;
         }

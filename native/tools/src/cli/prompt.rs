@@ -16,11 +16,13 @@ use super::session::Session;
 use crate::Outcome;
 
 /// The maximum number of lines in the history.
-const HISTORY: usize = 1000;
+const MAX_HISTORY_LINES: usize = 1000;
 
 /// Reads and runs commands until the user quits.
 pub(super) fn run(session: &mut Session) -> Outcome<()> {
-    let config = Config::builder().max_history_size(HISTORY)?.completion_type(CompletionType::List);
+    let config = Config::builder()
+        .max_history_size(MAX_HISTORY_LINES)?
+        .completion_type(CompletionType::List);
     let mut editor: Editor<Manual, FileHistory> = Editor::with_config(config.build())?;
     editor.set_helper(Some(Manual::default()));
     // A history that cannot be read or written is no reason to stop.

@@ -12,7 +12,7 @@ use crate::client::command::encode;
 use crate::client::{Connection, Endpoint};
 
 /// Commands whose reply is human-readable text, which is shown without quotes.
-const TEXTS: [&str; 8] = [
+const TEXT_COMMANDS: [&str; 8] = [
     "info",
     "lolwut",
     "client list",
@@ -23,7 +23,7 @@ const TEXTS: [&str; 8] = [
     "latency graph",
 ];
 /// Commands after which the server keeps sending.
-const ENDLESS: [&str; 4] = ["subscribe", "psubscribe", "ssubscribe", "monitor"];
+const STREAMING_COMMANDS: [&str; 4] = ["subscribe", "psubscribe", "ssubscribe", "monitor"];
 
 pub(super) struct Session {
     pub connection: Connection,
@@ -79,7 +79,7 @@ impl Session {
         let names: Vec<String> =
             args.iter().take(2).map(|arg| String::from_utf8_lossy(arg).to_lowercase()).collect();
         let name = &*names[0];
-        let is_text = TEXTS.contains(&name) || TEXTS.contains(&&*names.join(" "));
+        let is_text = TEXT_COMMANDS.contains(&name) || TEXT_COMMANDS.contains(&&*names.join(" "));
         self.connection.send(&encode(args))?;
         let is_queued = self.in_transaction;
         // Each unsubscribed channel has its own reply, which in RESP3 is a push message.
@@ -97,7 +97,7 @@ impl Session {
             match reply {
                 Value::Error(_) => return Ok(false),
                 Value::Push(_) if !leaves => {}
-                _ if ENDLESS.contains(&name) && !is_queued => {}
+                _ if STREAMING_COMMANDS.contains(&name) && !is_queued => {}
                 _ => awaited -= 1,
             }
         }

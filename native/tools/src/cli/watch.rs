@@ -13,9 +13,9 @@ use crate::show::size;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two round trips.
-const PAUSE: Duration = Duration::from_millis(10);
+const PING_INTERVAL: Duration = Duration::from_millis(10);
 /// Lines below one heading.
-const PAGE: u64 = 20;
+const LINES_PER_HEADING: u64 = 20;
 
 /// `--stat`
 pub(super) fn stats(connection: &mut Connection, options: &Options) -> Outcome<()> {
@@ -24,7 +24,7 @@ pub(super) fn stats(connection: &mut Connection, options: &Options) -> Outcome<(
         if line > 0 {
             sleep(options.interval.unwrap_or(INTERVAL));
         }
-        if line % PAGE == 0 {
+        if line % LINES_PER_HEADING == 0 {
             writeln!(
                 stdout(),
                 "{:>12} {:>12} {:>8} {:>8}  requests",
@@ -65,7 +65,7 @@ pub(super) fn latency(connection: &mut Connection, options: &Options) -> Outcome
             let sent = Instant::now();
             connection.ask(&["PING"])?;
             times.add(sent.elapsed());
-            sleep(PAUSE);
+            sleep(PING_INTERVAL);
             if began.elapsed() >= options.interval.unwrap_or(INTERVAL) {
                 break;
             }

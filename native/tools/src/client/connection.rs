@@ -15,7 +15,7 @@ use super::{Endpoint, tls};
 use crate::Outcome;
 
 /// The maximum length in bytes of a RESP line.
-const MAX_LINE: u64 = 1 << 20;
+const MAX_LINE_BYTES: u64 = 1 << 20;
 /// Bytes read from the socket at a time.
 const READ_SIZE: usize = 64 << 10;
 
@@ -194,7 +194,7 @@ fn read_value(input: &mut impl BufRead) -> io::Result<Value> {
     let (mut bytes, mut awaited) = (Vec::new(), 1u64);
     while awaited > 0 {
         let start = bytes.len();
-        input.take(MAX_LINE).read_until(b'\n', &mut bytes)?;
+        input.take(MAX_LINE_BYTES).read_until(b'\n', &mut bytes)?;
         let (kind, digits) = bytes[start..].split_first().ok_or_else(closed)?;
         let length =
             str::from_utf8(digits).ok().and_then(|digits| digits.trim_end().parse::<u32>().ok());

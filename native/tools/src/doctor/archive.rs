@@ -17,7 +17,7 @@ use crate::{Outcome, health, restore, variables};
 
 const SUBJECT: &str = "archive";
 /// The threshold of the alert rule, in seconds.
-const MAX_LAG: f64 = 60.0;
+const MAX_LAG_SECONDS: f64 = 60.0;
 /// The threshold of the alert rule.
 const MAX_VERIFICATION_AGE_MS: u64 = 3 * 86_400_000;
 
@@ -119,7 +119,7 @@ fn lag(metrics: &str) -> Option<Finding> {
     let text = format!("{seconds:.1} s behind{}", if is_failing { ", and failing" } else { "" });
     let finding = Finding::new("archive lag", text);
     let remedy = "Recent writes are not archived. `archive_error` in INFO says why.";
-    Some(if is_failing || seconds > MAX_LAG { finding.problem(remedy) } else { finding })
+    Some(if is_failing || seconds > MAX_LAG_SECONDS { finding.problem(remedy) } else { finding })
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::{health, variables};
 const SUBJECT: &str = "cloud tier";
 const PREFIX: &str = "ferricstore_cloud_tier_";
 /// The rate of misses per second whose requests cost about ten dollars a month on AWS.
-const COSTLY_MISSES: f64 = 10.0;
+const COSTLY_MISS_RATE: f64 = 10.0;
 
 pub(super) fn examine(settings: &Settings, data: &Path) -> Vec<Finding> {
     let limit = settings.get("cloud-tier-local-limit").integer::<u64>().unwrap_or(0);
@@ -70,7 +70,7 @@ fn describe(metrics: &str) -> Option<Finding> {
     if of_tier("unowned_prefixes").is_some_and(|count| count > 0.0) {
         return Some(not_the_owner("tier owner"));
     }
-    let is_costly = misses / value("ferricstore_uptime_seconds")?.max(60.0) > COSTLY_MISSES;
+    let is_costly = misses / value("ferricstore_uptime_seconds")?.max(60.0) > COSTLY_MISS_RATE;
     Some(finding.advise_if(is_costly, "Each miss is a billed request. Raise the local limit."))
 }
 

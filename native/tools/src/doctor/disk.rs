@@ -11,10 +11,10 @@ use super::finding::{Finding, Read};
 use crate::platform::{Os, Platform, kernel};
 use crate::show::size;
 
-const BLOCK: u64 = 4096;
+const BLOCK_BYTES: u64 = 4096;
 /// The maximum number of timed syncs, and the maximum duration of the measurement.
-const SYNCS: u64 = 200;
-const TIMED: Duration = Duration::from_secs(2);
+const MAX_SYNCS: u64 = 200;
+const MAX_DURATION: Duration = Duration::from_secs(2);
 /// Local NVMe disks are well below this, network disks mostly above.
 const SLOW_SYNC: Duration = Duration::from_millis(2);
 /// Less usable space than this is worth a warning.
@@ -109,12 +109,12 @@ fn sync_time(dir: &Path) -> Finding {
 /// Writes as the log does: block after block, into a file that was filled with zeros.
 fn time_syncs(path: &Path) -> Result<Histogram> {
     let file = PosixIo.open(path, OpenMode::Create)?;
-    file.fill_zero(SYNCS * BLOCK)?;
+    file.fill_zero(MAX_SYNCS * BLOCK_BYTES)?;
     file.sync_data()?;
     let (mut times, began) = (Histogram::default(), Instant::now());
-    for block in (0..SYNCS).take_while(|_| began.elapsed() < TIMED) {
+    for block in (0..MAX_SYNCS).take_while(|_| began.elapsed() < MAX_DURATION) {
         let before = Instant::now();
-        file.write_all_at(&[1; BLOCK as usize], block * BLOCK)?;
+        file.write_all_at(&[1; BLOCK_BYTES as usize], block * BLOCK_BYTES)?;
         file.sync_data()?;
         times.add(before.elapsed());
     }

@@ -3,7 +3,7 @@
 use super::finding::Finding;
 
 /// Releases before this one are years old. `scripts/lib/libraries` asks Hex for at least this.
-const OLDEST_CURRENT: (u32, u32) = (2, 14);
+const MIN_VERSION: (u32, u32) = (2, 14);
 
 /// Finds nothing outside a release.
 pub(super) fn examine() -> Option<Finding> {
@@ -21,7 +21,7 @@ fn judge(folders: impl Iterator<Item = String>) -> Option<Finding> {
     });
     let (numbers, version) = versions.max()?;
     Some(Finding::new("HTTP library", format!("Cowboy {version}")).advise_if(
-        numbers < OLDEST_CURRENT,
+        numbers < MIN_VERSION,
         "This version is outdated and lacks security fixes. Before you expose the health or HTTP\n\
          port, use the image or a package built by scripts/package.",
     ))

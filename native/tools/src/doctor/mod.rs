@@ -21,7 +21,7 @@ pub(crate) use env_file::service_environment;
 use finding::{Finding, Severity};
 
 use crate::instance::Server;
-use crate::{DAMAGED, Outcome, WELL, print};
+use crate::{EXIT_OK, EXIT_PROBLEM, Outcome, print};
 
 const HELP: &str = "\
 doctor [--env-file PATH] [FILE | -] [--NAME VALUE...]...
@@ -46,7 +46,7 @@ server would not start.
 pub(crate) fn run(args: &[OsString]) -> Outcome<u8> {
     let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
     if matches!(args.first().map(String::as_str), Some("--help" | "-h" | "help")) {
-        return Ok(print(HELP, WELL));
+        return Ok(print(HELP, EXIT_OK));
     }
     let mut findings = Vec::new();
     if let Err(problem) = examine(args, &mut findings) {
@@ -54,7 +54,7 @@ pub(crate) fn run(args: &[OsString]) -> Outcome<u8> {
     }
     let has_problem = findings.iter().any(|finding| finding.severity == Severity::Problem);
     let text: String = findings.iter().map(ToString::to_string).collect();
-    Ok(print(&text, if has_problem { DAMAGED } else { WELL }))
+    Ok(print(&text, if has_problem { EXIT_PROBLEM } else { EXIT_OK }))
 }
 
 /// Stops at a wrong setting: every other check depends on the settings.

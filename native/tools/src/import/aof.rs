@@ -12,7 +12,7 @@ use crate::client::command::encode;
 use crate::input::words::{Args, MALFORMED, Reader};
 
 /// Bytes of a transaction that are held back until it is known to be complete.
-const MAX_TRANSACTION: usize = 64 << 20;
+const MAX_TRANSACTION_BYTES: usize = 64 << 20;
 
 /// Imports the commands of a file. The last file may end in the middle of a command or of a
 /// transaction, as it does when Redis is killed. The incomplete part is skipped.
@@ -84,7 +84,7 @@ impl Log<'_> {
                 self.held +=
                     words.iter().map(|word| word.len() + size_of::<Vec<u8>>()).sum::<usize>();
                 held.push(words);
-                if self.held > MAX_TRANSACTION {
+                if self.held > MAX_TRANSACTION_BYTES {
                     self.release()?;
                     self.transaction = Some(Vec::new());
                 }

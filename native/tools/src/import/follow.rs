@@ -10,7 +10,7 @@ use lexopt::{Parser, ValueExt};
 use super::options::{Options, password};
 use crate::client::command::encode;
 use crate::client::{Connection, Endpoint, pairs, text};
-use crate::{DAMAGED, FAILED, Outcome, WELL, print};
+use crate::{EXIT_FAILED, EXIT_OK, EXIT_PROBLEM, Outcome, print};
 
 const COMMAND: &str = "FERRICSTORE.FOLLOW";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -143,7 +143,7 @@ pub(super) fn run(options: &Options) -> u8 {
         Ok(ended) => ended,
         Err(error) => {
             eprintln!("ferricstore import: {error}");
-            return FAILED;
+            return EXIT_FAILED;
         }
     };
     let is_whole = last.number("skipped") == 0;
@@ -151,7 +151,7 @@ pub(super) fn run(options: &Options) -> u8 {
         true => format!("{}\n", serde_json::Value::Object(last.0)),
         false => format!("{summary}\n{}", last.warnings()),
     };
-    print(&text, if is_whole { WELL } else { DAMAGED })
+    print(&text, if is_whole { EXIT_OK } else { EXIT_PROBLEM })
 }
 
 fn connect(options: &Options) -> Outcome<Connection> {

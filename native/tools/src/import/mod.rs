@@ -29,7 +29,7 @@ use target::Target;
 
 use crate::input::READ_SIZE;
 use crate::input::words::Reader;
-use crate::{DAMAGED, FAILED, WELL, print};
+use crate::{EXIT_FAILED, EXIT_OK, EXIT_PROBLEM, print};
 
 pub(crate) use options::{HELP, Options, parse};
 
@@ -57,9 +57,9 @@ pub(crate) fn run(options: &Options) -> u8 {
     let ended = import(options, &mut report);
     report.seconds = began.elapsed().as_secs_f64();
     let status = match &ended {
-        Err(_) => FAILED,
-        Ok(()) if report.is_whole() => WELL,
-        Ok(()) => DAMAGED,
+        Err(_) => EXIT_FAILED,
+        Ok(()) if report.is_whole() => EXIT_OK,
+        Ok(()) => EXIT_PROBLEM,
     };
     let status = print(&if options.json { report.json() } else { report.text() }, status);
     if let Err(failure) = ended {

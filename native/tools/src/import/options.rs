@@ -53,7 +53,7 @@ Live migration:
 Exit status: 0 = complete, 1 = something was not imported, 2 = the import failed.
 ";
 
-const DEFAULT_WHOLE: usize = 64 << 20;
+const DEFAULT_WHOLE_BYTES: usize = 64 << 20;
 
 /// The source and the destination of an import.
 #[derive(Debug, PartialEq, Eq)]
@@ -81,7 +81,7 @@ pub(crate) fn parse(args: &[OsString]) -> Outcome<Option<Options>> {
         endpoint: Endpoint::default(),
         databases: BTreeMap::new(),
         replace: false,
-        whole: DEFAULT_WHOLE,
+        whole: DEFAULT_WHOLE_BYTES,
         check: false,
         json: false,
         progress: false,
@@ -117,7 +117,7 @@ pub(crate) fn parse(args: &[OsString]) -> Outcome<Option<Options>> {
         }
     }
     let is_for_files =
-        options.check || !options.databases.is_empty() || options.whole != DEFAULT_WHOLE;
+        options.check || !options.databases.is_empty() || options.whole != DEFAULT_WHOLE_BYTES;
     match (options.follow.is_wanted, &files[..]) {
         (true, []) if !is_for_files => {}
         (true, _) => {

@@ -20,7 +20,7 @@ use crate::client::{self, Connection, Sender, text};
 const WRITE_SIZE: usize = 64 << 10;
 
 /// The maximum number of batches that wait for their replies.
-const MAX_WAITING: usize = 8;
+const MAX_PENDING_BATCHES: usize = 8;
 
 /// Time after which a silent server counts as gone. It is long because the server may be busy with
 /// its disk.
@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 const MAX_KINDS: usize = 1000;
 
 /// Bytes of each command's key that are kept for error messages.
-const MAX_KEY: usize = 100;
+const MAX_KEY_BYTES: usize = 100;
 
 /// The label of a command that sets a key only if it does not exist.
 pub(super) const SET_NEW: &str = "SET NX";
@@ -83,7 +83,7 @@ impl Pipe {
             .map_err(|error| Failure::Refused(error.to_string()))?;
         connection.set_timeout(Some(TIMEOUT)).map_err(Failure::Connection)?;
         let (sender, input) = connection.split();
-        let (sent, waiting) = mpsc::sync_channel(MAX_WAITING);
+        let (sent, waiting) = mpsc::sync_channel(MAX_PENDING_BATCHES);
         let refused: Arc<Mutex<Vec<Group>>> = Arc::default();
         let theirs = refused.clone();
         let receiver = std::thread::spawn(move || receive(input, &waiting, &theirs));
@@ -114,7 +114,7 @@ impl Pipe {
         key: &[u8],
         bytes: &[&[u8]],
     ) -> Result<(), Failure> {
-        self.commands.keys.extend_from_slice(&key[..key.len().min(MAX_KEY)]);
+        self.commands.keys.extend_from_slice(&key[..key.len().min(MAX_KEY_BYTES)]);
         self.commands.names.push((name, self.commands.keys.len()));
         for part in bytes {
             if part.len() > WRITE_SIZE {

@@ -16,7 +16,7 @@ use crate::progress::Display;
 const MAX_KINDS: usize = 100;
 
 /// Bytes of a key that are shown.
-const MAX_SHOWN: usize = 80;
+const MAX_SHOWN_BYTES: usize = 80;
 
 /// Counts of an import.
 pub(super) struct Report {
@@ -213,8 +213,8 @@ fn line(out: &mut String, text: &str) {
 
 /// A key, or the beginning of one, in characters that a terminal can show.
 pub(super) fn shown(key: &[u8]) -> String {
-    let mut text = key[..key.len().min(MAX_SHOWN)].escape_ascii().to_string();
-    if key.len() > MAX_SHOWN {
+    let mut text = key[..key.len().min(MAX_SHOWN_BYTES)].escape_ascii().to_string();
+    if key.len() > MAX_SHOWN_BYTES {
         text.push('…');
     }
     text

@@ -15,7 +15,7 @@ use super::target::{Route, Target};
 use crate::client::command::{encode, encode_around};
 
 /// A serialized value of fewer bytes than this may be an empty collection.
-const MAYBE_EMPTY: usize = 32;
+const MAYBE_EMPTY_BYTES: usize = 32;
 
 /// Imports a snapshot, and returns the rest of the input. `position` is set to the offset reached,
 /// also on failure.
@@ -188,7 +188,7 @@ impl<R: BufRead> Snapshot<'_, R> {
     fn whole(&mut self, key: &Key, value: Vec<u8>) -> Result<bool, Failure> {
         let shape = key.value_type.shape();
         let may_be_empty =
-            value.len() < MAYBE_EMPTY && !matches!(shape, Shape::String | Shape::Stream);
+            value.len() < MAYBE_EMPTY_BYTES && !matches!(shape, Shape::String | Shape::Stream);
         // The server validates the values that it receives whole.
         if may_be_empty || value.len() > self.target.whole || self.target.is_nowhere() {
             let mut counted = Counted::default();

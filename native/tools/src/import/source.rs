@@ -12,10 +12,10 @@ use super::{Failure, folder, manifest};
 use crate::input::{self, Input};
 
 /// The number of leading bytes that identify a format: the size of a tar header.
-const HEAD: usize = 512;
+const HEAD_BYTES: usize = 512;
 
 /// The offset and the bytes of the tar magic.
-const TAR: (usize, &[u8]) = (257, b"ustar");
+const TAR_MAGIC: (usize, &[u8]) = (257, b"ustar");
 
 /// One input of an import.
 pub(super) struct Source {
@@ -181,12 +181,12 @@ impl Source {
 /// The decoded content, and its first bytes.
 fn unpack(input: Input) -> io::Result<(Input, Vec<u8>)> {
     let (mut input, mut head) = (input::decode(input)?, Vec::new());
-    (&mut input).take(HEAD as u64).read_to_end(&mut head)?;
+    (&mut input).take(HEAD_BYTES as u64).read_to_end(&mut head)?;
     Ok((Box::new(Cursor::new(head.clone()).chain(input)), head))
 }
 
 fn is_tar(head: &[u8]) -> bool {
-    head.get(TAR.0..).is_some_and(|rest| rest.starts_with(TAR.1))
+    head.get(TAR_MAGIC.0..).is_some_and(|rest| rest.starts_with(TAR_MAGIC.1))
 }
 
 /// The members of an archive: where each begins, and how long it is.

@@ -17,11 +17,11 @@ use crate::client::text;
 
 /// The number of connections. Each takes an equal range of hash slots, so the keys of a command
 /// mostly belong to one shard of the server, and do not block the other connections.
-const PIPES: u16 = 8;
+const PIPE_COUNT: u16 = 8;
 
 /// After a command that must run alone, this many commands use a single connection. Waiting for all
 /// connections costs a round trip, which must not be paid for every second command.
-const ALONE: u32 = 4096;
+const SERIAL_COMMANDS: u32 = 4096;
 
 /// A command's ordering requirement, which decides its connection.
 pub(super) enum Route<'k> {
@@ -65,7 +65,7 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn new(options: &Options) -> Result<Target, Failure> {
-        let count = if options.check { 0 } else { PIPES };
+        let count = if options.check { 0 } else { PIPE_COUNT };
         let pipes = (0..count).map(|_| Pipe::connect(options)).collect::<Result<_, _>>()?;
         let mut target = Target {
             pipes,
@@ -104,11 +104,11 @@ impl Target {
             _ => {}
         }
         self.alone = match route {
-            Route::Alone => ALONE,
+            Route::Alone => SERIAL_COMMANDS,
             Route::Key(_) => self.alone.saturating_sub(1),
         };
         let at = match route {
-            Route::Key(key) if self.alone == 0 => usize::from(shard_of(key, PIPES)),
+            Route::Key(key) if self.alone == 0 => usize::from(shard_of(key, PIPE_COUNT)),
             _ => 0,
         };
         let pipe = &mut self.pipes[at];

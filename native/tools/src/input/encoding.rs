@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use super::Input;
 
 /// Bytes read at a time.
-pub(super) const BLOCK: usize = 64 << 10;
+pub(super) const BLOCK_BYTES: usize = 64 << 10;
 
 /// UTF-16 that is read as UTF-8. An invalid character becomes U+FFFD.
 pub(super) struct Utf16 {
@@ -23,7 +23,7 @@ impl Read for Utf16 {
             if count > 0 || out.is_empty() {
                 return Ok(count);
             }
-            let mut block = vec![0; BLOCK];
+            let mut block = vec![0; BLOCK_BYTES];
             let count = self.input.read(&mut block)?;
             self.pending.extend_from_slice(&block[..count]);
             if self.pending.is_empty() {

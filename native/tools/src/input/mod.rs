@@ -19,7 +19,7 @@ pub(crate) const READ_SIZE: usize = 256 << 10;
 const MAX_LAYERS: usize = 4;
 
 /// The longest script, password file, manifest or configuration file, in bytes.
-const MAX_TEXT: u64 = 512 << 20;
+const MAX_TEXT_BYTES: u64 = 512 << 20;
 
 /// A source of bytes.
 pub(crate) type Input = Box<dyn Read + Send>;
@@ -116,7 +116,9 @@ fn read_signature(input: &mut Input, signatures: &[(&[u8], Format)]) -> io::Resu
 /// A whole text in UTF-8. It is not decompressed: a password may begin like any format.
 pub(crate) fn read_text(input: Input) -> io::Result<Vec<u8>> {
     let mut text = Vec::new();
-    if decode_as(input, ENCODINGS)?.take(MAX_TEXT + 1).read_to_end(&mut text)? as u64 > MAX_TEXT {
+    if decode_as(input, ENCODINGS)?.take(MAX_TEXT_BYTES + 1).read_to_end(&mut text)? as u64
+        > MAX_TEXT_BYTES
+    {
         return Err(io::Error::new(ErrorKind::FileTooLarge, "the text is longer than 512 MiB"));
     }
     Ok(text)
@@ -160,7 +162,7 @@ mod tests {
     #[test]
     fn text_in_any_encoding_becomes_utf_8() {
         // The surrogate pair spans the end of the first block that is read.
-        let text = format!("{}€𝄞\r\n", "a".repeat(encoding::BLOCK / 2 - 2));
+        let text = format!("{}€𝄞\r\n", "a".repeat(encoding::BLOCK_BYTES / 2 - 2));
         for saved in [text.clone(), format!("\u{feff}{text}")] {
             let little = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
             let big = saved.encode_utf16().flat_map(u16::to_be_bytes).collect();

@@ -5,11 +5,11 @@ use std::io::{BufRead, BufReader, Read};
 use ferric_rdb::{Error, MAX_STRING};
 
 /// Bytes that are allocated for an argument before any of its data has been read.
-const FIRST_PART: usize = 64 << 10;
+const INITIAL_ARG_BYTES: usize = 64 << 10;
 
 /// The longest line of an append-only file (a comment or a length), and the longest inline command.
-const MAX_LINE: usize = 1024;
-const MAX_TYPED: usize = 64 << 20;
+const MAX_LINE_BYTES: usize = 1024;
+const MAX_INLINE_BYTES: usize = 64 << 20;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -78,12 +78,14 @@ impl<R: BufRead> Reader<R> {
     fn typed_line(&mut self) -> Result<Vec<u8>, Error> {
         let mut line = Vec::new();
         let used = match self.line_end {
-            Some(end) => self.input.by_ref().take(MAX_TYPED as u64).read_until(end, &mut line)?,
+            Some(end) => {
+                self.input.by_ref().take(MAX_INLINE_BYTES as u64).read_until(end, &mut line)?
+            }
             None => self.first_line(&mut line)?,
         };
         self.position += used as u64;
         self.lines += 1;
-        if used >= MAX_TYPED {
+        if used >= MAX_INLINE_BYTES {
             return Err(Error::Malformed("a line is longer than 64 MiB"));
         }
         // Files that were concatenated have a byte order mark each.
@@ -92,7 +94,7 @@ impl<R: BufRead> Reader<R> {
 
     /// Reads the first line, and learns from it whether lines end with CR alone.
     fn first_line(&mut self, line: &mut Vec<u8>) -> Result<usize, Error> {
-        while line.len() < MAX_TYPED {
+        while line.len() < MAX_INLINE_BYTES {
             let Some(&byte) = self.input.fill_buf()?.first() else { break };
             let ended = line.last() == Some(&b'\r') && !matches!(byte, b'\n' | b'\r');
             if ended && (line.starts_with(b"#") || ferric_resp::words(line).is_ok()) {
@@ -122,7 +124,7 @@ impl<R: BufRead> Reader<R> {
             line.extend_from_slice(&buffer[..used]);
             self.input.consume(used);
             self.position += used as u64;
-            if line.len() > MAX_LINE {
+            if line.len() > MAX_LINE_BYTES {
                 return Err(MALFORMED);
             }
             if end.is_some() {
@@ -139,7 +141,7 @@ impl<R: BufRead> Reader<R> {
         let mut left = number(&head, b'$', MAX_STRING)? as usize;
         let mut word = Vec::new();
         while left > 0 {
-            let (start, part) = (word.len(), left.min(word.len().max(FIRST_PART)));
+            let (start, part) = (word.len(), left.min(word.len().max(INITIAL_ARG_BYTES)));
             word.resize(start + part, 0);
             self.input.read_exact(&mut word[start..])?;
             self.position += part as u64;

@@ -20,7 +20,7 @@ use lexopt::{Parser, ValueExt};
 
 use crate::arguments::{Arg, next_arg, value_of};
 use crate::progress::Display;
-use crate::{DAMAGED, FAILED, Outcome, WELL, print, show};
+use crate::{EXIT_FAILED, EXIT_OK, EXIT_PROBLEM, Outcome, print, show};
 
 const HELP: &str = "\
 restore [--to TIME | --frame N | --before-flush] [--verify] ARCHIVE DIR
@@ -47,7 +47,7 @@ Exit status: 0 = done, 1 = --verify has found damage, 2 = nothing was restored o
 ";
 
 /// The memory budget for opening the restored store. Its index may exceed that.
-const MEMORY: u64 = 512 << 20;
+const MEMORY_BUDGET_BYTES: u64 = 512 << 20;
 const MIN_LOCAL_LIMIT: u64 = 16 << 20;
 
 #[derive(Debug, Default, PartialEq)]
@@ -66,10 +66,10 @@ struct Options {
 /// Runs the command and returns its exit status.
 pub(crate) fn run(args: &[OsString]) -> u8 {
     let outcome = parse(args, SystemClock.now_ms())
-        .and_then(|options| options.map_or_else(|| Ok(print(HELP, WELL)), |it| execute(&it)));
+        .and_then(|options| options.map_or_else(|| Ok(print(HELP, EXIT_OK)), |it| execute(&it)));
     outcome.unwrap_or_else(|error| {
         eprintln!("ferricstore restore: {error}");
-        FAILED
+        EXIT_FAILED
     })
 }
 
@@ -180,13 +180,13 @@ fn execute(options: &Options) -> Outcome<u8> {
         if options.lists {
             let mut all = histories(&archive)?;
             all.retain(|it| options.timeline.is_none_or(|timeline| timeline == it.timeline));
-            print(&listing::show(&all), WELL);
+            print(&listing::show(&all), EXIT_OK);
         }
         if !options.verifies {
-            return Ok(WELL);
+            return Ok(EXIT_OK);
         }
         let found = verify(&archive, options.timeline, &mut progress)?;
-        let status = if found.problems.is_empty() { WELL } else { DAMAGED };
+        let status = if found.problems.is_empty() { EXIT_OK } else { EXIT_PROBLEM };
         return Ok(print(&listing::show_verification(&found), status));
     };
     let is_new = check_empty(dir)?;
@@ -201,7 +201,7 @@ fn execute(options: &Options) -> Outcome<u8> {
         succeeds: 0,
         progress: &mut progress,
     };
-    let summary = restore(&archive, request, MEMORY).inspect_err(|_| {
+    let summary = restore(&archive, request, MEMORY_BUDGET_BYTES).inspect_err(|_| {
         // Ignore a failure in favor of the restore's error. A directory that is not empty stays.
         drop(is_new.then(|| std::fs::remove_dir(dir)));
     })?;
@@ -217,7 +217,7 @@ fn execute(options: &Options) -> Outcome<u8> {
         "A server on it leaves the archive to its owner. If it replaces that one, run \
          {TAKE_OVER_COMMAND} on it\n"
     );
-    let status = print(&text, WELL);
+    let status = print(&text, EXIT_OK);
     if !options.verifies {
         return Ok(status);
     }
@@ -226,7 +226,7 @@ fn execute(options: &Options) -> Outcome<u8> {
     settings.progress = Box::new(|progress| display.show(progress));
     let mut report = tools::check(dir, &mut settings)?;
     crate::companions::verify(&mut report);
-    Ok(print(&show::check(&report), if report.is_intact() { WELL } else { DAMAGED }))
+    Ok(print(&show::check(&report), if report.is_intact() { EXIT_OK } else { EXIT_PROBLEM }))
 }
 
 /// Refuses a directory with anything but an unfinished restore. True if it does not exist.

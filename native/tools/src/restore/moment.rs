@@ -43,7 +43,7 @@ const ZONES: [(&str, i64); 16] = [
 const UNITS: [(&str, i64); 5] =
     [("seconds", 1), ("minutes", 60), ("hours", 3600), ("days", DAY), ("weeks", 7 * DAY)];
 /// The operator's clock may be this far ahead of this machine's, in seconds.
-const SKEW: i64 = 60;
+const MAX_SKEW_SECONDS: i64 = 60;
 
 /// The seconds by which local time is ahead of UTC at a Unix time.
 pub(super) type Zone<'z> = &'z dyn Fn(i64) -> i64;
@@ -71,7 +71,7 @@ pub(super) fn parse(text: &str, now_ms: u64, zone: Zone<'_>) -> Result<u64, Stri
     };
     match seconds.map_err(|why| format!("the time {text:?} {why}"))? {
         ..0 => Err(format!("the time {text:?} is before 1970")),
-        seconds if seconds > now + SKEW => Err(format!(
+        seconds if seconds > now + MAX_SKEW_SECONDS => Err(format!(
             "the time {text:?} is {}, which is in the future",
             show(seconds as u64 * 1000)
         )),

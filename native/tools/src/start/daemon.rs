@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use ferric_config::Environment;
 
 use crate::instance::{Identity, process};
-use crate::{DAMAGED, Outcome, WELL};
+use crate::{EXIT_OK, EXIT_PROBLEM, Outcome};
 
 /// `run_erl` writes this line to the log at every start.
 const START_MARK: &str = "===== LOGGING STARTED";
@@ -51,7 +51,7 @@ pub(crate) fn run() -> Outcome<u8> {
     let (log, pipe) = (Path::new(&tmp).join("log"), format!("{tmp}/pipe/"));
     let earlier = read_log(&log);
     if !super::prepared_script()?.arg("daemon").status()?.success() {
-        return Ok(DAMAGED);
+        return Ok(EXIT_PROBLEM);
     }
     let (deadline, mut misses) = (Instant::now() + TIMEOUT, 0);
     while Instant::now() < deadline {
@@ -65,10 +65,10 @@ pub(crate) fn run() -> Outcome<u8> {
             && let Some((line, _)) = text[start..].split_once('\n')
         {
             super::report(line.trim_end());
-            return Ok(DAMAGED);
+            return Ok(EXIT_PROBLEM);
         }
         if text.contains(READY) {
-            return Ok(WELL);
+            return Ok(EXIT_OK);
         }
         misses = if runs { 0 } else { misses + 1 };
         if misses > MAX_MISSES {
@@ -76,7 +76,7 @@ pub(crate) fn run() -> Outcome<u8> {
         }
     }
     eprintln!("FerricStore is still starting; see its log in {}", log.display());
-    Ok(WELL)
+    Ok(EXIT_OK)
 }
 
 /// The generations of the log, oldest first. `run_erl` keeps five of 100 kB each.

@@ -49,11 +49,11 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
         None => script(command, arguments, Environment::of_process()),
     };
     match script {
-        Ok(script) => crate::print(&script, crate::WELL),
+        Ok(script) => crate::print(&script, crate::EXIT_OK),
         Err(why) => {
             let verb = if STARTING.contains(&command) { "start" } else { command };
             report(&format!("FerricStore cannot {verb}: {why}"));
-            crate::DAMAGED
+            crate::EXIT_PROBLEM
         }
     }
 }

@@ -17,7 +17,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 
 use crate::progress::Counter;
-use crate::{FAILED, Outcome, WELL, print};
+use crate::{EXIT_FAILED, EXIT_OK, Outcome, print};
 use options::Options;
 use recheck::{Comparer, Databases};
 use report::Report;
@@ -38,14 +38,14 @@ struct Batch {
 /// Runs the command and returns its exit status.
 pub(crate) fn run(args: &[OsString]) -> u8 {
     let outcome = options::parse(args).and_then(|options| match options {
-        None => Ok((options::HELP.into(), WELL)),
+        None => Ok((options::HELP.into(), EXIT_OK)),
         Some(options) => Ok(compare(&options)?.finish(options.json)),
     });
     match outcome {
         Ok((text, status)) => print(&text, status),
         Err(error) => {
             eprintln!("ferricstore verify: {error}");
-            FAILED
+            EXIT_FAILED
         }
     }
 }

@@ -21,7 +21,7 @@ const PAGE_BYTES: u64 = 1 << 20;
 /// The longest HyperLogLog: a header, and a byte for each register in the sparse encoding.
 const MAX_HYPERLOGLOG: u64 = 16 + hyperloglog::REGISTERS as u64;
 /// Longer JSON documents are compared as text, without parsing them.
-const MAX_PARSED: u64 = 8 << 20;
+const MAX_PARSED_BYTES: u64 = 8 << 20;
 
 /// Capabilities that depend on the versions of the servers.
 #[derive(Clone, Copy, Default)]
@@ -146,7 +146,7 @@ impl<'k> Probe<'k> {
                 let group = groups.last().map_or(&[][..], Vec::as_slice);
                 send(&[b"XPENDING", key, group, from.as_bytes(), b"+"], &count(), Keep::SHORT)
             }
-            Step::Json => send(&[b"JSON.GET", key], &[], Keep([MAX_PARSED; 2])),
+            Step::Json => send(&[b"JSON.GET", key], &[], Keep([MAX_PARSED_BYTES; 2])),
             Step::Payload => send(&[b"DUMP", key], &[], Keep::ALL),
             Step::Done => Keep::NOTHING,
         }

@@ -17,7 +17,7 @@ const MAX_ROUNDS: u32 = 8;
 /// Memory that suspect keys may take before they have to be rechecked.
 const MAX_BYTES: usize = 16 << 20;
 /// Keys that are read together.
-const BATCH: usize = 500;
+const BATCH_KEYS: usize = 500;
 
 /// A database of A, and the one of B that it is compared with.
 pub(super) type Databases = (u64, u64);
@@ -77,7 +77,11 @@ impl<'c> Comparer<'c> {
             for (dbs, suspects) in std::mem::take(&mut self.suspects) {
                 let mut suspects = suspects.into_iter().peekable();
                 while suspects.peek().is_some() {
-                    self.recheck(dbs, suspects.by_ref().take(BATCH).unzip(), round == MAX_ROUNDS)?;
+                    self.recheck(
+                        dbs,
+                        suspects.by_ref().take(BATCH_KEYS).unzip(),
+                        round == MAX_ROUNDS,
+                    )?;
                 }
             }
         }

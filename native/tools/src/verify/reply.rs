@@ -4,7 +4,7 @@ use std::io::{self, BufRead, ErrorKind, Read};
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-const MAX_LINE: u64 = 64 << 10;
+const MAX_LINE_BYTES: u64 = 64 << 10;
 const MAX_DEPTH: usize = 8;
 
 /// The longest strings that are kept, at even and at odd positions of an array.
@@ -96,14 +96,14 @@ fn read(
     (depth, index): (usize, usize),
 ) -> io::Result<Reply> {
     line.clear();
-    input.by_ref().take(MAX_LINE).read_until(b'\n', line)?;
+    input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', line)?;
     let invalid = || io::Error::other("the reply is not valid RESP2");
     let (kind, text) = match &line[..] {
         [] => return Err(closed()),
         [0x15, 3, ..] => return Err(io::Error::other("the server expects TLS: use rediss://")),
         [kind, text @ .., b'\r', b'\n'] => (*kind, text),
         [.., b'\n'] => return Err(invalid()),
-        cut => return Err(if (cut.len() as u64) < MAX_LINE { closed() } else { invalid() }),
+        cut => return Err(if (cut.len() as u64) < MAX_LINE_BYTES { closed() } else { invalid() }),
     };
     let number = str::from_utf8(text).ok().and_then(|digits| digits.parse::<i64>().ok());
     Ok(match (kind, number) {

@@ -12,7 +12,7 @@ const EXIT_DIFFERENT: u8 = 1;
 const EXIT_CHANGING: u8 = 3;
 
 /// Bytes of a name that are listed.
-const MAX_NAME: usize = 1024;
+const MAX_NAME_BYTES: usize = 1024;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Subject {
@@ -123,7 +123,7 @@ impl Report {
 }
 
 fn shown(name: &[u8]) -> String {
-    match name.get(..MAX_NAME).filter(|start| start.len() < name.len()) {
+    match name.get(..MAX_NAME_BYTES).filter(|start| start.len() < name.len()) {
         Some(start) => format!("{}... ({} bytes)", quoted(start), name.len()),
         None => quoted(name),
     }

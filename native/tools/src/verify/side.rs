@@ -18,7 +18,8 @@ const PIPELINE_BYTES: u64 = 32 << 20;
 const SCAN_COUNT: &[u8] = b"500";
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Prefixes of transient errors, as during a restart or a failover.
-const TEMPORARY: [&str; 5] = ["BUSY ", "CLUSTERDOWN ", "LOADING ", "MASTERDOWN ", "TRYAGAIN "];
+const TRANSIENT_ERRORS: [&str; 5] =
+    ["BUSY ", "CLUSTERDOWN ", "LOADING ", "MASTERDOWN ", "TRYAGAIN "];
 
 pub(super) type Keys = Vec<Vec<u8>>;
 
@@ -140,7 +141,7 @@ impl<'e> Side<'e> {
     }
 
     fn refusal(&self, subject: impl std::fmt::Display, why: &str) -> Error {
-        let is_temporary = TEMPORARY.iter().any(|start| why.starts_with(start));
+        let is_temporary = TRANSIENT_ERRORS.iter().any(|start| why.starts_with(start));
         self.failure(format!("{subject}: {why}"), is_temporary)
     }
 

@@ -11,7 +11,7 @@ use crate::wire::{put_bytes, put_number};
 use crate::{Collection, StoredValue, ValueChange};
 
 /// Maximum number of expired fields that an edit of a large hash removes as a side effect.
-const SWEPT: usize = 32;
+const MAX_SWEPT_FIELDS: usize = 32;
 
 /// Maximum number of fields for which delta space is preallocated.
 const MAX_RESERVED_FIELDS: usize = 16;
@@ -78,7 +78,7 @@ impl<'h, 'a> Edit<'h, 'a> {
             FormView::Table(fields) => {
                 self.expiring = fields.expiring();
                 self.last_expiry = fields.last_expiry().unwrap_or(0);
-                for name in fields.names_over(self.live.now_ms()).take(SWEPT) {
+                for name in fields.names_over(self.live.now_ms()).take(MAX_SWEPT_FIELDS) {
                     self.drop_field(name, 1);
                     self.swept.push(name);
                 }

@@ -4,7 +4,7 @@ use super::{Field, FormView, View};
 use crate::dice::SampleRng;
 
 /// Random draws that may hit expired fields before a full scan is used instead.
-const DRAWS: usize = 64;
+const MAX_DRAWS: usize = 64;
 
 /// Read access to the unexpired fields.
 #[derive(Clone, Copy)]
@@ -146,7 +146,7 @@ impl<'a> Live<'a> {
             let chosen = dice.below(self.len());
             return self.packed().nth(chosen);
         };
-        for _ in 0..DRAWS {
+        for _ in 0..MAX_DRAWS {
             let (name, payload) = fields.table().random(dice)?;
             let field = fields.field(payload);
             if !field.is_over(self.now_ms) {

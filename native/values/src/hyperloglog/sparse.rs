@@ -19,7 +19,7 @@ const MAX_VALUE: u8 = 32;
 const MAX_VALUES: usize = 4;
 
 /// Number of neighbouring runs that are checked for joining.
-const JOINED: usize = 5;
+const MAX_JOIN_STEPS: usize = 5;
 
 /// A run of equal registers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -149,7 +149,7 @@ impl Opcode {
 
 /// Joins neighbours of equal value from `at` on as far as one run can hold them.
 fn join(value: &mut Vec<u8>, mut at: usize) {
-    for _ in 0..JOINED {
+    for _ in 0..MAX_JOIN_STEPS {
         // A long run of zeros whose second byte is missing ends past the end of the value.
         let Some(run) = value.get(at..).and_then(Run::read) else { return };
         let next = value.get(at + run.bytes..).and_then(Run::read);

@@ -30,7 +30,7 @@ pub use string::Text;
 pub const MAX_DEPTH: usize = 127;
 
 /// Size in bytes of the two reference counts of an `Arc`.
-const COUNTS: usize = 2 * size_of::<usize>();
+const REFCOUNT_BYTES: usize = 2 * size_of::<usize>();
 
 /// A JSON value.
 #[derive(Clone, Debug, PartialEq)]
@@ -124,14 +124,14 @@ impl Json {
     fn weight(&self) -> Weight {
         let mut weight = Weight { heap: 0, image: image::head_len(self) };
         match self {
-            Json::String(text) => weight.heap = COUNTS + text.heap_bytes(),
+            Json::String(text) => weight.heap = REFCOUNT_BYTES + text.heap_bytes(),
             Json::Array(elements) => {
-                weight.heap = COUNTS + size_of::<VecDeque<Json>>();
+                weight.heap = REFCOUNT_BYTES + size_of::<VecDeque<Json>>();
                 weight.heap += elements.capacity() * size_of::<Json>();
                 elements.iter().for_each(|element| weight.add(element.weight()));
             }
             Json::Object(members) => {
-                weight.heap = COUNTS + size_of::<Members>() + members.heap_bytes();
+                weight.heap = REFCOUNT_BYTES + size_of::<Members>() + members.heap_bytes();
                 members.iter().for_each(|(name, value)| weight.add(member_weight(name, value)));
             }
             _ => (),
@@ -142,7 +142,7 @@ impl Json {
 
 fn member_weight(name: &str, value: &Json) -> Weight {
     let mut weight = value.weight();
-    weight.add(Weight { heap: COUNTS + name.len(), image: image::name_len(name) });
+    weight.add(Weight { heap: REFCOUNT_BYTES + name.len(), image: image::name_len(name) });
     weight
 }
 

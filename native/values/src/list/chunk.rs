@@ -13,12 +13,12 @@ pub(super) const CHUNK_BYTES: usize = 8 << 10;
 const PER_ELEMENT: usize = size_of::<u16>();
 
 /// Length from which an element gets a chunk of its own, even if others would fit.
-static ALONE: AtomicUsize = AtomicUsize::new(CHUNK_BYTES);
+static LARGE_ELEMENT_BYTES: AtomicUsize = AtomicUsize::new(CHUNK_BYTES);
 
 /// Sets the length from which new elements get a chunk of their own, for all lists in the process;
 /// 0 restores the default. Lets tests have large elements without writing many bytes.
 pub fn set_alone(len: usize) {
-    ALONE.store(if len == 0 { CHUNK_BYTES } else { len }, Relaxed);
+    LARGE_ELEMENT_BYTES.store(if len == 0 { CHUNK_BYTES } else { len }, Relaxed);
 }
 
 /// Contiguous elements and their start offsets.
@@ -67,13 +67,15 @@ impl Chunk {
     #[inline]
     pub(super) fn has_space(&self, len: usize) -> bool {
         self.len() == 0
-            || len < ALONE.load(Relaxed) && self.size() + PER_ELEMENT + len <= CHUNK_BYTES
+            || len < LARGE_ELEMENT_BYTES.load(Relaxed)
+                && self.size() + PER_ELEMENT + len <= CHUNK_BYTES
     }
 
     /// Whether the existing element at `at` may become `len` bytes long.
     pub(super) fn may_replace(&self, at: usize, len: usize) -> bool {
         self.len() == 1
-            || len < ALONE.load(Relaxed) && self.size() - self.get(at).len() + len <= CHUNK_BYTES
+            || len < LARGE_ELEMENT_BYTES.load(Relaxed)
+                && self.size() - self.get(at).len() + len <= CHUNK_BYTES
     }
 
     /// The offset of the element at `at`, or the end of the data if `at` is the number of elements.

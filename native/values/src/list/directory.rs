@@ -17,11 +17,11 @@ use crate::page::WORD;
 const MAX_BLOCK: usize = 128;
 
 /// Size in bytes below which a chunk is joined with a neighbour, if the result fits.
-const SPARSE: usize = CHUNK_BYTES / 4;
+const MIN_CHUNK_BYTES: usize = CHUNK_BYTES / 4;
 
 /// Maximum size in bytes of a joined chunk. It leaves slack, or the next insertion would split the
 /// chunk again.
-const JOINED: usize = CHUNK_BYTES * 3 / 4;
+const MAX_JOINED_BYTES: usize = CHUNK_BYTES * 3 / 4;
 
 /// Memory overhead of a chunk, in bytes: its structure with the reference counts, its slot in the
 /// block, and allocator overhead for three allocations.
@@ -544,7 +544,7 @@ impl Directory {
     fn tidy(&mut self, block: usize, node: usize) {
         match self.node(block, node).chunk() {
             Some(chunk) if chunk.len() == 0 => self.remove_chunks(block, node, node + 1),
-            Some(chunk) if chunk.size() < SPARSE => self.join(block, node),
+            Some(chunk) if chunk.size() < MIN_CHUNK_BYTES => self.join(block, node),
             _ => {}
         }
     }
@@ -555,7 +555,9 @@ impl Directory {
         let nodes = &self.groups[block].block.nodes;
         let pair = |first: usize| match (nodes.get(first)?.chunk()?, &nodes.get(first + 1)?.content)
         {
-            (a, Content::Chunk(b)) if a.size() + b.size() <= JOINED => Some((first, Arc::clone(b))),
+            (a, Content::Chunk(b)) if a.size() + b.size() <= MAX_JOINED_BYTES => {
+                Some((first, Arc::clone(b)))
+            }
             _ => None,
         };
         let Some((first, second)) = pair(node).or_else(|| pair(node.checked_sub(1)?)) else {

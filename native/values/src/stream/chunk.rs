@@ -31,7 +31,7 @@ use crate::wire::{Reader, put_number};
 const SAME_NAMES: u8 = 1;
 
 /// Milliseconds that do not fit the first byte of a head.
-const FAR: u64 = 127;
+const MS_ESCAPE: u64 = 127;
 
 /// Longest head: the byte, and two numbers.
 const MAX_HEAD: usize = 21;
@@ -305,8 +305,8 @@ impl Head {
 #[inline]
 fn put_head(out: &mut Vec<u8>, previous: Id, id: Id, same_names: bool) {
     let ms = id.ms.wrapping_sub(previous.ms);
-    out.push((ms.min(FAR) as u8) << 1 | u8::from(same_names));
-    if ms >= FAR {
+    out.push((ms.min(MS_ESCAPE) as u8) << 1 | u8::from(same_names));
+    if ms >= MS_ESCAPE {
         put_number(out, ms);
     }
     put_number(out, if ms == 0 { id.seq.wrapping_sub(previous.seq) } else { id.seq });
@@ -409,7 +409,7 @@ impl<'a> Entries<'a> {
         }
         let byte = self.reader.byte()?;
         let mut ms = u64::from(byte >> 1);
-        if ms == FAR {
+        if ms == MS_ESCAPE {
             ms = self.reader.number()?;
         }
         let seq = self.reader.number()?;

@@ -90,7 +90,7 @@ impl Clone for CachedTime {
 }
 
 /// The value of `Group::read` when it is not known.
-pub const UNKNOWN: i64 = -1;
+pub const UNKNOWN_READ: i64 = -1;
 
 /// Cost of looking up one entry, in scanned entries.
 const LOOKUP_COST: usize = 8;

@@ -19,7 +19,7 @@ use super::{Id, Name};
 use crate::wire::{Reader, put_bytes, put_number};
 
 /// Maximum expired records that one delta removes. An entry adds only one record.
-const FORGOTTEN_AT_ONCE: usize = 64;
+const MAX_EXPIRED_PER_DELTA: usize = 64;
 
 /// How long and how many records are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,7 +159,7 @@ impl Idempotence {
 
     /// Removes the oldest records of entries up to this time.
     pub(super) fn forget(&mut self, horizon_ms: u64) {
-        for _ in 0..FORGOTTEN_AT_ONCE {
+        for _ in 0..MAX_EXPIRED_PER_DELTA {
             let oldest = self.by_age.first().filter(|(oldest_ms, _)| *oldest_ms <= horizon_ms);
             let Some((_, producer)) = oldest.cloned() else { return };
             self.change(&producer, |producer| producer.remove(0));
@@ -242,7 +242,7 @@ mod tests {
         }
         assert_eq!((idempotence.record_count(), idempotence.get(&[1], &[1])), (100, None));
         idempotence.forget(149);
-        assert_eq!(idempotence.record_count(), 100 - FORGOTTEN_AT_ONCE);
+        assert_eq!(idempotence.record_count(), 100 - MAX_EXPIRED_PER_DELTA);
         idempotence.forget(149);
         assert_eq!(idempotence.record_count(), 1);
         assert_eq!(idempotence.get(&[0], &[150]), Some(Id::new(150, 0)));

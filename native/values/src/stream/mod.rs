@@ -31,7 +31,7 @@ use super::{Collection, Kind};
 use chunk::Chunk;
 pub use chunk::Entry;
 pub use delta::Delta;
-pub use group::{Consumer, Group, Name, Pending, UNKNOWN};
+pub use group::{Consumer, Group, Name, Pending, UNKNOWN_READ};
 use groups::Groups;
 pub use id::{Id, Text};
 pub use idempotence::{Idempotence, Producer, Retention};

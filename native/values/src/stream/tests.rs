@@ -204,7 +204,7 @@ impl Pair {
             Step::Group { group, last } => {
                 let mut delta = Delta::default();
                 delta.group(&name("g", group));
-                delta.set_group_position(Id::new(last, 0), UNKNOWN);
+                delta.set_group_position(Id::new(last, 0), UNKNOWN_READ);
                 self.apply(delta);
                 self.model.groups.entry(name("g", group)).or_default().last = Id::new(last, 0);
             }

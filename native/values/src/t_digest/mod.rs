@@ -281,7 +281,7 @@ impl Object for TDigest {
 }
 
 /// Number of nodes written between checks of the budget.
-const WRITTEN: usize = 1024;
+const NODES_PER_BATCH: usize = 1024;
 
 /// A snapshot of a digest.
 struct Frozen {
@@ -306,7 +306,7 @@ impl Image for Frozen {
         let next = self.next.get_or_insert(0);
         let mut nodes = nodes.skip(*next).peekable();
         while nodes.peek().is_some() && out.len() < end {
-            for node in nodes.by_ref().take(WRITTEN) {
+            for node in nodes.by_ref().take(NODES_PER_BATCH) {
                 put_double(out, node.mean);
                 put_number(out, node.weight);
                 *next += 1;

@@ -488,9 +488,9 @@ impl Chunk {
 
     /// Shrinks the buffer if much of it is unused.
     fn give_back(&mut self) {
-        const WORTH_IT: usize = 128;
+        const SLACK_BYTES: usize = 128;
         let needed = self.used() + self.len() * 3;
-        if self.buffer.len() > needed + needed / 2 + WORTH_IT {
+        if self.buffer.len() > needed + needed / 2 + SLACK_BYTES {
             self.reallocate(0, 0);
         }
         if self.outside.as_ref().is_some_and(|outside| outside.bytes == 0) {

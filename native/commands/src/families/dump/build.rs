@@ -14,7 +14,7 @@ use ferric_values::{Collection, Kind, ValueChange, list, set, string};
 use super::stream;
 use crate::families::sorted_sets::limits::stored;
 
-const TWICE: Error = Error::Malformed("the value has something twice");
+const DUPLICATE: Error = Error::Malformed("the value has something twice");
 /// Maximum size of a sorted set that may be kept without a member index.
 const MAX_UNINDEXED_MEMBERS: usize = 1024;
 
@@ -114,7 +114,7 @@ impl<'t> Builder<'t> {
                 _ => return Err(EMPTY),
             },
             Value::Hash(fields) => {
-                let built = fields.finish().map_err(|_| TWICE)?;
+                let built = fields.finish().map_err(|_| DUPLICATE)?;
                 let expiring = if built.expiring { hash::EXPIRING } else { 0 };
                 (Kind::Hash, built.image, built.last_expiry, flags | expiring)
             }
@@ -185,11 +185,11 @@ impl Members {
         if entries.len() <= MAX_UNINDEXED_MEMBERS {
             entries.sort_unstable_by_key(|(_, member)| *member);
             if entries.windows(2).any(|two| two[0].1 == two[1].1) {
-                return Err(TWICE);
+                return Err(DUPLICATE);
             }
         }
         entries.sort_unstable_by(|a, b| sorted::order(*a, *b));
-        SortedSet::from_entries(&entries).map_err(|_| TWICE)
+        SortedSet::from_entries(&entries).map_err(|_| DUPLICATE)
     }
 }
 
@@ -223,7 +223,7 @@ impl Sink for Builder<'_> {
     fn member(&mut self, member: &[u8]) -> Result<(), Error> {
         let Value::Set(set) = &mut self.value else { return Err(EMPTY) };
         if !set.add(member) {
-            return Err(TWICE);
+            return Err(DUPLICATE);
         }
         self.count(member.len());
         Ok(())

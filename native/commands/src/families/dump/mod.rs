@@ -46,7 +46,7 @@ pub static COMMANDS: &[Command] = &[
         summary: "Returns a key's value in the serialization format of Redis.",
         complexity: "O(N) for a value of N bytes",
         handler: Some(dump),
-        ..BOTH
+        ..DEFAULTS
     },
     RESTORE,
     // MIGRATE sends this command in a cluster.
@@ -68,10 +68,10 @@ const RESTORE: Command = Command {
     summary: "Makes a key of a value in the serialization format of Redis.",
     complexity: "O(N) for a value of N bytes, O(N*log(N)) for a sorted set",
     handler: Some(restore::restore),
-    ..BOTH
+    ..DEFAULTS
 };
 
-const BOTH: Command = Command { group: "generic", since: "2.6.0", ..Command::BLANK };
+const DEFAULTS: Command = Command { group: "generic", since: "2.6.0", ..Command::BLANK };
 
 const fn key_at_1(flags: &'static [&'static str]) -> KeySpec {
     let find = Find::Range { last: 0, step: 1, limit: 0 };

@@ -7,7 +7,7 @@ use ferric_rdb::{self as rdb, Error, StreamState, ValueType};
 use ferric_values::Collection;
 use ferric_values::page::PageFault;
 use ferric_values::stream::{
-    Consumer, Delta, Group, Id, Idempotence, Order, Retention, Stream, UNKNOWN,
+    Consumer, Delta, Group, Id, Idempotence, Order, Retention, Stream, UNKNOWN_READ,
 };
 use smallvec::SmallVec;
 
@@ -111,7 +111,7 @@ fn records(known: &Idempotence) -> rdb::Idempotence {
 
 /// Converts a consumer group to its RDB form.
 fn contents(name: &[u8], group: &Group) -> GroupContents {
-    let read = (group.read != UNKNOWN).then_some(group.read as u64);
+    let read = (group.read != UNKNOWN_READ).then_some(group.read as u64);
     let pending = group.pending().iter().map(|pending| rdb::Pending {
         id: outer(pending.id),
         delivered_ms: pending.time_ms(),
@@ -130,7 +130,7 @@ fn contents(name: &[u8], group: &Group) -> GroupContents {
 
 /// Entries are batched into deltas of about this many bytes. A delta repeats the field names for
 /// each entry, while a payload stores shared names once per node.
-const TOGETHER: usize = 64 << 10;
+const DELTA_BATCH_BYTES: usize = 64 << 10;
 
 /// Maximum size of a restored stream, in bytes. The engine accepts no value this long.
 const MAX_STREAM: usize = 1 << 30;
@@ -174,7 +174,7 @@ impl Builder {
             fields.iter().flat_map(|(name, value)| [name.text(), value.text()]).collect();
         let words: SmallVec<[&[u8]; 8]> = texts.iter().map(|text| &text[..]).collect();
         self.entries.append(inner(id), std::mem::take(&mut self.new_node), &words);
-        if self.entries.as_bytes().len() < TOGETHER { Ok(()) } else { self.add_entries() }
+        if self.entries.as_bytes().len() < DELTA_BATCH_BYTES { Ok(()) } else { self.add_entries() }
     }
 
     pub(super) fn state(&mut self, state: &StreamState) -> Result<(), Error> {
@@ -189,7 +189,7 @@ impl Builder {
             return Err(MALFORMED);
         }
         self.group.clone_from(&group.name);
-        let read = group.read.map_or(UNKNOWN, |read| read as i64);
+        let read = group.read.map_or(UNKNOWN_READ, |read| read as i64);
         let mut delta = Delta::default();
         delta.group(&self.group);
         delta.set_group_position(inner(group.last), read);
@@ -252,16 +252,16 @@ mod tests {
     /// A short payload can have many entries that share a long name.
     #[test]
     fn shared_names_are_not_kept_for_each_entry() {
-        let (mut builder, name) = (Builder::default(), "x".repeat(TOGETHER));
+        let (mut builder, name) = (Builder::default(), "x".repeat(DELTA_BATCH_BYTES));
         builder.node().expect("a node");
         for seq in 1..100 {
             let fields = [(Element::Bytes(name.as_bytes()), Element::Integer(1))];
             builder.entry(rdb::Id { ms: 1, seq }, &fields).expect("an entry");
-            assert!(builder.entries.as_bytes().len() < 2 * TOGETHER);
+            assert!(builder.entries.as_bytes().len() < 2 * DELTA_BATCH_BYTES);
         }
         builder.add_entries().expect("entries");
         let stream = builder.finish();
         assert_eq!(stream.view().state().length, 99);
-        assert!(stream.image_len() < 2 * TOGETHER);
+        assert!(stream.image_len() < 2 * DELTA_BATCH_BYTES);
     }
 }

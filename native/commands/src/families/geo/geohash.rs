@@ -19,7 +19,7 @@ pub const LATITUDES: RangeInclusive<f64> = -85.051_128_78..=85.051_128_78;
 const ALL_LATITUDES: RangeInclusive<f64> = -90.0..=90.0;
 
 /// Characters of a geohash as text.
-const TEXT: usize = 11;
+const TEXT_LEN: usize = 11;
 
 /// The digits of geohashes as text: without a, i, l and o.
 const DIGITS: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
@@ -127,12 +127,12 @@ impl Position {
 
     /// The geohash as text. A score has 52 bits, the text would have 55: its last digit is
     /// always 0.
-    pub fn text(self) -> [u8; TEXT] {
+    pub fn text(self) -> [u8; TEXT_LEN] {
         let column = part(self.longitude, &LONGITUDES, STEPS);
         let row = part(self.latitude, &ALL_LATITUDES, STEPS);
         let bits = Cell { step: STEPS, column, row }.bits();
-        let mut text = [DIGITS[0]; TEXT];
-        for (at, digit) in text.iter_mut().take(TEXT - 1).enumerate() {
+        let mut text = [DIGITS[0]; TEXT_LEN];
+        for (at, digit) in text.iter_mut().take(TEXT_LEN - 1).enumerate() {
             let shift = 2 * STEPS - 5 * (at as u32 + 1);
             *digit = DIGITS[(bits >> shift & 0x1f) as usize];
         }

@@ -23,7 +23,8 @@ const MAX_VALUES: usize = 16;
 const MAX_RUNS: usize = 1 << 18;
 
 /// The error for a string that is not a HyperLogLog.
-const NOT_ONE: Fault = Fault::error("WRONGTYPE Key is not a valid HyperLogLog string value.");
+const NOT_HYPERLOGLOG: Fault =
+    Fault::error("WRONGTYPE Key is not a valid HyperLogLog string value.");
 
 /// The error for a HyperLogLog with corrupt registers.
 const INVALID: Fault = Fault::error("INVALIDOBJ Corrupted HLL object detected");
@@ -110,7 +111,7 @@ const fn keys(flags: &'static [&'static str], first: i32, last: i32) -> KeySpec 
 /// Checks that the entry, if any, is a HyperLogLog.
 fn check(entry: Option<Entry<'_>>) -> Result<Option<Entry<'_>>, Fault> {
     match string::check(entry)? {
-        Some(entry) if hyperloglog::encoding(entry.value).is_none() => Err(NOT_ONE),
+        Some(entry) if hyperloglog::encoding(entry.value).is_none() => Err(NOT_HYPERLOGLOG),
         entry => Ok(entry),
     }
 }

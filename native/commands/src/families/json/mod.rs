@@ -41,7 +41,7 @@ const MAX_REPLY: usize = 512 << 20;
 
 /// Reply bytes allowed regardless of the document's size. A path may match the same values many
 /// times.
-const FREE_REPLY: usize = 64 << 20;
+const BASE_REPLY_BYTES: usize = 64 << 20;
 
 /// Additional reply bytes allowed per byte of the document.
 const REPLY_PER_BYTE: usize = 64;
@@ -385,7 +385,7 @@ impl Limit {
 
     /// The limit for text printed from a document of `bytes` bytes.
     fn of_document(self, bytes: usize) -> Limit {
-        let max_bytes = FREE_REPLY.saturating_add(bytes.saturating_mul(REPLY_PER_BYTE));
+        let max_bytes = BASE_REPLY_BYTES.saturating_add(bytes.saturating_mul(REPLY_PER_BYTE));
         Limit { bytes: self.bytes.min(max_bytes), ..self }
     }
 

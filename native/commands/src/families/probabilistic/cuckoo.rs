@@ -151,10 +151,10 @@ const BUCKET_SIZE: u8 = 2;
 const MAX_ITERATIONS: u16 = 20;
 const EXPANSION: u16 = 1;
 
-const CREATION: Fault = Fault::error("ERR Could not create filter");
+const CREATION_FAILED: Fault = Fault::error("ERR Could not create filter");
 
 fn default_shape(capacity: u64) -> Result<Shape, Fault> {
-    Shape::new(capacity, BUCKET_SIZE, MAX_ITERATIONS, EXPANSION).ok_or(CREATION)
+    Shape::new(capacity, BUCKET_SIZE, MAX_ITERATIONS, EXPANSION).ok_or(CREATION_FAILED)
 }
 
 /// Parses a capacity, which must be at least two buckets.
@@ -200,7 +200,8 @@ fn reserve(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let expansion = setting::<u16>(argv, "EXPANSION", 0, 32_768)?.unwrap_or(EXPANSION);
     let capacity = parse_capacity(args[2], bucket_size)?;
     let max_iterations = max_iterations.unwrap_or(MAX_ITERATIONS);
-    let shape = Shape::new(capacity, bucket_size, max_iterations, expansion).ok_or(CREATION)?;
+    let shape =
+        Shape::new(capacity, bucket_size, max_iterations, expansion).ok_or(CREATION_FAILED)?;
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;
     if lookup.modify_as::<Cuckoo>(&mut locked, &key)?.is_some() {

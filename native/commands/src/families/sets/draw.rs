@@ -14,7 +14,7 @@ use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as};
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 
 /// Redis rebuilds a set from its remaining members if at least this many times as many are popped.
-const REBUILD: usize = 5;
+const REBUILD_RATIO: usize = 5;
 
 /// `SRANDMEMBER key [count]`
 pub fn srandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -94,7 +94,7 @@ pub fn spop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let left = view.len() - taken;
     let change = if left == 0 {
         ValueChange::Delete
-    } else if left * REBUILD > taken {
+    } else if left * REBUILD_RATIO > taken {
         let mut edit = Edit::new(Some(held), thresholds, 1);
         popped.iter().for_each(|member| member.with(|bytes| edit.take(bytes)));
         let Some(change) = edit.finish()? else { return Ok(()) };

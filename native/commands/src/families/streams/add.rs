@@ -23,7 +23,7 @@ const MAX_NODE: u64 = 1 << 30;
 
 /// Approximate trimming removes as many entries as this many full nodes have, unless a limit is
 /// given.
-const NODES_AT_ONCE: i64 = 100;
+const DEFAULT_LIMIT_NODES: i64 = 100;
 const DEFAULT_LIMIT: i64 = 10_000;
 const MAX_DEFAULT_LIMIT: i64 = 1_000_000;
 
@@ -180,7 +180,7 @@ const LIMIT_IS_EXACT: Fault =
     Fault::error("ERR syntax error, LIMIT cannot be used without the special ~ option");
 
 fn default_limit(thresholds: &Thresholds) -> u64 {
-    let limit = thresholds.stream_node_entries.get().saturating_mul(NODES_AT_ONCE);
+    let limit = thresholds.stream_node_entries.get().saturating_mul(DEFAULT_LIMIT_NODES);
     let limit = if limit <= 0 { DEFAULT_LIMIT } else { limit.min(MAX_DEFAULT_LIMIT) };
     limit.unsigned_abs()
 }

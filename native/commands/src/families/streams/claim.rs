@@ -20,11 +20,11 @@ use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_KEYS, tend};
 
 /// Number of pending entries that XAUTOCLAIM examines per entry that it may return.
-const ATTEMPTS: u64 = 10;
+const ATTEMPTS_PER_ENTRY: u64 = 10;
 
 /// XAUTOCLAIM's maximum COUNT, and the COUNT above which Redis fails to allocate memory.
 const MAX_COUNT: i64 = i64::MAX / 16;
-const MAX_MEMORY: i64 = 1 << 43;
+const MAX_ALLOCATABLE_COUNT: i64 = 1 << 43;
 
 fn parse_or(arg: &[u8], refusal: &'static str) -> Result<i64, Fault> {
     parse_i64(arg).ok_or(Fault::error(refusal))
@@ -284,7 +284,7 @@ pub fn xautoclaim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let sweep = Sweep::parse(args)?;
     let (lookup, mut budget) = (Lookup::new(ctx), Budget::new(ctx));
     run(ctx, args, |claim, reply| {
-        if sweep.count > MAX_MEMORY.unsigned_abs() {
+        if sweep.count > MAX_ALLOCATABLE_COUNT.unsigned_abs() {
             return Err(Fault::error(
                 "ERR Insufficient memory, failed allocating transient memory, COUNT too high.",
             ));
@@ -317,7 +317,8 @@ struct Swept {
 impl Claim<'_> {
     /// Claims pending entries in order.
     fn sweep(&mut self, sweep: &Sweep, lookup: &Lookup<'_>) -> Result<Swept, Fault> {
-        let (mut attempts, mut left) = (sweep.count.saturating_mul(ATTEMPTS), sweep.count);
+        let (mut attempts, mut left) =
+            (sweep.count.saturating_mul(ATTEMPTS_PER_ENTRY), sweep.count);
         let mut pending = self.group.pending().from(sweep.from);
         let mut swept = Swept { next: Id::MIN, claimed: Vec::new(), gone: Vec::new() };
         let mut looked_at = 0;

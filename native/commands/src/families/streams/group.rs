@@ -2,7 +2,7 @@
 
 use ferric_values::ValueChange;
 use ferric_values::pattern::is_option;
-use ferric_values::stream::{Delta, Id, Stream, UNKNOWN};
+use ferric_values::stream::{Delta, Id, Stream, UNKNOWN_READ};
 
 use super::ids::{is_sign, parse, parse_or_end};
 use super::reply::{no_group_at_key, wrong_subcommand};
@@ -41,7 +41,7 @@ struct Options {
 
 impl Options {
     fn parse(args: Args<'_>, create: bool) -> Result<Options, Fault> {
-        let mut options = Options { mkstream: false, read: UNKNOWN };
+        let mut options = Options { mkstream: false, read: UNKNOWN_READ };
         let mut argv = &args[5..];
         while let Some((arg, rest)) = argv.split_first() {
             argv = match rest {
@@ -51,7 +51,7 @@ impl Options {
                 }
                 [count, rest @ ..] if is_option(arg, "ENTRIESREAD") => {
                     options.read = parse_i64_or_fault(count)?;
-                    if options.read < UNKNOWN {
+                    if options.read < UNKNOWN_READ {
                         return Err(Fault::error(
                             "ERR value for ENTRIESREAD must be positive or -1",
                         ));

@@ -4,7 +4,7 @@ use ferric_engine::{PageSource, Paged};
 use ferric_resp::Encoder;
 use ferric_values::Collection;
 use ferric_values::pattern::is_option;
-use ferric_values::stream::{Consumer, Group, Id, Idempotence, Stream, UNKNOWN, View};
+use ferric_values::stream::{Consumer, Group, Id, Idempotence, Stream, UNKNOWN_READ, View};
 
 use super::idempotence::Recorder;
 use super::lag::Counting;
@@ -205,7 +205,7 @@ fn put_ends(reply: &mut Encoder, stream: &Stream, pages: &mut dyn PageSource) ->
 /// Writes the three fields of a group's progress.
 fn put_progress(reply: &mut Encoder, group: &Group, counting: &Counting) {
     put_named_id(reply, "last-delivered-id", group.last);
-    let known = (group.read != UNKNOWN).then_some(group.read);
+    let known = (group.read != UNKNOWN_READ).then_some(group.read);
     for (name, number) in [("entries-read", known), ("lag", counting.lag(group))] {
         reply.bulk_str(name);
         match number {

@@ -4,7 +4,7 @@
 //! are deleted, or when the group's position is set manually. At either end of the stream the count
 //! is known anyway. The results are those of Redis 8: Redis 7.0 miscounts after a trim.
 
-use ferric_values::stream::{Group, Id, State, UNKNOWN};
+use ferric_values::stream::{Group, Id, State, UNKNOWN_READ};
 
 /// The stream state that group counters depend on.
 #[derive(Clone, Copy)]
@@ -23,7 +23,7 @@ impl Counting {
     /// A group's counter after it has been delivered the entry `id`, following `previous`.
     pub fn advance(&self, read: i64, previous: Id, id: Id) -> i64 {
         // Before the first entry, a trim may have removed some that the group has not counted.
-        if read != UNKNOWN && previous >= self.first && !self.has_tombstones_from(previous) {
+        if read != UNKNOWN_READ && previous >= self.first && !self.has_tombstones_from(previous) {
             return read.wrapping_add(1);
         }
         if self.state.added != 0 { self.count_up_to(id) } else { read }
@@ -38,11 +38,11 @@ impl Counting {
         if group.last < self.first && self.state.max_deleted < self.first {
             return Some(self.state.length as i64);
         }
-        if group.read != UNKNOWN && !self.has_tombstones_from(group.last) {
+        if group.read != UNKNOWN_READ && !self.has_tombstones_from(group.last) {
             return Some(added.wrapping_sub(group.read));
         }
         let read = self.count_up_to(group.last);
-        (read != UNKNOWN).then(|| added.wrapping_sub(read))
+        (read != UNKNOWN_READ).then(|| added.wrapping_sub(read))
     }
 
     /// Whether entries from `id` on have been deleted.
@@ -51,7 +51,7 @@ impl Counting {
         length != 0 && max_deleted != Id::MIN && id <= max_deleted
     }
 
-    /// The number of entries added up to `id`, or [`UNKNOWN`] if it cannot be determined.
+    /// The number of entries added up to `id`, or [`UNKNOWN_READ`] if it cannot be determined.
     fn count_up_to(&self, id: Id) -> i64 {
         let State { length, last, max_deleted, added } = self.state;
         let (length, added) = (length as i64, added as i64);
@@ -62,7 +62,7 @@ impl Counting {
             return added;
         }
         if id > last || id != Id::MIN && id < max_deleted {
-            return UNKNOWN;
+            return UNKNOWN_READ;
         }
         if id == last {
             return added;
@@ -75,6 +75,6 @@ impl Counting {
                 return added.wrapping_sub(length).wrapping_add(1);
             }
         }
-        UNKNOWN
+        UNKNOWN_READ
     }
 }

@@ -192,11 +192,11 @@ pub fn no_group_at_key(key: &[u8], group: &[u8]) -> Fault {
 /// The error for invalid arguments of a subcommand.
 pub fn wrong_subcommand(container: &str, subcommand: &[u8]) -> Fault {
     /// Maximum bytes of the client's argument to quote.
-    const QUOTED: usize = 128;
+    const MAX_QUOTED_BYTES: usize = 128;
     let word = as_c_string(subcommand);
     fault(&[
         b"ERR unknown subcommand or wrong number of arguments for '",
-        &word[..word.len().min(QUOTED)],
+        &word[..word.len().min(MAX_QUOTED_BYTES)],
         b"'. Try ",
         container.as_bytes(),
         b" HELP.",

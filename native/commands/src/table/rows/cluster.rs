@@ -75,7 +75,7 @@ const fn asks(
 
 /// A query subcommand for administrators.
 const fn asks_for_admins(name: &'static str, summary: &'static str) -> Command {
-    let row = asks(name, 3, VARIES, summary);
+    let row = asks(name, 3, NONDETERMINISTIC, summary);
     Command { flags: &[Admin, Stale], categories: DANGEROUS, ..row }
 }
 
@@ -85,7 +85,7 @@ const fn changes(name: &'static str, arity: i32, summary: &'static str) -> Comma
     Command { name, arity, flags: FLAGS, categories: DANGEROUS, summary, ..CLUSTER }
 }
 
-const VARIES: &[&str] = &["nondeterministic_output"];
+const NONDETERMINISTIC: &[&str] = &["nondeterministic_output"];
 
 /// All subcommands are listed, so that ACL rules can allow or deny them.
 static SUBCOMMANDS: &[Command] = &[
@@ -94,7 +94,10 @@ static SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         ..changes("addslotsrange", -4, "Gives ranges of slots to this node.")
     },
-    Command { tips: VARIES, ..changes("bumpepoch", 2, "Begins a new configuration epoch.") },
+    Command {
+        tips: NONDETERMINISTIC,
+        ..changes("bumpepoch", 2, "Begins a new configuration epoch.")
+    },
     asks_for_admins("count-failure-reports", "How many nodes report that a node has failed."),
     asks("countkeysinslot", 3, &[], "How many keys a slot has here."),
     changes("delslots", -3, "Takes slots from this node."),
@@ -105,19 +108,25 @@ static SUBCOMMANDS: &[Command] = &[
     changes("failover", -2, "Has a replica take its master's place."),
     changes("flushslots", 2, "Takes all slots from this node."),
     changes("forget", 3, "Removes a node from the cluster."),
-    asks("getkeysinslot", 4, VARIES, "Some keys of a slot."),
+    asks("getkeysinslot", 4, NONDETERMINISTIC, "Some keys of a slot."),
     Command {
         flags: &[Loading, Stale],
         since: "5.0.0",
         ..asks("help", 2, &[], "Lists the subcommands.")
     },
-    asks("info", 2, VARIES, "Figures of the cluster."),
+    asks("info", 2, NONDETERMINISTIC, "Figures of the cluster."),
     asks("keyslot", 3, &[], "The slot of a key."),
-    Command { since: "7.0.0", ..asks("links", 2, VARIES, "The connections between nodes.") },
+    Command {
+        since: "7.0.0",
+        ..asks("links", 2, NONDETERMINISTIC, "The connections between nodes.")
+    },
     changes("meet", -4, "Adds a node to the cluster."),
     asks("myid", 2, &[], "The id of this node."),
-    Command { since: "7.2.0", ..asks("myshardid", 2, VARIES, "The id of this node's shard.") },
-    asks("nodes", 2, VARIES, "The nodes and their slots, as text."),
+    Command {
+        since: "7.2.0",
+        ..asks("myshardid", 2, NONDETERMINISTIC, "The id of this node's shard.")
+    },
+    asks("nodes", 2, NONDETERMINISTIC, "The nodes and their slots, as text."),
     Command { since: "5.0.0", ..asks_for_admins("replicas", "The replicas of a node.") },
     changes("replicate", 3, "Makes this node a replica of another one."),
     Command {
@@ -129,8 +138,8 @@ static SUBCOMMANDS: &[Command] = &[
     changes("setslot", -4, "Says to which node a slot belongs, or where it moves."),
     Command {
         since: "7.0.0",
-        ..asks("shards", 2, VARIES, "The nodes by the slots that they serve.")
+        ..asks("shards", 2, NONDETERMINISTIC, "The nodes by the slots that they serve.")
     },
     asks_for_admins("slaves", "The replicas of a node."),
-    asks("slots", 2, VARIES, "Which nodes serve which slots."),
+    asks("slots", 2, NONDETERMINISTIC, "Which nodes serve which slots."),
 ];

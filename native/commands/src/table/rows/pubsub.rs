@@ -30,7 +30,7 @@ const fn shard_channels(last: i32) -> KeySpec {
     }
 }
 
-const ABOUT: Command = Command {
+const PUBSUB_ROW: Command = Command {
     flags: &[Pubsub, Loading, Stale],
     categories: &["pubsub", "slow"],
     group: "pubsub",
@@ -45,7 +45,7 @@ static SUBCOMMANDS: &[Command] = &[
         summary: "The channels that have subscribers.",
         complexity: "O(N) for N channels",
         of_server: true,
-        ..ABOUT
+        ..PUBSUB_ROW
     },
     Command {
         name: "help",
@@ -56,7 +56,7 @@ static SUBCOMMANDS: &[Command] = &[
         summary: "Lists the subcommands.",
         complexity: "O(1)",
         of_server: true,
-        ..ABOUT
+        ..PUBSUB_ROW
     },
     Command {
         name: "numpat",
@@ -65,7 +65,7 @@ static SUBCOMMANDS: &[Command] = &[
         summary: "How many patterns have subscribers.",
         complexity: "O(1)",
         of_server: true,
-        ..ABOUT
+        ..PUBSUB_ROW
     },
     Command {
         name: "numsub",
@@ -74,7 +74,7 @@ static SUBCOMMANDS: &[Command] = &[
         summary: "How many subscribers channels have, those by patterns not counted.",
         complexity: "O(N) for N channels",
         of_server: true,
-        ..ABOUT
+        ..PUBSUB_ROW
     },
     Command {
         name: "shardchannels",
@@ -83,7 +83,7 @@ static SUBCOMMANDS: &[Command] = &[
         summary: "The shard channels that have subscribers.",
         complexity: "O(N) for N channels",
         of_server: true,
-        ..ABOUT
+        ..PUBSUB_ROW
     },
     Command {
         name: "shardnumsub",
@@ -92,7 +92,7 @@ static SUBCOMMANDS: &[Command] = &[
         summary: "How many subscribers shard channels have.",
         complexity: "O(N) for N channels",
         of_server: true,
-        ..ABOUT
+        ..PUBSUB_ROW
     },
 ];
 

@@ -44,7 +44,7 @@ const CONTAINER: Command =
     Command { arity: -2, categories: &["slow"], complexity: "Depends on the subcommand.", ..ROW };
 
 /// A subcommand of COMMAND.
-const ABOUT_COMMANDS: Command =
+const COMMAND_ROW: Command =
     Command { flags: ANY_TIME, categories: &["slow", "connection"], since: "2.8.13", ..ROW };
 
 /// This module's rows of the command table.
@@ -79,7 +79,7 @@ pub static COMMANDS: &[Command] = &[
         summary: "Describes all commands.",
         complexity: "O(N) with N commands",
         of_server: true,
-        subcommands: ABOUT,
+        subcommands: COMMAND_SUBCOMMANDS,
         ..ROW
     },
     Command {
@@ -493,13 +493,13 @@ static SLOWLOG: &[Command] = &[
     },
 ];
 
-static ABOUT: &[Command] = &[
+static COMMAND_SUBCOMMANDS: &[Command] = &[
     Command {
         name: "count",
         arity: 2,
         summary: "How many commands there are.",
         of_server: true,
-        ..ABOUT_COMMANDS
+        ..COMMAND_ROW
     },
     Command {
         name: "docs",
@@ -509,7 +509,7 @@ static ABOUT: &[Command] = &[
         summary: "Documentation of commands.",
         complexity: "O(N) with N commands",
         of_server: true,
-        ..ABOUT_COMMANDS
+        ..COMMAND_ROW
     },
     Command {
         name: "getkeys",
@@ -517,7 +517,7 @@ static ABOUT: &[Command] = &[
         summary: "Which words of a command are keys.",
         complexity: "O(N) with N words",
         of_server: true,
-        ..ABOUT_COMMANDS
+        ..COMMAND_ROW
     },
     Command {
         name: "getkeysandflags",
@@ -526,7 +526,7 @@ static ABOUT: &[Command] = &[
         summary: "Which words of a command are keys, and what it does with each.",
         complexity: "O(N) with N words",
         of_server: true,
-        ..ABOUT_COMMANDS
+        ..COMMAND_ROW
     },
     Command {
         name: "help",
@@ -534,7 +534,7 @@ static ABOUT: &[Command] = &[
         since: "5.0.0",
         summary: "Lists the subcommands.",
         of_server: true,
-        ..ABOUT_COMMANDS
+        ..COMMAND_ROW
     },
     Command {
         name: "info",
@@ -543,7 +543,7 @@ static ABOUT: &[Command] = &[
         summary: "Describes some commands, or all.",
         complexity: "O(N) with N commands",
         of_server: true,
-        ..ABOUT_COMMANDS
+        ..COMMAND_ROW
     },
     Command {
         name: "list",
@@ -553,6 +553,6 @@ static ABOUT: &[Command] = &[
         summary: "The names of all commands, or of those a filter fits.",
         complexity: "O(N) with N commands",
         of_server: true,
-        ..ABOUT_COMMANDS
+        ..COMMAND_ROW
     },
 ];

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Ticks after which a member that has lost its leader votes.
-const EARLY: usize = 2 * ELECTION / 5;
+const EARLY_VOTE_TICKS: usize = 2 * ELECTION / 5;
 
 /// A group, its leader and the followers, just after a write.
 fn group(ids: &[u64]) -> (Group, u64, Vec<u64>) {
@@ -28,7 +28,7 @@ fn a_new_leader_is_elected_early_but_only_after_the_read_lease_has_ended() {
         assert!(group.set(leader).has_read_lease(start));
         group.away.push(leader);
         disconnect(&mut group, leader, &followers);
-        group.tick(&followers, EARLY - 1);
+        group.tick(&followers, EARLY_VOTE_TICKS - 1);
         assert_eq!(group.leader(), None);
         // The first tick could have come at once, so the last one could come now.
         let now = group.now;
@@ -43,7 +43,7 @@ fn a_new_leader_is_elected_early_but_only_after_the_read_lease_has_ended() {
 fn followers_that_campaign_at_the_same_moment_do_not_split_the_vote() {
     let (mut group, leader, followers) = group(&[1, 2, 3]);
     group.away.push(leader);
-    group.tick(&followers, EARLY);
+    group.tick(&followers, EARLY_VOTE_TICKS);
     disconnect(&mut group, leader, &followers);
     group.deliver();
     assert_eq!(group.leader(), followers.last().copied());
@@ -56,7 +56,7 @@ fn the_follower_with_the_longer_log_wins_the_early_election() {
     group.write(leader);
     group.away = vec![leader];
     disconnect(&mut group, leader, &followers);
-    group.tick(&followers, EARLY);
+    group.tick(&followers, EARLY_VOTE_TICKS);
     assert_eq!(group.leader(), Some(followers[0]));
 }
 

@@ -17,13 +17,13 @@ use super::{Descriptors, File, Io, Mapping, OpenMode};
 
 /// The descriptor limit divided by this is the maximum number of open files. Each takes up to two
 /// descriptors.
-const SHARE: u64 = 16;
+const LIMIT_DIVISOR: u64 = 16;
 const MIN_OPEN_FILES: u64 = 16;
 const MAX_OPEN_FILES: u64 = 4096;
 
 /// How long opening a file waits for a descriptor when all are in use.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// Marks a length that is not cached.
 const UNKNOWN: u64 = u64::MAX;
@@ -75,7 +75,8 @@ impl OpenFiles {
     /// Keeps files of `io` open up to a small share of the process's descriptor limit.
     #[must_use]
     pub fn new(io: Arc<dyn Io>) -> Arc<OpenFiles> {
-        let limit = (descriptor_limit() / SHARE).clamp(MIN_OPEN_FILES, MAX_OPEN_FILES) as usize;
+        let limit =
+            (descriptor_limit() / LIMIT_DIVISOR).clamp(MIN_OPEN_FILES, MAX_OPEN_FILES) as usize;
         Arc::new(OpenFiles { io, limit, next: AtomicU64::new(0), state: Mutex::default() })
     }
 
@@ -115,7 +116,7 @@ impl OpenFiles {
         loop {
             match self.with_descriptor(|io| io.open(path, mode)) {
                 Err(error) if lacks_descriptors(&error) && time::since(since) < OPEN_TIMEOUT => {
-                    thread::sleep(PAUSE);
+                    thread::sleep(RETRY_PAUSE);
                 }
                 outcome => return outcome,
             }
@@ -293,7 +294,7 @@ mod tests {
         assert!(lacks_descriptors(&error));
         let others = io.clone();
         let thread = thread::spawn(move || {
-            thread::sleep(3 * PAUSE);
+            thread::sleep(3 * RETRY_PAUSE);
             others.limit_descriptors(1);
         });
         assert_eq!(byte(&*all[0]).unwrap(), 0);

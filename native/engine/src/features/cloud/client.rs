@@ -20,14 +20,14 @@ const MAX_REQUESTS: usize = 256;
 /// How often a waiting caller checks whether it has been cancelled.
 const CANCEL_INTERVAL: Duration = Duration::from_millis(50);
 /// Reads that must fail in a row before the bucket counts as down.
-const FAILURES_OF_OUTAGE: u32 = 3;
+const OUTAGE_FAILURES: u32 = 3;
 /// The slowest transfer, in bytes per second, that is not a timeout: for a read, and a write.
 const MIN_READ_RATE: u64 = 4 << 20;
 const MIN_WRITE_RATE: u64 = 256 << 10;
 /// The minimum timeout of a write or a listing, for which no command waits.
 const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(20);
 /// Objects per page of a listing.
-const PAGE: usize = 1000;
+const LIST_PAGE_OBJECTS: usize = 1000;
 
 /// Wakes a thread from its current or next wait.
 #[derive(Default)]
@@ -112,7 +112,7 @@ impl Client {
             return;
         };
         health.failures += 1;
-        if health.failures >= FAILURES_OF_OUTAGE && health.watchers > 0 {
+        if health.failures >= OUTAGE_FAILURES && health.watchers > 0 {
             health.outage.get_or_insert_with(|| error.to_string());
         }
         drop(health);
@@ -221,9 +221,11 @@ impl Session<'_> {
         let mut all: Vec<ObjectInfo> = Vec::new();
         loop {
             let (folder, after) = (folder.to_owned(), all.last().map(|last| last.name.clone()));
-            let list = move |bucket: &dyn Bucket| bucket.list(&folder, after.as_deref(), PAGE);
+            let list = move |bucket: &dyn Bucket| {
+                bucket.list(&folder, after.as_deref(), LIST_PAGE_OBJECTS)
+            };
             let page = self.call(self.background_timeout(0), list)?;
-            let is_last = page.len() < PAGE;
+            let is_last = page.len() < LIST_PAGE_OBJECTS;
             all.extend(page);
             if is_last {
                 return Ok(all);

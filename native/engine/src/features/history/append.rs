@@ -17,7 +17,7 @@ use crate::format::timeline::LogPosition;
 use crate::log::Files;
 
 /// Frames are buffered up to this many bytes before they are written.
-const BATCH: usize = 4 << 20;
+const BATCH_BYTES: usize = 4 << 20;
 
 /// Continues the log in a directory that no store has open.
 pub struct Appender {
@@ -94,7 +94,7 @@ impl Appender {
         self.batch.extend_from_slice(frame.bytes());
         self.batch.resize(self.batch.len().next_multiple_of(BLOCK as usize), 0);
         (self.position, self.end) = (after, after.address);
-        if self.batch.len() >= BATCH { self.write_batch() } else { Ok(()) }
+        if self.batch.len() >= BATCH_BYTES { self.write_batch() } else { Ok(()) }
     }
 
     /// Makes all frames durable.

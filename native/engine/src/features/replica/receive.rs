@@ -12,7 +12,7 @@ use crate::store::access::{Hint, Key};
 use crate::store::core::LOG_TIME_UNIT_MS;
 
 /// Number of records that are looked up ahead, so that their cache misses overlap.
-const WINDOW: usize = 16;
+const PREFETCH_RECORDS: usize = 16;
 
 impl Engine {
     /// Accepts consecutive whole frames as [`Engine::read_frame`] returns them. They are on disk
@@ -52,13 +52,13 @@ impl Engine {
                 records.clone().next().and_then(|(_, it)| access.large_space(it.header.space));
             loop {
                 let key_of = |bytes| access.key(large.unwrap_or(0), core.shard_of(bytes), bytes);
-                let keys: SmallVec<[Key<'_>; WINDOW]> =
-                    records.clone().take(WINDOW).map(|(_, it)| key_of(it.key)).collect();
+                let keys: SmallVec<[Key<'_>; PREFETCH_RECORDS]> =
+                    records.clone().take(PREFETCH_RECORDS).map(|(_, it)| key_of(it.key)).collect();
                 if keys.is_empty() {
                     break;
                 }
                 if large.is_some() {
-                    let hints: SmallVec<[Hint; WINDOW]> =
+                    let hints: SmallVec<[Hint; PREFETCH_RECORDS]> =
                         keys.iter().map(|it| (*it).into()).collect();
                     access.warm_up(&hints);
                 }

@@ -14,9 +14,9 @@ use std::io::Read;
 use super::u32_at;
 
 /// Length of the header before the compressed bytes.
-const PREFIX: usize = 8;
+const HEADER_LEN: usize = 8;
 /// Shorter values are not worth compressing.
-const MIN_VALUE: usize = 64;
+const MIN_VALUE_LEN: usize = 64;
 const LZ4: u8 = 1;
 const ZSTD: u8 = 2;
 /// Zstandard's own default.
@@ -61,7 +61,7 @@ impl Compressor {
     /// The compressed form of `value`, if it is at least 10 % shorter.
     pub(crate) fn compress(&mut self, value: &[u8]) -> Option<&[u8]> {
         let raw_len = u32::try_from(value.len()).ok()?;
-        if value.len() < MIN_VALUE {
+        if value.len() < MIN_VALUE_LEN {
             return None;
         }
         let max_len = value.len() - value.len() / 10;
@@ -70,18 +70,18 @@ impl Compressor {
             // Output that does not fit in this bound would save too little.
             Codec::Zstd(_) => max_len,
         };
-        self.out.resize(PREFIX + bound, 0);
-        let output = &mut self.out[PREFIX..];
+        self.out.resize(HEADER_LEN + bound, 0);
+        let output = &mut self.out[HEADER_LEN..];
         let (codec, len) = match &mut self.codec {
             Codec::Lz4 => (LZ4, lz4_flex::block::compress_into(value, output).ok()?),
             Codec::Zstd(zstd) => (ZSTD, zstd.compress_to_buffer(value, output).ok()?),
         };
-        if PREFIX + len > max_len {
+        if HEADER_LEN + len > max_len {
             return None;
         }
         self.out[..4].copy_from_slice(&raw_len.to_le_bytes());
-        self.out[4..PREFIX].copy_from_slice(&[codec, 0, 0, 0]);
-        Some(&self.out[..PREFIX + len])
+        self.out[4..HEADER_LEN].copy_from_slice(&[codec, 0, 0, 0]);
+        Some(&self.out[..HEADER_LEN + len])
     }
 }
 
@@ -91,7 +91,8 @@ impl Compressor {
 /// # Errors
 /// Says what is wrong with the bytes.
 pub(crate) fn decompress(stored: &[u8], cap: usize) -> Result<Vec<u8>, &'static str> {
-    let (prefix, packed) = stored.split_at_checked(PREFIX).ok_or("truncated compressed value")?;
+    let (prefix, packed) =
+        stored.split_at_checked(HEADER_LEN).ok_or("truncated compressed value")?;
     let len = u32_at(prefix, 0) as usize;
     if len > cap {
         return Err("compressed value is too long");
@@ -136,8 +137,8 @@ mod tests {
         assert!(Compressor::new(Compression::None).is_none());
         for codec in CODECS {
             let mut compressor = compressor(codec);
-            assert!(compressor.compress(&[7; MIN_VALUE - 1]).is_none());
-            assert!(compressor.compress(&[7; MIN_VALUE]).is_some());
+            assert!(compressor.compress(&[7; MIN_VALUE_LEN - 1]).is_none());
+            assert!(compressor.compress(&[7; MIN_VALUE_LEN]).is_some());
             let mut state = 1u64;
             let noise: Vec<u8> = std::iter::repeat_with(|| {
                 state = state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
@@ -188,9 +189,9 @@ mod tests {
         fn any_bytes_are_read_without_panic(
             mut bytes in proptest::collection::vec(any::<u8>(), 0..200), codec in 0u8..4, len in 0u32..100_000,
         ) {
-            if bytes.len() >= PREFIX {
+            if bytes.len() >= HEADER_LEN {
                 bytes[..4].copy_from_slice(&len.to_le_bytes());
-                bytes[4..PREFIX].copy_from_slice(&[codec, 0, 0, 0]);
+                bytes[4..HEADER_LEN].copy_from_slice(&[codec, 0, 0, 0]);
             }
             if let Ok(value) = decompress(&bytes, 50_000) {
                 prop_assert!(value.len() == len as usize && value.len() <= 50_000);

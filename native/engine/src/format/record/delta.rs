@@ -8,9 +8,9 @@ use super::{MAX_VALUE, u32_at, u64_at};
 use crate::format::address::{ALIGN, Region, region};
 
 /// Maximum number of deltas and parts that a `Base` lists: as many as fit in a value.
-const MAX_LISTED: usize = MAX_VALUE / MEMBER;
+const MAX_LISTED: usize = MAX_VALUE / MEMBER_LEN;
 /// Encoded length of a member.
-const MEMBER: usize = 8;
+const MEMBER_LEN: usize = 8;
 /// Bits of a member that hold its size class.
 const CLASS_BITS: u32 = 5;
 
@@ -41,7 +41,7 @@ impl Member {
         (valid && region(member.address()) <= Region::Merged).then_some(member)
     }
 
-    fn encode(self) -> [u8; MEMBER] {
+    fn encode(self) -> [u8; MEMBER_LEN] {
         self.0.to_le_bytes()
     }
 
@@ -91,18 +91,18 @@ pub(crate) struct DeltaHead {
 }
 
 /// Offset of the first change's bytes in the value of a `Delta`.
-pub(crate) const LEAD: usize = DeltaHead::LEN + CHANGE_HEAD;
+pub(crate) const LEAD_LEN: usize = DeltaHead::LEN + CHANGE_HEAD_LEN;
 /// Size of the length prefix of each change.
-const CHANGE_HEAD: usize = 4;
+const CHANGE_HEAD_LEN: usize = 4;
 
 /// The length prefix of a change of `len` bytes.
-pub(crate) fn change_head(len: u32) -> [u8; CHANGE_HEAD] {
+pub(crate) fn change_head(len: u32) -> [u8; CHANGE_HEAD_LEN] {
     len.to_le_bytes()
 }
 
 /// Encoded size of a change of `len` bytes in the value of a `Delta`.
 pub(crate) fn change_len(len: usize) -> usize {
-    CHANGE_HEAD + len
+    CHANGE_HEAD_LEN + len
 }
 
 /// Iterates over the changes that follow the head of a `Delta`. Yields `None` and ends if they are
@@ -112,7 +112,7 @@ pub(crate) fn changes(mut rest: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
         if rest.is_empty() {
             return None;
         }
-        let change = rest.split_at_checked(CHANGE_HEAD).and_then(|(head, behind)| {
+        let change = rest.split_at_checked(CHANGE_HEAD_LEN).and_then(|(head, behind)| {
             let (change, behind) = behind.split_at_checked(u32_at(head, 0) as usize)?;
             rest = behind;
             Some(change)
@@ -126,7 +126,7 @@ pub(crate) fn changes(mut rest: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
 
 impl DeltaHead {
     /// Encoded length in bytes.
-    pub(crate) const LEN: usize = MEMBER + 12;
+    pub(crate) const LEN: usize = MEMBER_LEN + 12;
 
     pub(crate) fn encode(&self) -> [u8; DeltaHead::LEN] {
         let mut out = [0; DeltaHead::LEN];
@@ -138,12 +138,12 @@ impl DeltaHead {
 
     /// The offset of the `bytes` field in the head, and its encoding for `deltas`.
     pub(crate) fn bytes_of(deltas: Deltas) -> (usize, [u8; 8]) {
-        (MEMBER + 4, deltas.bytes.to_le_bytes())
+        (MEMBER_LEN + 4, deltas.bytes.to_le_bytes())
     }
 
     /// [`DeltaHead::encode`], followed by the length prefix of a first change of `len` bytes.
-    pub(crate) fn lead(&self, len: u32) -> [u8; LEAD] {
-        let mut out = [0; LEAD];
+    pub(crate) fn lead(&self, len: u32) -> [u8; LEAD_LEN] {
+        let mut out = [0; LEAD_LEN];
         out[..DeltaHead::LEN].copy_from_slice(&self.encode());
         out[DeltaHead::LEN..].copy_from_slice(&change_head(len));
         out
@@ -177,7 +177,7 @@ impl Base {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let listed = self.parts.len() + self.carried.len();
-        let mut out = Vec::with_capacity(Base::HEAD + listed * MEMBER);
+        let mut out = Vec::with_capacity(Base::HEAD + listed * MEMBER_LEN);
         // The caller has checked `fits`.
         out.extend_from_slice(&(self.parts.len() as u32).to_le_bytes());
         out.extend_from_slice(&(self.carried.len() as u32).to_le_bytes());
@@ -192,11 +192,11 @@ impl Base {
     pub(crate) fn decode(value: &[u8]) -> Option<Base> {
         let (head, listed) = value.split_at_checked(Base::HEAD)?;
         let (parts, carried) = (u32_at(head, 0) as usize, u32_at(head, 4) as usize);
-        if parts == 0 || parts.checked_add(carried)?.checked_mul(MEMBER)? != listed.len() {
+        if parts == 0 || parts.checked_add(carried)?.checked_mul(MEMBER_LEN)? != listed.len() {
             return None;
         }
         let members: Option<Vec<Member>> =
-            listed.chunks_exact(MEMBER).map(Member::decode).collect();
+            listed.chunks_exact(MEMBER_LEN).map(Member::decode).collect();
         let mut parts_then_carried = members?;
         let carried = parts_then_carried.split_off(parts);
         let (image_len, carried_bytes) = (u64_at(head, 8), u64_at(head, 16));

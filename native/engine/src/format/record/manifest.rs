@@ -9,7 +9,7 @@ const MAGIC: u64 = 0x3152_4f54_5343_5246; // "FRCSTOR1"
 const VERSION: u32 = Format::V5 as u32;
 /// The oldest readable version. Later versions added multi-record values (2), values in records of
 /// other keys (3), and frames that mark the start of a term and carry the time (4).
-const OLDEST: u32 = 1;
+const MIN_VERSION: u32 = 1;
 /// Length of the file.
 pub(crate) const LEN: usize = 48;
 
@@ -93,7 +93,7 @@ impl Manifest {
             return Err("manifest checksum mismatch".into());
         }
         let version = u32_at(bytes, 12);
-        if !(OLDEST..=VERSION).contains(&version) {
+        if !(MIN_VERSION..=VERSION).contains(&version) {
             return Err(format!("format version {version}; this version reads up to {VERSION}"));
         }
         let shift = u32_at(bytes, 32);

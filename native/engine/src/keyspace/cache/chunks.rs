@@ -20,7 +20,7 @@ const SHIFTS: std::ops::RangeInclusive<u32> = 16..=20;
 /// that a partly used chunk at either end of a queue wastes little.
 const CHUNKS_PER_SHARD: u64 = 128;
 /// Unused chunks that are kept for reuse; more are returned to the system.
-const SPARE: usize = 16;
+const MAX_SPARE_CHUNKS: usize = 16;
 /// Entries of the first table of bases; each further table is twice as long as the one before.
 const FIRST_TABLE: u64 = 64;
 /// Tables that cover all 2^32 numbers of the smallest chunks.
@@ -82,7 +82,7 @@ impl Chunks {
     /// Changes the budget, which bounds the retired memory that may wait for readers on top of it:
     /// an eighth, or a few chunks. The caches have limits of their own.
     pub(crate) fn set_budget(&self, budget: u64) {
-        let max = (budget / 8).max(SPARE as u64 * self.size() as u64);
+        let max = (budget / 8).max(MAX_SPARE_CHUNKS as u64 * self.size() as u64);
         self.max_waiting.store(max, Ordering::Relaxed);
     }
 
@@ -173,7 +173,7 @@ impl Chunks {
     /// Takes back a chunk that no thread can be reading.
     fn release(&self, number: u32, len: usize) {
         let mut pool = self.pool.lock();
-        if len == self.size() && pool.spare.len() < SPARE {
+        if len == self.size() && pool.spare.len() < MAX_SPARE_CHUNKS {
             pool.spare.push(number);
             return;
         }

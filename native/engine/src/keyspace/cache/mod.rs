@@ -36,7 +36,7 @@ const PROBATION_PART: u64 = 10;
 const PARTLY_USED: u64 = 2;
 /// Work that an insertion may spend on eviction, in bytes copied: the time of about 250 index
 /// lookups, some tens of microseconds.
-const WORK: u64 = 256 << 10;
+const MAX_WORK_BYTES: u64 = 256 << 10;
 /// Cost of one index lookup (CPU cache misses), in bytes that could be copied instead.
 const LOOKUP_COST_BYTES: u64 = 1 << 10;
 
@@ -195,7 +195,7 @@ impl Cache {
             }
             Body::Large(large) => large.len() as u64,
         };
-        if !self.make_space(growth, WORK, repoint, guard) {
+        if !self.make_space(growth, MAX_WORK_BYTES, repoint, guard) {
             return Err(candidate);
         }
         let Candidate { origin, space, hash, body } = candidate;

@@ -358,7 +358,7 @@ fn work_is_bounded_even_when_everything_has_been_used() {
         }
     }
     assert!(model.cache.counts().rounds > 0 && max > 1);
-    assert!(max <= WORK / LOOKUP_COST_BYTES, "{max} looks");
+    assert!(max <= MAX_WORK_BYTES / LOOKUP_COST_BYTES, "{max} looks");
     model.check();
 }
 

@@ -5,7 +5,7 @@
 //! read in address order, and neighbours in one read.
 
 use super::Records;
-use crate::format::record::delta::{Base, DeltaHead, Deltas, LEAD, Member};
+use crate::format::record::delta::{Base, DeltaHead, Deltas, LEAD_LEN, Member};
 use crate::format::record::{HEADER, Header, Kind, View, u32_at};
 use crate::log::FileLocation;
 use crate::log::remote_file::RemoteFile;
@@ -348,7 +348,7 @@ impl Walk {
         if let Some(head) = self.since {
             records.extend(std::mem::take(&mut self.deltas).into_iter().rev(), head.deltas);
         }
-        let ends_in_meta = header.kind == Kind::Delta && header.value_len as usize == LEAD;
+        let ends_in_meta = header.kind == Kind::Delta && header.value_len as usize == LEAD_LEN;
         self.outcome = Some(Ok(Followed { key, header, records, ends_in_meta }));
     }
 }

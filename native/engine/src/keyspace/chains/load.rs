@@ -15,7 +15,7 @@ use crate::format::record::{Header, Kind, MAX_VALUE, View};
 use crate::keyspace::object::{Codec, Malformed, Object};
 
 /// Bytes of records that are read before they are decoded, unless a single one is longer.
-const WINDOW: u64 = 4 << 20;
+const READ_WINDOW_BYTES: u64 = 4 << 20;
 
 /// An object that is being loaded.
 pub(crate) struct Load {
@@ -152,7 +152,7 @@ impl Load {
         let fits = |member: &&Member| {
             let before = bytes;
             bytes += member.weight();
-            before < WINDOW
+            before < READ_WINDOW_BYTES
         };
         let count = rest.iter().take_while(fits).count();
         *window = window.end..window.end + count;

@@ -26,7 +26,7 @@ pub(crate) use table::Chains;
 use crate::base::deferred_free::DeferredFree;
 use crate::format::address::{ALIGN, ChainLocation, is_in_log};
 use crate::format::meta::Meta;
-use crate::format::record::delta::{Base, Deltas, LEAD, Member};
+use crate::format::record::delta::{Base, Deltas, LEAD_LEN, Member};
 use crate::format::record::{HEADER, align_up};
 use crate::keyspace::live::{ENTRY, Live};
 use crate::keyspace::object::Object;
@@ -164,7 +164,7 @@ impl Chain {
     pub(crate) fn count_size(&mut self, live: &mut Live) {
         let records = &self.records;
         let headers = records.members.len() * (HEADER + self.key.len());
-        let overhead = headers + records.deltas().len() * LEAD;
+        let overhead = headers + records.deltas().len() * LEAD_LEN;
         let stored = records.value_len() + overhead as u64;
         if let Some(object) = &self.object
             && let Some(footprint) = object.paged().map(|paged| paged.footprint())

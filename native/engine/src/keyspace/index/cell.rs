@@ -22,7 +22,7 @@
 //!   `meta` was stored, which the reader has seen, so the key was absent at some moment during the
 //!   search. The two words together may match a third key; comparing the record rejects that.
 
-use super::slot::{EMPTY, GONE, Slot};
+use super::slot::{EMPTY, Slot, TOMBSTONE};
 use crate::base::sync::{AtomicU64, Ordering};
 
 /// One slot of a table.
@@ -68,7 +68,7 @@ impl Cell {
     /// Removes the entry. Writer only. `is_last` means that no probe sequence continues past this
     /// cell.
     pub(crate) fn clear(&self, is_last: bool) {
-        let nothing = if is_last { EMPTY } else { GONE };
+        let nothing = if is_last { EMPTY } else { TOMBSTONE };
         self.place.store(nothing.place, Ordering::Release);
     }
 

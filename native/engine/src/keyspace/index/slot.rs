@@ -44,7 +44,7 @@ pub(crate) struct Slot {
 /// Never used: a probe ends here.
 pub(crate) const EMPTY: Slot = Slot { place: 0, meta: 0 };
 /// A tombstone: a probe continues past it.
-pub(crate) const GONE: Slot = Slot { place: 1, meta: 0 };
+pub(crate) const TOMBSTONE: Slot = Slot { place: 1, meta: 0 };
 
 impl Slot {
     /// An entry for the record of `len` bytes at `address`.

@@ -12,10 +12,10 @@ use crate::base::deferred_free::DeferredFree;
 /// The exclusive upper bound of hashes.
 const END: u64 = 1 << HASH_BITS;
 /// A directory of up to this many entries is always accepted.
-const MODEST_DIRECTORY: u64 = 1 << 16;
+const SMALL_DIRECTORY: u64 = 1 << 16;
 /// A larger directory may have at most this many entries per table. An index that grew while it was
 /// copied may have a few shallow tables first and many deep ones after them.
-const ENTRIES_A_TABLE: u64 = 256;
+const MAX_ENTRIES_PER_TABLE: u64 = 256;
 
 /// One table, copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,7 +153,7 @@ impl IndexLoader {
             return Err(LoadError::Incomplete(self.next));
         }
         let (entries, tables) = (1u64 << self.depth, self.leaves.len() as u64);
-        if entries > MODEST_DIRECTORY && entries > tables * ENTRIES_A_TABLE {
+        if entries > SMALL_DIRECTORY && entries > tables * MAX_ENTRIES_PER_TABLE {
             return Err(LoadError::Disproportion { entries, tables });
         }
         let mut owners = Vec::with_capacity(entries as usize);

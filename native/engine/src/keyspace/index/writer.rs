@@ -15,7 +15,7 @@ use crate::base::sync::pin;
 
 /// Maximum directory entries per table. Beyond it, tables grow instead of being split. Evenly
 /// spread hashes stay far below it.
-const DIRECTORY_SHARE: usize = 16;
+const MAX_ENTRIES_PER_TABLE: usize = 16;
 /// Maximum tables searched for a sample. Several are needed because `due` may be stale.
 const SAMPLED_TABLES: usize = 16;
 /// The `due` value of a table in which nothing expires.
@@ -266,7 +266,7 @@ impl Index {
         let leaf = &self.leaves[number as usize];
         let depth = leaf.table().depth();
         let is_deep = depth == directory.depth();
-        if is_deep && directory.len() * 2 > (self.leaves.len() + 1) * DIRECTORY_SHARE {
+        if is_deep && directory.len() * 2 > (self.leaves.len() + 1) * MAX_ENTRIES_PER_TABLE {
             return false;
         }
         let Some((zero, one)) = leaf.split(self.leaves.len() as u32) else { return false };

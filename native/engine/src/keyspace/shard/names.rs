@@ -11,9 +11,9 @@ use ferric_runtime::random::HashMap;
 use crate::format::meta::Meta;
 
 /// Bytes per name besides its key: its share of the map and the queue, and the allocator's header.
-const OVERHEAD: u64 = 112;
+const OVERHEAD_BYTES: u64 = 112;
 /// Names that are dropped under one hold of the shard's lock.
-const TRIMMED_AT_ONCE: usize = 1024;
+const TRIM_BATCH: usize = 1024;
 
 /// A key and the metadata of its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(crate) struct Name {
 
 impl Name {
     fn bytes(&self) -> u64 {
-        OVERHEAD + self.key.len() as u64
+        OVERHEAD_BYTES + self.key.len() as u64
     }
 }
 
@@ -63,9 +63,9 @@ impl Names {
 
     /// Drops a bounded number of names; true if the rest is within the limit.
     pub(crate) fn trim(&mut self, limit: NameLimit) -> bool {
-        for _ in 0..TRIMMED_AT_ONCE {
+        for _ in 0..TRIM_BATCH {
             if self.bytes <= limit.bytes || self.order.len() <= limit.count {
-                if self.order.capacity() > 4 * self.order.len().max(TRIMMED_AT_ONCE) {
+                if self.order.capacity() > 4 * self.order.len().max(TRIM_BATCH) {
                     self.order.shrink_to_fit();
                     self.by_address.shrink_to_fit();
                 }

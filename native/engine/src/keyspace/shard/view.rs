@@ -10,7 +10,7 @@ use super::reservation::Reservation;
 use crate::keyspace::index::IndexReader;
 
 /// Deletions are remembered by this many hash classes, see [`View::deleted`].
-const DELETED: usize = 256;
+const DELETION_CLASSES: usize = 256;
 
 /// No batch is in progress.
 pub(crate) const NO_BATCH: u64 = u64::MAX;
@@ -38,7 +38,7 @@ impl View {
     pub(crate) fn new(spaces: usize) -> View {
         View {
             spaces: (0..spaces).map(|_| Atomic::null()).collect(),
-            deleted: (0..DELETED).map(|_| AtomicU64::new(0)).collect(),
+            deleted: (0..DELETION_CLASSES).map(|_| AtomicU64::new(0)).collect(),
             batch: AtomicU64::new(NO_BATCH),
             reservation: Reservation::default(),
         }
@@ -86,12 +86,12 @@ impl View {
     /// after the search.
     #[inline]
     pub(crate) fn deleted(&self, hash: u32) -> u64 {
-        self.deleted[hash as usize % DELETED].load(Ordering::Acquire)
+        self.deleted[hash as usize % DELETION_CLASSES].load(Ordering::Acquire)
     }
 
     /// Notes a deletion, before the entry is removed: a reader that no longer finds it sees this.
     pub(crate) fn note_deletion(&self, hash: u32, lsn: u64) {
-        self.deleted[hash as usize % DELETED].fetch_max(lsn, Ordering::AcqRel);
+        self.deleted[hash as usize % DELETION_CLASSES].fetch_max(lsn, Ordering::AcqRel);
     }
 }
 

@@ -18,8 +18,8 @@ use crate::store::objects::SMALL_IMAGE;
 
 /// Attempts to write a base, and the pause between them. The log may lack space for a while, and an
 /// object that was loaded for the rewrite may have been evicted again.
-const TRIES: u32 = 50;
-pub(super) const PAUSE: Duration = Duration::from_millis(20);
+const MAX_ATTEMPTS: u32 = 50;
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Rewrites the base of each of `values` that has records in the `inputs`, so that none remains
 /// there.
@@ -49,7 +49,11 @@ pub(super) fn rewrite_while(
             return Err(CompactionError::Unavailable);
         }
         // If the value turns out to be corrupt, its segments are skipped from the next round on.
-        if needed.damaged || core.log.follows() || tries >= TRIES || core.log.failure().is_some() {
+        if needed.damaged
+            || core.log.follows()
+            || tries >= MAX_ATTEMPTS
+            || core.log.failure().is_some()
+        {
             return Err(CompactionError::Unwritten);
         }
         // A single record may have to begin a new segment, and leave the end of this one unused.
@@ -61,7 +65,7 @@ pub(super) fn rewrite_while(
             throttle.spend(needed.len)?;
         }
         if fold(core, value) != Some(RewriteOutcome::Done) {
-            throttle.rest(PAUSE)?;
+            throttle.rest(RETRY_PAUSE)?;
         }
         tries += 1;
     }

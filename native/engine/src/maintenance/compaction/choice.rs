@@ -26,7 +26,7 @@ const MAX_PINNED: u64 = 3;
 /// Shares of garbage that differ by less than this many thousandths count as the same.
 const SIMILAR_PERMILLE: u64 = 20;
 /// This many merged segments that are less than a quarter full are combined.
-const FRAGMENTS: usize = 8;
+const MIN_FRAGMENTS: usize = 8;
 
 /// The policy that decides which segments are worth a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -251,5 +251,5 @@ fn fragments(survey: &SegmentStats, usable: &[SegmentInfo]) -> Vec<SegmentInfo> 
         known.region == Region::Merged && known.size() < survey.segment_size / 4
     };
     let fragments: Vec<SegmentInfo> = usable.iter().filter(small).copied().collect();
-    if fragments.len() < FRAGMENTS { Vec::new() } else { fragments }
+    if fragments.len() < MIN_FRAGMENTS { Vec::new() } else { fragments }
 }

@@ -23,7 +23,7 @@ const MAX_SCANNED_ENTRIES: usize = 64 * GROUP;
 /// Maximum bytes per read, except for longer records.
 const CHUNK_BYTES: u64 = 1 << 20;
 /// Gaps of up to this many bytes are read through rather than starting another read.
-const GAP: u64 = 16 << 10;
+const MAX_GAP_BYTES: u64 = 16 << 10;
 
 /// A segment that is read through its hint.
 pub(super) struct Hinted {
@@ -148,7 +148,7 @@ impl Run {
         let mut end = first.address + first.header.total_len();
         for next in wanted {
             let next_end = next.address + next.header.total_len();
-            let is_near = next.address >= end && next.address - end <= GAP;
+            let is_near = next.address >= end && next.address - end <= MAX_GAP_BYTES;
             if !is_near || next_end - self.from > CHUNK_BYTES {
                 break;
             }

@@ -63,14 +63,14 @@ use statistics::{SegmentInfo, SegmentStats};
 const UNTHROTTLED_RATIO: u64 = 3;
 
 /// The initial and maximum backoff for an unreadable segment. It doubles with each failure.
-const FIRST_RETRY: Duration = Duration::from_secs(60);
-const LAST_RETRY: Duration = Duration::from_secs(3600);
+const MIN_BACKOFF: Duration = Duration::from_secs(60);
+const MAX_BACKOFF: Duration = Duration::from_secs(3600);
 
 /// In the background, the inputs of a failed round are left alone for this long, unless they lose
 /// a quarter of their live bytes or other segments are released.
-const POSTPONED: Duration = Duration::from_secs(10);
+const POSTPONE_TIME: Duration = Duration::from_secs(10);
 /// Maximum hints read for one plan, to find padding in the log.
-const COUNTED_AT_ONCE: usize = 16;
+const MAX_HINTS_PER_PLAN: usize = 16;
 
 /// Why a round failed. Nothing is lost: its inputs stay part of the store.
 #[derive(Debug, thiserror::Error)]
@@ -278,7 +278,7 @@ impl Compactor {
     fn is_postponed(&self, known: &SegmentInfo) -> bool {
         let failed = self.postponed.get(&known.number);
         failed.is_some_and(|(at, live)| {
-            time::since(*at) < POSTPONED && known.live.bytes >= live / 4 * 3
+            time::since(*at) < POSTPONE_TIME && known.live.bytes >= live / 4 * 3
         })
     }
 
@@ -288,7 +288,7 @@ impl Compactor {
         let is_new = |it: &&SegmentInfo| {
             is_in_log(it.start) && !survey.record_bytes.contains_key(&it.number)
         };
-        for known in survey.known.iter().filter(is_new).take(COUNTED_AT_ONCE) {
+        for known in survey.known.iter().filter(is_new).take(MAX_HINTS_PER_PLAN) {
             let place = self.core.log.segments.on_disk(known.start);
             let hint =
                 place.and_then(|at| Hint::load(&at.file, at.end, self.files.log_id, known.start));
@@ -395,7 +395,7 @@ impl Compactor {
 
     fn leave_alone(&mut self, number: u64) {
         let known = self.unreadable.get(&number);
-        let wait = known.map_or(FIRST_RETRY, |(_, wait)| (2 * *wait).min(LAST_RETRY));
+        let wait = known.map_or(MIN_BACKOFF, |(_, wait)| (2 * *wait).min(MAX_BACKOFF));
         self.unreadable.insert(number, (time::now(), wait));
         self.core.health.suspect(number);
         self.core.suspect(self.core.log.segments.start(number));

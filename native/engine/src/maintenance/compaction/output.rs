@@ -14,7 +14,7 @@ use crate::format::record::{HEADER, Header, align_up, checksum};
 use crate::log::Files;
 
 /// Maximum bytes of a frame, unless it holds a single record.
-const FRAME: usize = 1 << 20;
+const MAX_FRAME_BYTES: usize = 1 << 20;
 /// Maximum records per segment: their moves are kept in memory until it is finished.
 const MAX_RECORDS: u64 = 1 << 20;
 
@@ -97,7 +97,7 @@ impl Output {
 
     /// Whether the open frame takes `len` more bytes.
     fn frame_takes(&self, len: u64) -> bool {
-        self.records == 0 || self.frame.len() as u64 + len <= FRAME as u64
+        self.records == 0 || self.frame.len() as u64 + len <= MAX_FRAME_BYTES as u64
     }
 
     /// Whether a record of `len` bytes fits.
@@ -155,7 +155,7 @@ impl Output {
         }
         self.frame_start = header.end();
         self.frame.clear();
-        self.frame.shrink_to(FRAME);
+        self.frame.shrink_to(MAX_FRAME_BYTES);
         self.frame.resize(FRAME_HEADER as usize, 0);
         (self.records, self.body) = (0, Body::default());
         Ok(len)

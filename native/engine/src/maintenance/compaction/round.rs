@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::base_rewrite::{PAUSE, rewrite_bases, rewrite_shared};
+use super::base_rewrite::{RETRY_PAUSE, rewrite_bases, rewrite_shared};
 use super::control::Throttle;
 use super::decision::RecordFilter;
 use super::found::{Decision, Found};
@@ -349,7 +349,7 @@ impl<'m> Round<'m> {
                 // A restore then keeps these segments until the next list.
                 return if log.is_shared() { Err(CompactionError::Unwritten) } else { Ok(()) };
             }
-            self.throttle.rest(PAUSE)?;
+            self.throttle.rest(RETRY_PAUSE)?;
         }
         Ok(())
     }

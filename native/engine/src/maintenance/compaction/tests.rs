@@ -56,7 +56,7 @@ struct Store {
 impl Compactor {
     /// Excludes exactly these segments from compaction.
     fn leave_out(&mut self, numbers: impl IntoIterator<Item = u64>) {
-        let left = |number| (number, (time::now(), LAST_RETRY));
+        let left = |number| (number, (time::now(), MAX_BACKOFF));
         self.unreadable = numbers.into_iter().map(left).collect();
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::base::io::{Io, OpenMode, Volume};
 use crate::format::names::{MERGED_PREFIX, PREFIX};
 use crate::log::reserve::RESERVE_PREFIX;
-use crate::store::disk_budget::{AMPLE, Budget, Measurement};
+use crate::store::disk_budget::{Budget, MAX_SPACE_BYTES, Measurement};
 use crate::store::options::DEFAULT_SEGMENT_SIZE;
 
 /// A new store's segment takes at most this fraction (1/n) of the disk, since the reserve is a few
@@ -52,7 +52,7 @@ pub fn usable_space(io: &dyn Io, dir: &Path) -> Result<(u64, u64)> {
             stored += len;
         }
     }
-    let (pool, hint) = (volume.free.min(AMPLE) + held, segment_size / 4);
+    let (pool, hint) = (volume.free.min(MAX_SPACE_BYTES) + held, segment_size / 4);
     let budget =
         Budget::of(Measurement { segment_size, pool, stored, hint, ..Measurement::default() });
     Ok((budget.slack().max(0) as u64, budget.reserve()))

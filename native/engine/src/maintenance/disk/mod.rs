@@ -20,7 +20,7 @@ use crate::format::address::is_in_log;
 use crate::format::record::frame::BLOCK;
 use crate::log::{Files, Grant, TIERS, Tier};
 use crate::store::core::Core;
-use crate::store::disk_budget::{AMPLE, Budget, Measurement};
+use crate::store::disk_budget::{Budget, MAX_SPACE_BYTES, Measurement};
 use crate::store::options::Options;
 use crate::store::stats::Stats;
 use estimate::default_runway;
@@ -32,7 +32,7 @@ const PROBED_SEGMENTS: u64 = 16;
 /// Time between two probes while nothing is released.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// A quota that no probe has reached for this long is taken to be lifted.
-const QUOTA_MEMORY: Duration = Duration::from_secs(60);
+const QUOTA_TTL: Duration = Duration::from_secs(60);
 /// Maximum files held for the default runway. A cluster's segments need this many.
 const RUNWAY_FILES: u64 = 4;
 /// How long the runway stays extended after the last write that exceeded the default runway.
@@ -230,7 +230,7 @@ impl Disk {
         let known = match state.probe {
             _ if files.was_refused.load(Ordering::Acquire) => held,
             Some(probe) => (probe.pool + probe.consumed).saturating_sub(layout.consumed + unlisted),
-            None => AMPLE,
+            None => MAX_SPACE_BYTES,
         };
         let changed = self.core.image_space(self.core.collections.objects().heap.changed());
         // Everything logged since the segment statistics were taken may be deltas.
@@ -238,7 +238,7 @@ impl Disk {
             state.peak.map_or(changed, |(peak, at)| peak + log.position().saturating_sub(at));
         Budget::of(Measurement {
             segment_size: size,
-            pool: (state.volume.free.min(AMPLE) + held).min(known),
+            pool: (state.volume.free.min(MAX_SPACE_BYTES) + held).min(known),
             position: log.position(),
             allocated_end: if preallocates { layout.allocated_end + unlisted } else { durable },
             preallocates,
@@ -414,9 +414,7 @@ impl Disk {
             Err(error) if is_full(&error) => Some(at),
             // Without background work, probes are too rare to keep up with writers.
             _ if !self.holds_reserve => None,
-            _ => {
-                state.probe.map(|last| last.limited_at).filter(|it| time::since(*it) < QUOTA_MEMORY)
-            }
+            _ => state.probe.map(|last| last.limited_at).filter(|it| time::since(*it) < QUOTA_TTL),
         };
         state.probe = limited_at.map(|limited_at| Probe { pool, consumed, at, limited_at });
     }

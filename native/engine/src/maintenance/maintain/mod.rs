@@ -37,15 +37,15 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The same interval while disk space is tight.
 const TIGHT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Delay before the retry after a failure. It doubles with each further one, up to the maximum.
-const FIRST_RETRY: Duration = Duration::from_secs(1);
-const LAST_RETRY: Duration = Duration::from_secs(60);
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Approximate time limit for sealing segments while the store closes.
-const SEALING_AT_END: Duration = Duration::from_secs(2);
+const CLOSE_SEAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A closing store takes a checkpoint if this many bytes have been logged, even without a record.
-const FRAMES_WITHOUT_RECORDS: u64 = 1 << 20;
+const MAX_EMPTY_FRAME_BYTES: u64 = 1 << 20;
 /// A store that has given up its checkpoints for space takes one once compaction has been idle this
 /// long.
-const CHECKPOINT_AGAIN: Duration = Duration::from_secs(10);
+const CHECKPOINT_IDLE_DELAY: Duration = Duration::from_secs(10);
 /// Bytes of a checkpoint per index entry, per index table, and per segment.
 const CHECKPOINT_ENTRY: u64 = 16;
 const CHECKPOINT_TABLE: u64 = 32;
@@ -417,7 +417,7 @@ impl Worker {
         for number in std::mem::take(&mut self.unsealed) {
             if self.shared.core.is_closed() {
                 // Closing does not wait for many segments: the rest are sealed at the next open.
-                if time::since(*closing.get_or_insert_with(time::now)) > SEALING_AT_END {
+                if time::since(*closing.get_or_insert_with(time::now)) > CLOSE_SEAL_TIMEOUT {
                     self.unsealed.push(number);
                     continue;
                 }
@@ -504,7 +504,7 @@ impl Worker {
 
     fn note_failure(&mut self, error: String) {
         self.shared.note_failure(error);
-        let wait = FIRST_RETRY.saturating_mul(1 << self.failed.min(10)).min(LAST_RETRY);
+        let wait = MIN_BACKOFF.saturating_mul(1 << self.failed.min(10)).min(MAX_BACKOFF);
         self.failed += 1;
         self.retry_at = Some(time::now() + wait);
     }
@@ -521,7 +521,10 @@ impl Worker {
         let waiting = self.compactor.retired_bytes();
         self.urgent
             || logged > self.checkpoint_bytes && logged > 2 * index()
-            || self.reclaim.without_checkpoint.is_some_and(|at| time::since(at) > CHECKPOINT_AGAIN)
+            || self
+                .reclaim
+                .without_checkpoint
+                .is_some_and(|at| time::since(at) > CHECKPOINT_IDLE_DELAY)
             || waiting > self.checkpoint_bytes / 4
                 && waiting > 4 * core.log.segments.size()
                 && waiting > index()
@@ -534,7 +537,7 @@ impl Worker {
         let log = &self.shared.core.log;
         let logged = log.written().saturating_sub(self.last.begin);
         log.sequence() != self.last.sequence
-            || self.last.sequence > 0 && logged > FRAMES_WITHOUT_RECORDS
+            || self.last.sequence > 0 && logged > MAX_EMPTY_FRAME_BYTES
             || !self.compactor.retired().is_empty()
             || self.reclaim.without_checkpoint.is_some()
     }

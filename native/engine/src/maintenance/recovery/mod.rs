@@ -50,9 +50,9 @@ use replay::Context;
 use state::{Finished, State};
 
 /// A segment takes at most the memory budget divided by this.
-const SEGMENT_PART: u64 = 16;
+const MEMORY_DIVISOR: u64 = 16;
 /// The same divisor for the cloud tier's local limit.
-const LOCAL_LIMIT_PART: u64 = 64;
+const LOCAL_LIMIT_DIVISOR: u64 = 64;
 
 const SEGMENT_SHIFTS: std::ops::RangeInclusive<u32> = 16..=30;
 
@@ -408,13 +408,13 @@ fn check(options: &Options) -> Result<(), OpenError> {
 
 /// A new store's segments are smaller than requested if they are too large for its memory or disk.
 fn segment_shift(options: &Options) -> u32 {
-    let max_shift = (options.max_memory / SEGMENT_PART).max(1 << SEGMENT_SHIFTS.start()).ilog2();
+    let max_shift = (options.max_memory / MEMORY_DIVISOR).max(1 << SEGMENT_SHIFTS.start()).ilog2();
     let volume = options.io.volume(&options.dir);
     let max_shift =
         volume.map_or(max_shift, |volume| max_shift.min(largest_segment(&volume).ilog2()));
     let limit = options.cloud.as_ref().and_then(|tier| tier.local_limit()).unwrap_or(u64::MAX);
     let max_shift =
-        max_shift.min((limit / LOCAL_LIMIT_PART).max(1 << SEGMENT_SHIFTS.start()).ilog2());
+        max_shift.min((limit / LOCAL_LIMIT_DIVISOR).max(1 << SEGMENT_SHIFTS.start()).ilog2());
     options.segment_size.trailing_zeros().min(max_shift)
 }
 

@@ -28,8 +28,8 @@ use crate::store::core::{index_hash, long_hash};
 use crate::store::options::Options;
 
 /// Records per batch sent to a worker, and the number of batches that may be queued.
-const BATCH: usize = 1024;
-const WAITING: usize = 8;
+const BATCH_RECORDS: usize = 1024;
+const MAX_QUEUED_BATCHES: usize = 8;
 /// Bounds on the keys that a worker collects before it indexes them. Within these, it takes as many
 /// as fit in its share of half the memory budget, at `WINNER_BYTES` each.
 const MIN_WINNERS: u64 = 1 << 12;
@@ -96,7 +96,7 @@ pub(crate) fn replay(
         let mut senders = Vec::new();
         let mut handles = Vec::new();
         for shards in parts {
-            let (sender, receiver) = sync_channel(WAITING);
+            let (sender, receiver) = sync_channel(MAX_QUEUED_BATCHES);
             senders.push(sender);
             let worker = Worker { context, tail, shards, winners: HashMap::default() };
             handles.push(scope.spawn(move || worker.run(receiver)));
@@ -197,7 +197,7 @@ impl<'a> Dispatch<'a, '_> {
         let worker = usize::from(shard) % self.senders.len();
         let batch = self.batches.entry(worker).or_default();
         batch.push(seen);
-        if batch.len() >= BATCH {
+        if batch.len() >= BATCH_RECORDS {
             let batch = std::mem::take(batch);
             // A worker that has exited reports its error when it is joined.
             drop(channel::send(&self.senders[worker], batch));

@@ -18,7 +18,7 @@ const MAX_GAP: u64 = 4 << 10;
 const MAX_READ: u64 = 256 << 10;
 /// Maximum number of reader threads, and the number of records that justifies one.
 const MAX_READERS: usize = 4;
-const RECORDS_A_READER: usize = 256;
+const RECORDS_PER_READER: usize = 256;
 
 /// Asks whether the record at `address` has the key of `winner`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,7 +38,7 @@ pub(crate) fn answer<'k>(
     key_of: impl Fn(usize) -> &'k [u8] + Sync,
 ) -> Result<Vec<Question>, OpenError> {
     questions.sort_unstable();
-    let readers = questions.len().div_ceil(RECORDS_A_READER).clamp(1, MAX_READERS);
+    let readers = questions.len().div_ceil(RECORDS_PER_READER).clamp(1, MAX_READERS);
     let share = questions.len().div_ceil(readers).max(1);
     let key_of = &key_of;
     thread::scope(|scope| {

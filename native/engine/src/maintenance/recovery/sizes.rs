@@ -17,10 +17,10 @@ use crate::log::Segments;
 use crate::log::remote_file::RemoteFile;
 
 /// Maximum number of records read per region, and how many are read at a time.
-const SAMPLES: u64 = 512;
+const MAX_SAMPLES: u64 = 512;
 const DEPTH: usize = 32;
 /// Bytes read per record: its header, its key, and the original length of a compressed value.
-const PREFIX: u64 = 1024;
+const PREFIX_BYTES: u64 = 1024;
 
 /// An entry, and how many times it was drawn.
 #[derive(Clone, Copy)]
@@ -80,7 +80,7 @@ fn draw(shards: &[Shard], of: Region) -> Vec<Sample> {
     if total == 0 {
         return Vec::new();
     }
-    let interval = total.div_ceil(SAMPLES);
+    let interval = total.div_ceil(MAX_SAMPLES);
     let (mut samples, mut passed) = (Vec::new(), interval / 2);
     for index in shards.iter().flat_map(|shard| &shard.spaces).map(|space| &space.index) {
         let slots = (0..index.tables()).flat_map(|table| index.entries(table));
@@ -115,7 +115,7 @@ fn read_lengths(
                 continue;
             }
             let left = place.file.len().unwrap_or(0).saturating_sub(place.offset);
-            let len = PREFIX.min(left) as usize;
+            let len = PREFIX_BYTES.min(left) as usize;
             let read = Read { file: place.file, offset: place.offset, len, cached: false, token };
             let is_submitted = reader.submit(read).is_ok();
             debug_assert!(is_submitted, "a batch is no deeper than the reader");

@@ -12,8 +12,8 @@ pub(crate) const PROGRESS_FILE: &str = "SCRUB";
 /// Corrupt segments that are remembered across a restart. A later pass finds the others again.
 pub(super) const MAX_REMEMBERED: usize = 26;
 /// Number of 64-bit words before the list of corrupt segments.
-const FIXED: usize = 6;
-const LEN: usize = 8 * (FIXED + MAX_REMEMBERED);
+const FIXED_WORDS: usize = 6;
+const LEN: usize = 8 * (FIXED_WORDS + MAX_REMEMBERED);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Progress {
@@ -34,7 +34,7 @@ impl Progress {
         let word = |index: usize| u64_at(&bytes, 8 * index);
         let is_valid = word(0) == u64::from(crc32c::crc32c(&bytes[8..])) && word(1) == files.log_id;
         let count = word(5).min(MAX_REMEMBERED as u64) as usize;
-        let corrupt = (FIXED..FIXED + count).map(word).collect();
+        let corrupt = (FIXED_WORDS..FIXED_WORDS + count).map(word).collect();
         let progress =
             Progress { began_ms: word(2), completed_ms: word(3), below: word(4), corrupt };
         is_valid.then_some(progress)

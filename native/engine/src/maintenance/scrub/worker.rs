@@ -26,7 +26,7 @@ use crate::store::seal::{expected_end, rewrite_hint};
 const MIN_RATE: u64 = 4 << 20;
 const MAX_RATE: u64 = 64 << 20;
 /// No scheduled pass begins or resumes this soon after opening, which spares short-lived stores.
-const GRACE: Duration = Duration::from_secs(60);
+const STARTUP_DELAY: Duration = Duration::from_secs(60);
 /// The longest sleep, so that a change of the clock is noticed.
 const MAX_SLEEP: Duration = Duration::from_secs(600);
 
@@ -144,7 +144,7 @@ impl Worker {
         // A time in the future means that the clock was set back.
         let age = self.clock.now_ms().checked_sub(began_ms).filter(|_| began_ms > 0 && below == 0);
         let due = age.map(|age| self.interval.saturating_sub(Duration::from_millis(age)));
-        let grace = GRACE.min(self.interval).saturating_sub(time::since(self.opened));
+        let grace = STARTUP_DELAY.min(self.interval).saturating_sub(time::since(self.opened));
         due.unwrap_or_default().max(grace).min(MAX_SLEEP)
     }
 

@@ -13,7 +13,7 @@ use std::ops::ControlFlow;
 
 use ferric_runtime::sync::RwLockWriteGuard;
 
-use super::ROUND;
+use super::ROUND_INTERVAL;
 use super::unnamed::Unnamed;
 use crate::keyspace::index::{ACCESS_SPAN, Due, EXPIRY_UNIT_S};
 use crate::keyspace::shard::Shard;
@@ -24,15 +24,15 @@ use crate::store::core::{CLOCK_SETTLING_MS, Core};
 
 /// Slots scanned for expired keys per round; the table that exceeds this is finished. Takes about a
 /// tenth of the interval between rounds when every entry has expired.
-const SLOTS_A_ROUND: usize = 1 << 19;
+const SLOTS_PER_ROUND: usize = 1 << 19;
 /// The same limit for tables in which nothing is known to have expired.
-const EARLY_SLOTS_A_ROUND: usize = 1 << 16;
+const EARLY_SLOTS_PER_ROUND: usize = 1 << 16;
 /// Tables whose due time is checked per lock hold: 64 KiB.
 const TABLES_PER_HOLD: usize = 1 << 14;
 /// Rounds within which every table is scanned for old access times: half the time that the oldest
 /// retained access time needs to wrap around.
 const AGEING_ROUNDS: usize =
-    ((ACCESS_SPAN - OLDEST_ACCESS_S) as u128 * 500 / ROUND.as_millis()) as usize;
+    ((ACCESS_SPAN - OLDEST_ACCESS_S) as u128 * 500 / ROUND_INTERVAL.as_millis()) as usize;
 
 /// The position of the sweep.
 pub(super) struct Expiry {
@@ -122,7 +122,7 @@ impl Expiry {
                     return ControlFlow::Break(());
                 }
             }
-            if round.slots >= SLOTS_A_ROUND {
+            if round.slots >= SLOTS_PER_ROUND {
                 return ControlFlow::Break(());
             }
             let (mut shard, space) = lock_part(core, number);
@@ -130,7 +130,7 @@ impl Expiry {
             if shard.spaces[space].ends.all() == 0 || core.log.expiry_holds.any() {
                 break;
             }
-            let checks_early = round.early_slots < EARLY_SLOTS_A_ROUND;
+            let checks_early = round.early_slots < EARLY_SLOTS_PER_ROUND;
             let before_s = past_s.saturating_add(if checks_early { EXPIRY_UNIT_S } else { 0 });
             match shard.spaces[space].index.next_due(*cursor, TABLES_PER_HOLD, before_s) {
                 Due::Table(table, due_s) => {
@@ -277,7 +277,7 @@ mod tests {
             while len(&core) > 2 {
                 let round = expiry.round(&core);
                 assert!(round.max_slots <= 4096, "{round:?}");
-                assert!(round.slots < SLOTS_A_ROUND + 4096, "{round:?}");
+                assert!(round.slots < SLOTS_PER_ROUND + 4096, "{round:?}");
                 assert!(round.holds as usize <= round.slots / 4096 + 8, "{round:?}");
                 rounds += 1;
                 assert!(rounds < 10, "{round:?}");

@@ -30,10 +30,10 @@ pub(crate) use table::{Precision, sweep_table};
 use watchdog::Watchdog;
 
 /// Time between two rounds.
-const ROUND: Duration = Duration::from_millis(100);
+const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Rounds between attempts to prepare a spare file.
-const SPARE_PAUSE: u32 = 50;
+const SPARE_RETRY_ROUNDS: u32 = 50;
 
 /// A file filled with zeros spares each sync the metadata update for new blocks. Above this average
 /// frame size in bytes, that update costs the disk less than writing the bytes twice.
@@ -109,7 +109,7 @@ impl Sweeper {
         let before = *rounds;
         self.wake();
         while *rounds == before && !*self.stopping.lock() {
-            self.round_ended.wait_for(&mut rounds, ROUND);
+            self.round_ended.wait_for(&mut rounds, ROUND_INTERVAL);
         }
     }
 
@@ -164,7 +164,7 @@ impl Sweeper {
             self.round_ended.notify_all();
             let mut stopping = self.stopping.lock();
             if !*stopping && !self.is_woken.swap(false, Ordering::Relaxed) {
-                self.wake.wait_for(&mut stopping, ROUND);
+                self.wake.wait_for(&mut stopping, ROUND_INTERVAL);
             }
             if *stopping {
                 return;
@@ -220,7 +220,7 @@ impl Sweeper {
             return true;
         }
         self.files.prepare_spare().unwrap_or_else(|_| {
-            self.spare_pause.store(SPARE_PAUSE, Ordering::Relaxed);
+            self.spare_pause.store(SPARE_RETRY_ROUNDS, Ordering::Relaxed);
             true
         })
     }

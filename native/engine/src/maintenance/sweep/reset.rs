@@ -29,7 +29,7 @@ pub(super) fn follow_clock_back(core: &Core) {
 /// On a follower: resets the horizon before the next record is indexed.
 pub(crate) fn reset_horizon(core: &Core) {
     while remove_marked(core).is_none() {
-        thread::sleep(super::ROUND);
+        thread::sleep(super::ROUND_INTERVAL);
     }
     forget_horizon(core);
 }

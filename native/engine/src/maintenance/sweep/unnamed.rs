@@ -6,12 +6,12 @@ use std::time::Instant;
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::time;
 
-use super::{Precision, ROUND, sweep_table};
+use super::{Precision, ROUND_INTERVAL, sweep_table};
 use crate::keyspace::missing::Missing;
 use crate::store::core::Core;
 
 /// Names that are gathered before they are read: enough to keep the disk's queue full.
-const BATCH: usize = 1024;
+const BATCH_NAMES: usize = 1024;
 
 /// The names that one round of the sweep still needs.
 pub(super) struct Unnamed {
@@ -25,7 +25,7 @@ pub(super) struct Unnamed {
 
 impl Unnamed {
     pub(super) fn new() -> Unnamed {
-        let deadline = time::now() + ROUND;
+        let deadline = time::now() + ROUND_INTERVAL;
         Unnamed { missing: Missing::default(), tables: Vec::new(), noted: 0, deadline }
     }
 
@@ -38,7 +38,7 @@ impl Unnamed {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.noted >= BATCH
+        self.noted >= BATCH_NAMES
     }
 
     pub(super) fn is_late(&self) -> bool {
@@ -53,7 +53,7 @@ impl Unnamed {
         }
         let (sender, receiver) = mpsc::sync_channel(1);
         core.fetch(std::mem::take(&mut self.missing), Box::new(move || _ = sender.send(())));
-        let _ = recv_timeout(&receiver, ROUND);
+        let _ = recv_timeout(&receiver, ROUND_INTERVAL);
         self.noted = 0;
         let mut removed = 0;
         for (part, table) in self.tables.drain(..) {

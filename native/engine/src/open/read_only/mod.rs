@@ -21,9 +21,9 @@ use crate::{
 pub use copy::TemporaryCopy;
 
 /// Keys whose records are fetched together.
-const BATCH: usize = 256;
+const BATCH_KEYS: usize = 256;
 /// Minimum number of keys per pass over the index. There are at most [`MAX_PASSES`] passes.
-const MIN_PASS: u64 = 1 << 19;
+const MIN_PASS_KEYS: u64 = 1 << 19;
 const MAX_PASSES: u64 = 16;
 
 /// A store that is open for reading.
@@ -83,7 +83,7 @@ impl ReadOnlyStore {
         visit: &mut Visitor<'_>,
     ) -> Result<(), ScanError> {
         let total = self.enter(now_ms).len(space);
-        let limit = MIN_PASS.max(total.div_ceil(MAX_PASSES)) as usize;
+        let limit = MIN_PASS_KEYS.max(total.div_ceil(MAX_PASSES)) as usize;
         let (mut last, mut left) = (None, total);
         let mut pages = CopiedPages { core: self.engine.core(), page: None };
         let unnamed = |cause| ScanError { key: None, cause };
@@ -125,7 +125,7 @@ impl ReadOnlyStore {
         entries: &mut &[Located],
     ) -> Result<Vec<Vec<u8>>, ReadError> {
         let (mut access, mut found) = (self.enter(now_ms), Vec::new());
-        while found.len() < BATCH
+        while found.len() < BATCH_KEYS
             && !access.is_note_full()
             && let Some(entry) = entries.split_off_first()
         {

@@ -14,7 +14,7 @@ use super::find::{Found, Location};
 use super::{Access, Key, Locked};
 use crate::format::error::ReadError;
 use crate::format::meta::Meta;
-use crate::format::record::delta::{Base, DeltaHead, LEAD, Member, changes};
+use crate::format::record::delta::{Base, DeltaHead, LEAD_LEN, Member, changes};
 use crate::format::record::{Header, Kind, View};
 use crate::format::spaces::{PAGES, SpaceTable};
 use crate::keyspace::chains::follow::Start;
@@ -274,7 +274,7 @@ impl Locked<'_, '_> {
         } else {
             chain.records.replace_last(member, live);
         }
-        chain.ends_in_meta = record.value.len() == LEAD;
+        chain.ends_in_meta = record.value.len() == LEAD_LEN;
         // A load that is under way needs no delta that changes only metadata.
         if chain.object.is_none() && !chain.ends_in_meta {
             // An object being loaded from the earlier records would lack this delta.

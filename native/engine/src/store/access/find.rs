@@ -15,7 +15,7 @@ use crate::keyspace::missing::{Missing, Part};
 use crate::keyspace::shard::{CorruptValue, Shard};
 
 /// Largest value that is read speculatively: it costs the disk little more than the smallest.
-const SHORT_VALUE: u64 = 16 << 10;
+const MAX_SPECULATIVE_BYTES: u64 = 16 << 10;
 
 /// An entry found in the index.
 #[derive(Clone, Copy)]
@@ -135,7 +135,7 @@ impl Access<'_> {
 
     /// [`Access::look_for_value`] for a value that may not be needed: a long one is left on disk.
     pub fn look_for_short_value(&mut self, key: &Key<'_>) {
-        self.missing.max_len = Some(SHORT_VALUE);
+        self.missing.max_len = Some(MAX_SPECULATIVE_BYTES);
         self.look_for_value(key);
         self.missing.max_len = None;
     }

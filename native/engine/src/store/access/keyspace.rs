@@ -16,7 +16,7 @@ use crate::keyspace::shard::{Name, Shard, Space};
 const SCAN_CHUNK: usize = 256;
 /// Fetches that a blocking scan makes for one chunk: the data may be evicted again before it is
 /// read.
-const FETCHES_A_CHUNK: u32 = 100;
+const MAX_CHUNK_FETCHES: u32 = 100;
 /// Tries to find a random key that has not expired.
 const RANDOM_TRIES: u32 = 1000;
 
@@ -230,7 +230,7 @@ impl Access<'_> {
         from: (u16, Span),
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
     ) -> Result<Chunk, ReadError> {
-        for attempts in 0..FETCHES_A_CHUNK {
+        for attempts in 0..MAX_CHUNK_FETCHES {
             let shard = self.hold(from.0)?;
             let outcome = self.chunk_of(&shard, scanned, from, visit);
             self.let_go(shard);

@@ -21,9 +21,9 @@ const MAX_LOCK_REUSES: u32 = 64;
 
 /// Tries of a spinning thread before it sleeps. They take some hundred microseconds, since sleeping
 /// and waking can take as long, especially on a virtual machine.
-const TRIES: usize = 10_000;
+const MAX_SPINS: usize = 10_000;
 /// A spinning thread yields the processor after this many tries.
-const TRIES_A_TURN: usize = 250;
+const SPINS_PER_YIELD: usize = 250;
 
 /// A command with more keys than this prefetches them.
 const PREFETCH_THRESHOLD: usize = 2;
@@ -342,13 +342,13 @@ fn lock_with_timeout<G>(
         return Ok(locked);
     }
     let deadline = time::now() + lock_timeout;
-    for number in 1..=TRIES {
+    for number in 1..=MAX_SPINS {
         if !is_taken()
             && let Some(locked) = try_lock()
         {
             return Ok(locked);
         }
-        if number % TRIES_A_TURN > 0 {
+        if number % SPINS_PER_YIELD > 0 {
             std::hint::spin_loop();
         } else if time::now() < deadline {
             thread::yield_now();

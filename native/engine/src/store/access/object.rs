@@ -5,7 +5,7 @@ use super::{Access, Key, Locked};
 use crate::format::address::{ChainLocation, disk_record};
 use crate::format::error::{ReadError, WriteError};
 use crate::format::meta::Meta;
-use crate::format::record::delta::{DeltaHead, LEAD, Member, change_head, change_len};
+use crate::format::record::delta::{DeltaHead, LEAD_LEN, Member, change_head, change_len};
 use crate::format::record::total_len;
 use crate::format::version::Format;
 use crate::keyspace::chains::{Chain, ColdValue};
@@ -18,7 +18,7 @@ use crate::store::objects::SMALL_IMAGE;
 
 /// An image up to this length is decoded by the command that needs it, under the lock, which takes
 /// about a hundred microseconds. A longer one is left to the engine's threads.
-pub(super) const DECODED_AT_ONCE: usize = 64 << 10;
+pub(super) const MAX_INLINE_DECODE_BYTES: usize = 64 << 10;
 
 /// Deltas that a value may collect while its object is not in memory. The next one loads the
 /// object, so that its image can be rewritten when that is due. Since format 5 such deltas replace
@@ -74,7 +74,8 @@ impl Access<'_> {
                 if damage.is_some_and(|damage| (damage.space, damage.hash) == of) {
                     return Err(ReadError::Damaged);
                 }
-                if stopped || len <= DECODED_AT_ONCE && self.core.collections.objects().has_space()
+                if stopped
+                    || len <= MAX_INLINE_DECODE_BYTES && self.core.collections.objects().has_space()
                 {
                     return Ok(Need::Decode);
                 }
@@ -300,7 +301,7 @@ impl Locked<'_, '_> {
         let of_chain = ChainLocation::Handle(handle).address();
         let place = index.find(key.hash, |slot| slot.address() == of_chain);
         if let Some(chain) = chains.get_mut(handle) {
-            let member = Member::new(address, total_len(key.bytes.len(), LEAD + delta.len()));
+            let member = Member::new(address, total_len(key.bytes.len(), LEAD_LEN + delta.len()));
             match replaces_last {
                 true => chain.records.replace_last(member, live),
                 false => chain.records.push(member, change_len(delta.len()), live),

@@ -20,8 +20,8 @@ use crate::store::pages::{PageReader, Pages, keys};
 
 /// Maximum bytes spilled after one command, on a non-blocking and on a blocking thread. Both exceed
 /// what such a command usually adds. The rest is left to the background.
-const QUICK_SPILL: usize = 1 << 20;
-const LONG_SPILL: usize = 32 << 20;
+const MAX_SPILL_BYTES: usize = 1 << 20;
+const MAX_BLOCKING_SPILL_BYTES: usize = 32 << 20;
 /// Maximum values spilled after one command or transaction.
 const MAX_DUE: usize = 64;
 
@@ -241,7 +241,8 @@ impl<'e> Locked<'_, 'e> {
         if self.shards.is_empty() || self.access.is_in_transaction() || thread::panicking() {
             return self.access.spills.clear();
         }
-        let max_bytes = if self.access.blocking { LONG_SPILL } else { QUICK_SPILL };
+        let max_bytes =
+            if self.access.blocking { MAX_BLOCKING_SPILL_BYTES } else { MAX_SPILL_BYTES };
         for Due { space, shard, name } in std::mem::take(&mut self.access.spills) {
             if self.shards.iter().any(|(locked, _)| *locked == shard)
                 && let Some(space) = self.space_with(space)
@@ -306,7 +307,7 @@ impl<'e> Locked<'_, 'e> {
         let len = core.page_len(&footprint);
         // A refusal would stop the writes of clients that still fit.
         let free = core.log.admission.spill_limit().saturating_sub(core.log.position());
-        let max_len = if self.access.blocking { usize::MAX } else { QUICK_SPILL.max(2 * len) };
+        let max_len = if self.access.blocking { usize::MAX } else { MAX_SPILL_BYTES.max(2 * len) };
         let max_len = max_len.min(usize::try_from(free / 2).unwrap_or(usize::MAX));
         let Some(page) = make(object, paged, PageRequest { id, len, max_len })? else {
             return Ok(None);

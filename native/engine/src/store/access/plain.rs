@@ -1,7 +1,7 @@
 //! The first delta of a long value that is an ordinary record: the record becomes a chain's base.
 
 use super::find::{Found, Location};
-use super::object::DECODED_AT_ONCE;
+use super::object::MAX_INLINE_DECODE_BYTES;
 use super::{Key, Locked};
 use crate::format::error::{ReadError, WriteError};
 use crate::format::record::delta::Member;
@@ -46,8 +46,8 @@ impl Locked<'_, '_> {
                     return Err(WriteError::NoObject);
                 }
                 // Otherwise the next read would have to load data that is in memory now.
-                let is_cheap =
-                    len <= DECODED_AT_ONCE && !core.collections.codec().is_object(found.meta, len);
+                let is_cheap = len <= MAX_INLINE_DECODE_BYTES
+                    && !core.collections.codec().is_object(found.meta, len);
                 delta_len > 0 || is_cheap && core.collections.objects().has_space()
             }
             _ if delta_len == 0 && self.prefers_meta_delta(found) => false,

@@ -21,7 +21,7 @@ use crate::store::objects::SMALL_IMAGE;
 
 /// Shortest value that is shared if it is not an object, such as a string. Writing a shorter one
 /// again takes about a millisecond, and the next read need not wait for an object.
-const LONG: u64 = 1 << 20;
+const MIN_SHARED_BYTES: u64 = 1 << 20;
 
 /// Whether the source key is deleted or kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,7 +118,7 @@ impl Locked<'_, '_> {
                 let lasts = becomes == Source::Goes
                     || !is_in_log(address)
                     || address < core.log.submitted();
-                if !lasts || len <= if is_object { SMALL_IMAGE } else { LONG } {
+                if !lasts || len <= if is_object { SMALL_IMAGE } else { MIN_SHARED_BYTES } {
                     return None;
                 }
                 let origin = core.origin(found.slot, &self.access.guard);

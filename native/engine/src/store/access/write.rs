@@ -10,7 +10,7 @@ use super::{Key, Locked};
 use crate::format::address::is_in_log;
 use crate::format::error::WriteError;
 use crate::format::meta::{Change, End, Meta};
-use crate::format::record::delta::LEAD;
+use crate::format::record::delta::LEAD_LEN;
 use crate::format::record::{self, Kind, MAX_KEY, MAX_VALUE};
 use crate::format::spaces::Flush;
 use crate::keyspace::index::{Slot, SlotPosition};
@@ -85,7 +85,7 @@ enum Lead {
     Ended([u8; 8]),
     /// For a patch: the handle of its chain, the head of its record, and whether that replaces the
     /// chain's newest one.
-    Delta(u32, [u8; LEAD], bool),
+    Delta(u32, [u8; LEAD_LEN], bool),
 }
 
 impl Locked<'_, '_> {
@@ -308,7 +308,7 @@ impl Locked<'_, '_> {
             match op {
                 Op::Put { value, .. } => check_sizes(key.bytes, value.len())?,
                 Op::Patch { delta, .. } => {
-                    check_sizes(key.bytes, delta.len() + LEAD)?;
+                    check_sizes(key.bytes, delta.len() + LEAD_LEN)?;
                     if ops[..number].iter().any(|earlier| earlier.is_about(key)) {
                         return Err(WriteError::NoObject);
                     }

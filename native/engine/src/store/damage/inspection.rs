@@ -24,7 +24,7 @@ use crate::store::access::{Access, Op};
 use crate::store::core::Core;
 
 /// Approximate duration of one step. A device may be slow to fail each unreadable block.
-const STEP: Duration = Duration::from_millis(100);
+const STEP_DURATION: Duration = Duration::from_millis(100);
 
 /// A segment that is being inspected.
 pub(super) struct Inspection {
@@ -84,7 +84,7 @@ impl Inspection {
     /// Continues; false at the end.
     pub(super) fn step(&mut self, core: &Core) -> bool {
         let began = time::now();
-        while time::since(began) < STEP {
+        while time::since(began) < STEP_DURATION {
             match self.left.pop().filter(|_| !core.is_closed()) {
                 Some(needed) => inspect_record(core, needed, self.downloaded.as_deref()),
                 None => return false,

@@ -24,7 +24,7 @@ use crate::store::objects::resolve_one;
 const BATCH: usize = 4096;
 /// Up to this many corrupt records get a log line each. After that, a line is logged whenever their
 /// number has doubled.
-const LINES: u64 = 100;
+const MAX_LOG_LINES: u64 = 100;
 /// Maximum records rechecked in one round, and the approximate time limit for that.
 const MAX_RECHECKS: usize = 64;
 const MAX_RECHECK_TIME: Duration = Duration::from_millis(100);
@@ -32,7 +32,7 @@ const MAX_RECHECK_TIME: Duration = Duration::from_millis(100);
 const MIN_RECHECK_MS: u64 = 1_000;
 const MAX_RECHECK_MS: u64 = 300_000;
 /// Longest part of a key that is shown, in bytes.
-const SHOWN: usize = 100;
+const MAX_SHOWN_KEY_BYTES: usize = 100;
 
 /// The corruption monitor's state, owned by the maintenance thread.
 pub(crate) struct CorruptionMonitor {
@@ -59,7 +59,7 @@ impl CorruptionMonitor {
             inspection: None,
             wants_checkpoint: false,
             reported: 0,
-            next_line: 2 * LINES,
+            next_line: 2 * MAX_LOG_LINES,
         }
     }
 
@@ -130,7 +130,7 @@ impl CorruptionMonitor {
             damage.reported = true;
             let space = (!is_reserved).then_some(space as u16);
             self.reported += 1;
-            if self.reported <= LINES {
+            if self.reported <= MAX_LOG_LINES {
                 let text = core.describe(&self.files, damage, space).to_string();
                 core.health.notices().push(true, text);
             }
@@ -312,8 +312,8 @@ impl std::fmt::Display for super::DamagedKey {
         write!(out, "damaged data in {} at offset {offset}: {what}; ", file.display())?;
         match &self.key {
             Some(key) => {
-                let more = if key.len() > SHOWN { "…" } else { "" };
-                let shown = key[..key.len().min(SHOWN)].escape_ascii();
+                let more = if key.len() > MAX_SHOWN_KEY_BYTES { "…" } else { "" };
+                let shown = key[..key.len().min(MAX_SHOWN_KEY_BYTES)].escape_ascii();
                 write!(out, "the value of key \"{shown}{more}\"")?;
             }
             None => write!(out, "the value of a key without a readable name")?,

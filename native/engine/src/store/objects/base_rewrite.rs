@@ -29,16 +29,16 @@ const PARTS_PER_SEGMENT: u64 = 16;
 /// Thresholds for rewriting a base. The first rule: the deltas have as many bytes as the old and
 /// the current image, and at least a minimum. It limits write amplification, and writes a value
 /// that only grows hardly more than once. The second rule: the deltas reach a fixed count, plus one
-/// per `BYTES_A_DELTA` bytes of image. It limits the reads needed to load a value after an unclean
+/// per `BYTES_PER_DELTA` bytes of image. It limits the reads needed to load a value after an unclean
 /// shutdown.
 const SMALL_BYTES: u64 = 4 << 10;
 const SMALL_DELTAS: u64 = 64;
 const LARGE_DELTAS: u64 = 1 << 10;
-const BYTES_A_DELTA: u64 = 128;
+const BYTES_PER_DELTA: u64 = 128;
 /// The deltas of a value with pages may be three times as long as its image, up to this length.
 const ROOT_BYTES: u64 = 4 << 20;
 /// After a failed rewrite, this many more deltas must arrive before the next attempt.
-const RETRY_AFTER: u32 = 64;
+const RETRY_AFTER_DELTAS: u32 = 64;
 /// A large value that has shrunk is written again when its records are this many eighths of its
 /// image: with ample disk space, and when that is tight. Until then they all count as live.
 const SHRUNK_EIGHTHS: u64 = 32;
@@ -62,7 +62,7 @@ impl Chain {
         // Data pushed onto a root is already written twice, as a delta and in a page.
         let is_root = self.object.as_ref()?.paged().is_some_and(|it| it.footprint().family != 0);
         let bytes = if is_root { bytes.max((3 * longer).min(ROOT_BYTES)) } else { bytes };
-        let due = u64::from(deltas.count) >= count + longer / BYTES_A_DELTA
+        let due = u64::from(deltas.count) >= count + longer / BYTES_PER_DELTA
             || deltas.bytes >= longer.max(bytes)
             || self.has_shrunk(now, is_tight);
         (due && !self.is_rewriting && deltas.count >= self.rewrite_at).then_some(now)
@@ -121,7 +121,7 @@ impl Core {
         let (mut address, len) = (0, write.total_len());
         let written = self.log.append(&[write], &epoch::pin(), |_, at| address = at);
         if written.is_err() {
-            chain.rewrite_at = chain.records.deltas.count.saturating_add(RETRY_AFTER);
+            chain.rewrite_at = chain.records.deltas.count.saturating_add(RETRY_AFTER_DELTAS);
             return written;
         }
         let records = Records::put(Member::new(address, len), image.len() as u64);
@@ -351,7 +351,7 @@ impl BaseRewrite {
             && chain.is_rewriting
         {
             (chain.is_rewriting, chain.is_being_written) = (false, false);
-            chain.rewrite_at = chain.records.deltas.count.saturating_add(RETRY_AFTER);
+            chain.rewrite_at = chain.records.deltas.count.saturating_add(RETRY_AFTER_DELTAS);
         }
         core.collections.objects().set_rewriting_from(u64::MAX);
     }

@@ -15,7 +15,7 @@ use crate::store::core::Core;
 
 /// Maximum objects evicted, and bytes written for them, per hold of a shard's lock.
 const BATCH: usize = 16;
-const WRITTEN: u64 = 256 << 10;
+const MAX_BATCH_BYTES: u64 = 256 << 10;
 /// An image up to this length costs less to write than its chain costs to keep.
 const TINY_IMAGE: u64 = 4 << 10;
 /// A longer image is rewritten if its deltas amount to its length divided by this.
@@ -120,7 +120,7 @@ impl Core {
     ) {
         let save = self.collections.objects().is_untidy();
         let (now_s, mut freed, mut written) = (self.time.now_s(), 0, 0);
-        while gone.len() < BATCH && freed < excess && written < WRITTEN {
+        while gone.len() < BATCH && freed < excess && written < MAX_BATCH_BYTES {
             let chains = &shard.spaces[space].chains;
             let Some((handle, chain)) = chains.oldest_evictable() else { return };
             let is_last = chains.next_newer(handle).is_none();

@@ -28,7 +28,7 @@ const BYTES_PER_SECOND: u64 = 4 << 20;
 const MAX_PAUSE_S: u32 = 300;
 /// Time between two warnings, and the bytes of a key that one shows.
 const WARNING_INTERVAL_S: u32 = 10;
-const SHOWN_KEY: usize = 128;
+const MAX_SHOWN_KEY_BYTES: usize = 128;
 /// Maximum number of queued warnings.
 const MAX_WARNINGS: usize = 64;
 
@@ -145,7 +145,7 @@ impl Core {
                 return;
             }
             chain.is_reported = true;
-            let key = chain.key[..chain.key.len().min(SHOWN_KEY)].escape_ascii();
+            let key = chain.key[..chain.key.len().min(MAX_SHOWN_KEY_BYTES)].escape_ascii();
             warnings.push_back(format!(
                 "the value of the key \"{key}\" takes {} bytes of memory, more than the budget of \
                  {budget} bytes, and stays in memory while it is in use. Split it into several \

@@ -39,9 +39,9 @@ use crate::store::core::Core;
 const MIN_PAGE: u64 = 12 << 10;
 const MAX_PAGE: u64 = 192 << 10;
 /// Pages grow with their value, which has about this many until they reach the maximum length.
-const PAGES_A_VALUE: u64 = 64;
+const PAGES_PER_VALUE: u64 = 64;
 /// A page is at most the memory budget divided by this, unless it has the minimum length.
-const PAGES_A_BUDGET: u64 = 256;
+const PAGES_PER_BUDGET: u64 = 256;
 /// While objects have memory to spare, a value gets pages when it exceeds the budget divided by
 /// `RESIDENT_PART`, or `MAX_RESIDENT` bytes.
 const RESIDENT_PART: u64 = 32;
@@ -133,9 +133,9 @@ impl Core {
         if let Some(len) = self.collections.codec().fixed_page_len() {
             return len;
         }
-        let wanted = (of.paged + of.resident as u64) / PAGES_A_VALUE;
+        let wanted = (of.paged + of.resident as u64) / PAGES_PER_VALUE;
         let wanted =
-            wanted.min(self.residency.memory().max() / PAGES_A_BUDGET).clamp(MIN_PAGE, MAX_PAGE);
+            wanted.min(self.residency.memory().max() / PAGES_PER_BUDGET).clamp(MIN_PAGE, MAX_PAGE);
         (MIN_PAGE << (wanted / MIN_PAGE).ilog2()) as usize
     }
 

@@ -13,10 +13,10 @@ use crate::store::core::Core;
 const MAX_SCANNED_CHAINS: usize = 2048;
 const CHAINS_PER_LOCK: usize = 256;
 /// Time that a round spends on writing pages, so that collecting is not held up.
-const WRITING: Duration = Duration::from_millis(200);
+const MAX_WRITE_TIME: Duration = Duration::from_millis(200);
 /// Bytes spilled per hold of a shard's lock, and the unsynced bytes above which a step waits for
 /// the disk.
-const STEP: usize = 256 << 10;
+const STEP_BYTES: usize = 256 << 10;
 const MAX_UNDURABLE: u64 = 2 << 20;
 
 /// Walks through all chains of the store.
@@ -50,7 +50,7 @@ impl Cursor {
             for name in due {
                 // A value that cannot be written now has another turn later.
                 while step(core, space as u16, &name).unwrap_or(false) {
-                    if !all && time::since(began) > WRITING {
+                    if !all && time::since(began) > MAX_WRITE_TIME {
                         return true;
                     }
                 }
@@ -81,6 +81,6 @@ fn step(core: &Core, space: u16, name: &[u8]) -> Result<bool, Retry> {
     with_retries(core, |access| {
         let key = access.key(space, core.shard_of(name), name);
         let mut locked = access.acquire(&key).map_err(crate::ReadError::from)?;
-        Ok(locked.spill(&key, STEP)? || locked.merge_slices(&key)?)
+        Ok(locked.spill(&key, STEP_BYTES)? || locked.merge_slices(&key)?)
     })
 }

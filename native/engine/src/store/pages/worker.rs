@@ -14,12 +14,12 @@ use crate::store::access::Access;
 use crate::store::core::Core;
 
 /// The minimum and maximum pause between two rounds.
-const ROUND: Duration = Duration::from_millis(100);
+const MIN_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 /// The pause is this many times as long as marking took, which bounds its share of a processor.
 const PAUSE_FACTOR: u32 = 30;
 /// Families examined in an ordinary round.
-const FAMILIES: usize = 1024;
+const FAMILIES_PER_ROUND: usize = 1024;
 /// How long a shard's lock is waited for.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 /// How often a step waits for the disk or a lock.
@@ -49,7 +49,7 @@ pub(super) fn with_retries<R>(
                 drop(access);
                 let (sender, receiver) = channel();
                 if core.log.wait_for_space(Box::new(move |_| _ = sender.send(()))).is_none() {
-                    let _ = recv_timeout(&receiver, ROUND);
+                    let _ = recv_timeout(&receiver, MIN_PAUSE);
                 }
             }
             outcome => return outcome.map_err(|_| Retry),
@@ -89,7 +89,7 @@ impl Worker {
     /// Works until the store is closed.
     pub(crate) fn run(&self) {
         let (core, pages) = (&*self.core, self.core.collections.pages());
-        let mut pause = ROUND;
+        let mut pause = MIN_PAUSE;
         loop {
             let mut sleep = pages.sleep.lock();
             if !core.is_closed() && !pages.is_urgent.load(Ordering::Acquire) {
@@ -111,7 +111,7 @@ impl Worker {
         let follows = core.log.follows();
         let works = core.knows_pages() && !follows;
         let has_more = works && (all || !is_urgent) && progress.chains.advance(core, all);
-        let max = if all || is_urgent { usize::MAX } else { FAMILIES };
+        let max = if all || is_urgent { usize::MAX } else { FAMILIES_PER_ROUND };
         if progress.family == 0 || max == usize::MAX {
             (progress.family, progress.dropped) = (0, pages.dropped.load(Ordering::Acquire));
             (progress.released, progress.has_failed) = (core.released_bytes(), false);
@@ -144,6 +144,6 @@ impl Worker {
                 }
             }
         }
-        if has_more { Duration::ZERO } else { (marking * PAUSE_FACTOR).clamp(ROUND, MAX_PAUSE) }
+        if has_more { Duration::ZERO } else { (marking * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE) }
     }
 }

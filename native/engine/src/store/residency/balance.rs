@@ -9,17 +9,17 @@
 use std::cmp::Reverse;
 
 /// When not all segments fit, the newest get the remaining bytes divided by this.
-const WARM_PART: u64 = 4;
+const WARM_DIVISOR: u64 = 4;
 /// Evicted segments are reloaded only if everything fits with the budget divided by this to spare.
 /// Otherwise a store at the limit would oscillate.
-const HYSTERESIS: u64 = 16;
+const HYSTERESIS_DIVISOR: u64 = 16;
 
 /// Objects and records each get at least their joint budget divided by this, if they can use it.
 const MIN_SHARE_DIVISOR: u64 = 8;
 /// Objects may grow by their size divided by this before the next round, without evicting others.
-const GROWTH: u64 = 8;
+const GROWTH_DIVISOR: u64 = 8;
 /// Each round, the use counts decay by their value divided by this.
-const FORGOTTEN: u64 = 16;
+const DECAY_DIVISOR: u64 = 16;
 
 /// How often objects and records were used lately.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl Uses {
     pub(super) fn note(&mut self, objects: u64, records: u64) {
         // A total can fall, because a flushed keyspace takes its count with it.
         let since = |now: u64, last: u64| now.saturating_sub(last);
-        let faded = |uses: u64| uses - uses.div_ceil(FORGOTTEN).min(uses);
+        let faded = |uses: u64| uses - uses.div_ceil(DECAY_DIVISOR).min(uses);
         self.objects = faded(self.objects) + since(objects, self.last.0);
         self.records = faded(self.records) + since(records, self.last.1);
         self.last = (objects, records);
@@ -45,7 +45,7 @@ impl Uses {
 /// Divides `bytes` between objects, which now take `objects`, and records, which have `stored`
 /// bytes on disk. Returns the limit for objects and the bytes left for records.
 pub(super) fn divide(bytes: u64, objects: u64, stored: u64, uses: Uses) -> (u64, u64) {
-    let wanted = objects.saturating_add(objects / GROWTH);
+    let wanted = objects.saturating_add(objects / GROWTH_DIVISOR);
     if wanted.saturating_add(stored) <= bytes {
         return (bytes - stored, bytes - wanted);
     }
@@ -87,8 +87,8 @@ pub(super) struct Plan {
 pub(super) fn plan(bytes: u64, mut segments: Vec<Candidate>) -> Plan {
     let total: u64 = segments.iter().map(|segment| segment.bytes).sum();
     let all_in = segments.iter().all(|segment| segment.in_memory);
-    let bound = if all_in { bytes } else { bytes - bytes / HYSTERESIS };
-    let for_segments = if total <= bound { total } else { bytes / WARM_PART };
+    let bound = if all_in { bytes } else { bytes - bytes / HYSTERESIS_DIVISOR };
+    let for_segments = if total <= bound { total } else { bytes / WARM_DIVISOR };
     segments.sort_unstable_by_key(|segment| (!segment.in_log, Reverse(segment.number)));
     let mut used = 0;
     let mut warm = Vec::new();

@@ -20,9 +20,9 @@ use crate::store::core::Core;
 
 /// Attempts to insert a record into a cache that must evict a lot for it, or whose old memory is
 /// still being read. After that, the record is fetched again on the next request.
-const TRIES: u32 = 64;
+const MAX_TRIES: u32 = 64;
 /// The first attempts run without a pause: they only make space.
-const PROMPT_TRIES: u32 = 8;
+const YIELD_TRIES: u32 = 8;
 /// The next attempts each wait `PAUSE` for readers. On a busy machine a reader may be descheduled,
 /// and without the wait other commands would repeat their fetches uselessly. The last attempts
 /// allocate more memory.
@@ -175,7 +175,7 @@ impl Core {
 
     fn cache(&self, cold: &ColdRef, record: &[u8]) {
         let ColdRef { address, shard, space, hash, .. } = *cold;
-        for tries in 0..TRIES {
+        for tries in 0..MAX_TRIES {
             self.await_memory(tries);
             let Some(candidate) =
                 Candidate::new(address, space, hash, record, self.residency.chunks())
@@ -217,9 +217,9 @@ impl Core {
             return;
         }
         match tries {
-            0..PROMPT_TRIES => thread::yield_now(),
+            0..YIELD_TRIES => thread::yield_now(),
             _ if !self.residency.chunks().is_clogged() => {}
-            PROMPT_TRIES..SLEEP_TRIES => thread::sleep(PAUSE),
+            YIELD_TRIES..SLEEP_TRIES => thread::sleep(PAUSE),
             _ => self.residency.chunks().concede(),
         }
         epoch::pin().flush();

@@ -21,14 +21,14 @@ use crate::log::remote_file::RemoteFile;
 use crate::store::core::{Core, HintState};
 
 /// A hint up to this long is loaded by the fetching thread, which takes it about a millisecond.
-const SHORT_HINT: u64 = 256 << 10;
+const SHORT_HINT_BYTES: u64 = 256 << 10;
 /// A longer hint is loaded after one name has been requested per this many of its bytes. A long
 /// record counts as one more name per this many of its own bytes.
-const HINT_BYTES_A_NAME: u64 = 32 << 10;
+const HINT_BYTES_PER_NAME: u64 = 32 << 10;
 /// The background thread stops loading hints for the round after this many bytes.
-const HINT_BYTES_A_ROUND: u64 = 32 << 20;
-/// Names get the memory budget divided by `BUDGET_PART`, but at most `MAX_BYTES`.
-const BUDGET_PART: u64 = 64;
+const HINT_BYTES_PER_ROUND: u64 = 32 << 20;
+/// Names get the memory budget divided by `BUDGET_DIVISOR`, but at most `MAX_BYTES`.
+const BUDGET_DIVISOR: u64 = 64;
 const MAX_BYTES: u64 = 16 << 20;
 
 impl Core {
@@ -82,7 +82,7 @@ impl Core {
             Some(HintState::Loaded(blocks)) => return Some(Arc::clone(blocks)),
             Some(HintState::Unusable) => return None,
             Some(HintState::Deferred(left)) => {
-                *left = left.saturating_sub(1 + u64::from(record_len) / HINT_BYTES_A_NAME);
+                *left = left.saturating_sub(1 + u64::from(record_len) / HINT_BYTES_PER_NAME);
                 return None;
             }
             None => {}
@@ -91,8 +91,8 @@ impl Core {
         self.log.segments.state(number)?.summary?;
         let state = match self.hint_header(number) {
             None => HintState::Unusable,
-            Some((_, header)) if header.body_len <= SHORT_HINT => self.load_hint(number).0,
-            Some((_, header)) => HintState::Deferred(header.body_len / HINT_BYTES_A_NAME),
+            Some((_, header)) if header.body_len <= SHORT_HINT_BYTES => self.load_hint(number).0,
+            Some((_, header)) => HintState::Deferred(header.body_len / HINT_BYTES_PER_NAME),
         };
         self.residency.naming().hints.lock().insert(number, state);
         self.loaded_blocks(number)
@@ -191,7 +191,7 @@ impl Core {
     }
 
     fn name_limit(&self, shard: usize) -> NameLimit {
-        let bytes = (self.residency.memory().max() / BUDGET_PART).min(MAX_BYTES)
+        let bytes = (self.residency.memory().max() / BUDGET_DIVISOR).min(MAX_BYTES)
             / self.keyspace.shards().len() as u64;
         NameLimit { bytes, count: self.residency.naming().demand(shard) }
     }
@@ -210,7 +210,7 @@ impl Core {
             self.log.segments.state(number).is_some()
         });
         let mut loaded = 0;
-        while loaded < HINT_BYTES_A_ROUND
+        while loaded < HINT_BYTES_PER_ROUND
             && let Some(number) = due.pop()
         {
             let (state, len) = self.load_hint(number);

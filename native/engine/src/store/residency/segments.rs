@@ -19,7 +19,7 @@ use crate::store::core::{Core, open_segment_window};
 /// Work of a shard's cache under one hold of the shard's lock, see `Cache::trim`.
 const TRIM_WORK: u64 = 64 << 10;
 /// Bytes needed besides index and segments: buffers for reads in flight, queues, stacks.
-const OVERHEAD: u64 = 4 << 20;
+const OVERHEAD_BYTES: u64 = 4 << 20;
 /// Minimum capacity of a shard's cache in chunks, however small the budget is.
 const MIN_CHUNKS: u64 = 4;
 /// Each round, the boost decays by its value divided by this.
@@ -59,7 +59,7 @@ impl Core {
         if index > self.residency.memory().max() {
             self.health.notices().push_once(true, INDEX_TOO_LARGE);
         }
-        let left = self.residency.memory().max().saturating_sub(index + open + OVERHEAD);
+        let left = self.residency.memory().max().saturating_sub(index + open + OVERHEAD_BYTES);
         let shares = self.shares(&sealed);
         let read = sealed.iter().zip(&shares).filter(|(it, share)| is_read(share) && !it.is_remote);
         let candidates: Vec<Candidate> = read.map(|(it, _)| self.candidate(it)).collect();

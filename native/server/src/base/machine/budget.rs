@@ -14,9 +14,9 @@ pub const MIN: u64 = 16 << 20;
 
 /// Memory that an idle server uses beyond its budget, in bytes: the Erlang runtime with its code
 /// and tables, thread stacks, and the kernel's overhead for them.
-const RUNTIME: u64 = 128 << 20;
+const RUNTIME_BYTES: u64 = 128 << 20;
 /// Startup fails when less than this is left of the memory limit, in bytes.
-const START_MARGIN: u64 = 24 << 20;
+const START_MARGIN_BYTES: u64 = 24 << 20;
 /// The default budget in percent of all memory, and of the memory left by the runtime. The smaller
 /// result applies. The rest is for connections, compaction, the page cache and other processes.
 const PERCENT_OF_ALL: u64 = 60;
@@ -37,7 +37,7 @@ pub fn warning(budget: u64) -> Option<String> {
 pub fn limit_index(options: &mut Options) {
     let limit = available_here().filter(|limit| options.max_memory <= *limit);
     options.max_index_memory =
-        Some(limit.map_or(u64::MAX, |it| it.saturating_sub(RUNTIME).max(MIN)));
+        Some(limit.map_or(u64::MAX, |it| it.saturating_sub(RUNTIME_BYTES).max(MIN)));
     options.check_memory =
         limit.map(|limit| Arc::new(start_guard(limit, || Os::memory().anonymous)) as _);
 }
@@ -49,7 +49,7 @@ fn start_guard(limit: u64, anonymous: impl Fn() -> u64) -> impl Fn() -> Result<(
     move || {
         let now_ms = crate::base::clock::steady_ms();
         let is_due = checked_ms.swap(now_ms, Ordering::Relaxed) != now_ms;
-        if is_due && anonymous() > limit.saturating_sub(START_MARGIN) {
+        if is_due && anonymous() > limit.saturating_sub(START_MARGIN_BYTES) {
             has_failed.store(true, Ordering::Relaxed);
         }
         match has_failed.load(Ordering::Relaxed) {
@@ -78,18 +78,19 @@ fn share(available: Option<u64>) -> u64 {
 }
 
 fn share_of_limit(limit: u64) -> u64 {
-    (limit / 100 * PERCENT_OF_ALL).min(limit.saturating_sub(RUNTIME) / 100 * PERCENT_OF_REST)
+    (limit / 100 * PERCENT_OF_ALL).min(limit.saturating_sub(RUNTIME_BYTES) / 100 * PERCENT_OF_REST)
 }
 
 fn warning_under(limit: u64, budget: u64) -> Option<String> {
-    let [limit_mib, budget_mib, runtime_mib] = [limit, budget, RUNTIME].map(|bytes| bytes >> 20);
+    let [limit_mib, budget_mib, runtime_mib] =
+        [limit, budget, RUNTIME_BYTES].map(|bytes| bytes >> 20);
     if share_of_limit(limit) < MIN {
         return Some(format!(
             "the memory limit of {limit_mib} MiB is too small: the runtime alone needs about \
              {runtime_mib} MiB, so the kernel may kill the server. Raise the limit to 256 MiB or more"
         ));
     }
-    (budget > limit - RUNTIME).then(|| {
+    (budget > limit - RUNTIME_BYTES).then(|| {
         format!(
             "the memory budget of {budget_mib} MiB and the runtime's {runtime_mib} MiB exceed the \
              memory limit of {limit_mib} MiB, so the kernel may kill the server as the data grow. \
@@ -218,7 +219,7 @@ mod tests {
     fn leaves_space_for_the_runtime_under_a_small_limit() {
         for limit in [160 << 20, 256 << 20, 512 << 20, GIB, 64 * GIB] {
             let budget = share_of_limit(limit);
-            assert!(budget >= MIN && budget + budget / 4 + RUNTIME < limit, "{limit}");
+            assert!(budget >= MIN && budget + budget / 4 + RUNTIME_BYTES < limit, "{limit}");
             assert_eq!(warning_under(limit, budget), None);
         }
     }

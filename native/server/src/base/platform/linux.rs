@@ -6,7 +6,7 @@ use std::path::Path;
 use super::{CpuTime, Memory, Platform};
 
 /// Clock ticks a second in `/proc`, the same on every Linux architecture that Rust supports.
-const TICKS: f64 = 100.0;
+const TICKS_PER_SECOND: f64 = 100.0;
 /// The name of an Erlang virtual machine's process.
 const ERLANG_VM: &str = "beam.smp";
 
@@ -55,7 +55,7 @@ fn parse_stat(stat: &str) -> Option<CpuTime> {
     // The second field is the program's name in parentheses, which may hold spaces and parentheses.
     let after_name = stat.get(stat.rfind(')')? + 1..)?;
     let mut fields = after_name.split_ascii_whitespace().skip(11);
-    let mut seconds = || fields.next()?.parse::<f64>().ok().map(|ticks| ticks / TICKS);
+    let mut seconds = || fields.next()?.parse::<f64>().ok().map(|ticks| ticks / TICKS_PER_SECOND);
     Some(CpuTime {
         user: seconds()?,
         system: seconds()?,

@@ -5,7 +5,7 @@ use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
 use crate::node::disconnect::{disconnect, is};
 use crate::state::acl::{DEFAULT, is_word};
 
-pub(crate) const FUNCTIONS: Functions =
+pub(crate) const HANDLERS: Functions =
     &[("acl|deluser", deluser), ("acl|load", load), ("acl|save", save), ("acl|setuser", setuser)];
 
 /// Maximum rule bytes plus subscribed channels processed on a normal scheduler.

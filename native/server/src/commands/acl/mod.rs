@@ -14,7 +14,7 @@ use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 use crate::state::acl::{CATEGORIES, Selector};
 
 /// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("acl|cat", cat),
     ("acl|dryrun", dryrun),
     ("acl|genpass", genpass),

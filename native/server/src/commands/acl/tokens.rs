@@ -21,7 +21,7 @@ use crate::state::acl::password::Password;
 use crate::state::acl::tokens::{PREFIX, RANDOM_BYTES, is_token};
 
 /// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("ferricstore.token|create", create),
     ("ferricstore.token|help", print_help),
     ("ferricstore.token|revoke", revoke),

@@ -5,7 +5,7 @@ use crate::node::context::{Context, Functions, Outcome};
 use crate::node::discovery::Service;
 
 /// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("readonly", |ctx, _| set_readonly(ctx, true)),
     ("readwrite", |ctx, _| set_readonly(ctx, false)),
 ];

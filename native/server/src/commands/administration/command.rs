@@ -7,7 +7,7 @@ use ferric_values::pattern::{self, is_option};
 use crate::commands::administration::command_docs;
 use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("command|count", count),
     ("command|docs", docs),
     ("command|getkeys", getkeys),

@@ -6,7 +6,7 @@ use ferric_resp::Encoder;
 use crate::node::context::{Args, Context, Functions, Outcome};
 use crate::node::server::Server;
 
-pub(crate) const FUNCTIONS: Functions = &[("command", all), ("command|info", info)];
+pub(crate) const HANDLERS: Functions = &[("command", all), ("command|info", info)];
 
 fn all(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let entries = table::all().filter(|entry| ctx.caller.server.has(entry));

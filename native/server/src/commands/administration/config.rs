@@ -9,7 +9,7 @@ use crate::commands::replicaof::store_login;
 use crate::node::catalog::changes as catalog;
 use crate::node::context::{Args, Context, Fault, Functions, Outcome, counted_by_others};
 
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("config|get", get),
     ("config|help", print_help),
     ("config|resetstat", resetstat),

@@ -7,7 +7,7 @@ use ferric_values::pattern::is_option;
 use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 
 /// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("select", select),
     ("swapdb", swapdb),
     ("flushdb", flushdb),

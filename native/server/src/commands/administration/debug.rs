@@ -11,7 +11,7 @@ use crate::base::control::Control;
 use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
 use crate::state::clients::Transport;
 
-pub(crate) const FUNCTIONS: Functions = &[("debug", debug)];
+pub(crate) const HANDLERS: Functions = &[("debug", debug)];
 
 /// Maximum pause in milliseconds: the longest timeout of an Erlang receive.
 const MAX_SLEEP_MS: f64 = u32::MAX as f64;

@@ -10,7 +10,7 @@ use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 use crate::node::discovery::Service;
 use crate::state::statistics::key_profile::{Profile, Summary};
 
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("hotkeys|get", get),
     ("hotkeys|help", print_help),
     ("hotkeys|reset", reset),

@@ -17,7 +17,7 @@ use crate::node::discovery::Service;
 use crate::state::clients::Client;
 use crate::state::pubsub::Topic;
 
-pub(crate) const FUNCTIONS: Functions = &[("info", info)];
+pub(crate) const HANDLERS: Functions = &[("info", info)];
 
 /// A section: its name, whether INFO shows it by default, and the function that writes it.
 struct Section {

@@ -9,7 +9,7 @@ use ferric_values::pattern::is_option;
 use crate::base::options::REDIS_VERSION;
 use crate::node::context::{Args, Context, Functions, Outcome};
 
-pub(crate) const FUNCTIONS: Functions = &[("lolwut", lolwut)];
+pub(crate) const HANDLERS: Functions = &[("lolwut", lolwut)];
 
 /// Default and maximum size of the picture.
 const COLUMNS: (usize, usize) = (66, 160);

@@ -14,7 +14,7 @@ use crate::node::context::{Args, Context, Fault, Functions, Outcome, engine_stat
 use crate::state::sidecars;
 
 /// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("ferricstore.backup", backup),
     ("ferricstore.checkpoint", checkpoint),
     ("ferricstore.damaged", damaged),

@@ -9,7 +9,7 @@ use ferric_values::pattern::is_option;
 use super::memory_use::MemoryUse;
 use crate::node::context::{Args, Context, Fault, Functions, Outcome, engine_stats};
 
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("memory|doctor", doctor),
     ("memory|help", print_help),
     ("memory|malloc-stats", malloc_stats),
@@ -20,7 +20,7 @@ pub(crate) const FUNCTIONS: Functions = &[
 
 /// The engine's overhead per key, in bytes: a 16-byte index slot in a table at most three quarters
 /// full, and the record header.
-const OVERHEAD: usize = 16 * 4 / 3 + 32;
+const KEY_OVERHEAD_BYTES: usize = 16 * 4 / 3 + 32;
 
 const HELP: &[&str] = &[
     "DOCTOR",
@@ -58,7 +58,7 @@ fn usage(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     });
     match bytes {
         Some(len) => {
-            let total = len + args[2].len() + OVERHEAD;
+            let total = len + args[2].len() + KEY_OVERHEAD_BYTES;
             ctx.reply.integer(i64::try_from(total).unwrap_or(i64::MAX));
         }
         None => ctx.reply.null(),

@@ -27,7 +27,7 @@ pub(crate) mod slowlog;
 use crate::node::context::{Args, Context, Functions, Outcome};
 
 /// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[("time", time)];
+pub(crate) const HANDLERS: Functions = &[("time", time)];
 
 fn time(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     // The batch's time was read before any lock was taken. With it, scripts that run one after

@@ -6,7 +6,7 @@ use ferric_resp::Encoder;
 
 use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("module|help", print_help),
     ("module|list", list),
     ("module|load", refuse),

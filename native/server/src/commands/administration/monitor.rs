@@ -4,7 +4,7 @@ use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 use crate::state::clients::Transport;
 use crate::state::statistics::monitors::Watching;
 
-pub(crate) const FUNCTIONS: Functions = &[("monitor", monitor)];
+pub(crate) const HANDLERS: Functions = &[("monitor", monitor)];
 
 /// Streams all subsequent commands to the client. As in Redis, a client that is already a monitor
 /// gets no reply.

@@ -6,7 +6,7 @@ use ferric_values::pattern::is_option;
 use crate::base::control::Control;
 use crate::node::context::{Args, Context, Fault, Functions, Outcome, engine_stats};
 
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("bgrewriteaof", bgrewriteaof),
     ("bgsave", bgsave),
     ("lastsave", lastsave),

@@ -4,7 +4,7 @@ use ferric_values::pattern::is_option;
 
 use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 
-pub(crate) const FUNCTIONS: Functions = &[("failover", failover), ("role", role)];
+pub(crate) const HANDLERS: Functions = &[("failover", failover), ("role", role)];
 
 /// A single server is a master without replicas.
 fn role(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {

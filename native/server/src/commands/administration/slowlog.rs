@@ -10,7 +10,7 @@ use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 use crate::state::statistics::observation::Observation;
 use crate::state::statistics::slowlog::{Slow, SlowLog};
 
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("commandlog|get", commandlog_get),
     ("commandlog|help", commandlog_help),
     ("commandlog|len", commandlog_len),

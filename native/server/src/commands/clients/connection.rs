@@ -18,7 +18,7 @@ use crate::state::acl::tokens;
 use crate::state::acl::{CallOrigin, DEFAULT};
 
 /// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("auth", auth),
     ("hello", hello),
     ("ping", ping),

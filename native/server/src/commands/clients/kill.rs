@@ -13,7 +13,7 @@ use crate::node::disconnect::disconnect;
 use crate::state::acl::account::Account;
 use crate::state::clients::Client;
 
-pub(crate) const FUNCTIONS: Functions = &[("client|kill", kill)];
+pub(crate) const HANDLERS: Functions = &[("client|kill", kill)];
 
 /// Selects the connections that match all given filters.
 #[derive(Default)]

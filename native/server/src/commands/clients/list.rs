@@ -11,7 +11,7 @@ use crate::base::clock::steady_ms;
 use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 use crate::state::clients::Client;
 
-pub(crate) const FUNCTIONS: Functions = &[("client|info", info), ("client|list", list)];
+pub(crate) const HANDLERS: Functions = &[("client|info", info), ("client|list", list)];
 
 /// Maximum number of connections listed on a normal scheduler.
 const MAX_QUICK_CLIENTS: usize = 200;

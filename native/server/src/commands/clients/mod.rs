@@ -17,7 +17,7 @@ use crate::state::blocked::WakeReason;
 use crate::state::clients::Identity;
 
 /// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("client|capa", capa),
     ("client|getname", getname),
     ("client|help", print_help),

@@ -7,7 +7,7 @@ use crate::base::clock::steady_ms;
 use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 use crate::state::clients::pause::Scope;
 
-pub(crate) const FUNCTIONS: Functions = &[("client|pause", pause), ("client|unpause", unpause)];
+pub(crate) const HANDLERS: Functions = &[("client|pause", pause), ("client|unpause", unpause)];
 
 /// `CLIENT PAUSE milliseconds [WRITE|ALL]`
 fn pause(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {

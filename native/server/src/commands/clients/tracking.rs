@@ -8,7 +8,7 @@ use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 use crate::state::clients::Transport;
 use crate::state::tracking::Options;
 
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("client|caching", caching),
     ("client|getredir", getredir),
     ("client|tracking", tracking),

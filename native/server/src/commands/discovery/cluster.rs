@@ -13,7 +13,7 @@ use crate::node::discovery::Service;
 use crate::node::discovery::topology::{Node, Topology, check_is_current};
 
 /// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("asking", asking),
     ("cluster|addslots", refuse_change),
     ("cluster|addslotsrange", refuse_change),

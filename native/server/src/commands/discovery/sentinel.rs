@@ -18,7 +18,7 @@ use crate::state::pubsub::Topic;
 use crate::state::refusal;
 
 /// The command handlers on all other ports.
-pub(crate) const FUNCTIONS: Functions = &[("sentinel", unknown)];
+pub(crate) const HANDLERS: Functions = &[("sentinel", unknown)];
 
 /// The commands with Sentinel-specific handlers, and those shared with the store.
 const OWN: Functions = &[

@@ -18,11 +18,11 @@ use crate::node::server::Server;
 use crate::state::blocked::Waiter;
 use crate::state::feed::cursor::{Cursor, Signer, fault_of};
 
-pub(crate) const FUNCTIONS: Functions = &[("ferricstore.changes", changes)];
+pub(crate) const HANDLERS: Functions = &[("ferricstore.changes", changes)];
 
 const DEFAULT_COUNT: u64 = 100;
 /// No further event is added to a reply of this many bytes.
-const MAX_REPLY: usize = 1 << 20;
+const MAX_REPLY_BYTES: usize = 1 << 20;
 /// The [work](Reader::work) after which a call returns, even without events.
 const MAX_WORK: u64 = 32 << 20;
 /// The work, and the length of a pattern, beyond which a call leaves an event loop.
@@ -163,7 +163,7 @@ impl Page {
         (mut count, may_take_long): (u64, bool),
         is_wanted: &dyn Fn(&[u8]) -> bool,
     ) -> Result<(), FeedError> {
-        while count > 0 && self.encoded.len() < MAX_REPLY && reader.work() < MAX_WORK {
+        while count > 0 && self.encoded.len() < MAX_REPLY_BYTES && reader.work() < MAX_WORK {
             if reader.work() > MAX_QUICK_WORK && !may_take_long {
                 return Err(FeedError::WouldBlock);
             }

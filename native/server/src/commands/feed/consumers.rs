@@ -9,7 +9,7 @@ use crate::state::feed::consumers::{Consumer, KEY, UNREADABLE, load, read_as, st
 use crate::state::feed::cursor::{Cursor, Signer, fault_of};
 use crate::state::feed::retention;
 
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("ferricstore.consumer|del", delete),
     ("ferricstore.consumer|get", get),
     ("ferricstore.consumer|help", print_help),
@@ -17,12 +17,12 @@ pub(crate) const FUNCTIONS: Functions = &[
     ("ferricstore.consumer|set", set),
 ];
 const MAX_CONSUMERS: usize = 128;
-const MAX_NAME: usize = 128;
+const MAX_NAME_BYTES: usize = 128;
 
 /// `FERRICSTORE.CONSUMER SET name cursor`
 fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (server, name) = (ctx.caller.server, args[2]);
-    if name.is_empty() || name.len() > MAX_NAME {
+    if name.is_empty() || name.len() > MAX_NAME_BYTES {
         return Err(Fault::error("ERR a consumer's name must have 1 to 128 bytes"));
     }
     check_available(server)?;

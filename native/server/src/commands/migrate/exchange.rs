@@ -11,7 +11,7 @@ const NOT_WRITTEN: &str = "IOERR error or timeout writing to target instance";
 const NOT_READ: &str = "IOERR error or timeout reading from target instance";
 
 /// Maximum bytes of a reply line. A longer one is a read error.
-const MAX_LINE: u64 = 64 << 10;
+const MAX_LINE_BYTES: u64 = 64 << 10;
 
 /// Pipelined commands for the target server.
 #[derive(Default)]
@@ -69,7 +69,7 @@ fn connect(host: &str, port: u16, io_timeout: Duration) -> Result<TcpStream, &'s
 
 fn read_line(reader: &mut impl BufRead) -> Result<Vec<u8>, &'static str> {
     let mut line = Vec::new();
-    reader.by_ref().take(MAX_LINE).read_until(b'\n', &mut line).map_err(|_| NOT_READ)?;
+    reader.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line).map_err(|_| NOT_READ)?;
     match line.strip_suffix(b"\r\n") {
         Some(answer) => Ok(answer.to_vec()),
         None => Err(NOT_READ),

@@ -29,12 +29,12 @@ use crate::state::transactions::watches::Watch;
 use exchange::{Request, exchange};
 
 /// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[("migrate", migrate)];
+pub(crate) const HANDLERS: Functions = &[("migrate", migrate)];
 
 /// Maximum concurrent connections to target servers.
 const MAX_CONNECTIONS: usize = 32;
 /// Maximum size of one request, in bytes.
-const MAX_REQUEST: usize = 1 << 30;
+const MAX_REQUEST_BYTES: usize = 1 << 30;
 /// Maximum number of times that keys are sent while they keep changing.
 const MAX_ROUNDS: u32 = 16;
 
@@ -146,7 +146,7 @@ fn send(ctx: &mut Context<'_, '_>, options: &Options<'_>, before: Option<&Migrat
             None => continue,
         }
         sent.push(name.into());
-        if request.len() > MAX_REQUEST {
+        if request.len() > MAX_REQUEST_BYTES {
             return Err(Fault::error("ERR too much data for one MIGRATE"));
         }
     }

@@ -7,7 +7,7 @@ use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 use crate::node::discovery::Service;
 use crate::state::pubsub::{Scope, Topic};
 
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("pubsub|channels", channels),
     ("pubsub|help", print_help),
     ("pubsub|numpat", patterns),

@@ -12,7 +12,7 @@ use crate::node::context::{Args, Context, Functions, Outcome};
 use crate::node::session::ReplyMode;
 
 /// The command handlers.
-pub(crate) const FUNCTIONS: Functions = &[("publish", publish), ("spublish", publish)];
+pub(crate) const HANDLERS: Functions = &[("publish", publish), ("spublish", publish)];
 
 /// Maximum subscribers and patterns that are processed on a normal scheduler.
 const MAX_QUICK_ITEMS: usize = 1000;

@@ -8,7 +8,7 @@ use super::MAX_QUICK_ITEMS;
 use crate::node::context::{Args, Context, Functions, Outcome};
 use crate::state::pubsub::Topic;
 
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("subscribe", subscribe),
     ("unsubscribe", unsubscribe),
     ("psubscribe", psubscribe),

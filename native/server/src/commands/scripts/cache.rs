@@ -9,7 +9,7 @@ use crate::execution::scripts::{note_refused, starts_debugger};
 use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 use crate::state::scripts::{Kill, Kind};
 
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("script|debug", debug),
     ("script|exists", exists),
     ("script|flush", flush),

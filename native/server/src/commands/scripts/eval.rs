@@ -9,11 +9,11 @@ use crate::execution::scripts::run::run;
 use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 use crate::state::scripts::{Call, Code, Script};
 
-pub(crate) const FUNCTIONS: Functions =
+pub(crate) const HANDLERS: Functions =
     &[("eval", eval), ("evalsha", evalsha), ("eval_ro", eval_ro), ("evalsha_ro", evalsha_ro)];
 
 /// Maximum bytes of a script that is compiled on a normal scheduler.
-const SHORT: usize = 16 << 10;
+const MAX_QUICK_SCRIPT_BYTES: usize = 16 << 10;
 
 pub(super) const UNKNOWN: Fault = Fault::error("NOSCRIPT No matching script. Please use EVAL.");
 
@@ -68,7 +68,7 @@ pub(super) fn learn(
     source: &[u8],
     keep: bool,
 ) -> Result<Arc<Script>, Fault> {
-    ctx.bound(source.len(), SHORT)?;
+    ctx.bound(source.len(), MAX_QUICK_SCRIPT_BYTES)?;
     Ok(ctx.caller.server.scripts().learn(source, keep)?)
 }
 

@@ -10,7 +10,7 @@ use crate::execution::scripts::run::run;
 use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 use crate::state::scripts::{Call, Code, Function, Kind, LibraryChange};
 
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("fcall", fcall),
     ("fcall_ro", fcall_ro),
     ("function|delete", delete),

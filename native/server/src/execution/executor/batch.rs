@@ -7,8 +7,8 @@ use ferric_engine::{Access, Lsn};
 use ferric_resp::{ArgSlices, Encoder, Feed, Limits, Step};
 
 use super::limits::{
-    CLOCK_BYTES, FIRST_REPLY, LOCK_TIMEOUT, LONG_LOCK_TIMEOUT, MAX_REPLY, OWN_SLICE, SLICE,
-    wants_quick,
+    CLOCK_BYTES, LOCK_TIMEOUT, LONG_LOCK_TIMEOUT, MAX_REPLY_BYTES, OWN_SLICE, REPLY_RESERVE_BYTES,
+    SLICE, wants_quick,
 };
 use super::lookahead::Lookahead;
 use super::meter::Meter;
@@ -82,7 +82,7 @@ impl<'c> Batch<'c> {
         now_us: u64,
     ) -> Batch<'c> {
         let mut buffer = std::mem::take(out);
-        buffer.reserve(FIRST_REPLY);
+        buffer.reserve(REPLY_RESERVE_BYTES);
         let slice = match (long, session.has_own_thread()) {
             (true, _) => server.long_slice,
             (false, true) => OWN_SLICE,
@@ -244,7 +244,7 @@ impl<'c> Batch<'c> {
             self.clocked = consumed + written;
             self.meter.read_clock();
         }
-        written > MAX_REPLY || self.meter.is_used_up()
+        written > MAX_REPLY_BYTES || self.meter.is_used_up()
     }
 
     /// Returns the replies in `out`, with the log position that they depend on and the commands'
@@ -261,7 +261,7 @@ impl<'c> Batch<'c> {
         }
         self.access.keep_locked(false);
         // Deliver the messages that the last command published to its own client.
-        if !self.take_mail(MAX_REPLY) {
+        if !self.take_mail(MAX_REPLY_BYTES) {
             self.session.client().mailbox().notify(MailEvent::Arrived);
         }
         if self.has_held_messages {

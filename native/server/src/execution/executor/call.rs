@@ -11,7 +11,7 @@ use crate::node::context::Args;
 use crate::node::forward::drain::Permit;
 use crate::node::forward::replies::Resumed;
 use crate::node::forward::round::with_first;
-use crate::node::gate::UNKNOWN;
+use crate::node::gate::OUTCOME_UNKNOWN;
 use crate::node::server::Server;
 use crate::node::session::Session;
 
@@ -106,6 +106,6 @@ impl Server {
 /// already have been the leader.
 pub(crate) fn unknown_outcome(out: &mut Vec<u8>, start: usize) -> Progress {
     out.truncate(start);
-    out.extend_from_slice(format!("-{UNKNOWN}\r\n").as_bytes());
+    out.extend_from_slice(format!("-{OUTCOME_UNKNOWN}\r\n").as_bytes());
     Progress { next: Next::Read, ..Progress::closed() }
 }

@@ -10,14 +10,14 @@ use crate::testing::{Fixture, encode};
 
 const KEYS: usize = 300;
 /// Memory for the open segment, and little more.
-const LITTLE: u64 = (4 << 20) + (64 << 10) + (256 << 10);
+const LITTLE_MEMORY: u64 = (4 << 20) + (64 << 10) + (256 << 10);
 
 fn value(n: usize) -> String {
     format!("{n:01000}")
 }
 
 fn settings(engine: &mut ferric_engine::Options) {
-    (engine.segment_size, engine.max_memory) = (64 << 10, LITTLE);
+    (engine.segment_size, engine.max_memory) = (64 << 10, LITTLE_MEMORY);
 }
 
 /// A server with the keys `k0`, `k1` …, two large hashes and a list. The keys in `damaged` are

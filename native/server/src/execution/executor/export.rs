@@ -5,7 +5,7 @@ use crate::base::control::Control;
 use crate::base::progress::Next;
 use crate::node::server::Server;
 use crate::node::session::Session;
-use crate::state::export::queue::{CHUNK, Event};
+use crate::state::export::queue::{Event, MAX_CHUNK_BYTES};
 
 /// How long to wait for a client to read, where the connection does not do so by itself.
 const POLL_MS: u64 = 2;
@@ -14,7 +14,7 @@ impl Server {
     /// Appends the next chunk of a session's export to `out`.
     pub(crate) fn send_export(&self, session: &mut Session, out: &mut Vec<u8>) -> Next {
         // With `client-output-buffer-limit normal`, a connection does not wait for its client.
-        if session.client().output_bytes() > CHUNK {
+        if session.client().output_bytes() > MAX_CHUNK_BYTES {
             return Next::Control(Control::Sleep(POLL_MS));
         }
         let (start, protocol) = (out.len(), session.protocol());

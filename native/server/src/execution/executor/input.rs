@@ -4,7 +4,7 @@ use ferric_engine::Missing;
 use ferric_resp::Decoder;
 
 use super::batch::Batch;
-use super::limits::MAX_REPLY;
+use super::limits::MAX_REPLY_BYTES;
 use super::lookahead::Lookahead;
 use super::not_here;
 use crate::base::clock::{steady_ms, wall_clock_us};
@@ -15,7 +15,7 @@ use crate::node::server::Server;
 use crate::node::session::Session;
 
 /// Maximum input bytes kept to repeat reads if this node turns out not to have been the leader.
-const MAX_REPEATED: usize = 256 << 10;
+const MAX_REPEATED_BYTES: usize = 256 << 10;
 
 impl Server {
     /// Runs the commands in the session's buffered input and in `bytes`, appending replies to
@@ -88,7 +88,8 @@ impl Server {
                 }
             }
             let pending = session.input.decoder.pending();
-            let may_repeat = permit.leads && out.len() == start && pending.len() <= MAX_REPEATED;
+            let may_repeat =
+                permit.leads && out.len() == start && pending.len() <= MAX_REPEATED_BYTES;
             kept = may_repeat.then(|| pending.to_vec());
         } else if !self.serves() {
             return not_here(out, start, Next::Control(Control::Close));
@@ -114,7 +115,7 @@ impl Server {
         // Deliver messages first, so that no reply overtakes an earlier message. The exception is
         // the reply to a blocked command, which may precede the messages that it caused.
         let waited = batch.session.blocked().is_some();
-        let flooded = !waited && !batch.take_mail(MAX_REPLY);
+        let flooded = !waited && !batch.take_mail(MAX_REPLY_BYTES);
         let stopped = if flooded { Some(Next::Again) } else { batch.resume_blocked() };
         let resumed = stopped.is_some();
         let next = stopped
@@ -151,7 +152,7 @@ impl Server {
         if let Some(mut reads) = kept.filter(|_| has_only_read)
             && matches!(next, Next::Read | Next::Again | Next::Cold | Next::Long)
             && (has_lapsed || wait != 0 && !self.engine().is_durable(wait))
-            && bytes.len() <= MAX_REPEATED
+            && bytes.len() <= MAX_REPEATED_BYTES
         {
             reads.extend_from_slice(bytes);
             reads.truncate(reads.len().saturating_sub(session.input.decoder.buffered()));

@@ -21,12 +21,12 @@ pub(super) const LOCK_TIMEOUT: Duration = Duration::from_micros(300);
 /// How long a dirty scheduler waits for a lock before it checks for a busy script.
 pub(super) const LONG_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Reply bytes after which a call stops.
-pub(super) const MAX_REPLY: usize = 1 << 20;
+pub(super) const MAX_REPLY_BYTES: usize = 1 << 20;
 /// Maximum product of a command's keys and the subscriptions for which keyspace events are
 /// published on a normal scheduler.
 const MAX_QUICK_EVENT_WORK: usize = 5_000;
 /// Bytes reserved for replies at the start of a call.
-pub(super) const FIRST_REPLY: usize = 512;
+pub(super) const REPLY_RESERVE_BYTES: usize = 512;
 /// Maximum arguments of a quick command that may leave its shard locked for the next one. With more
 /// it is not quick.
 pub(super) const MAX_QUICK_ARGS: usize = 8;

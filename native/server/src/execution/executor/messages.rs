@@ -2,14 +2,14 @@
 
 use ferric_resp::Encoder;
 
-use super::limits::MAX_REPLY;
+use super::limits::MAX_REPLY_BYTES;
 use crate::base::clock::steady_ms;
 use crate::base::progress::{Next, Progress};
 use crate::node::server::Server;
 use crate::node::session::Session;
 
 impl Server {
-    /// Writes about [`MAX_REPLY`] bytes of a client's pending messages to `out`, without the setup
+    /// Writes about [`MAX_REPLY_BYTES`] bytes of a client's pending messages to `out`, without the setup
     /// that commands need. `None` if the client has unfinished commands.
     pub(super) fn deliver(&self, session: &Session, out: &mut Vec<u8>) -> Option<Progress> {
         let waits = session.blocked().is_some() || session.resuming().is_some();
@@ -20,7 +20,7 @@ impl Server {
         let mut reply = Encoder::with_buffer(std::mem::take(out), session.protocol());
         reply.set_limit(start.saturating_add(self.largest_reply(session)));
         client.mailbox().release(self.commit());
-        let all = client.mailbox().take(&mut reply, MAX_REPLY);
+        let all = client.mailbox().take(&mut reply, MAX_REPLY_BYTES);
         if reply.is_overflown() {
             // The client gets nothing more, not even the earlier messages.
             reply.truncate(start);

@@ -1,7 +1,7 @@
 //! Times commands and watches the time slice with few clock readings.
 //!
 //! Consecutive calls of the same command share one reading, which is taken when another command
-//! follows, after [`RUN`] calls, and at the end. The sums are exact; a single call's time is the
+//! follows, after [`MAX_RUN_CALLS`] calls, and at the end. The sums are exact; a single call's time is the
 //! average of its run. If calls may be slow, or the slow log threshold is low, each call has its
 //! own reading.
 
@@ -12,7 +12,7 @@ use ferric_commands::tally::LookupCounters;
 use crate::state::statistics::Stats;
 
 /// Maximum number of calls that share a reading.
-const RUN: u64 = 16;
+const MAX_RUN_CALLS: u64 = 16;
 
 pub(super) struct Meter<'c> {
     /// Lookups of the running command and earlier ones that are not yet added to the statistics.
@@ -69,7 +69,7 @@ impl<'c> Meter<'c> {
         self.tally.confirm();
         self.calls += 1;
         let alone = self.calls == 1 && (self.exact || self.total == 0);
-        if !alone && self.calls < RUN {
+        if !alone && self.calls < MAX_RUN_CALLS {
             return None;
         }
         let before = self.read;

@@ -17,7 +17,7 @@ use crate::node::discovery::Service;
 use crate::node::forward::round::{Purpose, Question};
 use crate::node::forward::router::{Link, Route};
 use crate::node::forward::{has_effects, is_for_leader, is_solitary, waits_for_replicas};
-use crate::node::gate::UNKNOWN;
+use crate::node::gate::OUTCOME_UNKNOWN;
 use crate::node::session::{ReplyMode, Session};
 use crate::state::acl::tokens;
 use crate::state::clients::Transport;
@@ -233,7 +233,7 @@ impl Batch<'_> {
         let has_job = self.session.job().is_some() && !entry.has(Flag::Readonly);
         if has_job || self.session.running.migration.is_some() {
             // The command began here, while this node was the leader.
-            return self.fail(entry, UNKNOWN.as_bytes());
+            return self.fail(entry, OUTCOME_UNKNOWN.as_bytes());
         }
         let link = match self.link() {
             Ok(link) => link,

@@ -21,7 +21,7 @@ use crate::state::transactions::Multi;
 
 pub(crate) const PREFIX: &[u8] = b"once/";
 /// Maximum bytes of arguments that are hashed on a normal scheduler.
-pub(crate) const MAX_HASHED: usize = 64 << 10;
+pub(crate) const MAX_HASHED_BYTES: usize = 64 << 10;
 
 const VERSION: u8 = 1;
 const FINGERPRINT_BYTES: usize = 16;
@@ -124,7 +124,7 @@ impl Attempt {
         let Some(record) = record else { return Ok(false) };
         let [VERSION, rest @ ..] = record.as_slice() else { return Err(Malformed.into()) };
         let recorded = rest.strip_prefix(&self.fingerprint[..]).ok_or(OTHER_REQUEST)?;
-        ctx.bound(recorded.len(), MAX_HASHED)?;
+        ctx.bound(recorded.len(), MAX_HASHED_BYTES)?;
         reply::send(recorded, ctx.reply)?;
         Ok(true)
     }

@@ -67,7 +67,7 @@ pub(crate) fn prepare_transaction(
     if !is_marked(multi) {
         return Ok(None);
     }
-    ctx.bound(multi.bytes(), attempt::MAX_HASHED)?;
+    ctx.bound(multi.bytes(), attempt::MAX_HASHED_BYTES)?;
     let queue: Vec<_> = multi.queue().collect();
     for (entry, args) in &queue {
         // A stored reply is only for a user who may still run the commands.

@@ -16,7 +16,7 @@ use crate::state::refusal;
 use crate::state::scripts::shebang::Flags;
 
 /// Maximum log lines for one run of a script, leaving one for the line that reports dropped lines.
-const MAX_LOG: usize = 999;
+const MAX_LOG_LINES: usize = 999;
 
 const READ_ONLY: &[u8] = b"ERR Write commands are not allowed from read-only scripts.";
 
@@ -151,8 +151,8 @@ impl Host for Commands<'_, '_, '_> {
 
     fn log(&mut self, level: u8, text: &[u8]) {
         match self.log.len() {
-            0..MAX_LOG => self.log.push((level, text.to_vec())),
-            MAX_LOG => self.log.push((2, b"too many lines; the rest was dropped".to_vec())),
+            0..MAX_LOG_LINES => self.log.push((level, text.to_vec())),
+            MAX_LOG_LINES => self.log.push((2, b"too many lines; the rest was dropped".to_vec())),
             _ => {}
         }
     }

@@ -9,7 +9,7 @@ use super::host::Commands;
 use crate::execution::cold;
 use crate::node::context::{Context, Fault, Outcome, Rerun};
 use crate::state::refusal;
-use crate::state::scripts::limits::{BRIEF, LONG, SHORT};
+use crate::state::scripts::limits::{CLIENT_THREAD_LIMITS, LONG_LIMITS, SCHEDULER_LIMITS};
 use crate::state::scripts::pool::Worker;
 use crate::state::scripts::{Call, Code};
 use crate::state::transactions::Shards;
@@ -103,12 +103,13 @@ fn run_once(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault
         Code::Script(script) => worker.chunk(script)?,
         Code::Function(member) => worker.function(&member.library, &member.function().name)?,
     };
-    let short = if ctx.caller.session.has_own_thread() { BRIEF } else { SHORT };
+    let short =
+        if ctx.caller.session.has_own_thread() { CLIENT_THREAD_LIMITS } else { SCHEDULER_LIMITS };
     let run = Run {
         keys: call.keys,
         arguments: call.arguments,
         seed: ctx.seed as u32,
-        allowance: if long { LONG } else { short },
+        allowance: if long { LONG_LIMITS } else { short },
     };
     let Worker { interpreter, replies: [reply, inner], .. } = &mut worker;
     let running = long.then(|| scripts.running.begin(interpreter.watch(), call));

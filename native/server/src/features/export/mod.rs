@@ -28,7 +28,7 @@ const MAX_MEMORY: u64 = 64 << 20;
 
 /// Database counts to try when opening a directory. A store does not record how many it needs, and
 /// each takes memory.
-const DATABASES: [u16; 3] = [16, 256, 10_000];
+const DATABASE_COUNTS: [u16; 3] = [16, 256, 10_000];
 
 /// The options of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,8 +51,8 @@ pub fn export_directory(
     sink: Box<dyn Write + Send>,
 ) -> Result<Summary, Error> {
     options.max_memory = MAX_MEMORY;
-    let mut opened = open(&options, DATABASES[0]);
-    for databases in &DATABASES[1..] {
+    let mut opened = open(&options, DATABASE_COUNTS[0]);
+    for databases in &DATABASE_COUNTS[1..] {
         if matches!(opened, Err(OpenError::Config(_))) {
             opened = open(&options, *databases);
         }

@@ -10,7 +10,7 @@ use crate::state::replicaof::shown;
 use crate::state::replicaof::spool::Input;
 
 /// Maximum bytes of a reply.
-const MAX_REPLY: u64 = 1 << 20;
+const MAX_REPLY_BYTES: u64 = 1 << 20;
 
 /// The source is about to send a snapshot.
 pub(super) struct FullSync {
@@ -110,7 +110,7 @@ pub(super) fn unexpected(reply: &[u8]) -> End {
 pub(super) fn line(input: &mut Input<'_>) -> Result<Vec<u8>, End> {
     loop {
         let mut line = Vec::new();
-        input.take(MAX_REPLY).read_until(b'\n', &mut line)?;
+        input.take(MAX_REPLY_BYTES).read_until(b'\n', &mut line)?;
         match line.trim_ascii_end() {
             _ if !line.ends_with(b"\n") => return Err(unexpected(&line)),
             [] => {}
@@ -126,7 +126,7 @@ fn reply(input: &mut Input<'_>) -> Result<Result<String, String>, End> {
     match (line[0], text.parse::<u64>()) {
         (b'+', _) => Ok(Ok(text)),
         (b'-', _) => Ok(Err(text)),
-        (b'$', Ok(len @ ..MAX_REPLY)) => {
+        (b'$', Ok(len @ ..MAX_REPLY_BYTES)) => {
             let mut bytes = Vec::new();
             input.take(len + 2).read_to_end(&mut bytes)?;
             Ok(Ok(String::from_utf8_lossy(&bytes).into_owned()))

@@ -25,9 +25,9 @@ use crate::state::replicaof::shown;
 use crate::state::replicaof::spool::Input;
 
 /// Larger values are written in chunks, which bounds their memory and the time they hold locks.
-const MAX_WHOLE: usize = 8 << 20;
+const MAX_WHOLE_BYTES: usize = 8 << 20;
 /// Commands cannot fully recreate a stream's consumer groups, so streams have a higher limit.
-const MAX_WHOLE_STREAM: usize = if cfg!(test) { 1 << 10 } else { 64 << 20 };
+const MAX_WHOLE_STREAM_BYTES: usize = if cfg!(test) { 1 << 10 } else { 64 << 20 };
 /// Bytes of function libraries, as for FUNCTION LOAD.
 const MAX_LIBRARY_BYTES: usize = 256 << 20;
 const MARK_BYTES: usize = 40;
@@ -193,7 +193,7 @@ impl Loader<'_, '_> {
             let args = [b"SET", &key.name[..], &text.0, b"PXAT", time.as_bytes()];
             return self.run(&args[..if key.expiry_ms.is_some() { 5 } else { 3 }]);
         }
-        let limit = if shape == Shape::Stream { MAX_WHOLE_STREAM } else { MAX_WHOLE };
+        let limit = if shape == Shape::Stream { MAX_WHOLE_STREAM_BYTES } else { MAX_WHOLE_BYTES };
         match reader.whole_value(limit)? {
             Some(value) if value.len() <= limit => {
                 let sealed = payload::seal_as(value, key.value_type.version());

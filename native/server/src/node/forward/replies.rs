@@ -20,7 +20,7 @@ use crate::state::tracking::Sending;
 /// Maximum capacity of a round's buffers that is kept for the next round.
 const KEPT_BYTES: usize = 4 << 10;
 /// Bytes of messages that one call writes.
-const MAX_MAIL: usize = 1 << 20;
+const MAX_MAIL_BYTES: usize = 1 << 20;
 
 /// How a call of the executor continues.
 pub(crate) enum Resumed {
@@ -157,7 +157,7 @@ fn take_mail(session: &Session, out: &mut Vec<u8>) {
     let mailbox = session.client().mailbox();
     if mailbox.bytes() > 0 {
         let mut reply = Encoder::with_buffer(std::mem::take(out), session.protocol());
-        if !mailbox.take(&mut reply, MAX_MAIL) {
+        if !mailbox.take(&mut reply, MAX_MAIL_BYTES) {
             mailbox.notify(crate::state::pubsub::MailEvent::Arrived);
         }
         *out = reply.into_inner();

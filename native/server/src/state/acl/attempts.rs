@@ -11,14 +11,14 @@ use parking_lot::Mutex;
 use crate::state::clients::{Peer, Transport};
 
 /// Failures allowed without a delay: people mistype, and programs are misconfigured.
-const FREE: u32 = 10;
+const FREE_FAILURES: u32 = 10;
 /// The first delay, in milliseconds. Each further failure doubles it.
-const FIRST_MS: u64 = 10;
+const FIRST_DELAY_MS: u64 = 10;
 /// The maximum delay. A client with the right password must still get in while others at the same
 /// address are guessing.
 const MAX_DELAY_MS: u64 = 1_000;
 /// An address's count is reset after this many milliseconds without a failure.
-const FORGOTTEN_MS: u64 = 60_000;
+const RESET_AFTER_MS: u64 = 60_000;
 /// Maximum number of tracked addresses.
 const MAX_ADDRESSES: usize = 10_000;
 
@@ -34,7 +34,7 @@ struct Failures {
 
 impl Failures {
     fn is_forgotten(self, now_ms: u64) -> bool {
-        now_ms.saturating_sub(self.last_ms) > FORGOTTEN_MS
+        now_ms.saturating_sub(self.last_ms) > RESET_AFTER_MS
     }
 }
 
@@ -43,9 +43,9 @@ impl Attempts {
     pub(crate) fn wait_ms(&self, peer: &Peer, now_ms: u64) -> u64 {
         let Some(address) = address(peer) else { return 0 };
         match self.0.lock().get(&address) {
-            Some(failures) if failures.count > FREE && !failures.is_forgotten(now_ms) => {
-                let doubled = (failures.count - FREE - 1).min(10);
-                MAX_DELAY_MS.min(FIRST_MS << doubled)
+            Some(failures) if failures.count > FREE_FAILURES && !failures.is_forgotten(now_ms) => {
+                let doubled = (failures.count - FREE_FAILURES - 1).min(10);
+                MAX_DELAY_MS.min(FIRST_DELAY_MS << doubled)
             }
             _ => 0,
         }
@@ -101,7 +101,7 @@ mod tests {
     fn waits_grow_for_the_address_alone_and_end() {
         let attempts = Attempts::default();
         let (guessing, other) = (peer("10.0.0.1:5"), peer("10.0.0.2:5"));
-        (0..FREE).for_each(|_| attempts.failed(&guessing, 0));
+        (0..FREE_FAILURES).for_each(|_| attempts.failed(&guessing, 0));
         assert_eq!(attempts.wait_ms(&guessing, 0), 0);
         let mut waits = Vec::new();
         for _ in 0..9 {
@@ -110,15 +110,15 @@ mod tests {
         }
         assert_eq!(waits, [10, 20, 40, 80, 160, 320, 640, 1000, 1000]);
         assert_eq!(attempts.wait_ms(&other, 1), 0);
-        assert_eq!(attempts.wait_ms(&guessing, FORGOTTEN_MS + 1), 0);
-        attempts.failed(&guessing, FORGOTTEN_MS + 1);
-        assert_eq!(attempts.wait_ms(&guessing, FORGOTTEN_MS + 1), 0);
+        assert_eq!(attempts.wait_ms(&guessing, RESET_AFTER_MS + 1), 0);
+        attempts.failed(&guessing, RESET_AFTER_MS + 1);
+        assert_eq!(attempts.wait_ms(&guessing, RESET_AFTER_MS + 1), 0);
     }
 
     #[test]
     fn an_ipv6_network_is_one_address() {
         let attempts = Attempts::default();
-        (0..=FREE).for_each(|n| attempts.failed(&peer(&format!("[2001:db8::{n}]:1")), 0));
+        (0..=FREE_FAILURES).for_each(|n| attempts.failed(&peer(&format!("[2001:db8::{n}]:1")), 0));
         assert!(attempts.wait_ms(&peer("[2001:db8::ffff:1]:1"), 0) > 0);
         assert_eq!(attempts.wait_ms(&peer("[2001:db8:0:1::1]:1"), 0), 0);
     }

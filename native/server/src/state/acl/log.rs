@@ -9,11 +9,11 @@ use parking_lot::Mutex;
 /// Default of `acllog-max-len`.
 const DEFAULT_LEN: usize = 128;
 /// Similar denials within this many milliseconds share one entry.
-const GROUPED_MS: u64 = 60_000;
+const GROUP_WINDOW_MS: u64 = 60_000;
 /// Number of recent entries searched for a similar denial.
-const LOOKED_AT: usize = 10;
+const MAX_SEARCHED: usize = 10;
 /// Maximum stored bytes of a key, channel or user name, so that a client cannot exhaust memory.
-const KEPT: usize = 1024;
+const MAX_NAME_BYTES: usize = 1024;
 
 /// A denied command or login.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl Denial {
     fn is_like(&self, other: &Denial) -> bool {
         self.reason == other.reason
             && self.context == other.context
-            && self.time_ms.abs_diff(other.time_ms) <= GROUPED_MS
+            && self.time_ms.abs_diff(other.time_ms) <= GROUP_WINDOW_MS
             && self.object == other.object
             && self.user == other.user
     }
@@ -77,11 +77,11 @@ impl Default for Log {
 impl Log {
     /// Records a denial.
     pub(crate) fn add(&self, mut denial: Denial) {
-        denial.object.truncate(KEPT);
-        denial.user.truncate(KEPT);
+        denial.object.truncate(MAX_NAME_BYTES);
+        denial.user.truncate(MAX_NAME_BYTES);
         let mut entries = self.entries.lock();
         let known =
-            entries.latest.iter().take(LOOKED_AT).position(|known| known.last.is_like(&denial));
+            entries.latest.iter().take(MAX_SEARCHED).position(|known| known.last.is_like(&denial));
         let entry = match known.and_then(|at| entries.latest.remove(at)) {
             Some(known) => Entry { count: known.count + 1, last: denial, ..known },
             None => {

@@ -13,7 +13,7 @@ use subtle::ConstantTimeEq;
 /// Length of a digest in hexadecimal digits.
 const DIGITS: usize = 64;
 /// Maximum memory (KiB) and passes of an Argon2id hash, so that a login cannot stall the server.
-const MAX_MEMORY: u32 = 256 << 10;
+const MAX_MEMORY_KIB: u32 = 256 << 10;
 const MAX_PASSES: u32 = 16;
 
 /// A SHA-256 digest.
@@ -82,7 +82,7 @@ impl Password {
             let hash = PasswordHash::new(std::str::from_utf8(text).ok()?).ok()?;
             let params = Params::try_from(&hash).ok()?;
             let is_fit = hash.hash.is_some() && hash.salt.is_some();
-            let is_bounded = params.m_cost() <= MAX_MEMORY && params.t_cost() <= MAX_PASSES;
+            let is_bounded = params.m_cost() <= MAX_MEMORY_KIB && params.t_cost() <= MAX_PASSES;
             let slow = Slow { hash, proven: OnceLock::new() };
             return (is_fit && is_bounded).then(|| Password::Slow(Arc::new(slow)));
         }

@@ -10,17 +10,17 @@ use super::Config;
 use crate::state::acl::File;
 
 /// Separates the old value from the new one.
-const BECAME: &str = " -> ";
+const SEPARATOR: &str = " -> ";
 
 /// Parses a line into the parameter's name, its old value if given, and its new value.
 fn parse(line: &str) -> Option<(&str, Option<&str>, &str)> {
     // Editors strip the spaces around an empty value.
     let (name, values) = line.split_once([' ', '\t'])?;
-    Some(if let Some((before, now)) = values.split_once(BECAME) {
+    Some(if let Some((before, now)) = values.split_once(SEPARATOR) {
         (name, Some(before), now)
-    } else if let Some(before) = values.strip_suffix(BECAME.trim_end()) {
+    } else if let Some(before) = values.strip_suffix(SEPARATOR.trim_end()) {
         (name, Some(before), "")
-    } else if let Some(now) = values.strip_prefix(BECAME.trim_start()) {
+    } else if let Some(now) = values.strip_prefix(SEPARATOR.trim_start()) {
         (name, Some(""), now)
     } else {
         (name, None, values.trim_start())
@@ -42,7 +42,7 @@ impl Config {
         let changed = pairs.filter(|((_, before), (_, now))| before != now);
         changed.fold(String::new(), |text, ((name, before), (_, now))| {
             let [before, now] = [before, &now].map(|value| String::from_utf8_lossy(value));
-            text + &format!("{name} {before}{BECAME}{now}\n")
+            text + &format!("{name} {before}{SEPARATOR}{now}\n")
         })
     }
 

@@ -13,7 +13,7 @@ use super::summary::{Error, Summary};
 use crate::base::job::{Done, Job};
 
 /// Maximum bytes in a chunk, and maximum chunks in the queue.
-pub(crate) const CHUNK: usize = 256 << 10;
+pub(crate) const MAX_CHUNK_BYTES: usize = 256 << 10;
 const MAX_CHUNKS: usize = 4;
 /// An export fails if its client reads nothing for this long, because it pins disk space.
 const SEND_TIMEOUT: Duration = Duration::from_secs(300);
@@ -93,7 +93,7 @@ impl Write for ClientSink {
         if shared.cancelled.load(Relaxed) {
             return Err(io::Error::other("the client has gone"));
         }
-        let chunk = &bytes[..bytes.len().min(CHUNK)];
+        let chunk = &bytes[..bytes.len().min(MAX_CHUNK_BYTES)];
         shared.push(Event::Chunk(chunk.to_vec()));
         Ok(chunk.len())
     }

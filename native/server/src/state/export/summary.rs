@@ -6,7 +6,7 @@ use ferric_commands::families::dump::Loss;
 
 /// Maximum number of keys listed for each kind of loss, and maximum bytes of each name.
 const MAX_EXAMPLES: usize = 20;
-const MAX_NAME: usize = 200;
+const MAX_NAME_BYTES: usize = 200;
 
 /// The result of a successful export.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -86,6 +86,6 @@ impl Losses {
 
 /// A key as printable ASCII.
 pub(crate) fn key_name(db: u16, key: &[u8]) -> String {
-    let more = if key.len() > MAX_NAME { "..." } else { "" };
-    format!("db {db} \"{}\"{more}", key[..key.len().min(MAX_NAME)].escape_ascii())
+    let more = if key.len() > MAX_NAME_BYTES { "..." } else { "" };
+    format!("db {db} \"{}\"{more}", key[..key.len().min(MAX_NAME_BYTES)].escape_ascii())
 }

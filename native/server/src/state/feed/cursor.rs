@@ -13,7 +13,7 @@ use subtle::ConstantTimeEq;
 
 const SIGNATURE_BYTES: usize = 8;
 /// More than a cursor takes with every database flushed.
-const MAX_TEXT: usize = 2 << 20;
+const MAX_CURSOR_BYTES: usize = 2 << 20;
 
 const INVALID: Fault = Fault::error("ERR invalid cursor");
 const FOREIGN: Fault =
@@ -88,7 +88,7 @@ impl Signer {
 }
 
 fn from_hex(text: &[u8]) -> Option<Vec<u8>> {
-    if text.len() > MAX_TEXT || !text.len().is_multiple_of(2) {
+    if text.len() > MAX_CURSOR_BYTES || !text.len().is_multiple_of(2) {
         return None;
     }
     let digit = |byte: u8| char::from(byte).to_digit(16);

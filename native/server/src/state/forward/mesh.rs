@@ -20,7 +20,7 @@ use crate::state::uncommitted::Hold;
 /// On the leader, a forwarded client's ID has its own ID in these low bits and its link's number
 /// above.
 const STREAM_BITS: u32 = 40;
-const LINKS: u64 = 1 << 22;
+const MAX_LINKS: u64 = 1 << 22;
 
 /// A kind of subscription. `Monitor` and `Tracking` have an empty name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,7 +146,7 @@ impl Mesh {
     /// Adds a peer's link and returns its number. The peer's earlier link is closed: commands still
     /// in flight on it must not run after later ones.
     pub(crate) fn add_inbound(&self, name: &str, outbox: &Arc<Outbox>) -> u64 {
-        let link = self.links.fetch_add(1, Ordering::Relaxed) % LINKS + 1;
+        let link = self.links.fetch_add(1, Ordering::Relaxed) % MAX_LINKS + 1;
         let (name, outbox) = (name.to_owned(), Arc::clone(outbox));
         self.change_peers(|peers| {
             peers.extract_if(.., |peer| peer.name == name).for_each(|peer| peer.outbox.close());

@@ -6,7 +6,7 @@
 use super::Broken;
 use super::mesh::Interest;
 
-const HEADER: usize = 5;
+const HEADER_BYTES: usize = 5;
 /// A buffer that has grown beyond this is not kept once it is empty.
 pub(super) const KEPT_BYTES: usize = 256 << 10;
 
@@ -127,15 +127,15 @@ macro_rules! messages {
         impl<'a> Message<'a> {
             pub(crate) fn encode(self, out: &mut Vec<u8>) {
                 let start = out.len();
-                out.extend_from_slice(&[0; HEADER]);
+                out.extend_from_slice(&[0; HEADER_BYTES]);
                 match self {
                     $(Message::$name { $($field),* } => {
                         out.push($tag);
                         $($field.put(out);)*
                     })*
                 }
-                let len = (out.len() - start - HEADER) as u64;
-                out[start..start + HEADER].copy_from_slice(&len.to_le_bytes()[..HEADER]);
+                let len = (out.len() - start - HEADER_BYTES) as u64;
+                out[start..start + HEADER_BYTES].copy_from_slice(&len.to_le_bytes()[..HEADER_BYTES]);
             }
 
             fn decode(mut body: &'a [u8]) -> Option<Message<'a>> {
@@ -232,9 +232,9 @@ fn each(
     handle: &mut impl FnMut(Message<'_>) -> Result<(), Broken>,
 ) -> Result<usize, Broken> {
     let mut rest = bytes;
-    while let Some((header, after)) = rest.split_first_chunk::<HEADER>() {
+    while let Some((header, after)) = rest.split_first_chunk::<HEADER_BYTES>() {
         let mut len = [0; 8];
-        len[..HEADER].copy_from_slice(header);
+        len[..HEADER_BYTES].copy_from_slice(header);
         let len = usize::try_from(u64::from_le_bytes(len)).map_err(|_| Broken::Malformed)?;
         let Some((body, after)) = after.split_at_checked(len) else { break };
         handle(Message::decode(body).ok_or(Broken::Malformed)?)?;

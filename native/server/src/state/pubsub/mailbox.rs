@@ -16,11 +16,11 @@ use crate::state::clients::output_limits::OutputLimit;
 use crate::state::uncommitted::{Commit, HeldQueue, Hold};
 
 /// Approximate memory that a message takes beyond its bytes: its queue entry.
-const OVERHEAD: usize = size_of::<Arc<[u8]>>();
+const OVERHEAD_BYTES: usize = size_of::<Arc<[u8]>>();
 /// Short messages are packed into chunks of this many bytes, exceeded by at most one message.
 const CHUNK_BYTES: usize = 16 << 10;
 /// A chunk without spare capacity grows by this multiple of its length.
-const GROWTH: usize = 7;
+const GROWTH_FACTOR: usize = 7;
 
 /// An event for a client's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,8 +81,8 @@ impl Chunk {
     /// The memory that counts toward the output limit.
     fn size(&self) -> usize {
         match self {
-            Chunk::Short(count, bytes) => bytes.len() + *count as usize * (OVERHEAD - 1),
-            Chunk::Shared(message) => message.len() + OVERHEAD,
+            Chunk::Short(count, bytes) => bytes.len() + *count as usize * (OVERHEAD_BYTES - 1),
+            Chunk::Shared(message) => message.len() + OVERHEAD_BYTES,
         }
     }
 
@@ -160,7 +160,7 @@ impl State {
         let Some(Chunk::Short(count, chunk)) = self.chunks.back_mut() else { return };
         if chunk.capacity() < chunk.len() + bytes.len() + 1 {
             // Grow quickly: messages come either in large bursts or hardly at all.
-            chunk.reserve((GROWTH * chunk.len()).min(CHUNK_BYTES));
+            chunk.reserve((GROWTH_FACTOR * chunk.len()).min(CHUNK_BYTES));
         }
         *count += 1;
         chunk.push(length);
@@ -197,7 +197,7 @@ impl Mailbox {
         if state.closed {
             return Put::Accepted;
         }
-        let bytes = self.bytes() + message.bytes().len() + OVERHEAD;
+        let bytes = self.bytes() + message.bytes().len() + OVERHEAD_BYTES;
         // Read the clock only above the soft limit.
         let now_ms = if limit.is_over_soft(bytes) { now_ms() } else { 0 };
         state.over_since_ms =
@@ -253,7 +253,7 @@ impl Mailbox {
             if is_to_be_sent {
                 state.push(&message);
             } else {
-                self.bytes.fetch_sub(message.len() + OVERHEAD, Ordering::AcqRel);
+                self.bytes.fetch_sub(message.len() + OVERHEAD_BYTES, Ordering::AcqRel);
             }
         }
     }

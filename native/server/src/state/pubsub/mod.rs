@@ -30,11 +30,11 @@ pub(crate) use subscriptions::Subscriptions;
 /// The number of independently locked partitions of the channels.
 const PARTS: usize = 16;
 /// This many bytes at the end of a name select its partition.
-const HASHED: usize = 16;
+const HASHED_BYTES: usize = 16;
 /// A message to more clients than this is shared instead of copied.
 const MAX_COPIED_RECEIVERS: usize = 4;
 /// Maximum capacity that a message buffer keeps.
-const KEPT: usize = 16 << 10;
+const KEPT_BYTES: usize = 16 << 10;
 
 /// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ impl Channels {
     fn part(&self, name: &[u8]) -> &Mutex<Part> {
         // A weak hash is enough for the partition: clients cannot force collisions within its
         // table.
-        let end = &name[name.len().saturating_sub(HASHED)..];
+        let end = &name[name.len().saturating_sub(HASHED_BYTES)..];
         let add = |hash: usize, &byte: &u8| hash.wrapping_mul(31).wrapping_add(byte.into());
         &self.parts[end.iter().fold(0, add) % PARTS]
     }
@@ -198,7 +198,7 @@ impl PubSub {
             let message = Encoded { bytes: buffer, shared: OnceCell::new(), prefers_copy };
             clients.values().for_each(|client| client.deliver(&message, hold, limit, now_ms));
             buffer.clear();
-            buffer.shrink_to(KEPT);
+            buffer.shrink_to(KEPT_BYTES);
         })
     }
 

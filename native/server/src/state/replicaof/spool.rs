@@ -20,7 +20,7 @@ const PART_BYTES: usize = 256 << 10;
 /// A file is freed when all of it has been read.
 const FILE_BYTES: u64 = 128 << 20;
 /// Maximum bytes on disk, which also bounds the open files.
-const MAX_DISK: u64 = 256 * FILE_BYTES;
+const MAX_DISK_BYTES: u64 = 256 * FILE_BYTES;
 /// How long a full spool waits before it checks the disk space again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -144,7 +144,7 @@ impl<'s> Writer<'s> {
             }
             let wanted = queue.disk + FILE_BYTES;
             drop(queue);
-            let written = (wanted <= MAX_DISK.min(usable_bytes())).then(|| self.write(bytes));
+            let written = (wanted <= MAX_DISK_BYTES.min(usable_bytes())).then(|| self.write(bytes));
             queue = self.spool.queue.lock();
             let Some((file, at)) = written.flatten() else {
                 self.spool.changed.wait_for(&mut queue, RETRY_INTERVAL);

@@ -8,7 +8,7 @@ use ferric_engine::{Engine, Lsn};
 use ferric_lua::Allowance;
 
 use super::libraries::{Function, Libraries, Library, LibraryChange};
-use super::limits::{LOAD, LONG};
+use super::limits::{LOAD_LIMITS, LONG_LIMITS};
 use super::{Scripts, shebang, stored};
 
 impl Scripts {
@@ -38,7 +38,7 @@ impl Scripts {
         if !is_free(&name) {
             return Err([b"ERR Library '", name.as_slice(), b"' already exists"].concat());
         }
-        self.load((name, start), code, &LOAD)
+        self.load((name, start), code, &LOAD_LIMITS)
     }
 
     fn load(
@@ -68,7 +68,8 @@ impl Scripts {
             return Ok(());
         }
         let stored::Stored { version, is_packed, texts } = stored::read(engine, now_ms, shards)?;
-        let loaded = texts.iter().map(|text| self.load(shebang::library(text)?, text, &LONG));
+        let loaded =
+            texts.iter().map(|text| self.load(shebang::library(text)?, text, &LONG_LIMITS));
         let mut restored = Libraries::default();
         let added = loaded.collect::<Result<_, _>>().and_then(|libraries| {
             let all = LibraryChange::Add { libraries, replace: false, clear: false };

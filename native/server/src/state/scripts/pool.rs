@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::Script;
 use super::libraries::Library;
-use super::limits::LONG;
+use super::limits::LONG_LIMITS;
 use crate::base::options::REDIS_VERSION;
 
 /// Maximum number of idle interpreters.
@@ -45,7 +45,7 @@ impl Worker {
     /// The error line.
     pub(crate) fn function(&mut self, library: &Library, name: &str) -> Result<Chunk, Vec<u8>> {
         if !self.has(library) {
-            self.load_library(library.id, &library.code[library.start..], &LONG)?;
+            self.load_library(library.id, &library.code[library.start..], &LONG_LIMITS)?;
         }
         let function = self.libraries[&library.id].get(name);
         let other =
@@ -73,8 +73,8 @@ impl Worker {
     /// wait.
     pub(super) fn has_compiled(&self, script: &Script) -> bool {
         /// Maximum bytes of such a short script.
-        const SHORT: usize = 16 << 10;
-        script.source.len() <= SHORT || self.chunks.contains_key(&script.digest)
+        const MAX_QUICK_SCRIPT_BYTES: usize = 16 << 10;
+        script.source.len() <= MAX_QUICK_SCRIPT_BYTES || self.chunks.contains_key(&script.digest)
     }
 
     /// The script, compiled.
@@ -135,8 +135,8 @@ impl Pool {
     /// Returns an interpreter to the pool.
     pub(crate) fn put(&self, mut worker: Worker) {
         /// Maximum capacity that a reply buffer keeps, in bytes.
-        const KEPT: usize = 16 << 10;
-        worker.replies.iter_mut().for_each(|reply| reply.clear_to(KEPT));
+        const KEPT_REPLY_BYTES: usize = 16 << 10;
+        worker.replies.iter_mut().for_each(|reply| reply.clear_to(KEPT_REPLY_BYTES));
         let chunks = worker.chunks.len() + worker.libraries.len();
         let is_fit = chunks <= MAX_CHUNKS && worker.interpreter.memory() <= MAX_MEMORY;
         let mut idle = self.idle.lock();

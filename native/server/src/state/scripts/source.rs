@@ -8,7 +8,7 @@ use ferric_lua::{Chunk, Digest, Interpreter};
 use super::shebang::{self, Flags};
 
 /// The chunk name that Lua's errors use for a script.
-const CHUNK: &str = "@user_script";
+const CHUNK_NAME: &str = "@user_script";
 
 /// A cached script.
 pub(crate) struct Script {
@@ -64,7 +64,7 @@ impl Script {
     /// # Errors
     /// The error line.
     pub(super) fn compile(&self, interpreter: &Interpreter) -> Result<Chunk, Vec<u8>> {
-        let compiled = interpreter.compile(&self.source[self.start..], CHUNK);
+        let compiled = interpreter.compile(&self.source[self.start..], CHUNK_NAME);
         compiled
             .map_err(|why| format!("ERR Error compiling script (new function): {why}").into_bytes())
     }

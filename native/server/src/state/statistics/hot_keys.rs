@@ -2,7 +2,7 @@
 //!
 //! Commands are sampled only for a while after a query; otherwise they cost one atomic load. The
 //! counts are a Misra-Gries summary: memory is bounded, and a key that has more than one in
-//! [`KEYS`] of the samples is always among them.
+//! [`MAX_KEYS`] of the samples is always among them.
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
@@ -13,9 +13,9 @@ use ferric_commands::table::{CommandEntry, keys_of};
 use parking_lot::Mutex;
 
 /// One in this many commands is sampled.
-const ONE_IN: u8 = 8;
+const SAMPLE_RATIO: u8 = 8;
 /// Maximum number of keys that are counted at a time.
-const KEYS: usize = 1024;
+const MAX_KEYS: usize = 1024;
 /// Maximum arguments of a sampled command, and maximum bytes that are kept of a key.
 const MAX_ARGS: usize = 256;
 const KEY_BYTES: usize = 256;
@@ -45,7 +45,7 @@ impl HotKeys {
     /// Whether to pass the current command to [`HotKeys::count`].
     #[inline]
     pub(crate) fn wants_sample(&self) -> bool {
-        self.on.load(Relaxed) && fastrand::u8(..ONE_IN) == 0
+        self.on.load(Relaxed) && fastrand::u8(..SAMPLE_RATIO) == 0
     }
 
     /// Counts a command's keys. It never waits: the caller may have a shard locked.
@@ -75,7 +75,7 @@ impl HotKeys {
         let span_ms = now_ms.saturating_sub(samples.since_ms).max(1);
         let mut all: Vec<(&Name, &u64)> = samples.counts.iter().collect();
         all.sort_unstable_by_key(|(_, count)| std::cmp::Reverse(*count));
-        let rate = |count: u64| (count * u64::from(ONE_IN) * 1000).div_ceil(span_ms);
+        let rate = |count: u64| (count * u64::from(SAMPLE_RATIO) * 1000).div_ceil(span_ms);
         all.into_iter().take(count).map(|(name, count)| (name.clone(), rate(*count))).collect()
     }
 }
@@ -83,7 +83,7 @@ impl HotKeys {
 impl Samples {
     fn add(&mut self, name: Name) {
         *self.counts.entry(name).or_default() += 1;
-        if self.counts.len() > KEYS {
+        if self.counts.len() > MAX_KEYS {
             self.lower(|count| count - 1);
         }
     }
@@ -123,7 +123,7 @@ mod tests {
         for n in 0..20_000 {
             get(&hot, &if n % 20 == 0 { "hot".into() } else { n.to_string() }, 1500);
         }
-        assert!(hot.samples.lock().counts.len() <= KEYS);
+        assert!(hot.samples.lock().counts.len() <= MAX_KEYS);
         let [((3, key), rate)] = &hot.hottest(1, 2000)[..] else { panic!("one key") };
         assert!(**key == *b"hot" && (7800..=8000).contains(rate), "{rate}");
         assert!((1..10).any(|n| hot.hottest(1, n * 11_000).is_empty()));

@@ -27,7 +27,7 @@ pub const BUCKETS: usize = 22 * 4 + 2;
 const MAX_ERROR_KINDS: usize = 128;
 
 /// Maximum bytes of a kind's name; scripts can return arbitrary errors.
-const MAX_KIND: usize = 31;
+const MAX_KIND_BYTES: usize = 31;
 
 /// The number of samples for the recent rates, and their interval in milliseconds.
 const RATE_SAMPLES: usize = 16;
@@ -35,7 +35,7 @@ const RATE_INTERVAL_MS: u64 = 100;
 
 /// An error's first word, sanitized for a line of INFO; `ERR` if it has no usable one.
 fn kind_of(text: &[u8]) -> Cow<'_, str> {
-    let end = text.iter().take(MAX_KIND + 1).position(|&byte| byte == b' ');
+    let end = text.iter().take(MAX_KIND_BYTES + 1).position(|&byte| byte == b' ');
     let Some(word) = end.map(|end| &text[..end]) else { return "ERR".into() };
     let word = String::from_utf8_lossy(word);
     let breaks_lines = |c: char| c.is_control() || matches!(c, '#' | ':');
@@ -552,7 +552,7 @@ mod tests {
 
     #[test]
     fn errors_are_named_by_what_fits_into_a_line() {
-        let long = format!("{} text", "E".repeat(MAX_KIND + 1));
+        let long = format!("{} text", "E".repeat(MAX_KIND_BYTES + 1));
         for (text, kind) in [
             ("WRONGTYPE Operation", "WRONGTYPE"),
             ("nospace", "ERR"),

@@ -24,7 +24,7 @@ const NUMBERS: &[&str] = &[
 ];
 
 /// A call on values of a few bytes must not produce a longer reply than this.
-const MAX_REPLY: usize = 64 << 20;
+const MAX_REPLY_BYTES: usize = 64 << 20;
 
 /// One small value of each type, which the calls use in turn.
 const VALUES: &[&str] = &[
@@ -50,7 +50,7 @@ pub(super) fn run(fixture: &Fixture, args: &[Vec<u8>]) {
     loop {
         let progress = fixture.server.execute(&mut session, &input, &mut out, true);
         input.clear();
-        assert!(out.len() <= MAX_REPLY, "{args:?}: a reply of {} bytes", out.len());
+        assert!(out.len() <= MAX_REPLY_BYTES, "{args:?}: a reply of {} bytes", out.len());
         if progress.next != Next::Again {
             break;
         }

@@ -18,7 +18,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Range of the pause after a failed request, in milliseconds.
 const PAUSE_MS: (u64, u64) = (5, 50);
 /// One in this many requests switches to another node even though the last one succeeded.
-const MOVE: u64 = 50;
+const SWITCH_NODE_ONE_IN: u64 = 50;
 
 /// The outcome of a request.
 #[derive(Debug, PartialEq)]
@@ -74,7 +74,7 @@ impl Caller {
 
     /// Sends commands at once, and waits for the replies to all of them. Nothing is sent twice.
     pub(super) fn ask<W: AsRef<[u8]>>(&mut self, commands: &[Vec<W>]) -> Answer {
-        if self.rng.below(MOVE) == 0 {
+        if self.rng.below(SWITCH_NODE_ONE_IN) == 0 {
             self.move_on();
         }
         let answer = self.try_to_ask(commands);

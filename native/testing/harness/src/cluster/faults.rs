@@ -80,13 +80,13 @@ impl Kind {
 }
 
 /// A fault that is due while another is active starts with a probability of one in this many.
-const OVERLAP: u64 = 3;
+const OVERLAP_ONE_IN: u64 = 3;
 /// Time without a new fault, in milliseconds.
-const PAUSE: (u64, u64) = (500, 6000);
+const PAUSE_MS: (u64, u64) = (500, 6000);
 /// Minimum number of successful requests between two faults, however slow the machine is.
 const MIN_REQUESTS_BETWEEN: u64 = 500;
 /// Percentage of faults aimed at the leader.
-const AT_LEADER: u64 = 50;
+const LEADER_PERCENT: u64 = 50;
 
 /// Maximum offset of a node's clock from the true time.
 pub(super) const CLOCK_ERROR: Duration = Duration::from_secs(5);
@@ -158,10 +158,10 @@ impl Faults {
         {
             return Ok(());
         }
-        let pause = self.rng.between(PAUSE.0, PAUSE.1);
+        let pause = self.rng.between(PAUSE_MS.0, PAUSE_MS.1);
         self.next = Instant::now() + Duration::from_millis(pause);
         self.move_a_clock(nodes)?;
-        if !is_calm && self.rng.below(OVERLAP) != 0 {
+        if !is_calm && self.rng.below(OVERLAP_ONE_IN) != 0 {
             return Ok(());
         }
         let kind = *self.rng.pick(&self.kinds);
@@ -204,7 +204,7 @@ impl Faults {
 
     /// Returns `None` if the chosen nodes' state does not allow the fault.
     fn begin(&mut self, kind: Kind, nodes: &mut Nodes) -> Result<Option<Effect>, Failure> {
-        let leader = if self.rng.chance(AT_LEADER) { nodes.leader() } else { None };
+        let leader = if self.rng.chance(LEADER_PERCENT) { nodes.leader() } else { None };
         let node = leader.unwrap_or_else(|| self.rng.below(NODES as u64) as usize);
         let other = (node + 1 + self.rng.below(NODES as u64 - 1) as usize) % NODES;
         // Half of the time, the link is cut in the opposite direction.

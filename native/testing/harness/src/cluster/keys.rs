@@ -8,7 +8,7 @@ use crate::rng::Rng;
 /// Maximum padding after a value's prefix: enough to make the log roll over to new segments.
 const MAX_PADDING_BYTES: u64 = 3000;
 /// Keys per MGET.
-const TOGETHER: usize = 200;
+const KEYS_PER_MGET: usize = 200;
 
 /// The outcome of a key's write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,8 +81,8 @@ impl Keys {
     /// # Errors
     /// The first wrong key, or no node answered.
     pub(super) fn check_all(&self, caller: &mut Caller) -> Result<usize, String> {
-        for start in (0..self.states.len()).step_by(TOGETHER) {
-            let numbers = start..self.states.len().min(start + TOGETHER);
+        for start in (0..self.states.len()).step_by(KEYS_PER_MGET) {
+            let numbers = start..self.states.len().min(start + KEYS_PER_MGET);
             let words = ["MGET".to_owned()].into_iter();
             let command = words.chain(numbers.clone().map(|number| self.key(number))).collect();
             let values = match caller.read(command)? {

@@ -14,7 +14,7 @@ use super::{Clock, lists, locks, registers};
 use crate::rng::Rng;
 
 /// One in this many operations is preceded by one of the `MAINTENANCE` commands.
-const MAINTAINED: u64 = 1000;
+const MAINTENANCE_ONE_IN: u64 = 1000;
 const MAINTENANCE: [&str; 2] = ["FERRICSTORE.CHECKPOINT", "FERRICSTORE.MERGE NOW"];
 
 /// State shared by all clients.
@@ -80,7 +80,7 @@ impl Client {
         while !shared.stopped.load(Relaxed) {
             shared.answered.fetch_add(take(&mut caller.answered), Relaxed);
             thread::sleep(self.pause);
-            if rng.below(MAINTAINED) == 0 {
+            if rng.below(MAINTENANCE_ONE_IN) == 0 {
                 // The reply does not matter: the command must not change any data.
                 let (command, others) = (rng.pick(&MAINTENANCE), take(&mut caller.refusals));
                 caller.ask(&[command.split(' ').collect()]);

@@ -20,7 +20,7 @@ use crate::server::process::tied_to_us;
 pub const NODES: usize = 3;
 
 /// Environment variable that is set inside the namespaces. Its value is the scratch directory.
-const INSIDE: &str = "FERRIC_HARNESS_CLUSTER";
+const INSIDE_VAR: &str = "FERRIC_HARNESS_CLUSTER";
 
 const NAMESPACES: [&str; 6] =
     ["--net", "--mount", "--pid", "--fork", "--kill-child=KILL", "--mount-proc"];
@@ -28,11 +28,11 @@ const NAMESPACES: [&str; 6] =
 /// Last octet of the clients' address in `10.77.0.x`. The nodes count from 1.
 const CLIENTS: u8 = 100;
 /// Last byte of a MAC address that no interface has.
-const NOBODY: u8 = 0xff;
+const UNUSED_MAC: u8 = 0xff;
 
 /// The scratch directory, if this process runs inside the namespaces.
 pub fn inside() -> Option<String> {
-    std::env::var(INSIDE).ok()
+    std::env::var(INSIDE_VAR).ok()
 }
 
 /// Re-executes this program, with the same arguments, in private namespaces.
@@ -52,7 +52,11 @@ pub fn enter(scratch: &Path) -> Result<ExitStatus, String> {
     }
     let program = std::env::current_exe().map_err(|error| error.to_string())?;
     let mut command = tied_to_us(Path::new("unshare"));
-    command.args(NAMESPACES).arg(program).args(std::env::args_os().skip(1)).env(INSIDE, scratch);
+    command
+        .args(NAMESPACES)
+        .arg(program)
+        .args(std::env::args_os().skip(1))
+        .env(INSIDE_VAR, scratch);
     command.status().map_err(|error| error.to_string())
 }
 
@@ -191,7 +195,7 @@ impl Network {
     }
 
     fn show(&self, from: usize, to: usize) -> Result<(), Failure> {
-        let hardware = if self.cuts[from][to] == 0 { digit(to) } else { NOBODY };
+        let hardware = if self.cuts[from][to] == 0 { digit(to) } else { UNUSED_MAC };
         teach(&format!("-n {}", name(from)), "eth0", digit(to), hardware)
     }
 }

@@ -23,7 +23,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(900);
 /// Exit status of a shell after SIGTERM.
 const TERMINATED: i32 = 128 + libc::SIGTERM;
 /// Hex digits in a reply to DEBUG DIGEST.
-const DIGEST: usize = 40;
+const DIGEST_DIGITS: usize = 40;
 
 /// The state of a node's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -301,7 +301,7 @@ impl Node {
         command.args(["-h", "127.0.0.1", "-p", &self.endpoint.port.to_string(), "DEBUG", "DIGEST"]);
         let output = command.output().map_err(Failure::io("redis-cli"))?;
         let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-        match text.len() == DIGEST && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        match text.len() == DIGEST_DIGITS && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             true => Ok(text),
             false => Err(self.broken(&format!("answered DEBUG DIGEST with '{text}'"))),
         }

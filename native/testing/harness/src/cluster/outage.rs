@@ -20,8 +20,8 @@ const CLIENTS: usize = 6;
 const CALM: Duration = Duration::from_secs(1);
 /// The size of the disk that is filled, and of the values that use up its remaining space, in
 /// bytes.
-const DISK: u64 = 1 << 30;
-const VALUE: usize = 64 << 10;
+const DISK_BYTES: u64 = 1 << 30;
+const VALUE_BYTES: usize = 64 << 10;
 
 /// The time of the last acknowledged write, and the longest gap between two.
 #[derive(Default)]
@@ -36,7 +36,7 @@ struct Served {
 impl Served {
     fn write(&self, number: usize, mut caller: Caller, clock: Clock) {
         for count in (0..).take_while(|_| !self.ended.load(Relaxed)) {
-            let (key, len) = if self.fills.load(Relaxed) { (count, VALUE) } else { (0, 0) };
+            let (key, len) = if self.fills.load(Relaxed) { (count, VALUE_BYTES) } else { (0, 0) };
             let mut value = Vec::new();
             Values::of(len).append(key, number as u64, &mut value);
             let key = format!("outage:{number}:{key}");
@@ -63,7 +63,7 @@ pub fn run(
     times: u64,
 ) -> Result<Vec<Duration>, Failure> {
     let (mut data, fills) = (Nodes::data_in(dir), kind == Kind::FullDisk);
-    let _disk = fills.then(|| disks::mount(dir, DISK, &mut data[NODES - 1])).transpose()?;
+    let _disk = fills.then(|| disks::mount(dir, DISK_BYTES, &mut data[NODES - 1])).transpose()?;
     let mut nodes = Nodes::new(network, release, dir, data, &[]);
     if kind.needs_faulty_disk() {
         nodes.each.iter_mut().try_for_each(Node::use_faulty_disk)?;

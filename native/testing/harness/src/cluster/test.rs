@@ -18,7 +18,7 @@ const ROUND: Duration = Duration::from_secs(20);
 /// Interval at which faults that are due are started and ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The size of the disk that is filled, in bytes.
-const DISK: u64 = 1 << 30;
+const DISK_BYTES: u64 = 1 << 30;
 
 /// The smallest allowed memory budget, so that most reads go to disk.
 const LITTLE_MEMORY: &str = "16777216";
@@ -61,7 +61,7 @@ pub struct Plan {
 pub fn run(plan: &Plan, network: Network, dir: &Path, rng: &mut Rng) -> Result<(), Failure> {
     let mut data = Nodes::data_in(dir);
     let fills = plan.kinds.contains(&Kind::FullDisk);
-    let disk = fills.then(|| disks::mount(dir, DISK, &mut data[NODES - 1])).transpose()?;
+    let disk = fills.then(|| disks::mount(dir, DISK_BYTES, &mut data[NODES - 1])).transpose()?;
     let mut settings = vec![("DURABILITY", plan.durability)];
     if rng.chance(50) {
         println!("nodes have little memory");

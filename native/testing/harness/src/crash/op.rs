@@ -19,7 +19,7 @@ const SHARED_COUNTERS: u64 = 2;
 const SHARED_GROUPS: u64 = 2;
 
 /// The time to live of SETEX.
-const FAR: Duration = Duration::from_secs(1_000_000);
+const SETEX_TTL: Duration = Duration::from_secs(1_000_000);
 
 /// A write.
 #[derive(Debug, Clone, PartialEq)]
@@ -84,7 +84,7 @@ impl Op {
     fn words(&self) -> Args {
         let word = |text: &str| text.as_bytes().to_vec();
         let number = |number: i64| number.to_string().into_bytes();
-        let seconds = FAR.as_secs() as i64;
+        let seconds = SETEX_TTL.as_secs() as i64;
         match self {
             Op::Select(db) => vec![word("SELECT"), number((*db).into())],
             Op::Set(key, value) => vec![word("SET"), key.clone(), value.clone()],
@@ -225,7 +225,7 @@ fn single(rng: &mut Rng, writer: usize, sequence: u64, db: u8) -> Op {
     let key = string(rng, writer);
     match rng.below(100) {
         0..26 => Op::Set(key, value),
-        26..31 => Op::SetEx(key, value, now_ms() + FAR.as_millis() as i64),
+        26..31 => Op::SetEx(key, value, now_ms() + SETEX_TTL.as_millis() as i64),
         31..36 => Op::GetSet(key, value),
         36..41 => Op::Append(key, [b"|", &value[..value.len().min(80)]].concat()),
         41..55 => Op::Incr(counter(rng, writer)),

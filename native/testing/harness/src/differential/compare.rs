@@ -33,9 +33,9 @@ impl fmt::Display for Mismatch {
 impl Mismatch {
     /// A key for deduplication: equal for differences that probably have the same cause.
     pub fn kind(&self) -> String {
-        const TELLING: usize = 12;
+        const PREFIX_CHARS: usize = 12;
         let words = self.command.split(' ').take(2).collect::<Vec<_>>().join(" ");
-        let beginning = |text: &str| text.chars().take(TELLING).collect::<String>();
+        let beginning = |text: &str| text.chars().take(PREFIX_CHARS).collect::<String>();
         let (ours, theirs) = (beginning(&self.ours), beginning(&self.theirs));
         format!("{} | {ours} | {theirs}", words.to_lowercase())
             .replace(|c: char| c.is_ascii_digit(), "")

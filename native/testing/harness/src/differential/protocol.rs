@@ -22,7 +22,7 @@ const QUIET: Duration = Duration::from_millis(12);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time to wait for unexpected extra bytes.
-const SURPLUS: Duration = Duration::from_millis(2);
+const EXTRA_BYTES_WAIT: Duration = Duration::from_millis(2);
 
 /// A stream whose results differ.
 #[derive(Debug)]
@@ -297,13 +297,13 @@ impl Pair {
         let (bytes, closed) = &expected;
         let complete = |got: &[u8]| got.len() >= bytes.len() && !closed;
         let mut got = ours.drain(RESPONSE_TIMEOUT, complete);
-        more(&mut ours, &mut got, SURPLUS);
+        more(&mut ours, &mut got, EXTRA_BYTES_WAIT);
         if is_same(&got, &expected) {
             return Ok(None);
         }
         // On a loaded machine either server may simply have been slow.
         more(&mut theirs, &mut expected, RESPONSE_TIMEOUT);
-        more(&mut ours, &mut got, SURPLUS);
+        more(&mut ours, &mut got, EXTRA_BYTES_WAIT);
         let differ = !is_same(&got, &expected);
         Ok(differ.then(|| difference(case, &got, &expected)))
     }

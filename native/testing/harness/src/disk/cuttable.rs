@@ -10,7 +10,7 @@ use super::program::output;
 use super::{DiskError, program};
 
 /// Extra space for the outer file system, which holds the inner image, in bytes.
-const AROUND: u64 = 128 << 20;
+const OUTER_EXTRA_BYTES: u64 = 128 << 20;
 
 /// Freezes the file system at `$1` while `$2` is copied to `$3`. A file system left frozen would
 /// keep everything that uses it from exiting, so the shell ignores the signals that may end the
@@ -50,7 +50,7 @@ impl CuttableDisk {
     /// See [`Mount::direct`].
     pub fn new(scratch: &Path, size: u64) -> Result<CuttableDisk, DiskError> {
         let below = scratch.join("below.img");
-        make_image(&below, size + AROUND)?;
+        make_image(&below, size + OUTER_EXTRA_BYTES)?;
         let outer = Mount::fast(&below, &scratch.join("below"))?;
         // The mount keeps the file open. Once it is unlinked, its space is freed however the test
         // exits.

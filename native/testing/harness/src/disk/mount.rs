@@ -15,7 +15,7 @@ const UNMOUNT_ATTEMPTS: u32 = 50;
 const UNMOUNT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Size of the image that probes for loop device support, in bytes.
-const TRIAL_SIZE: u64 = 8 << 20;
+const PROBE_IMAGE_BYTES: u64 = 8 << 20;
 
 /// Moves this process, which must still be single-threaded, into a private mount namespace, and
 /// checks that it can mount an image in the directory `scratch`.
@@ -45,7 +45,7 @@ fn succeeded(result: libc::c_int) -> io::Result<()> {
 
 fn try_a_mount(scratch: &Path) -> Result<(), DiskError> {
     let image = scratch.join("trial.img");
-    make_image(&image, TRIAL_SIZE)?;
+    make_image(&image, PROBE_IMAGE_BYTES)?;
     let mount = Mount::direct(&image, &scratch.join("trial"));
     // A successful mount keeps the file open.
     fs::remove_file(&image).map_err(failed(&image))?;

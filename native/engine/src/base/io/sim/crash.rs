@@ -13,7 +13,7 @@ use super::plan::{Fate, Plan, Planner};
 use super::rng::Rng;
 
 /// The search stops after this many duplicate random images in a row.
-const FRUITLESS_DRAWS: u32 = 32;
+const MAX_DUPLICATE_DRAWS: u32 = 32;
 
 /// Up to `max` different disks, each a possible state after a power cut now. The same disk, seed
 /// and `max` give the same images.
@@ -41,7 +41,7 @@ pub(super) fn images(disk: &Disk, seed: u64, max: usize) -> Vec<Disk> {
         images.add(plan);
     }
     let mut fruitless = 0;
-    while fruitless < FRUITLESS_DRAWS && images.disks.len() < max {
+    while fruitless < MAX_DUPLICATE_DRAWS && images.disks.len() < max {
         fruitless = if images.add(&planner.random()) { 0 } else { fruitless + 1 };
     }
     images.disks

@@ -16,7 +16,7 @@ use super::memory::Memory;
 use super::ring::MAX_TRANSFER;
 
 /// How often an operation that was interrupted, or had no resources, is tried again.
-const ATTEMPTS: u32 = 1000;
+const MAX_ATTEMPTS: u32 = 1000;
 
 /// Which of a file's descriptors a read uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,7 +139,7 @@ impl Flight {
 
     fn after_error(&mut self, errno: i32) -> Progress {
         match errno {
-            libc::EINTR | libc::EAGAIN if self.attempts < ATTEMPTS => self.attempts += 1,
+            libc::EINTR | libc::EAGAIN if self.attempts < MAX_ATTEMPTS => self.attempts += 1,
             libc::EINTR | libc::EAGAIN | libc::ECANCELED => return Progress::Abandoned,
             // The device wants larger blocks, or the file system does direct reads only sometimes.
             libc::EINVAL | libc::EOPNOTSUPP if self.way == Way::Direct => self.way = Way::Buffered,
@@ -194,7 +194,7 @@ mod tests {
         assert!(matches!(flight.progress(-libc::EINVAL), Progress::Failed(_)));
         let Progress::Failed(error) = flight.progress(-libc::EIO) else { panic!("an error") };
         assert_eq!(error.raw_os_error(), Some(libc::EIO));
-        flight.attempts = ATTEMPTS;
+        flight.attempts = MAX_ATTEMPTS;
         assert!(matches!(flight.progress(-libc::EAGAIN), Progress::Abandoned));
     }
 }

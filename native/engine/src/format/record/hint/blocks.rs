@@ -10,7 +10,7 @@ use super::{Cursor, Hint, HintEntry, LEN};
 use crate::format::address::ALIGN;
 
 /// A block ends with the entry that makes it this long.
-const BLOCK: usize = 256;
+const BLOCK_BYTES: usize = 256;
 
 /// The blocks of one hint.
 pub(crate) struct HintBlocks {
@@ -33,7 +33,7 @@ impl HintBlocks {
         let (mut blocks, mut cursor) = (Vec::new(), Cursor::default());
         while cursor.at < hint.body.len() {
             let first = cursor;
-            while cursor.at < hint.body.len().min(first.at + BLOCK) {
+            while cursor.at < hint.body.len().min(first.at + BLOCK_BYTES) {
                 let before = cursor.last.0;
                 hint.next(&mut cursor).ok()?.filter(|entry| entry.offset > before)?;
             }
@@ -121,7 +121,7 @@ mod tests {
         for offset in offsets {
             let range = blocks.range_of(offset).expect("a block");
             let mut block = bytes[range.start as usize..range.end as usize].to_vec();
-            assert!(block.len() < BLOCK + 700);
+            assert!(block.len() < BLOCK_BYTES + 700);
             let entry = blocks.find(offset, &block).expect("an entry");
             assert_eq!((entry.key, entry.header.expiry_ms), (&*key_of(offset), offset));
             assert_eq!(blocks.find(offset + 8, &block), None);

@@ -8,7 +8,7 @@ use ferric_commands::table::{self, CommandEntry};
 
 use crate::node::context::{Args, Context, Fault, Functions, Outcome};
 
-pub(crate) const FUNCTIONS: Functions = &[
+pub(crate) const HANDLERS: Functions = &[
     ("latency|doctor", doctor),
     ("latency|graph", graph),
     ("latency|help", print_help),

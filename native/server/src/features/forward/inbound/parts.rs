@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use crate::state::forward::wire::Message;
 
 /// Maximum bytes of one reply that are sent ahead of another client's reply.
-const PART: usize = 128 << 10;
+const PART_BYTES: usize = 128 << 10;
 
 enum Unsent {
     /// The beginning of a reply, and how much of it has been sent.
@@ -33,7 +33,7 @@ impl LargeReplies {
 
     /// Takes all but the last byte of large `replies`; that byte must stay in the reply message.
     pub(super) fn split(&mut self, stream: u64, replies: &mut Vec<u8>) {
-        if !self.is_enabled || replies.len() <= PART {
+        if !self.is_enabled || replies.len() <= PART_BYTES {
             return;
         }
         let last = replies.split_off(replies.len() - 1);
@@ -57,7 +57,7 @@ impl LargeReplies {
     pub(super) fn send_next(&mut self, out: &mut Vec<u8>) {
         let Some((stream, mut queue)) = self.streams.pop_front() else { return };
         if let Some(Unsent::Parts(replies, sent)) = queue.front_mut() {
-            let end = replies.len().min(*sent + PART);
+            let end = replies.len().min(*sent + PART_BYTES);
             Message::ReplyPart { stream, bytes: &replies[*sent..end] }.encode(out);
             *sent = end;
             if end == replies.len() {

@@ -21,9 +21,9 @@ use crate::state::forward::wire::{Message, RemoteWatch, Stage};
 use crate::state::transactions::Multi;
 
 /// After this many bytes of replies, a round pauses until its client has taken them.
-const WINDOW: usize = 1 << 20;
+const WINDOW_BYTES: usize = 1 << 20;
 /// Maximum capacity that a reply buffer keeps.
-const KEPT_REPLIES: usize = 4 << 10;
+const KEPT_REPLY_BYTES: usize = 4 << 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -282,7 +282,7 @@ impl Inbound {
                 self.close(id);
             }
             _ if stream.replies.is_empty() => self.wait(id),
-            _ if stream.unacknowledged + stream.replies.len() >= WINDOW => {
+            _ if stream.unacknowledged + stream.replies.len() >= WINDOW_BYTES => {
                 stream.state = State::Paused;
                 self.reply(id, Stage::Paused, &[], None);
             }
@@ -318,7 +318,7 @@ impl Inbound {
             self.outbox.push(message);
         }
         replies.clear();
-        replies.shrink_to(KEPT_REPLIES);
+        replies.shrink_to(KEPT_REPLY_BYTES);
     }
 
     /// Schedules a stream to resume on the event that its next command waits for.

@@ -10,7 +10,7 @@ use ferric_resp::Value;
 use super::world::World;
 use crate::base::control::Control;
 use crate::base::progress::{Next, Progress};
-use crate::node::gate::UNKNOWN;
+use crate::node::gate::OUTCOME_UNKNOWN;
 use crate::node::session::Session;
 use crate::state::clients::{Peer, Transport};
 use crate::testing::{encode, local_peer};
@@ -71,7 +71,7 @@ impl Client {
             if server.rebase(generation, progress.wait).is_some() {
                 return self.proceed(&progress.next, &replies);
             } else if self.is_embedded {
-                return self.proceed(&Next::Read, format!("-{UNKNOWN}\r\n").as_bytes());
+                return self.proceed(&Next::Read, format!("-{OUTCOME_UNKNOWN}\r\n").as_bytes());
             }
             let next = if server.retry_reads(&mut self.session) {
                 Next::Again

@@ -19,7 +19,7 @@ use crate::state::forward::Wake;
 
 pub(super) const NODES: usize = 3;
 pub(super) const TIMEOUT_MS: u64 = 5000;
-const NOBODY: usize = usize::MAX;
+const NO_LEADER: usize = usize::MAX;
 
 struct Lease(usize, Arc<AtomicUsize>, Arc<AtomicBool>);
 
@@ -94,7 +94,7 @@ impl World {
     }
 
     pub(super) fn with(durability: Durability) -> World {
-        let (pipes, servers, lease) = (Vec::new(), Vec::new(), Arc::new(NOBODY.into()));
+        let (pipes, servers, lease) = (Vec::new(), Vec::new(), Arc::new(NO_LEADER.into()));
         let mut world = World {
             pipes,
             servers,
@@ -184,7 +184,7 @@ impl World {
 
     /// Gives the leader its lease, or takes that away.
     pub(super) fn set_lease(&self, has_lease: bool) {
-        self.lease.store(self.leader.filter(|_| has_lease).unwrap_or(NOBODY), SeqCst);
+        self.lease.store(self.leader.filter(|_| has_lease).unwrap_or(NO_LEADER), SeqCst);
     }
 
     /// The leader steps down. Unless that `is_planned`, it loses what is not committed.

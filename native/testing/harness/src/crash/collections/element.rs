@@ -8,7 +8,7 @@ pub(super) struct Element {
 }
 
 /// Minimum and maximum padding, in bytes.
-const FILLING: (u64, u64) = (10, 220);
+const PADDING_BYTES: (u64, u64) = (10, 220);
 
 impl Element {
     /// The bytes that `writer` writes: `writer.sequence.position.`, then padding whose length and
@@ -17,7 +17,7 @@ impl Element {
         let Element { sequence, position } = self;
         let mut bytes = format!("{writer}.{sequence}.{position}.").into_bytes();
         let salt = sequence.wrapping_mul(31).wrapping_add(u64::from(position) * 7);
-        let len = FILLING.0 + salt % (FILLING.1 - FILLING.0);
+        let len = PADDING_BYTES.0 + salt % (PADDING_BYTES.1 - PADDING_BYTES.0);
         bytes.extend((0..len).map(|at| b'a' + ((salt + at) % 26) as u8));
         bytes
     }

@@ -119,7 +119,7 @@ impl Model {
             Op::SetBit { text, bit } => Answer::Integer(self.texts[*text].set_bit(*bit).into()),
             Op::Expire { text } => {
                 let text = &mut self.texts[*text];
-                text.expiry = (text.len > 0).then_some(text::LATER + sequence);
+                text.expiry = (text.len > 0).then_some(text::EXPIRY_BASE + sequence);
                 Answer::Integer((text.len > 0).into())
             }
             Op::Delete { number } => {

@@ -83,8 +83,8 @@ fn single(rng: &mut Rng, model: &Model) -> Op {
         let text = number % 2;
         return match rng.below(500) {
             0 => Op::SetText { text },
-            1..200 => Op::Overwrite { text, offset: rng.below(text::REACH) as usize },
-            200..350 => Op::SetBit { text, bit: rng.below(8 * text::REACH) as usize },
+            1..200 => Op::Overwrite { text, offset: rng.below(text::MAX_OFFSET) as usize },
+            200..350 => Op::SetBit { text, bit: rng.below(8 * text::MAX_OFFSET) as usize },
             _ => Op::Expire { text },
         };
     }
@@ -197,7 +197,7 @@ impl Op {
                 with(command("SETBIT", "text", *text), numbers(&[*bit as u64, 1]))
             }
             Op::Expire { text } => {
-                with(command("EXPIREAT", "text", *text), numbers(&[text::LATER + sequence]))
+                with(command("EXPIREAT", "text", *text), numbers(&[text::EXPIRY_BASE + sequence]))
             }
             Op::Delete { number } => {
                 let keys = ["list", "hash", "sorted"].map(|kind| key(writer, kind, *number));

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 /// The length of a string after SET, and the limit for the offsets of in-place changes.
 pub(super) const SET_LEN: usize = 40_000;
-pub(super) const REACH: u64 = 300_000;
+pub(super) const MAX_OFFSET: u64 = 300_000;
 /// An expiry is this Unix time, in seconds, plus the number of its command.
-pub(super) const LATER: u64 = 4_000_000_000;
+pub(super) const EXPIRY_BASE: u64 = 4_000_000_000;
 
 /// The model of a string. An empty one stands for a missing key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -4,14 +4,14 @@ use super::words;
 use crate::rng::Rng;
 
 /// Upper bounds for offsets, around the lengths at which a string's storage changes.
-const REACH: [u64; 4] = [6_000, 20_000, 100_000, 1_200_000];
+const MAX_OFFSETS: [u64; 4] = [6_000, 20_000, 100_000, 1_200_000];
 /// An expiry in the far future, in Unix seconds.
 const LATER: u64 = 4_000_000_000;
 const KEY: &str = "long-string";
 
 /// Commands on a dedicated key, which they delete at the end.
 pub(super) fn commands(rng: &mut Rng) -> Vec<Vec<Vec<u8>>> {
-    let reach = *rng.pick(&REACH);
+    let reach = *rng.pick(&MAX_OFFSETS);
     let mut lines = Vec::new();
     if rng.chance(50) {
         lines.push(format!("SET {KEY} {}", "v".repeat(rng.between(1, reach.min(40_000)) as usize)));

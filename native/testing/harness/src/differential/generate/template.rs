@@ -92,7 +92,7 @@ pub(super) enum Family {
 }
 
 /// Percentage of commands that are mutated.
-const DAMAGED: u64 = 15;
+const MUTATED_PERCENT: u64 = 15;
 
 /// A command of `family`.
 pub(super) fn command(rng: &mut Rng, family: Family) -> Command {
@@ -116,7 +116,7 @@ pub(super) fn any_of(rng: &mut Rng, templates: &[Template], may: Damage) -> Comm
     let mut command = Command::new();
     let Some(template) = chosen else { return command };
     fill(rng, template.args, &mut command);
-    if [may, template.damage] == [Damage::Allowed; 2] && rng.chance(DAMAGED) {
+    if [may, template.damage] == [Damage::Allowed; 2] && rng.chance(MUTATED_PERCENT) {
         damage(rng, &mut command);
     }
     time::keep_away_from_now(rng, &mut command);
