@@ -7,7 +7,7 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use ferric_bench::CommandBed;
+use ferric_bench::CommandFixture;
 
 /// Commands given to the executor at a time.
 const PIPELINE: usize = 16;
@@ -60,8 +60,8 @@ fn commands(criterion: &mut Criterion) {
 }
 
 /// Returns a store filled for `command`, and pipelines of that command.
-fn filled(command: &str, fill: &str) -> (CommandBed, Vec<Vec<u8>>) {
-    let mut bed = CommandBed::new("ferric-bench-commands", ELEMENTS);
+fn filled(command: &str, fill: &str) -> (CommandFixture, Vec<Vec<u8>>) {
+    let mut bed = CommandFixture::new("ferric-bench-commands", ELEMENTS);
     let filling = if fill.is_empty() { command } else { fill };
     for pipeline in bed.pipelines(filling, ELEMENTS.div_ceil(PIPELINE), PIPELINE) {
         bed.execute(&pipeline);

@@ -6,7 +6,7 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use ferric_bench::Bed;
+use ferric_bench::EngineFixture;
 use ferric_engine::{Durability, Meta};
 
 const KEYS: usize = 10_000;
@@ -17,7 +17,7 @@ fn names() -> Vec<String> {
     (0..KEYS).map(|n| format!("key:{n}")).collect()
 }
 
-fn fill(bed: &Bed, names: &[String], value: impl Fn(usize) -> Vec<u8>) {
+fn fill(bed: &EngineFixture, names: &[String], value: impl Fn(usize) -> Vec<u8>) {
     for (n, name) in names.iter().enumerate() {
         let mut access = bed.engine.enter(0);
         let key = access.key(0, 0, name.as_bytes());
@@ -26,8 +26,10 @@ fn fill(bed: &Bed, names: &[String], value: impl Fn(usize) -> Vec<u8>) {
 }
 
 fn get(criterion: &mut Criterion, name: &str, value: impl Fn(usize) -> Vec<u8>) {
-    let bed =
-        Bed::new("ferric-bench-get", Durability::Async { interval: Duration::from_millis(100) });
+    let bed = EngineFixture::new(
+        "ferric-bench-get",
+        Durability::Async { interval: Duration::from_millis(100) },
+    );
     let names = names();
     fill(&bed, &names, value);
     let mut next = (0..KEYS).cycle().step_by(1);
@@ -49,8 +51,10 @@ fn get(criterion: &mut Criterion, name: &str, value: impl Fn(usize) -> Vec<u8>) 
 }
 
 fn set(criterion: &mut Criterion, name: &str, value: impl Fn(usize) -> Vec<u8>) {
-    let bed =
-        Bed::new("ferric-bench-set", Durability::Async { interval: Duration::from_millis(100) });
+    let bed = EngineFixture::new(
+        "ferric-bench-set",
+        Durability::Async { interval: Duration::from_millis(100) },
+    );
     let names = names();
     fill(&bed, &names, &value);
     let values: Vec<Vec<u8>> = (0..KEYS).map(value).collect();

@@ -16,7 +16,7 @@ const LOCAL_ACCESS_NS: f64 = 5.0;
 const WRITES: u32 = 200_000;
 
 #[derive(Clone, Copy, PartialEq)]
-enum Way {
+enum Strategy {
     Lock,
     Exchange,
     Add,
@@ -37,14 +37,14 @@ fn main() {
         "million writes a second\n\n| processors | lock | exchange | add |\n|--:|--:|--:|--:|"
     );
     for processors in [1, 2, 4, 8, 16, 32, 64] {
-        let [lock, exchange, add] =
-            [Way::Lock, Way::Exchange, Way::Add].map(|way| rate(way, processors, transfer));
+        let [lock, exchange, add] = [Strategy::Lock, Strategy::Exchange, Strategy::Add]
+            .map(|way| rate(way, processors, transfer));
         println!("| {processors} | {lock:.1} | {exchange:.1} | {add:.1} |");
     }
 }
 
 /// Million writes a second.
-fn rate(way: Way, processors: usize, transfer: f64) -> f64 {
+fn rate(way: Strategy, processors: usize, transfer: f64) -> f64 {
     let mut random = 1u64;
     // Varies by up to 50% either way, so that the writers do not run in lockstep.
     let mut own = || {
@@ -61,13 +61,13 @@ fn rate(way: Way, processors: usize, transfer: f64) -> f64 {
         let line = if at == next { LOCAL_ACCESS_NS } else { transfer };
         at = next;
         free = free.max(writer.asks) + line;
-        let is_done = way != Way::Exchange || writer.known == Some(version);
-        if way == Way::Lock {
+        let is_done = way != Strategy::Exchange || writer.known == Some(version);
+        if way == Strategy::Lock {
             free += line + COPY_NS;
         }
         if is_done {
             version += 1;
-            let copy = if way == Way::Lock { 0.0 } else { COPY_NS };
+            let copy = if way == Strategy::Lock { 0.0 } else { COPY_NS };
             *writer = Writer { asks: free + copy + own(), known: None };
         } else {
             *writer = Writer { asks: free, known: Some(version) };

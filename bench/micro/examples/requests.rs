@@ -9,7 +9,7 @@
 
 use std::io::{self, Write};
 
-use ferric_bench::CommandBed;
+use ferric_bench::CommandFixture;
 use ferric_lua::Digest;
 
 /// Number of requests that run before counting starts.
@@ -144,7 +144,7 @@ fn request(commands: &[&[&str]], first: bool) -> Vec<u8> {
 
 /// Not inlined, so that counting can begin here.
 #[inline(never)]
-fn counted<'r>(bed: &mut CommandBed, requests: impl Iterator<Item = &'r [u8]>) {
+fn counted<'r>(bed: &mut CommandFixture, requests: impl Iterator<Item = &'r [u8]>) {
     for request in requests {
         bed.execute(request);
     }
@@ -152,7 +152,7 @@ fn counted<'r>(bed: &mut CommandBed, requests: impl Iterator<Item = &'r [u8]>) {
 
 /// Counts a command with `#`, after a warm-up that populates its elements.
 fn count_numbered(command: &str, count: usize) {
-    let mut bed = CommandBed::new("ferric-bench-requests", ELEMENTS);
+    let mut bed = CommandFixture::new("ferric-bench-requests", ELEMENTS);
     for request in bed.pipelines(command, 3 * ELEMENTS / PIPELINE, PIPELINE) {
         bed.execute(&request);
     }
@@ -181,7 +181,7 @@ fn main() -> io::Result<()> {
         out.write_all(&first)?;
         return (0..count).try_for_each(|_| out.write_all(&request));
     }
-    let mut bed = CommandBed::new("ferric-bench-requests", 1);
+    let mut bed = CommandFixture::new("ferric-bench-requests", 1);
     bed.execute(&first);
     for _ in 0..WARM_UP {
         bed.execute(&request);

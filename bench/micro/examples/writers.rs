@@ -7,7 +7,7 @@
 
 use std::time::{Duration, Instant};
 
-use ferric_bench::Bed;
+use ferric_bench::EngineFixture;
 use ferric_engine::{Durability, Engine, Meta};
 
 /// Keys per thread.
@@ -30,7 +30,7 @@ fn main() {
     let threads: u8 = threads.parse().expect("a number of threads");
     let rounds = millions.parse::<usize>().expect("millions of writes") * 1_000_000 / KEYS;
     let durability = Durability::Async { interval: Duration::from_millis(100) };
-    let bed = Bed::with_shards("ferric-bench-writers", durability, threads.into());
+    let bed = EngineFixture::with_shards("ferric-bench-writers", durability, threads.into());
     let since = Instant::now();
     std::thread::scope(|scope| {
         for thread in 0..threads {

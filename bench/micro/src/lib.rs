@@ -10,36 +10,36 @@ use ferric_server::clients::{Peer, Transport};
 use ferric_server::{Next, Progress, Server, ServerOptions, Session};
 
 /// A store in its own directory, which is removed on drop.
-pub struct Bed {
+pub struct EngineFixture {
     /// The store.
     pub engine: Arc<Engine>,
     dir: PathBuf,
 }
 
-impl Bed {
+impl EngineFixture {
     /// Opens an empty store in the directory for temporary files (`TMPDIR`).
     ///
     /// # Panics
     /// When the store cannot be opened: there is nothing to measure then.
-    pub fn new(name: &str, durability: Durability) -> Bed {
-        Bed::with_shards(name, durability, 1)
+    pub fn new(name: &str, durability: Durability) -> EngineFixture {
+        EngineFixture::with_shards(name, durability, 1)
     }
 
     /// Opens an empty store with `shards` shards. The first byte of a key selects its shard.
     ///
     /// # Panics
-    /// As [`Bed::new`].
-    pub fn with_shards(name: &str, durability: Durability, shards: u16) -> Bed {
+    /// As [`EngineFixture::new`].
+    pub fn with_shards(name: &str, durability: Durability, shards: u16) -> EngineFixture {
         let dir = empty_directory(name);
         let mut options = options(&dir, durability);
         options.shards = shards;
         options.route = |key, shards| key.first().map_or(0, |&first| u16::from(first) % shards);
         let engine = Engine::open(options).expect("an empty store");
-        Bed { engine, dir }
+        EngineFixture { engine, dir }
     }
 }
 
-impl Drop for Bed {
+impl Drop for EngineFixture {
     fn drop(&mut self) {
         let _ = self.engine.close();
         let _ = std::fs::remove_dir_all(&self.dir);
@@ -47,7 +47,7 @@ impl Drop for Bed {
 }
 
 /// A server that replies at once, with one client.
-pub struct CommandBed {
+pub struct CommandFixture {
     session: Session,
     server: Server,
     replies: Vec<u8>,
@@ -56,13 +56,13 @@ pub struct CommandBed {
     dir: PathBuf,
 }
 
-impl CommandBed {
+impl CommandFixture {
     /// Opens an empty store in the directory for temporary files (`TMPDIR`). The `#` in commands
     /// will be one of `elements` numbers.
     ///
     /// # Panics
     /// When the store cannot be opened: there is nothing to measure then.
-    pub fn new(name: &str, elements: usize) -> CommandBed {
+    pub fn new(name: &str, elements: usize) -> CommandFixture {
         let dir = empty_directory(name);
         let durability = Durability::Async { interval: Duration::from_millis(100) };
         let mut engine = options(&dir, durability);
@@ -75,7 +75,7 @@ impl CommandBed {
             loopback: true,
         };
         let session = server.connect(peer).expect("the first client");
-        CommandBed { session, server, replies: Vec::new(), elements, random: 1, dir }
+        CommandFixture { session, server, replies: Vec::new(), elements, random: 1, dir }
     }
 
     /// Builds `count` pipelines of `depth` commands each. Spaces separate the arguments of
@@ -135,7 +135,7 @@ impl CommandBed {
     }
 }
 
-impl Drop for CommandBed {
+impl Drop for CommandFixture {
     fn drop(&mut self) {
         let _ = self.server.engine().close();
         let _ = std::fs::remove_dir_all(&self.dir);

@@ -14,7 +14,7 @@ use crate::Failure;
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A server running under callgrind. Killed on drop.
-pub struct Observed {
+pub struct ProfiledServer {
     process: Child,
     pub port: u16,
     /// Path prefix of callgrind's output files.
@@ -24,13 +24,13 @@ pub struct Observed {
     profiles: Option<PathBuf>,
 }
 
-impl Observed {
+impl ProfiledServer {
     /// Starts a program whose arguments may depend on the port and on a directory for its data.
     pub fn start(
         dir: &Path,
         program: &str,
         arguments: impl FnOnce(u16, &Path) -> Vec<String>,
-    ) -> Result<Observed, Failure> {
+    ) -> Result<ProfiledServer, Failure> {
         let (port, data, counts) = (free_port()?, dir.join("data"), dir.join("callgrind"));
         fs::create_dir_all(&data)?;
         let log = File::create(dir.join("log"))?;
@@ -43,7 +43,7 @@ impl Observed {
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn()?;
-        let mut observed = Observed { process, port, counts, dumps: 0, profiles: None };
+        let mut observed = ProfiledServer { process, port, counts, dumps: 0, profiles: None };
         let began = Instant::now();
         while Client::connect(port)
             .and_then(|mut client| client.call(&["PING"]).map_err(std::io::Error::other))
@@ -99,7 +99,7 @@ impl Observed {
     }
 }
 
-impl Drop for Observed {
+impl Drop for ProfiledServer {
     fn drop(&mut self) {
         // Fails harmlessly if the process has already exited.
         let _ = self.process.kill();

@@ -13,7 +13,7 @@ use ferric_harness::options::{Options, program};
 use ferric_harness::report::{Report, median};
 use ferric_harness::server::{Durability, Product, Scratch, Server, Settings};
 
-use instructions::Observed;
+use instructions::ProfiledServer;
 use kernel::Counted;
 use requests::{Clients, Kind};
 
@@ -125,12 +125,12 @@ fn instructions(options: &Options) -> Result<Vec<Vec<String>>, Failure> {
     let profiles = |server: &str| options.text("profiles").map(|dir| Path::new(dir).join(server));
     let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
     let mut theirs =
-        Observed::start(&scratch.path().join("redis"), "redis-server", |port, data| {
+        ProfiledServer::start(&scratch.path().join("redis"), "redis-server", |port, data| {
             let (port, data) = (port.to_string(), data.display().to_string());
             words(&["--port", &port, "--bind", "127.0.0.1", "--save", "", "--dir", &data])
         })?;
     let start = |program| {
-        Observed::start(&scratch.path().join("ours"), program, |port, data| {
+        ProfiledServer::start(&scratch.path().join("ours"), program, |port, data| {
             words(&[&data.display().to_string(), &port.to_string(), "async", "posix"])
         })
     };
@@ -153,7 +153,7 @@ fn instructions(options: &Options) -> Result<Vec<Vec<String>>, Failure> {
     Ok(rows)
 }
 
-fn observe(server: &mut Observed, kind: Kind) -> Result<f64, Failure> {
+fn observe(server: &mut ProfiledServer, kind: Kind) -> Result<f64, Failure> {
     let mut clients = Clients::connect(server.port, 1, kind)?;
     let count =
         server.during(&format!("{kind:?}"), || clients.send(PROFILED_REQUESTS).map(|_| ()))?;

@@ -8,7 +8,7 @@ use crate::Result;
 use crate::objects::{Parent, SnapshotId};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Saved {
+pub(crate) struct ArchiveMarker {
     /// The engine's timeline, and the archive's timeline that its log goes to. A restore leaves
     /// neither, because each server that starts on its result gets new ones.
     pub timelines: Option<(Timeline, Timeline)>,
@@ -23,12 +23,14 @@ pub(crate) struct Saved {
 /// # Errors
 /// The marker cannot be read.
 pub fn marked_timeline(marker: &Marker) -> Result<Option<Timeline>> {
-    Ok(Saved::read(marker)?.and_then(|(saved, _)| saved.timelines).map(|(_, timeline)| timeline))
+    Ok(ArchiveMarker::read(marker)?
+        .and_then(|(saved, _)| saved.timelines)
+        .map(|(_, timeline)| timeline))
 }
 
-impl Saved {
+impl ArchiveMarker {
     /// Also returns whether the marker was written in another directory. `None` without a marker.
-    pub(crate) fn read(marker: &Marker) -> Result<Option<(Saved, bool)>> {
+    pub(crate) fn read(marker: &Marker) -> Result<Option<(ArchiveMarker, bool)>> {
         Ok(marker.read()?.map(|marked| {
             let value = |at: usize| marked.values.get(at).copied().unwrap_or(0);
             let parent = Parent {
@@ -36,7 +38,7 @@ impl Saved {
                 snapshot: SnapshotId { frame: value(5), taken_ms: value(6), epoch: value(7) },
                 position: LogPosition { frame: value(8), address: value(9) },
             };
-            let saved = Saved {
+            let saved = ArchiveMarker {
                 timelines: (value(0) != 0).then_some((Timeline(value(1)), Timeline(value(2)))),
                 succeeds: value(3),
                 parent: (parent.position.frame != 0).then_some(parent),

@@ -19,15 +19,15 @@ pub(crate) struct Backlog {
 
 /// Bytes that count towards the backlog until this is dropped.
 #[derive(Default)]
-pub struct Charge {
+pub struct BacklogCharge {
     backlog: Arc<Backlog>,
     bytes: usize,
 }
 
 impl Backlog {
-    pub(crate) fn charge(self: &Arc<Backlog>, bytes: usize) -> Charge {
+    pub(crate) fn charge(self: &Arc<Backlog>, bytes: usize) -> BacklogCharge {
         *self.bytes.lock() += bytes;
-        Charge { backlog: Arc::clone(self), bytes }
+        BacklogCharge { backlog: Arc::clone(self), bytes }
     }
 
     /// Waits until more may be received. Returns false after `timeout`.
@@ -40,7 +40,7 @@ impl Backlog {
     }
 }
 
-impl Drop for Charge {
+impl Drop for BacklogCharge {
     fn drop(&mut self) {
         *self.backlog.bytes.lock() -= self.bytes;
         self.backlog.shrunk.notify_all();

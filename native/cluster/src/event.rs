@@ -3,9 +3,9 @@
 use std::sync::mpsc::SyncSender;
 
 use ferric_consensus::{FrameId, Message};
-use ferric_engine::replica::FrameAt;
+use ferric_engine::replica::FrameInfo;
 
-use crate::backlog::Charge;
+use crate::backlog::BacklogCharge;
 use crate::hello::Hello;
 
 /// An input of the state machine.
@@ -21,13 +21,13 @@ pub enum Event {
     /// A connection on which this member sent Raft messages has ended, and none has replaced it.
     Disconnected(u64),
     /// The store is about to write a frame of its own.
-    Sealed(FrameAt),
+    Sealed(FrameInfo),
     /// The store has synced all frames up to this number. The last one is of this term.
     Written(u64, u32),
     /// The store accepts writes in this term.
     Prepared(u32),
     /// The store cannot apply the leader's frames, for this reason.
-    Lost(String),
+    AppendFailed(String),
     /// The store does not open because it is corrupt at this location. The reply says whether the
     /// host must wait until [`crate::machine::Opening::is_withheld`] is false, and then retry.
     Unopenable(String, SyncSender<bool>),
@@ -54,7 +54,7 @@ pub struct Received {
     /// The frames that the message lists, concatenated.
     pub frames: Vec<u8>,
     /// Counts the frames against the follower's backlog.
-    pub charge: Charge,
+    pub charge: BacklogCharge,
 }
 
 /// A store that another node has sent.

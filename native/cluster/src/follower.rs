@@ -9,7 +9,7 @@ use std::time::Duration;
 use ferric_engine::Engine;
 use ferric_engine::replica::{LogEnd, ReceiveError};
 
-use crate::backlog::Charge;
+use crate::backlog::BacklogCharge;
 use crate::event::Event;
 use crate::machine::Store;
 use crate::shared::Shared;
@@ -21,7 +21,7 @@ const BATCH_BYTES: usize = 4 << 20;
 
 enum Job {
     /// Concatenated frames that continue the store's log.
-    Receive(Vec<u8>, Charge),
+    Receive(Vec<u8>, BacklogCharge),
     /// Promotes the store to leader in this term.
     Lead(u32),
     ForceFrame,
@@ -56,7 +56,7 @@ impl Store for Follower {
         self.engine.log_end()
     }
 
-    fn append(&mut self, frames: Vec<u8>, charge: Charge) {
+    fn append(&mut self, frames: Vec<u8>, charge: BacklogCharge) {
         self.push(Job::Receive(frames, charge));
     }
 
@@ -167,7 +167,7 @@ fn work(engine: &Engine, shared: &Shared, queue: &Receiver<Job>) {
             _ => Ok(()),
         });
         if let Err(error) = outcome {
-            return shared.notify(Event::Lost(error.to_string()));
+            return shared.notify(Event::AppendFailed(error.to_string()));
         }
     }
 }

@@ -45,14 +45,14 @@ use std::time::Duration;
 use ferric_consensus::member::MemberError;
 use ferric_engine::io::Io;
 
-pub use backlog::Charge;
+pub use backlog::BacklogCharge;
 pub use channel::Channel;
 pub use cluster_view::{ClusterView, ViewMember};
 pub use event::{Command, Event, Received, Refusal, Snapshot};
 pub use ferric_consensus::Disk;
 pub use hello::Hello;
 pub use node::{Node, StoreParameters};
-pub use replicas::{Replica, Watcher};
+pub use replicas::{Replica, ReplicaWatcher};
 pub use status::{MemberStatus, NodeRole, PeerStatus, ReplicaStatus, Status, SyncStats};
 
 /// The settings of a node.

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use ferric_consensus::{FrameId, Message, wire};
-use ferric_engine::replica::FrameAt;
+use ferric_engine::replica::FrameInfo;
 use parking_lot::Mutex;
 
 use crate::event::Event;
@@ -44,17 +44,17 @@ pub(crate) struct Link {
 type Unsent = Mutex<HashSet<(FrameId, FrameId)>>;
 
 /// An entry in [`Unsent`], which is removed when this is dropped.
-struct Listed(Arc<Unsent>, (FrameId, FrameId));
+struct UnsentGuard(Arc<Unsent>, (FrameId, FrameId));
 
-impl Listed {
+impl UnsentGuard {
     /// `None` if the same frames are still waiting.
-    fn new(unsent: &Arc<Unsent>, ends: (FrameId, FrameId)) -> Option<Listed> {
+    fn new(unsent: &Arc<Unsent>, ends: (FrameId, FrameId)) -> Option<UnsentGuard> {
         let is_new = unsent.lock().insert(ends);
-        is_new.then(|| Listed(Arc::clone(unsent), ends))
+        is_new.then(|| UnsentGuard(Arc::clone(unsent), ends))
     }
 }
 
-impl Drop for Listed {
+impl Drop for UnsentGuard {
     fn drop(&mut self) {
         self.0.lock().remove(&self.1);
     }
@@ -62,7 +62,7 @@ impl Drop for Listed {
 
 struct Queued {
     message: Message,
-    _listed: Option<Listed>,
+    _listed: Option<UnsentGuard>,
 }
 
 impl Link {
@@ -84,7 +84,7 @@ impl Link {
         // An empty append that overtook frames would be rejected, and those would be sent again.
         let queue = if message.is_append() { &self.frames } else { &self.control };
         let ends = message.frames().next().zip(message.frames().last());
-        let listed = ends.map(|(first, last)| Listed::new(&self.unsent, (first.id, last.id)));
+        let listed = ends.map(|(first, last)| UnsentGuard::new(&self.unsent, (first.id, last.id)));
         // While Raft probes a follower, it repeats an append with every heartbeat.
         if !matches!(listed, Some(None)) {
             // Dropping is safe: Raft tolerates lost messages.
@@ -94,18 +94,18 @@ impl Link {
 }
 
 /// Lists a peer as connected until this is dropped.
-struct Connected<'a>(&'a Weak<Shared>, &'a str);
+struct ConnectedGuard<'a>(&'a Weak<Shared>, &'a str);
 
-impl<'a> Connected<'a> {
-    fn note(shared: &'a Weak<Shared>, name: &'a str) -> Connected<'a> {
+impl<'a> ConnectedGuard<'a> {
+    fn note(shared: &'a Weak<Shared>, name: &'a str) -> ConnectedGuard<'a> {
         if let Some(shared) = shared.upgrade() {
             shared.connected.lock().push(name.to_owned());
         }
-        Connected(shared, name)
+        ConnectedGuard(shared, name)
     }
 }
 
-impl Drop for Connected<'_> {
+impl Drop for ConnectedGuard<'_> {
     fn drop(&mut self) {
         let Some(shared) = self.0.upgrade() else { return };
         let mut connected = shared.connected.lock();
@@ -142,7 +142,8 @@ fn keep(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiver<Q
             let is_recent = unsent.is_some();
             let earlier = unsent.take().into_iter().chain(queue.try_iter().take(QUEUE_CAPACITY));
             let kept = earlier.filter(|it: &Queued| is_recent && !it.message.is_from_leader());
-            let _noted = (purpose == Purpose::Control).then(|| Connected::note(shared, &peer.name));
+            let _noted =
+                (purpose == Purpose::Control).then(|| ConnectedGuard::note(shared, &peer.name));
             unsent = serve(shared, &mut stream, kept.collect(), queue);
             if unsent.is_some() {
                 continue;
@@ -239,7 +240,7 @@ fn send(
     let mut has_begun = false;
     for frame in message.frames() {
         let (number, term) = (frame.id.number, frame.id.term as u32);
-        let at = FrameAt { number, term, address: frame.address, len: frame.len };
+        let at = FrameInfo { number, term, address: frame.address, len: frame.len };
         let len = frame.len as usize;
         for from in (0..len).step_by(wire::MAX_CHUNK_BYTES) {
             let part = from..len.min(from + wire::MAX_CHUNK_BYTES);
@@ -268,10 +269,10 @@ mod tests {
     fn frames_are_queued_again_only_after_they_have_been_sent() {
         let unsent = Arc::default();
         let [one, two] = [1, 2].map(|number| FrameId { number, term: 1 });
-        let first = Listed::new(&unsent, (one, one)).expect("new");
-        assert!(Listed::new(&unsent, (one, one)).is_none());
-        assert!(Listed::new(&unsent, (one, two)).is_some());
+        let first = UnsentGuard::new(&unsent, (one, one)).expect("new");
+        assert!(UnsentGuard::new(&unsent, (one, one)).is_none());
+        assert!(UnsentGuard::new(&unsent, (one, two)).is_some());
         drop(first);
-        assert!(Listed::new(&unsent, (one, one)).is_some());
+        assert!(UnsentGuard::new(&unsent, (one, one)).is_some());
     }
 }

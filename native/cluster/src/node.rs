@@ -19,7 +19,7 @@ use crate::event::{Command, Event, Refusal};
 use crate::hello::Purpose;
 use crate::machine::{Machine, Peer};
 use crate::platform::now_ms;
-use crate::replicas::{Replica, Watcher};
+use crate::replicas::{Replica, ReplicaWatcher};
 use crate::shared::{Input, Shared};
 use crate::status::{NodeRole, Status};
 use crate::{Host, Settings, StartError, links, listener, request, snapshot_transfer};
@@ -227,7 +227,7 @@ impl Node {
     }
 
     /// Calls `watcher` now, after every message from a peer and at every tick.
-    pub fn watch_replicas(&self, watcher: Watcher) {
+    pub fn watch_replicas(&self, watcher: ReplicaWatcher) {
         self.shared.replicas.watch(watcher);
     }
 

@@ -16,7 +16,7 @@ pub struct Replica {
 }
 
 /// Called with the replicas until it returns true. It must not block or call the node.
-pub type Watcher = Box<dyn FnMut(&[Replica]) -> bool + Send>;
+pub type ReplicaWatcher = Box<dyn FnMut(&[Replica]) -> bool + Send>;
 
 #[derive(Default)]
 struct State {
@@ -24,7 +24,7 @@ struct State {
     /// Milliseconds since the last message of each connected follower, however long ago that was.
     idle_ms: Vec<u64>,
     /// At most one for each waiting client, and for each that has given up since the last tick.
-    watchers: Vec<Watcher>,
+    watchers: Vec<ReplicaWatcher>,
 }
 
 #[derive(Default)]
@@ -47,7 +47,7 @@ impl Replicas {
         state.replicas = replicas;
     }
 
-    pub(crate) fn watch(&self, mut watcher: Watcher) {
+    pub(crate) fn watch(&self, mut watcher: ReplicaWatcher) {
         let mut state = self.0.lock();
         if !watcher(&state.replicas) {
             state.watchers.push(watcher);

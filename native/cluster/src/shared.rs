@@ -9,7 +9,7 @@ use std::sync::mpsc::Sender;
 use ferric_engine::Engine;
 use ferric_engine::history::Timeline;
 use ferric_engine::io::Io;
-use ferric_engine::replica::{FrameAt, Replication};
+use ferric_engine::replica::{FrameInfo, Replication};
 use parking_lot::{Mutex, RwLock};
 use sha2::{Digest, Sha256};
 
@@ -93,7 +93,7 @@ impl Deref for Shared {
 }
 
 impl Replication for Shared {
-    fn sealed(&self, frame: FrameAt) {
+    fn sealed(&self, frame: FrameInfo) {
         self.notify(Event::Sealed(frame));
     }
 

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU16, Ordering::Relaxed};
 
 use ferric_engine::{Change, Changed, Key};
 
-/// The kinds of events. Each is a bit of [`Wanted`].
+/// The kinds of events. Each is a bit of [`EventFilter`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u16)]
 pub enum Class {
@@ -68,9 +68,9 @@ const ALL: u16 = (1 << 10) - 1;
 
 /// Which events are sent, and to which channels: `notify-keyspace-events`.
 #[derive(Debug, Default)]
-pub struct Wanted(AtomicU16);
+pub struct EventFilter(AtomicU16);
 
-impl Wanted {
+impl EventFilter {
     /// Whether events of this class are sent.
     #[inline]
     pub fn has(&self, class: Class) -> bool {
@@ -84,7 +84,7 @@ impl Wanted {
         self.0.load(Relaxed) & (BY_KEY | BY_EVENT) != 0
     }
 
-    /// Sets the flags to a result of [`Wanted::parse`].
+    /// Sets the flags to a result of [`EventFilter::parse`].
     pub fn set(&self, wanted: u16) {
         self.0.store(wanted, Relaxed);
     }
@@ -121,15 +121,15 @@ pub struct Post<'a> {
 }
 
 /// A queued event or message.
-enum Note {
+enum Notification {
     Event { name: &'static str, db: u16, key: Box<[u8]> },
     Message { shard: bool, channel: Box<[u8]>, message: Box<[u8]> },
 }
 
 /// The events and messages that the running command has queued, in order.
 pub struct Events<'s> {
-    wanted: &'s Wanted,
-    notes: RefCell<Vec<Note>>,
+    wanted: &'s EventFilter,
+    notes: RefCell<Vec<Notification>>,
     /// Any key may have been changed.
     rearranged: Cell<bool>,
     /// Keys whose state after the transaction a tracking client already knows.
@@ -138,7 +138,7 @@ pub struct Events<'s> {
 
 impl<'s> Events<'s> {
     /// An empty queue.
-    pub fn new(wanted: &'s Wanted) -> Events<'s> {
+    pub fn new(wanted: &'s EventFilter) -> Events<'s> {
         Events {
             wanted,
             notes: RefCell::default(),
@@ -157,7 +157,7 @@ impl<'s> Events<'s> {
 
     #[cold]
     fn add(&self, name: &'static str, key: &Key<'_>) {
-        let event = Note::Event { name, db: key.space, key: key.bytes.into() };
+        let event = Notification::Event { name, db: key.space, key: key.bytes.into() };
         self.notes.borrow_mut().push(event);
     }
 
@@ -200,7 +200,7 @@ impl<'s> Events<'s> {
     /// Keeps a message until the transaction is committed.
     pub fn publish_later(&self, post: Post<'_>) {
         let (channel, message) = (post.channel.into(), post.message.into());
-        self.notes.borrow_mut().push(Note::Message { shard: post.shard, channel, message });
+        self.notes.borrow_mut().push(Notification::Message { shard: post.shard, channel, message });
     }
 
     /// Whether nothing has been recorded.
@@ -250,10 +250,10 @@ impl<'s> Events<'s> {
         let reports_new = self.wanted.has(Class::New);
         for note in &notes {
             match note {
-                Note::Message { shard, channel, message } => {
+                Notification::Message { shard, channel, message } => {
                     publish(Post { shard: *shard, channel, message });
                 }
-                Note::Event { name, db, key } => {
+                Notification::Event { name, db, key } => {
                     let place = (*db, &key[..]);
                     let is_new =
                         *name != "keymiss" && (unreported.remove(&place) | gone.remove(&place));

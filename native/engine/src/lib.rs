@@ -54,7 +54,7 @@ pub use maintenance::scrub::{Verifier, VerifyError};
 pub use open::offload::offload;
 pub use open::read_only::{ReadOnlyStore, ScanError, TemporaryCopy, Visitor};
 pub use store::access::{
-    Access, Entry, Hint, Keep, Key, Locked, Locking, Op, Order, PinnedValue, Source, ValueInfo,
+    Access, Entry, Hint, Keep, Key, LockUsage, Locked, Op, Order, PinnedValue, Source, ValueInfo,
     Victim,
 };
 pub use store::access::{MAX_REWRITTEN, MAX_REWRITTEN_FOR_META};

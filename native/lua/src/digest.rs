@@ -10,11 +10,11 @@ use sha1::{Digest as _, Sha1};
 pub struct Digest([u8; 20]);
 
 /// The hasher for maps keyed by digest. Digests are already uniformly distributed.
-pub type ByDigest = BuildHasherDefault<Beginning>;
+pub type DigestBuildHasher = BuildHasherDefault<DigestHasher>;
 
 /// A hasher that uses the first eight bytes of a digest.
 #[derive(Default)]
-pub struct Beginning(u64);
+pub struct DigestHasher(u64);
 
 impl Hash for Digest {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
@@ -22,7 +22,7 @@ impl Hash for Digest {
     }
 }
 
-impl Hasher for Beginning {
+impl Hasher for DigestHasher {
     fn finish(&self) -> u64 {
         self.0
     }

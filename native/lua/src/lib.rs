@@ -43,7 +43,7 @@ mod stack;
 mod state;
 mod watch;
 
-pub use digest::{ByDigest, Digest};
+pub use digest::{Digest, DigestBuildHasher};
 pub use interpreter::{Chunk, End, Failure, Interpreter, Run};
 pub use library::Registered;
 pub use watch::{Allowance, INSTRUCTIONS_PER_CHECK, Stop, Watch};

@@ -18,7 +18,7 @@ use trust::Trust;
 
 /// The names of the settings, for error messages that tell the user what to change.
 #[derive(Clone, Copy)]
-pub struct Names {
+pub struct SettingNames {
     /// The setting for the trusted authorities.
     pub authorities: &'static str,
     /// The setting for the client's certificate.
@@ -34,7 +34,7 @@ const READ_SIZE: usize = 16 << 10;
 /// thread can read while another waits to write.
 struct Half {
     socket: Socket,
-    names: Names,
+    names: SettingNames,
     state: Arc<Mutex<ClientConnection>>,
     /// Encrypted bytes that wait to be decrypted or sent.
     records: Vec<u8>,
@@ -92,7 +92,7 @@ impl Write for Half {
 /// # Errors
 /// The same as for `secure`.
 pub fn secure_source(socket: &TcpStream, tls: &Tls) -> Result<Halves, String> {
-    let names = Names {
+    let names = SettingNames {
         authorities: "tls-ca-cert-file or --source-cacert",
         certificate: "tls-client-cert-file or --source-cert",
         key: "tls-client-key-file or --source-key",
@@ -107,7 +107,7 @@ pub fn secure_source(socket: &TcpStream, tls: &Tls) -> Result<Halves, String> {
 pub fn secure(
     mut socket: &Socket,
     tls: &Tls,
-    names: Names,
+    names: SettingNames,
 ) -> Result<Halves, Box<dyn std::error::Error>> {
     let trusted = match &tls.authorities {
         Some(text) => certificates(text, names.authorities)?,
@@ -145,8 +145,8 @@ pub fn secure(
 }
 
 /// Adds a remedy to the error's text. rustls exposes some causes only as text.
-fn explain(error: &impl std::fmt::Display, names: Names) -> String {
-    let (text, Names { authorities, certificate, .. }) = (error.to_string(), names);
+fn explain(error: &impl std::fmt::Display, names: SettingNames) -> String {
+    let (text, SettingNames { authorities, certificate, .. }) = (error.to_string(), names);
     let known = [
         ("CertificateRequired", "the server requires a client certificate: use ", certificate),
         ("UnknownIssuer", "give the server's certificate authority with ", authorities),

@@ -18,17 +18,17 @@ pub(crate) enum State {
     /// Ready for commands.
     Open,
     /// The session has more to do, after other clients have had their turn.
-    Going,
+    Runnable,
     /// The replies wait until the log is durable.
     Held,
     /// A worker is running the command.
-    Away,
+    OnWorker,
     /// The command waits to be woken.
     Waiting,
     /// The command sleeps until this time.
     Asleep(Instant),
     /// The client has requested a shutdown. Its only reply is the end of the connection.
-    Leaving,
+    ShuttingDown,
     /// The command is blocked on a key, until this time if given. In this state a hang-up ends the
     /// connection, and messages are delivered.
     Blocked(Option<Instant>),
@@ -123,7 +123,7 @@ impl Connection {
         match self.state {
             State::Asleep(end) => Some(end),
             State::Blocked(end) => end,
-            State::Open | State::Going => self.deadlock_at,
+            State::Open | State::Runnable => self.deadlock_at,
             _ => None,
         }
     }

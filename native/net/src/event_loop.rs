@@ -255,7 +255,7 @@ impl EventLoop {
                 if let Some(connection) = self.get(place) {
                     connection.mail = true;
                     if matches!(connection.state, State::Open | State::Blocked(_)) {
-                        connection.state = State::Going;
+                        connection.state = State::Runnable;
                         self.schedule(place);
                     }
                 }
@@ -308,7 +308,8 @@ impl EventLoop {
         for place in places {
             if let Some(connection) = self.get(place) {
                 connection.ending = true;
-                if matches!(connection.state, State::Open | State::Blocked(_) | State::Leaving) {
+                if matches!(connection.state, State::Open | State::Blocked(_) | State::ShuttingDown)
+                {
                     self.finish(place);
                 }
             }
@@ -372,7 +373,7 @@ impl EventLoop {
                     connection.state = State::Blocked(None);
                 }
                 (State::Asleep(_), _) => {
-                    connection.state = State::Going;
+                    connection.state = State::Runnable;
                     self.schedule(place);
                 }
                 _ => {

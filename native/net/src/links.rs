@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use ferric_server::Server;
 use ferric_server::clock::steady_ms;
-use ferric_server::forward::{Broken, Endpoint, HEARTBEAT_MS, Inbound, Outbound, Spawn, Wake};
+use ferric_server::forward::{Endpoint, HEARTBEAT_MS, Inbound, LinkError, Outbound, Spawn, Wake};
 use ferric_server::opening::Current;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token, Waker};
@@ -151,11 +151,13 @@ fn report(ended: io::Result<()>, direction: &str, name: &str) {
     }
 }
 
-fn explain(broken: Broken) -> io::Error {
+fn explain(broken: LinkError) -> io::Error {
     match broken {
-        Broken::Malformed => io::Error::new(ErrorKind::InvalidData, "it sent an invalid message"),
-        Broken::Silent => io::Error::new(ErrorKind::TimedOut, "it has stopped responding"),
-        Broken::Ended => ErrorKind::ConnectionAborted.into(),
+        LinkError::Malformed => {
+            io::Error::new(ErrorKind::InvalidData, "it sent an invalid message")
+        }
+        LinkError::Silent => io::Error::new(ErrorKind::TimedOut, "it has stopped responding"),
+        LinkError::Ended => ErrorKind::ConnectionAborted.into(),
     }
 }
 

@@ -131,9 +131,9 @@ fn atom_of(role: NodeRole) -> Atom {
 }
 
 /// The gate that the server consults before it answers a client.
-struct Leads(Arc<Node>, Hmac<Sha256>);
+struct NodeGate(Arc<Node>, Hmac<Sha256>);
 
-impl Gate for Leads {
+impl Gate for NodeGate {
     fn serves(&self) -> bool {
         self.0.serves()
     }
@@ -211,7 +211,7 @@ impl ClusterNode {
         server: &Arc<Server>,
         messenger: LocalPid,
     ) -> std::io::Result<Arc<Links>> {
-        server.set_gate(Arc::new(Leads(Arc::clone(&self.node), self.signer.clone())));
+        server.set_gate(Arc::new(NodeGate(Arc::clone(&self.node), self.signer.clone())));
         server.follow_catalog();
         let peers = links::Members { node: Arc::downgrade(&self.node), messenger };
         let links = Arc::new(Links::start(server, Arc::new(peers), self.election)?);

@@ -8,8 +8,8 @@ use parking_lot::{MappedMutexGuard, MutexGuard};
 use rustler::{Atom, Binary, Encoder, Env, Error, ListIterator, NifResult, ResourceArc, Term};
 use smallvec::SmallVec;
 
-use crate::store::{Client, Store, Working};
-use crate::waiting::{Awaited, Caller};
+use crate::store::{Client, SessionState, Store};
+use crate::waiting::{Caller, WaitCondition};
 use crate::{atoms, json, terms, waiting};
 
 /// Reply buffers larger than this are not kept for the next call.
@@ -58,7 +58,7 @@ fn await_news<'a>(
     let awaited = working.awaited.take().ok_or(Error::BadArg)?;
     let caller = Caller::new(client.store.messenger, reference);
     let server = client.store.server();
-    if matches!(awaited, Awaited::Records(_)) && working.generation != server.generation() {
+    if matches!(awaited, WaitCondition::Records(_)) && working.generation != server.generation() {
         return Ok(atoms::done().encode(env));
     }
     let of = (&**server.engine(), &working.session);
@@ -86,7 +86,7 @@ fn await_durable<'a>(
 #[rustler::nif]
 fn messages<'a>(env: Env<'a>, client: ResourceArc<Client>) -> NifResult<Vec<Term<'a>>> {
     let mut working = working(&client)?;
-    let Working { session, replies, .. } = &mut *working;
+    let SessionState { session, replies, .. } = &mut *working;
     replies.clear();
     client.store.server().execute(session, &[], replies, false);
     terms::all_of(env, replies)
@@ -145,14 +145,14 @@ fn charge(env: Env<'_>, took: Duration) {
 }
 
 /// The session, if it is open and no other call is using it.
-fn working(client: &Client) -> NifResult<MappedMutexGuard<'_, Working>> {
+fn working(client: &Client) -> NifResult<MappedMutexGuard<'_, SessionState>> {
     let guard = client.session.try_lock().ok_or(Error::BadArg)?;
     MutexGuard::try_map(guard, Option::as_mut).map_err(|_| Error::BadArg)
 }
 
 fn run<'a>(env: Env<'a>, client: &Client, data: &[u8], long: bool) -> NifResult<Term<'a>> {
     let mut working = working(client)?;
-    let Working { session, replies, .. } = &mut *working;
+    let SessionState { session, replies, .. } = &mut *working;
     replies.clear();
     let server = client.store.server();
     let progress = server.execute(session, data, replies, long);
@@ -193,7 +193,7 @@ fn run_arguments<'a>(
     long: bool,
 ) -> NifResult<Term<'a>> {
     let mut working = working(client)?;
-    let Working { session, replies, awaited, generation } = &mut *working;
+    let SessionState { session, replies, awaited, generation } = &mut *working;
     replies.clear();
     let server = client.store.server();
     *generation = server.generation();
@@ -208,10 +208,10 @@ fn run_arguments<'a>(
         position => (*generation, position).encode(env),
     };
     *awaited = match progress.next {
-        Next::Busy => Some(Awaited::Space),
-        Next::Cold => Some(Awaited::Records(progress.missing)),
-        Next::Waiting => Some(Awaited::Job),
-        Next::Control(Control::Block(_)) => Some(Awaited::Key),
+        Next::Busy => Some(WaitCondition::Space),
+        Next::Cold => Some(WaitCondition::Records(progress.missing)),
+        Next::Waiting => Some(WaitCondition::Job),
+        Next::Control(Control::Block(_)) => Some(WaitCondition::Key),
         _ => None,
     };
     // Wakes the clients whose wait for a key this call has ended.

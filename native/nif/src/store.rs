@@ -21,7 +21,7 @@ use rustler::types::LocalPid;
 use rustler::{Atom, Encoder, Env, Error, NifMap, NifResult, Resource, ResourceArc, Term};
 
 use crate::cluster::{ClusterNode, DRAIN_TIMEOUT};
-use crate::waiting::Awaited;
+use crate::waiting::WaitCondition;
 use crate::{atoms, memory, waiting};
 
 /// Time between two syncs in async mode.
@@ -68,15 +68,15 @@ impl Store {
 pub(crate) struct Client {
     pub store: ResourceArc<Store>,
     /// `None` once closed. A session belongs to one process; the lock only guards against misuse.
-    pub session: Mutex<Option<Working>>,
+    pub session: Mutex<Option<SessionState>>,
 }
 
 /// A session and its reply buffer.
-pub(crate) struct Working {
+pub(crate) struct SessionState {
     pub session: Session,
     pub replies: Vec<u8>,
     /// The condition that the last embedded command must wait for before it is retried.
-    pub awaited: Option<Awaited>,
+    pub awaited: Option<WaitCondition>,
     /// The store's generation when `awaited` was set. Reopening the store changes it.
     pub generation: u64,
 }
@@ -397,7 +397,8 @@ fn session<'a>(env: Env<'a>, store: ResourceArc<Store>, peer: PeerTerm) -> Term<
                 session.set_http(MAX_HTTP_EXEC_REPLY);
             }
             session.on_mail(waiting::for_mail(env, store.messenger));
-            let working = Working { session, replies: Vec::new(), awaited: None, generation: 0 };
+            let working =
+                SessionState { session, replies: Vec::new(), awaited: None, generation: 0 };
             let client = Client { store, session: Mutex::new(Some(working)) };
             (atoms::ok(), ResourceArc::new(client)).encode(env)
         }

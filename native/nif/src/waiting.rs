@@ -49,7 +49,7 @@ impl Notifications {
 }
 
 /// The condition that an embedded command waits for before it is retried.
-pub(crate) enum Awaited {
+pub(crate) enum WaitCondition {
     /// Space in the log.
     Space,
     /// Records that are on disk only.
@@ -338,18 +338,18 @@ pub(crate) fn call_when_durable<'a>(
 pub(crate) fn call_again<'a>(
     env: Env<'a>,
     (engine, session): (&Engine, &Session),
-    awaited: Awaited,
+    awaited: WaitCondition,
     caller: Caller,
 ) -> Term<'a> {
     let messenger = caller.messenger;
     let notify = move || note(|pending| pending.callers.push((caller, Outcome::Done)));
     let at_once = match awaited {
-        Awaited::Space => engine.wait_for_space(Box::new(move |_| notify())).is_some(),
-        Awaited::Records(missing) => {
+        WaitCondition::Space => engine.wait_for_space(Box::new(move |_| notify())).is_some(),
+        WaitCondition::Records(missing) => {
             engine.fetch(missing, Box::new(notify));
             false
         }
-        Awaited::Job => {
+        WaitCondition::Job => {
             let notify = move || {
                 notify();
                 // Jobs finish one at a time, so this batch is complete.
@@ -357,7 +357,7 @@ pub(crate) fn call_again<'a>(
             };
             session.wait_for_job(Box::new(notify)).is_some()
         }
-        Awaited::Key => session.on_unblocked(Box::new(notify)).is_some(),
+        WaitCondition::Key => session.on_unblocked(Box::new(notify)).is_some(),
     };
     // A closed store has already called the waiter.
     deliver_here(env);

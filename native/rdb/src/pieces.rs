@@ -360,16 +360,16 @@ impl Sink for Text {
 
 /// A sink that only records whether a value has any elements.
 #[derive(Default)]
-pub struct Counted(bool);
+pub struct EmptyCheck(bool);
 
-impl Counted {
+impl EmptyCheck {
     /// Whether the value has no elements.
     pub fn is_empty(&self) -> bool {
         !self.0
     }
 }
 
-impl Sink for Counted {
+impl Sink for EmptyCheck {
     type Error = Error;
 
     fn begin(&mut self, shape: Shape, _len: u64) -> Result<(), Error> {

@@ -17,7 +17,7 @@ pub(crate) const ARRAY: u8 = 28;
 pub(crate) const CRON: u8 = 64;
 
 /// Reads from an input, and keeps a copy of the bytes.
-pub(crate) struct Kept<'i, R> {
+pub(crate) struct Skipper<'i, R> {
     input: &'i mut R,
     pub bytes: Vec<u8>,
     /// Maximum number of bytes to keep.
@@ -45,10 +45,10 @@ impl From<std::io::Error> for Stop {
 
 type Skipped<T = ()> = Result<T, Stop>;
 
-impl<'i, R: BufRead> Kept<'i, R> {
+impl<'i, R: BufRead> Skipper<'i, R> {
     /// The kept bytes are appended to `bytes`.
-    pub(crate) fn new(input: &'i mut R, bytes: Vec<u8>, limit: usize) -> Kept<'i, R> {
-        Kept { input, bytes, limit }
+    pub(crate) fn new(input: &'i mut R, bytes: Vec<u8>, limit: usize) -> Skipper<'i, R> {
+        Skipper { input, bytes, limit }
     }
 
     fn take(&mut self, len: u64) -> Skipped {

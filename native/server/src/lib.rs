@@ -53,7 +53,7 @@ pub mod forward {
     pub use crate::features::forward::outbound::Outbound;
     pub use crate::features::forward::{Endpoint, HEARTBEAT_MS};
     pub use crate::node::forward::{Busy, Drain};
-    pub use crate::state::forward::{Broken, Wake};
+    pub use crate::state::forward::{LinkError, Wake};
 }
 
 /// Live migration from a Redis or Valkey server.

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use ferric_engine::tools::{CheckReport, CorruptRange, Meaning, SalvageReport};
+use ferric_engine::tools::{CheckReport, CorruptRange, Impact, SalvageReport};
 use ferric_server::sidecars::{NAMES, SETTINGS, USERS, verify as starts};
 
 fn name(path: &Path) -> String {
@@ -18,8 +18,8 @@ pub(crate) fn verify(report: &mut CheckReport) {
         let text = fs::read(file).map_err(|error| error.to_string());
         if let Err(why) = text.and_then(|text| starts(known, file, &text)) {
             let what = format!("the server cannot start with this file: {}", why.trim_end());
-            let (file, meaning) = (file.clone(), Meaning::Store);
-            report.corruptions.push(CorruptRange { file, offset: 0, len: 0, what, meaning });
+            let (file, impact) = (file.clone(), Impact::Store);
+            report.corruptions.push(CorruptRange { file, offset: 0, len: 0, what, impact });
         }
     }
     note_strangers(&report.others, &mut report.notes);
@@ -63,8 +63,8 @@ mod tests {
     fn a_store_that_has_lost_its_users_is_salvaged_closed_and_not_called_complete() {
         let (out, mut report) = (TempDir::new(), SalvageReport::default());
         for known in [USERS, SETTINGS] {
-            let (file, what, meaning) = (known.into(), "missing".into(), Meaning::Store);
-            report.found.corruptions.push(CorruptRange { file, offset: 0, len: 0, what, meaning });
+            let (file, what, impact) = (known.into(), "missing".into(), Impact::Store);
+            report.found.corruptions.push(CorruptRange { file, offset: 0, len: 0, what, impact });
         }
         replace_corrupt(&mut report, out.path()).expect("written");
         assert!(!report.is_complete());

@@ -78,7 +78,7 @@ fn damage(damage: &CorruptRange) -> Value {
         "offset": damage.offset,
         "len": damage.len,
         "what": damage.what,
-        "meaning": damage.meaning.name(),
+        "meaning": damage.impact.name(),
     })
 }
 

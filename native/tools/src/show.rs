@@ -139,13 +139,13 @@ fn closed(clean: bool) -> &'static str {
 
 fn corruptions(out: &mut String, report: &CheckReport) {
     for damage in report.corruptions.iter().take(MAX_LISTED) {
-        let CorruptRange { file, offset, len, what, meaning } = damage;
+        let CorruptRange { file, offset, len, what, impact } = damage;
         let file = file.display();
         match len {
             0 => line(out, format_args!("{file}, offset {offset}: {what}")),
             _ => line(out, format_args!("{file}, offset {offset}, {len} bytes: {what}")),
         }
-        line(out, format_args!("    {}", meaning.explanation()));
+        line(out, format_args!("    {}", impact.explanation()));
     }
     let more = report.corruptions.len().saturating_sub(MAX_LISTED) as u64 + report.more_corruptions;
     if more > 0 {

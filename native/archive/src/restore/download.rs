@@ -15,7 +15,7 @@ use super::plan::{Plan, plan_for};
 use super::stream::ChunkStream;
 use super::tiering::Tiering;
 use super::{OnProgress, Target};
-use crate::marker::Saved;
+use crate::marker::ArchiveMarker;
 use crate::objects::{
     FileEntry, Folder, Lease, MAX_PARALLEL, Manifest, Parent, Source, Span, frame_time_ms,
     is_store_file,
@@ -214,7 +214,8 @@ impl Job<'_, '_> {
         })?;
         let parent = Some(Parent { timeline: plan.timeline, snapshot: *id, position });
         let marker = Marker::new(Arc::clone(&self.request.io), dir, ARCHIVE_MARKER);
-        Saved { timelines: None, succeeds: self.request.succeeds, parent }.write(&marker)?;
+        ArchiveMarker { timelines: None, succeeds: self.request.succeeds, parent }
+            .write(&marker)?;
         if self.tiering.is_none() {
             self.write_manifest(manifest)?;
         }

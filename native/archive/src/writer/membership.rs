@@ -15,7 +15,7 @@ use crate::objects::{ChunkHeader, End, Folder};
 /// standby nodes take over.
 const TIMEOUT_MS: u64 = 30_000;
 
-pub(super) struct Search {
+pub(super) struct TimelineSearch {
     /// The engine's timeline.
     pub history: Timeline,
     /// Since when this node has had frames that the watched timeline lacks.
@@ -31,9 +31,9 @@ struct Watched {
     is_foreign: bool,
 }
 
-impl Search {
-    pub(super) fn new(history: Timeline, now_ms: u64) -> Search {
-        Search { history, behind_since_ms: now_ms, watched: None }
+impl TimelineSearch {
+    pub(super) fn new(history: Timeline, now_ms: u64) -> TimelineSearch {
+        TimelineSearch { history, behind_since_ms: now_ms, watched: None }
     }
 
     /// Checks the timeline of an owner that has this cluster's ID, if there is one.

@@ -37,7 +37,7 @@ pub use uploader::Uploader;
 pub use verifier::Verifier;
 
 use crate::Archive;
-use crate::marker::Saved;
+use crate::marker::ArchiveMarker;
 
 /// The name of the archive's pin on the log.
 const PIN: &str = "archive";
@@ -129,7 +129,7 @@ impl Archiver {
         let file = options.io.open(&options.dir.join(TIMELINE_FILE), OpenMode::Read);
         let is_unopened = file.is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound);
         // Without the marker, the timeline begins with a snapshot.
-        let saved = Saved::read(&self.shared.marker).ok().flatten().map(|it| it.0);
+        let saved = ArchiveMarker::read(&self.shared.marker).ok().flatten().map(|it| it.0);
         let parent =
             saved.filter(|it| is_unopened && it.timelines.is_none()).and_then(|it| it.parent);
         *self.restored.lock() = parent.map(|parent| parent.position);

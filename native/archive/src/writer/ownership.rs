@@ -11,10 +11,10 @@ use ferric_engine::Format;
 use ferric_engine::history::Timeline;
 use ferric_engine::origin::{ARCHIVE_MARKER, TAKE_OVER_COMMAND};
 
-use super::membership::Search;
-use super::shared::{Phase, Retries, Role, Shared, Worker};
+use super::membership::TimelineSearch;
+use super::shared::{Backoff, Phase, Role, Shared, Worker};
 use super::{PIN, lineage};
-use crate::marker::Saved;
+use crate::marker::ArchiveMarker;
 use crate::objects::{Liveness, Owner, Owners, Skew, Tenure};
 use crate::restore::{histories, latest_timeline};
 use crate::{Error, Result};
@@ -45,7 +45,7 @@ enum Contest {
 /// Reads and creates the owner records, and assigns the other workers their timeline.
 pub struct Coordinator {
     shared: Arc<Shared>,
-    retries: Retries,
+    retries: Backoff,
     owners: Owners,
     polled_ms: Option<u64>,
     listed_ms: Option<u64>,
@@ -54,26 +54,26 @@ pub struct Coordinator {
     /// When a challenge was last answered.
     answered_ms: Option<u64>,
     /// The marker's contents, and whether they still have to be written.
-    saved: Saved,
+    saved: ArchiveMarker,
     is_unsaved: bool,
     is_probed: bool,
     /// The skew of the server's clock at startup, if any.
     skew: Option<Skew>,
     /// A cluster node's search for the timeline that its cluster writes.
-    search: Option<Search>,
+    search: Option<TimelineSearch>,
 }
 
 impl Coordinator {
     pub(super) fn new(shared: Arc<Shared>) -> Coordinator {
         Coordinator {
             shared,
-            retries: Retries::new(Worker::Coordinator, "checking its owner", MAX_RETRY_DELAY_MS),
+            retries: Backoff::new(Worker::Coordinator, "checking its owner", MAX_RETRY_DELAY_MS),
             owners: Owners::default(),
             polled_ms: None,
             listed_ms: None,
             challenge: None,
             answered_ms: None,
-            saved: Saved::default(),
+            saved: ArchiveMarker::default(),
             is_unsaved: false,
             is_probed: false,
             skew: None,
@@ -248,11 +248,11 @@ impl Coordinator {
         }
         shared.archive.adopt(&identity)?;
         (self.search, self.challenge) = (None, None);
-        let marked = Saved::read(&shared.marker)?;
+        let marked = ArchiveMarker::read(&shared.marker)?;
         let (saved, is_copy) = marked.unwrap_or_default();
         let own = saved.timelines.filter(|it| it.0 == history).map(|it| it.1);
         let (timeline, owner) = (own.unwrap_or(history), self.owner());
-        let is_corrupt = is_copy && saved == Saved::default();
+        let is_corrupt = is_copy && saved == ArchiveMarker::default();
         let must_leave = is_copy && own.is_some()
             || is_corrupt
             || owner.is_some_and(|owner| match self.is_node() {
@@ -276,13 +276,13 @@ impl Coordinator {
             _ => saved.succeeds,
         };
         let parent = saved.parent.filter(|_| own.is_some() || saved.timelines.is_none());
-        self.enter(history, timeline, Saved { timelines: None, succeeds, parent })
+        self.enter(history, timeline, ArchiveMarker { timelines: None, succeeds, parent })
     }
 
     /// Assigns `timeline` to the other workers, which continue it once the role is known.
-    fn enter(&mut self, history: Timeline, timeline: Timeline, saved: Saved) -> Result<()> {
+    fn enter(&mut self, history: Timeline, timeline: Timeline, saved: ArchiveMarker) -> Result<()> {
         let shared = Arc::clone(&self.shared);
-        let saved = Saved { timelines: Some((history, timeline)), ..saved };
+        let saved = ArchiveMarker { timelines: Some((history, timeline)), ..saved };
         self.save(saved);
         let folder = shared.archive.folder(timeline);
         self.skew.into_iter().try_for_each(|skew| folder.add_skew(skew))?;
@@ -299,7 +299,7 @@ impl Coordinator {
                 published => published?,
             }
         }
-        self.save(Saved { parent: None, ..saved });
+        self.save(ArchiveMarker { parent: None, ..saved });
         if shared.state.lock().history == history {
             shared.assign(Some(timeline));
         }
@@ -310,14 +310,18 @@ impl Coordinator {
     fn leave(&mut self, history: Timeline, timeline: Timeline) -> Result<()> {
         self.challenge = None;
         if self.is_node() {
-            self.search = Some(Search::new(history, self.shared.steady_ms()));
+            self.search = Some(TimelineSearch::new(history, self.shared.steady_ms()));
             self.shared.assign(None);
             self.shared.update(|state| state.phase = Phase::Standby);
             return Ok(());
         }
         self.shared.assign(None);
         let parent = lineage::parent_in(&self.shared, &self.shared.archive.folder(timeline))?;
-        self.enter(history, Timeline(fastrand::u64(..)), Saved { parent, ..Saved::default() })
+        self.enter(
+            history,
+            Timeline(fastrand::u64(..)),
+            ArchiveMarker { parent, ..ArchiveMarker::default() },
+        )
     }
 
     /// Joins the owner's timeline if it belongs to this node's cluster, or else begins a new one.
@@ -325,7 +329,8 @@ impl Coordinator {
         let shared = Arc::clone(&self.shared);
         let owner = self.owner().filter(|it| it.cluster == Some(history));
         let owned = owner.map(|it| it.current.timeline);
-        let search = self.search.get_or_insert_with(|| Search::new(history, shared.steady_ms()));
+        let search =
+            self.search.get_or_insert_with(|| TimelineSearch::new(history, shared.steady_ms()));
         let is_member = search.is_member(&shared, owned)?;
         let has_timeline = shared.state.lock().timeline.is_some();
         let timeline = match owned.filter(|_| is_member) {
@@ -336,7 +341,7 @@ impl Coordinator {
             None => return Ok(false),
         };
         self.search = None;
-        self.enter(history, timeline, Saved::default()).map(|()| true)
+        self.enter(history, timeline, ArchiveMarker::default()).map(|()| true)
     }
 
     /// Decides the role of a server whose log continues its timeline.
@@ -443,7 +448,7 @@ impl Coordinator {
     fn become_owner(&mut self, timeline: Timeline, confirmed_ms: Option<u64>) {
         self.challenge = None;
         if self.saved.succeeds != 0 {
-            self.save(Saved { succeeds: 0, ..self.saved });
+            self.save(ArchiveMarker { succeeds: 0, ..self.saved });
         }
         let waiting = self.shared.update(|state| {
             if state.timeline != Some(timeline) {
@@ -460,7 +465,7 @@ impl Coordinator {
 
     fn become_copy(&mut self, timeline: Timeline) -> Result<()> {
         self.shared.archive.folder(timeline).mark_as_copy()?;
-        self.save(Saved { succeeds: 0, ..self.saved });
+        self.save(ArchiveMarker { succeeds: 0, ..self.saved });
         log::warn!(
             "archive: this store is not the archive's owner, because it is a copy, a backup or a \
              restore, or was replaced. It uploads to timeline {timeline}, which `restore` returns \
@@ -495,9 +500,9 @@ impl Coordinator {
     }
 
     /// Only logs a failure, because after a disk failure the archive may soon be the only copy.
-    fn save(&mut self, saved: Saved) {
+    fn save(&mut self, saved: ArchiveMarker) {
         let is_current =
-            Saved::read(&self.shared.marker).is_ok_and(|it| it == Some((saved, false)));
+            ArchiveMarker::read(&self.shared.marker).is_ok_and(|it| it == Some((saved, false)));
         let failure = if is_current { None } else { saved.write(&self.shared.marker).err() };
         if let Some(error) = failure.as_ref().filter(|_| !self.is_unsaved) {
             log::warn!("archive: cannot write the file {ARCHIVE_MARKER}: {error}");

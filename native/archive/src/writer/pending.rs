@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ferric_engine::history::{LogError, LogPosition, frames};
 
 use super::shared::{Claim, Phase, Shared};
-use super::standby::Watch;
+use super::standby::WriterProgress;
 use super::uploader::Session;
 use super::{PIN, lineage};
 use crate::Result;
@@ -21,7 +21,7 @@ const LOCAL_LIMIT_DIVISOR: u64 = 16;
 const START: LogPosition = LogPosition { frame: 1, address: 0 };
 
 /// A chunk that has not been acknowledged. A retry sends it unchanged.
-pub(super) struct Pending {
+pub(super) struct PendingChunk {
     pub header: ChunkHeader,
     pub object: Arc<Vec<u8>>,
     pub flushes: Vec<FlushMark>,
@@ -36,7 +36,7 @@ impl Session {
         shared: &Shared,
         claim: &Claim,
         buffer: &mut Vec<u8>,
-    ) -> Result<Option<Pending>> {
+    ) -> Result<Option<PendingChunk>> {
         let pending = match self.end {
             None => {
                 let committed = shared.engine_of(&self.folder)?.committed();
@@ -87,7 +87,7 @@ impl Session {
         claim: &Claim,
         end: &End,
         bytes: &mut Vec<u8>,
-    ) -> Result<Option<Pending>> {
+    ) -> Result<Option<PendingChunk>> {
         let clock_ms = shared.now_ms();
         let engine = shared.engine_of(&self.folder)?;
         let committed = engine.committed();
@@ -102,7 +102,7 @@ impl Session {
             Err(_) if is_closed => return Ok(None),
             Err(error) if self.may_skip => return self.gap(shared, claim, Some(error.to_string())),
             Err(_) => {
-                (self.claim, self.watch) = (None, Watch::default());
+                (self.claim, self.watch) = (None, WriterProgress::default());
                 shared.update(|state| (state.phase, state.claim) = (Phase::Standby, None));
                 return Ok(None);
             }
@@ -130,7 +130,7 @@ impl Session {
         shared: &Shared,
         claim: &Claim,
         gap_reason: Option<String>,
-    ) -> Result<Option<Pending>> {
+    ) -> Result<Option<PendingChunk>> {
         let (clock_ms, to) = (shared.now_ms(), shared.engine_of(&self.folder)?.committed());
         let from = self.end.map_or(START, |end| end.position);
         if to.frame <= from.frame {
@@ -145,7 +145,7 @@ impl Session {
             changed_ms: self.changed_before(shared, to)?,
             ..ChunkHeader::default()
         };
-        Ok(Some(Pending { gap_reason, ..self.finish(shared, claim, header, &[])? }))
+        Ok(Some(PendingChunk { gap_reason, ..self.finish(shared, claim, header, &[])? }))
     }
 
     /// Encodes a chunk. A single server also records it in its lineage, to recognize it later.
@@ -155,7 +155,7 @@ impl Session {
         claim: &Claim,
         mut header: ChunkHeader,
         bytes: &[u8],
-    ) -> Result<Pending> {
+    ) -> Result<PendingChunk> {
         (header.spaces, header.writer) = (shared.settings.spaces, claim.epoch.writer_id());
         let object = Arc::new(header.encode(bytes)?);
         if shared.settings.node.is_none() {
@@ -167,7 +167,7 @@ impl Session {
             let time_ms = frame_time_ms(&frame, header.clock_ms);
             Some(FlushMark { time_ms, frame: frame.number(), kind, timeline })
         });
-        Ok(Pending { header, object, flushes: flushes.collect(), gap_reason: None })
+        Ok(PendingChunk { header, object, flushes: flushes.collect(), gap_reason: None })
     }
 
     /// When data was last changed before a run, as far as is known, or 0.

@@ -50,7 +50,7 @@ pub(super) fn newest_complete(folder: &Folder) -> Result<Option<Source>> {
 }
 
 /// A timeline's snapshots and parts, divided into those to keep and those that have expired.
-pub(super) struct Survey {
+pub(super) struct RetentionPlan {
     /// As [`newest_complete`].
     pub newest: Option<Source>,
     /// See [`expiry::now_ms`].
@@ -62,8 +62,8 @@ pub(super) struct Survey {
     needed: HashSet<PartId>,
 }
 
-impl Survey {
-    pub(super) fn take(claim: &Claim, shared: &Shared) -> Result<Survey> {
+impl RetentionPlan {
+    pub(super) fn take(claim: &Claim, shared: &Shared) -> Result<RetentionPlan> {
         let (folder, now_ms) = (&claim.folder, expiry::now_ms(shared, claim)?);
         let horizon_ms = now_ms.saturating_sub(shared.settings.retention_ms);
         let mut dated = folder.dated_snapshots()?;
@@ -89,7 +89,7 @@ impl Survey {
             newest = newest.or((is_complete && Some(id) == last).then_some(source));
         }
         let expired = dated.into_iter().map(|it| it.0).collect();
-        Ok(Survey { newest, now_ms, floor, expired, existing, needed })
+        Ok(RetentionPlan { newest, now_ms, floor, expired, existing, needed })
     }
 
     /// Deletes what has expired, except the parts that the writer has `kept`.

@@ -357,7 +357,7 @@ impl Shared {
 }
 
 /// Backs off a worker's attempts after failures, and logs when the failures begin and end.
-pub(super) struct Retries {
+pub(super) struct Backoff {
     /// The worker's index in [`State::errors`], and its task for log messages.
     slot: usize,
     task: &'static str,
@@ -371,9 +371,9 @@ const FIRST_DELAY_MS: u64 = 100;
 /// The maximum delay while a caller is waiting.
 const FLUSH_DELAY_MS: u64 = 400;
 
-impl Retries {
-    pub(super) fn new(worker: Worker, task: &'static str, max_delay_ms: u64) -> Retries {
-        Retries { slot: worker as usize, task, max_delay_ms, failures: 0, failed_at_ms: 0 }
+impl Backoff {
+    pub(super) fn new(worker: Worker, task: &'static str, max_delay_ms: u64) -> Backoff {
+        Backoff { slot: worker as usize, task, max_delay_ms, failures: 0, failed_at_ms: 0 }
     }
 
     pub(super) fn is_due(&self, shared: &Shared) -> bool {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use ferric_engine::history::SnapshotFile;
 
-use super::retention::{self, Survey};
-use super::shared::{Claim, Retries, Role, Shared, Worker};
+use super::retention::{self, RetentionPlan};
+use super::shared::{Backoff, Claim, Role, Shared, Worker};
 use crate::objects::{End, FileEntry, Manifest, Part, PartId, SnapshotId, Source, compress};
 use crate::{Error, Result};
 
@@ -41,13 +41,13 @@ struct Work {
 pub struct Snapshotter {
     shared: Arc<Shared>,
     work: Option<Work>,
-    retries: Retries,
+    retries: Backoff,
 }
 
 impl Snapshotter {
     pub(super) fn new(shared: Arc<Shared>) -> Snapshotter {
         let retries =
-            Retries::new(Worker::Snapshotter, "taking or deleting snapshots", MAX_RETRY_DELAY_MS);
+            Backoff::new(Worker::Snapshotter, "taking or deleting snapshots", MAX_RETRY_DELAY_MS);
         Snapshotter { shared, work: None, retries }
     }
 
@@ -123,16 +123,16 @@ impl Work {
     }
 
     fn collect(&mut self, shared: &Shared) -> Result<()> {
-        let survey = Survey::take(&self.claim, shared)?;
+        let plan = RetentionPlan::take(&self.claim, shared)?;
         let id = |source: &Option<Source>| source.as_ref().map(|source| source.id);
-        if id(&survey.newest) != id(&self.newest) {
-            self.set_newest(shared, survey.newest.clone());
+        if id(&plan.newest) != id(&self.newest) {
+            self.set_newest(shared, plan.newest.clone());
         }
         if shared.state.lock().is_deleting_refused {
-            return self.renew_old_parts(shared, survey.now_ms);
+            return self.renew_old_parts(shared, plan.now_ms);
         }
         let kept = self.uploaded.values().flatten().map(|part| part.id);
-        shared.unless_deleting_refused(survey.collect(shared, &self.claim, kept))
+        shared.unless_deleting_refused(plan.collect(shared, &self.claim, kept))
     }
 
     /// A bucket's rules delete objects by their age, so no snapshot may depend on an old one.

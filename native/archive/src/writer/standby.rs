@@ -30,7 +30,7 @@ const SNAPSHOTS_INTERVAL_MS: u64 = 60_000;
 
 /// The writer's progress, as a standby node has observed it.
 #[derive(Default)]
-pub(super) struct Watch {
+pub(super) struct WriterProgress {
     polled_ms: Option<u64>,
     listed_ms: u64,
     /// Since when work has been waiting without progress.
@@ -39,7 +39,7 @@ pub(super) struct Watch {
     part: Option<PartId>,
 }
 
-impl Watch {
+impl WriterProgress {
     pub(super) fn reset(&mut self) {
         self.stalled_since_ms = None;
     }

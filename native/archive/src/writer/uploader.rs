@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use ferric_engine::history::LogPosition;
 
-use super::pending::Pending;
-use super::shared::{Claim, Phase, Retries, Role, Shared, Status, Worker};
-use super::standby::Watch;
+use super::pending::PendingChunk;
+use super::shared::{Backoff, Claim, Phase, Role, Shared, Status, Worker};
+use super::standby::WriterProgress;
 use super::{PIN, lineage};
 use crate::objects::{ChunkHeader, End, Folder, MAX_OVERLAP, SnapshotId};
 use crate::{Error, Result};
@@ -37,8 +37,8 @@ pub(super) struct Session {
     pub first_replayable: u64,
     /// Whether to leave a gap if the next frames are gone. Another node may still have them.
     pub may_skip: bool,
-    pub watch: Watch,
-    pending: Option<Pending>,
+    pub watch: WriterProgress,
+    pending: Option<PendingChunk>,
     /// A chunk that has arrived, and when. It counts as archived once it is certain that no
     /// replacement has read the archive without it.
     unconfirmed: Option<(ChunkHeader, u64)>,
@@ -50,7 +50,7 @@ pub(super) struct Session {
 pub struct Uploader {
     shared: Arc<Shared>,
     session: Option<Session>,
-    retries: Retries,
+    retries: Backoff,
     /// When another node last took over from this one.
     displaced_at_ms: Option<u64>,
     was_refusing: bool,
@@ -63,7 +63,7 @@ impl Uploader {
         Uploader {
             shared,
             session: None,
-            retries: Retries::new(Worker::Uploader, "uploading the log", MAX_RETRY_DELAY_MS),
+            retries: Backoff::new(Worker::Uploader, "uploading the log", MAX_RETRY_DELAY_MS),
             displaced_at_ms: None,
             was_refusing: false,
             buffer: Vec::new(),
@@ -164,7 +164,7 @@ impl Uploader {
             unchecked_since_ms: None,
             first_replayable: if node.is_none() { saved } else { 0 },
             may_skip: node.is_none(),
-            watch: Watch::default(),
+            watch: WriterProgress::default(),
             pending: None,
             unconfirmed: None,
             confirmed_ms: None,
@@ -367,7 +367,9 @@ impl Session {
         if self.pending.is_none() {
             self.pending = self.next_chunk(shared, claim, buffer)?;
         }
-        let Some(Pending { header, object, flushes, .. }) = &self.pending else { return Ok(false) };
+        let Some(PendingChunk { header, object, flushes, .. }) = &self.pending else {
+            return Ok(false);
+        };
         let (header, now_ms) = (*header, shared.steady_ms());
         if let Some(previous) = self.end.and_then(|end| end.chunk) {
             // A bucket that has been rolled back or emptied would get a hole.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ferric_engine::history::LogError;
 
-use super::shared::{Claim, Retries, Shared, Worker};
+use super::shared::{Backoff, Claim, Shared, Worker};
 use crate::objects::{Chunk, ChunkHeader, End, Folder, Part, Report, SnapshotId};
 use crate::{Error, Result};
 
@@ -26,7 +26,7 @@ const BURST_MS: u64 = 200;
 const MAX_REPLACEMENT_CHUNKS: usize = 4;
 
 /// Frames of one timeline that remain to be read.
-struct Stretch {
+struct FrameRange {
     folder: Folder,
     frame: u64,
     end: u64,
@@ -40,7 +40,7 @@ struct Pass {
     /// The folder with the snapshot's parts, and those that remain to be read.
     folder: Folder,
     parts: Vec<Part>,
-    log: VecDeque<Stretch>,
+    log: VecDeque<FrameRange>,
     report: Report,
     began_ms: u64,
     /// The ticket of the operators' requests that this pass answers.
@@ -63,14 +63,14 @@ struct Work {
 pub struct Verifier {
     shared: Arc<Shared>,
     work: Option<Work>,
-    retries: Retries,
+    retries: Backoff,
     /// When the rate allows the next request.
     allowed_ms: u64,
 }
 
 impl Verifier {
     pub(super) fn new(shared: Arc<Shared>) -> Verifier {
-        let retries = Retries::new(Worker::Verifier, "verifying", MAX_RETRY_DELAY_MS);
+        let retries = Backoff::new(Worker::Verifier, "verifying", MAX_RETRY_DELAY_MS);
         Verifier { shared, work: None, retries, allowed_ms: 0 }
     }
 
@@ -107,10 +107,10 @@ impl Work {
         let Some(pass) = &mut self.pass else { return self.begin(shared) };
         let read = match (pass.parts.last().copied(), pass.log.front_mut()) {
             (Some(part), _) => pass.folder.verify_part(&part).inspect(|_| _ = pass.parts.pop()),
-            (None, Some(stretch)) => stretch.read_chunk(),
+            (None, Some(range)) => range.read_chunk(),
             (None, None) => return self.finish(shared).map(|()| Some(0)),
         };
-        pass.log.retain(|stretch| stretch.frame < stretch.end);
+        pass.log.retain(|range| range.frame < range.end);
         match read {
             Err(error) if error.is_loss() => self.repair(shared, &error).map(|()| Some(0)),
             read => read.map(Some),
@@ -142,14 +142,14 @@ impl Work {
             Ok(source) => {
                 let mut from = source.manifest.id.frame;
                 for span in &source.spans {
-                    pass.log.push_back(Stretch::new(own.sibling(span.timeline), from, span.end));
+                    pass.log.push_back(FrameRange::new(own.sibling(span.timeline), from, span.end));
                     from = span.end;
                 }
                 pass.parts = source.manifest.parts().copied().collect();
                 pass.folder = source.folder;
                 let unread = self.last.map_or(snapshot.frame, |last| last.1.max(end.run));
-                pass.log.push_back(Stretch::new(own, unread.min(snapshot.frame), frame));
-                pass.log.retain(|stretch| stretch.frame < stretch.end);
+                pass.log.push_back(FrameRange::new(own, unread.min(snapshot.frame), frame));
+                pass.log.retain(|range| range.frame < range.end);
             }
             Err(error) if error.is_loss() => pass.note_corruption(shared, &self.claim, &error),
             Err(error) => return Err(error),
@@ -175,28 +175,28 @@ impl Work {
             pass.note_corruption(shared, claim, error);
             return Ok(());
         }
-        let Some(stretch) = pass.log.front_mut() else { return Ok(()) };
-        let next = stretch.folder.chunks_after(stretch.frame, 1)?.first().map(|it| it.0);
-        let is_own = stretch.folder.timeline == claim.folder.timeline;
+        let Some(range) = pass.log.front_mut() else { return Ok(()) };
+        let next = range.folder.chunks_after(range.frame, 1)?.first().map(|it| it.0);
+        let is_own = range.folder.timeline == claim.folder.timeline;
         let is_expired =
-            is_own && oldest.is_some_and(|it| stretch.frame < it.frame.min(pass.snapshot.frame));
-        if let Some(next) = next.filter(|_| is_own && !is_expired && !stretch.is_repaired)
-            && stretch.upload_again(shared, claim, next)?
+            is_own && oldest.is_some_and(|it| range.frame < it.frame.min(pass.snapshot.frame));
+        if let Some(next) = next.filter(|_| is_own && !is_expired && !range.is_repaired)
+            && range.upload_again(shared, claim, next)?
         {
             log::warn!("archive: {error}; it was uploaded again");
             shared.state.lock().damaged_objects += 1;
-            stretch.is_repaired = true;
+            range.is_repaired = true;
             return Ok(());
         }
-        let end = next.unwrap_or(stretch.end);
-        (stretch.frame, stretch.previous, stretch.is_repaired) = (end, None, false);
+        let end = next.unwrap_or(range.end);
+        (range.frame, range.previous, range.is_repaired) = (end, None, false);
         if !is_own || end > pass.snapshot.frame {
             pass.note_corruption(shared, claim, error);
         } else if !is_expired {
             log::error!("archive: {error}. States between it and the next snapshot are lost");
             shared.state.lock().damaged_objects += 1;
         }
-        pass.log.retain(|stretch| stretch.frame < stretch.end);
+        pass.log.retain(|range| range.frame < range.end);
         Ok(())
     }
 
@@ -243,9 +243,9 @@ impl Pass {
     }
 }
 
-impl Stretch {
-    fn new(folder: Folder, frame: u64, end: u64) -> Stretch {
-        Stretch { folder, frame, end, previous: None, is_repaired: false }
+impl FrameRange {
+    fn new(folder: Folder, frame: u64, end: u64) -> FrameRange {
+        FrameRange { folder, frame, end, previous: None, is_repaired: false }
     }
 
     /// Reads the next chunk, and returns the length of its frames.

@@ -14,7 +14,7 @@ use ferric_engine::history::{TIMELINE_FILE, Timeline};
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::origin::{ARCHIVE_MARKER, Marker};
-use ferric_engine::replica::{FrameAt, Identity, Replication};
+use ferric_engine::replica::{FrameInfo, Identity, Replication};
 use ferric_engine::{Clock, Engine, ManualClock, Meta, Observer, Options, ReadError, WriteError};
 use ferric_test_support::{Deadline, Receive, wait_for};
 use parking_lot::Mutex;
@@ -29,10 +29,10 @@ pub type State = BTreeMap<u8, (u8, usize)>;
 
 /// Collects a leader's frames, and counts forced recoveries.
 #[derive(Default)]
-pub struct Sealed(Mutex<Vec<FrameAt>>, AtomicU64);
+pub struct Sealed(Mutex<Vec<FrameInfo>>, AtomicU64);
 
 impl Replication for Sealed {
-    fn sealed(&self, frame: FrameAt) {
+    fn sealed(&self, frame: FrameInfo) {
         self.0.lock().push(frame);
     }
 

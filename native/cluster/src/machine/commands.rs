@@ -3,7 +3,7 @@
 use ferric_consensus::member::Member;
 use ferric_consensus::{Change, Members};
 
-use super::peers::Known;
+use super::peers::KnownPeer;
 use super::{ELECTION_TICKS, Environment, Machine};
 use crate::bootstrap;
 use crate::configuration::{Entry, MAX_NAME, MAX_NODES, Membership, Roster, VERSION};
@@ -78,7 +78,7 @@ impl<E: Environment> Machine<E> {
     /// The ID of the node with this name, if it can join.
     fn blank_node(&self, name: &str) -> Outcome<u64> {
         let (now, member) = (self.env.now_ms(), self.member.member());
-        let Some(known @ Known { hello, .. }) = self.known.get(name) else {
+        let Some(known @ KnownPeer { hello, .. }) = self.known.get(name) else {
             return not_yet(format!("{name} has not been reached"));
         };
         let empty = "stop it, and start it with an empty data directory";
@@ -200,7 +200,7 @@ impl<E: Environment> Machine<E> {
     /// Whether a member answers this leader and can vote.
     fn is_active(&self, id: u64) -> bool {
         let is_recent =
-            |known: &Known| self.env.now_ms() <= known.last_contact + self.election_ms();
+            |known: &KnownPeer| self.env.now_ms() <= known.last_contact + self.election_ms();
         self.known_by_id(id).is_some_and(is_recent)
             && self.leading().is_some_and(|it| it.set.matched(id) > 0 && !it.set.is_peer_lossy(id))
     }

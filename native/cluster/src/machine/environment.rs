@@ -3,7 +3,7 @@
 use ferric_consensus::{FrameId, Message};
 use ferric_engine::replica::LogEnd;
 
-use crate::backlog::Charge;
+use crate::backlog::BacklogCharge;
 use crate::status::NodeRole;
 
 /// Another node.
@@ -63,8 +63,8 @@ pub trait Store {
     fn log_end(&self) -> LogEnd;
 
     /// Appends the leader's frames, and reports [`crate::Event::Written`] or
-    /// [`crate::Event::Lost`].
-    fn append(&mut self, frames: Vec<u8>, charge: Charge);
+    /// [`crate::Event::AppendFailed`].
+    fn append(&mut self, frames: Vec<u8>, charge: BacklogCharge);
 
     /// After all pending appends, writes the first frame of `term` and reports
     /// [`crate::Event::Prepared`]. From then on the store seals frames of its own.

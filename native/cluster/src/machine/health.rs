@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 
 use ferric_consensus::Disk;
 
-use super::peers::Known;
-use super::{Environment, Machine, Open, Peer, Store};
+use super::peers::KnownPeer;
+use super::{Environment, Machine, OpenStore, Peer, Store};
 use crate::configuration::FIRST_VERSION;
 use crate::replicas::Replica;
 use crate::status::{MemberStatus, NodeRole, PeerStatus, ReplicaStatus};
@@ -30,7 +30,7 @@ pub(super) struct Shortage {
 
 /// The health state that was last logged, so that only changes are logged.
 #[derive(Default)]
-pub(super) struct Logged {
+pub(super) struct LoggedHealth {
     disk: Disk,
     is_lossy: bool,
 }
@@ -89,7 +89,7 @@ impl<E: Environment> Machine<E> {
             None => FIRST_VERSION,
         };
         match &self.open {
-            Some(Open { set, .. }) => {
+            Some(OpenStore { set, .. }) => {
                 (status.last, status.term) = (set.last().number, set.last().term);
                 status.committed = set.committed();
             }
@@ -127,8 +127,8 @@ impl<E: Environment> Machine<E> {
     }
 
     /// The peer, if this node leads and replicates its log to it.
-    fn follower(&self, peer: &Peer) -> Option<&Known> {
-        let Open { set, .. } = self.leading()?;
+    fn follower(&self, peer: &Peer) -> Option<&KnownPeer> {
+        let OpenStore { set, .. } = self.leading()?;
         let known = self.known.get(&peer.name)?;
         let id = known.hello.node;
         // `matched` is 0 until the peer has answered this leader; the previous leader may never do.
@@ -136,7 +136,7 @@ impl<E: Environment> Machine<E> {
     }
 
     fn replica(&self, peer: &Peer, now: u64) -> Option<Replica> {
-        let Open { set, store, .. } = self.leading()?;
+        let OpenStore { set, store, .. } = self.leading()?;
         let known = self.follower(peer)?;
         let (hello, idle_ms) = (&known.hello, now.saturating_sub(known.last_contact));
         if idle_ms > self.election_ms() {
@@ -156,7 +156,7 @@ impl<E: Environment> Machine<E> {
         let idle_ms = known.map(|known| now.saturating_sub(known.last_contact));
         // No member has the ID 0.
         let id = known.map_or(0, |known| known.hello.node);
-        let replica = self.leading().map(|Open { set, .. }| ReplicaStatus {
+        let replica = self.leading().map(|OpenStore { set, .. }| ReplicaStatus {
             is_silent: idle_ms.is_none_or(|ms| ms > self.election_ms()),
             lag: set.last().number.saturating_sub(set.matched(id)),
             is_impaired: set.is_peer_impaired(id),
@@ -177,7 +177,7 @@ impl<E: Environment> Machine<E> {
     }
 
     fn log_changes(&mut self) {
-        let Some(Open { set, store, .. }) = &self.open else { return };
+        let Some(OpenStore { set, store, .. }) = &self.open else { return };
         if std::mem::replace(&mut self.logged.disk, set.disk()) != set.disk() {
             let what = match set.disk() {
                 Disk::Healthy => None,
@@ -205,7 +205,7 @@ impl<E: Environment> Machine<E> {
 }
 
 /// A full disk does not count as a problem: clients need the node in order to delete data.
-fn problem_of<S>(Open { set, .. }: &Open<S>) -> Option<&'static str> {
+fn problem_of<S>(OpenStore { set, .. }: &OpenStore<S>) -> Option<&'static str> {
     match set.disk() {
         Disk::Failed => Some("the disk has failed"),
         Disk::Stalled => Some("the disk has stalled"),

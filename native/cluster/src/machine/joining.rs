@@ -95,7 +95,7 @@ impl<E: Environment> Machine<E> {
             repair: super::repair::Repair::default(),
             suspension: None,
             shortage: None,
-            logged: health::Logged::default(),
+            logged: health::LoggedHealth::default(),
             syncs: SyncStats::default(),
         };
         machine.publish_configuration();

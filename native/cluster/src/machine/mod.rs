@@ -24,7 +24,7 @@ use ferric_consensus::member::MemberFile;
 use ferric_consensus::{FrameId, ReplicaSet};
 
 pub use environment::{Environment, Peer, Store};
-pub use published::{Opening, PublishedState};
+pub use published::{OpenPlan, PublishedState};
 
 use crate::Settings;
 use crate::configuration::Membership;
@@ -51,7 +51,7 @@ pub struct Machine<E: Environment> {
     /// Data that a node without a cluster has found in its directory.
     seed: Option<Seed>,
     /// The nodes that have completed a handshake, by name.
-    known: BTreeMap<String, peers::Known>,
+    known: BTreeMap<String, peers::KnownPeer>,
     /// The nodes that this node stays connected to.
     peers: Vec<Peer>,
     /// The frame of a newer configuration that does not include this node.
@@ -60,17 +60,17 @@ pub struct Machine<E: Environment> {
     needed_until: u64,
     /// When this node last saved the other members' acknowledged frames.
     witnessed_at: u64,
-    open: Option<Open<E::Store>>,
-    sending: Vec<snapshots::Sending>,
+    open: Option<OpenStore<E::Store>>,
+    sending: Vec<snapshots::OutgoingSnapshot>,
     suspension: Option<hard_state::Suspension>,
     repair: repair::Repair,
     shortage: Option<health::Shortage>,
-    logged: health::Logged,
+    logged: health::LoggedHealth,
     syncs: SyncStats,
 }
 
 /// The state that exists only while the store is open.
-struct Open<S> {
+struct OpenStore<S> {
     store: S,
     set: ReplicaSet,
     /// The last frame that was passed to the store, or that the store has sealed.
@@ -155,7 +155,7 @@ impl<E: Environment> Machine<E> {
                 }
                 self.publish_role();
             }
-            Event::Lost(reason) => self.lost(reason),
+            Event::AppendFailed(reason) => self.lost(reason),
             Event::Unopenable(location, answer) => {
                 let _ = answer.send(self.unopenable(location));
             }
@@ -201,7 +201,7 @@ impl<E: Environment> Machine<E> {
     }
 
     /// The open store, if this node leads.
-    fn leading(&self) -> Option<&Open<E::Store>> {
+    fn leading(&self) -> Option<&OpenStore<E::Store>> {
         self.open.as_ref().filter(|open| open.role == NodeRole::Leader)
     }
 }

@@ -16,7 +16,7 @@ const FORGET_AFTER_MS: u64 = 30_000;
 const NEEDED_ELECTIONS: u64 = 10;
 
 /// A node that has completed a handshake.
-pub(super) struct Known {
+pub(super) struct KnownPeer {
     pub hello: Hello,
     handshake_at: u64,
     /// When its last message arrived. Handshakes do not count: they do not prove that it receives
@@ -26,7 +26,7 @@ pub(super) struct Known {
     pub is_disconnected: bool,
 }
 
-impl Known {
+impl KnownPeer {
     /// Whether it is running without a cluster.
     pub(super) fn is_blank(&self, now: u64) -> bool {
         self.hello.cluster == 0 && now < self.handshake_at + BLANK_TIMEOUT_MS
@@ -57,7 +57,8 @@ impl<E: Environment> Machine<E> {
         let last_contact = before.map_or(now, |known| known.last_contact);
         let is_disconnected = before.is_some_and(|known| known.is_disconnected);
         let name = hello.name.clone();
-        self.known.insert(name, Known { hello, handshake_at: now, last_contact, is_disconnected });
+        self.known
+            .insert(name, KnownPeer { hello, handshake_at: now, last_contact, is_disconnected });
         self.bootstrap();
     }
 
@@ -88,7 +89,7 @@ impl<E: Environment> Machine<E> {
         }
     }
 
-    pub(super) fn known_by_id(&self, id: u64) -> Option<&Known> {
+    pub(super) fn known_by_id(&self, id: u64) -> Option<&KnownPeer> {
         self.known.values().find(|known| known.hello.node == id)
     }
 
@@ -118,7 +119,7 @@ impl<E: Environment> Machine<E> {
             let nodes = self.roster().iter().cloned().chain(added);
             peers.extend(nodes.map(|node| (node.name, node.address)));
         }
-        for Known { hello, handshake_at, last_contact, .. } in self.known.values() {
+        for KnownPeer { hello, handshake_at, last_contact, .. } in self.known.values() {
             // A node that lags may have to answer a leader that joined later.
             let is_newer = hello.members_of > member.members_of.number
                 && now < handshake_at.max(last_contact) + FORGET_AFTER_MS;

@@ -12,7 +12,7 @@ use crate::warnings::Warnings;
 
 /// How the node's store is to be opened.
 #[derive(Clone, Debug, Default)]
-pub struct Opening {
+pub struct OpenPlan {
     /// `None` while the node has no cluster.
     pub identity: Option<Identity>,
     /// The last frame that the log may keep.
@@ -39,7 +39,7 @@ pub struct PublishedState {
     /// A write to MEMBER that switches to the other store directory failed, but may be on disk.
     pub(crate) is_store_uncertain: AtomicBool,
     /// How the store is to be opened.
-    pub opening: Mutex<Opening>,
+    pub opening: Mutex<OpenPlan>,
     /// Notified when the node has joined a cluster, and when its store is no longer withheld.
     pub(crate) joined: Condvar,
     /// The committed configuration. Empty until the cluster is finalized.

@@ -1,6 +1,6 @@
 //! Runs the confirmation rounds that replies wait for with [`crate::Settings::read_index`].
 
-use super::{Environment, Machine, Open, Store};
+use super::{Environment, Machine, OpenStore, Store};
 
 impl<E: Environment> Machine<E> {
     /// Asks a majority whether this node still leads, for all replies that have begun to wait.
@@ -16,7 +16,7 @@ impl<E: Environment> Machine<E> {
     }
 }
 
-impl<S: Store> Open<S> {
+impl<S: Store> OpenStore<S> {
     /// Releases the replies of all rounds up to `confirmed`.
     pub(super) fn end_confirmation(&mut self, confirmed: u64) {
         while let Some((round, replies)) = self.rounds.front().copied()

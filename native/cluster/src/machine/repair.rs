@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use ferric_consensus::Message;
 
-use super::{Environment, Machine, Open, Store};
+use super::{Environment, Machine, OpenStore, Store};
 use crate::status::NodeRole;
 use crate::{ownership, quarantine};
 
@@ -108,7 +108,7 @@ impl<E: Environment> Machine<E> {
         // Corruption can keep a new leader from committing the frame that lets it serve.
         let is_corrupt = self.repair.corruption.is_some();
         let is_free =
-            self.leading().is_some_and(|Open { set, leader_transfer, closing, .. }| {
+            self.leading().is_some_and(|OpenStore { set, leader_transfer, closing, .. }| {
                 let is_settled =
                     set.serves_until().is_some() || is_corrupt && !set.is_transferring();
                 is_settled && leader_transfer.is_none() && !closing

@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 
 use ferric_consensus::{Actions, Frame, FrameId, Log, ReplicaSet, Role};
-use ferric_engine::replica::{FrameAt, LogEnd};
+use ferric_engine::replica::{FrameInfo, LogEnd};
 
 use super::barriers::Barriers;
 use super::leadership::LeadershipTransfer;
-use super::{ELECTION_TICKS, Environment, HEARTBEAT_TICKS, Machine, Open, Store};
+use super::{ELECTION_TICKS, Environment, HEARTBEAT_TICKS, Machine, OpenStore, Store};
 use crate::event::Received;
 use crate::status::NodeRole;
 
@@ -39,7 +39,7 @@ impl<E: Environment> Machine<E> {
         self.release_old_store(set.is_lossy());
         self.published.set_read_margin(set.read_lease_margin());
         let written = set.last();
-        self.open = Some(Open {
+        self.open = Some(OpenStore {
             store,
             set,
             last: written.number,
@@ -111,7 +111,7 @@ impl<E: Environment> Machine<E> {
         self.act(actions);
     }
 
-    pub(super) fn sealed(&mut self, frame: FrameAt) {
+    pub(super) fn sealed(&mut self, frame: FrameInfo) {
         // A frame that found no space is reported again on every retry. It has been sent already,
         // so it must not be given a membership change.
         let Some(open) = self.open.as_mut().filter(|it| it.last != frame.number) else { return };
@@ -291,7 +291,7 @@ impl<E: Environment> Machine<E> {
     }
 }
 
-fn frame_of(frame: &FrameAt) -> Frame {
+fn frame_of(frame: &FrameInfo) -> Frame {
     let id = FrameId { number: frame.number, term: frame.term.into() };
     Frame { id, address: frame.address, len: frame.len }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use ferric_consensus::member::Member;
 use ferric_consensus::{Frame, FrameId};
 
-use super::peers::Known;
+use super::peers::KnownPeer;
 use super::{Environment, Machine, Store};
 use crate::configuration::Configuration;
 use crate::event::Snapshot;
@@ -17,7 +17,7 @@ const OPEN_TIMEOUT_MS: u64 = 600_000;
 const RETRY_MS: u64 = 1_000;
 
 /// A snapshot whose receiver has not resumed replication yet. There is one transfer at a time.
-pub(super) struct Sending {
+pub(super) struct OutgoingSnapshot {
     to: u64,
     /// The log is kept from this frame on, so that the receiver can catch up.
     pub from: Frame,
@@ -31,11 +31,11 @@ impl<E: Environment> Machine<E> {
     pub(super) fn send_snapshot(&mut self, to: u64) {
         let now = self.env.now_ms();
         let is_obstacle =
-            |it: &Sending| it.outcome.is_none() || it.to == to && self.awaits(it, now);
+            |it: &OutgoingSnapshot| it.outcome.is_none() || it.to == to && self.awaits(it, now);
         if self.sending.iter().any(is_obstacle) {
             return;
         }
-        let Some(Known { hello, .. }) = self.known_by_id(to) else { return };
+        let Some(KnownPeer { hello, .. }) = self.known_by_id(to) else { return };
         if self.repair.corruption.is_some() {
             let name = &hello.name;
             let text = format!("{name} needs a snapshot, but this node's store is corrupt");
@@ -50,7 +50,7 @@ impl<E: Environment> Machine<E> {
             open.store.commit(last.number);
             self.env.send_snapshot(to, peer, version, last);
             self.sending.retain(|sending| sending.to != to);
-            self.sending.push(Sending { to, from, outcome: None });
+            self.sending.push(OutgoingSnapshot { to, from, outcome: None });
         }
     }
 
@@ -61,9 +61,9 @@ impl<E: Environment> Machine<E> {
 
     /// Whether the receiver is still busy with this snapshot. One that answers again has opened it,
     /// so if it still needs a snapshot, it needs a new one.
-    fn awaits(&self, sending: &Sending, now: u64) -> bool {
+    fn awaits(&self, sending: &OutgoingSnapshot, now: u64) -> bool {
         let Some((ended_at, is_installed)) = sending.outcome else { return true };
-        let is_silent = |known: &Known| known.last_contact < ended_at + RETRY_MS;
+        let is_silent = |known: &KnownPeer| known.last_contact < ended_at + RETRY_MS;
         now < ended_at + RETRY_MS
             || is_installed && self.known_by_id(sending.to).is_some_and(is_silent)
     }
@@ -75,7 +75,7 @@ impl<E: Environment> Machine<E> {
         if self.sending.iter().any(|it| it.outcome.is_none() && !members.contains(it.to)) {
             self.env.cancel_snapshot();
         }
-        self.sending.retain(|Sending { to, from, outcome }| {
+        self.sending.retain(|OutgoingSnapshot { to, from, outcome }| {
             let Some((ended_at, is_installed)) = *outcome else { return true };
             // A node that is being repaired has those frames only in the store that it discards.
             let is_behind = open.set.matched(*to) < from.id.number

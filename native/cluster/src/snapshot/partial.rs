@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use ferric_engine::CloudTier;
 use ferric_engine::io::{File, Io, OpenMode};
-use ferric_engine::tools::{self, Meaning};
+use ferric_engine::tools::{self, Impact};
 
 use super::protocol::{CHUNK, Digest, chunks, digest};
 use super::{Error, Result, file_name, remove_dir};
@@ -134,8 +134,7 @@ impl Partial {
         settings.memory = 0;
         let report = tools::check(&self.dir, &mut settings);
         let report = report.map_err(|error| Error::Unusable(error.to_string()))?;
-        if let Some(corruption) =
-            report.corruptions.iter().find(|it| it.meaning != Meaning::Harmless)
+        if let Some(corruption) = report.corruptions.iter().find(|it| it.impact != Impact::Harmless)
         {
             let (name, offset, what) =
                 (file_name(&corruption.file), corruption.offset, &corruption.what);

@@ -20,7 +20,7 @@ const IMAGES: usize = 6;
 
 /// The scheduled and active faults of a disk.
 #[derive(Default)]
-pub struct Fate {
+pub struct FaultPlan {
     /// Power is lost after this many more calls. The second number selects what survives.
     pub power_cut: Option<(u64, u64)>,
     /// One call fails after this many others.
@@ -31,7 +31,7 @@ pub struct Fate {
     left: Option<SimIo>,
 }
 
-impl Fate {
+impl FaultPlan {
     pub fn is_off(&self) -> bool {
         self.left.is_some()
     }
@@ -46,7 +46,7 @@ pub struct Image {
 
 pub struct Disk {
     pub io: SimIo,
-    pub fate: Arc<Mutex<Fate>>,
+    pub fate: Arc<Mutex<FaultPlan>>,
     /// The logs of model stores, by directory. They are kept out of `io` for speed.
     pub logs: BTreeMap<PathBuf, Rc<RefCell<Log>>>,
     /// The backups of real stores that are on this disk, as they were taken.
@@ -62,7 +62,7 @@ impl Disk {
     }
 
     fn of(io: SimIo) -> Disk {
-        let fate = Arc::<Mutex<Fate>>::default();
+        let fate = Arc::<Mutex<FaultPlan>>::default();
         let (shared, thread) = (Arc::clone(&fate), std::thread::current().id());
         io.on_call(Box::new(move |io, call| {
             let mut fate = shared.lock();

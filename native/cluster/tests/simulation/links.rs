@@ -17,7 +17,7 @@ pub type Connection = Option<(u32, u128)>;
 
 /// A message in flight.
 #[derive(Clone)]
-pub struct Parcel {
+pub struct Envelope {
     from: usize,
     life: u32,
     cluster: u128,
@@ -100,7 +100,7 @@ impl World {
             return Err(format!("cluster version exceeded: n{to} is asked for a read index"));
         }
         let count = message.frames().len() as u64;
-        let parcel = Parcel { from, life, cluster, message: wire::encode(message), frames };
+        let parcel = Envelope { from, life, cluster, message: wire::encode(message), frames };
         let [first, second] = self.network.delays((from, to), count, self.now, &mut self.rng);
         if let Some(delay) = second {
             self.plan(to, delay, Due::Arrival(Box::new(parcel.clone())));
@@ -111,8 +111,8 @@ impl World {
         Ok(())
     }
 
-    pub fn arrive(&mut self, at: usize, parcel: Parcel) -> Outcome {
-        let Parcel { from, life, cluster, message, frames } = parcel;
+    pub fn arrive(&mut self, at: usize, parcel: Envelope) -> Outcome {
+        let Envelope { from, life, cluster, message, frames } = parcel;
         let message = match wire::decode(&message) {
             Ok(Packet::Message(message)) => *message,
             _ => return Err(format!("malformed message: from n{from}")),

@@ -9,7 +9,7 @@ use fastrand::Rng;
 use ferric_cluster::Event;
 use ferric_consensus::Frame;
 use ferric_engine::io::{Io, OpenMode};
-use ferric_engine::replica::{FrameAt, LogEnd};
+use ferric_engine::replica::{FrameInfo, LogEnd};
 
 use crate::broken::Broken;
 use crate::checks::{Outcome, Write};
@@ -36,9 +36,9 @@ impl Entry {
         Entry(words.flat_map(u64::to_le_bytes).collect())
     }
 
-    fn at(&self) -> FrameAt {
+    fn at(&self) -> FrameInfo {
         let (number, term) = (word(&self.0, 0), word(&self.0, 1) as u32);
-        FrameAt { number, term, address: number * STRIDE, len: self.0.len() as u64 }
+        FrameInfo { number, term, address: number * STRIDE, len: self.0.len() as u64 }
     }
 
     fn writes(&self) -> impl DoubleEndedIterator<Item = Write> {
@@ -316,7 +316,7 @@ impl Engine for Model {
         passed.map(|it| (it.0, true)).chain(refused).collect()
     }
 
-    fn end_of(&self, frame: &FrameAt) -> u64 {
+    fn end_of(&self, frame: &FrameInfo) -> u64 {
         frame.number
     }
 

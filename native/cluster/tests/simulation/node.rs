@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use crate::broken::Broken;
 use crate::checks::{History, Outcome};
-use crate::disk::{DIR, Disk, Fate, Image};
+use crate::disk::{DIR, Disk, FaultPlan, Image};
 use crate::host::Host;
 use crate::links::Connection;
 use crate::seeds::seed_writes;
@@ -37,7 +37,7 @@ enum Output {
 pub struct Environment {
     now_ms: u64,
     rng: Rng,
-    fate: Arc<Mutex<Fate>>,
+    fate: Arc<Mutex<FaultPlan>>,
     pub peers: [bool; MAX_NODES],
     outputs: Vec<Output>,
 }
@@ -344,7 +344,7 @@ impl World {
             Ok(event) => event,
             Err(reason) if store.engine.failure().is_some() || disk.has_failed() => {
                 store.jobs.clear();
-                Some(Event::Lost(reason))
+                Some(Event::AppendFailed(reason))
             }
             Err(reason) => return Err(format!("refused frames: {reason} (n{at})")),
         };

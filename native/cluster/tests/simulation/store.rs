@@ -7,13 +7,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use fastrand::Rng;
-use ferric_cluster::{Charge, Event, machine};
+use ferric_cluster::{BacklogCharge, Event, machine};
 use ferric_consensus::{Frame, FrameId};
-use ferric_engine::replica::{FrameAt, LogEnd};
+use ferric_engine::replica::{FrameInfo, LogEnd};
 use parking_lot::Mutex;
 
 use crate::checks::{Outcome, Reply, Write};
-use crate::disk::{Fate, Image};
+use crate::disk::{FaultPlan, Image};
 use crate::readers::Read;
 
 /// Bytes at the start of a frame in which replicas may differ.
@@ -52,7 +52,7 @@ pub trait Engine {
     /// The IDs of the barriers that have ended, each with whether it was released.
     fn take_ended_barriers(&mut self) -> Vec<(u64, bool)>;
     /// The highest position of a write in this frame.
-    fn end_of(&self, frame: &FrameAt) -> u64;
+    fn end_of(&self, frame: &FrameInfo) -> u64;
     fn written_position(&self) -> u64;
     fn is_committed(&self, position: u64) -> bool;
     /// Does some of its background work: compaction, checkpoints or a scrub.
@@ -72,7 +72,7 @@ pub enum Job {
 
 pub struct Store {
     pub engine: Box<dyn Engine>,
-    fate: Arc<Mutex<Fate>>,
+    fate: Arc<Mutex<FaultPlan>>,
     pub jobs: VecDeque<Job>,
     /// The frames of the log after `before`, including those in `jobs`.
     pub frames: Vec<Frame>,
@@ -97,7 +97,7 @@ pub struct Store {
 }
 
 impl Store {
-    pub fn new(engine: Box<dyn Engine>, fate: &Arc<Mutex<Fate>>) -> Store {
+    pub fn new(engine: Box<dyn Engine>, fate: &Arc<Mutex<FaultPlan>>) -> Store {
         let LogEnd { before: (number, term), frames, committed } = engine.log_end();
         Store {
             engine,
@@ -173,7 +173,7 @@ impl machine::Store for Handle {
         self.0.borrow().engine.log_end()
     }
 
-    fn append(&mut self, frames: Vec<u8>, _: Charge) {
+    fn append(&mut self, frames: Vec<u8>, _: BacklogCharge) {
         self.change(|store| {
             let last = store.last().number;
             store.frames.extend(store.arriving.iter().filter(|frame| frame.id.number > last));
@@ -259,7 +259,7 @@ impl machine::Store for Handle {
     }
 }
 
-pub fn frame_of(at: &FrameAt) -> Frame {
+pub fn frame_of(at: &FrameInfo) -> Frame {
     let id = FrameId { number: at.number, term: at.term.into() };
     Frame { id, address: at.address, len: at.len }
 }

@@ -9,7 +9,7 @@ use ferric_cluster::Event;
 use crate::broken::Broken;
 use crate::checks::{History, Outcome, Reply, Write};
 use crate::disk::Disk;
-use crate::links::Parcel;
+use crate::links::Envelope;
 use crate::model::STRIDE;
 use crate::network::Network;
 use crate::node::{Input, Node, Record};
@@ -23,7 +23,7 @@ pub const ELECTION_MS: [u64; 4] = [400, 600, 1000, 1000];
 /// The duration of the fault phase, and the time that the cluster and its operator have to recover.
 pub const FAULT_PHASE_MS: u64 = 15_000;
 const RECOVERY_MS: u64 = 45_000;
-/// From this seed on, runs have [`Habits::has_readers`]. Lower seeds that once showed a bug keep
+/// From this seed on, runs have [`Scenario::has_readers`]. Lower seeds that once showed a bug keep
 /// their runs.
 pub const READER_SEEDS: u64 = 1_000_000_000;
 
@@ -49,12 +49,12 @@ pub enum Due {
     Reader,
     /// A pause or a hang ends.
     Resume,
-    Arrival(Box<Parcel>),
+    Arrival(Box<Envelope>),
 }
 
 /// The random parameters of one run. Each run omits some kinds of faults, so that the others are
 /// explored more deeply.
-pub struct Habits {
+pub struct Scenario {
     /// The nodes that bootstrap the cluster. The others can be added.
     pub founders: usize,
     /// The share of commands that are writes.
@@ -76,13 +76,13 @@ pub struct Habits {
     pub has_readers: bool,
 }
 
-impl Habits {
-    fn new(rng: &mut Rng, nodes: usize, kind: Kind, has_readers: bool) -> Habits {
+impl Scenario {
+    fn new(rng: &mut Rng, nodes: usize, kind: Kind, has_readers: bool) -> Scenario {
         let retained_bytes = match kind {
             Kind::Model => [0, 4 * STRIDE, 30 * STRIDE, 1 << 30],
             Kind::Real => [0, 70_000, 300_000, 1 << 30],
         };
-        Habits {
+        Scenario {
             founders: [1, 2, 3, 3, 3, 3, nodes, nodes][rng.usize(..8)],
             writes: rng.f64(),
             keys: rng.u64(1..=MAX_KEYS),
@@ -118,7 +118,7 @@ pub struct World {
     pub rng: Rng,
     pub kind: Kind,
     pub broken: Option<Broken>,
-    pub habits: Habits,
+    pub habits: Scenario,
     pub is_troubled: bool,
     pub nodes: Vec<Node>,
     pub network: Network,
@@ -150,7 +150,7 @@ impl World {
         let mut rng = Rng::with_seed(seed);
         let count = rng.usize(3..=MAX_NODES);
         let has_readers = seed >= READER_SEEDS || broken.is_some_and(Broken::needs_readers);
-        let habits = Habits::new(&mut rng, count, kind, has_readers);
+        let habits = Scenario::new(&mut rng, count, kind, has_readers);
         let (default_ms, is_upgrade) = (ELECTION_MS[rng.usize(..4)], rng.u8(..4) == 0);
         let nodes = (0..count).map(|at| Node {
             disk: Disk::new(),

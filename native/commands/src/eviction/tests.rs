@@ -2,7 +2,7 @@ use ferric_engine::ManualClock;
 use ferric_server::testing::{Fixture, encode, local_peer};
 
 use super::*;
-use crate::notifications::Wanted;
+use crate::notifications::EventFilter;
 
 const OOM: &str = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
 
@@ -116,7 +116,7 @@ fn the_key_that_was_not_used_for_longest_goes() {
     let now_ms = 1_000_000_000_000;
     let clock = Arc::new(ManualClock::new(now_ms + 300_000));
     let fixture = Fixture::with(Default::default(), |engine| engine.clock = clock);
-    let (eviction, wanted) = (Eviction::default(), Wanted::default());
+    let (eviction, wanted) = (Eviction::default(), EventFilter::default());
     eviction.set_policy(4);
     eviction.set_samples(64);
     assert_eq!(eviction.policy().name, "allkeys-lru");

@@ -49,7 +49,7 @@ impl Count {
 }
 
 /// Elements to draw from. `E` stands for one of them.
-pub trait Urn<E> {
+pub trait Population<E> {
     /// Number of elements.
     fn size(&self) -> usize;
 
@@ -71,7 +71,7 @@ pub trait Urn<E> {
 ///
 /// # Errors
 /// The elements exceed the maximum size of a reply.
-pub fn sample<E: Copy, U: Urn<E>>(
+pub fn sample<E: Copy, U: Population<E>>(
     urn: &U,
     count: Count,
     dice: &mut SampleRng,
@@ -104,7 +104,7 @@ pub fn sample<E: Copy, U: Urn<E>>(
     }
 }
 
-fn repeat<E: Copy, U: Urn<E>>(
+fn repeat<E: Copy, U: Population<E>>(
     urn: &U,
     count: usize,
     dice: &mut SampleRng,
@@ -136,7 +136,7 @@ mod tests {
     /// The numbers below a bound. Each is its own identity.
     struct Numbers(usize);
 
-    impl Urn<usize> for Numbers {
+    impl Population<usize> for Numbers {
         fn size(&self) -> usize {
             self.0
         }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ferric_commands::slot;
-use ferric_engine::replica::{FrameAt, Identity, Replication};
+use ferric_engine::replica::{FrameInfo, Identity, Replication};
 use ferric_engine::{Keep, PageError};
 use ferric_values::StoredValue;
 use ferric_values::list::{End, List};
@@ -19,12 +19,12 @@ use crate::{bulk, meter, noise};
 #[derive(Default)]
 struct Cluster {
     is_finalized: bool,
-    sealed: Mutex<Vec<FrameAt>>,
+    sealed: Mutex<Vec<FrameInfo>>,
     written: AtomicU64,
 }
 
 impl Replication for Cluster {
-    fn sealed(&self, frame: FrameAt) {
+    fn sealed(&self, frame: FrameInfo) {
         self.sealed.lock().push(frame);
     }
 

@@ -10,7 +10,7 @@ use crate::engine::Engine;
 use crate::format::error::Corruption;
 use crate::format::record::frame;
 use crate::format::segment_reader::verify_frames;
-use crate::log::replication::FrameAt;
+use crate::log::replication::FrameInfo;
 use crate::maintenance::scrub::VerifyError;
 
 impl Engine {
@@ -19,7 +19,7 @@ impl Engine {
     /// # Errors
     /// `NotFound` if compaction has removed it; `InvalidData` if it is corrupt on disk, which
     /// [`Engine::corruption`] lists from then on; otherwise the I/O error.
-    pub fn read_frame(&self, frame: &FrameAt) -> IoResult<Vec<u8>> {
+    pub fn read_frame(&self, frame: &FrameInfo) -> IoResult<Vec<u8>> {
         let mut bytes = Vec::with_capacity(frame.len as usize);
         self.read_frame_part(frame, 0..frame.len as usize, &mut bytes)?;
         Ok(bytes)
@@ -32,7 +32,7 @@ impl Engine {
     /// As [`Engine::read_frame`].
     pub fn read_frame_part(
         &self,
-        frame: &FrameAt,
+        frame: &FrameInfo,
         part: Range<usize>,
         out: &mut Vec<u8>,
     ) -> IoResult<()> {

@@ -55,7 +55,7 @@ pub struct Upload {
 
 /// The contents of the file.
 #[derive(Clone, PartialEq, Eq)]
-struct Stored {
+struct TimelineFile {
     timeline: Timeline,
     is_shared: bool,
     pins: Vec<([u8; NAME], LogPosition)>,
@@ -66,12 +66,12 @@ fn padded(name: &str) -> [u8; NAME] {
     std::array::from_fn(|at| name.as_bytes().get(at).copied().unwrap_or(0))
 }
 
-impl Stored {
+impl TimelineFile {
     fn pin(&self, name: &str) -> Option<LogPosition> {
         self.pins.iter().find(|(saved, _)| *saved == padded(name)).map(|(_, position)| *position)
     }
 
-    fn read(files: &Files) -> Result<Option<Stored>> {
+    fn read(files: &Files) -> Result<Option<TimelineFile>> {
         let mut bytes = [0; LEN];
         let file = files.open(&files.dir.join(TIMELINE_FILE), OpenMode::Read);
         match file.and_then(|file| file.read_exact_at(&mut bytes, 0)) {
@@ -92,7 +92,7 @@ impl Stored {
         let uploads = uploads.map(|it| Upload { writer: u64_at(it, 0), end: u64_at(it, 8) });
         let uploads = uploads.filter(|upload| upload.writer != 0).collect();
         let lineage = Lineage { uploads, diverged_from: u64_at(&bytes, 24) };
-        Ok(Some(Stored { timeline, is_shared, pins: pins.collect(), lineage }))
+        Ok(Some(TimelineFile { timeline, is_shared, pins: pins.collect(), lineage }))
     }
 
     fn write(&self, files: &Files) -> Result<()> {
@@ -125,22 +125,22 @@ impl Stored {
 /// The file of an open store.
 pub(crate) struct History {
     /// Held while the file is written.
-    stored: Mutex<Stored>,
+    stored: Mutex<TimelineFile>,
 }
 
 impl History {
     /// Reads the file, sets the timeline and the pins, and forgets the saved pins that `options`
     /// does not list.
     pub(crate) fn open(files: &Files, options: &Options, core: &Core) -> Result<History> {
-        let found = Stored::read(files)?;
+        let found = TimelineFile::read(files)?;
         let of_cluster = options.replication.as_ref().map(|replication| replication.timeline());
         let is_shared = of_cluster.is_some();
-        let is_current = |it: &Stored| {
+        let is_current = |it: &TimelineFile| {
             it.is_shared == is_shared && of_cluster.is_none_or(|id| id == it.timeline)
         };
         let mut stored = found.clone().filter(is_current).unwrap_or_else(|| {
             let timeline = of_cluster.unwrap_or_else(|| Timeline(random_u64()));
-            Stored { timeline, is_shared, pins: Vec::new(), lineage: Lineage::default() }
+            TimelineFile { timeline, is_shared, pins: Vec::new(), lineage: Lineage::default() }
         });
         stored.pins.retain(|(name, _)| options.pins.iter().any(|pin| padded(pin.name) == *name));
         if found.as_ref().map_or(!is_shared, |found| *found != stored) {
@@ -214,7 +214,7 @@ impl Engine {
         stored.write(self.files())
     }
 
-    fn lock_timeline_file(&self) -> Result<MutexGuard<'_, Stored>> {
+    fn lock_timeline_file(&self) -> Result<MutexGuard<'_, TimelineFile>> {
         let stored = self.history.stored.lock();
         if self.is_closed() { Err(Error::other("the store is closed")) } else { Ok(stored) }
     }

@@ -22,25 +22,25 @@ const MAX_WORK_FACTOR: u64 = 16;
 
 /// A defect and its offset in the file.
 #[derive(Debug)]
-pub(crate) struct Trouble {
+pub(crate) struct Defect {
     pub offset: u64,
     pub what: String,
 }
 
-impl Trouble {
-    fn at(offset: u64, what: impl Into<String>) -> Trouble {
-        Trouble { offset, what: what.into() }
+impl Defect {
+    fn at(offset: u64, what: impl Into<String>) -> Defect {
+        Defect { offset, what: what.into() }
     }
 }
 
-impl From<Unreadable> for Trouble {
-    fn from(unreadable: Unreadable) -> Trouble {
-        Trouble::at(unreadable.offset, unreadable.what())
+impl From<Unreadable> for Defect {
+    fn from(unreadable: Unreadable) -> Defect {
+        Defect::at(unreadable.offset, unreadable.what())
     }
 }
 
 /// An intact record.
-pub(crate) struct Seen {
+pub(crate) struct IntactRecord {
     pub header: Header,
     pub checksum: u32,
     /// Hash of the keyspace and key.
@@ -55,7 +55,7 @@ fn begin_hash(seed: u64, space: u32) -> Xxh3 {
     hash
 }
 
-/// See [`Seen::hash`].
+/// See [`IntactRecord::hash`].
 pub(crate) fn key_hash(seed: u64, space: u32, key: &[u8]) -> u128 {
     let mut hash = begin_hash(seed, space);
     hash.update(key);
@@ -106,7 +106,7 @@ impl Chain {
 /// Receives the findings in a segment.
 pub(crate) trait Visit {
     /// An intact record.
-    fn record(&mut self, offset: u64, record: &Seen);
+    fn record(&mut self, offset: u64, record: &IntactRecord);
     /// A corrupt range.
     fn damage(&mut self, range: Range<u64>, what: String);
     /// Unused bytes differ from what was written.
@@ -143,13 +143,13 @@ pub(crate) fn verify_frames(
     let limit = end.unwrap_or(len);
     let mut reader = Reader::new(Window::new(file, len.min(limit)), log_id, start, 0);
     let (mut at, mut chain) = (from, Chain { gap: true, ..Chain::default() });
-    let describe = |trouble: Trouble| (trouble.offset, trouble.what);
+    let describe = |defect: Defect| (defect.offset, defect.what);
     while at < limit {
         let frame = match reader.frame(at, limit) {
             Ok(frame) if chain.follows(&frame) => frame,
             _ if end.is_none() && reader.next_frame(at, limit, &chain, false).is_none() => break,
             Ok(frame) => return Err((at, format!("frame {} is out of order", frame.number))),
-            Err(trouble) => return Err(describe(trouble)),
+            Err(defect) => return Err(describe(defect)),
         };
         reader.frame_records(at, &frame, Depth::Checksum, &mut |_, _| {}).map_err(describe)?;
         chain.take(&frame);
@@ -167,7 +167,7 @@ pub(crate) fn visit_intact(
 ) {
     struct Intact<'e>(&'e mut dyn FnMut(u64, &Header));
     impl Visit for Intact<'_> {
-        fn record(&mut self, offset: u64, record: &Seen) {
+        fn record(&mut self, offset: u64, record: &IntactRecord) {
             (self.0)(offset, &record.header);
         }
         fn damage(&mut self, _: Range<u64>, _: String) {}
@@ -210,15 +210,15 @@ impl<'f> Reader<'f> {
         offset: u64,
         limit: u64,
         depth: Depth,
-    ) -> Result<Seen, Trouble> {
+    ) -> Result<IntactRecord, Defect> {
         if limit.saturating_sub(offset) < HEADER as u64 {
-            return Err(Trouble::at(offset, "truncated record header"));
+            return Err(Defect::at(offset, "truncated record header"));
         }
         let head: [u8; HEADER] = self.window.array(offset)?;
         let header =
-            Header::decode(&head).ok_or_else(|| Trouble::at(offset, "not a record header"))?;
+            Header::decode(&head).ok_or_else(|| Defect::at(offset, "not a record header"))?;
         if header.total_len() > limit - offset {
-            return Err(Trouble::at(offset, "truncated record"));
+            return Err(Defect::at(offset, "truncated record"));
         }
         self.spend(offset, header.total_len())?;
         let key_end = offset + HEADER as u64 + u64::from(header.key_len);
@@ -230,7 +230,7 @@ impl<'f> Reader<'f> {
             crc = crc32c::crc32c_append(crc, chunk);
         })?;
         let checksum = u32_at(&head, 0);
-        let mut seen = Seen { header, checksum, hash: hash.digest128(), table: None };
+        let mut seen = IntactRecord { header, checksum, hash: hash.digest128(), table: None };
         if depth != Depth::Key {
             self.verify_value(offset, &mut seen, crc, depth)?;
         }
@@ -241,10 +241,10 @@ impl<'f> Reader<'f> {
     fn verify_value(
         &mut self,
         offset: u64,
-        seen: &mut Seen,
+        seen: &mut IntactRecord,
         mut crc: u32,
         depth: Depth,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), Defect> {
         let header = &seen.header;
         let value_at = offset + HEADER as u64 + u64::from(header.key_len);
         let end = value_at + u64::from(header.value_len);
@@ -263,14 +263,14 @@ impl<'f> Reader<'f> {
             kept.extend_from_slice(&chunk[..more]);
         })?;
         if crc != seen.checksum {
-            return Err(Trouble::at(offset, "record checksum mismatch"));
+            return Err(Defect::at(offset, "record checksum mismatch"));
         }
         let mut zero = true;
         self.window.each_chunk(end, offset + header.total_len(), |chunk| {
             zero &= chunk.iter().all(|&byte| byte == 0);
         })?;
         if !zero {
-            return Err(Trouble::at(end, "record padding is not zero"));
+            return Err(Defect::at(end, "record padding is not zero"));
         }
         let wrong = match header.kind {
             _ if depth == Depth::Checksum => None,
@@ -282,16 +282,16 @@ impl<'f> Reader<'f> {
             _ => None,
         };
         if let Some(what) = wrong {
-            return Err(Trouble::at(value_at, what));
+            return Err(Defect::at(value_at, what));
         }
         seen.table = is_table.then_some(kept);
         Ok(())
     }
 
-    fn spend(&mut self, offset: u64, bytes: u64) -> Result<(), Trouble> {
+    fn spend(&mut self, offset: u64, bytes: u64) -> Result<(), Defect> {
         match self.work.checked_sub(bytes) {
             Some(left) => self.work = left,
-            None => return Err(Trouble::at(offset, "too damaged to be searched further")),
+            None => return Err(Defect::at(offset, "too damaged to be searched further")),
         }
         Ok(())
     }
@@ -301,7 +301,7 @@ impl<'f> Reader<'f> {
     ///
     /// # Errors
     /// It cannot be read any more.
-    pub(crate) fn content(&mut self, offset: u64) -> Result<(Header, Vec<u8>, Vec<u8>), Trouble> {
+    pub(crate) fn content(&mut self, offset: u64) -> Result<(Header, Vec<u8>, Vec<u8>), Defect> {
         let limit = self.window.len();
         let seen = self.record(offset, limit, Depth::Verify)?;
         let key_at = offset + HEADER as u64;
@@ -311,18 +311,18 @@ impl<'f> Reader<'f> {
         let end = value_at + u64::from(seen.header.value_len);
         self.window.each_chunk(value_at, end, |chunk| value.extend_from_slice(chunk))?;
         if seen.header.kind == Kind::PutCompressed {
-            value = decompress(&value, MAX_VALUE).map_err(|what| Trouble::at(value_at, what))?;
+            value = decompress(&value, MAX_VALUE).map_err(|what| Defect::at(value_at, what))?;
         }
         Ok((seen.header, key, value))
     }
 
     /// The header of the frame at `offset`, all of whose bytes are before `limit`.
-    fn frame(&mut self, offset: u64, limit: u64) -> Result<Frame, Trouble> {
+    fn frame(&mut self, offset: u64, limit: u64) -> Result<Frame, Defect> {
         let bytes: [u8; FRAME_HEADER as usize] = self.window.array(offset)?;
         let frame = Frame::decode(&bytes, self.log_id, self.start + offset)
-            .ok_or_else(|| Trouble::at(offset, "no frame header"))?;
+            .ok_or_else(|| Defect::at(offset, "no frame header"))?;
         if frame.len > limit - offset {
-            return Err(Trouble::at(offset, "truncated frame"));
+            return Err(Defect::at(offset, "truncated frame"));
         }
         Ok(frame)
     }
@@ -336,8 +336,8 @@ impl<'f> Reader<'f> {
         offset: u64,
         frame: &Frame,
         depth: Depth,
-        visit: &mut dyn FnMut(u64, &Seen),
-    ) -> Result<(), Trouble> {
+        visit: &mut dyn FnMut(u64, &IntactRecord),
+    ) -> Result<(), Defect> {
         let (mut at, end) = (offset + FRAME_HEADER, offset + frame.len);
         let mut body = Body::default();
         for _ in 0..frame.records {
@@ -347,16 +347,16 @@ impl<'f> Reader<'f> {
             at += seen.header.total_len();
         }
         if at != end {
-            return Err(Trouble::at(at, "frame has bytes after its last record"));
+            return Err(Defect::at(at, "frame has bytes after its last record"));
         }
         if !frame.has(body) {
-            return Err(Trouble::at(offset, "frame checksum mismatch"));
+            return Err(Defect::at(offset, "frame checksum mismatch"));
         }
         Ok(())
     }
 
     /// The frame at `offset`, if all of it is intact.
-    fn whole_frame(&mut self, offset: u64, limit: u64) -> Result<Frame, Trouble> {
+    fn whole_frame(&mut self, offset: u64, limit: u64) -> Result<Frame, Defect> {
         let frame = self.frame(offset, limit)?;
         self.frame_records(offset, &frame, Depth::Verify, &mut |_, _| {})?;
         Ok(frame)
@@ -408,7 +408,7 @@ impl<'f> Reader<'f> {
     ) -> u64 {
         let limit = end.unwrap_or(u64::MAX).min(self.window.len());
         while at < limit {
-            let trouble = match self.whole_frame(at, limit) {
+            let defect = match self.whole_frame(at, limit) {
                 Ok(frame) if chain.follows(&frame) => {
                     at = self.take_frame(at, &frame, chain, visit, walked);
                     continue;
@@ -420,9 +420,9 @@ impl<'f> Reader<'f> {
                         at = self.take_frame(at, &frame, chain, visit, walked);
                         continue;
                     }
-                    Trouble::at(at, what)
+                    Defect::at(at, what)
                 }
-                Err(trouble) => trouble,
+                Err(defect) => defect,
             };
             let next = self.next_frame(at, limit, chain, end.is_some());
             if next.is_none() && end.is_none() {
@@ -430,8 +430,8 @@ impl<'f> Reader<'f> {
             }
             let to = next.unwrap_or(limit);
             // Report the corruption from where it was detected, but discard the frame as a whole.
-            let from = trouble.offset.clamp(at, to);
-            visit.damage(from..to, trouble.what);
+            let from = defect.offset.clamp(at, to);
+            visit.damage(from..to, defect.what);
             self.search(at..to, &mut |offset, seen| visit.record(offset, seen));
             walked.runs.push(Run { range: at..to, whole: false });
             chain.gap = true;
@@ -450,10 +450,10 @@ impl<'f> Reader<'f> {
         visit: &mut dyn Visit,
         walked: &mut Walked,
     ) -> u64 {
-        let mut record = |offset: u64, seen: &Seen| visit.record(offset, seen);
-        if let Err(trouble) = self.frame_records(at, frame, Depth::Verify, &mut record) {
+        let mut record = |offset: u64, seen: &IntactRecord| visit.record(offset, seen);
+        if let Err(defect) = self.frame_records(at, frame, Depth::Verify, &mut record) {
             // The frame was intact when it was read a moment ago.
-            visit.damage(trouble.offset..trouble.offset, trouble.what);
+            visit.damage(defect.offset..defect.offset, defect.what);
         }
         chain.take(frame);
         let to = frame.end() - self.start;
@@ -493,7 +493,7 @@ impl<'f> Reader<'f> {
     }
 
     /// Visits all intact records in a corrupt range.
-    fn search(&mut self, range: Range<u64>, visit: &mut dyn FnMut(u64, &Seen)) {
+    fn search(&mut self, range: Range<u64>, visit: &mut dyn FnMut(u64, &IntactRecord)) {
         let mut at = range.start;
         while at + HEADER as u64 <= range.end && self.work > 0 {
             match self.record(at, range.end, Depth::Verify) {
@@ -516,7 +516,7 @@ impl<'f> Reader<'f> {
         while let Ok(frame) = self.frame(at, limit)
             && chain.follows(&frame)
         {
-            let each = &mut |_: u64, seen: &Seen| visit(&seen.header);
+            let each = &mut |_: u64, seen: &IntactRecord| visit(&seen.header);
             if self.frame_records(at, &frame, Depth::Key, each).is_err() {
                 break;
             }
@@ -534,8 +534,8 @@ impl<'f> Reader<'f> {
     pub(crate) fn revisit(
         &mut self,
         run: &Run,
-        visit: &mut dyn FnMut(u64, &Seen),
-    ) -> Result<(), Trouble> {
+        visit: &mut dyn FnMut(u64, &IntactRecord),
+    ) -> Result<(), Defect> {
         if !run.whole {
             self.search(run.range.clone(), visit);
             return Ok(());

@@ -36,7 +36,7 @@ pub enum Use {
     /// Seconds since the last access.
     Last(u64),
     /// The frequency counter that [`Usage`] describes.
-    Often(u8),
+    Frequency(u8),
 }
 
 impl Usage {
@@ -69,7 +69,7 @@ impl Usage {
                 let seconds = seconds.min(OLDEST_ACCESS_S.into()) as u32;
                 Some(now_s.wrapping_sub(seconds) % ACCESS_SPAN)
             }
-            (Use::Often(count), true) => Some(stamp(count.into(), now_s)),
+            (Use::Frequency(count), true) => Some(stamp(count.into(), now_s)),
             _ => None,
         }
     }
@@ -164,14 +164,14 @@ mod tests {
     fn what_is_given_counts_if_that_is_what_is_kept() {
         let usage = Usage::default();
         let mut slot = entry(&usage);
-        assert_eq!(usage.given(Use::Often(7), NOW_S), None);
+        assert_eq!(usage.given(Use::Frequency(7), NOW_S), None);
         for (given, kept) in [(1000, 1000), (u64::MAX, OLDEST_ACCESS_S)] {
             slot.touch(usage.given(Use::Last(given), NOW_S).expect("times are kept"));
             assert_eq!(slot.idle_s(NOW_S), kept);
         }
         usage.keep_frequencies(true);
         assert_eq!(usage.given(Use::Last(7), NOW_S), None);
-        slot.touch(usage.given(Use::Often(100), NOW_S).expect("frequencies are kept"));
+        slot.touch(usage.given(Use::Frequency(100), NOW_S).expect("frequencies are kept"));
         assert_eq!(frequency(slot, NOW_S), 100);
     }
 

@@ -11,8 +11,8 @@ use ferric_runtime::sync::Mutex;
 use ferric_runtime::{thread, time};
 
 use super::files::Source;
-use super::handover::Rest;
-use super::tail::Sealed;
+use super::handover::SyncDelay;
+use super::tail::SealedFrame;
 use super::{Files, Log, Mark, Memory};
 use crate::base::clock::Clock;
 use crate::base::io::{File, is_full, lacks_descriptors};
@@ -36,7 +36,7 @@ pub(crate) struct Committer {
     pub clock: Arc<dyn Clock>,
     /// Frames taken from the log that are not on disk, for lack of space or of a descriptor for
     /// their file.
-    pub waiting: VecDeque<Sealed>,
+    pub waiting: VecDeque<SealedFrame>,
     /// File of the segment that is written to, if it exists yet.
     pub current: Option<(u64, Arc<dyn File>)>,
     /// Number of the last frame written.
@@ -120,12 +120,12 @@ pub(super) struct Durable {
 
 impl Durable {
     /// The position before a frame.
-    fn before(frame: &Sealed) -> Durable {
+    fn before(frame: &SealedFrame) -> Durable {
         Durable { position: frame.start, previous_end: frame.previous_end }
     }
 
     /// The position after a frame.
-    pub(super) fn behind(frame: &Sealed) -> Durable {
+    pub(super) fn behind(frame: &SealedFrame) -> Durable {
         Durable { position: align_up(frame.end, BLOCK), previous_end: frame.previous_end }
     }
 }
@@ -142,7 +142,9 @@ impl Log {
     fn wait_for_work(&self, is_waiting: bool, last_sync: Instant) -> bool {
         let rest = || match self.durability {
             Durability::Quorum => None,
-            Durability::Async { interval } => Some(Rest::new(interval, time::since(last_sync))),
+            Durability::Async { interval } => {
+                Some(SyncDelay::new(interval, time::since(last_sync)))
+            }
         };
         if is_waiting {
             // New frames cannot be written either.
@@ -160,9 +162,9 @@ impl Log {
 
     /// Takes all ready frames, including the open one. Also returns the position that is durable
     /// once they are, and the location of the next frame if its segment needs a file now.
-    fn take_frames(&self) -> (Vec<Sealed>, Durable, Option<Sealed>) {
+    fn take_frames(&self) -> (Vec<SealedFrame>, Durable, Option<SealedFrame>) {
         let mut tail = self.hold();
-        let mut frames: Vec<Sealed> = tail.sealed.drain(..).collect();
+        let mut frames: Vec<SealedFrame> = tail.sealed.drain(..).collect();
         frames.extend(tail.seal());
         tail.making_file = std::mem::take(&mut tail.wants_file);
         let next = tail.making_file.then(|| tail.open_frame());
@@ -224,7 +226,7 @@ impl Committer {
 
     /// Creates a segment's file before it has a frame; false if that has to wait for the first
     /// frame.
-    fn prepare(&mut self, next: &Sealed) -> Result<bool> {
+    fn prepare(&mut self, next: &SealedFrame) -> Result<bool> {
         match self.file_of(next) {
             Err(error) if is_full(&error) || lacks_descriptors(&error) => Ok(false),
             made => made.map(|_| true),
@@ -235,7 +237,7 @@ impl Committer {
     /// segment's file. A frame that did not fit is rewritten whole, and everything before it is
     /// durable. So it does not matter which of its bytes reached the disk, or which the kernel
     /// considers written.
-    fn write_or_wait(&mut self, sealed: &Sealed) -> Result<Option<(u64, u32)>> {
+    fn write_or_wait(&mut self, sealed: &SealedFrame) -> Result<Option<(u64, u32)>> {
         let written = self
             .file_of(sealed)
             .and_then(|file| self.write_frame(&*file, sealed, FrameKind::Records));
@@ -287,7 +289,7 @@ impl Committer {
     pub(super) fn write_frame(
         &mut self,
         file: &dyn File,
-        sealed: &Sealed,
+        sealed: &SealedFrame,
         kind: FrameKind,
     ) -> Result<(u64, u32)> {
         let before = self.term.number;
@@ -352,7 +354,7 @@ impl Committer {
     }
 
     /// The file of the frame's segment, made if this is its first frame.
-    pub(super) fn file_of(&mut self, sealed: &Sealed) -> Result<Arc<dyn File>> {
+    pub(super) fn file_of(&mut self, sealed: &SealedFrame) -> Result<Arc<dyn File>> {
         if let Some((id, file)) = &self.current
             && *id == sealed.segment
         {

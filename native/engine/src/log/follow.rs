@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::committer::{Committer, Durable, FrameKind};
-use super::tail::Sealed;
+use super::tail::SealedFrame;
 use super::{Buffer, Log, Mark, Memory, Tier, numbering};
 use crate::base::io::{File, is_full, lacks_descriptors};
 use crate::format::error::ReceiveError;
 use crate::format::record::frame::{self, BLOCK, Frame};
-use crate::log::replication::FrameAt;
+use crate::log::replication::FrameInfo;
 
 /// A frame of another store that is on this one's disk.
 pub(crate) struct Received {
-    pub at: FrameAt,
+    pub at: FrameInfo,
     pub records: u32,
     /// The position after the frame.
     pub mark: Mark,
@@ -47,7 +47,7 @@ impl Log {
 
     /// The location of a received frame, which must be the next one. Begins a new segment where the
     /// leader did.
-    fn locate_frame(&self, frame: &Frame) -> Result<Sealed, ReceiveError> {
+    fn locate_frame(&self, frame: &Frame) -> Result<SealedFrame, ReceiveError> {
         let misplaced = || ReceiveError::Invalid("it is not where the log ends".into());
         let mut tail = self.hold();
         let shift = self.segments.size().trailing_zeros();
@@ -82,7 +82,7 @@ impl Log {
                 tail.roll(number, span, shift);
             }
         }
-        Ok(Sealed { end: frame.address + frame.len, ..tail.open_frame() })
+        Ok(SealedFrame { end: frame.address + frame.len, ..tail.open_frame() })
     }
 
     /// Advances the tail past `frame`, whose records have sequence numbers up to `sequence`.
@@ -174,7 +174,7 @@ impl Committer {
         (self.number, self.term) = (frame.number, frame.term());
         let mark = Mark::behind(&frame, place.previous_end);
         let written_ms = frame.time_ms(self.clock.now_ms()).unwrap_or_default();
-        let (at, holds_expiry) = (FrameAt::of(&frame), frame.holds_expiry());
+        let (at, holds_expiry) = (FrameInfo::of(&frame), frame.holds_expiry());
         Ok(Received { at, records: frame.records, mark, written_ms, holds_expiry })
     }
 

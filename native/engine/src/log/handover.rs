@@ -22,17 +22,17 @@ pub(crate) struct Handover {
 
 /// How long the committer may delay pending work.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Rest {
+pub(crate) struct SyncDelay {
     /// The time left until the next sync is due.
     pub left: Duration,
     /// The longest sleep, taken when there is no work.
     pub interval: Duration,
 }
 
-impl Rest {
+impl SyncDelay {
     /// The delay in `async` mode, when the last sync was `since_sync` ago.
-    pub(crate) fn new(interval: Duration, since_sync: Duration) -> Rest {
-        Rest { left: interval.saturating_sub(since_sync), interval }
+    pub(crate) fn new(interval: Duration, since_sync: Duration) -> SyncDelay {
+        SyncDelay { left: interval.saturating_sub(since_sync), interval }
     }
 }
 
@@ -44,7 +44,7 @@ enum Step {
 }
 
 /// The committer's next step. Reads no clock, so that a test can supply the time.
-fn next_step(has_work: bool, hurry: bool, rest: Option<Rest>) -> Step {
+fn next_step(has_work: bool, hurry: bool, rest: Option<SyncDelay>) -> Step {
     match rest {
         None if has_work => Step::Work,
         None => Step::Sleep,
@@ -93,7 +93,7 @@ impl Handover {
     pub(crate) fn wait(
         &self,
         has_work: impl Fn() -> bool,
-        rest: impl Fn() -> Option<Rest>,
+        rest: impl Fn() -> Option<SyncDelay>,
     ) -> bool {
         loop {
             self.idle.store(true, Ordering::SeqCst);
@@ -127,7 +127,7 @@ mod tests {
         let mut now = Duration::ZERO;
         for _ in 0..100 {
             let has_work = now >= written;
-            match next_step(has_work, has_work && hurries, Some(Rest::new(INTERVAL, now))) {
+            match next_step(has_work, has_work && hurries, Some(SyncDelay::new(INTERVAL, now))) {
                 Step::Work => return now,
                 Step::SleepFor(time) if wakes && !has_work => now = written.min(now + time),
                 Step::SleepFor(time) => now += time,

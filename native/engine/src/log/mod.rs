@@ -63,8 +63,8 @@ use reservation::{Claim, Reservation};
 use runway::Runway;
 pub(crate) use segments::{FileLocation, Memory, SegmentState, Segments, heat};
 use settings::{Durability, LogSettings};
-use space::Standstill;
-use tail::Sealed;
+use space::StallDetector;
+use tail::SealedFrame;
 pub(crate) use tail::Tail;
 pub use waiters::Waiter;
 use waiters::Waiters;
@@ -187,7 +187,7 @@ pub(crate) struct Log {
     failed: AtomicBool,
     /// See [`Log::pause_writes`].
     is_paused: AtomicBool,
-    standstill: Standstill,
+    standstill: StallDetector,
     durability_waiters: Waiters,
     space_waiters: Waiters,
     waiters_called: Arc<dyn Fn() + Send + Sync>,
@@ -255,7 +255,7 @@ impl Log {
             buffers: Arc::default(),
             format: FormatGate::default(),
             has_unwritten_frames: AtomicBool::new(false),
-            standstill: Standstill::default(),
+            standstill: StallDetector::default(),
             durability_waiters: Waiters::default(),
             space_waiters: Waiters::default(),
             handover: Handover::default(),
@@ -638,7 +638,7 @@ impl Log {
 
     /// The location of the frame that ends the log, in a new segment if needed. Only for a log that
     /// takes no more writes and has no frame left to be written.
-    fn last_frame(&self) -> Result<Sealed, WriteError> {
+    fn last_frame(&self) -> Result<SealedFrame, WriteError> {
         let mut tail = self.hold();
         if !tail.fits(0) {
             if self.end_of(&tail, 0) > self.admission.limit(Tier::Delete) {
@@ -650,7 +650,7 @@ impl Log {
     }
 
     /// Allocates an empty frame after the last one, for a log that takes no writes yet.
-    fn empty_frame(&self) -> Result<Sealed, WriteError> {
+    fn empty_frame(&self) -> Result<SealedFrame, WriteError> {
         let mut tail = self.hold();
         if !tail.fits(0) {
             self.roll(&mut tail, 0)?;

@@ -10,7 +10,7 @@ use super::{Log, Mark, Waiter};
 use crate::Lsn;
 use crate::format::record::frame::{Frame, Term};
 use crate::log::counters::Counters;
-use crate::log::replication::FrameAt;
+use crate::log::replication::FrameInfo;
 
 /// See [`Log::on_advance`].
 pub(super) type Advanced = Box<dyn Fn() + Send + Sync>;
@@ -82,7 +82,7 @@ impl Log {
     /// Notifies replication that a frame is complete in memory and about to be written.
     pub(super) fn notify_frame(&self, frame: &Frame) {
         if let Some(replication) = &self.replication {
-            replication.sealed(FrameAt::of(frame));
+            replication.sealed(FrameInfo::of(frame));
         }
     }
 
@@ -97,7 +97,7 @@ impl Log {
     }
 
     /// Notifies replication that the local disk has all received frames up to `last`.
-    pub(super) fn notify_written(&self, last: &FrameAt) {
+    pub(super) fn notify_written(&self, last: &FrameInfo) {
         if let Some(replication) = &self.replication {
             replication.written(last.number, last.term);
         }

@@ -6,7 +6,7 @@ use crate::format::timeline::Timeline;
 
 /// A frame of the log: what one group commit writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FrameAt {
+pub struct FrameInfo {
     /// Consecutive, from 1.
     pub number: u64,
     /// The term in which the frame was written.
@@ -17,10 +17,10 @@ pub struct FrameAt {
     pub len: u64,
 }
 
-impl FrameAt {
-    pub(crate) fn of(frame: &Frame) -> FrameAt {
+impl FrameInfo {
+    pub(crate) fn of(frame: &Frame) -> FrameInfo {
         let Frame { number, term, address, .. } = *frame;
-        FrameAt { number, term, address, len: frame.len }
+        FrameInfo { number, term, address, len: frame.len }
     }
 }
 
@@ -33,7 +33,7 @@ pub trait Replication: Send + Sync + 'static {
     /// [`Engine::read_frame`].
     ///
     /// [`Engine::read_frame`]: crate::Engine::read_frame
-    fn sealed(&self, frame: FrameAt);
+    fn sealed(&self, frame: FrameInfo);
 
     /// Called when all frames up to `number` are on the store's disk. `term` is the term of
     /// that frame.
@@ -73,7 +73,7 @@ pub struct LogEnd {
     /// Number and term of the frame before the first one in `frames`; zeros if there is none.
     pub before: (u64, u32),
     /// All frames after `before`.
-    pub frames: Vec<FrameAt>,
+    pub frames: Vec<FrameInfo>,
     /// The highest frame number that the store knows a majority to have.
     pub committed: u64,
 }

@@ -18,7 +18,7 @@ const MAJORITY_TIMEOUT_MS: u64 = 30_000;
 
 /// Detects that the durable position has stalled for lack of space.
 #[derive(Default)]
-pub(super) struct Standstill {
+pub(super) struct StallDetector {
     /// The stalled position, and since when in steady milliseconds.
     since: Mutex<Option<(Lsn, u64)>>,
     is_overdue: AtomicBool,

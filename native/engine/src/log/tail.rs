@@ -8,7 +8,7 @@ use crate::format::record::frame::{BLOCK, HEADER as FRAME_HEADER};
 
 /// A frame that takes no more records and waits to be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Sealed {
+pub(crate) struct SealedFrame {
     /// Segment the frame is in.
     pub segment: u64,
     /// Segment sizes the segment covers.
@@ -38,7 +38,7 @@ pub(crate) struct Tail {
     /// Where the frames of the segment before this one end.
     pub previous_end: u64,
     /// Frames closed because their segment was full.
-    pub sealed: VecDeque<Sealed>,
+    pub sealed: VecDeque<SealedFrame>,
     pub closed: bool,
     /// The tail's segment needs its file before it has a frame, so that the previous segment is
     /// complete.
@@ -94,7 +94,7 @@ impl Tail {
 
     /// Closes the open frame and begins the next one after it, in the same segment. `None` if the
     /// frame is empty.
-    pub(crate) fn seal(&mut self) -> Option<Sealed> {
+    pub(crate) fn seal(&mut self) -> Option<SealedFrame> {
         if !self.has_records() {
             return None;
         }
@@ -111,8 +111,8 @@ impl Tail {
     }
 
     /// The current extent of the open frame.
-    pub(super) fn open_frame(&self) -> Sealed {
-        Sealed {
+    pub(super) fn open_frame(&self) -> SealedFrame {
+        SealedFrame {
             segment: self.segment,
             span: self.span,
             start: self.frame_start,

@@ -13,7 +13,7 @@ use ferric_runtime::thread;
 use crate::base::clock::Clock;
 use crate::engine::Engine;
 use crate::features::cloud::{Cloud, Placement};
-use crate::log::replication::{FrameAt, Replication};
+use crate::log::replication::{FrameInfo, Replication};
 use crate::store::options::Options;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -24,7 +24,7 @@ const OUTAGE_TIMEOUT_MS: u64 = 60_000;
 struct Archived;
 
 impl Replication for Archived {
-    fn sealed(&self, _: FrameAt) {}
+    fn sealed(&self, _: FrameInfo) {}
 
     fn written(&self, _: u64, _: u32) {}
 

@@ -50,9 +50,9 @@ pub trait Observer: Send + Sync {
 }
 
 /// An observer that ignores all changes.
-pub(crate) struct Unobserved;
+pub(crate) struct NoObserver;
 
-impl Observer for Unobserved {
+impl Observer for NoObserver {
     fn changed(&self, _space: u16, _key: &[u8], _change: Change) -> bool {
         false
     }

@@ -15,7 +15,7 @@ use crate::keyspace::usage::Usage;
 use crate::log::remote_file::RemoteStorage;
 use crate::log::replication::Replication;
 use crate::log::settings::{Durability, LogSettings};
-use crate::store::observer::{Observer, Unobserved};
+use crate::store::observer::{NoObserver, Observer};
 use crate::store::pins::PinOptions;
 
 pub(crate) const DEFAULT_SEGMENT_SIZE: u64 = 64 << 20;
@@ -133,7 +133,7 @@ impl Options {
             route: |_, _| 0,
             waiters_called: Arc::new(|| {}),
             codec: Arc::new(NoObjects),
-            observer: Arc::new(Unobserved),
+            observer: Arc::new(NoObserver),
             usage: Arc::default(),
             replication: None,
             max_index_memory: None,

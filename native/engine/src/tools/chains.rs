@@ -3,14 +3,14 @@
 use ferric_runtime::channel::recv;
 
 use super::layout::Layout;
-use super::report::{CheckReport, Meaning};
+use super::report::{CheckReport, Impact};
 use crate::format::address::{ChainLocation, is_in_log};
 use crate::format::error::WriteError;
 use crate::format::meta::{End, Meta};
 use crate::format::record::compressed::decompress;
 use crate::format::record::delta::{Base, DeltaHead, Deltas, Member, changes};
 use crate::format::record::{Header, Kind, MAX_VALUE, View, total_len};
-use crate::keyspace::chains::follow::{Broken, Followed, Start, follow, missing};
+use crate::keyspace::chains::follow::{Broken, FollowedChain, Start, follow, missing};
 use crate::keyspace::index::Slot;
 use crate::keyspace::object::{Codec, Object};
 use crate::log::{FileLocation, Write};
@@ -72,14 +72,14 @@ pub(super) fn check(layout: &Layout, starts: &[Start], now_ms: u64, report: &mut
             };
             let what = format!("part of a value is lost at address {address:#x}: {what}");
             let place = (newest - at.start(layout.shift), 0);
-            report.damage(&at.path, place, what, Meaning::Records);
+            report.damage(&at.path, place, what, Impact::Records);
             report.loss.records += 1;
         }
     }
 }
 
 /// The recoverable part of a chain.
-pub(super) enum Remains {
+pub(super) enum ChainState {
     Usable(Box<Usable>),
     /// The chain has expired and is no longer complete.
     Expired,
@@ -90,30 +90,30 @@ pub(super) enum Remains {
 
 /// A chain whose base is intact.
 pub(super) struct Usable {
-    followed: Followed,
+    followed: FollowedChain,
     /// How many of its deltas come before the first corrupt one.
     deltas: usize,
 }
 
 /// Follows the chain with this newest record, and verifies all of its records.
-pub(super) fn examine(layout: &Layout, start: Start, now_ms: u64) -> Remains {
+pub(super) fn examine(layout: &Layout, start: Start, now_ms: u64) -> ChainState {
     let addresses = |members: &[Member]| members.iter().map(|it| it.address()).collect::<Vec<_>>();
     let followed = match follow(&[start], &|address| layout.locate(address)).pop() {
         Some(Ok(followed)) => followed,
-        Some(Err(broken)) if has_expired(&broken, now_ms) => return Remains::Expired,
-        Some(Err(broken)) => return Remains::Broken(addresses(&broken.members)),
-        None => return Remains::Broken(Vec::new()),
+        Some(Err(broken)) if has_expired(&broken, now_ms) => return ChainState::Expired,
+        Some(Err(broken)) => return ChainState::Broken(addresses(&broken.members)),
+        None => return ChainState::Broken(Vec::new()),
     };
     let (records, is_intact) = (&followed.records, |it: &&Member| layout.record(**it).is_some());
     if records.base_and_parts().iter().all(|member| is_intact(&member)) {
         let deltas = records.deltas().iter().take_while(is_intact).count();
-        return Remains::Usable(Box::new(Usable { followed, deltas }));
+        return ChainState::Usable(Box::new(Usable { followed, deltas }));
     }
     // Deltas that were logged before this base lead to the previous one.
     let base = records.base_and_parts().first().map_or(0, |base| base.address());
     let mut later = addresses(records.deltas());
     later.retain(|address| *address > base || !is_in_log(base));
-    Remains::Broken(later)
+    ChainState::Broken(later)
 }
 
 impl Usable {
@@ -175,7 +175,7 @@ struct Copy<'c> {
     core: &'c Core,
     /// Number of the keyspace. The target store has only one shard.
     space: u16,
-    followed: &'c Followed,
+    followed: &'c FollowedChain,
     bytes: u64,
     /// The expiry of the last record that was written.
     end: End,

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use ferric_runtime::random::HashSet;
 
 use super::layout::Layout;
-use super::report::{CheckReport, Meaning};
+use super::report::{CheckReport, Impact};
 use crate::base::io::{Io, OpenMode};
 use crate::format::address::disk_record;
 use crate::format::names::CHECKPOINT_PREFIX;
@@ -28,7 +28,7 @@ pub(super) struct Verified {
 }
 
 /// The location and description of a defect.
-struct Wrong {
+struct Defect {
     place: (u64, u64),
     what: String,
 }
@@ -53,23 +53,23 @@ pub(super) fn verify_all(
                 report.totals.checkpoints += 1;
                 newest = newest.or(Some(verified));
             }
-            Err(Wrong { place, what }) => report.damage(&path, place, what, Meaning::Harmless),
+            Err(Defect { place, what }) => report.damage(&path, place, what, Impact::Harmless),
         }
     }
     newest
 }
 
-fn verify(io: &dyn Io, layout: &Layout, id: u64, path: &Path) -> Result<Verified, Wrong> {
+fn verify(io: &dyn Io, layout: &Layout, id: u64, path: &Path) -> Result<Verified, Defect> {
     let file = io.open(path, OpenMode::Read).map_err(|error| {
         let missing = error.kind() == std::io::ErrorKind::NotFound;
         let what = if missing { "the checkpoint is missing".into() } else { error.to_string() };
-        Wrong { place: (0, 0), what }
+        Defect { place: (0, 0), what }
     })?;
     let len = file.len().unwrap_or(0);
-    let footer = read_footer(&file).map_err(|what| Wrong { place: (0, len), what })?;
+    let footer = read_footer(&file).map_err(|what| Defect { place: (0, len), what })?;
     if (footer.of.log_id, footer.of.id) != (layout.log_id, id) {
         let what = "this checkpoint does not belong to this store".into();
-        return Err(Wrong { place: (0, len), what });
+        return Err(Defect { place: (0, len), what });
     }
     let known = ranges(layout, &footer);
     let mark = footer.of.mark.position;
@@ -77,7 +77,7 @@ fn verify(io: &dyn Io, layout: &Layout, id: u64, path: &Path) -> Result<Verified
     for (shard, section) in footer.sections.iter().enumerate() {
         let place = (section.offset, section.len);
         let mut reader = SectionReader::new(&*file, *section);
-        while let Some(block) = reader.next().map_err(|what| Wrong { place, what })? {
+        while let Some(block) = reader.next().map_err(|what| Defect { place, what })? {
             let is_known = |slot: &Slot| {
                 let address = disk_record(slot.address());
                 let range = known.partition_point(|range| range.start <= address);
@@ -87,7 +87,7 @@ fn verify(io: &dyn Io, layout: &Layout, id: u64, path: &Path) -> Result<Verified
             let known = known.is_empty() || block.table.slots.iter().all(is_known);
             if block.shard as usize != shard || !known {
                 let what = "an entry points to no segment of the store".into();
-                return Err(Wrong { place, what });
+                return Err(Defect { place, what });
             }
             if !is_hidden(block.space) {
                 verified.keys += block.table.slots.len() as u64;

@@ -13,7 +13,7 @@ use super::chains;
 use super::checkpoint::verify_all;
 use super::layout::{Layout, MIN_RECORD_BYTES, SegmentFile};
 use super::meter::Meter;
-use super::report::{CheckReport, Meaning};
+use super::report::{CheckReport, Impact};
 use crate::base::io::Io;
 use crate::format::error::OpenError;
 use crate::format::names::LIST;
@@ -22,7 +22,7 @@ use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{Frames, Hint, HintHeader, LEN as HINT_HEADER};
 use crate::format::record::summary::Summary;
 use crate::format::record::{HEADER as RECORD_HEADER, Header, Kind};
-use crate::format::segment_reader::{Chain, Reader, Run, Seen, Visit, Walked, key_hash};
+use crate::format::segment_reader::{Chain, IntactRecord, Reader, Run, Visit, Walked, key_hash};
 use crate::format::spaces::{PAGES, SpaceTable, is_hidden};
 use crate::format::window::Window;
 use crate::keyspace::chains::follow::Start;
@@ -215,7 +215,7 @@ impl Inspector {
         let Some(hint) = hint else {
             let what = "the stub of this remote segment is damaged";
             self.keys = None;
-            return self.report.damage(&segment.path, (0, 0), what, Meaning::Harmless);
+            return self.report.damage(&segment.path, (0, 0), what, Impact::Harmless);
         };
         self.report.totals.hints += 1;
         self.compare_list(layout, segment, &hint.header.summary);
@@ -226,7 +226,7 @@ impl Inspector {
             let table = (entry.header.kind == Kind::Spaces).then(|| entry.value.to_vec());
             self.count(
                 start + entry.offset,
-                &Seen { header: entry.header, checksum: 0, hash, table },
+                &IntactRecord { header: entry.header, checksum: 0, hash, table },
             );
         });
     }
@@ -257,7 +257,7 @@ impl Inspector {
             }
             None => {
                 let what = "the hint block is damaged, or was truncated by a crash";
-                self.report.damage(&segment.path, (at, len), what, Meaning::Harmless);
+                self.report.damage(&segment.path, (at, len), what, Impact::Harmless);
                 None
             }
         }
@@ -286,7 +286,7 @@ impl Inspector {
             let offset = address.wrapping_sub(start);
             if !(BLOCK..=covered).contains(&offset) || !offset.is_multiple_of(BLOCK) {
                 let what = format!("{source} gives an invalid end for its frames: {address:#x}");
-                self.report.damage(&segment.path, (0, 0), what, Meaning::Records);
+                self.report.damage(&segment.path, (0, 0), what, Impact::Records);
                 continue;
             }
             match end {
@@ -295,7 +295,7 @@ impl Inspector {
                     let what = format!(
                         "{other} says that its frames end here, but {source} says at {offset}"
                     );
-                    self.report.damage(&segment.path, (known, 0), what, Meaning::Records);
+                    self.report.damage(&segment.path, (known, 0), what, Impact::Records);
                 }
                 Some(_) => {}
             }
@@ -311,7 +311,7 @@ impl Inspector {
         if listed.is_some_and(|listed| listed != *summary) {
             let name = segment.path.file_name().unwrap_or_default().to_string_lossy();
             let what = format!("its entry for {name} does not agree with the records");
-            self.report.damage(&layout.dir.join(LIST), (0, 0), what, Meaning::Records);
+            self.report.damage(&layout.dir.join(LIST), (0, 0), what, Impact::Records);
         }
     }
 
@@ -329,11 +329,11 @@ impl Inspector {
         if !agrees {
             let place = (segment.covered(shift), HINT_HEADER as u64 + header.body_len);
             let what = "the hint block does not agree with the records";
-            self.report.damage(&segment.path, place, what, Meaning::Records);
+            self.report.damage(&segment.path, place, what, Impact::Records);
         }
     }
 
-    fn count(&mut self, address: u64, seen: &Seen) {
+    fn count(&mut self, address: u64, seen: &IntactRecord) {
         self.report.totals.records += 1;
         let header = &seen.header;
         if header.kind == Kind::Spaces {
@@ -438,7 +438,7 @@ struct Collector<'t, 'm, 's> {
 }
 
 impl Visit for Collector<'_, '_, '_> {
-    fn record(&mut self, offset: u64, seen: &Seen) {
+    fn record(&mut self, offset: u64, seen: &IntactRecord) {
         self.summary.add(&seen.header, self.records == 0);
         self.records += 1;
         self.fingerprint = self.fingerprint.wrapping_add(print(offset, &seen.header, seen.hash));
@@ -448,12 +448,12 @@ impl Visit for Collector<'_, '_, '_> {
     fn damage(&mut self, range: Range<u64>, what: String) {
         let len = range.end - range.start;
         self.damaged = (self.damaged.0 + 1, self.damaged.1 + len);
-        self.of.report.damage(&self.segment.path, (range.start, len), what, Meaning::Records);
+        self.of.report.damage(&self.segment.path, (range.start, len), what, Impact::Records);
     }
 
     fn harmless(&mut self, range: Range<u64>, what: &str) {
         let place = (range.start, range.end - range.start);
-        self.of.report.damage(&self.segment.path, place, what, Meaning::Harmless);
+        self.of.report.damage(&self.segment.path, place, what, Impact::Harmless);
     }
 
     fn reached(&mut self, offset: u64) {

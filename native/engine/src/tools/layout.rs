@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::report::{CheckReport, Meaning};
+use super::report::{CheckReport, Impact};
 use crate::base::io::{File, Io, LOCK_FILE, OpenFiles, OpenMode};
 use crate::features::cloud::OWNERSHIP_FILES;
 use crate::format::address::{MERGED, Region};
@@ -15,7 +15,7 @@ use crate::format::names::{MANIFEST_FILE, NEW_CACHE, NEW_MANIFEST_FILE, NEW_STUB
 use crate::format::record::frame::BLOCK;
 use crate::format::record::manifest::{LEN as MANIFEST_LEN, Manifest};
 use crate::format::record::segment_header::SegmentHeader;
-use crate::format::record::segments_file::{Listed, SegmentsFile};
+use crate::format::record::segments_file::{ListedSegment, SegmentsFile};
 use crate::format::stub::is_stub;
 use crate::log::extent::{EXTENT_FILE, Extent, Recorded, Shortfall};
 use crate::log::files::{merged_path, segment_path};
@@ -58,7 +58,7 @@ pub(super) struct SegmentFile {
     pub span: u32,
     /// `None` if the header is corrupt.
     pub header: Option<SegmentHeader>,
-    pub listed: Option<Listed>,
+    pub listed: Option<ListedSegment>,
 }
 
 impl SegmentFile {
@@ -181,7 +181,7 @@ impl Layout {
             names.list.then(|| read_list(&**io, &dir.join(names::LIST), log_id, report)).flatten();
         if !names.list && !names.merged.is_empty() {
             let what = "the file is missing, but the directory has merged segments";
-            report.damage(&dir.join(names::LIST), (0, 0), what, Meaning::Store);
+            report.damage(&dir.join(names::LIST), (0, 0), what, Impact::Store);
         }
         let mut layout = Layout {
             dir: dir.to_owned(),
@@ -216,14 +216,14 @@ impl Layout {
                     Default::default()
                 }
                 Recorded::Invalid => {
-                    report.damage(&path, (0, 0), "checksum mismatch", Meaning::Harmless);
+                    report.damage(&path, (0, 0), "checksum mismatch", Impact::Harmless);
                     report.note(UNKNOWN_EXTENT);
                     Default::default()
                 }
             })
         });
         let (shortfalls, log_end) = found.unwrap_or_else(|error| {
-            report.damage(&path, (0, 0), format!("it cannot be verified: {error}"), Meaning::Store);
+            report.damage(&path, (0, 0), format!("it cannot be verified: {error}"), Impact::Store);
             Default::default()
         });
         for Shortfall { file, len, what, .. } in shortfalls {
@@ -235,8 +235,8 @@ impl Layout {
                     report.loss.bytes += bytes;
                     report.loss.records += bytes / MIN_RECORD_BYTES;
                 }
-                let meaning = if is_segment { Meaning::Records } else { Meaning::Store };
-                report.damage(&file, (len, 0), what, meaning);
+                let impact = if is_segment { Impact::Records } else { Impact::Store };
+                report.damage(&file, (len, 0), what, impact);
             }
         }
         log_end
@@ -247,18 +247,18 @@ impl Layout {
         let Some(header) = segment.header else { return true };
         if (header.log_id, header.shift) != (self.log_id, self.shift) {
             let what = "this segment belongs to another store";
-            report.damage(&segment.path, (0, segment.file_len), what, Meaning::Store);
+            report.damage(&segment.path, (0, segment.file_len), what, Impact::Store);
             return false;
         }
         if segment.merged != (header.region == Region::Merged) {
             let what = "the segment's kind does not match its file name";
-            report.damage(&segment.path, (0, segment.file_len), what, Meaning::Store);
+            report.damage(&segment.path, (0, segment.file_len), what, Impact::Store);
             segment.merged = header.region == Region::Merged;
         }
         if header.id != segment.id {
             let what =
                 format!("this is segment {:#x}, which does not match its file name", header.id);
-            report.damage(&segment.path, (0, segment.file_len), what, Meaning::Store);
+            report.damage(&segment.path, (0, segment.file_len), what, Impact::Store);
             segment.id = header.id;
         }
         segment.id < 1 << (48 - self.shift)
@@ -268,7 +268,7 @@ impl Layout {
     fn apply_list(&mut self, dir: &Path, report: &mut CheckReport) {
         let Some(list) = &self.list else { return };
         let merged_bit = MERGED >> self.shift;
-        let mut listed: BTreeMap<u64, Listed> =
+        let mut listed: BTreeMap<u64, ListedSegment> =
             list.segments.iter().map(|entry| (entry.number, *entry)).collect();
         self.segments.retain_mut(|segment| {
             let number = if segment.merged { merged_bit | segment.id } else { segment.id };
@@ -285,7 +285,7 @@ impl Layout {
                 0 => segment_path(dir, number),
                 _ => merged_path(dir, number ^ merged_bit),
             };
-            report.damage(&path, (0, 0), "the segment is missing", Meaning::Records);
+            report.damage(&path, (0, 0), "the segment is missing", Impact::Records);
             (report.loss.ranges, report.loss.records) =
                 (report.loss.ranges + 1, report.loss.records + self.records_listed(number));
         }
@@ -322,7 +322,7 @@ impl Layout {
                 let missing = log_next.max(expected);
                 let path = segment_path(dir, missing);
                 let what = format!("missing, as are all segments from here to {:#x}", segment.id);
-                report.damage(&path, (0, 0), what, Meaning::Records);
+                report.damage(&path, (0, 0), what, Impact::Records);
                 let bytes = (segment.id - missing) << self.shift;
                 report.loss.ranges += 1;
                 report.loss.bytes += bytes;
@@ -360,7 +360,7 @@ fn read_manifest(io: &dyn Io, path: &Path, report: &mut CheckReport) -> Option<M
         Err(error) if error.kind() == ErrorKind::NotFound => "the file is missing".into(),
         Err(error) => format!("it cannot be read: {error}"),
     };
-    report.damage(path, (0, MANIFEST_LEN as u64), what, Meaning::Store);
+    report.damage(path, (0, MANIFEST_LEN as u64), what, Impact::Store);
     None
 }
 
@@ -383,7 +383,7 @@ fn read_list(
         Ok(Err(what)) => what,
         Err(error) => format!("it cannot be read: {error}"),
     };
-    report.damage(path, (0, len), what, Meaning::Store);
+    report.damage(path, (0, len), what, Impact::Store);
     None
 }
 
@@ -408,7 +408,7 @@ fn open_segment(
         Ok(len) => len,
         Err(error) => {
             let what = format!("it cannot be opened: {error}");
-            report.damage(path, (0, 0), what, Meaning::Records);
+            report.damage(path, (0, 0), what, Impact::Records);
             report.loss.ranges += 1;
             return None;
         }
@@ -425,7 +425,7 @@ fn open_segment(
         Err(error) => Err(format!("the segment header cannot be read: {error}")),
     };
     let header =
-        header.inspect_err(|what| report.damage(path, (0, BLOCK), what, Meaning::Store)).ok();
+        header.inspect_err(|what| report.damage(path, (0, BLOCK), what, Impact::Store)).ok();
     let (path, listed) = (path.to_owned(), None);
     Some(SegmentFile { path, file, file_len, merged, id, span: 1, header, listed })
 }

@@ -18,7 +18,7 @@ const MAX_WORK_BYTES: u64 = 16 << 30;
 
 /// The corrupt records of a store.
 #[derive(Default)]
-pub(super) struct Lost {
+pub(super) struct LostRecords {
     /// Their headers and keys.
     pub records: Vec<(Header, Vec<u8>)>,
     /// Corrupt ranges that may have held further records.
@@ -26,9 +26,9 @@ pub(super) struct Lost {
     work_bytes: u64,
 }
 
-impl Lost {
-    pub(super) fn find(inspection: &Inspection, layout: &Layout) -> Lost {
-        let mut lost = Lost::default();
+impl LostRecords {
+    pub(super) fn find(inspection: &Inspection, layout: &Layout) -> LostRecords {
+        let mut lost = LostRecords::default();
         let mut places = 0;
         for (segment, runs) in layout.segments.iter().zip(&inspection.runs) {
             let corrupt: Vec<&Run> = runs.iter().filter(|run| !run.whole).collect();
@@ -49,7 +49,7 @@ impl Lost {
         // The ends of the intact records among the corrupt ones, by their offsets.
         let mut intact = BTreeMap::new();
         for run in corrupt {
-            let add = &mut |at, seen: &crate::format::segment_reader::Seen| {
+            let add = &mut |at, seen: &crate::format::segment_reader::IntactRecord| {
                 _ = intact.insert(at, at + seen.header.total_len())
             };
             // Searching a corrupt run does not fail.

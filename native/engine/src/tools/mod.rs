@@ -30,8 +30,7 @@ pub use check::check;
 pub use layout::is_auxiliary_file;
 pub use meter::Progress;
 pub use report::{
-    ChangedKey, CheckReport, CorruptRange, KeyLoss, Loss, Meaning, SalvageReport, StatReport,
-    Totals,
+    ChangedKey, CheckReport, CorruptRange, Impact, KeyLoss, Loss, SalvageReport, StatReport, Totals,
 };
 pub use salvage::salvage;
 pub use stat::stat;

@@ -7,7 +7,7 @@ const MAX_FINDINGS: usize = 10_000;
 
 /// The consequence of a corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Meaning {
+pub enum Impact {
     /// Nothing is lost, and the store opens: the corrupt part is rebuilt.
     Harmless,
     /// Records are lost or cannot be trusted.
@@ -16,22 +16,22 @@ pub enum Meaning {
     Store,
 }
 
-impl Meaning {
+impl Impact {
     /// A one-word, machine-readable name.
     pub fn name(self) -> &'static str {
         match self {
-            Meaning::Harmless => "harmless",
-            Meaning::Records => "records",
-            Meaning::Store => "store",
+            Impact::Harmless => "harmless",
+            Impact::Records => "records",
+            Impact::Store => "store",
         }
     }
 
     /// A one-sentence explanation for users.
     pub fn explanation(self) -> &'static str {
         match self {
-            Meaning::Harmless => "no records are lost; it is rebuilt when the store is opened",
-            Meaning::Records => "records are lost here; restore a backup or run salvage",
-            Meaning::Store => "the store cannot be opened; restore a backup or run salvage",
+            Impact::Harmless => "no records are lost; it is rebuilt when the store is opened",
+            Impact::Records => "records are lost here; restore a backup or run salvage",
+            Impact::Store => "the store cannot be opened; restore a backup or run salvage",
         }
     }
 }
@@ -48,7 +48,7 @@ pub struct CorruptRange {
     /// A description of the problem.
     pub what: String,
     /// The consequence for the store.
-    pub meaning: Meaning,
+    pub impact: Impact,
 }
 
 /// Counts of the intact parts of a store.
@@ -117,14 +117,14 @@ impl CheckReport {
         file: &std::path::Path,
         (offset, len): (u64, u64),
         what: impl Into<String>,
-        meaning: Meaning,
+        impact: Impact,
     ) {
         if self.corruptions.len() >= MAX_FINDINGS {
             self.more_corruptions += 1;
             return;
         }
         let (file, what) = (file.to_owned(), what.into());
-        self.corruptions.push(CorruptRange { file, offset, len, what, meaning });
+        self.corruptions.push(CorruptRange { file, offset, len, what, impact });
     }
 
     pub(super) fn note(&mut self, what: impl Into<String>) {

@@ -12,10 +12,10 @@ use std::time::Duration;
 use ferric_runtime::channel::recv;
 use ferric_runtime::random::{HashMap, HashSet};
 
-use super::chains::{self, Remains};
+use super::chains::{self, ChainState};
 use super::inspect::{Inspection, inspect};
 use super::layout::{Layout, expect_store};
-use super::lost::Lost;
+use super::lost::LostRecords;
 use super::meter::Meter;
 use super::report::{ChangedKey, KeyLoss, SalvageReport};
 use super::target::Target;
@@ -24,7 +24,7 @@ use crate::format::error::{OpenError, WriteError};
 use crate::format::meta::Meta;
 use crate::format::record::delta::Member;
 use crate::format::record::{Header, Kind};
-use crate::format::segment_reader::{Reader, Seen, key_hash};
+use crate::format::segment_reader::{IntactRecord, Reader, key_hash};
 use crate::format::spaces::{HIDDEN, PAGES, SpaceTable, is_hidden};
 use crate::format::window::Window;
 use crate::keyspace::chains::follow::Start;
@@ -215,13 +215,13 @@ impl Copier<'_, '_> {
         // Twice as many passes as needed, since the hash ranges differ in size.
         let passes = (2 * self.inspection.key_records).div_ceil(max_entries as u64).max(1);
         self.report.passes = 1;
-        let lost = Lost::find(self.inspection, self.layout);
+        let lost = LostRecords::find(self.inspection, self.layout);
         self.report.unnamed = lost.unnamed;
         // Without a codec, pages are copied like keys.
         let knows_pages = (0..16).any(|kind| self.codec.paged_flag(kind) != 0);
         for pass in 0..passes {
             let is_wanted = |hash| part_of(hash, passes) == pass;
-            let is_key = |seen: &Seen| !knows_pages || seen.header.space != PAGES;
+            let is_key = |seen: &IntactRecord| !knows_pages || seen.header.space != PAGES;
             let mut newest = self.find(max_entries, |seen| is_wanted(seen.hash) && is_key(seen));
             keep_newest(&mut newest);
             self.note_lost(&lost, &newest, is_wanted);
@@ -232,8 +232,9 @@ impl Copier<'_, '_> {
         let needed = std::mem::take(&mut self.needed_pages);
         if !needed.is_empty() {
             // A page never changes, so any record of it will do, even if the page was deleted.
-            let is_needed =
-                |seen: &Seen| seen.header.kind != Kind::Delete && needed.contains(&seen.hash);
+            let is_needed = |seen: &IntactRecord| {
+                seen.header.kind != Kind::Delete && needed.contains(&seen.hash)
+            };
             let mut pages = self.find(max_entries, is_needed);
             keep_newest(&mut pages);
             self.write_all(pages)?;
@@ -245,7 +246,11 @@ impl Copier<'_, '_> {
 
     /// Reads the store once for the wanted key records. Beyond `max_entries`, only the newest record of
     /// each key is kept.
-    fn find(&mut self, max_entries: usize, is_wanted: impl Fn(&Seen) -> bool) -> Vec<Entry> {
+    fn find(
+        &mut self,
+        max_entries: usize,
+        is_wanted: impl Fn(&IntactRecord) -> bool,
+    ) -> Vec<Entry> {
         let mut entries: Vec<Entry> = Vec::new();
         let sizes = self.layout.segments.iter().map(|segment| segment.file_len);
         self.meter.begin("finding keys", sizes.sum());
@@ -277,7 +282,12 @@ impl Copier<'_, '_> {
     }
 
     /// Reports the keys whose newest record is corrupt. `newest` is sorted by hash.
-    fn note_lost(&mut self, lost: &Lost, newest: &[Entry], is_wanted: impl Fn(u128) -> bool) {
+    fn note_lost(
+        &mut self,
+        lost: &LostRecords,
+        newest: &[Entry],
+        is_wanted: impl Fn(u128) -> bool,
+    ) {
         for (header, key) in lost.records.iter().filter(|it| is_about_key(&it.0)) {
             let hash = key_hash(self.inspection.seed, header.space, key);
             let intact =
@@ -380,9 +390,9 @@ impl Copier<'_, '_> {
         }
         let start = Start { newest: Member::new(address, header.total_len()), space: header.space };
         let chain = match chains::examine(self.layout, start, self.now_ms) {
-            Remains::Usable(chain) => chain,
-            Remains::Expired => return Ok(None),
-            Remains::Broken(useless) => {
+            ChainState::Usable(chain) => chain,
+            ChainState::Expired => return Ok(None),
+            ChainState::Broken(useless) => {
                 let useless = useless.into_iter().chain([address]).collect();
                 return Ok(Some(Broken { space: header.space, key, useless }));
             }

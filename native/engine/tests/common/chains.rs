@@ -110,7 +110,7 @@ impl Lists {
             Step::Give { from, to, source } => {
                 let list = self.0[from].clone();
                 self.0.insert(*to, list);
-                if *source == Source::Goes {
+                if *source == Source::Deleted {
                     self.0.remove(from);
                 }
             }
@@ -225,8 +225,8 @@ fn give(
     let image = locked.get(&source)?.expect("it is there").image().into_owned();
     let put = Op::Put { key: target, meta, value: &image };
     match becomes {
-        Source::Goes => locked.write(&[put, Op::Delete { key: source }]),
-        Source::Stays => locked.write(&[put]),
+        Source::Deleted => locked.write(&[put, Op::Delete { key: source }]),
+        Source::Kept => locked.write(&[put]),
     }
 }
 
@@ -303,7 +303,7 @@ pub fn random_step(rng: &mut Rng, model: &Lists, number: u64) -> Step {
                 true => pick(rng),
                 false => present.iter().copied().max_by_key(longest).expect("one at least"),
             };
-            let source = if rng.one_in(2) { Source::Goes } else { Source::Stays };
+            let source = if rng.one_in(2) { Source::Deleted } else { Source::Kept };
             Step::Give { from, to: (from + 1 + rng.below(KEYS - 1)) % KEYS, source }
         }
         12..=34 if !present.is_empty() => {

@@ -43,7 +43,7 @@ pub fn merge(engine: &Engine) -> Result<(), String> {
 
 /// State shared between the workload and the I/O hook.
 #[derive(Default)]
-pub struct Watch {
+pub struct CrashChecker {
     /// Digests of the state after 0, 1, 2 … steps.
     history: Mutex<Vec<u64>>,
     /// Steps that are known to be durable.
@@ -55,14 +55,14 @@ pub struct Watch {
     failures: Mutex<Vec<String>>,
 }
 
-impl Watch {
+impl CrashChecker {
     /// Records the state's digest after the step that begins now. The first is the empty store's.
     pub fn begin(&self, digest: u64) {
         self.history.lock().push(digest);
     }
 
     /// Checks crash images before one in `one_in` of the disk's I/O calls.
-    pub fn watch(self: &Arc<Watch>, io: &SimIo, seed: u64, one_in: u64) {
+    pub fn watch(self: &Arc<CrashChecker>, io: &SimIo, seed: u64, one_in: u64) {
         let watch = Arc::clone(self);
         io.on_call(Box::new(move |io, number| {
             if number.is_multiple_of(one_in) {
@@ -124,7 +124,7 @@ impl Watch {
 }
 
 /// Fails if any image failed its check.
-pub fn assert_none(watch: &Watch, when: &str) {
+pub fn assert_none(watch: &CrashChecker, when: &str) {
     let failures = watch.failures.lock();
     assert!(failures.is_empty(), "{when}: {}", failures.join("\n"));
 }

@@ -8,7 +8,9 @@ use std::sync::atomic::Ordering;
 
 use crate::common::chains::{Change, Lists as Model, SHARED, Step, execute, random_step};
 use crate::common::rng::Rng;
-use crate::common::watch::{SMALL_BUDGET, Watch, assert_none, checkpoint, merge, open, with_lists};
+use crate::common::watch::{
+    CrashChecker, SMALL_BUDGET, assert_none, checkpoint, merge, open, with_lists,
+};
 use crate::common::{first_seed, options, quiet, rounds, wait};
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::{Engine, Options};
@@ -25,8 +27,8 @@ fn settings(io: &SimIo, rng: &mut Rng) -> Options {
 }
 
 /// Runs random commands, with crash images before every I/O call.
-fn run(seed: u64, steps: u64) -> Arc<Watch> {
-    let (watch, mut model) = (Arc::new(Watch::default()), Model::default());
+fn run(seed: u64, steps: u64) -> Arc<CrashChecker> {
+    let (watch, mut model) = (Arc::new(CrashChecker::default()), Model::default());
     watch.begin(model.digest());
     let io = SimIo::new();
     watch.watch(&io, seed, 1);

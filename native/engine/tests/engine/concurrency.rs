@@ -15,15 +15,15 @@ use crate::common::rng::Rng;
 use crate::common::{NOW, get_at, key, options, put, quiet, run, wait, wait_for_space, write};
 
 /// Threads that run until they are stopped.
-struct Crew {
+struct Workers {
     stop: Arc<AtomicBool>,
     /// Each with the number of rounds that it has completed.
     threads: Vec<(JoinHandle<()>, Arc<AtomicU64>)>,
 }
 
-impl Crew {
-    fn new() -> Crew {
-        Crew { stop: Arc::default(), threads: Vec::new() }
+impl Workers {
+    fn new() -> Workers {
+        Workers { stop: Arc::default(), threads: Vec::new() }
     }
 
     /// Starts a thread that calls `work` with 0, 1, 2 … until it is stopped.
@@ -76,7 +76,7 @@ fn readers_without_a_lock_see_no_part_of_a_batch() {
     let io = SimIo::new();
     let engine = Engine::open(Options { shards: 4, ..quiet(Arc::new(io)) }).expect("open");
     let names = ["one", "another", "third", "fourth"];
-    let mut crew = Crew::new();
+    let mut crew = Workers::new();
     {
         let engine = Arc::clone(&engine);
         crew.hire(move |round| {
@@ -107,7 +107,7 @@ fn readers_without_a_lock_see_no_part_of_a_batch() {
 fn keys_written_together_are_seen_together() {
     let io = slow_disk(Duration::from_micros(300));
     let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
-    let mut crew = Crew::new();
+    let mut crew = Workers::new();
     let pairs: Vec<[String; 2]> = (0..8).map(|n| [format!("a{n}"), format!("b{n}")]).collect();
     for thread in 0..2u64 {
         let (engine, pairs) = (Arc::clone(&engine), pairs.clone());
@@ -175,7 +175,7 @@ fn number_at(engine: &Engine, name: &[u8]) -> (u64, u64) {
 fn what_a_reader_may_show_survives_a_crash() {
     let io = slow_disk(Duration::from_micros(500));
     let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
-    let mut crew = Crew::new();
+    let mut crew = Workers::new();
     for thread in 0..2u64 {
         let engine = Arc::clone(&engine);
         crew.hire(move |round| {
@@ -219,7 +219,7 @@ fn a_slow_disk_makes_writers_wait_and_memory_stays_bounded() {
     options.max_undurable = BOUND;
     let engine = Engine::open(options).expect("open");
     let (busy, written) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
-    let mut crew = Crew::new();
+    let mut crew = Workers::new();
     for thread in 0..3u64 {
         let (engine, busy, written) =
             (Arc::clone(&engine), Arc::clone(&busy), Arc::clone(&written));

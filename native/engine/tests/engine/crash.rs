@@ -26,7 +26,7 @@ const THOROUGH_ONE_IN: u64 = 37;
 
 /// State shared between the workload and the I/O hook.
 #[derive(Default)]
-struct Watch {
+struct CrashChecker {
     /// Digests of the state after 0, 1, 2 … steps.
     history: Mutex<Vec<u64>>,
     /// Steps that are known to be durable, and steps begun.
@@ -43,7 +43,7 @@ struct Watch {
     failures: Mutex<Vec<String>>,
 }
 
-impl Watch {
+impl CrashChecker {
     /// Checks crash images of the disk as it is before an I/O call.
     fn check_images(&self, io: &SimIo, seed: u64, steps: Range) {
         let images = io.crash_images(seed, IMAGES_PER_CALL);
@@ -92,7 +92,7 @@ impl Watch {
         Err(format!("steps {steps:?} were allowed, the state is that after {found:?}"))
     }
 
-    /// [`Watch::check`], then power cuts while the image is opened and first written to.
+    /// [`CrashChecker::check`], then power cuts while the image is opened and first written to.
     fn examine(&self, image: &SimIo, seed: u64, steps: Range) -> Result<(), String> {
         let nested: Arc<Mutex<Vec<(usize, SimIo)>>> = Arc::default();
         let acked = Arc::new(AtomicUsize::new(0));
@@ -150,7 +150,7 @@ struct Range {
 }
 
 /// The workload's settings, changed at each reopening.
-fn settings(watch: &Watch, io: &SimIo, rng: &mut Rng, durability: Durability) -> Options {
+fn settings(watch: &CrashChecker, io: &SimIo, rng: &mut Rng, durability: Durability) -> Options {
     let mut options =
         if rng.one_in(2) { options(Arc::new(io.clone())) } else { quiet(Arc::new(io.clone())) };
     if rng.one_in(4) {
@@ -164,8 +164,8 @@ fn settings(watch: &Watch, io: &SimIo, rng: &mut Rng, durability: Durability) ->
 }
 
 /// Runs `steps` random commands, with crash images before every I/O call.
-fn run(seed: u64, steps: u64, durability: Durability) -> Arc<Watch> {
-    let watch = Arc::new(Watch { shards: AtomicU16::new(2), ..Watch::default() });
+fn run(seed: u64, steps: u64, durability: Durability) -> Arc<CrashChecker> {
+    let watch = Arc::new(CrashChecker { shards: AtomicU16::new(2), ..CrashChecker::default() });
     let mut model = Model::default();
     watch.history.lock().push(model.digest());
     let io = SimIo::new();

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ferric_engine::io::sim::{Fault, SimIo};
-use ferric_engine::replica::{FrameAt, Identity, LogEnd, ReceiveError, Replication};
+use ferric_engine::replica::{FrameInfo, Identity, LogEnd, ReceiveError, Replication};
 use ferric_engine::{Engine, Op, Options, SOURCE_KEY, WriteError};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::Mutex;
@@ -30,14 +30,14 @@ const SHARDS: u16 = 2;
 /// Records what a store reports about its frames.
 #[derive(Default)]
 struct FrameEvents {
-    sealed: Mutex<Vec<FrameAt>>,
-    newest: Mutex<Option<FrameAt>>,
+    sealed: Mutex<Vec<FrameInfo>>,
+    newest: Mutex<Option<FrameInfo>>,
     written: AtomicU64,
     is_finalized: std::sync::atomic::AtomicBool,
 }
 
 impl Replication for FrameEvents {
-    fn sealed(&self, frame: FrameAt) {
+    fn sealed(&self, frame: FrameInfo) {
         self.sealed.lock().push(frame);
         *self.newest.lock() = Some(frame);
     }
@@ -95,7 +95,7 @@ impl Node {
     fn write_alone(&self, name: &[u8], value: &[u8]) {
         let lsn = put(&self.engine, name, value).expect("put");
         let has_it =
-            |frame: FrameAt| frame.address + frame.len >= lsn && frame.number <= self.last();
+            |frame: FrameInfo| frame.address + frame.len >= lsn && frame.number <= self.last();
         let deadline = Deadline::start();
         while !self.reported.newest.lock().is_some_and(has_it) {
             assert_eq!(self.engine.failure(), None);
@@ -117,7 +117,7 @@ impl Node {
 struct Pair {
     leader: Node,
     follower: Node,
-    frames: Vec<(FrameAt, Vec<u8>)>,
+    frames: Vec<(FrameInfo, Vec<u8>)>,
 }
 
 impl Pair {
@@ -174,7 +174,7 @@ impl Pair {
     fn check_end(&self) {
         let end = self.follower.engine.log_end();
         let of_leader = self.frames.iter().filter(|(frame, _)| frame.number > end.before.0);
-        let known: Vec<FrameAt> =
+        let known: Vec<FrameInfo> =
             of_leader.map(|(frame, _)| *frame).take(end.frames.len()).collect();
         assert_eq!(end.frames, known);
         let before = self.frames.iter().find(|(frame, _)| frame.number == end.before.0);

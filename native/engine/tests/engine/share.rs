@@ -83,11 +83,11 @@ impl Store {
 fn a_value_moves_from_key_to_key_and_back() {
     let mut store = Store::new();
     for round in 0..3 {
-        store.give(BIG, OTHER, Source::Goes);
+        store.give(BIG, OTHER, Source::Deleted);
         store.change(OTHER, 4 + round);
-        store.give(OTHER, THIRD, Source::Goes);
+        store.give(OTHER, THIRD, Source::Deleted);
         store.reopen();
-        store.give(THIRD, BIG, Source::Goes);
+        store.give(THIRD, BIG, Source::Deleted);
         store.change(BIG, 10 + round);
         store.reopen();
     }
@@ -98,7 +98,7 @@ fn a_value_moves_from_key_to_key_and_back() {
 #[test]
 fn a_copy_and_its_original_change_each_for_itself() {
     let mut store = Store::new();
-    store.give(BIG, OTHER, Source::Stays);
+    store.give(BIG, OTHER, Source::Kept);
     // The newest record of the original is part of both: it must not get the next change.
     store.change(BIG, 5);
     store.change(OTHER, 6);
@@ -116,7 +116,7 @@ fn a_copy_and_its_original_change_each_for_itself() {
 fn merging_gives_a_value_records_of_its_own_before_the_others_go() {
     let mut store = Store::new();
     checkpoint(&store.engine).expect("checkpoint");
-    store.give(BIG, OTHER, Source::Goes);
+    store.give(BIG, OTHER, Source::Deleted);
     let disk = |store: &Store| store.engine.stats().disk_bytes;
     for seed in 2..6 {
         store.run(&Step::Put { key: THIRD, list: list(seed), expiry_ms: 0 });
@@ -133,7 +133,7 @@ fn merging_gives_a_value_records_of_its_own_before_the_others_go() {
 #[test]
 fn a_salvaged_store_has_the_value() {
     let mut store = Store::new();
-    store.give(BIG, OTHER, Source::Goes);
+    store.give(BIG, OTHER, Source::Deleted);
     store.change(OTHER, 7);
     store.engine.close().expect("close");
     let mut settings = Settings::new(Arc::new(store.io.clone()) as Arc<dyn Io>);
@@ -156,7 +156,7 @@ fn short_values_are_written_again() {
         let [from, to] = [&key[..], b"to"].map(|bytes| access.key(0, 0, bytes));
         let mut locked = access.lock_all([&from, &to]);
         let meta = locked.value_info(&from)?.expect("there").meta;
-        locked.share(&from, &to, meta, Source::Goes)
+        locked.share(&from, &to, meta, Source::Deleted)
     });
     assert!(!outcome.expect("no error").0);
     engine.close().expect("close");

@@ -46,9 +46,9 @@ fn name(n: u64) -> String {
 
 /// Notes which keys have expired.
 #[derive(Default)]
-struct Mourner(Mutex<BTreeSet<Box<[u8]>>>);
+struct ExpiredKeys(Mutex<BTreeSet<Box<[u8]>>>);
 
-impl Observer for Mourner {
+impl Observer for ExpiredKeys {
     fn changed(&self, _: u16, _: &[u8], change: Change) -> bool {
         change == Change::Expired
     }
@@ -67,7 +67,7 @@ impl Observer for Mourner {
 #[test]
 fn keys_on_disk_that_expire_are_told_of_by_name() {
     const KEYS: u64 = 1_000;
-    let (observer, clock) = (Arc::new(Mourner::default()), Arc::new(ManualClock::new(NOW)));
+    let (observer, clock) = (Arc::new(ExpiredKeys::default()), Arc::new(ManualClock::new(NOW)));
     let options = Options {
         observer: Arc::clone(&observer) as _,
         clock: Arc::clone(&clock) as _,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::io::{Io, OpenMode};
-use ferric_engine::tools::{CheckReport, Meaning, SalvageReport, Settings, check, salvage, stat};
+use ferric_engine::tools::{CheckReport, Impact, SalvageReport, Settings, check, salvage, stat};
 use ferric_engine::{Engine, OpenError};
 use ferric_test_support::Receive;
 
@@ -19,8 +19,8 @@ use crate::common::{NOW, dump, first_seed, open, quiet, rounds, wait, write};
 
 type Content = BTreeMap<Vec<u8>, Vec<u8>>;
 /// All values that each key ever had.
-type Ever = BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>;
-type Deed = Box<dyn Fn(&SimIo)>;
+type ValueHistory = BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>;
+type Corruptor = Box<dyn Fn(&SimIo)>;
 
 fn store() -> PathBuf {
     PathBuf::from("/store")
@@ -50,7 +50,7 @@ fn salvaged(io: &SimIo, spaces: u16) -> Vec<Content> {
 
 /// A store of several segments, with each key written more than once and some deleted. Also returns
 /// all values that each key ever had, and the final contents.
-fn sample(seed: u64, close: bool) -> (SimIo, Ever, Content) {
+fn sample(seed: u64, close: bool) -> (SimIo, ValueHistory, Content) {
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     let (mut rng, mut ever, mut content) = (Rng(seed), BTreeMap::new(), Content::new());
@@ -157,7 +157,7 @@ fn a_flipped_bit_in_any_frame_is_found_and_costs_one_key_at_most() {
         assert!(covers(&report, &place.file, frame), "{place:?} + {inside}: {report:?}");
         let damage = &report.corruptions[0];
         assert!(damage.offset <= offset, "{place:?} + {inside}: {damage:?}");
-        assert_eq!(damage.meaning, Meaning::Records);
+        assert_eq!(damage.impact, Impact::Records);
         salvage_it(&image).expect("salvage");
         let found = salvaged(&image, 1).remove(0);
         let keys: BTreeSet<_> = content.keys().chain(found.keys()).collect();
@@ -183,8 +183,8 @@ fn a_flipped_bit_elsewhere_is_found_where_it_is() {
         let report = check_it(&image);
         assert!(covers(&report, &file, 0..BLOCK as u64), "{file:?} {offset}: {report:?}");
         let harmless = offset >= 64;
-        let expected = if harmless { Meaning::Harmless } else { Meaning::Store };
-        assert!(report.corruptions.iter().all(|damage| damage.meaning == expected), "{report:?}");
+        let expected = if harmless { Impact::Harmless } else { Impact::Store };
+        assert!(report.corruptions.iter().all(|damage| damage.impact == expected), "{report:?}");
         assert_eq!(open(Arc::new(image.snapshot())).is_ok(), harmless);
         if rng.one_in(6) {
             let outcome = salvage_it(&image).expect("salvage");
@@ -215,10 +215,10 @@ fn a_flipped_bit_in_what_is_derived_from_the_records_is_found() {
             let offset = derived + rng.below(len - derived);
             image.corrupt(&file, offset, 1 << rng.below(8)).expect("corrupt");
             let report = check_it(&image);
-            let expected = if name == "SEGMENTS" { Meaning::Store } else { Meaning::Harmless };
+            let expected = if name == "SEGMENTS" { Impact::Store } else { Impact::Harmless };
             assert_eq!(report.corruptions.len(), 1, "{name} {offset}: {report:?}");
             let damage = &report.corruptions[0];
-            assert_eq!((&damage.file, damage.meaning), (&file, expected), "{offset}");
+            assert_eq!((&damage.file, damage.impact), (&file, expected), "{offset}");
             assert!((damage.offset..damage.offset + damage.len).contains(&offset), "{damage:?}");
             assert_eq!(report.loss.ranges, 0);
             assert_eq!(open(Arc::new(image.snapshot())).is_ok(), name != "SEGMENTS");
@@ -231,7 +231,7 @@ fn a_flipped_bit_in_what_is_derived_from_the_records_is_found() {
 }
 
 /// A store whose records are mostly in merged segments, compressed.
-fn merged_sample(seed: u64) -> (SimIo, Ever, Content) {
+fn merged_sample(seed: u64) -> (SimIo, ValueHistory, Content) {
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     let (mut rng, mut ever, mut content) = (Rng(seed), BTreeMap::new(), Content::new());
@@ -329,7 +329,7 @@ fn a_missing_merged_segment_is_said() {
     io.remove(&file).expect("remove");
     let report = check_it(&io);
     assert_eq!(report.corruptions[0].file, file, "{report:?}");
-    assert_eq!(report.corruptions[0].meaning, Meaning::Records);
+    assert_eq!(report.corruptions[0].impact, Impact::Records);
     assert!(report.loss.records > 0 && report.live_keys.is_none());
     salvage_it(&io).expect("salvage");
     assert!(salvaged(&io, 1).remove(0).len() < content.len());
@@ -345,8 +345,8 @@ fn a_missing_list_or_checkpoint_is_said() {
     let report = check_it(&image);
     assert_eq!(report.corruptions.len(), 1);
     assert_eq!(
-        (&report.corruptions[0].file, report.corruptions[0].meaning),
-        (&newest, Meaning::Harmless)
+        (&report.corruptions[0].file, report.corruptions[0].impact),
+        (&newest, Impact::Harmless)
     );
     assert_eq!(report.live_keys, Some(content.len() as u64));
 }
@@ -359,7 +359,7 @@ fn padding_of_a_frame_is_checked_and_harmless() {
     io.corrupt(&place.file, (place.offset + place.len) as u64, 4).expect("corrupt");
     let report = check_it(&io);
     assert_eq!(report.corruptions.len(), 1);
-    assert_eq!(report.corruptions[0].meaning, Meaning::Harmless);
+    assert_eq!(report.corruptions[0].impact, Impact::Harmless);
     assert_eq!(report.corruptions[0].offset, (place.offset + place.len) as u64);
 }
 
@@ -379,7 +379,7 @@ fn what_is_missing_or_mixed_up_is_said_and_the_rest_is_saved() {
     let (io, ever, content) = sample(6, true);
     let files = segments(&io);
     assert!(files.len() >= 3);
-    let cases: [(&str, Deed); 6] = [
+    let cases: [(&str, Corruptor); 6] = [
         ("no manifest", Box::new(|io| io.remove(Path::new("/store/STORE")).expect("remove"))),
         ("no first segment", Box::new(|io| io.remove(&segments(io)[0]).expect("remove"))),
         ("no second segment", Box::new(|io| io.remove(&segments(io)[1]).expect("remove"))),

@@ -14,7 +14,9 @@ use crate::common::chains::{self, Step};
 use crate::common::list::{KIND, List, Lists, delta, strings};
 use crate::common::model::{Model, execute_in, random_step};
 use crate::common::rng::Rng;
-use crate::common::watch::{SMALL_BUDGET, Watch, assert_none, checkpoint, merge, with_lists};
+use crate::common::watch::{
+    CrashChecker, SMALL_BUDGET, assert_none, checkpoint, merge, with_lists,
+};
 use crate::common::{NOW, get, key, put, quiet, rounds, run, wait, wait_for_space};
 
 fn open(io: &SimIo) -> Arc<Engine> {
@@ -247,9 +249,9 @@ fn run_group(engine: &Engine, steps: &[Step], after: &chains::Lists, kept: bool)
 
 /// Runs groups of random steps on lists with compaction and crashes. Memory is so small that most
 /// groups hit cold data and are retried. After each crash, a group is either complete or absent.
-fn run_groups_with_crashes(seed: u64, groups: u64) -> (u64, Arc<Watch>) {
+fn run_groups_with_crashes(seed: u64, groups: u64) -> (u64, Arc<CrashChecker>) {
     let (io, mut rng, mut lists) = (SimIo::new(), Rng(seed), chains::Lists::default());
-    let watch = Arc::new(Watch::default());
+    let watch = Arc::new(CrashChecker::default());
     watch.begin(lists.digest());
     watch.watch(&io, seed, 4);
     let open = || {

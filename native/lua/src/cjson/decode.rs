@@ -40,7 +40,7 @@ struct Token {
 
 enum Kind {
     /// One of `{}[]:,`.
-    Sign(u8),
+    Punctuation(u8),
     /// A string, whose value is on top of the stack.
     Text,
     Number(f64),
@@ -55,12 +55,12 @@ impl Kind {
     /// The name of the token in errors.
     fn name(&self) -> &'static str {
         match self {
-            Kind::Sign(b'{') => "T_OBJ_BEGIN",
-            Kind::Sign(b'}') => "T_OBJ_END",
-            Kind::Sign(b'[') => "T_ARR_BEGIN",
-            Kind::Sign(b']') => "T_ARR_END",
-            Kind::Sign(b':') => "T_COLON",
-            Kind::Sign(_) => "T_COMMA",
+            Kind::Punctuation(b'{') => "T_OBJ_BEGIN",
+            Kind::Punctuation(b'}') => "T_OBJ_END",
+            Kind::Punctuation(b'[') => "T_ARR_BEGIN",
+            Kind::Punctuation(b']') => "T_ARR_END",
+            Kind::Punctuation(b':') => "T_COLON",
+            Kind::Punctuation(_) => "T_COMMA",
             Kind::Text => "T_STRING",
             Kind::Number(_) => "T_NUMBER",
             Kind::Boolean(_) => "T_BOOLEAN",
@@ -85,8 +85,8 @@ impl Decoder<'_> {
             Kind::Number(number) => self.stack.push_number(number),
             Kind::Boolean(value) => self.stack.push_boolean(value),
             Kind::Null => self.stack.push_null(),
-            Kind::Sign(b'{') => self.object(depth + 1)?,
-            Kind::Sign(b'[') => self.array(depth + 1)?,
+            Kind::Punctuation(b'{') => self.object(depth + 1)?,
+            Kind::Punctuation(b'[') => self.array(depth + 1)?,
             _ => return Err(self.expected("value", token)),
         }
         Ok(())
@@ -107,7 +107,7 @@ impl Decoder<'_> {
         self.check_depth(depth)?;
         self.stack.push_table(0, 0);
         let mut token = self.next();
-        if matches!(token.kind, Kind::Sign(b'}')) {
+        if matches!(token.kind, Kind::Punctuation(b'}')) {
             return Ok(());
         }
         loop {
@@ -115,7 +115,7 @@ impl Decoder<'_> {
                 return Err(self.expected("object key string", &token));
             }
             token = self.next();
-            if !matches!(token.kind, Kind::Sign(b':')) {
+            if !matches!(token.kind, Kind::Punctuation(b':')) {
                 return Err(self.expected("colon", &token));
             }
             token = self.next();
@@ -123,8 +123,8 @@ impl Decoder<'_> {
             self.stack.set(-3);
             token = self.next();
             match token.kind {
-                Kind::Sign(b'}') => return Ok(()),
-                Kind::Sign(b',') => token = self.next(),
+                Kind::Punctuation(b'}') => return Ok(()),
+                Kind::Punctuation(b',') => token = self.next(),
                 _ => return Err(self.expected("comma or object end", &token)),
             }
         }
@@ -134,7 +134,7 @@ impl Decoder<'_> {
         self.check_depth(depth)?;
         self.stack.push_table(0, 0);
         let mut token = self.next();
-        if matches!(token.kind, Kind::Sign(b']')) {
+        if matches!(token.kind, Kind::Punctuation(b']')) {
             return Ok(());
         }
         for position in 1.. {
@@ -142,8 +142,8 @@ impl Decoder<'_> {
             self.stack.set_element(-2, position);
             token = self.next();
             match token.kind {
-                Kind::Sign(b']') => break,
-                Kind::Sign(b',') => token = self.next(),
+                Kind::Punctuation(b']') => break,
+                Kind::Punctuation(b',') => token = self.next(),
                 _ => return Err(self.expected("comma or array end", &token)),
             }
         }
@@ -166,7 +166,7 @@ impl Decoder<'_> {
             None | Some(0) => return Kind::End,
             Some(&sign @ (b'{' | b'}' | b'[' | b']' | b':' | b',')) => {
                 self.at += 1;
-                return Kind::Sign(sign);
+                return Kind::Punctuation(sign);
             }
             Some(b'"') => return self.string(),
             Some(b'-' | b'0'..=b'9') => return self.number(),

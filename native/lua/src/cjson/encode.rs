@@ -2,7 +2,7 @@
 
 use std::ffi::c_int;
 
-use super::{Invalid, MAX_DEPTH, Settings, expect_one, settings};
+use super::{MAX_DEPTH, NonFinite, Settings, expect_one, settings};
 use crate::growth::Growth;
 use crate::number;
 use crate::raised::{self, Thrown};
@@ -63,16 +63,16 @@ impl Encoder<'_> {
         let number = self.stack.to_number(-1).unwrap_or_default();
         if !number.is_finite() {
             match self.settings.encode_invalid {
-                Invalid::Refused => return Err(self.fail(Kind::Number, "must not be NaN or Inf")),
-                Invalid::Null => {
+                NonFinite::Refused => return Err(self.fail(Kind::Number, "must not be NaN or Inf")),
+                NonFinite::Null => {
                     self.text.extend_from_slice(b"null");
                     return Ok(());
                 }
-                Invalid::Written if number.is_nan() => {
+                NonFinite::Written if number.is_nan() => {
                     self.text.extend_from_slice(b"nan");
                     return Ok(());
                 }
-                Invalid::Written => {}
+                NonFinite::Written => {}
             }
         }
         number::write_general(&mut self.text, number, self.settings.precision as usize);

@@ -28,7 +28,7 @@ pub(crate) struct Settings {
     decode_depth: i64,
     /// Significant digits of numbers.
     precision: i64,
-    encode_invalid: Invalid,
+    encode_invalid: NonFinite,
     decode_invalid: bool,
     /// Has no effect, but scripts can read it back.
     keep_buffer: bool,
@@ -36,7 +36,7 @@ pub(crate) struct Settings {
 
 /// How NaN and infinities, which JSON lacks, are encoded.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Invalid {
+enum NonFinite {
     Refused,
     Written,
     Null,
@@ -51,7 +51,7 @@ impl Default for Settings {
             encode_depth: MAX_DEPTH,
             decode_depth: MAX_DEPTH,
             precision: 14,
-            encode_invalid: Invalid::Refused,
+            encode_invalid: NonFinite::Refused,
             decode_invalid: true,
             keep_buffer: true,
         }
@@ -175,15 +175,15 @@ fn sparse_array(stack: Stack<'_>) -> Outcome {
 fn invalid_numbers(stack: Stack<'_>) -> Outcome {
     at_most(stack, 1)?;
     let (settings, choices) =
-        (settings(stack), [Invalid::Refused, Invalid::Written, Invalid::Null]);
+        (settings(stack), [NonFinite::Refused, NonFinite::Written, NonFinite::Null]);
     match stack.kind(1) {
         Kind::None | Kind::Nil => {}
         Kind::Boolean => settings.encode_invalid = choices[usize::from(stack.is_true(1))],
         _ => settings.encode_invalid = choices[option(stack, 1, &["off", "on", "null"])?],
     }
     match settings.encode_invalid {
-        Invalid::Null => stack.push_text("null"),
-        other => stack.push_boolean(other == Invalid::Written),
+        NonFinite::Null => stack.push_text("null"),
+        other => stack.push_boolean(other == NonFinite::Written),
     }
     Ok(1)
 }

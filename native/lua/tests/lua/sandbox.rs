@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::common::{LONG, Nobody, run, run_for};
+use crate::common::{LONG, PingHost, run, run_for};
 use ferric_lua::{Allowance, End, Interpreter, Run, Stop};
 use ferric_resp::{Encoder, Protocol};
 
@@ -240,7 +240,7 @@ fn a_library_that_is_loaded_only_registers() {
     let functions = interpreter.load_library(registers.as_bytes(), &LONG).expect("it loads");
     let run = Run { keys: &[], arguments: &[], seed: 7, allowance: LONG };
     let mut reply = Encoder::new(Protocol::Resp2);
-    let end = interpreter.run(&functions[0].function, &run, &mut Nobody, &mut reply);
+    let end = interpreter.run(&functions[0].function, &run, &mut PingHost, &mut reply);
     let End::Failed(failure) = end else { panic!("{end:?}") };
     let text = "ERR redis.register_function can only be called on FUNCTION LOAD command";
     assert_eq!(String::from_utf8_lossy(&failure.text), text);
@@ -259,7 +259,7 @@ fn a_library_that_takes_too_long_leaves_no_trace() {
             format!("for i = 1, {steps} do end string.gsub(string.rep('x', 3000), 'x', 'y')");
         assert!(interpreter.load_library(slow.as_bytes(), &none).is_err());
         let mut reply = Encoder::new(Protocol::Resp2);
-        let end = interpreter.run(&functions[0].function, &run, &mut Nobody, &mut reply);
+        let end = interpreter.run(&functions[0].function, &run, &mut PingHost, &mut reply);
         assert!(matches!(end, End::Done), "{steps}: {end:?}");
     }
 }

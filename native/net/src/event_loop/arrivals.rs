@@ -116,7 +116,7 @@ impl EventLoop {
         connection.address.set(&self.inbox, place);
         // Check for input, and for messages that arrived before the address was set.
         (connection.mail, connection.stream.readable) = (true, true);
-        (connection.state, connection.timer, connection.scheduled) = (State::Going, None, false);
+        (connection.state, connection.timer, connection.scheduled) = (State::Runnable, None, false);
         entry.insert(connection);
         self.schedule(place);
     }

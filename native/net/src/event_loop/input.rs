@@ -18,7 +18,7 @@ impl EventLoop {
         connection.stream.note(event);
         // If the client is ready for commands, those that arrived before the reset are still
         // executed.
-        if event.is_error() && !matches!(connection.state, State::Open | State::Going) {
+        if event.is_error() && !matches!(connection.state, State::Open | State::Runnable) {
             return self.close(place);
         }
         if connection.awaits_writable && (event.is_writable() || event.is_error()) {
@@ -31,7 +31,7 @@ impl EventLoop {
     /// Ensures that a client that has hung up while waiting does not consume a job from a queue.
     pub(super) fn note_hang_up(&mut self, place: Place) {
         let Some(connection) = self.get(place).filter(|it| it.stream.hung_up) else { return };
-        let waits = matches!(connection.state, State::Away | State::Waiting | State::Asleep(_));
+        let waits = matches!(connection.state, State::OnWorker | State::Waiting | State::Asleep(_));
         if waits || connection.client.is_blocked() {
             connection.client.abandon();
         }
@@ -44,11 +44,11 @@ impl EventLoop {
     pub(super) fn advance(&mut self, place: Place) {
         let Some(connection) = find(&mut self.connections, place) else { return };
         match connection.state {
-            State::Open | State::Going if connection.is_stalled(&self.server) => {
+            State::Open | State::Runnable if connection.is_stalled(&self.server) => {
                 self.read_ahead(place);
             }
             State::Open => self.read(place),
-            State::Going => self.execute(place, b""),
+            State::Runnable => self.execute(place, b""),
             State::Closing => self.read_ahead(place),
             // The end of the stream is only seen after the input that precedes it has been read.
             _ if connection.client.is_blocked() => self.read_ahead(place),
@@ -126,7 +126,7 @@ impl EventLoop {
         let Some(connection) = self.get(place) else { return };
         let Connection { stream, backlog, client, .. } = connection;
         let is_ready = match connection.state {
-            State::Going => true,
+            State::Runnable => true,
             State::Open => stream.readable || stream.ended || !backlog.is_empty(),
             State::Closing => stream.readable,
             _ => stream.readable && client.is_blocked(),

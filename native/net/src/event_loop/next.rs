@@ -38,7 +38,7 @@ impl EventLoop {
         let Some(connection) = self.get(place) else { return };
         match connection.state {
             State::Waiting | State::Blocked(_) => {
-                connection.state = State::Going;
+                connection.state = State::Runnable;
                 self.schedule(place);
             }
             // The wake-up arrived while the replies to earlier commands are held.
@@ -55,21 +55,23 @@ impl EventLoop {
         }
         let after = |ms| Instant::now().checked_add(Duration::from_millis(ms));
         connection.state = match next {
-            Next::Read if connection.mail => State::Going,
+            Next::Read if connection.mail => State::Runnable,
             Next::Read => State::Open,
-            Next::Again => State::Going,
+            Next::Again => State::Runnable,
             // The command is classified as long again after the client has read some replies.
-            Next::Long if connection.is_stalled(&self.server) => State::Going,
+            Next::Long if connection.is_stalled(&self.server) => State::Runnable,
             Next::Long => return self.hand_over(place),
-            Next::Busy | Next::Cold | Next::Waiting if connection.woken => State::Going,
+            Next::Busy | Next::Cold | Next::Waiting if connection.woken => State::Runnable,
             Next::Busy | Next::Cold | Next::Waiting => State::Waiting,
             Next::Control(Control::Close) => return self.finish(place),
-            Next::Control(Control::Block(_)) if connection.woken || connection.mail => State::Going,
+            Next::Control(Control::Block(_)) if connection.woken || connection.mail => {
+                State::Runnable
+            }
             Next::Control(Control::Block(ms)) => State::Blocked(ms.and_then(after)),
             Next::Control(Control::Sleep(ms)) => after(ms).map_or(State::Waiting, State::Asleep),
             Next::Control(Control::Shutdown { .. }) => {
                 self.host.shut_down();
-                State::Leaving
+                State::ShuttingDown
             }
         };
         self.note_hang_up(place);
@@ -80,7 +82,7 @@ impl EventLoop {
     /// Passes the next command to a worker.
     pub(super) fn hand_over(&mut self, place: Place) {
         let Some(connection) = self.get(place) else { return };
-        connection.state = State::Away;
+        connection.state = State::OnWorker;
         let Some(mut session) = connection.session.take() else { return };
         self.note_hang_up(place);
         let (server, host) = (Arc::clone(&self.server), Arc::clone(&self.host));

@@ -167,7 +167,7 @@ impl EventLoop {
         if !connection.session.as_mut().is_some_and(|session| self.server.retry_reads(session)) {
             return self.close(place);
         }
-        (connection.held, connection.state) = (Vec::new(), State::Going);
+        (connection.held, connection.state) = (Vec::new(), State::Runnable);
         self.schedule(place);
     }
 

@@ -23,11 +23,11 @@ use crate::tls::{self, Trusting};
 pub const SOCKET_BUFFER: usize = 64 << 10;
 
 #[derive(Default)]
-pub struct Told {
+pub struct RecordingHost {
     pub shutdowns: AtomicUsize,
 }
 
-impl Host for Told {
+impl Host for RecordingHost {
     fn shut_down(&self) {
         self.shutdowns.fetch_add(1, Ordering::SeqCst);
     }
@@ -43,7 +43,7 @@ impl Host for Told {
 pub struct Node {
     pub network: Network,
     pub server: Arc<Server>,
-    pub host: Arc<Told>,
+    pub host: Arc<RecordingHost>,
     pub disk: SimIo,
     pub certifier: Arc<Trusting>,
 }
@@ -56,7 +56,7 @@ impl Node {
         if let Some(gate) = gate {
             server.set_gate(Arc::new(gate));
         }
-        let (server, host) = (Arc::new(server), Arc::new(Told::default()));
+        let (server, host) = (Arc::new(server), Arc::new(RecordingHost::default()));
         let options = Options { threads: 1, send_timeout: Duration::from_millis(100) };
         let network = Network::start(Arc::clone(&server), Arc::clone(&host) as _, options).unwrap();
         Node { network, server, host, disk, certifier: Arc::default() }

@@ -15,7 +15,7 @@ use crate::functions::FUNCTION;
 use crate::input::{Input, at_hand, split_string};
 use crate::kind::{MODULE_2, MODULE_PRE_GA, VALKEY};
 use crate::module::ModuleType;
-use crate::skip::{ARRAY, CRON, Kept, Stop};
+use crate::skip::{ARRAY, CRON, Skipper, Stop};
 use crate::{Error, MAX_STRING, Sink, ValueType, decode, is_known, module};
 use tap::Tap;
 
@@ -300,7 +300,7 @@ impl<R: BufRead> Reader<R> {
             }
         };
         let name = Input(&mut self.input).string()?;
-        let mut kept = Kept::new(&mut self.input, Vec::new(), MAX_STRING as usize);
+        let mut kept = Skipper::new(&mut self.input, Vec::new(), MAX_STRING as usize);
         let skipped = kept.foreign(value_type);
         let mut bytes = kept.bytes;
         match skipped {
@@ -344,7 +344,7 @@ impl<R: BufRead> Reader<R> {
             Next::Ready(_, bytes) => return Ok(Some(bytes)),
             Next::Stored(value_type) => value_type,
         };
-        let mut kept = Kept::new(&mut self.input, vec![value_type.byte()], limit);
+        let mut kept = Skipper::new(&mut self.input, vec![value_type.byte()], limit);
         let skipped = kept.value(value_type);
         let bytes = kept.bytes;
         match skipped {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ferric_engine::{Locking, Lsn, Missing, PinnedValue};
+use ferric_engine::{LockUsage, Lsn, Missing, PinnedValue};
 
 use crate::base::control::Control;
 
@@ -75,7 +75,7 @@ pub struct Exclusive {
 
 impl Exclusive {
     pub(crate) fn of(
-        Locking { times, missed }: Locking,
+        LockUsage { times, missed }: LockUsage,
         commands: u64,
         took: Duration,
     ) -> Exclusive {

@@ -10,12 +10,12 @@ use ferric_values::Kind;
 use ferric_values::numbers::parse_i64;
 
 use crate::node::context::{
-    Args, BlockRequest, Caller, Context, Fault, Functions, Outcome, TimeoutReply,
+    Args, BlockRequest, Caller, Context, Fault, Handlers, Outcome, TimeoutReply,
 };
 use crate::state::blocked::WakeReason;
 
 /// The command handlers.
-pub(crate) const HANDLERS: Functions = &[("wait", wait), ("waitaof", waitaof)];
+pub(crate) const HANDLERS: Handlers = &[("wait", wait), ("waitaof", waitaof)];
 
 /// `WAIT numreplicas timeout`
 fn wait(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {

@@ -4,10 +4,10 @@ use ferric_archive::Archiver;
 use ferric_commands::families::help;
 
 use crate::base::job::Done;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 
 /// The command handlers.
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("ferricstore.archive|help", print_help),
     ("ferricstore.archive|snapshot", snapshot),
     ("ferricstore.archive|verify", verify),

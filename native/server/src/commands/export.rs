@@ -13,13 +13,13 @@ use ferric_values::pattern::is_option;
 use crate::base::control::Control;
 use crate::features::export::transfer::Destination;
 use crate::features::export::{Flavor, Request, Target};
-use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::server::Server;
 use crate::state::clients::Transport;
 use crate::state::export::queue::{Event, Transfer};
-use crate::state::export::{Exporting, Framing, Stream, put_summary};
+use crate::state::export::{ExportState, Framing, Stream, put_summary};
 
-pub(crate) const HANDLERS: Functions =
+pub(crate) const HANDLERS: Handlers =
     &[("ferricstore.export", export), ("psync", sync), ("replconf", replconf), ("sync", sync)];
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
@@ -61,7 +61,7 @@ fn replconf(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `SYNC` and `PSYNC replication-id offset`
 fn sync(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let Exporting { reads_eof_mark, is_rdb_only, is_functions_only, .. } =
+    let ExportState { reads_eof_mark, is_rdb_only, is_functions_only, .. } =
         ctx.caller.session.exporting;
     if !is_rdb_only {
         let session = &mut *ctx.caller.session;

@@ -22,9 +22,9 @@ use std::sync::LazyLock;
 
 use ferric_commands::table::{entries, lookup_full};
 
-use crate::node::context::{Functions, Handler, HandlerTables};
+use crate::node::context::{Handler, HandlerTables, Handlers};
 
-const ALL: &[Functions] = &[
+const ALL: &[Handlers] = &[
     acknowledge::HANDLERS,
     acl::HANDLERS,
     acl::change::HANDLERS,

@@ -11,13 +11,13 @@ use crate::execution::nested::nested;
 use crate::execution::once::attempt;
 use crate::execution::once::call::{self, Call, Subject};
 use crate::execution::once::{Attempt, prepare_reply};
-use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::once::count;
 use crate::state::acl::CallOrigin;
 use crate::state::transactions::{Queued, Shards};
 
 /// The command handlers.
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("once", once),
     ("ferricstore.once|flush", flush),
     ("ferricstore.once|get", get),

@@ -5,12 +5,12 @@ use ferric_engine::Format;
 use ferric_values::pattern::is_option;
 
 use crate::features::replicaof::{Field, Status};
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::replicaof::records::{
     Consent, Data, Keys, Link, Position, Records, SYNTAX, Source,
 };
 
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("ferricstore.follow|help", print_help),
     ("ferricstore.follow|resume", resume),
     ("ferricstore.follow|start", start),

@@ -9,7 +9,7 @@ use ferric_values::json::path::Dialect;
 use crate::base::job::{Done, Job};
 use crate::node::server::Server;
 use crate::node::session::Session;
-use crate::state::statistics::Others;
+use crate::state::statistics::ExternalCounters;
 
 pub use ferric_commands::context::{Args, BlockRequest, Caller, TimeoutReply};
 pub use ferric_commands::fault::{Fault, Outcome, Rerun, WRONG_TYPE};
@@ -18,7 +18,7 @@ pub use ferric_commands::fault::{Fault, Outcome, Rerun, WRONG_TYPE};
 pub(crate) type Handler = for<'c, 'e, 'a> fn(&mut Context<'c, 'e>, Args<'a>) -> Outcome;
 
 /// Handlers by full command name.
-pub(crate) type Functions = &'static [(&'static str, Handler)];
+pub(crate) type Handlers = &'static [(&'static str, Handler)];
 
 /// The handlers of all server commands, by [`CommandEntry::index`].
 pub(crate) struct HandlerTables {
@@ -110,8 +110,8 @@ pub fn engine_stats(ctx: &Context<'_, '_>) -> Stats {
 }
 
 /// Counters that other components keep and that are reported with the command counters.
-pub(crate) fn counted_by_others(ctx: &Context<'_, '_>) -> Others {
+pub(crate) fn counted_by_others(ctx: &Context<'_, '_>) -> ExternalCounters {
     let stats = engine_stats(ctx);
     let evicted = ctx.limits.eviction.evicted();
-    Others { expired: stats.expired, evicted, freed: stats.objects_freed }
+    ExternalCounters { expired: stats.expired, evicted, freed: stats.objects_freed }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ferric_commands::notifications::{Class, Events, Wanted};
+use ferric_commands::notifications::{Class, EventFilter, Events};
 use ferric_engine::{Access, Change, Changed, Lsn, Observer};
 
 use crate::node::gate::Gates;
@@ -113,7 +113,7 @@ impl Observer for KeyspaceObserver {
 
 /// Whether keyspace events are enabled for a kind of change that the engine reports.
 #[inline]
-fn has_event(events: &Wanted, change: Change) -> bool {
+fn has_event(events: &EventFilter, change: Change) -> bool {
     match change {
         Change::Created => events.has(Class::New),
         Change::Updated | Change::Tended | Change::Deleted => false,

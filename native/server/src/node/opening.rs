@@ -21,7 +21,7 @@ use crate::base::codec::value_codec;
 use crate::base::progress::{Next, Progress};
 use crate::node::observer::KeyspaceObserver;
 use crate::node::server::Server;
-use crate::state::statistics::Others;
+use crate::state::statistics::ExternalCounters;
 
 /// Number of earlier generations whose committed positions are remembered.
 const MAX_ENDS: usize = 256;
@@ -158,7 +158,7 @@ impl Server {
         drop(ends);
         // Other leaders may change keys without this node's engine reporting it.
         self.watches().break_all();
-        self.stats().reset_others(Others::default());
+        self.stats().reset_others(ExternalCounters::default());
         let mut current = openings.current.0.write();
         *current = Arc::downgrade(&next);
         self.opening().is_replaced.store(true, Release);

@@ -25,11 +25,11 @@ const MAX_SHOWN_BYTES: usize = 200;
 #[derive(Default)]
 pub struct Audit {
     on: AtomicBool,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<EventQueue>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct EventQueue {
     events: VecDeque<Event>,
     dropped: u64,
 }
@@ -57,7 +57,7 @@ impl Audit {
 
     /// The events since the last call, in order.
     pub fn take(&self) -> Vec<Event> {
-        let Waiting { events, dropped } = std::mem::take(&mut *self.waiting.lock());
+        let EventQueue { events, dropped } = std::mem::take(&mut *self.waiting.lock());
         let mut events = Vec::from(events);
         if dropped > 0 {
             let text =

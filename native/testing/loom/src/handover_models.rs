@@ -8,7 +8,7 @@ use loom::sync::Mutex;
 use loom::thread;
 
 use crate::explore;
-use crate::log::handover::{Handover, Rest};
+use crate::log::handover::{Handover, SyncDelay};
 
 /// The part of the log that the hand-over needs: a count of pending writes, under the tail lock.
 #[derive(Default)]
@@ -31,7 +31,7 @@ impl Log {
     }
 
     /// Runs the committer until it has seen `until` writes or is stopped. Returns how many it saw.
-    fn commit(&self, until: u32, rest: Option<Rest>) -> u32 {
+    fn commit(&self, until: u32, rest: Option<SyncDelay>) -> u32 {
         self.handover.begin();
         let mut seen = 0;
         while seen < until {
@@ -46,9 +46,10 @@ impl Log {
 }
 
 /// An hour, because a timeout would only hide a lost wake-up.
-const LONG: Rest = Rest { left: Duration::from_secs(3600), interval: Duration::from_secs(3600) };
+const LONG: SyncDelay =
+    SyncDelay { left: Duration::from_secs(3600), interval: Duration::from_secs(3600) };
 
-fn with_writers(writers: u32, writes: u32, rest: Option<Rest>, notify: fn(&Handover)) {
+fn with_writers(writers: u32, writes: u32, rest: Option<SyncDelay>, notify: fn(&Handover)) {
     explore(2, move || {
         let log = Arc::new(Log::default());
         let threads: Vec<_> = (0..writers)

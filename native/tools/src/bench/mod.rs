@@ -17,14 +17,14 @@ const BAR_WIDTH: f64 = 50.0;
 
 /// All runs of a command on a server.
 #[derive(Default)]
-struct Measured {
+struct Measurement {
     server: String,
     requests: u64,
     rates: Vec<f64>,
     latency: Histogram,
 }
 
-impl Measured {
+impl Measurement {
     fn median_rate(&self) -> f64 {
         let mut rates = self.rates.clone();
         rates.sort_by(f64::total_cmp);
@@ -57,7 +57,7 @@ pub(crate) fn run(words: &[OsString]) -> Outcome<u8> {
 }
 
 /// The servers take turns, so that other load on the machine affects all of them equally.
-fn measure(command: &[String], options: &Options) -> Outcome<Vec<Measured>> {
+fn measure(command: &[String], options: &Options) -> Outcome<Vec<Measurement>> {
     let words: Vec<&str> = command.iter().map(String::as_str).collect();
     let closing: Vec<&str> = options.closing.split_whitespace().collect();
     let Options { value, depth, numbers, .. } = *options;
@@ -65,8 +65,8 @@ fn measure(command: &[String], options: &Options) -> Outcome<Vec<Measured>> {
     let named = options
         .servers
         .iter()
-        .map(|server| Measured { server: server.to_string(), ..Measured::default() });
-    let mut results: Vec<Measured> = named.collect();
+        .map(|server| Measurement { server: server.to_string(), ..Measurement::default() });
+    let mut results: Vec<Measurement> = named.collect();
     for _ in 0..options.runs {
         for (server, result) in options.servers.iter().zip(&mut results) {
             let sockets =
@@ -81,7 +81,7 @@ fn measure(command: &[String], options: &Options) -> Outcome<Vec<Measured>> {
     Ok(results)
 }
 
-fn csv(name: &str, result: &Measured) -> io::Result<()> {
+fn csv(name: &str, result: &Measurement) -> io::Result<()> {
     let times = result.quantiles().map(|ms| format!("{ms:.3}")).join(",");
     writeln!(
         stdout(),
@@ -92,7 +92,7 @@ fn csv(name: &str, result: &Measured) -> io::Result<()> {
     )
 }
 
-fn table(name: &str, results: &[Measured], options: &Options) -> io::Result<()> {
+fn table(name: &str, results: &[Measurement], options: &Options) -> io::Result<()> {
     let Options { clients, depth, value, runs, .. } = options;
     writeln!(
         stdout(),
@@ -117,7 +117,7 @@ fn table(name: &str, results: &[Measured], options: &Options) -> io::Result<()> 
 }
 
 /// A row for 10, 20, 50, 100 … µs, from the first that has a request to the last.
-fn histogram(result: &Measured) -> io::Result<()> {
+fn histogram(result: &Measurement) -> io::Result<()> {
     writeln!(stdout(), "  {}", result.server)?;
     let mut below = 0.0;
     for micros in (1..10).flat_map(|power| [1, 2, 5].map(|digit| digit * 10u64.pow(power))) {

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use ferric_net::client_tls::{self, Names};
+use ferric_net::client_tls::{self, SettingNames};
 use ferric_server::replicaof::{Halves, Tls};
 use socket2::Socket;
 
@@ -34,6 +34,7 @@ impl Settings {
 
 /// Completes the handshake. One half is for reading, the other for writing.
 pub(super) fn secure(socket: &Socket, host: &str, settings: &Settings) -> Outcome<Halves> {
-    let names = Names { authorities: "--cacert", certificate: "--cert and --key", key: "--key" };
+    let names =
+        SettingNames { authorities: "--cacert", certificate: "--cert and --key", key: "--key" };
     client_tls::secure(socket, &settings.load(host)?, names)
 }

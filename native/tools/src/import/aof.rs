@@ -63,12 +63,12 @@ struct Log<'l> {
 }
 
 /// How to handle a command.
-enum Use {
+enum Action {
     /// `Run` may be concurrent with other commands, `RunAlone` may not.
     Run,
     RunAlone,
     /// Skip the command, which loses no data.
-    PassOver,
+    Skip,
     LeaveOut(&'static str),
 }
 
@@ -139,11 +139,11 @@ impl Log<'_> {
             _ => {}
         }
         let how = match use_of(entry, &words, self.target.is_mapped()) {
-            Use::PassOver => {
+            Action::Skip => {
                 self.report.passed_over += 1;
                 return Ok(());
             }
-            Use::LeaveOut(why) => return self.leave_out(&words, why),
+            Action::LeaveOut(why) => return self.leave_out(&words, why),
             how => how,
         };
         if !self.target.is_wanted() {
@@ -155,7 +155,7 @@ impl Log<'_> {
             self.target.note_expiry(at_ms);
         }
         let route = match how {
-            Use::RunAlone => Route::Alone,
+            Action::RunAlone => Route::Alone,
             _ => self.route(&words),
         };
         let key = words.get(1).map_or(&b""[..], Vec::as_slice);
@@ -184,27 +184,27 @@ impl Log<'_> {
     }
 }
 
-fn use_of(entry: &'static CommandEntry, words: &Args, mapped: bool) -> Use {
+fn use_of(entry: &'static CommandEntry, words: &Args, mapped: bool) -> Action {
     const OTHER_DATABASES: &str = "involves another database, and --db was given";
     let is_subcommand = |wanted: &[&str]| {
         let name = words.get(1).map(|word| word.to_ascii_lowercase()).unwrap_or_default();
         wanted.iter().any(|one| one.as_bytes() == name)
     };
     match entry.command.name {
-        "swapdb" | "move" if mapped => Use::LeaveOut(OTHER_DATABASES),
-        "copy" if mapped && words.len() > 4 => Use::LeaveOut(OTHER_DATABASES),
+        "swapdb" | "move" if mapped => Action::LeaveOut(OTHER_DATABASES),
+        "copy" if mapped && words.len() > 4 => Action::LeaveOut(OTHER_DATABASES),
         // Scripts write, and PFCOUNT may: it caches the cardinality in the value.
-        "eval" | "evalsha" | "fcall" => Use::RunAlone,
-        "script" if is_subcommand(&["load", "flush"]) => Use::RunAlone,
-        "pfcount" => Use::Run,
-        _ if entry.has(Flag::Blocking) => Use::LeaveOut("blocking command"),
-        _ if writes(entry) => Use::Run,
+        "eval" | "evalsha" | "fcall" => Action::RunAlone,
+        "script" if is_subcommand(&["load", "flush"]) => Action::RunAlone,
+        "pfcount" => Action::Run,
+        _ if entry.has(Flag::Blocking) => Action::LeaveOut("blocking command"),
+        _ if writes(entry) => Action::Run,
         _ if entry.has(Flag::Admin)
             || entry.subcommands().iter().any(|one| one.has(Flag::Admin)) =>
         {
-            Use::LeaveOut("administrative command")
+            Action::LeaveOut("administrative command")
         }
-        _ => Use::PassOver,
+        _ => Action::Skip,
     }
 }
 

@@ -4,7 +4,7 @@ use std::io::BufRead;
 
 use ferric_commands::families::dump::knows_module;
 use ferric_rdb::file::{Foreign, ForeignKind, Item, Key, Reader, program};
-use ferric_rdb::pieces::{ChunkedWriter, Counted, Text};
+use ferric_rdb::pieces::{ChunkedWriter, EmptyCheck, Text};
 use ferric_rdb::{Shape, decode, payload};
 
 use super::Failure;
@@ -191,7 +191,7 @@ impl<R: BufRead> Snapshot<'_, R> {
             value.len() < MAYBE_EMPTY_BYTES && !matches!(shape, Shape::String | Shape::Stream);
         // The server validates the values that it receives whole.
         if may_be_empty || value.len() > self.target.whole || self.target.is_nowhere() {
-            let mut counted = Counted::default();
+            let mut counted = EmptyCheck::default();
             decode::value(key.value_type, &mut &value[1..], &mut counted)?;
             if counted.is_empty() || self.target.is_nowhere() {
                 return Ok(counted.is_empty());
@@ -227,7 +227,7 @@ impl<R: BufRead> Snapshot<'_, R> {
     /// Writes a large value in chunks. Returns whether it is empty.
     fn pieces(&mut self, key: &Key, value: Option<&[u8]>) -> Result<bool, Failure> {
         let Some(pipe) = self.target.pipe(Route::Key(&key.name))? else {
-            let mut counted = Counted::default();
+            let mut counted = EmptyCheck::default();
             self.reader.value(&mut counted)?;
             return Ok(counted.is_empty());
         };

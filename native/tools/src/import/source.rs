@@ -28,7 +28,7 @@ pub(super) struct Source {
 
 enum Origin {
     File(PathBuf),
-    Standard,
+    Stdin,
     /// A member of an archive: its name, and its offset in the decompressed archive. The archive is
     /// read from its beginning for each member.
     Member(PathBuf, String, u64),
@@ -38,7 +38,7 @@ impl std::fmt::Display for Source {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.origin {
             Origin::File(path) => write!(f, "{}", path.display()),
-            Origin::Standard => write!(f, "the standard input"),
+            Origin::Stdin => write!(f, "the standard input"),
             Origin::Member(path, name, _) => write!(f, "{}, {name}", path.display()),
         }
     }
@@ -53,7 +53,7 @@ pub(super) fn find(path: &Path) -> Result<(Vec<Source>, Vec<String>), Failure> {
             ));
         }
         return Ok((
-            vec![Source { origin: Origin::Standard, len: 0, in_manifest: false }],
+            vec![Source { origin: Origin::Stdin, len: 0, in_manifest: false }],
             Vec::new(),
         ));
     }
@@ -150,7 +150,7 @@ impl Source {
     /// The bytes as they are stored; `read` counts them.
     fn raw(&self, read: &Arc<AtomicU64>) -> Result<Input, Failure> {
         let input: Input = match &self.origin {
-            Origin::Standard => Box::new(io::stdin()),
+            Origin::Stdin => Box::new(io::stdin()),
             Origin::File(path) => Box::new(File::open(path).map_err(|error| self.failure(&error))?),
             Origin::Member(path, _, start) => {
                 let (mut archive, _) = file(path.clone()).unpacked(&Arc::default())?;

@@ -110,7 +110,7 @@ pub fn part(view: View<'_>, position: u64) -> (u64, Vec<u8>) {
 
 /// Why a part cannot be loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum LoadError {
     /// The position is invalid.
     BadData,
     /// No layer contains the position.
@@ -123,13 +123,13 @@ pub enum Refusal {
 ///
 /// # Errors
 /// The part does not fit at that position.
-pub fn load(view: View<'_>, position: u64, part: &[u8]) -> Result<Vec<u8>, Refusal> {
+pub fn load(view: View<'_>, position: u64, part: &[u8]) -> Result<Vec<u8>, LoadError> {
     let start = position.checked_sub(part.len() as u64).filter(|_| position > 0);
-    let start = start.ok_or(Refusal::BadData)?;
-    let at = start.checked_sub(1).ok_or(Refusal::NoLayer)?;
-    let (number, at, left) = locate(&view.layers(), at).ok_or(Refusal::NoLayer)?;
+    let start = start.ok_or(LoadError::BadData)?;
+    let at = start.checked_sub(1).ok_or(LoadError::NoLayer)?;
+    let (number, at, left) = locate(&view.layers(), at).ok_or(LoadError::NoLayer)?;
     if part.len() as u64 > left {
-        return Err(Refusal::TooLong);
+        return Err(LoadError::TooLong);
     }
     let mut delta = vec![OVERWRITE];
     put_number(&mut delta, number as u64);

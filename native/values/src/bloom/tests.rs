@@ -82,12 +82,12 @@ fn dumps_are_loaded_again() {
         position = next;
     }
     assert!(bloom.layers.len() > 1 && bloom.encode() == copy.encode());
-    assert_eq!(dump::load(copy.view(), 0, b""), Err(dump::Refusal::BadData));
-    assert_eq!(dump::load(copy.view(), 3, b"abcd"), Err(dump::Refusal::BadData));
-    assert_eq!(dump::load(copy.view(), 4, b"abcd"), Err(dump::Refusal::NoLayer));
-    assert_eq!(dump::load(copy.view(), u64::MAX, b"abcd"), Err(dump::Refusal::NoLayer));
+    assert_eq!(dump::load(copy.view(), 0, b""), Err(dump::LoadError::BadData));
+    assert_eq!(dump::load(copy.view(), 3, b"abcd"), Err(dump::LoadError::BadData));
+    assert_eq!(dump::load(copy.view(), 4, b"abcd"), Err(dump::LoadError::NoLayer));
+    assert_eq!(dump::load(copy.view(), u64::MAX, b"abcd"), Err(dump::LoadError::NoLayer));
     let behind = copy.layers[0].0.bytes + 3;
-    assert_eq!(dump::load(copy.view(), behind, b"abcd"), Err(dump::Refusal::TooLong));
+    assert_eq!(dump::load(copy.view(), behind, b"abcd"), Err(dump::LoadError::TooLong));
 }
 
 #[test]

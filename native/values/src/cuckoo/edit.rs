@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::{COUNTS, GROW, Parts, Print, SET, SHRINK, Shape, bucket, other_home};
+use super::{COUNTS, Fingerprint, GROW, Parts, SET, SHRINK, Shape, bucket, other_home};
 use crate::cells::{self, Draft};
 use crate::wire::put_number;
 
@@ -62,19 +62,19 @@ impl<'c> Edit<'c> {
 
     /// Whether an item is probably in the filter.
     pub fn contains(&self, item: &[u8]) -> bool {
-        let Print { print, homes } = Print::new(item);
+        let Fingerprint { print, homes } = Fingerprint::new(item);
         (0..self.layers.len()).any(|layer| self.find(layer, homes, print).is_some())
     }
 
     /// Adds an item, newest layers first.
     pub fn insert(&mut self, item: &[u8]) -> Inserted {
-        let Print { print, homes } = Print::new(item);
+        let Fingerprint { print, homes } = Fingerprint::new(item);
         let free = (0..self.layers.len())
             .rev()
             .find_map(|layer| Some((layer, self.find(layer, homes, 0)?)));
         match free {
             Some((layer, at)) => self.layers[layer].draft.set(at, [print]),
-            None if self.move_about(Print { print, homes }) => {}
+            None if self.move_about(Fingerprint { print, homes }) => {}
             None if self.shape.expansion == 0 => return Inserted::Full,
             None => {
                 let Some(layer) = self.grow() else { return Inserted::TooLarge };
@@ -89,7 +89,7 @@ impl<'c> Edit<'c> {
 
     /// Inserts into the newest layer by moving fingerprints to their alternate buckets. If
     /// `max_iterations` moves find no free slot, undoes them all and returns false.
-    fn move_about(&mut self, new: Print) -> bool {
+    fn move_about(&mut self, new: Fingerprint) -> bool {
         let layer = self.layers.len() - 1;
         let buckets = self.layers[layer].buckets;
         let (mut print, mut home) = (new.print, new.homes[0] % buckets);
@@ -125,7 +125,7 @@ impl<'c> Edit<'c> {
 
     /// Deletes one copy of an item, newest layers first. Returns whether it was found.
     pub fn delete(&mut self, item: &[u8]) -> bool {
-        let Print { print, homes } = Print::new(item);
+        let Fingerprint { print, homes } = Fingerprint::new(item);
         let found = (0..self.layers.len())
             .rev()
             .find_map(|layer| Some((layer, self.find(layer, homes, print)?)));

@@ -89,16 +89,16 @@ impl Shape {
 
 /// An item's fingerprint and two hashes. Its buckets are the hashes modulo the bucket count.
 #[derive(Clone, Copy)]
-struct Print {
+struct Fingerprint {
     print: u8,
     homes: [u64; 2],
 }
 
-impl Print {
-    fn new(item: &[u8]) -> Print {
+impl Fingerprint {
+    fn new(item: &[u8]) -> Fingerprint {
         let hash = murmur64a(item, 0);
         let print = (hash % 255 + 1) as u8;
-        Print { print, homes: [hash, other_home(print, hash)] }
+        Fingerprint { print, homes: [hash, other_home(print, hash)] }
     }
 }
 
@@ -311,7 +311,7 @@ impl Parts<'_> {
 
     /// The probable number of copies of an item in the filter.
     pub fn count(&self, item: &[u8]) -> u64 {
-        let Print { print, homes } = Print::new(item);
+        let Fingerprint { print, homes } = Fingerprint::new(item);
         let size = self.shape.bucket_size;
         let count_in = |cells: &cells::View<'_>| {
             let buckets = cells.len() as u64 / u64::from(size);

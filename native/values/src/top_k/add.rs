@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{CELL, Cell, Kept, Parts, Shape, fingerprint};
+use super::{CELL, Cell, HeapSlot, Parts, Shape, fingerprint};
 use crate::cells::Draft;
 use crate::wire::{put_bytes, put_number};
 
@@ -11,7 +11,7 @@ use crate::wire::{put_bytes, put_number};
 pub struct Addition<'t> {
     shape: Shape,
     table: Draft<'t, CELL>,
-    kept: Vec<Kept>,
+    kept: Vec<HeapSlot>,
     /// Indexes in `kept` that have changed.
     changed: BTreeSet<usize>,
     rng_state: u64,
@@ -33,12 +33,12 @@ impl<'t> Addition<'t> {
         }
         if let Some(place) = self.kept.iter().position(|kept| kept.is(item)) {
             let item = Arc::clone(&self.kept[place].item);
-            self.put(place, Kept { count, item });
+            self.put(place, HeapSlot { count, item });
             self.restore(place);
             return None;
         }
         let displaced = self.kept.first().filter(|lowest| !lowest.is_nobody()).cloned();
-        self.put(0, Kept { count, item: Arc::from(item) });
+        self.put(0, HeapSlot { count, item: Arc::from(item) });
         self.restore(0);
         displaced.map(|displaced| displaced.item)
     }
@@ -99,13 +99,13 @@ impl<'t> Addition<'t> {
         self.kept.get(place).map_or(0, |kept| kept.count)
     }
 
-    fn put(&mut self, place: usize, kept: Kept) {
+    fn put(&mut self, place: usize, kept: HeapSlot) {
         super::put(&mut self.kept, place, kept);
         self.changed.insert(place);
     }
 
     fn swap(&mut self, a: usize, b: usize) {
-        let taken = |kept: Option<&Kept>| kept.cloned().unwrap_or_default();
+        let taken = |kept: Option<&HeapSlot>| kept.cloned().unwrap_or_default();
         let (at_a, at_b) = (taken(self.kept.get(a)), taken(self.kept.get(b)));
         self.put(a, at_b);
         self.put(b, at_a);
@@ -142,7 +142,7 @@ impl<'t> Addition<'t> {
         self.table.put(&mut delta);
         put_number(&mut delta, self.changed.len() as u64);
         for place in self.changed {
-            let Kept { count, item } = &self.kept[place];
+            let HeapSlot { count, item } = &self.kept[place];
             put_number(&mut delta, place as u64);
             put_number(&mut delta, u64::from(*count));
             put_bytes(&mut delta, item);

@@ -100,12 +100,12 @@ impl Cell {
 
 /// A heap slot: a kept item, or free.
 #[derive(Clone, Default)]
-struct Kept {
+struct HeapSlot {
     count: u32,
     item: Arc<[u8]>,
 }
 
-impl Kept {
+impl HeapSlot {
     fn is_nobody(&self) -> bool {
         self.count == 0 && self.item.is_empty()
     }
@@ -116,9 +116,9 @@ impl Kept {
 }
 
 /// Stores an item in a slot of the heap.
-fn put(heap: &mut Vec<Kept>, place: usize, kept: Kept) {
+fn put(heap: &mut Vec<HeapSlot>, place: usize, kept: HeapSlot) {
     if heap.len() <= place {
-        heap.resize(place + 1, Kept::default());
+        heap.resize(place + 1, HeapSlot::default());
     }
     heap[place] = kept;
 }
@@ -129,7 +129,7 @@ pub struct TopK {
     table: Cells,
     /// A min-heap by count: the children of slot `i` are `2i + 1` and `2i + 2`. Slots after the
     /// last item are free.
-    kept: Arc<Vec<Kept>>,
+    kept: Arc<Vec<HeapSlot>>,
 }
 
 impl TopK {
@@ -152,7 +152,7 @@ impl TopK {
         }
         let mut top = TopK::new(shape);
         top.table.overwrite(0, table);
-        let items = items.into_iter().map(|(count, item)| Kept { count, item: item.into() });
+        let items = items.into_iter().map(|(count, item)| HeapSlot { count, item: item.into() });
         top.kept = Arc::new(items.collect());
         Ok(top)
     }
@@ -184,7 +184,7 @@ impl Object for TopK {
 
     fn heap_bytes(&self) -> usize {
         let items: usize = self.kept.iter().map(|kept| kept.item.len()).sum();
-        self.table.heap_bytes() + self.kept.capacity() * size_of::<Kept>() + items
+        self.table.heap_bytes() + self.kept.capacity() * size_of::<HeapSlot>() + items
     }
 
     fn image_len(&self) -> usize {
@@ -199,7 +199,7 @@ impl Object for TopK {
         }
         put_double(&mut head, self.shape.decay);
         put_number(&mut head, self.kept.len() as u64);
-        for Kept { count, item } in self.kept.iter() {
+        for HeapSlot { count, item } in self.kept.iter() {
             put_number(&mut head, u64::from(*count));
             put_bytes(&mut head, item);
         }
@@ -207,13 +207,13 @@ impl Object for TopK {
     }
 }
 
-fn read_kept(reader: &mut Reader<'_>) -> Result<Kept, Malformed> {
+fn read_kept(reader: &mut Reader<'_>) -> Result<HeapSlot, Malformed> {
     let count = u32::try_from(reader.number()?).map_err(|_| Malformed)?;
-    Ok(Kept { count, item: Arc::from(reader.bytes()?) })
+    Ok(HeapSlot { count, item: Arc::from(reader.bytes()?) })
 }
 
 /// Reads the part of an image before the table.
-fn read_head(reader: &mut Reader<'_>) -> Result<(Shape, Vec<Kept>), Malformed> {
+fn read_head(reader: &mut Reader<'_>) -> Result<(Shape, Vec<HeapSlot>), Malformed> {
     let shape = Shape::read(reader)?;
     let count = reader.size()?;
     if count as u64 > shape.kept {
@@ -237,7 +237,7 @@ pub struct Parts<'t> {
     /// The parameters.
     pub shape: Shape,
     table: cells::View<'t>,
-    kept: Arc<Vec<Kept>>,
+    kept: Arc<Vec<HeapSlot>>,
 }
 
 impl<'t> View<'t> {

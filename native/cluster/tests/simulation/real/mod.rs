@@ -18,7 +18,7 @@ use ferric_consensus::Frame;
 use ferric_engine::Options;
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::SimIo;
-use ferric_engine::replica::{FrameAt, Identity, LogEnd, Replication};
+use ferric_engine::replica::{FrameInfo, Identity, LogEnd, Replication};
 use ferric_test_support::{Deadline, TIMEOUT};
 use parking_lot::Mutex;
 
@@ -26,7 +26,7 @@ use crate::broken::Broken;
 use crate::checks::{Outcome, Write};
 use crate::common::quiet;
 use crate::common::watch::with_lists;
-use crate::disk::{DIR, Disk, Fate, Image, read_files};
+use crate::disk::{DIR, Disk, FaultPlan, Image, read_files};
 use crate::store::Engine;
 use crate::world::MAX_KEYS;
 
@@ -35,7 +35,7 @@ const SEGMENT_PREFIX: &str = "segment-";
 
 /// Collects the engine's events until the power is cut.
 struct Listener {
-    fate: Arc<Mutex<Fate>>,
+    fate: Arc<Mutex<FaultPlan>>,
     events: Mutex<VecDeque<Event>>,
     /// A frame has been sealed, and its write has not completed.
     is_writing: AtomicBool,
@@ -51,7 +51,7 @@ impl Listener {
 }
 
 impl Replication for Listener {
-    fn sealed(&self, frame: FrameAt) {
+    fn sealed(&self, frame: FrameInfo) {
         self.is_writing.store(true, Ordering::Release);
         self.push(Event::Sealed(frame));
     }
@@ -187,7 +187,7 @@ impl Engine for Real {
 
     fn read_frame(&self, frame: &Frame) -> Option<Vec<u8>> {
         let Frame { id, address, len } = *frame;
-        let at = FrameAt { number: id.number, term: id.term as u32, address, len };
+        let at = FrameInfo { number: id.number, term: id.term as u32, address, len };
         self.engine.read_frame(&at).ok()
     }
 
@@ -229,7 +229,7 @@ impl Engine for Real {
         std::mem::take(&mut self.ended_barriers.lock())
     }
 
-    fn end_of(&self, frame: &FrameAt) -> u64 {
+    fn end_of(&self, frame: &FrameInfo) -> u64 {
         // A command that flushes depends on the whole open frame, with its padding.
         (frame.address + frame.len).next_multiple_of(4096)
     }

@@ -45,7 +45,7 @@ impl Options {
                 }
                 [arg, seconds, ref rest @ ..]
                     if is_option(arg, "IDLETIME")
-                        && !matches!(options.used, Some(Use::Often(_))) =>
+                        && !matches!(options.used, Some(Use::Frequency(_))) =>
                 {
                     let seconds = u64::try_from(parse_i64_or_fault(seconds)?);
                     options.used = Some(Use::Last(seconds.map_err(|_| WRONG_IDLETIME)?));
@@ -55,7 +55,7 @@ impl Options {
                     if is_option(arg, "FREQ") && !matches!(options.used, Some(Use::Last(_))) =>
                 {
                     let count = u8::try_from(parse_i64_or_fault(number)?);
-                    options.used = Some(Use::Often(count.map_err(|_| WRONG_FREQ)?));
+                    options.used = Some(Use::Frequency(count.map_err(|_| WRONG_FREQ)?));
                     rest
                 }
                 _ => return Err(Fault::error("ERR syntax error")),

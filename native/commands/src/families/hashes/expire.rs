@@ -115,7 +115,7 @@ fn expire(ctx: &mut Context<'_, '_>, args: Args<'_>, unit: Unit) -> Outcome {
         let no_number = Fault::error("ERR Parameter `numFields` should be greater than 0");
         let fields = parse_fields(argv, no_number)?;
         ctx.reply.array(fields.len());
-        let mut done = Done::default();
+        let mut done = FieldEffects::default();
         for name in fields {
             let reply = match edit.get(name) {
                 None => NO_FIELD,
@@ -164,12 +164,12 @@ fn set_expiry<'a>(
 
 /// The effects of a command on its fields.
 #[derive(Default)]
-struct Done {
+struct FieldEffects {
     changed: bool,
     deleted: bool,
 }
 
-impl Done {
+impl FieldEffects {
     fn add(&mut self, reply: i64) {
         self.changed |= reply == CHANGED;
         self.deleted |= reply == DELETED;
@@ -188,7 +188,7 @@ pub fn hpersist(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     change(ctx, args[1], args.len() - 4, |edit, ctx| {
         let fields = parse_fields(&args[2..], NO_NUMBER)?;
         ctx.reply.array(fields.len());
-        let mut done = Done::default();
+        let mut done = FieldEffects::default();
         for name in fields {
             let reply = match edit.get(name) {
                 None => NO_FIELD,
@@ -363,7 +363,7 @@ pub fn hgetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         // Zero means PERSIST here, so a time of 0 becomes 1, which has also passed.
         let expiry = expiry_ms.map(|at| at.max(1)).or(is_flagged.then_some(0));
         ctx.reply.array(fields.len());
-        let (start, mut done) = (ctx.reply.len(), Done::default());
+        let (start, mut done) = (ctx.reply.len(), FieldEffects::default());
         for name in fields {
             let field = edit.get(name);
             ctx.reply_value(field)?;

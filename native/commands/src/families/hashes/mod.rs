@@ -37,7 +37,7 @@ fn view(
 }
 
 /// The context of a change to a hash.
-struct Changing<'c> {
+struct ChangeContext<'c> {
     reply: &'c mut Encoder,
     lookup: Lookup<'c>,
     thresholds: &'c Thresholds,
@@ -45,7 +45,7 @@ struct Changing<'c> {
     events: SmallVec<[&'static str; 2]>,
 }
 
-impl Changing<'_> {
+impl ChangeContext<'_> {
     /// Replies with the value of a field, or with nil.
     fn reply_value(&mut self, field: Option<Field<'_>>) -> Outcome {
         match field {
@@ -64,7 +64,7 @@ fn change<'a>(
     ctx: &mut Context<'_, '_>,
     key: &[u8],
     names: usize,
-    make: impl FnOnce(&mut Edit<'_, 'a>, &mut Changing<'_>) -> Outcome,
+    make: impl FnOnce(&mut Edit<'_, 'a>, &mut ChangeContext<'_>) -> Outcome,
 ) -> Outcome {
     let (key, lookup, now_ms) = (ctx.key(key), Lookup::new(ctx), ctx.expiry_clock_ms());
     let thresholds = &ctx.limits.thresholds;
@@ -73,7 +73,7 @@ fn change<'a>(
     let held = lookup.modify_as::<Hash>(&mut locked, &key)?;
     let mut edit = Edit::new(held, now_ms, names);
     let events = SmallVec::new();
-    let mut changing = Changing { reply: &mut *ctx.reply, lookup, thresholds, events };
+    let mut changing = ChangeContext { reply: &mut *ctx.reply, lookup, thresholds, events };
     make(&mut edit, &mut changing)?;
     let events = changing.events;
     let first_expiry = edit.first_expiry();

@@ -7,7 +7,7 @@ use ferric_values::pattern::is_option;
 use super::view;
 use crate::context::{Args, Context};
 use crate::families::element_scan::{self, ElementScan};
-use crate::families::sampling::{Count, Urn, sample};
+use crate::families::sampling::{Count, Population, sample};
 use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS};
 
@@ -194,7 +194,7 @@ fn parse_count(count: &[u8], rest: Args<'_>) -> Result<(Count, bool), Fault> {
     }
 }
 
-impl<'a> Urn<(&'a [u8], Field<'a>)> for Live<'a> {
+impl<'a> Population<(&'a [u8], Field<'a>)> for Live<'a> {
     fn size(&self) -> usize {
         Live::len(self)
     }

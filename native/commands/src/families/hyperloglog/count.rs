@@ -20,7 +20,7 @@ pub fn pfcount(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// The state of a value's cached count.
-enum Counted {
+enum CachedCount {
     /// The cached count is valid.
     Known(u64),
     /// The count must be computed and cached.
@@ -30,16 +30,16 @@ enum Counted {
 fn count_one(ctx: &mut Context<'_, '_>, key: &[u8]) -> Result<u64, Fault> {
     let (key, lookup) = (ctx.key(key), Lookup::new(ctx));
     let counted = lookup.view(ctx.access, &key, |entry| {
-        let Some(entry) = check(entry)? else { return Ok(Counted::Known(0)) };
+        let Some(entry) = check(entry)? else { return Ok(CachedCount::Known(0)) };
         lookup.bound(entry.value.len(), MAX_COPY)?;
         Ok(match hyperloglog::cached_count(entry.value) {
-            Some(count) if string::is_raw(&entry) => Counted::Known(count),
-            _ => Counted::OutOfDate,
+            Some(count) if string::is_raw(&entry) => CachedCount::Known(count),
+            _ => CachedCount::OutOfDate,
         })
     })?;
     match counted {
-        Counted::Known(count) => Ok(count),
-        Counted::OutOfDate => count_and_cache(ctx, &key, &lookup),
+        CachedCount::Known(count) => Ok(count),
+        CachedCount::OutOfDate => count_and_cache(ctx, &key, &lookup),
     }
 }
 

@@ -9,7 +9,7 @@ use ferric_values::json::{Document, Json};
 use ferric_values::pattern::is_option;
 
 use super::resp::native;
-use super::{Limit, PathArg, Reading, budget, json_only, view};
+use super::{Limit, PathArg, ReadContext, budget, json_only, view};
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome, WRONG_TYPE};
 use crate::stored::{Lookup, MAX_KEYS};
@@ -110,7 +110,7 @@ fn first<'j>(path: &PathArg<'_>, matches: &Matches<'j>) -> Result<&'j Json, Faul
     matches.values().next().ok_or_else(|| path.missing())
 }
 
-fn reply_one(reading: &mut Reading<'_>, path: &PathArg<'_>, layout: Format<'_>) -> Outcome {
+fn reply_one(reading: &mut ReadContext<'_>, path: &PathArg<'_>, layout: Format<'_>) -> Outcome {
     let text = print_matches(reading.root, path, layout, &mut reading.budget, reading.limit)?;
     reading.reply.bulk(&text);
     Ok(())
@@ -137,7 +137,7 @@ fn print_matches(
 
 /// Replies with an object keyed by path. It has all matches of each, unless all paths are legacy
 /// paths.
-fn reply_many(reading: &mut Reading<'_>, paths: &[PathArg<'_>], layout: Format<'_>) -> Outcome {
+fn reply_many(reading: &mut ReadContext<'_>, paths: &[PathArg<'_>], layout: Format<'_>) -> Outcome {
     let legacy = paths.iter().all(PathArg::is_legacy);
     let (mut seen, mut found) = (HashSet::new(), Vec::with_capacity(paths.len()));
     for path in paths {
@@ -167,7 +167,7 @@ fn reply_many(reading: &mut Reading<'_>, paths: &[PathArg<'_>], layout: Format<'
 }
 
 /// An array with an array of matches for each path.
-fn expand(reading: &mut Reading<'_>, paths: &[PathArg<'_>], format: ReplyFormat) -> Outcome {
+fn expand(reading: &mut ReadContext<'_>, paths: &[PathArg<'_>], format: ReplyFormat) -> Outcome {
     reading.reply.array(paths.len());
     for path in paths {
         let matches = path.path.find(reading.root, &mut reading.budget)?;

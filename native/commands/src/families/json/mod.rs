@@ -399,7 +399,7 @@ impl Limit {
 }
 
 /// A document that is being read.
-struct Reading<'r> {
+struct ReadContext<'r> {
     root: &'r Json,
     budget: Budget,
     limit: Limit,
@@ -412,7 +412,7 @@ struct Reading<'r> {
 fn view<R>(
     ctx: &mut Context<'_, '_>,
     name: &[u8],
-    use_document: impl FnOnce(Reading<'_>) -> Result<R, Fault>,
+    use_document: impl FnOnce(ReadContext<'_>) -> Result<R, Fault>,
 ) -> Result<Option<R>, Fault> {
     let (key, lookup) = (ctx.key(name), Lookup::new(ctx));
     let (budget, limit, reply) = (budget(ctx), Limit::new(ctx.long), &mut *ctx.reply);
@@ -424,11 +424,11 @@ fn view<R>(
         });
         let Some((root, len)) = found.map_err(json_only)? else { return Ok(None) };
         let limit = limit.of_document(len);
-        return use_document(Reading { root: &root, budget, limit, reply }).map(Some);
+        return use_document(ReadContext { root: &root, budget, limit, reply }).map(Some);
     }
     let found = lookup.view_as::<Document, _>(ctx.access, &key, |held| {
         let Some(held) = held else { return Ok(None) };
-        held.view.with(|root| use_document(Reading { root, budget, limit, reply }))?.map(Some)
+        held.view.with(|root| use_document(ReadContext { root, budget, limit, reply }))?.map(Some)
     });
     found.map_err(json_only)
 }

@@ -3,7 +3,7 @@
 use ferric_resp::{Encoder, Protocol};
 use ferric_values::json::{Json, Members};
 
-use super::{NO_KEY, PathArg, Reading, view, wrong_type};
+use super::{NO_KEY, PathArg, ReadContext, view, wrong_type};
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
 
@@ -33,7 +33,7 @@ pub(super) fn keys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     missing(ctx, &path, found)
 }
 
-fn names(reading: &mut Reading<'_>, members: &Members) -> Outcome {
+fn names(reading: &mut ReadContext<'_>, members: &Members) -> Outcome {
     reading.budget.spend(members.len())?;
     reading.reply.array(members.len());
     for (name, _) in members.iter() {

@@ -28,7 +28,7 @@ pub fn copy(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     lookup.note_use(&mut locked, &source)?;
     let meta = value_info.meta;
     locked.share_pages(&source, &target)?;
-    if !locked.share(&source, &target, meta, Source::Stays)? {
+    if !locked.share(&source, &target, meta, Source::Kept)? {
         let entry = locked.peek(&source)?.ok_or(Fault::Rerun(Rerun::Cold))?;
         lookup.bound(entry.image_len(), MAX_COPY)?;
         let (mut meta, value) = entry.record();

@@ -88,7 +88,7 @@ fn relocate(
 ) -> Outcome {
     let value_info = locked.value_info(&source)?.ok_or(NO_SUCH_KEY)?;
     locked.share_pages(&source, &target)?;
-    if locked.share(&source, &target, value_info.meta, Source::Goes)? {
+    if locked.share(&source, &target, value_info.meta, Source::Deleted)? {
         field_expiry.note_value(&target, value_info.meta);
         return Ok(());
     }

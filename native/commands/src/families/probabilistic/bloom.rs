@@ -1,7 +1,7 @@
 //! BF.*: Bloom filters.
 
 use ferric_engine::Object;
-use ferric_values::bloom::dump::{self, Refusal};
+use ferric_values::bloom::dump::{self, LoadError};
 use ferric_values::bloom::{Added, Addition, Bloom, Layer};
 use ferric_values::numbers::{format_general, parse_f64, parse_i64};
 use ferric_values::pattern::is_option;
@@ -445,9 +445,11 @@ fn loadchunk(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         Some(held) => {
             let position = u64::try_from(position).map_err(|_| BAD_DATA)?;
             let delta = dump::load(held.view, position, args[3]).map_err(|why| match why {
-                Refusal::BadData => BAD_DATA,
-                Refusal::NoLayer => Fault::error("ERR invalid offset - no link found"),
-                Refusal::TooLong => Fault::error("ERR invalid chunk - Too big for current filter"),
+                LoadError::BadData => BAD_DATA,
+                LoadError::NoLayer => Fault::error("ERR invalid offset - no link found"),
+                LoadError::TooLong => {
+                    Fault::error("ERR invalid chunk - Too big for current filter")
+                }
             })?;
             held.change(held.meta, &delta, 1)?
         }

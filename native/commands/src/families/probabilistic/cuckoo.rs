@@ -213,7 +213,7 @@ fn reserve(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// The result of adding an item.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum What {
+enum AddOutcome {
     Added,
     /// The item is probably present, and duplicates were not allowed.
     Known,
@@ -233,10 +233,10 @@ fn addnx(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn add_one(ctx: &mut Context<'_, '_>, args: Args<'_>, once: bool) -> Outcome {
     let what = add_items(ctx, args[1], &args[2..], once, Some(default_shape(CAPACITY)?))?;
     match what.first() {
-        Some(What::Refused(Inserted::Full)) => Err(Fault::error("Filter is full")),
-        Some(What::Refused(_)) => Err(Fault::error("Maximum expansions reached")),
+        Some(AddOutcome::Refused(Inserted::Full)) => Err(Fault::error("Filter is full")),
+        Some(AddOutcome::Refused(_)) => Err(Fault::error("Maximum expansions reached")),
         what => {
-            ctx.reply.boolean(what == Some(&What::Added));
+            ctx.reply.boolean(what == Some(&AddOutcome::Added));
             Ok(())
         }
     }
@@ -278,11 +278,11 @@ fn add_many(ctx: &mut Context<'_, '_>, args: Args<'_>, once: bool) -> Outcome {
     ctx.reply.array(what.len());
     for what in what {
         match what {
-            What::Added if booleans => ctx.reply.boolean(true),
-            What::Added => ctx.reply.integer(1),
-            What::Known => ctx.reply.integer(0),
-            What::Refused(_) if booleans => ctx.reply.boolean(false),
-            What::Refused(_) => ctx.reply.integer(-1),
+            AddOutcome::Added if booleans => ctx.reply.boolean(true),
+            AddOutcome::Added => ctx.reply.integer(1),
+            AddOutcome::Known => ctx.reply.integer(0),
+            AddOutcome::Refused(_) if booleans => ctx.reply.boolean(false),
+            AddOutcome::Refused(_) => ctx.reply.integer(-1),
         }
     }
     Ok(())
@@ -295,7 +295,7 @@ fn add_items(
     items: Args<'_>,
     once: bool,
     shape: Option<Shape>,
-) -> Result<Vec<What>, Fault> {
+) -> Result<Vec<AddOutcome>, Fault> {
     ctx.bound(items.len(), MAX_KEYS / 4)?;
     ctx.bound(items.iter().map(|item| item.len()).sum(), MAX_COPY)?;
     let (key, lookup) = (ctx.key(name), Lookup::new(ctx));
@@ -318,14 +318,14 @@ fn add_items(
 }
 
 /// Adds the items. Returns the result for each, and the delta.
-fn run(mut edit: Edit<'_>, items: Args<'_>, once: bool) -> (Vec<What>, Option<Vec<u8>>) {
+fn run(mut edit: Edit<'_>, items: Args<'_>, once: bool) -> (Vec<AddOutcome>, Option<Vec<u8>>) {
     let mut add = |item: &&[u8]| {
         if once && edit.contains(item) {
-            return What::Known;
+            return AddOutcome::Known;
         }
         match edit.insert(item) {
-            Inserted::Yes => What::Added,
-            refused => What::Refused(refused),
+            Inserted::Yes => AddOutcome::Added,
+            refused => AddOutcome::Refused(refused),
         }
     };
     let what = items.iter().map(&mut add).collect();

@@ -4,7 +4,7 @@ use ferric_values::dice::SampleRng;
 use ferric_values::set::{Builder, Edit, Member, Set, View};
 use ferric_values::{StoredValue, ValueChange};
 
-use super::super::sampling::{Count, Urn, sample};
+use super::super::sampling::{Count, Population, sample};
 use crate::context::{Args, Context};
 use crate::families::lists::parse_at_least;
 use crate::fault::{Fault, Outcome};
@@ -117,7 +117,7 @@ fn remaining(held: &StoredValue<'_, Set>, popped: &[Member<'_>], mut left: Build
     left.finish(held.meta.expiry_ms)
 }
 
-impl<'a> Urn<Member<'a>> for View<'a> {
+impl<'a> Population<Member<'a>> for View<'a> {
     fn size(&self) -> usize {
         View::len(self)
     }

@@ -9,7 +9,7 @@ use ferric_engine::{Entry, Keep, Locked, PageSource};
 use ferric_values::{Kind, list, registry};
 use options::{Options, Order};
 use pattern::Pattern;
-use related::Related;
+use related::PatternReader;
 use vector::{Strings, Weights, score};
 
 use crate::context::{Args, Context};
@@ -97,7 +97,7 @@ fn run(ctx: &mut Context<'_, '_>, args: Args<'_>, options: &Options<'_>) -> Outc
         return Err(format!("ERR {option} option of SORT {reason}").into());
     }
     let (source, store) = (ctx.key(args[1]), options.store.map(|arg| ctx.key(arg)));
-    let mut keys = Related::new(ctx);
+    let mut keys = PatternReader::new(ctx);
     let Context { access, reply, .. } = ctx;
     let lookup = keys.lookup;
     let mut locked;
@@ -187,7 +187,7 @@ fn load(
 
 /// The indices of the elements in the requested order.
 fn arrange(
-    keys: &mut Related<'_>,
+    keys: &mut PatternReader<'_>,
     locked: &mut Locked<'_, '_>,
     loaded: &Loaded,
     options: &Options<'_>,

@@ -13,7 +13,7 @@ use crate::stored::Lookup;
 const MAX_COLD: usize = 256;
 
 /// Reads the keys that patterns name.
-pub(super) struct Related<'c> {
+pub(super) struct PatternReader<'c> {
     pub(super) lookup: Lookup<'c>,
     db: u16,
     shards: u16,
@@ -24,11 +24,11 @@ pub(super) struct Related<'c> {
     cold: usize,
 }
 
-impl<'c> Related<'c> {
-    pub(super) fn new(ctx: &Context<'c, '_>) -> Related<'c> {
+impl<'c> PatternReader<'c> {
+    pub(super) fn new(ctx: &Context<'c, '_>) -> PatternReader<'c> {
         // A pattern may name a hash field that expires.
         ctx.access.depend_on_clock();
-        Related {
+        PatternReader {
             lookup: Lookup::new(ctx),
             db: ctx.db,
             shards: ctx.shards,

@@ -7,7 +7,7 @@ use ferric_values::sorted::{SortedSet, View};
 
 use super::read::{header, put_entry};
 use crate::context::{Args, Context};
-use crate::families::sampling::{Count, Urn, sample};
+use crate::families::sampling::{Count, Population, sample};
 use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, MAX_KEYS};
 
@@ -34,7 +34,7 @@ pub fn zrandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// The ranks of a sorted set.
 struct Ranks(usize);
 
-impl Urn<usize> for Ranks {
+impl Population<usize> for Ranks {
     fn size(&self) -> usize {
         self.0
     }

@@ -9,7 +9,7 @@ use ferric_values::thresholds::Thresholds;
 use ferric_values::{Collection, ValueChange};
 
 use super::idempotence::{Recorder, Token};
-use super::ids::{self, Wanted, is_sign, parse_wanted};
+use super::ids::{self, IdRequest, is_sign, parse_wanted};
 use super::references::References;
 use super::require_format_5;
 use crate::arguments::parse_i64_or_fault;
@@ -35,7 +35,7 @@ const SYNTAX: Fault = Fault::error("ERR syntax error");
 
 /// The command whose options are parsed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Of {
+enum CommandKind {
     Xadd,
     Xtrim,
 }
@@ -48,13 +48,13 @@ struct Options<'a> {
     is_replaying: bool,
     is_from_source: bool,
     no_mkstream: bool,
-    wanted: Wanted,
+    wanted: IdRequest,
     /// Where the fields begin.
     fields: usize,
 }
 
 impl<'a> Options<'a> {
-    fn parse(args: Args<'a>, of: Of, ctx: &Context<'_, '_>) -> Result<Options<'a>, Fault> {
+    fn parse(args: Args<'a>, of: CommandKind, ctx: &Context<'_, '_>) -> Result<Options<'a>, Fault> {
         let mut options = Options {
             trim: None,
             references: None,
@@ -62,27 +62,27 @@ impl<'a> Options<'a> {
             is_replaying: ctx.caller.is_replaying(),
             is_from_source: ctx.caller.is_source(),
             no_mkstream: false,
-            wanted: Wanted::Any,
+            wanted: IdRequest::Any,
             fields: 0,
         };
         let mut limit = None;
         let mut at = 2;
         while at < args.len() {
             let (arg, more) = (args[at], args.len() - at > 1);
-            if of == Of::Xadd && is_sign(arg, b'*') {
+            if of == CommandKind::Xadd && is_sign(arg, b'*') {
                 break;
             } else if (is_option(arg, "MAXLEN") || is_option(arg, "MINID")) && more {
                 at = options.parse_trim(args, at)?;
             } else if is_option(arg, "LIMIT") && more {
                 limit = Some(at_least_0(args[at + 1], "ERR The LIMIT argument must be >= 0.")?);
                 at += 2;
-            } else if of == Of::Xadd && is_option(arg, "NOMKSTREAM") {
+            } else if of == CommandKind::Xadd && is_option(arg, "NOMKSTREAM") {
                 options.no_mkstream = true;
                 at += 1;
             } else if let (None, option @ Some(_)) = (options.references, References::parse(arg)) {
                 options.references = option;
                 at += 1;
-            } else if of == Of::Xtrim {
+            } else if of == CommandKind::Xtrim {
                 return Err(SYNTAX);
             } else if let Some((token, length)) = Token::read(&args[at..], options.token.is_some())?
             {
@@ -94,7 +94,7 @@ impl<'a> Options<'a> {
             }
         }
         // The log has the ID that was generated.
-        if options.token.is_some() && options.wanted != Wanted::Any && !options.is_replaying {
+        if options.token.is_some() && options.wanted != IdRequest::Any && !options.is_replaying {
             return Err(Fault::error(
                 "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
             ));
@@ -151,7 +151,7 @@ impl<'a> Options<'a> {
     fn check_limit(
         &mut self,
         limit: Option<u64>,
-        of: Of,
+        of: CommandKind,
         thresholds: &Thresholds,
     ) -> Result<(), Fault> {
         let Some(trim) = &mut self.trim else {
@@ -159,7 +159,7 @@ impl<'a> Options<'a> {
                 Some(1..) => Err(Fault::error(
                     "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy",
                 )),
-                _ if of == Of::Xtrim => Err(Fault::error(
+                _ if of == CommandKind::Xtrim => Err(Fault::error(
                     "ERR syntax error, XTRIM must be called with a trimming strategy",
                 )),
                 Some(0) => Err(LIMIT_IS_EXACT),
@@ -193,12 +193,12 @@ fn at_least_0(arg: &[u8], refusal: &'static str) -> Result<u64, Fault> {
 /// [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value [field value ...]`
 pub fn xadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let thresholds = &ctx.limits.thresholds;
-    let options = Options::parse(args, Of::Xadd, ctx)?;
+    let options = Options::parse(args, CommandKind::Xadd, ctx)?;
     let fields = args.get(options.fields..).unwrap_or_default();
     if fields.is_empty() || fields.len() % 2 == 1 {
         return Err(Fault::error("ERR wrong number of arguments for 'xadd' command"));
     }
-    if options.wanted == Wanted::Exactly(Id::MIN) {
+    if options.wanted == IdRequest::Exactly(Id::MIN) {
         return Err(Fault::error("ERR The ID specified in XADD must be greater than 0-0"));
     }
     let size = fields.iter().map(|arg| arg.len()).sum();
@@ -286,7 +286,7 @@ impl Addition<'_> {
         // A logged entry with an ID was added, regardless of the local records. A source sends one
         // without an ID only for a retry, and its settings may keep more records than ours.
         let forgotten = self.options.is_from_source.then_some(view.state().last);
-        if let Some(known) = known.filter(|_| self.options.wanted == Wanted::Any)
+        if let Some(known) = known.filter(|_| self.options.wanted == IdRequest::Any)
             && let Some(id) = self.recorder.find(known, producer, name).or(forgotten)
         {
             let mut delta = Delta::default();
@@ -350,7 +350,7 @@ impl Addition<'_> {
 }
 
 /// The identifier of a new entry of a stream whose last one is `last`.
-fn new_id(wanted: Wanted, last: Id, now_ms: u64) -> Result<Id, Fault> {
+fn new_id(wanted: IdRequest, last: Id, now_ms: u64) -> Result<Id, Fault> {
     const TOO_SMALL: Fault = Fault::error(
         "ERR The ID specified in XADD is equal or smaller than the target stream top item",
     );
@@ -360,20 +360,20 @@ fn new_id(wanted: Wanted, last: Id, now_ms: u64) -> Result<Id, Fault> {
         ));
     }
     let id = match wanted {
-        Wanted::Exactly(id) => Some(id),
-        Wanted::InMillisecond(ms) if ms == last.ms => {
+        IdRequest::Exactly(id) => Some(id),
+        IdRequest::InMillisecond(ms) if ms == last.ms => {
             last.seq.checked_add(1).map(|seq| Id::new(ms, seq))
         }
-        Wanted::InMillisecond(ms) => Some(Id::new(ms, 0)),
-        Wanted::Any if now_ms > last.ms => Some(Id::new(now_ms, 0)),
-        Wanted::Any => last.next(),
+        IdRequest::InMillisecond(ms) => Some(Id::new(ms, 0)),
+        IdRequest::Any if now_ms > last.ms => Some(Id::new(now_ms, 0)),
+        IdRequest::Any => last.next(),
     };
     id.filter(|id| *id > last).ok_or(TOO_SMALL)
 }
 
 /// `XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]`
 pub fn xtrim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let options = Options::parse(args, Of::Xtrim, ctx)?;
+    let options = Options::parse(args, CommandKind::Xtrim, ctx)?;
     let trim = options.trim.ok_or(SYNTAX)?;
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;

@@ -240,19 +240,23 @@ impl<'a> Claim<'a> {
 }
 
 /// XAUTOCLAIM's arguments after the consumer.
-struct Sweep {
+struct AutoClaimOptions {
     min_idle_ms: i64,
     from: Id,
     count: u64,
     just_id: bool,
 }
 
-impl Sweep {
-    fn parse(args: Args<'_>) -> Result<Sweep, Fault> {
+impl AutoClaimOptions {
+    fn parse(args: Args<'_>) -> Result<AutoClaimOptions, Fault> {
         let refusal = "ERR Invalid min-idle-time argument for XAUTOCLAIM";
         let min_idle_ms = parse_or(args[4], refusal)?.max(0);
-        let mut sweep =
-            Sweep { min_idle_ms, from: parse_from(args[5])?, count: 100, just_id: false };
+        let mut sweep = AutoClaimOptions {
+            min_idle_ms,
+            from: parse_from(args[5])?,
+            count: 100,
+            just_id: false,
+        };
         let mut argv = &args[6..];
         while let Some((arg, rest)) = argv.split_first() {
             argv = match rest {
@@ -281,7 +285,7 @@ fn parse_count(arg: &[u8]) -> Result<u64, Fault> {
 
 /// `XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]`
 pub fn xautoclaim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let sweep = Sweep::parse(args)?;
+    let sweep = AutoClaimOptions::parse(args)?;
     let (lookup, mut budget) = (Lookup::new(ctx), Budget::new(ctx));
     run(ctx, args, |claim, reply| {
         if sweep.count > MAX_ALLOCATABLE_COUNT.unsigned_abs() {
@@ -306,7 +310,7 @@ pub fn xautoclaim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// The result of XAUTOCLAIM's scan.
-struct Swept {
+struct AutoClaimResult {
     /// Where to resume; the minimum ID at the end.
     next: Id,
     claimed: Vec<Id>,
@@ -316,11 +320,15 @@ struct Swept {
 
 impl Claim<'_> {
     /// Claims pending entries in order.
-    fn sweep(&mut self, sweep: &Sweep, lookup: &Lookup<'_>) -> Result<Swept, Fault> {
+    fn sweep(
+        &mut self,
+        sweep: &AutoClaimOptions,
+        lookup: &Lookup<'_>,
+    ) -> Result<AutoClaimResult, Fault> {
         let (mut attempts, mut left) =
             (sweep.count.saturating_mul(ATTEMPTS_PER_ENTRY), sweep.count);
         let mut pending = self.group.pending().from(sweep.from);
-        let mut swept = Swept { next: Id::MIN, claimed: Vec::new(), gone: Vec::new() };
+        let mut swept = AutoClaimResult { next: Id::MIN, claimed: Vec::new(), gone: Vec::new() };
         let mut looked_at = 0;
         while attempts > 0 && left > 0 {
             let Some(entry) = pending.next() else { break };

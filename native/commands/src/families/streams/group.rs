@@ -100,7 +100,7 @@ pub fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// The state that a subcommand works on.
-struct Found<'a> {
+struct GroupContext<'a> {
     lookup: Lookup<'a>,
     stream: &'a Stream,
     /// The greatest ID assigned so far.
@@ -115,7 +115,7 @@ fn change_group(
     args: Args<'_>,
     must_exist: bool,
     event: &'static str,
-    decide: impl FnOnce(&Found<'_>, &mut Delta) -> Result<Answer, Fault>,
+    decide: impl FnOnce(&GroupContext<'_>, &mut Delta) -> Result<Answer, Fault>,
 ) -> Outcome {
     let (key, lookup, now_ms) = (ctx.key(args[2]), Lookup::new(ctx), ctx.now_ms());
     let mut locked = ctx.access.acquire(&key)?;
@@ -128,7 +128,7 @@ fn change_group(
     let mut delta = Delta::default();
     delta.group(args[3]);
     let nothing = delta.as_bytes().len();
-    let found = Found { lookup, stream: &stream, last: held.view.state().last, now_ms };
+    let found = GroupContext { lookup, stream: &stream, last: held.view.state().last, now_ms };
     match decide(&found, &mut delta)? {
         Answer::Ok => ctx.reply.ok(),
         Answer::Number(number) => ctx.reply.integer(number),

@@ -12,7 +12,7 @@ const INVALID: Fault = Fault::error("ERR Invalid stream ID specified as stream c
 
 /// The identifier that XADD is asked to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum IdRequest {
     /// `*`: generate an ID from the current time.
     Any,
     /// `ms-*`: generate an ID in this millisecond.
@@ -46,13 +46,13 @@ pub fn parse_or_end(arg: &[u8]) -> Result<Id, Fault> {
 ///
 /// # Errors
 /// The ID is invalid.
-pub fn parse_wanted(arg: &[u8]) -> Result<Wanted, Fault> {
+pub fn parse_wanted(arg: &[u8]) -> Result<IdRequest, Fault> {
     if is_sign(arg, b'*') {
-        return Ok(Wanted::Any);
+        return Ok(IdRequest::Any);
     }
     match split(arg)? {
-        (ms, Some(seq)) if seq == b"*" => Ok(Wanted::InMillisecond(parse_part(ms)?)),
-        _ => Ok(Wanted::Exactly(parse(arg)?)),
+        (ms, Some(seq)) if seq == b"*" => Ok(IdRequest::InMillisecond(parse_part(ms)?)),
+        _ => Ok(IdRequest::Exactly(parse(arg)?)),
     }
 }
 
@@ -158,9 +158,9 @@ mod tests {
 
     #[test]
     fn identifiers_wanted_by_xadd() {
-        assert_eq!(parse_wanted(b"*"), Ok(Wanted::Any));
-        assert_eq!(parse_wanted(b"7-*"), Ok(Wanted::InMillisecond(7)));
-        assert_eq!(parse_wanted(b"7"), Ok(Wanted::Exactly(Id::new(7, 0))));
+        assert_eq!(parse_wanted(b"*"), Ok(IdRequest::Any));
+        assert_eq!(parse_wanted(b"7-*"), Ok(IdRequest::InMillisecond(7)));
+        assert_eq!(parse_wanted(b"7"), Ok(IdRequest::Exactly(Id::new(7, 0))));
         assert_eq!(parse_wanted(b"7-**"), Err(INVALID));
         assert_eq!(parse_wanted(b"-"), Err(INVALID));
     }

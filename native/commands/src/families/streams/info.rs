@@ -7,7 +7,7 @@ use ferric_values::pattern::is_option;
 use ferric_values::stream::{Consumer, Group, Id, Idempotence, Stream, UNKNOWN_READ, View};
 
 use super::idempotence::Recorder;
-use super::lag::Counting;
+use super::lag::ReadCounter;
 use super::pending::since;
 use super::reply::{
     Budget, Selection, limit, no_group_at_key, put_entries, put_entry, put_id, wrong_subcommand,
@@ -140,8 +140,8 @@ fn parse_full(args: Args<'_>) -> Result<Option<u64>, Fault> {
     }
 }
 
-fn counting(view: View<'_>) -> Counting {
-    Counting::new(view.state(), view.first_id())
+fn counting(view: View<'_>) -> ReadCounter {
+    ReadCounter::new(view.state(), view.first_id())
 }
 
 fn put_name(reply: &mut Encoder, name: &[u8]) {
@@ -203,7 +203,7 @@ fn put_ends(reply: &mut Encoder, stream: &Stream, pages: &mut dyn PageSource) ->
 }
 
 /// Writes the three fields of a group's progress.
-fn put_progress(reply: &mut Encoder, group: &Group, counting: &Counting) {
+fn put_progress(reply: &mut Encoder, group: &Group, counting: &ReadCounter) {
     put_named_id(reply, "last-delivered-id", group.last);
     let known = (group.read != UNKNOWN_READ).then_some(group.read);
     for (name, number) in [("entries-read", known), ("lag", counting.lag(group))] {

@@ -8,16 +8,16 @@ use ferric_values::stream::{Group, Id, State, UNKNOWN_READ};
 
 /// The stream state that group counters depend on.
 #[derive(Clone, Copy)]
-pub struct Counting {
+pub struct ReadCounter {
     state: State,
     /// The ID of the first entry; the minimum ID if there is none.
     first: Id,
 }
 
-impl Counting {
+impl ReadCounter {
     /// Takes a stream's state and the ID of its first entry.
-    pub fn new(state: State, first: Option<Id>) -> Counting {
-        Counting { state, first: first.unwrap_or(Id::MIN) }
+    pub fn new(state: State, first: Option<Id>) -> ReadCounter {
+        ReadCounter { state, first: first.unwrap_or(Id::MIN) }
     }
 
     /// A group's counter after it has been delivered the entry `id`, following `previous`.

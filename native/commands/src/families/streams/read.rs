@@ -150,15 +150,15 @@ fn parse_timeout(now_ms: u64, arg: &[u8]) -> Result<u64, Fault> {
 }
 
 /// The reply under construction: the key and entries of each stream that has any.
-pub struct Served {
+pub struct ReadReply {
     mark: DeferredLength,
     count: usize,
 }
 
-impl Served {
+impl ReadReply {
     /// Begins a reply.
-    pub fn begin(reply: &mut Encoder) -> Served {
-        Served { mark: reply.begin_deferred(), count: 0 }
+    pub fn begin(reply: &mut Encoder) -> ReadReply {
+        ReadReply { mark: reply.begin_deferred(), count: 0 }
     }
 
     /// Starts the reply for one stream. Its entries follow.
@@ -215,7 +215,7 @@ pub fn xread(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let request = BlockRequest::new(&argv, request.keys, Kind::Stream, timeout_ms);
         return Err(ctx.caller.wait(request));
     }
-    let mut served = Served::begin(ctx.reply);
+    let mut served = ReadReply::begin(ctx.reply);
     let mut serve = |number: usize, entry: Option<Entry<'_>>, pages: &mut dyn PageSource| {
         let Some(held) = entry.map(StoredValue::<Stream>::of).transpose()? else { return Ok(()) };
         let has_more = held.view.last_id().is_some_and(|last| last > after[number]);

@@ -9,9 +9,9 @@ use ferric_values::stream::{Delta, Group, Id, Stream, View};
 use ferric_values::{Collection, Kind};
 
 use super::ids::{is_sign, parse};
-use super::lag::Counting;
+use super::lag::ReadCounter;
 use super::pending::{once_more, since};
-use super::read::{Request, Served};
+use super::read::{ReadReply, Request};
 use super::reply::{Budget, Selection, limit, no_group, put_claimed, put_each, put_entry, put_id};
 use crate::context::{Args, BlockRequest, Context};
 use crate::fault::{Fault, Outcome, WRONG_TYPE};
@@ -60,7 +60,7 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
         after.push(start(arg)?);
     }
-    let served = Served::begin(ctx.reply);
+    let served = ReadReply::begin(ctx.reply);
     let next_claim_ms = request.claim_ms.filter(|idle_ms| *idle_ms > 0);
     let next_claim_ms = next_claim_ms.map(|idle_ms| idle_ms.max(MIN_CLAIM_INTERVAL_MS));
     let mut delivery = Delivery {
@@ -168,7 +168,7 @@ struct Delivery<'a, 'c> {
     reply: &'a mut Encoder,
     budget: Budget<'c>,
     lookup: Lookup<'c>,
-    served: Served,
+    served: ReadReply,
     request: &'a Request<'a>,
     /// The group.
     name: &'a [u8],
@@ -301,7 +301,7 @@ impl Delivery<'_, '_> {
         max_count: u64,
         delta: &mut Delta,
     ) -> Result<usize, Fault> {
-        let counting = Counting::new(view.state(), view.first_id());
+        let counting = ReadCounter::new(view.state(), view.first_id());
         let from = group.last.next().unwrap_or(Id::MAX);
         let mut read = group.read;
         let mut ids = Vec::new();

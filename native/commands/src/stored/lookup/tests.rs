@@ -11,7 +11,7 @@ use ferric_test_support::Receive;
 use ferric_values::hash::Hash;
 
 use super::*;
-use crate::notifications::Wanted;
+use crate::notifications::EventFilter;
 use crate::slot;
 
 /// A value of each type that may be long, how an element is added to it, and how one is changed or
@@ -76,7 +76,7 @@ fn a_long_read_of_one_key_lets_writers_pass() {
         let mut fixture = Fixture::asynchronous();
         fill(&mut fixture, add);
         let (server, tally) = (&fixture.server, LookupCounters::default());
-        let wanted = Wanted::default();
+        let wanted = EventFilter::default();
         let events = Events::new(&wanted);
         let mut access = server.engine().enter(1);
         let key = key(&access, b"k");
@@ -106,7 +106,7 @@ fn all_keys_of_a_long_read_are_as_of_one_time() {
         fill(&mut fixture, add);
         fixture.run("SET small 1");
         let (server, tally) = (&fixture.server, LookupCounters::default());
-        let wanted = Wanted::default();
+        let wanted = EventFilter::default();
         let events = Events::new(&wanted);
         let mut access = server.engine().enter(1);
         let keys = [key(&access, b"none"), key(&access, b"small"), key(&access, b"k")];
@@ -131,7 +131,7 @@ fn a_snapshot_of_expiring_fields_keeps_their_deadlines() {
     fill(&mut fixture, "HSET k f#");
     fixture.run("HPEXPIREAT k 4102444800000 FIELDS 2 f1 f2");
     let (server, tally) = (&fixture.server, LookupCounters::default());
-    let wanted = Wanted::default();
+    let wanted = EventFilter::default();
     let events = Events::new(&wanted);
     let mut access = server.engine().enter(1);
     let key = key(&access, b"k");

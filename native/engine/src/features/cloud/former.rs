@@ -19,15 +19,16 @@ const MAX_PREFIXES: usize = (Marker::MAX_VALUES - 1) / 2;
 
 /// The IDs of the former prefixes, and whether each has been taken over.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(super) struct Former(BTreeMap<u64, bool>);
+pub(super) struct FormerPrefixes(BTreeMap<u64, bool>);
 
-impl Former {
+impl FormerPrefixes {
     /// Reads the marker, if there is one. Also returns whether it was written in another directory,
     /// in which case nothing counts as taken over.
-    pub(super) fn read(tier: &CloudTier) -> Result<Option<(Former, bool)>, Failure> {
+    pub(super) fn read(tier: &CloudTier) -> Result<Option<(FormerPrefixes, bool)>, Failure> {
         let Some(marked) = tier.marker().read()? else { return Ok(None) };
         let pairs = marked.values.get(1..).unwrap_or_default().chunks_exact(2);
-        let mut former = Former(pairs.map(|it| (it[0], it[1] != 0 && !marked.is_copy)).collect());
+        let mut former =
+            FormerPrefixes(pairs.map(|it| (it[0], it[1] != 0 && !marked.is_copy)).collect());
         marked.values.first().filter(|_| marked.is_copy).inspect(|id| former.add(**id));
         Ok(Some((former, marked.is_copy)))
     }

@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 use ferric_runtime::random::random_u64;
 
 use super::client::Session;
-use super::former::Former;
+use super::former::FormerPrefixes;
 use super::tier::{CloudTier, Failure};
 use crate::base::io::OpenMode;
 use crate::format::origin::{ARCHIVE_MARKER, TIER_MARKER};
@@ -132,12 +132,13 @@ impl Owner {
         }
         let stored = Identity::decode(&bytes).filter(|it| it.log_id == log_id);
         let had_marker = stored.as_ref().is_some_and(|it| it.has_marker);
-        let (mut former, is_copy) = Former::read(tier)?.unwrap_or((Former::default(), had_marker));
+        let (mut former, is_copy) =
+            FormerPrefixes::read(tier)?.unwrap_or((FormerPrefixes::default(), had_marker));
         if let Some(original) = stored.as_ref().filter(|_| is_copy) {
             former.add(original.id);
             tier.note_copy(original.id);
         }
-        *tier.former.lock() = if stored.is_some() { former } else { Former::default() };
+        *tier.former.lock() = if stored.is_some() { former } else { FormerPrefixes::default() };
         let identity = stored.filter(|_| !is_copy).unwrap_or_else(|| Identity::new(log_id));
         *self = Owner { identity: Some(identity.clone()), ..Owner::default() };
         Ok(identity)
@@ -269,7 +270,7 @@ impl Owner {
         Ok(true)
     }
 
-    fn mark(&mut self, tier: &CloudTier, former: Former) -> Result<(), Failure> {
+    fn mark(&mut self, tier: &CloudTier, former: FormerPrefixes) -> Result<(), Failure> {
         let identity = self.identity.clone().filter(|_| self.is_claimed);
         let identity = identity.ok_or(Failure::PrefixChanged)?;
         former.write(tier, identity.id)?;

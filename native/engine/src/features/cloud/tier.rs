@@ -13,7 +13,7 @@ use ferric_runtime::sync::Mutex;
 
 use super::client::{Client, Session};
 use super::collector::Collector;
-use super::former::Former;
+use super::former::FormerPrefixes;
 use super::leases::{Lease, Leases};
 use super::owner::Owner;
 use super::stats::Counters;
@@ -100,7 +100,7 @@ pub struct CloudTier {
     /// Locked during requests about ownership.
     pub(super) owner: Mutex<Owner>,
     /// Changed only under the lock of `owner`, and never locked during a request.
-    pub(super) former: Mutex<Former>,
+    pub(super) former: Mutex<FormerPrefixes>,
     /// The number of the last object that the prefix had before this process claimed it.
     pub(super) inherited_objects: AtomicU64,
     /// Kept here, so that reopening the store does not restart the delays.

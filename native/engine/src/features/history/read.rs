@@ -8,7 +8,7 @@ use crate::engine::Engine;
 use crate::format::address::is_in_log;
 use crate::format::record::frame::{BLOCK, Frame, HEADER};
 use crate::format::timeline::LogPosition;
-use crate::log::replication::FrameAt;
+use crate::log::replication::FrameInfo;
 use crate::store::seal::expected_end;
 
 /// Why frames could not be read.
@@ -59,7 +59,7 @@ impl Engine {
         while at.frame < committed.frame && out.len() < limit {
             let len = out.len();
             let read = self.header_at(at, committed, &mut segment_end).and_then(|frame| {
-                self.read_frame_part(&FrameAt::of(&frame), 0..frame.len as usize, out)?;
+                self.read_frame_part(&FrameInfo::of(&frame), 0..frame.len as usize, out)?;
                 Ok(frame.end())
             });
             match read {

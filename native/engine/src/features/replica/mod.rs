@@ -17,7 +17,7 @@ use crossbeam_epoch as epoch;
 pub use crate::format::error::ReceiveError;
 pub use crate::format::names::OWNER_FILE;
 pub use crate::format::record::manifest::Identity;
-pub use crate::log::replication::{FrameAt, LogEnd, Replication};
+pub use crate::log::replication::{FrameInfo, LogEnd, Replication};
 pub use crate::store::access::FollowerRead;
 
 use crate::Lsn;

@@ -13,7 +13,7 @@ const FLAG_SUMMARY: u32 = 1;
 
 /// One segment of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Listed {
+pub(crate) struct ListedSegment {
     /// Its first address divided by the segment size, region included.
     pub number: u64,
     /// Segment sizes it covers.
@@ -33,7 +33,7 @@ pub(crate) struct SegmentsFile {
     /// Log segments from this id on belong to the store even if unlisted; lower ones only if
     /// listed.
     pub log_next: u64,
-    pub segments: Vec<Listed>,
+    pub segments: Vec<ListedSegment>,
 }
 
 impl SegmentsFile {
@@ -81,7 +81,7 @@ impl SegmentsFile {
     }
 }
 
-fn put_entry(out: &mut Vec<u8>, listed: &Listed) {
+fn put_entry(out: &mut Vec<u8>, listed: &ListedSegment) {
     let flags = if listed.summary.is_some() { FLAG_SUMMARY } else { 0 };
     let summary = listed.summary.unwrap_or_default();
     out.extend_from_slice(&listed.number.to_le_bytes());
@@ -93,7 +93,7 @@ fn put_entry(out: &mut Vec<u8>, listed: &Listed) {
     }
 }
 
-fn get_entry(bytes: &[u8]) -> Listed {
+fn get_entry(bytes: &[u8]) -> ListedSegment {
     let summary = Summary {
         end: u64_at(bytes, 16),
         records: u64_at(bytes, 24),
@@ -103,7 +103,11 @@ fn get_entry(bytes: &[u8]) -> Listed {
         max_sequence: u64_at(bytes, 56),
     };
     let known = u32_at(bytes, 12) & FLAG_SUMMARY != 0;
-    Listed { number: u64_at(bytes, 0), span: u32_at(bytes, 8), summary: known.then_some(summary) }
+    ListedSegment {
+        number: u64_at(bytes, 0),
+        span: u32_at(bytes, 8),
+        summary: known.then_some(summary),
+    }
 }
 
 #[cfg(test)]
@@ -111,13 +115,13 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn listed() -> impl Strategy<Value = Listed> {
+    fn listed() -> impl Strategy<Value = ListedSegment> {
         (any::<u64>(), any::<u32>(), any::<Option<[u64; 6]>>()).prop_map(|(number, span, words)| {
             let summary =
                 words.map(|[end, records, tombstones, bytes, min_sequence, max_sequence]| {
                     Summary { end, records, tombstones, bytes, min_sequence, max_sequence }
                 });
-            Listed { number, span, summary }
+            ListedSegment { number, span, summary }
         })
     }
 

@@ -114,7 +114,7 @@ pub(crate) struct CacheCounts {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Which {
+enum QueueKind {
     Probation,
     Main,
 }
@@ -256,8 +256,8 @@ impl Cache {
             if done >= work || self.chunks.is_clogged() {
                 return false;
             }
-            let may_stay = which == Which::Probation || done < work / 2;
-            let awaited = which == Which::Probation && oldest.head.is_unread();
+            let may_stay = which == QueueKind::Probation || done < work / 2;
+            let awaited = which == QueueKind::Probation && oldest.head.is_unread();
             let stays = may_stay && (awaited || oldest.head.reuse() > 0);
             done += LOOKUP_COST_BYTES;
             if oldest.head.is_dead() {
@@ -273,9 +273,9 @@ impl Cache {
     }
 
     /// The next entry to evict or retain.
-    fn victim<'g>(&self, goal: u64, guard: &'g Guard) -> Option<(Which, Oldest<'g>)> {
-        let probation = || Some((Which::Probation, self.probation.oldest(guard)?));
-        let main = || Some((Which::Main, self.main.oldest(guard)?));
+    fn victim<'g>(&self, goal: u64, guard: &'g Guard) -> Option<(QueueKind, Oldest<'g>)> {
+        let probation = || Some((QueueKind::Probation, self.probation.oldest(guard)?));
+        let main = || Some((QueueKind::Main, self.main.oldest(guard)?));
         if self.probation.held() > goal / PROBATION_PART {
             probation().or_else(main)
         } else {
@@ -287,16 +287,16 @@ impl Cache {
     /// must be evicted.
     fn keep(
         &mut self,
-        which: Which,
+        which: QueueKind,
         oldest: &Oldest<'_>,
         repoint: &mut Repoint<'_>,
         guard: &Guard,
     ) -> bool {
         let reuse = match which {
             // Its first read, by the command that requested it, is still to come and is no reuse.
-            Which::Probation if oldest.head.is_unread() => None,
-            Which::Probation => Some(0),
-            Which::Main => Some(oldest.head.reuse().saturating_sub(1)),
+            QueueKind::Probation if oldest.head.is_unread() => None,
+            QueueKind::Probation => Some(0),
+            QueueKind::Main => Some(oldest.head.reuse().saturating_sub(1)),
         };
         if oldest.alone {
             reuse.into_iter().for_each(|reuse| oldest.head.set_reuse(reuse));
@@ -321,15 +321,15 @@ impl Cache {
             }
         }
         match which {
-            Which::Probation => self.counts.promotions += 1,
-            Which::Main => self.counts.rounds += 1,
+            QueueKind::Probation => self.counts.promotions += 1,
+            QueueKind::Main => self.counts.rounds += 1,
         }
         true
     }
 
     fn evict(
         &mut self,
-        which: Which,
+        which: QueueKind,
         oldest: &Oldest<'_>,
         repoint: &mut Repoint<'_>,
         guard: &Guard,
@@ -338,7 +338,7 @@ impl Cache {
         let moved = Moved { space, hash, from: oldest.address, to: oldest.head.origin() };
         if repoint(moved) {
             self.counts.evictions += 1;
-            if which == Which::Probation {
+            if which == QueueKind::Probation {
                 self.ghosts.fit(self.main.entries());
                 self.ghosts.add(space, hash);
             }
@@ -348,10 +348,10 @@ impl Cache {
         self.queue(which).pass(oldest, guard);
     }
 
-    fn queue(&mut self, which: Which) -> &mut Queue {
+    fn queue(&mut self, which: QueueKind) -> &mut Queue {
         match which {
-            Which::Probation => &mut self.probation,
-            Which::Main => &mut self.main,
+            QueueKind::Probation => &mut self.probation,
+            QueueKind::Main => &mut self.main,
         }
     }
 }

@@ -27,7 +27,7 @@ pub(crate) struct Start {
 
 /// A chain as its records describe it. Its parts and carried deltas have not been checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Followed {
+pub(crate) struct FollowedChain {
     pub key: Box<[u8]>,
     /// Header of the newest record.
     pub header: Header,
@@ -55,13 +55,16 @@ pub(crate) struct Broken {
 pub(crate) fn follow(
     starts: &[Start],
     locate: &dyn Fn(u64) -> Option<FileLocation>,
-) -> Vec<Result<Followed, Broken>> {
+) -> Vec<Result<FollowedChain, Broken>> {
     let mut walks: Vec<Walk> = starts.iter().map(|start| Walk::new(*start)).collect();
     loop {
         let open = walks.iter().zip(0..).filter(|(walk, _)| walk.outcome.is_none());
-        let wanted =
-            open.map(|(walk, at)| Wanted { at: walk.next.address(), len: walk.wants, walk: at });
-        let mut wanted: Vec<Wanted> = wanted.collect();
+        let wanted = open.map(|(walk, at)| PendingRead {
+            at: walk.next.address(),
+            len: walk.wants,
+            walk: at,
+        });
+        let mut wanted: Vec<PendingRead> = wanted.collect();
         if wanted.is_empty() {
             return walks.into_iter().filter_map(|walk| walk.outcome).collect();
         }
@@ -83,7 +86,7 @@ pub(crate) fn follow(
 /// The first part or delta of a chain that is not at its address, and the reason. Checks only the
 /// records' headers and keys.
 pub(crate) fn missing(
-    followed: &Followed,
+    followed: &FollowedChain,
     locate: &dyn Fn(u64) -> Option<FileLocation>,
 ) -> Option<(u64, String)> {
     let (records, key) = (&followed.records, &*followed.key);
@@ -130,7 +133,7 @@ fn image_head(header: &Header) -> u64 {
 
 /// A walk's next read: a record, or its first bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Wanted {
+struct PendingRead {
     at: u64,
     len: u64,
     /// Index of the walk.
@@ -138,10 +141,10 @@ struct Wanted {
 }
 
 /// How many of the first reads are combined into one, in a segment that ends at `limit`.
-fn neighbours(wanted: &[Wanted], limit: u64) -> usize {
+fn neighbours(wanted: &[PendingRead], limit: u64) -> usize {
     let start = wanted[0].at;
     let mut end = start + wanted[0].len;
-    let near = |next: &&Wanted| {
+    let near = |next: &&PendingRead| {
         let joined = end.max(next.at + next.len);
         let fits = next.at < limit && next.at <= end + MAX_GAP && joined - start <= MAX_READ;
         end = if fits { joined } else { end };
@@ -151,7 +154,7 @@ fn neighbours(wanted: &[Wanted], limit: u64) -> usize {
 }
 
 /// Performs the reads, the first of which begins at `place`, and advances their walks.
-fn read(place: &FileLocation, wanted: &[Wanted], walks: &mut [Walk]) {
+fn read(place: &FileLocation, wanted: &[PendingRead], walks: &mut [Walk]) {
     let start = wanted[0].at;
     let heads: Option<Vec<_>> =
         wanted.iter().map(|one| remote_head(place, one.at - start)).collect();
@@ -206,7 +209,7 @@ struct Walk {
     /// Sequence number of the record visited last, and how many deltas must precede it.
     sequence: u64,
     left: Option<u32>,
-    outcome: Option<Result<Followed, Broken>>,
+    outcome: Option<Result<FollowedChain, Broken>>,
 }
 
 impl Walk {
@@ -349,6 +352,6 @@ impl Walk {
             records.extend(std::mem::take(&mut self.deltas).into_iter().rev(), head.deltas);
         }
         let ends_in_meta = header.kind == Kind::Delta && header.value_len as usize == LEAD_LEN;
-        self.outcome = Some(Ok(Followed { key, header, records, ends_in_meta }));
+        self.outcome = Some(Ok(FollowedChain { key, header, records, ends_in_meta }));
     }
 }

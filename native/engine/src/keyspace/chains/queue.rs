@@ -134,17 +134,17 @@ impl RewriteJob {
 
 /// Requests that are unfinished when the thread ends.
 #[derive(Default)]
-struct Left {
+struct Unfinished {
     waiters: Vec<Waiter>,
     base_rewrites: VecDeque<RewriteJob>,
 }
 
 impl State {
-    fn abandon(&mut self) -> Left {
+    fn abandon(&mut self) -> Unfinished {
         self.wanted.clear();
         self.reads_done.clear();
         self.reading.clear();
-        Left {
+        Unfinished {
             waiters: self.flights.abandon(),
             base_rewrites: std::mem::take(&mut self.base_rewrites),
         }
@@ -316,13 +316,13 @@ impl Objects {
     pub(crate) fn stop(&self) {
         let mut state = self.state.lock();
         state.stopped = true;
-        let left = if state.running { Left::default() } else { state.abandon() };
+        let left = if state.running { Unfinished::default() } else { state.abandon() };
         drop(state);
         self.wake.notify_one();
         self.give_up(left);
     }
 
-    fn give_up(&self, left: Left) {
+    fn give_up(&self, left: Unfinished) {
         left.base_rewrites.into_iter().for_each(|job| job.end(RewriteOutcome::Refused));
         self.call(left.waiters);
     }

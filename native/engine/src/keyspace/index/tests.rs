@@ -330,7 +330,7 @@ fn tables_that_make_no_index_are_refused() {
             .rev()
             .map(|depth| TableCopy { prefix: 1 << (HASH_BITS - depth), ..narrow(depth) }),
     );
-    assert!(matches!(load(&narrowing), Err(LoadError::Disproportion { .. })));
+    assert!(matches!(load(&narrowing), Err(LoadError::OversizedDirectory { .. })));
 }
 
 #[test]

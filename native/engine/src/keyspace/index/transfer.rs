@@ -89,7 +89,7 @@ pub(crate) enum LoadError {
     Incomplete(u64),
     /// The directory would be far too large for the number of tables.
     #[error("a directory of {entries} entries for {tables} tables")]
-    Disproportion {
+    OversizedDirectory {
         /// Entries of the directory.
         entries: u64,
         /// Tables that it would point to.
@@ -154,7 +154,7 @@ impl IndexLoader {
         }
         let (entries, tables) = (1u64 << self.depth, self.leaves.len() as u64);
         if entries > SMALL_DIRECTORY && entries > tables * MAX_ENTRIES_PER_TABLE {
-            return Err(LoadError::Disproportion { entries, tables });
+            return Err(LoadError::OversizedDirectory { entries, tables });
         }
         let mut owners = Vec::with_capacity(entries as usize);
         for (number, leaf) in self.leaves.iter().enumerate() {

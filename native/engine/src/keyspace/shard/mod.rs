@@ -27,7 +27,7 @@ pub(crate) struct Space {
     pub id: u32,
     pub index: Index,
     /// How many keys expire.
-    pub ends: Ends,
+    pub ends: ExpiryCounts,
     /// Position of the last flush or swap, on which every read of the keyspace depends.
     pub lsn: u64,
     /// The values that are kept as objects.
@@ -37,7 +37,7 @@ pub(crate) struct Space {
 impl Space {
     pub(crate) fn new(id: u32, trash: &DeferredFree, heap: &HeapGauge) -> Space {
         let (index, chains) = (Index::new(trash.clone()), Chains::new(heap.clone()));
-        Space { id, index, ends: Ends::default(), lsn: 0, chains }
+        Space { id, index, ends: ExpiryCounts::default(), lsn: 0, chains }
     }
 
     /// Finds the entry with this hash whose chain includes the record at `address`, and the chain's
@@ -66,14 +66,14 @@ impl Space {
 
 /// How many index entries belong to keys that expire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Ends {
+pub(crate) struct ExpiryCounts {
     /// Keys that were given an expiry.
     pub given: u64,
     /// Keys that expire with the last of their value's contents, as a hash does with its fields.
     pub of_contents: u64,
 }
 
-impl Ends {
+impl ExpiryCounts {
     /// Keys of both kinds.
     pub(crate) fn all(self) -> u64 {
         self.given + self.of_contents
@@ -92,7 +92,7 @@ impl Ends {
     }
 
     /// Subtracts entries that were removed.
-    pub(crate) fn subtract(&mut self, gone: Ends) {
+    pub(crate) fn subtract(&mut self, gone: ExpiryCounts) {
         self.given -= gone.given;
         self.of_contents -= gone.of_contents;
     }

@@ -53,7 +53,7 @@ pub(crate) struct Section {
 
 /// A checkpoint's metadata, except for the locations of its blocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FooterOf {
+pub(crate) struct FooterMeta {
     pub log_id: u64,
     pub id: u64,
     /// Where log replay begins.
@@ -76,7 +76,7 @@ pub(crate) struct FooterOf {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Footer {
     pub version: u32,
-    pub of: FooterOf,
+    pub of: FooterMeta,
     /// One for each shard.
     pub sections: Vec<Section>,
 }
@@ -125,7 +125,7 @@ impl Footer {
             term: Term::decode(word(4))?,
             previous_end: word(5),
         };
-        let of = FooterOf {
+        let of = FooterMeta {
             log_id: word(0),
             id: word(1),
             mark,
@@ -205,7 +205,7 @@ impl Writer {
     }
 
     /// Adds the footer, makes the file durable, and returns its length.
-    pub(crate) fn finish(mut self, of: FooterOf) -> IoResult<u64> {
+    pub(crate) fn finish(mut self, of: FooterMeta) -> IoResult<u64> {
         let sections = std::mem::take(&mut self.sections);
         let footer = Footer { version: VERSION, of, sections }.encode();
         let mut end = [0u8; END];
@@ -341,10 +341,10 @@ mod tests {
         SimIo::new().open(Path::new("/f"), OpenMode::Create).unwrap()
     }
 
-    fn of() -> FooterOf {
+    fn of() -> FooterMeta {
         let term = Term { number: 2, is_exact: true };
         let mark = Mark { position: 4096, number: 7, term, previous_end: 8192 };
-        FooterOf {
+        FooterMeta {
             log_id: 5,
             id: 3,
             mark,

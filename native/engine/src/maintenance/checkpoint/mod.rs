@@ -16,12 +16,12 @@ use crossbeam_epoch as epoch;
 
 use crate::base::io::OpenMode;
 use crate::format::address::{Region, position, region};
-use crate::format::record::segments_file::{Listed, SegmentsFile};
+use crate::format::record::segments_file::{ListedSegment, SegmentsFile};
 use crate::keyspace::index::{Slot, TableCopy};
 use crate::log::{Files, SegmentState};
 use crate::store::core::Core;
 pub(crate) use format::{Block, FIRST_VERSION, Footer, SectionReader, read_footer};
-use format::{FooterOf, Writer};
+use format::{FooterMeta, Writer};
 
 /// Why a checkpoint is not taken.
 const STILL_IN_USE: &str = "a segment that is to be removed is still in use";
@@ -39,7 +39,7 @@ pub(crate) struct Checkpointer {
 
 /// A checkpoint that was published.
 #[derive(Clone, Debug)]
-pub(crate) struct Taken {
+pub(crate) struct TakenCheckpoint {
     /// The log is replayed from here on.
     pub begin: u64,
     /// While the log has this sequence number, no record lies after `begin`. 0 if some do.
@@ -68,13 +68,13 @@ impl Checkpointer {
     ///
     /// # Errors
     /// Describes the failure. Nothing was dropped then, and the files on disk are still consistent.
-    pub(crate) fn publish(&mut self, removed: &[u64]) -> Result<Taken, String> {
+    pub(crate) fn publish(&mut self, removed: &[u64]) -> Result<TakenCheckpoint, String> {
         let id = self.next_id;
         self.next_id += 1;
         let (taken, list) =
             self.write(id, removed).inspect_err(|_| self.files.discard_checkpoint())?;
         let left_over = self.commit(&list, removed)?;
-        Ok(Taken { left_over, ..taken })
+        Ok(TakenCheckpoint { left_over, ..taken })
     }
 
     /// Removes segments like [`Checkpointer::publish`], but takes no checkpoint and removes the
@@ -132,7 +132,7 @@ impl Checkpointer {
 
     /// Writes a checkpoint under its final name. Also returns the segment list that will publish
     /// it.
-    fn write(&self, id: u64, removed: &[u64]) -> Result<(Taken, SegmentsFile), String> {
+    fn write(&self, id: u64, removed: &[u64]) -> Result<(TakenCheckpoint, SegmentsFile), String> {
         let failed = |error: std::io::Error| format!("writing checkpoint {id}: {error}");
         let core = &*self.core;
         let settled = Some(core.log.sequence()).filter(|_| core.log.undurable() == 0).unwrap_or(0);
@@ -156,7 +156,7 @@ impl Checkpointer {
         let is_wasted = !removed.is_empty() && core.log.admission.is_tight();
         let list = self.list([id, if is_wasted { 0 } else { self.newest }], removed);
         let segments = list.segments.iter().map(|listed| listed.number).collect();
-        let footer = FooterOf {
+        let footer = FooterMeta {
             log_id: self.files.log_id,
             id,
             mark,
@@ -169,7 +169,10 @@ impl Checkpointer {
         };
         let bytes = writer.finish(footer).map_err(failed)?;
         self.files.name_checkpoint(id).map_err(failed)?;
-        Ok((Taken { begin: mark.position, sequence: settled, bytes, left_over: None }, list))
+        Ok((
+            TakenCheckpoint { begin: mark.position, sequence: settled, bytes, left_over: None },
+            list,
+        ))
     }
 
     /// Copies the tables of one shard. Key spaces are identified by generation, since a swap
@@ -265,7 +268,11 @@ impl Checkpointer {
         let listed = states
             .iter()
             .filter(|state| state.has_file && !removed.contains(&state.number))
-            .map(|state| Listed { number: state.number, span: state.span, summary: state.summary });
+            .map(|state| ListedSegment {
+                number: state.number,
+                span: state.span,
+                summary: state.summary,
+            });
         SegmentsFile {
             log_id: self.files.log_id,
             newest,

@@ -81,7 +81,7 @@ pub(super) fn rewrite_shared(
 ) -> Result<(), Failure> {
     // Shards are scanned one by one, so a value that moves between keys meanwhile could be missed
     // in all of them.
-    let _leaving = Leaving::announce(core, inputs);
+    let _leaving = SharingBlock::announce(core, inputs);
     loop {
         let values = sharing(core, inputs, |_| true);
         if values.is_empty() {
@@ -92,17 +92,17 @@ pub(super) fn rewrite_shared(
 }
 
 /// While this guard lives, no other key can receive a value that has records in the given segments.
-pub(super) struct Leaving<'c>(&'c Core);
+pub(super) struct SharingBlock<'c>(&'c Core);
 
-impl Leaving<'_> {
-    pub(super) fn announce<'c>(core: &'c Core, inputs: &[SegmentInfo]) -> Leaving<'c> {
+impl SharingBlock<'_> {
+    pub(super) fn announce<'c>(core: &'c Core, inputs: &[SegmentInfo]) -> SharingBlock<'c> {
         let ranges = inputs.iter().map(|input| input.start..input.summary.end);
         core.retention.set_leaving(ranges.collect());
-        Leaving(core)
+        SharingBlock(core)
     }
 }
 
-impl Drop for Leaving<'_> {
+impl Drop for SharingBlock<'_> {
     fn drop(&mut self) {
         self.0.retention.set_leaving(Vec::new());
     }

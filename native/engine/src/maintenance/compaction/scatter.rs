@@ -43,7 +43,7 @@ impl Rewrite {
 
 /// The totals for values with deltas in one segment.
 #[derive(Default)]
-struct Tenants {
+struct SegmentTotals {
     /// The bytes of their records here, and of their new bases.
     held: u64,
     cost: u64,
@@ -59,7 +59,7 @@ pub(crate) struct Scatter {
     /// By how many bytes their records exceed their images. That garbage counts as live.
     pub excess: u64,
     /// By the segment's first address.
-    segments: HashMap<u64, Tenants>,
+    segments: HashMap<u64, SegmentTotals>,
 }
 
 impl Scatter {

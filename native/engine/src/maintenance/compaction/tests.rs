@@ -438,7 +438,7 @@ fn a_value_is_written_again_for_another_key_while_merging_takes_its_records_away
         let mut access = store.enter();
         let [from, to] = [&b"from"[..], b"to"].map(|key| access.key(0, route(key, 3), key));
         let mut locked = access.lock_all([&from, &to]);
-        locked.share(&from, &to, Meta::default(), Source::Goes).expect("no error")
+        locked.share(&from, &to, Meta::default(), Source::Deleted).expect("no error")
     };
     let everything = SegmentInfo {
         number: 0,
@@ -447,7 +447,7 @@ fn a_value_is_written_again_for_another_key_while_merging_takes_its_records_away
         summary: Summary { end: u64::MAX, ..Summary::default() },
         live: Share::default(),
     };
-    let leaving = base_rewrite::Leaving::announce(&store.core, &[everything]);
+    let leaving = base_rewrite::SharingBlock::announce(&store.core, &[everything]);
     assert!(!share());
     drop(leaving);
     assert!(share());

@@ -19,7 +19,7 @@ use ferric_runtime::time;
 use crate::keyspace::shard::Shard;
 use crate::log::Files;
 use crate::log::counters::Counters;
-use crate::maintenance::checkpoint::{Checkpointer, Taken};
+use crate::maintenance::checkpoint::{Checkpointer, TakenCheckpoint};
 use crate::maintenance::compaction;
 use crate::maintenance::compaction::{Compactor, Control};
 use crate::maintenance::disk::Disk;
@@ -122,7 +122,7 @@ pub(crate) struct Worker {
     /// Whether the next compaction round may begin at once.
     more_to_compact: bool,
     /// The last checkpoint.
-    last: Taken,
+    last: TakenCheckpoint,
     taken_at: Instant,
     /// A checkpoint is due regardless of writes, because there is no usable one.
     urgent: bool,
@@ -299,7 +299,7 @@ impl Worker {
             awaited_pin: None,
             files: start.files,
             more_to_compact: false,
-            last: Taken { begin, sequence, bytes: 0, left_over: None },
+            last: TakenCheckpoint { begin, sequence, bytes: 0, left_over: None },
             taken_at: time::now(),
             urgent: start.rebuilt,
             failed: 0,

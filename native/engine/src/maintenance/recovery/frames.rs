@@ -11,7 +11,7 @@ use crate::Lsn;
 use crate::base::io::File;
 use crate::format::error::OpenError;
 use crate::format::record::frame::{BLOCK, Frame, HEADER};
-use crate::log::replication::{FrameAt, LogEnd};
+use crate::log::replication::{FrameInfo, LogEnd};
 use crate::log::{Mark, UncommittedFrames};
 
 /// Limits on the listed end of the log, in bytes and in frames. A store that lags by no more than
@@ -72,7 +72,7 @@ pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd
             && let Some(frame) = headers.at(address)?
         {
             first.get_or_insert(frame);
-            frames.push(FrameAt::of(&frame));
+            frames.push(FrameInfo::of(&frame));
             if frame.address >= chain.committed {
                 let previous_end = segment.header.previous_end;
                 let behind = Mark::behind(&frame, previous_end);
@@ -116,7 +116,7 @@ pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd
         }
         limit = segment.header.previous_end;
     }
-    let is_committed = |frame: &&FrameAt| frame.address + frame.len <= chain.committed;
+    let is_committed = |frame: &&FrameInfo| frame.address + frame.len <= chain.committed;
     let last = known.frames.iter().take_while(is_committed).last();
     known.committed = last.map_or(known.before.0, |last| last.number);
     Ok(SharedEnd { log_end: known, uncommitted })

@@ -10,7 +10,7 @@ use crate::format::error::OpenError;
 use crate::format::record::frame::BLOCK;
 use crate::format::record::hint::{Frames, HintHeader};
 use crate::format::record::segment_header::SegmentHeader;
-use crate::format::record::segments_file::{Listed, SegmentsFile};
+use crate::format::record::segments_file::{ListedSegment, SegmentsFile};
 use crate::format::record::summary::Summary;
 use crate::format::stub::is_stub;
 use crate::log::Files;
@@ -87,7 +87,7 @@ impl Inventory {
         let listing = files.listing().map_err(OpenError::io("list", &files.dir))?;
         let list = if listing.list { Some(read_list(files)?) } else { None };
         let log_next = list.as_ref().map_or(0, |list| list.log_next);
-        let mut listed: BTreeMap<u64, Listed> = BTreeMap::new();
+        let mut listed: BTreeMap<u64, ListedSegment> = BTreeMap::new();
         for entry in list.iter().flat_map(|list| &list.segments) {
             listed.insert(entry.number, *entry);
         }
@@ -167,7 +167,7 @@ fn read_list(files: &Files) -> Result<SegmentsFile, OpenError> {
 fn open_segment(
     files: &Files,
     number: u64,
-    listed: Option<Listed>,
+    listed: Option<ListedSegment>,
 ) -> Result<SegmentFile, OpenError> {
     let path = files.path_of(number);
     let start = number << files.shift;

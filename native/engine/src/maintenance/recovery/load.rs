@@ -51,7 +51,7 @@ pub(crate) fn load(
     if !is_whole_behind(inventory, of.mark.position) {
         return Err("later segments have been compacted".into());
     }
-    let known = Known::of(inventory, files.shift);
+    let known = KnownSegments::of(inventory, files.shift);
     let sections = footer.sections.iter().enumerate().collect();
     let parts: Result<Vec<Parts>, String> = in_parallel(sections, |(shard, section)| {
         let blocks = SectionReader::new(&*file, *section);
@@ -82,7 +82,7 @@ fn is_whole_behind(inventory: &Inventory, begin: u64) -> bool {
 fn load_section(
     shard: u32,
     mut blocks: SectionReader<'_>,
-    known: &Known,
+    known: &KnownSegments,
     trash: &DeferredFree,
     adopt: impl Fn(&mut [Slot]) -> Result<(), String>,
 ) -> Result<Parts, String> {
@@ -133,14 +133,14 @@ fn finish_index(loader: Option<(u32, IndexLoader)>, parts: &mut Parts) -> Result
 }
 
 /// The segments that entries may point to, for a quick look-up.
-struct Known {
+struct KnownSegments {
     shift: u32,
     regions: [Vec<bool>; 2],
 }
 
-impl Known {
-    fn of(inventory: &Inventory, shift: u32) -> Known {
-        let mut known = Known { shift, regions: [Vec::new(), Vec::new()] };
+impl KnownSegments {
+    fn of(inventory: &Inventory, shift: u32) -> KnownSegments {
+        let mut known = KnownSegments { shift, regions: [Vec::new(), Vec::new()] };
         for segment in inventory.segments() {
             let region = (segment.start >> POSITION_BITS) as usize;
             let first = (position(segment.start) >> shift) as usize;

@@ -244,13 +244,13 @@ struct Read {
     last: Option<Arc<Memory>>,
     /// End of the previous segment's frames, if the log ends where a segment would begin.
     previous_end: u64,
-    used: Used,
+    used: UsedCheckpoint,
     report: Report,
 }
 
 /// Id, start position and sequence number of the checkpoint that was used; zeros without one.
 #[derive(Clone, Copy, Default)]
-struct Used {
+struct UsedCheckpoint {
     id: u64,
     begin: u64,
     sequence: u64,
@@ -294,7 +294,7 @@ fn read_index(
     let kind = if empty { "new" } else { "rebuild" };
     let report = Report { kind, note, replayed: rebuilt.state.replayed };
     let (state, chain) = (rebuilt.state, rebuilt.chain);
-    Ok(Read { state, chain, last, previous_end: 0, used: Used::default(), report })
+    Ok(Read { state, chain, last, previous_end: 0, used: UsedCheckpoint::default(), report })
 }
 
 /// Replays the end of the log over a checkpoint.
@@ -344,8 +344,12 @@ fn read_end(
         .zip(mappings)
         .map(|(segment, mapping)| keep(context.segments, segment, mapping, trash));
     let last = kept.last();
-    let used =
-        Used { id: of.id, begin, sequence: of.sequence, time_ms: u64::from(of.used_s) * 1000 };
+    let used = UsedCheckpoint {
+        id: of.id,
+        begin,
+        sequence: of.sequence,
+        time_ms: u64::from(of.used_s) * 1000,
+    };
     let report = Report { replayed: state.replayed, ..report };
     Ok(Read { state, chain, last, previous_end: of.mark.previous_end, used, report })
 }
@@ -366,7 +370,7 @@ fn start(
     core: &Arc<Core>,
     files: &Arc<Files>,
     inventory: &Inventory,
-    used: Used,
+    used: UsedCheckpoint,
     report: &Report,
     tail_segment: u64,
 ) -> Start {

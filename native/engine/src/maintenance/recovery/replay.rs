@@ -13,7 +13,7 @@ use ferric_runtime::{channel, thread};
 use super::chain::Chain;
 use super::inventory::SegmentFile;
 use super::prehashed::Prehashed;
-use super::resolve::{Question, answer, has_key};
+use super::resolve::{KeyCheck, answer, has_key};
 use super::state::{Parts, State, threads};
 use crate::base::deferred_free::DeferredFree;
 use crate::base::io::Mapping;
@@ -57,7 +57,7 @@ impl Tail<'_> {
 }
 
 /// A record of a key, as sent to a worker.
-struct Seen<'a> {
+struct KeyRecord<'a> {
     address: u64,
     shard: u16,
     kind: Kind,
@@ -164,8 +164,8 @@ fn verify_before(
 
 /// Distributes records to the workers.
 struct Dispatch<'a, 's> {
-    senders: Vec<SyncSender<Vec<Seen<'a>>>>,
-    batches: HashMap<usize, Vec<Seen<'a>>>,
+    senders: Vec<SyncSender<Vec<KeyRecord<'a>>>>,
+    batches: HashMap<usize, Vec<KeyRecord<'a>>>,
     state: &'s mut State,
 }
 
@@ -185,7 +185,7 @@ impl<'a> Dispatch<'a, '_> {
         }
         let options = context.options;
         let shard = (options.route)(record.key, options.shards);
-        let seen = Seen {
+        let seen = KeyRecord {
             address,
             shard,
             kind: header.kind,
@@ -245,7 +245,10 @@ struct Worker<'a, 't> {
 impl<'t> Worker<'_, 't> {
     /// # Errors
     /// A record cannot be read.
-    fn run(mut self, batches: Receiver<Vec<Seen<'t>>>) -> Result<Vec<(usize, Parts)>, OpenError> {
+    fn run(
+        mut self,
+        batches: Receiver<Vec<KeyRecord<'t>>>,
+    ) -> Result<Vec<(usize, Parts)>, OpenError> {
         let options = self.context.options;
         let stamp = options.usage.first((options.clock.steady_ms() / 1000) as u32);
         let share = options.max_memory / 2 / threads(options.shards.into()) as u64;
@@ -260,7 +263,7 @@ impl<'t> Worker<'_, 't> {
         Ok(self.shards)
     }
 
-    fn see(&mut self, seen: Seen<'t>, stamp: u32) {
+    fn see(&mut self, seen: KeyRecord<'t>, stamp: u32) {
         let long = long_hash(self.context.hash_seed, seen.key);
         let shard = self.shards.iter().position(|(shard, _)| *shard == usize::from(seen.shard));
         let shard = shard.expect("records go to the worker that has their shard") as u16;
@@ -275,7 +278,7 @@ impl<'t> Worker<'_, 't> {
     fn enter(&mut self) -> Result<(), OpenError> {
         let winners: Vec<(Hashed<'t>, Winner)> = self.winners.drain().collect();
         let (tail, shards) = (self.tail, &mut self.shards);
-        let mut questions: Vec<Question> = Vec::new();
+        let mut questions: Vec<KeyCheck> = Vec::new();
         for (number, (key, winner)) in winners.iter().enumerate() {
             let index = index_of(self.context.trash, shards, key, winner);
             let before = questions.len();
@@ -284,7 +287,7 @@ impl<'t> Worker<'_, 't> {
                 match tail.at(address) {
                     Some(record) => has_key(record, key.key),
                     None => {
-                        questions.push(Question { address, winner: number });
+                        questions.push(KeyCheck { address, winner: number });
                         false
                     }
                 }

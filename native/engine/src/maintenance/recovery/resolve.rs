@@ -22,7 +22,7 @@ const RECORDS_PER_READER: usize = 256;
 
 /// Asks whether the record at `address` has the key of `winner`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Question {
+pub(crate) struct KeyCheck {
     pub address: u64,
     pub winner: usize,
 }
@@ -34,9 +34,9 @@ pub(crate) struct Question {
 pub(crate) fn answer<'k>(
     dir: &Path,
     segments: &Segments,
-    questions: &mut [Question],
+    questions: &mut [KeyCheck],
     key_of: impl Fn(usize) -> &'k [u8] + Sync,
-) -> Result<Vec<Question>, OpenError> {
+) -> Result<Vec<KeyCheck>, OpenError> {
     questions.sort_unstable();
     let readers = questions.len().div_ceil(RECORDS_PER_READER).clamp(1, MAX_READERS);
     let share = questions.len().div_ceil(readers).max(1);
@@ -47,7 +47,7 @@ pub(crate) fn answer<'k>(
         let mut all = Vec::new();
         for part in parts {
             let panicked =
-                |_| Unread { address: 0, offset: 0, error: Error::other("a reader panicked") };
+                |_| FailedRead { address: 0, offset: 0, error: Error::other("a reader panicked") };
             let answers = part.join().map_err(panicked).flatten();
             all.extend(answers.map_err(|unread| unread.into_error(dir, segments))?);
         }
@@ -56,15 +56,15 @@ pub(crate) fn answer<'k>(
 }
 
 /// A failed read of the record at `address`, which is at `offset` in its segment.
-struct Unread {
+struct FailedRead {
     address: u64,
     offset: u64,
     error: Error,
 }
 
-impl Unread {
+impl FailedRead {
     fn into_error(self, dir: &Path, segments: &Segments) -> OpenError {
-        let Unread { address, offset, error } = self;
+        let FailedRead { address, offset, error } = self;
         let shift = segments.size().trailing_zeros();
         let file = path_at(dir, address - offset, shift);
         if is_unreadable(&error) {
@@ -80,15 +80,15 @@ impl Unread {
 
 fn answer_part<'k>(
     segments: &Segments,
-    mut questions: &[Question],
+    mut questions: &[KeyCheck],
     key_of: &(impl Fn(usize) -> &'k [u8] + Sync),
-) -> Result<Vec<Question>, Unread> {
+) -> Result<Vec<KeyCheck>, FailedRead> {
     let mut yes = Vec::new();
     let mut buffer = Vec::new();
     let end_of =
-        |question: &Question| question.address + (HEADER + key_of(question.winner).len()) as u64;
+        |question: &KeyCheck| question.address + (HEADER + key_of(question.winner).len()) as u64;
     while let Some(first) = questions.first() {
-        let failed = |offset| move |error| Unread { address: first.address, offset, error };
+        let failed = |offset| move |error| FailedRead { address: first.address, offset, error };
         let missing = || Error::other("there is no segment at this address");
         let place = segments.on_disk(first.address).ok_or_else(missing).map_err(failed(0))?;
         if let Some((_, key)) = RemoteFile::of(&*place.file).and_then(|it| it.head(place.offset)) {
@@ -126,7 +126,7 @@ fn answer_part<'k>(
             }
             outcome => outcome.map_err(failed(place.offset))?,
         }
-        let is_of_key = |question: &&Question| {
+        let is_of_key = |question: &&KeyCheck| {
             let record = read.get((question.address - first.address) as usize..);
             record.is_some_and(|record| has_key(record, key_of(question.winner)))
         };

@@ -48,22 +48,22 @@ pub(super) type Pace = Arc<dyn Fn(u64) -> IoResult<()> + Send + Sync>;
 
 /// A file under verification. Reads bypass the page cache, and errors that do not mean corruption
 /// are kept apart, because the decoders report all errors alike.
-pub(super) struct Subject {
+pub(super) struct FileVerifier {
     path: PathBuf,
     file: Arc<dyn File>,
     pace: Pace,
     obstacle: Mutex<Option<Error>>,
 }
 
-impl Subject {
+impl FileVerifier {
     /// For a file that the store needs, so that a missing one is corruption.
     pub(super) fn new(
         path: PathBuf,
         opened: IoResult<Arc<dyn File>>,
         pace: Pace,
-    ) -> Result<Arc<Subject>, VerifyError> {
+    ) -> Result<Arc<FileVerifier>, VerifyError> {
         match opened {
-            Ok(file) => Ok(Arc::new(Subject { path, file, pace, obstacle: Mutex::default() })),
+            Ok(file) => Ok(Arc::new(FileVerifier { path, file, pace, obstacle: Mutex::default() })),
             Err(error) if error.kind() == ErrorKind::NotFound || is_loss(&error) => {
                 let what = format!("the file cannot be opened: {error}");
                 Err(Corruption { file: path, offset: 0, what }.into())
@@ -150,7 +150,7 @@ impl Subject {
     }
 }
 
-impl File for Subject {
+impl File for FileVerifier {
     fn len(&self) -> IoResult<u64> {
         self.note(self.file.len())
     }
@@ -235,7 +235,7 @@ pub(crate) fn verify_segment(
     start: Lsn,
     end: Option<Lsn>,
 ) -> Result<u64, VerifyError> {
-    let file = Subject::new(path, Ok(file), Arc::new(|_| Ok(())))?;
+    let file = FileVerifier::new(path, Ok(file), Arc::new(|_| Ok(())))?;
     let header = file.header(log_id, start)?;
     let (len, covered) = (file.len()?, u64::from(header.span) << header.shift);
     file.frames(log_id, start, end)?;
@@ -245,12 +245,12 @@ pub(crate) fn verify_segment(
 
 /// Verifies an open checkpoint file, and returns its length.
 pub(crate) fn verify_checkpoint(path: PathBuf, file: Arc<dyn File>) -> Result<u64, VerifyError> {
-    let file = Subject::new(path, Ok(file), Arc::new(|_| Ok(())))?;
+    let file = FileVerifier::new(path, Ok(file), Arc::new(|_| Ok(())))?;
     file.checkpoint()?;
     Ok(file.len()?)
 }
 
-fn subject(io: &dyn Io, path: PathBuf) -> Result<Arc<Subject>, VerifyError> {
+fn subject(io: &dyn Io, path: PathBuf) -> Result<Arc<FileVerifier>, VerifyError> {
     let opened = io.open(&path, OpenMode::Read);
-    Subject::new(path, opened, Arc::new(|_| Ok(())))
+    FileVerifier::new(path, opened, Arc::new(|_| Ok(())))
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use ferric_runtime::time;
 
 use super::progress::{MAX_REMEMBERED, Progress};
-use super::verify::{Pace, Subject, VerifyError};
+use super::verify::{FileVerifier, Pace, VerifyError};
 use crate::base::clock::Clock;
 use crate::base::io::{File, OpenMode};
 use crate::format::error::Corruption;
@@ -250,7 +250,7 @@ impl Worker {
         let layout = self.core.storage.lock_layout();
         let remote = segments.file(number).filter(|file| RemoteFile::of(&**file).is_some());
         let file = match &remote {
-            Some(remote) => Subject::new(path, Ok(whole_file(Arc::clone(remote))), pace)?,
+            Some(remote) => FileVerifier::new(path, Ok(whole_file(Arc::clone(remote))), pace)?,
             None => self.open(path, pace)?,
         };
         drop(layout);
@@ -330,7 +330,7 @@ impl Worker {
         let open = |id| self.open(self.files.checkpoint_path(id), Arc::clone(&pace));
         let checkpoints = ids.map(open).collect::<Result<Vec<_>, _>>()?;
         drop(layout);
-        checkpoints.iter().try_for_each(Subject::checkpoint)
+        checkpoints.iter().try_for_each(FileVerifier::checkpoint)
     }
 
     fn note_rewritten(&self, what: &str) {
@@ -339,9 +339,9 @@ impl Worker {
         self.core.health.notices().push(true, text);
     }
 
-    fn open(&self, path: PathBuf, pace: Pace) -> Result<Arc<Subject>, VerifyError> {
+    fn open(&self, path: PathBuf, pace: Pace) -> Result<Arc<FileVerifier>, VerifyError> {
         let opened = self.files.open(&path, OpenMode::Read);
-        Subject::new(path, opened, pace)
+        FileVerifier::new(path, opened, pace)
     }
 
     /// Limits reads to `rate`. They fail when the store closes, or when compaction has removed the

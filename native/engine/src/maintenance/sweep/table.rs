@@ -8,7 +8,7 @@ use crate::format::address::{ChainLocation, disk_record, is_in_log};
 use crate::format::meta::{Change, End};
 use crate::keyspace::index::EXPIRY_UNIT_S;
 use crate::keyspace::missing::{Missing, Part};
-use crate::keyspace::shard::{Ends, Shard};
+use crate::keyspace::shard::{ExpiryCounts, Shard};
 use crate::log::counters::Counters;
 use crate::store::core::Core;
 
@@ -40,7 +40,7 @@ pub(crate) fn sweep_table(
     let follows = |change| core.expiry.observer().follows_expiry(change);
     let follows = [follows(Change::Expired), follows(Change::Emptied)];
     let guard = epoch::pin();
-    let mut removed = Ends::default();
+    let mut removed = ExpiryCounts::default();
     // Logged before the first key is removed: a reader that misses the key must wait for the mark.
     let mark = LazyCell::new(|| core.expiry.marks().log(&core.log, now_ms, &guard));
     let Shard { spaces, live, view, damages, names, .. } = shard;

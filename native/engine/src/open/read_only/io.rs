@@ -12,7 +12,7 @@ use crate::base::io::{BatchReader, Descriptors, File, Io, LockGuard, Mapping, Op
 pub(super) struct ReadOnlyIo(pub Arc<dyn Io>);
 
 /// A file that was opened for writing, or `None` for one that was to be created.
-struct Unwritten(Option<Arc<dyn File>>);
+struct ReadOnlyFile(Option<Arc<dyn File>>);
 
 struct NoLock;
 
@@ -33,7 +33,7 @@ impl Io for ReadOnlyIo {
 
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         let existing = (mode != OpenMode::Create).then(|| self.0.open(path, OpenMode::Read));
-        Ok(Arc::new(Unwritten(existing.transpose()?)))
+        Ok(Arc::new(ReadOnlyFile(existing.transpose()?)))
     }
 
     fn rename(&self, _: &Path, _: &Path) -> Result<()> {
@@ -77,13 +77,13 @@ impl Io for ReadOnlyIo {
     }
 }
 
-impl Unwritten {
+impl ReadOnlyFile {
     fn file(&self) -> Result<&dyn File> {
         self.0.as_deref().ok_or_else(|| ErrorKind::ReadOnlyFilesystem.into())
     }
 }
 
-impl File for Unwritten {
+impl File for ReadOnlyFile {
     fn len(&self) -> Result<u64> {
         self.file()?.len()
     }

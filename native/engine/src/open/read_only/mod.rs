@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use crate::base::io::OpenMode;
 use crate::format::names::MANIFEST_FILE;
-use crate::store::access::{Access, Entry, Located};
+use crate::store::access::{Access, Entry, LogOrderEntry};
 use crate::store::core::Core;
 use crate::{
     Engine, Meta, Object, OpenError, Options, PageError, PageId, PageReader, PageSource, ReadError,
@@ -44,7 +44,7 @@ pub struct ScanError {
 pub type Visitor<'v> = dyn FnMut(&[u8], Entry<'_>, &mut dyn PageSource) -> ControlFlow<()> + 'v;
 
 /// A value that borrows nothing from the engine.
-struct Owned {
+struct OwnedValue {
     meta: Meta,
     bytes: Vec<u8>,
     object: Option<Box<dyn Object>>,
@@ -122,7 +122,7 @@ impl ReadOnlyStore {
         &self,
         space: u16,
         now_ms: u64,
-        entries: &mut &[Located],
+        entries: &mut &[LogOrderEntry],
     ) -> Result<Vec<Vec<u8>>, ReadError> {
         let (mut access, mut found) = (self.enter(now_ms), Vec::new());
         while found.len() < BATCH_KEYS
@@ -146,10 +146,10 @@ impl ReadOnlyStore {
         Ok(names)
     }
 
-    fn read(&self, space: u16, now_ms: u64, name: &[u8]) -> Result<Option<Owned>, ReadError> {
+    fn read(&self, space: u16, now_ms: u64, name: &[u8]) -> Result<Option<OwnedValue>, ReadError> {
         let mut access = self.enter(now_ms);
         let key = access.key(space, self.engine.core().shard_of(name), name);
-        retry(&mut access, |access| Ok(access.acquire(&key)?.peek(&key)?.map(Owned::of)))
+        retry(&mut access, |access| Ok(access.acquire(&key)?.peek(&key)?.map(OwnedValue::of)))
     }
 }
 
@@ -168,11 +168,11 @@ fn retry<'e, T>(
     }
 }
 
-impl Owned {
-    fn of(entry: Entry<'_>) -> Owned {
+impl OwnedValue {
+    fn of(entry: Entry<'_>) -> OwnedValue {
         let object = entry.object.and_then(Object::snapshot);
         let bytes = if object.is_some() { Vec::new() } else { entry.image().into_owned() };
-        Owned { meta: entry.meta, bytes, object }
+        OwnedValue { meta: entry.meta, bytes, object }
     }
 
     fn entry(&self) -> Entry<'_> {

@@ -30,10 +30,10 @@ const CLOUD_PAUSE: Duration = Duration::from_millis(100);
 /// A value's record chain cannot be followed: the store lacks data that it should have.
 #[derive(Debug, thiserror::Error)]
 #[error("a value's record chain is broken: {0}")]
-pub(crate) struct Inconsistent(String);
+pub(crate) struct InconsistentChain(String);
 
 /// The outcome of applying a record.
-enum Entered {
+enum ApplyOutcome {
     Done,
     /// The record does not continue the value as this store knows it.
     Unknown,
@@ -45,13 +45,13 @@ impl Access<'_> {
     /// serial reads would make a follower far slower than its leader.
     ///
     /// # Errors
-    /// See [`Inconsistent`].
+    /// See [`InconsistentChain`].
     pub(crate) fn enter_record<'r>(
         &mut self,
         (address, record): (u64, &View<'_>),
         key: Key<'_>,
         following: &(impl Iterator<Item = (u64, View<'r>)> + Clone),
-    ) -> Result<(), Inconsistent> {
+    ) -> Result<(), InconsistentChain> {
         match record.header.kind {
             Kind::Spaces => return self.enter_table(address, record.value),
             // A part has no effect on its key until a base refers to it.
@@ -67,7 +67,7 @@ impl Access<'_> {
             let mut locked = self.lock(&key);
             let Some(space) = locked.space_with(record.header.space) else { return Ok(()) };
             match locked.enter(&key.in_space(space), address, record) {
-                Ok(Entered::Done) => {
+                Ok(ApplyOutcome::Done) => {
                     if space == locked.access.core.reserved_space()
                         && record.key == retained_segments::KEY
                     {
@@ -75,7 +75,7 @@ impl Access<'_> {
                     }
                     return Ok(());
                 }
-                Ok(Entered::Unknown) => break,
+                Ok(ApplyOutcome::Unknown) => break,
                 Err(ReadError::Cold) => {
                     drop(locked);
                     // In a small cache, the read-ahead may have evicted this record again.
@@ -88,7 +88,7 @@ impl Access<'_> {
                     drop(locked);
                     self.await_cloud();
                 }
-                Err(error) => return Err(Inconsistent(error.to_string())),
+                Err(error) => return Err(InconsistentChain(error.to_string())),
             }
         }
         self.enter_followed(address, record)
@@ -118,11 +118,11 @@ impl Access<'_> {
     }
 
     /// Applies a value by following its chain from the record at `address`.
-    fn enter_followed(&mut self, address: u64, record: &View<'_>) -> Result<(), Inconsistent> {
+    fn enter_followed(&mut self, address: u64, record: &View<'_>) -> Result<(), InconsistentChain> {
         let (header, bytes) = (&record.header, record.key);
         let newest = Member::new(address, header.total_len());
         let records = follow_one(self.core, Start { newest, space: header.space });
-        let records = records.map_err(Inconsistent)?;
+        let records = records.map_err(InconsistentChain)?;
         let shard = self.core.shard_of(bytes);
         let any = self.key(0, shard, bytes);
         loop {
@@ -142,22 +142,22 @@ impl Access<'_> {
                     drop(locked);
                     self.await_cloud();
                 }
-                Err(error) => return Err(Inconsistent(error.to_string())),
+                Err(error) => return Err(InconsistentChain(error.to_string())),
             }
         }
     }
 
     /// Applies a new arrangement of the key spaces.
-    fn enter_table(&mut self, address: u64, value: &[u8]) -> Result<(), Inconsistent> {
+    fn enter_table(&mut self, address: u64, value: &[u8]) -> Result<(), InconsistentChain> {
         let table = SpaceTable::decode(value);
-        let table = table.ok_or_else(|| Inconsistent("a table of key spaces".into()))?;
+        let table = table.ok_or_else(|| InconsistentChain("a table of key spaces".into()))?;
         let numbers = self.every_shard();
         let shards = self.without_timeout(|access| access.take_locks(&numbers));
-        let Ok(shards) = shards else { return Err(Inconsistent("locks".into())) };
+        let Ok(shards) = shards else { return Err(InconsistentChain("locks".into())) };
         let mut locked = Locked { access: self, shards };
         let before: Vec<u32> = locked.shards[0].1.spaces.iter().map(|space| space.id).collect();
         let (plan, ids) = Arrangement::leading_to(&before, &table)
-            .ok_or_else(|| Inconsistent("the number of key spaces".into()))?;
+            .ok_or_else(|| InconsistentChain("the number of key spaces".into()))?;
         let arranging = Arranging::entered(&plan, ids, table);
         locked.shards.iter().for_each(|(_, shard)| shard.view.begin_batch(0));
         locked.announce(&arranging);
@@ -180,7 +180,7 @@ impl Locked<'_, '_> {
         key: &Key<'_>,
         address: u64,
         record: &View<'_>,
-    ) -> Result<Entered, ReadError> {
+    ) -> Result<ApplyOutcome, ReadError> {
         let header = &record.header;
         let (meta, len) = (Meta::of(header), header.total_len());
         let found = self.locate(key)?;
@@ -195,7 +195,9 @@ impl Locked<'_, '_> {
             }
             Kind::Delta => return Ok(self.enter_delta(key, found, member, record)),
             Kind::Base | Kind::Shared => {
-                let Some(base) = Base::decode(record.value) else { return Ok(Entered::Unknown) };
+                let Some(base) = Base::decode(record.value) else {
+                    return Ok(ApplyOutcome::Unknown);
+                };
                 let of = if header.kind == Kind::Base { Records::based } else { Records::shared };
                 self.enter_base(key, found, header, of(member, base));
             }
@@ -204,7 +206,7 @@ impl Locked<'_, '_> {
                 self.point(key, old, address, meta.end(), len);
             }
         }
-        Ok(Entered::Done)
+        Ok(ApplyOutcome::Done)
     }
 
     /// Gives a value a new base, or the records of another key's value.
@@ -245,9 +247,11 @@ impl Locked<'_, '_> {
         found: Option<Found>,
         member: Member,
         record: &View<'_>,
-    ) -> Entered {
-        let Some(found @ Found { place, value, .. }) = found else { return Entered::Unknown };
-        let Some((head, rest)) = DeltaHead::decode(record.value) else { return Entered::Unknown };
+    ) -> ApplyOutcome {
+        let Some(found @ Found { place, value, .. }) = found else { return ApplyOutcome::Unknown };
+        let Some((head, rest)) = DeltaHead::decode(record.value) else {
+            return ApplyOutcome::Unknown;
+        };
         let handle = match value {
             Location::Chain(handle) => Some(handle),
             // The object is built on the first read.
@@ -258,14 +262,14 @@ impl Locked<'_, '_> {
         let Shard { spaces, live, .. } = &mut *self.shards[position].1;
         let Space { chains, .. } = &mut spaces[usize::from(key.space)];
         let Some((handle, chain)) = handle.and_then(|it| Some((it, chains.get_mut(it)?))) else {
-            return Entered::Unknown;
+            return ApplyOutcome::Unknown;
         };
         let follows = chain.records.newest().address() == head.previous.address();
         let replaces = chain.records.head_in_place_of_last().is_some_and(|own| {
             own.previous.address() == head.previous.address() && own.deltas == head.deltas
         });
         if !follows && !replaces || chain.damaged {
-            return Entered::Unknown;
+            return ApplyOutcome::Unknown;
         }
         if follows {
             chain.records.count_lone(live, false);
@@ -284,6 +288,6 @@ impl Locked<'_, '_> {
         // The store that wrote the delta has validated it.
         let deltas = changes(rest).flatten();
         self.make(key, place, (handle, member.address()), meta, deltas);
-        Entered::Done
+        ApplyOutcome::Done
     }
 }

@@ -22,7 +22,7 @@ const RANDOM_TRIES: u32 = 1000;
 
 /// The key space and the part of the records that a scan reads.
 #[derive(Clone, Copy)]
-struct Scanned {
+struct ScanTarget {
     space: u16,
     part: Part,
 }
@@ -114,7 +114,7 @@ impl Access<'_> {
         budget: usize,
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
     ) -> Result<u64, ReadError> {
-        self.scan_for(Scanned { space, part: Part::Value }, cursor, budget, visit)
+        self.scan_for(ScanTarget { space, part: Part::Value }, cursor, budget, visit)
     }
 
     /// [`Access::scan`] for keys and metadata only: no value is read from disk.
@@ -128,13 +128,13 @@ impl Access<'_> {
         budget: usize,
         visit: &mut dyn FnMut(&[u8], Meta),
     ) -> Result<u64, ReadError> {
-        let scanned = Scanned { space, part: Part::Name };
+        let scanned = ScanTarget { space, part: Part::Name };
         self.scan_for(scanned, cursor, budget, &mut |key, entry| visit(key, entry.meta))
     }
 
     fn scan_for(
         &mut self,
-        Scanned { space, part }: Scanned,
+        ScanTarget { space, part }: ScanTarget,
         cursor: u64,
         budget: usize,
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
@@ -148,7 +148,7 @@ impl Access<'_> {
         }
         let seen = self.pending_keys(pending.space);
         self.scan_stored(
-            Scanned { space: pending.space, part },
+            ScanTarget { space: pending.space, part },
             cursor,
             budget,
             &mut |key, entry| {
@@ -161,7 +161,7 @@ impl Access<'_> {
 
     fn scan_stored(
         &mut self,
-        scanned: Scanned,
+        scanned: ScanTarget,
         cursor: u64,
         budget: usize,
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
@@ -194,7 +194,7 @@ impl Access<'_> {
     #[cold]
     fn scan_overlapping(
         &mut self,
-        scanned: Scanned,
+        scanned: ScanTarget,
         at: Cursor,
         budget: usize,
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
@@ -226,7 +226,7 @@ impl Access<'_> {
     /// none.
     fn scan_chunk(
         &mut self,
-        scanned: Scanned,
+        scanned: ScanTarget,
         from: (u16, Span),
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
     ) -> Result<Chunk, ReadError> {
@@ -245,7 +245,7 @@ impl Access<'_> {
     fn chunk_of(
         &mut self,
         shard: &Shard,
-        Scanned { space, part }: Scanned,
+        ScanTarget { space, part }: ScanTarget,
         (number, span): (u16, Span),
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
     ) -> Result<Chunk, ReadError> {

@@ -41,7 +41,7 @@ pub struct Locked<'a, 'e> {
 
 /// Which shards a batch has locked exclusively.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Locking {
+pub struct LockUsage {
     /// Number of lock requests; a transaction counts once.
     pub times: u64,
     /// One bit per shard number modulo 64, set if at least one request did not include that shard.
@@ -59,19 +59,19 @@ pub(super) enum KeptLock<'e> {
 }
 
 /// A shard that is locked for reading.
-pub(super) enum Held<'e> {
+pub(super) enum ShardReadGuard<'e> {
     Own(RwLockReadGuard<'e, Shard>),
     /// The transaction's locked shards, and this shard's position among them.
-    Lent(LockedShards<'e>, usize),
+    Borrowed(LockedShards<'e>, usize),
 }
 
-impl Deref for Held<'_> {
+impl Deref for ShardReadGuard<'_> {
     type Target = Shard;
 
     fn deref(&self) -> &Shard {
         match self {
-            Held::Own(shard) => shard,
-            Held::Lent(shards, place) => &shards[*place].1,
+            ShardReadGuard::Own(shard) => shard,
+            ShardReadGuard::Borrowed(shards, place) => &shards[*place].1,
         }
     }
 }
@@ -84,7 +84,7 @@ impl<'e> Access<'e> {
     }
 
     /// Returns this batch's lock usage so far.
-    pub fn locking(&self) -> Locking {
+    pub fn locking(&self) -> LockUsage {
         self.locking
     }
 
@@ -238,23 +238,23 @@ impl<'e> Access<'e> {
     }
 
     /// Locks a shard for reading, until [`Access::let_go`].
-    pub(super) fn hold(&mut self, number: u16) -> Result<Held<'e>, Contended> {
+    pub(super) fn hold(&mut self, number: u16) -> Result<ShardReadGuard<'e>, Contended> {
         match &mut self.transaction {
             // A long scan that may block must not have to start again.
             None if self.blocking => {
-                self.without_timeout(|access| access.wait_to_read(number)).map(Held::Own)
+                self.without_timeout(|access| access.wait_to_read(number)).map(ShardReadGuard::Own)
             }
-            None => self.wait_to_read(number).map(Held::Own),
+            None => self.wait_to_read(number).map(ShardReadGuard::Own),
             Some(transaction) => {
                 let shards = transaction.lend(&[number])?;
                 let place = shards.iter().position(|(held, _)| *held == number);
-                place.map(|place| Held::Lent(shards, place)).ok_or(Contended)
+                place.map(|place| ShardReadGuard::Borrowed(shards, place)).ok_or(Contended)
             }
         }
     }
 
-    pub(super) fn let_go(&mut self, held: Held<'e>) {
-        if let Held::Lent(mut shards, _) = held {
+    pub(super) fn let_go(&mut self, held: ShardReadGuard<'e>) {
+        if let ShardReadGuard::Borrowed(mut shards, _) = held {
             self.return_locks(&mut shards, false);
         }
     }

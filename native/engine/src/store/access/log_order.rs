@@ -9,7 +9,7 @@ use crate::keyspace::shard::Space;
 
 /// Identifies an entry, whether or not its value is in memory.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Located {
+pub(crate) struct LogOrderEntry {
     /// Address of the entry's newest record.
     address: u64,
     shard: u16,
@@ -29,16 +29,16 @@ impl Access<'_> {
     pub(crate) fn next_in_log_order(
         &self,
         space: u16,
-        after: Option<Located>,
+        after: Option<LogOrderEntry>,
         limit: usize,
-    ) -> Vec<Located> {
+    ) -> Vec<LogOrderEntry> {
         let (mut found, mut bound) = (Vec::new(), None);
         for shard in self.every_shard() {
             let locked = self.core.keyspace.shards()[usize::from(shard)].read();
             let space = &locked.spaces[usize::from(space)];
             for slot in (0..space.index.tables()).flat_map(|table| space.index.entries(table)) {
                 let address = self.newest_record(space, slot);
-                let entry = Located { address, shard, hash: slot.hash() };
+                let entry = LogOrderEntry { address, shard, hash: slot.hash() };
                 if Some(entry) <= after || bound.is_some_and(|bound| entry >= bound) {
                     continue;
                 }
@@ -58,7 +58,7 @@ impl Access<'_> {
     pub(crate) fn name_at(
         &mut self,
         space: u16,
-        at: Located,
+        at: LogOrderEntry,
     ) -> Result<Option<Vec<u8>>, ReadError> {
         let core = self.core;
         let shard = core.keyspace.shards()[usize::from(at.shard)].read();

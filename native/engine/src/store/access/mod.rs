@@ -43,8 +43,8 @@ mod write;
 
 pub use follower::FollowerRead;
 use locks::KeptLock;
-pub use locks::{Locked, Locking};
-pub(crate) use log_order::Located;
+pub use locks::{LockUsage, Locked};
+pub(crate) use log_order::LogOrderEntry;
 pub use pages::Keep;
 pub use pinned_value::PinnedValue;
 pub use plain::{MAX_REWRITTEN, MAX_REWRITTEN_FOR_META};
@@ -117,7 +117,7 @@ pub struct Access<'e> {
     kept: KeptLock<'e>,
     /// Commands since a kept lock was last released to let other threads in.
     run: u32,
-    locking: Locking,
+    locking: LockUsage,
     /// Changes that an observer asked to have reported, see [`Access::take_changed`].
     changed: Vec<Changed>,
     /// Accesses to objects in this batch.
@@ -157,7 +157,7 @@ impl<'e> Access<'e> {
             keeps: false,
             kept: KeptLock::Nothing,
             run: 0,
-            locking: Locking::default(),
+            locking: LockUsage::default(),
             changed: Vec::new(),
             uses: 0,
             recent: None,

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use super::tentative::TentativeObject;
 use super::{Entry, Key, Op};
 use crate::format::error::WriteError;
-use crate::format::meta::{Change as Becomes, Meta};
+use crate::format::meta::{Change as ChangeKind, Meta};
 use crate::keyspace::object::{Codec, Malformed, Object};
 
 /// Keys and values that fit inline need no heap allocation.
@@ -41,7 +41,7 @@ pub(super) struct Change {
     /// When the key was first written, by [`Pending::made`]. Observers are notified in this order.
     came: u64,
     /// How it is reported if the key had a value before.
-    pub update: Becomes,
+    pub update: ChangeKind,
 }
 
 pub(super) enum Value {
@@ -149,7 +149,7 @@ impl Change {
         codec: &dyn Codec,
         meta: Meta,
         delta: &[u8],
-        update: Becomes,
+        update: ChangeKind,
     ) -> Result<(), WriteError> {
         if let Value::Image(image) = &self.value
             && !delta.is_empty()
@@ -202,8 +202,8 @@ fn spread(hash: u32) -> u64 {
 }
 
 /// Combines two updates into the one that is reported.
-fn more(one: Becomes, other: Becomes) -> Becomes {
-    if one == Becomes::Tended { other } else { one }
+fn more(one: ChangeKind, other: ChangeKind) -> ChangeKind {
+    if one == ChangeKind::Tended { other } else { one }
 }
 
 impl Pending {
@@ -235,7 +235,7 @@ impl Pending {
         place: Option<usize>,
         (meta, value): (Meta, Value),
         stored: bool,
-        update: Becomes,
+        update: ChangeKind,
     ) {
         self.made += 1;
         if let Some(place) = place {
@@ -284,7 +284,7 @@ impl Pending {
     }
 
     /// Calls `write` with all operations, and with how each is reported if its key had a value.
-    pub(super) fn finish<R>(mut self, write: impl FnOnce(&[Op<'_>], &[Becomes]) -> R) -> R {
+    pub(super) fn finish<R>(mut self, write: impl FnOnce(&[Op<'_>], &[ChangeKind]) -> R) -> R {
         if !self.changes.is_sorted_by_key(|change| change.came) {
             self.changes.sort_by_key(|change| change.came);
         }
@@ -301,7 +301,7 @@ impl Pending {
             }
         }
         let mut ops: SmallVec<[Op<'_>; 8]> = SmallVec::with_capacity(self.changes.len());
-        let mut updates: SmallVec<[Becomes; 8]> = SmallVec::with_capacity(self.changes.len());
+        let mut updates: SmallVec<[ChangeKind; 8]> = SmallVec::with_capacity(self.changes.len());
         for change in &self.changes {
             if let Some(op) = change.op() {
                 ops.push(op);

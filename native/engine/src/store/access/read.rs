@@ -36,7 +36,7 @@ struct Purpose {
 }
 
 /// Result of reading under the shared lock.
-enum Together<R, F> {
+enum SharedRead<R, F> {
     Done(R),
     /// The exclusive lock is needed.
     NotPossible(F),
@@ -77,8 +77,8 @@ impl Access<'_> {
             }
         }
         let use_entry = match self.read_together(key, touch, use_entry)? {
-            Together::Done(result) => return Ok(result),
-            Together::NotPossible(use_entry) => use_entry,
+            SharedRead::Done(result) => return Ok(result),
+            SharedRead::NotPossible(use_entry) => use_entry,
         };
         let mut locked = self.acquire(key)?;
         let entry = if touch { locked.get(key)? } else { locked.peek(key)? };
@@ -91,9 +91,9 @@ impl Access<'_> {
         key: &Key<'_>,
         touch: bool,
         use_entry: F,
-    ) -> Result<Together<R, F>, ReadError> {
+    ) -> Result<SharedRead<R, F>, ReadError> {
         if self.has_locked(key.shard) {
-            return Ok(Together::NotPossible(use_entry));
+            return Ok(SharedRead::NotPossible(use_entry));
         }
         let shard = self.wait_to_read(key.shard)?;
         let space = &shard.spaces[usize::from(key.space)];
@@ -101,7 +101,7 @@ impl Access<'_> {
         let found = self
             .find(&shard, key, Part::Value)?
             .filter(|found| !found.meta.end().is_over(self.now_ms));
-        let Some(found) = found else { return Ok(Together::NotPossible(use_entry)) };
+        let Some(found) = found else { return Ok(SharedRead::NotPossible(use_entry)) };
         let Found { place, slot, meta, value, changed } = found;
         let object = match value {
             Location::Record(..) if self.check_object(&shard, key, &found)? == Need::Nothing => {
@@ -113,7 +113,7 @@ impl Access<'_> {
                 _ => None,
             },
             Location::Record(..) | Location::Disk | Location::Lost(_) => {
-                return Ok(Together::NotPossible(use_entry));
+                return Ok(SharedRead::NotPossible(use_entry));
             }
         };
         let value = match value {
@@ -122,7 +122,7 @@ impl Access<'_> {
             Location::Record(record) => unsafe { record.content(&record.header()).1 },
             Location::Chain(_) | Location::Disk | Location::Lost(_) => match object {
                 Some(object) => object.bytes(),
-                None => return Ok(Together::NotPossible(use_entry)),
+                None => return Ok(SharedRead::NotPossible(use_entry)),
             },
         };
         if touch {
@@ -140,7 +140,7 @@ impl Access<'_> {
         if self.keeps {
             self.kept = KeptLock::Shared(key.shard, shard);
         }
-        Ok(Together::Done(result))
+        Ok(SharedRead::Done(result))
     }
 
     /// The metadata of the key's live value; see [`super::Locked::value_info`].

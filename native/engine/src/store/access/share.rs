@@ -27,9 +27,9 @@ const MIN_SHARED_BYTES: u64 = 1 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     /// It is deleted.
-    Goes,
+    Deleted,
     /// It keeps the value.
-    Stays,
+    Kept,
 }
 
 impl Locked<'_, '_> {
@@ -58,7 +58,7 @@ impl Locked<'_, '_> {
         let ended = self.newest_record(source, &found).to_le_bytes();
         let mut writes: SmallVec<[Write<'_>; 2]> = SmallVec::new();
         writes.push(self.record(target, Kind::Shared, meta, &[], &value, None));
-        if becomes == Source::Goes {
+        if becomes == Source::Deleted {
             writes.push(self.record(source, Kind::Delete, Meta::default(), &[], &ended, None));
         }
         let len = writes[0].total_len();
@@ -89,7 +89,7 @@ impl Locked<'_, '_> {
         }
         self.shards.iter().for_each(|(_, shard)| shard.view.end_batch());
         self.access.note_put(target, end, self.access.update());
-        if becomes == Source::Goes {
+        if becomes == Source::Deleted {
             self.access.note_change(source, Change::Deleted);
         }
         Ok(true)
@@ -115,7 +115,7 @@ impl Locked<'_, '_> {
                     core.collections.codec().is_object(found.meta, header.value_len as usize);
                 // If the source key is kept, its record may be overwritten until it is handed to
                 // the committer.
-                let lasts = becomes == Source::Goes
+                let lasts = becomes == Source::Deleted
                     || !is_in_log(address)
                     || address < core.log.submitted();
                 if !lasts || len <= if is_object { SMALL_IMAGE } else { MIN_SHARED_BYTES } {
@@ -144,7 +144,7 @@ impl Locked<'_, '_> {
     ) -> Option<Box<dyn Object>> {
         let Location::Chain(handle) = found.value else { return None };
         let chains = &mut self.space_mut(source).chains;
-        if becomes == Source::Goes {
+        if becomes == Source::Deleted {
             return chains.take_object(handle);
         }
         let chain = chains.get_mut(handle)?;

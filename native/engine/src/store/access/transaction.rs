@@ -18,7 +18,7 @@ use super::tentative::TentativeObject;
 use super::write::check_sizes;
 use super::{Access, Entry, Key, Locked, Op, ValueInfo};
 use crate::format::error::{Contended, ReadError, WriteError};
-use crate::format::meta::{Change as Becomes, Meta};
+use crate::format::meta::{Change as ChangeKind, Meta};
 use crate::keyspace::missing::Part;
 use crate::keyspace::object::Malformed;
 use crate::keyspace::shard::{Reserved, Shard};
@@ -271,7 +271,7 @@ impl<'e> Access<'e> {
                 let outcome = match (ops, updates, plan) {
                     ([], _, None) => Ok(()),
                     // A single write may overwrite the existing record in place.
-                    ([_], [Becomes::Tended], None) => locked.tend(ops),
+                    ([_], [ChangeKind::Tended], None) => locked.tend(ops),
                     ([_], _, None) => locked.write(ops),
                     _ => locked.write_arranged(ops, updates, plan),
                 };
@@ -286,7 +286,7 @@ impl<'e> Access<'e> {
         for (space, bytes) in &claimed {
             let shard = locked.access.core.shard_of(bytes);
             let key = locked.access.key(*space, shard, bytes);
-            locked.access.note_change(&key, Becomes::Updated);
+            locked.access.note_change(&key, ChangeKind::Updated);
         }
         Ok(())
     }
@@ -478,7 +478,7 @@ impl<'e> Locked<'_, 'e> {
             }
             Op::Delete { .. } => {
                 let nothing = (Meta::default(), Value::Gone);
-                pending.write(&key, place, nothing, stored, Becomes::Updated);
+                pending.write(&key, place, nothing, stored, ChangeKind::Updated);
             }
             Op::Patch { meta, delta, .. } => match place {
                 Some(place) => pending.at(place).patch(codec, meta, delta, update)?,

@@ -66,7 +66,7 @@ impl<'a> Op<'a> {
 }
 
 /// A key's state before an operation.
-struct Old {
+struct PriorState {
     /// The address of the key's slot, 0 if it has none.
     address: u64,
     /// When its value expires, or has expired; `None` without a value.
@@ -193,7 +193,8 @@ impl Locked<'_, '_> {
         let old = self.old(ops, updates, arranging)?;
         let mut writes: SmallVec<[Write<'_>; 8]> =
             SmallVec::with_capacity(ops.len() + usize::from(arranging.is_some()));
-        let mut effective: SmallVec<[(&Op<'_>, &Old); 8]> = SmallVec::with_capacity(ops.len());
+        let mut effective: SmallVec<[(&Op<'_>, &PriorState); 8]> =
+            SmallVec::with_capacity(ops.len());
         let mut absent: SmallVec<[Key<'_>; 2]> = SmallVec::new();
         let flush = plan.and_then(|plan| self.begin_flush(plan));
         writes.extend(arranging.map(|it| table_record(&it.record, flush)));
@@ -229,7 +230,7 @@ impl Locked<'_, '_> {
         let only_deletes = writes.iter().all(|it| matches!(it.kind, Kind::Delete | Kind::Spaces));
         let tier = self.access.tier.max(if only_deletes { Tier::Delete } else { Tier::Write });
         let adds_key =
-            |(op, old): &(&Op<'_>, &Old)| matches!(op, Op::Put { .. }) && old.address == 0;
+            |(op, old): &(&Op<'_>, &PriorState)| matches!(op, Op::Put { .. }) && old.address == 0;
         if let Some((op, _)) = effective.iter().find(|it| adds_key(it)).filter(|_| plan.is_none()) {
             self.admit_key(op.key())?;
         }
@@ -264,7 +265,7 @@ impl Locked<'_, '_> {
     /// Updates the index for the records that were written at `addresses`.
     fn apply_all(
         &mut self,
-        effective: &[(&Op<'_>, &Old)],
+        effective: &[(&Op<'_>, &PriorState)],
         addresses: &[u64],
         arranging: Option<&Arranging<'_>>,
     ) {
@@ -301,7 +302,7 @@ impl Locked<'_, '_> {
         ops: &[Op<'_>],
         updates: &[Change],
         arranging: Option<&Arranging<'_>>,
-    ) -> Result<SmallVec<[Old; 8]>, WriteError> {
+    ) -> Result<SmallVec<[PriorState; 8]>, WriteError> {
         let (mut old, mut is_cold) = (SmallVec::with_capacity(ops.len()), false);
         for (number, op) in ops.iter().enumerate() {
             let key = op.key();
@@ -331,7 +332,7 @@ impl Locked<'_, '_> {
         op: &Op<'_>,
         update: Change,
         arranging: Option<&Arranging<'_>>,
-    ) -> Result<Old, WriteError> {
+    ) -> Result<PriorState, WriteError> {
         let key = op.key();
         let emptied = arranging.is_some_and(|it| it.empties(key.space));
         let found = if emptied { None } else { self.locate(key)? };
@@ -350,7 +351,7 @@ impl Locked<'_, '_> {
         let end = found.as_ref().map(|found| found.meta.end());
         let is_root = found.as_ref().is_some_and(|found| self.access.core.is_root(found.meta));
         let address = found.map_or(0, |found| found.slot.address());
-        Ok(Old { address, end, lead, update, is_root })
+        Ok(PriorState { address, end, lead, update, is_root })
     }
 
     #[inline]

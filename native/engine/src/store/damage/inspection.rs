@@ -30,14 +30,14 @@ const STEP_DURATION: Duration = Duration::from_millis(100);
 pub(super) struct Inspection {
     pub number: u64,
     /// Its live records that have yet to be read, in descending address order.
-    left: Vec<Needed>,
+    left: Vec<LiveRecord>,
     /// A remote segment, downloaded once instead of once for each record.
     downloaded: Option<Arc<dyn File>>,
 }
 
 /// A record, and the entry that needs it.
 #[derive(Clone, Copy)]
-struct Needed {
+struct LiveRecord {
     record: u64,
     shard: u16,
     space: u32,
@@ -106,7 +106,7 @@ fn add_needed(
     core: &Core,
     (number, space, table): (u16, usize, usize),
     range: &Range<u64>,
-    needed: &mut Vec<Needed>,
+    needed: &mut Vec<LiveRecord>,
 ) -> bool {
     let (shard, guard) = (core.keyspace.shards()[usize::from(number)].read(), epoch::pin());
     let space = &shard.spaces[space];
@@ -115,7 +115,7 @@ fn add_needed(
         let members = chain.unwrap_or_default().iter().map(|member| member.address());
         let records = members.chain([core.origin(slot, &guard)]).filter(|it| range.contains(it));
         let (shard, space, hash) = (number, space.id, slot.hash());
-        needed.extend(records.map(|record| Needed { record, shard, space, hash }));
+        needed.extend(records.map(|record| LiveRecord { record, shard, space, hash }));
     }
     table < space.index.tables()
 }
@@ -194,8 +194,8 @@ fn check_bytes(
 }
 
 /// Reads a record from disk. If that fails, rewrites its value or notes the corruption.
-fn inspect_record(core: &Core, needed: Needed, downloaded: Option<&dyn File>) {
-    let Needed { record, shard: part, space, hash } = needed;
+fn inspect_record(core: &Core, needed: LiveRecord, downloaded: Option<&dyn File>) {
+    let LiveRecord { record, shard: part, space, hash } = needed;
     let Err(what) = check_in(core, record, downloaded) else { return };
     let mut locked = core.keyspace.shards()[usize::from(part)].write();
     let (shard, named) = (&mut *locked, (space, hash));
@@ -232,7 +232,7 @@ fn inspect_record(core: &Core, needed: Needed, downloaded: Option<&dyn File>) {
 
 /// Writes a value again that was copied from memory, unless its key has changed since. If the log
 /// refuses it, the corruption stays listed and the next scrub tries again.
-fn rewrite(core: &Core, needed: Needed, space: u16, (name, value): (&Name, &[u8])) {
+fn rewrite(core: &Core, needed: LiveRecord, space: u16, (name, value): (&Name, &[u8])) {
     let mut access = Access::new(core, core.time.now_ms());
     access.set_replaying(true);
     let key = access.key(space, needed.shard, &name.key);

@@ -30,7 +30,7 @@ const SPARED_S: u32 = 2;
 
 /// The fate of a chain whose object is evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum Eviction {
     /// The chain is one `Put`, to which the key's entry points from now on.
     Plain,
     /// Like `Plain`, after that `Put` has been written.
@@ -47,19 +47,19 @@ impl Chain {
 
     /// `save` means that chains without an object already take too much memory; `is_done_with`,
     /// that the object was only needed briefly.
-    fn end(&self, save: bool, is_done_with: bool) -> End {
+    fn end(&self, save: bool, is_done_with: bool) -> Eviction {
         let (image, deltas) = (self.records.image_len, self.records.deltas);
         let now = self.object.as_ref().map_or(0, |object| object.image_len() as u64);
         let worth = save || now <= TINY_IMAGE || deltas.bytes >= image / REWRITE_DIVISOR;
         // The chain of a large object remembers its eviction, see [`super::keep`].
         if self.is_rewriting || self.is_large() && !is_done_with {
-            End::Stays
+            Eviction::Stays
         } else if self.records.single_put().is_some() {
-            End::Plain
+            Eviction::Plain
         } else if now <= SMALL_IMAGE && worth {
-            End::BaseRewrite
+            Eviction::BaseRewrite
         } else {
-            End::Stays
+            Eviction::Stays
         }
     }
 }
@@ -128,17 +128,18 @@ impl Core {
                 return;
             }
             freed += chain.heap() as u64;
-            let mut end = if shard.is_reserved() { End::Stays } else { chain.end(save, false) };
-            if end == End::BaseRewrite {
+            let mut end =
+                if shard.is_reserved() { Eviction::Stays } else { chain.end(save, false) };
+            if end == Eviction::BaseRewrite {
                 written += chain.records.image_len;
                 // If the write fails, the chain stays but the object is still evicted, because
                 // memory is short.
                 let rewritten = self.rewrite_small(shard, space, handle);
-                end = if rewritten.is_ok() { End::Plain } else { End::Stays };
+                end = if rewritten.is_ok() { Eviction::Plain } else { Eviction::Stays };
             }
             let discarded = match end {
-                End::Plain => self.flatten(shard, space, handle),
-                End::BaseRewrite | End::Stays => {
+                Eviction::Plain => self.flatten(shard, space, handle),
+                Eviction::BaseRewrite | Eviction::Stays => {
                     let chains = &mut shard.spaces[space].chains;
                     chains.get_mut(handle).into_iter().for_each(|chain| chain.was_evicted = true);
                     chains.set_object(handle, None)
@@ -154,7 +155,7 @@ impl Core {
         let Some((space, handle)) = locate_chain(shard, value) else { return };
         let end = shard.spaces[space].chains.get(handle).map(|chain| chain.end(false, true));
         let discarded = match end {
-            Some(End::Plain) if !shard.is_reserved() => self.flatten(shard, space, handle),
+            Some(Eviction::Plain) if !shard.is_reserved() => self.flatten(shard, space, handle),
             _ => None,
         };
         if let Some(discarded) = discarded {

@@ -33,7 +33,7 @@ const MAX_SHOWN_KEY_BYTES: usize = 128;
 const MAX_WARNINGS: usize = 64;
 
 /// A large object in memory.
-struct Large {
+struct LargeObject {
     shard: usize,
     space: u32,
     handle: u32,
@@ -101,13 +101,13 @@ impl Core {
         bytes >= self.min_large()
     }
 
-    fn large_objects(&self) -> Vec<Large> {
+    fn large_objects(&self) -> Vec<LargeObject> {
         let (now_s, mut large) = (self.time.now_s(), Vec::new());
         for (number, shard) in self.keyspace.shards().iter().enumerate() {
             for space in &shard.read().spaces {
                 large.extend(space.chains.large().map(|(handle, chain)| {
                     let idle_s = now_s.saturating_sub(chain.used_s());
-                    Large {
+                    LargeObject {
                         shard: number,
                         space: space.id,
                         handle,
@@ -126,7 +126,7 @@ impl Core {
     }
 
     /// Calls `act` with the object's chain, if that still exists.
-    fn with_chain(&self, object: &Large, act: impl FnOnce(&mut Chain)) {
+    fn with_chain(&self, object: &LargeObject, act: impl FnOnce(&mut Chain)) {
         let mut shard = self.keyspace.shards()[object.shard].write();
         let space = shard.spaces.iter_mut().find(|space| space.id == object.space);
         if let Some(chain) = space.and_then(|it| it.chains.with_stamp(object.handle, object.stamp))
@@ -136,7 +136,7 @@ impl Core {
     }
 
     /// Queues a warning that names the key, once. The object may be gone when its turn comes.
-    fn report_oversized(&self, object: &Large, budget: u64) {
+    fn report_oversized(&self, object: &LargeObject, budget: u64) {
         self.with_chain(object, |chain| {
             let mut warnings = self.collections.objects().warnings.lock();
             // A list or stream that is about to get pages needs nothing from the operator.

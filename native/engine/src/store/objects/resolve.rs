@@ -8,7 +8,7 @@
 use crate::format::address::ChainLocation;
 use crate::format::meta::Meta;
 use crate::format::record::delta::Member;
-use crate::keyspace::chains::follow::{Broken, Followed, Start, follow};
+use crate::keyspace::chains::follow::{Broken, FollowedChain, Start, follow};
 use crate::keyspace::chains::{Chain, ColdValue, Records};
 use crate::keyspace::index::{Slot, SlotPosition};
 use crate::keyspace::shard::{CorruptValue, Shard};
@@ -97,7 +97,11 @@ fn resolve(core: &Core, entries: &[UnresolvedEntry]) {
 }
 
 /// The chain, if it is of a key with the entry's hash.
-fn with_hash(core: &Core, entry: &UnresolvedEntry, followed: Followed) -> Result<Followed, Broken> {
+fn with_hash(
+    core: &Core,
+    entry: &UnresolvedEntry,
+    followed: FollowedChain,
+) -> Result<FollowedChain, Broken> {
     if core.hash(&followed.key) == entry.slot.hash() {
         return Ok(followed);
     }

@@ -6,9 +6,9 @@ use ferric_lua::{Allowance, End, Host, Interpreter, Refused, Run};
 use ferric_resp::{Encoder, Protocol};
 
 /// Knows one command, PING, and refuses all others.
-pub struct Nobody;
+pub struct PingHost;
 
-impl Host for Nobody {
+impl Host for PingHost {
     fn call(&mut self, args: &[&[u8]], _protocol: Protocol) -> Result<&[u8], Refused> {
         match args {
             [b"PING"] => Ok(b"+PONG\r\n"),
@@ -31,7 +31,7 @@ pub fn run_for(interpreter: &Interpreter, script: &str, allowance: Allowance) ->
     let chunk = interpreter.compile(script.as_bytes(), "@user_script").expect("it compiles");
     let run = Run { keys: &[], arguments: &[], seed: 7, allowance };
     let mut reply = Encoder::new(Protocol::Resp2);
-    let end = interpreter.run(&chunk, &run, &mut Nobody, &mut reply);
+    let end = interpreter.run(&chunk, &run, &mut PingHost, &mut reply);
     (end, String::from_utf8_lossy(reply.as_slice()).into_owned())
 }
 

@@ -1,11 +1,11 @@
 //! ACL SETUSER, DELUSER, LOAD and SAVE.
 
 use crate::node::catalog::changes as catalog;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::disconnect::{disconnect, is};
 use crate::state::acl::{DEFAULT, is_word};
 
-pub(crate) const HANDLERS: Functions =
+pub(crate) const HANDLERS: Handlers =
     &[("acl|deluser", deluser), ("acl|load", load), ("acl|save", save), ("acl|setuser", setuser)];
 
 /// Maximum rule bytes plus subscribed channels processed on a normal scheduler.

@@ -10,11 +10,11 @@ use ferric_commands::families::{as_c_string, help};
 use ferric_commands::table::{self, CommandEntry};
 use ferric_values::pattern::is_option;
 
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::acl::{CATEGORIES, Selector};
 
 /// The command handlers.
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("acl|cat", cat),
     ("acl|dryrun", dryrun),
     ("acl|genpass", genpass),

@@ -15,13 +15,13 @@ use ferric_values::string;
 use sha2::{Digest, Sha256};
 
 use crate::node::catalog::changes::await_commit;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::acl::Account;
 use crate::state::acl::password::Password;
 use crate::state::acl::tokens::{PREFIX, RANDOM_BYTES, is_token};
 
 /// The command handlers.
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("ferricstore.token|create", create),
     ("ferricstore.token|help", print_help),
     ("ferricstore.token|revoke", revoke),

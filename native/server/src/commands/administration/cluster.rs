@@ -1,11 +1,11 @@
 //! READONLY and READWRITE. [`crate::node::discovery`] has the other cluster commands.
 
 use crate::commands::discovery::cluster::DISABLED;
-use crate::node::context::{Context, Functions, Outcome};
+use crate::node::context::{Context, Handlers, Outcome};
 use crate::node::discovery::Service;
 
 /// The command handlers.
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("readonly", |ctx, _| set_readonly(ctx, true)),
     ("readwrite", |ctx, _| set_readonly(ctx, false)),
 ];

@@ -5,9 +5,9 @@ use ferric_commands::table::{self, CommandEntry, Flag, KeyError, Keys};
 use ferric_values::pattern::{self, is_option};
 
 use crate::commands::administration::command_docs;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("command|count", count),
     ("command|docs", docs),
     ("command|getkeys", getkeys),

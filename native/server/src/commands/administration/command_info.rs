@@ -3,10 +3,10 @@
 use ferric_commands::table::{self, Begin, CommandEntry, Find, Flag, KeySpec};
 use ferric_resp::Encoder;
 
-use crate::node::context::{Args, Context, Functions, Outcome};
+use crate::node::context::{Args, Context, Handlers, Outcome};
 use crate::node::server::Server;
 
-pub(crate) const HANDLERS: Functions = &[("command", all), ("command|info", info)];
+pub(crate) const HANDLERS: Handlers = &[("command", all), ("command|info", info)];
 
 fn all(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let entries = table::all().filter(|entry| ctx.caller.server.has(entry));

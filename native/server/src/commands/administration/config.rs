@@ -7,9 +7,9 @@ use ferric_values::pattern::{self, is_option};
 use crate::base::clock::steady_ms;
 use crate::commands::replicaof::store_login;
 use crate::node::catalog::changes as catalog;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome, counted_by_others};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, counted_by_others};
 
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("config|get", get),
     ("config|help", print_help),
     ("config|resetstat", resetstat),

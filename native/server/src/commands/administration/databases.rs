@@ -4,10 +4,10 @@ use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 
 /// The command handlers.
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("select", select),
     ("swapdb", swapdb),
     ("flushdb", flushdb),

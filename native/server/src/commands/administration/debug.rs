@@ -8,10 +8,10 @@ use ferric_values::{Kind, list, registry, string};
 
 use super::{digest, populate};
 use crate::base::control::Control;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::state::clients::Transport;
 
-pub(crate) const HANDLERS: Functions = &[("debug", debug)];
+pub(crate) const HANDLERS: Handlers = &[("debug", debug)];
 
 /// Maximum pause in milliseconds: the longest timeout of an Erlang receive.
 const MAX_SLEEP_MS: f64 = u32::MAX as f64;

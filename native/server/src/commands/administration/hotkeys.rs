@@ -6,11 +6,11 @@ use ferric_resp::Encoder;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::node::discovery::Service;
 use crate::state::statistics::key_profile::{Profile, Summary};
 
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("hotkeys|get", get),
     ("hotkeys|help", print_help),
     ("hotkeys|reset", reset),

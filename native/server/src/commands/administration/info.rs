@@ -12,12 +12,12 @@ use super::persistence::last_sync_s;
 use crate::base::clock::steady_ms;
 use crate::base::platform::{Os, Platform};
 use crate::commands::discovery::roles;
-use crate::node::context::{Args, Context, Functions, Outcome, counted_by_others, engine_stats};
+use crate::node::context::{Args, Context, Handlers, Outcome, counted_by_others, engine_stats};
 use crate::node::discovery::Service;
 use crate::state::clients::Client;
 use crate::state::pubsub::Topic;
 
-pub(crate) const HANDLERS: Functions = &[("info", info)];
+pub(crate) const HANDLERS: Handlers = &[("info", info)];
 
 /// A section: its name, whether INFO shows it by default, and the function that writes it.
 struct Section {

@@ -7,9 +7,9 @@ use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_values::pattern::is_option;
 
 use crate::base::options::REDIS_VERSION;
-use crate::node::context::{Args, Context, Functions, Outcome};
+use crate::node::context::{Args, Context, Handlers, Outcome};
 
-pub(crate) const HANDLERS: Functions = &[("lolwut", lolwut)];
+pub(crate) const HANDLERS: Handlers = &[("lolwut", lolwut)];
 
 /// Default and maximum size of the picture.
 const COLUMNS: (usize, usize) = (66, 160);

@@ -10,11 +10,11 @@ use ferric_engine::DamagedKey;
 use ferric_values::pattern::is_option;
 
 use crate::base::clock::steady_ms;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome, engine_stats};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, engine_stats};
 use crate::state::sidecars;
 
 /// The command handlers.
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("ferricstore.backup", backup),
     ("ferricstore.checkpoint", checkpoint),
     ("ferricstore.damaged", damaged),

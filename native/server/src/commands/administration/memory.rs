@@ -7,9 +7,9 @@ use ferric_commands::stored::paged_bytes;
 use ferric_values::pattern::is_option;
 
 use super::memory_use::MemoryUse;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome, engine_stats};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, engine_stats};
 
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("memory|doctor", doctor),
     ("memory|help", print_help),
     ("memory|malloc-stats", malloc_stats),

@@ -24,10 +24,10 @@ mod populate;
 pub(crate) mod replication;
 pub(crate) mod slowlog;
 
-use crate::node::context::{Args, Context, Functions, Outcome};
+use crate::node::context::{Args, Context, Handlers, Outcome};
 
 /// The command handlers.
-pub(crate) const HANDLERS: Functions = &[("time", time)];
+pub(crate) const HANDLERS: Handlers = &[("time", time)];
 
 fn time(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     // The batch's time was read before any lock was taken. With it, scripts that run one after

@@ -4,9 +4,9 @@
 use ferric_commands::families::help;
 use ferric_resp::Encoder;
 
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("module|help", print_help),
     ("module|list", list),
     ("module|load", refuse),

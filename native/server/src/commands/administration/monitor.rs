@@ -1,10 +1,10 @@
 //! MONITOR.
 
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::clients::Transport;
-use crate::state::statistics::monitors::Watching;
+use crate::state::statistics::monitors::MonitorGuard;
 
-pub(crate) const HANDLERS: Functions = &[("monitor", monitor)];
+pub(crate) const HANDLERS: Handlers = &[("monitor", monitor)];
 
 /// Streams all subsequent commands to the client. As in Redis, a client that is already a monitor
 /// gets no reply.
@@ -14,7 +14,8 @@ fn monitor(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         return Err(Fault::error("ERR MONITOR isn't allowed for DENY BLOCKING client"));
     }
     if !ctx.caller.session.is_monitor() {
-        let watching = Watching::new(ctx.caller.server.observation(), ctx.caller.session.client());
+        let watching =
+            MonitorGuard::new(ctx.caller.server.observation(), ctx.caller.session.client());
         ctx.caller.session.set_monitoring(Some(watching));
         ctx.reply.ok();
     }

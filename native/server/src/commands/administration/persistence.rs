@@ -4,9 +4,9 @@
 use ferric_values::pattern::is_option;
 
 use crate::base::control::Control;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome, engine_stats};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, engine_stats};
 
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("bgrewriteaof", bgrewriteaof),
     ("bgsave", bgsave),
     ("lastsave", lastsave),

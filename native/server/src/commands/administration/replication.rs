@@ -2,9 +2,9 @@
 
 use ferric_values::pattern::is_option;
 
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 
-pub(crate) const HANDLERS: Functions = &[("failover", failover), ("role", role)];
+pub(crate) const HANDLERS: Handlers = &[("failover", failover), ("role", role)];
 
 /// A single server is a master without replicas.
 fn role(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {

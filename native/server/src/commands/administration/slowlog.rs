@@ -6,11 +6,11 @@ use ferric_commands::families::help;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::statistics::observation::Observation;
-use crate::state::statistics::slowlog::{Slow, SlowLog};
+use crate::state::statistics::slowlog::{SlowLog, SlowLogEntry};
 
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("commandlog|get", commandlog_get),
     ("commandlog|help", commandlog_help),
     ("commandlog|len", commandlog_len),
@@ -59,7 +59,7 @@ fn parse_count(arg: &[u8]) -> Result<usize, Fault> {
     }
 }
 
-fn put_entries(ctx: &mut Context<'_, '_>, entries: Vec<Arc<Slow>>) -> Outcome {
+fn put_entries(ctx: &mut Context<'_, '_>, entries: Vec<Arc<SlowLogEntry>>) -> Outcome {
     ctx.reply.array(entries.len());
     for entry in entries {
         ctx.reply.array(6);

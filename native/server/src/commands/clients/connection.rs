@@ -11,14 +11,14 @@ use crate::base::control::Control;
 use crate::commands::acl::tokens::holder;
 use crate::commands::administration::module::put_modules;
 use crate::commands::discovery::roles;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::discovery::Service;
 use crate::node::session::protocol_number;
 use crate::state::acl::tokens;
 use crate::state::acl::{CallOrigin, DEFAULT};
 
 /// The command handlers.
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("auth", auth),
     ("hello", hello),
     ("ping", ping),

@@ -8,12 +8,12 @@ use ferric_values::pattern::is_option;
 use super::SYNTAX;
 use super::list::{Kind, kind};
 use crate::base::clock::steady_ms;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::node::disconnect::disconnect;
 use crate::state::acl::account::Account;
 use crate::state::clients::Client;
 
-pub(crate) const HANDLERS: Functions = &[("client|kill", kill)];
+pub(crate) const HANDLERS: Handlers = &[("client|kill", kill)];
 
 /// Selects the connections that match all given filters.
 #[derive(Default)]

@@ -8,10 +8,10 @@ use ferric_values::pattern::is_option;
 
 use super::SYNTAX;
 use crate::base::clock::steady_ms;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::clients::Client;
 
-pub(crate) const HANDLERS: Functions = &[("client|info", info), ("client|list", list)];
+pub(crate) const HANDLERS: Handlers = &[("client|info", info), ("client|list", list)];
 
 /// Maximum number of connections listed on a normal scheduler.
 const MAX_QUICK_CLIENTS: usize = 200;

@@ -11,13 +11,13 @@ use ferric_commands::families::help;
 use ferric_resp::Encoder;
 use ferric_values::pattern::is_option;
 
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::node::session::ReplyMode;
 use crate::state::blocked::WakeReason;
 use crate::state::clients::Identity;
 
 /// The command handlers.
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("client|capa", capa),
     ("client|getname", getname),
     ("client|help", print_help),

@@ -4,10 +4,10 @@ use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
 use crate::base::clock::steady_ms;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::clients::pause::Scope;
 
-pub(crate) const HANDLERS: Functions = &[("client|pause", pause), ("client|unpause", unpause)];
+pub(crate) const HANDLERS: Handlers = &[("client|pause", pause), ("client|unpause", unpause)];
 
 /// `CLIENT PAUSE milliseconds [WRITE|ALL]`
 fn pause(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {

@@ -4,11 +4,11 @@ use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_values::pattern::is_option;
 
 use super::{SYNTAX, on_or_off};
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::clients::Transport;
 use crate::state::tracking::Options;
 
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("client|caching", caching),
     ("client|getredir", getredir),
     ("client|tracking", tracking),

@@ -8,12 +8,12 @@ use ferric_resp::Encoder;
 use ferric_values::numbers::parse_i64;
 
 use crate::execution::redirect::redirect;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::discovery::Service;
 use crate::node::discovery::topology::{Node, Topology, check_is_current};
 
 /// The command handlers.
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("asking", asking),
     ("cluster|addslots", refuse_change),
     ("cluster|addslotsrange", refuse_change),

@@ -12,16 +12,16 @@ use crate::base::options::REDIS_VERSION;
 use crate::commands;
 use crate::commands::clients::on_or_off;
 use crate::commands::clients::tracking;
-use crate::node::context::{Args, Context, Fault, Functions, Handler, Outcome};
+use crate::node::context::{Args, Context, Fault, Handler, Handlers, Outcome};
 use crate::node::discovery::topology::{Node, Topology, check_is_current};
 use crate::state::pubsub::Topic;
 use crate::state::refusal;
 
 /// The command handlers on all other ports.
-pub(crate) const HANDLERS: Functions = &[("sentinel", unknown)];
+pub(crate) const HANDLERS: Handlers = &[("sentinel", unknown)];
 
 /// The commands with Sentinel-specific handlers, and those shared with the store.
-const OWN: Functions = &[
+const OWN: Handlers = &[
     ("client|no-evict", switch_without_effect),
     ("client|tracking", tracking),
     ("info", info),

@@ -12,13 +12,13 @@ use ferric_values::pattern::{self, is_option};
 use super::{archive, check_available, events};
 use crate::base::clock::steady_ms;
 use crate::node::context::{
-    Args, BlockRequest, Caller, Context, Fault, Functions, Outcome, TimeoutReply,
+    Args, BlockRequest, Caller, Context, Fault, Handlers, Outcome, TimeoutReply,
 };
 use crate::node::server::Server;
 use crate::state::blocked::Waiter;
 use crate::state::feed::cursor::{Cursor, Signer, fault_of};
 
-pub(crate) const HANDLERS: Functions = &[("ferricstore.changes", changes)];
+pub(crate) const HANDLERS: Handlers = &[("ferricstore.changes", changes)];
 
 const DEFAULT_COUNT: u64 = 100;
 /// No further event is added to a reply of this many bytes.

@@ -4,12 +4,12 @@ use ferric_commands::families::help;
 use ferric_engine::feed::FeedError;
 
 use super::check_available;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::feed::consumers::{Consumer, KEY, UNREADABLE, load, read_as, store};
 use crate::state::feed::cursor::{Cursor, Signer, fault_of};
 use crate::state::feed::retention;
 
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("ferricstore.consumer|del", delete),
     ("ferricstore.consumer|get", get),
     ("ferricstore.consumer|help", print_help),

@@ -23,13 +23,13 @@ use ferric_engine::{Key, Op};
 use ferric_values::pattern::is_option;
 
 use crate::base::job::{Done, Job};
-use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::state::migrate::{Answers, Migration};
 use crate::state::transactions::watches::Watch;
 use exchange::{Request, exchange};
 
 /// The command handlers.
-pub(crate) const HANDLERS: Functions = &[("migrate", migrate)];
+pub(crate) const HANDLERS: Handlers = &[("migrate", migrate)];
 
 /// Maximum concurrent connections to target servers.
 const MAX_CONNECTIONS: usize = 32;

@@ -3,11 +3,11 @@
 use ferric_commands::families::help;
 
 use super::MAX_QUICK_ITEMS;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::node::discovery::Service;
 use crate::state::pubsub::{Scope, Topic};
 
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("pubsub|channels", channels),
     ("pubsub|help", print_help),
     ("pubsub|numpat", patterns),

@@ -8,11 +8,11 @@ mod tests;
 use ferric_commands::notifications::Post;
 
 use crate::base::clock::steady_ms;
-use crate::node::context::{Args, Context, Functions, Outcome};
+use crate::node::context::{Args, Context, Handlers, Outcome};
 use crate::node::session::ReplyMode;
 
 /// The command handlers.
-pub(crate) const HANDLERS: Functions = &[("publish", publish), ("spublish", publish)];
+pub(crate) const HANDLERS: Handlers = &[("publish", publish), ("spublish", publish)];
 
 /// Maximum subscribers and patterns that are processed on a normal scheduler.
 const MAX_QUICK_ITEMS: usize = 1000;

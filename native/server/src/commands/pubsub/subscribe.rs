@@ -5,10 +5,10 @@ use std::sync::Arc;
 use ferric_resp::Protocol;
 
 use super::MAX_QUICK_ITEMS;
-use crate::node::context::{Args, Context, Functions, Outcome};
+use crate::node::context::{Args, Context, Handlers, Outcome};
 use crate::state::pubsub::Topic;
 
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("subscribe", subscribe),
     ("unsubscribe", unsubscribe),
     ("psubscribe", psubscribe),

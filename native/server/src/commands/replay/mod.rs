@@ -10,10 +10,10 @@ mod tests;
 
 use ferric_values::pattern::is_option;
 
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::clients::Transport;
 
-pub(crate) const HANDLERS: Functions = &[("ferricstore.replay", replay)];
+pub(crate) const HANDLERS: Handlers = &[("ferricstore.replay", replay)];
 
 /// `FERRICSTORE.REPLAY ON|OFF`
 fn replay(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {

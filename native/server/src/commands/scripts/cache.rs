@@ -6,10 +6,10 @@ use ferric_values::pattern::is_option;
 
 use super::eval::learn;
 use crate::execution::scripts::{note_refused, starts_debugger};
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::scripts::{Kill, Kind};
 
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("script|debug", debug),
     ("script|exists", exists),
     ("script|flush", flush),

@@ -6,10 +6,10 @@ use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_lua::Digest;
 
 use crate::execution::scripts::run::run;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::scripts::{Call, Code, Script};
 
-pub(crate) const HANDLERS: Functions =
+pub(crate) const HANDLERS: Handlers =
     &[("eval", eval), ("evalsha", evalsha), ("eval_ro", eval_ro), ("evalsha_ro", evalsha_ro)];
 
 /// Maximum bytes of a script that is compiled on a normal scheduler.

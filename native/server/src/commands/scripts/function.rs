@@ -7,10 +7,10 @@ use super::cache::end;
 use super::eval::keys_and_arguments;
 use crate::execution::scripts::functions::{change, libraries};
 use crate::execution::scripts::run::run;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::scripts::{Call, Code, Function, Kind, LibraryChange};
 
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("fcall", fcall),
     ("fcall_ro", fcall_ro),
     ("function|delete", delete),

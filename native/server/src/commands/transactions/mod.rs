@@ -15,7 +15,7 @@ use crate::execution::cold::{self, Keyspace, MAX_COMMANDS};
 use crate::execution::nested::{nested, refuse};
 use crate::execution::once;
 use crate::node::catalog;
-use crate::node::context::{Args, Context, Fault, Functions, Outcome, Rerun};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::forward::is_for_leader;
 use crate::node::forward::round::replies_in;
 use crate::state::acl::CallOrigin;
@@ -25,7 +25,7 @@ const REPLIES_TOO_LARGE: Fault =
     Fault::error("EXECABORT Transaction discarded because its replies are too large.");
 
 /// The command handlers.
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("multi", multi),
     ("exec", exec),
     ("discard", discard),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use ferric_engine::replica::{FrameAt, Identity, Replication};
+use ferric_engine::replica::{FrameInfo, Identity, Replication};
 use ferric_engine::{Clock, ManualClock};
 use ferric_test_support::Deadline;
 use parking_lot::Mutex;
@@ -23,12 +23,12 @@ struct Node {
     /// It stops leading just after a command has checked the lease.
     is_resigning: AtomicBool,
     has_resigned: AtomicBool,
-    sealed: Mutex<Vec<FrameAt>>,
+    sealed: Mutex<Vec<FrameInfo>>,
     written: AtomicU64,
 }
 
 impl Replication for Node {
-    fn sealed(&self, frame: FrameAt) {
+    fn sealed(&self, frame: FrameInfo) {
         self.sealed.lock().push(frame);
     }
 

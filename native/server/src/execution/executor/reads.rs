@@ -32,7 +32,7 @@ pub(super) enum Reading {
 }
 
 /// The state of a barrier.
-enum Passage {
+enum BarrierState {
     Passed,
     Waiting,
     Refused,
@@ -47,9 +47,9 @@ impl Batch<'_> {
             return None;
         }
         match self.pass_barrier() {
-            Passage::Passed => None,
-            Passage::Waiting => Some(Ran::Stopped(Next::Waiting)),
-            Passage::Refused => Some(Ran::Stopped(Next::Again)),
+            BarrierState::Passed => None,
+            BarrierState::Waiting => Some(Ran::Stopped(Next::Waiting)),
+            BarrierState::Refused => Some(Ran::Stopped(Next::Again)),
         }
     }
 
@@ -64,9 +64,9 @@ impl Batch<'_> {
         }
         if !self.is_fresh_enough() {
             match self.pass_barrier() {
-                Passage::Passed => self.session.freshness.is_ahead = false,
-                Passage::Waiting => return Some(Ran::Stopped(Next::Waiting)),
-                Passage::Refused => return None,
+                BarrierState::Passed => self.session.freshness.is_ahead = false,
+                BarrierState::Waiting => return Some(Ran::Stopped(Next::Waiting)),
+                BarrierState::Refused => return None,
             }
         }
         self.session.forward.generation = self.server.generation();
@@ -117,7 +117,7 @@ impl Batch<'_> {
         true
     }
 
-    fn pass_barrier(&mut self) -> Passage {
+    fn pass_barrier(&mut self) -> BarrierState {
         let (generation, slot) = (self.server.generation(), &mut self.session.freshness.barrier);
         // The barrier does not cover the command if more bytes arrived after the request than
         // follow the command.
@@ -131,15 +131,15 @@ impl Batch<'_> {
             Barrier { job, generation, later_bytes: 0 }
         });
         match barrier.job.outcome() {
-            Some(Ok(())) => Passage::Passed,
+            Some(Ok(())) => BarrierState::Passed,
             Some(Err(_)) => {
                 *slot = None;
-                Passage::Refused
+                BarrierState::Refused
             }
             None => {
                 self.session.end_turn();
                 self.access.keep_locked(false);
-                Passage::Waiting
+                BarrierState::Waiting
             }
         }
     }

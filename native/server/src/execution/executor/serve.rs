@@ -24,7 +24,7 @@ type Ready = VecDeque<(u16, Box<[u8]>)>;
 enum Served {
     Ended(WakeReason),
     /// The client stays blocked.
-    Still,
+    StillBlocked,
 }
 
 impl Batch<'_> {
@@ -80,8 +80,8 @@ impl Batch<'_> {
                         waiter.finish(ending);
                         break;
                     }
-                    Served::Still if waiter.release() => break,
-                    Served::Still => {}
+                    Served::StillBlocked if waiter.release() => break,
+                    Served::StillBlocked => {}
                 }
             }
             // An empty list or sorted set is deleted, which ends the loop. A stream serves all its
@@ -103,7 +103,7 @@ impl Batch<'_> {
     fn try_waiter(&mut self, waiter: &Waiter, name: &[u8]) -> Served {
         match self.kind_of(waiter.db, name) {
             Ok(kind) if kind == Some(waiter.kind) || waiter.is_of_group() => {}
-            Ok(_) => return Served::Still,
+            Ok(_) => return Served::StillBlocked,
             Err(_) => return Served::Ended(WakeReason::Again),
         }
         // As for any command, a panic leaves consistent state.
@@ -118,7 +118,7 @@ impl Batch<'_> {
                 let end = left.map(|left| steady_ms() + left);
                 let is_early =
                     end.is_some_and(|end| waiter.alarm_ms().is_none_or(|alarm| end < alarm));
-                if is_early { Served::Ended(WakeReason::Again) } else { Served::Still }
+                if is_early { Served::Ended(WakeReason::Again) } else { Served::StillBlocked }
             }
             Ok(Err(_)) => Served::Ended(WakeReason::Again),
             Err(_) => {

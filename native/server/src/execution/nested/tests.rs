@@ -45,7 +45,7 @@ const SCRIPT: &str = "local words, replies, reply = {}, {} \
     return #replies > 1 and replies or reply";
 
 /// The setup for an example.
-struct Scene<'a> {
+struct Setup<'a> {
     data: &'a [&'a str],
     /// The data is written in the example's own transaction or script, instead of beforehand.
     together: bool,
@@ -53,21 +53,21 @@ struct Scene<'a> {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Way {
+enum Mode {
     Alone,
     Transaction,
     Script,
 }
 
-impl Way {
+impl Mode {
     fn is_open_to(self, entry: &CommandEntry) -> bool {
         match self {
-            Way::Alone => true,
+            Mode::Alone => true,
             // MIGRATE waits for another server, which is not allowed while locks are held. No Redis
             // flag expresses that.
             _ if entry.command.name == "migrate" => false,
-            Way::Transaction => !entry.has(Flag::NoMulti),
-            Way::Script => !entry.has(Flag::NoScript),
+            Mode::Transaction => !entry.has(Flag::NoMulti),
+            Mode::Script => !entry.has(Flag::NoScript),
         }
     }
 
@@ -76,10 +76,10 @@ impl Way {
     /// are unchanged.
     fn wrapped(self, replies: &str, commands: usize) -> String {
         match self {
-            Way::Alone => replies.to_owned(),
-            Way::Transaction => format!("*{commands}\r\n{replies}"),
-            Way::Script if commands == 1 => replies.replace("*-1\r\n", "$-1\r\n"),
-            Way::Script => format!("*{commands}\r\n{}", replies.replace("*-1\r\n", "$-1\r\n")),
+            Mode::Alone => replies.to_owned(),
+            Mode::Transaction => format!("*{commands}\r\n{replies}"),
+            Mode::Script if commands == 1 => replies.replace("*-1\r\n", "$-1\r\n"),
+            Mode::Script => format!("*{commands}\r\n{}", replies.replace("*-1\r\n", "$-1\r\n")),
         }
     }
 }
@@ -119,15 +119,15 @@ impl Store {
         commands.iter().map(run).collect()
     }
 
-    fn run_together(&mut self, way: Way, commands: &[&str], protocol: u8) -> String {
+    fn run_together(&mut self, way: Mode, commands: &[&str], protocol: u8) -> String {
         match way {
-            Way::Alone => commands.iter().map(|command| self.run(command)).collect(),
-            Way::Transaction => {
+            Mode::Alone => commands.iter().map(|command| self.run(command)).collect(),
+            Mode::Transaction => {
                 self.prepare(&["MULTI"]);
                 self.prepare(commands);
                 self.run("EXEC")
             }
-            Way::Script => {
+            Mode::Script => {
                 let commands = commands.join(" ; ");
                 self.run(&format!("EVAL \"redis.setresp({protocol}) {SCRIPT}\" 0 {commands} ;"))
             }
@@ -138,8 +138,8 @@ impl Store {
     /// data afterwards.
     fn outcome(
         &mut self,
-        scene: &Scene<'_>,
-        way: Way,
+        scene: &Setup<'_>,
+        way: Mode,
         example: &str,
     ) -> (String, BTreeSet<String>) {
         self.prepare(&["HELLO 2", "FLUSHALL", "FUNCTION FLUSH", LIBRARY]);
@@ -153,10 +153,10 @@ impl Store {
     }
 
     /// Runs an example in all ways. Returns the replies.
-    fn compare(&mut self, scene: &Scene<'_>, example: &str) -> String {
-        let (replies, state) = self.outcome(scene, Way::Alone, example);
+    fn compare(&mut self, scene: &Setup<'_>, example: &str) -> String {
+        let (replies, state) = self.outcome(scene, Mode::Alone, example);
         let commands = if scene.together { scene.data.len() + 1 } else { 1 };
-        for way in [Way::Transaction, Way::Script] {
+        for way in [Mode::Transaction, Mode::Script] {
             if way.is_open_to(entry_of(example)) {
                 let (others, other_state) = self.outcome(scene, way, example);
                 assert_eq!(others, way.wrapped(&replies, commands), "{example}, {way:?}");
@@ -194,11 +194,11 @@ fn writes_do_the_same_alone_in_a_transaction_and_in_a_script() {
     let large: Vec<&str> = DATA.iter().copied().chain(growth.iter().map(String::as_str)).collect();
     let mut succeeded = HashSet::new();
     for example in &examples {
-        let reply = store.compare(&Scene { data: DATA, together: false, protocol: 3 }, example);
+        let reply = store.compare(&Setup { data: DATA, together: false, protocol: 3 }, example);
         if !reply.starts_with('-') {
             succeeded.insert(entry_of(example).index);
         }
-        store.compare(&Scene { data: &large, together: true, protocol: 2 }, example);
+        store.compare(&Setup { data: &large, together: true, protocol: 2 }, example);
     }
     let without: Vec<&str> = entries()
         .iter()
@@ -246,11 +246,11 @@ fn once_does_what_its_command_does_and_answers_retries_in_either_protocol() {
     let examples = EXAMPLES.iter().chain(TYPED_REPLIES).filter(is_supported);
     let examples: Vec<String> = examples.map(|example| store.fill(example)).collect();
     for (id, example) in examples.iter().enumerate() {
-        let scene = |protocol| Scene { data: DATA, together: false, protocol };
+        let scene = |protocol| Setup { data: DATA, together: false, protocol };
         let once = format!("ONCE {id} 60 {example}");
-        let (resp3, _) = store.outcome(&scene(3), Way::Alone, example);
-        let resp2 = store.outcome(&scene(2), Way::Alone, example);
-        let (first, state) = store.outcome(&scene(2), Way::Alone, &once);
+        let (resp3, _) = store.outcome(&scene(3), Mode::Alone, example);
+        let resp2 = store.outcome(&scene(2), Mode::Alone, example);
+        let (first, state) = store.outcome(&scene(2), Mode::Alone, &once);
         assert_eq!(first, resp2.0, "{example}");
         assert!(state == resp2.1, "{example} leaves other data");
         assert_eq!(store.run(&once), resp2.0, "{example}");

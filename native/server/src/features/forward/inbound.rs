@@ -15,10 +15,10 @@ use crate::node::server::Server;
 use crate::state::forward::mesh::Interest;
 use crate::state::forward::outbox::Outbox;
 use crate::state::forward::wire::{Frames, Message, Role};
-use crate::state::forward::{Broken, Wake};
+use crate::state::forward::{LinkError, Wake};
 use crate::state::scripts::Script;
 use parts::LargeReplies;
-use streams::{Returned, Stream};
+use streams::{Stream, WorkerResult};
 
 /// Cached scripts are sent to a new peer while its outbox holds fewer bytes than this.
 const SCRIPT_BYTES: usize = 1 << 20;
@@ -29,7 +29,7 @@ pub type Spawn = Arc<dyn Fn(Box<dyn FnOnce() + Send>) + Send + Sync>;
 /// An event from another thread. A stream waits for one thing at a time, which bounds their number.
 enum Event {
     Woken(u64),
-    Returned(u64, Box<Returned>),
+    WorkerResult(u64, Box<WorkerResult>),
     /// Whether a majority has confirmed that this node leads.
     Confirmed(u64, bool),
     Synced,
@@ -106,20 +106,20 @@ impl Inbound {
     }
 
     /// Switches to the current server if the store has been reopened.
-    fn refresh(&mut self, now_ms: u64) -> Result<(), Broken> {
+    fn refresh(&mut self, now_ms: u64) -> Result<(), LinkError> {
         self.now_ms = now_ms;
         if self.outbox.is_closed() {
-            return Err(Broken::Ended);
+            return Err(LinkError::Ended);
         }
         if self.server.is_replaced() {
             self.release_replies();
             self.fail_held();
-            (self.server, self.awaited) = (self.current.get().ok_or(Broken::Ended)?, 0);
+            (self.server, self.awaited) = (self.current.get().ok_or(LinkError::Ended)?, 0);
         }
         Ok(())
     }
 
-    fn handle(&mut self, message: Message<'_>) -> Result<(), Broken> {
+    fn handle(&mut self, message: Message<'_>) -> Result<(), LinkError> {
         match message {
             Message::Heartbeat { takes_parts } => self.large_replies.is_enabled = takes_parts.0,
             Message::Interest { kind, name, count } => {
@@ -133,7 +133,7 @@ impl Inbound {
             Message::Resume { stream } => self.resume(stream),
             Message::Unblock { stream, with_error } => self.unblock(stream, with_error),
             Message::Close { stream } => self.close(stream),
-            _ => return Err(Broken::Malformed),
+            _ => return Err(LinkError::Malformed),
         }
         Ok(())
     }
@@ -194,7 +194,7 @@ impl Inbound {
 }
 
 impl Endpoint for Inbound {
-    fn receive(&mut self, bytes: &[u8], now_ms: u64) -> Result<(), Broken> {
+    fn receive(&mut self, bytes: &[u8], now_ms: u64) -> Result<(), LinkError> {
         self.refresh(now_ms)?;
         self.received_ms = now_ms;
         let mut frames = std::mem::take(&mut self.frames);
@@ -203,13 +203,13 @@ impl Endpoint for Inbound {
         handled
     }
 
-    fn poll(&mut self, now_ms: u64) -> Result<u64, Broken> {
+    fn poll(&mut self, now_ms: u64) -> Result<u64, LinkError> {
         self.refresh(now_ms)?;
         if now_ms >= self.heartbeat_ms {
             (self.heartbeat_ms, self.status) = (now_ms + HEARTBEAT_MS, None);
             let silence = now_ms.saturating_sub(self.received_ms);
             if silence > self.server.router().timeout_ms() {
-                return Err(Broken::Silent);
+                return Err(LinkError::Silent);
             }
             if silence > SUSPECT_MS {
                 self.recall_blocked();
@@ -224,7 +224,7 @@ impl Endpoint for Inbound {
         for event in self.events.take() {
             match event {
                 Event::Woken(id) => self.wake(id),
-                Event::Returned(id, returned) => self.take_back(id, *returned),
+                Event::WorkerResult(id, returned) => self.take_back(id, *returned),
                 Event::Confirmed(id, is_confirmed) => self.end_empty_round(id, is_confirmed),
                 Event::Synced => self.awaited = 0,
             }

@@ -5,7 +5,7 @@ pub(crate) mod outbound;
 #[cfg(test)]
 mod tests;
 
-use crate::state::forward::Broken;
+use crate::state::forward::LinkError;
 
 /// How often both ends of a link send something, and how often [`Server::review_leader`] is to be
 /// called, in milliseconds.
@@ -22,14 +22,14 @@ pub trait Endpoint {
     /// Handles bytes from the peer.
     ///
     /// # Errors
-    /// See [`Broken`].
-    fn receive(&mut self, bytes: &[u8], now_ms: u64) -> Result<(), Broken>;
+    /// See [`LinkError`].
+    fn receive(&mut self, bytes: &[u8], now_ms: u64) -> Result<(), LinkError>;
 
     /// Does any work that is due, and returns the milliseconds until the next call.
     ///
     /// # Errors
-    /// See [`Broken`].
-    fn poll(&mut self, now_ms: u64) -> Result<u64, Broken>;
+    /// See [`LinkError`].
+    fn poll(&mut self, now_ms: u64) -> Result<u64, LinkError>;
 
     /// Replaces the contents of `buffer` by the bytes that are to be sent next.
     fn take_output(&mut self, buffer: &mut Vec<u8>);

@@ -12,7 +12,7 @@ use crate::node::opening::Current;
 use crate::node::server::Server;
 use crate::state::forward::outbox::Outbox;
 use crate::state::forward::wire::{Added, Frames, Message};
-use crate::state::forward::{Broken, Wake};
+use crate::state::forward::{LinkError, Wake};
 use crate::state::tracking::{Sending, Written};
 
 /// A link that this node has opened to another one.
@@ -51,7 +51,7 @@ impl Outbound {
         }
     }
 
-    fn handle(&mut self, server: &Server, message: Message<'_>) -> Result<(), Broken> {
+    fn handle(&mut self, server: &Server, message: Message<'_>) -> Result<(), LinkError> {
         let sending = || Sending::now(server.config());
         match message {
             Message::Reply {
@@ -93,7 +93,7 @@ impl Outbound {
                 }
             }
             Message::Catalog { encoded } => {
-                let catalog = Catalog::decode(encoded).ok_or(Broken::Malformed)?;
+                let catalog = Catalog::decode(encoded).ok_or(LinkError::Malformed)?;
                 server.router().note_catalog(&self.link, catalog);
                 server.review_leader(self.now_ms);
             }
@@ -133,29 +133,29 @@ impl Outbound {
                 server.tracking().invalidate_all_here(sending());
                 server.disconnect_listeners();
             }
-            _ => return Err(Broken::Malformed),
+            _ => return Err(LinkError::Malformed),
         }
         Ok(())
     }
 }
 
 impl Endpoint for Outbound {
-    fn receive(&mut self, bytes: &[u8], now_ms: u64) -> Result<(), Broken> {
+    fn receive(&mut self, bytes: &[u8], now_ms: u64) -> Result<(), LinkError> {
         (self.now_ms, self.received_ms) = (now_ms, now_ms);
         self.is_suspect = false;
-        let server = self.server.get().ok_or(Broken::Ended)?;
+        let server = self.server.get().ok_or(LinkError::Ended)?;
         let mut frames = std::mem::take(&mut self.frames);
         let handled = frames.receive(bytes, |message| self.handle(&server, message));
         self.frames = frames;
         handled
     }
 
-    fn poll(&mut self, now_ms: u64) -> Result<u64, Broken> {
+    fn poll(&mut self, now_ms: u64) -> Result<u64, LinkError> {
         self.now_ms = now_ms;
         if now_ms >= self.heartbeat_ms {
             self.heartbeat_ms = now_ms + HEARTBEAT_MS;
             self.link.outbox.push(Message::Heartbeat { takes_parts: Added(true) });
-            let server = self.server.get().ok_or(Broken::Ended)?;
+            let server = self.server.get().ok_or(LinkError::Ended)?;
             let (router, silence) = (server.router(), now_ms.saturating_sub(self.received_ms));
             let was_suspect = std::mem::replace(&mut self.is_suspect, silence > SUSPECT_MS);
             let leads = || router.target().is_some_and(|it| Arc::ptr_eq(&it, &self.link));
@@ -168,7 +168,7 @@ impl Endpoint for Outbound {
                 && !self.link.streams.lock().is_empty();
             self.is_silent = is_superseded || silence > router.timeout_ms();
         }
-        if self.is_silent { Err(Broken::Silent) } else { Ok(self.heartbeat_ms - now_ms) }
+        if self.is_silent { Err(LinkError::Silent) } else { Ok(self.heartbeat_ms - now_ms) }
     }
 
     fn take_output(&mut self, buffer: &mut Vec<u8>) {

@@ -10,7 +10,7 @@ use crate::node::session::Session;
 
 /// The state against which an unverified login was checked.
 #[derive(Clone, Copy)]
-pub(crate) struct Unverified {
+pub(crate) struct UnverifiedLogin {
     /// The revision of the users.
     revision: u64,
     /// Tokens are data, so revoking one does not change that revision.
@@ -20,9 +20,9 @@ pub(crate) struct Unverified {
 impl Server {
     /// Must be called before a login is checked against this node's users. `None` if they are the
     /// leader's.
-    pub(crate) fn unverified_login(&self) -> Option<Unverified> {
+    pub(crate) fn unverified_login(&self) -> Option<UnverifiedLogin> {
         (self.forwards() && !self.serves())
-            .then(|| Unverified { revision: self.catalog_revision(), is_by_token: false })
+            .then(|| UnverifiedLogin { revision: self.catalog_revision(), is_by_token: false })
     }
 
     /// Whether this node leads or has a link to the leader, and so has the current users.
@@ -31,9 +31,9 @@ impl Server {
     }
 }
 
-impl Unverified {
-    pub(crate) fn by_token(self, is_by_token: bool) -> Unverified {
-        Unverified { is_by_token, ..self }
+impl UnverifiedLogin {
+    pub(crate) fn by_token(self, is_by_token: bool) -> UnverifiedLogin {
+        UnverifiedLogin { is_by_token, ..self }
     }
 }
 

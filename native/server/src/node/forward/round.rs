@@ -7,7 +7,7 @@ use ferric_commands::table::CommandEntry;
 use ferric_resp::{Decoder, Encoder, Limits, Protocol};
 
 use super::has_effects;
-use super::login::Unverified;
+use super::login::UnverifiedLogin;
 use super::router::Link;
 use super::slot::Slot;
 use crate::base::clock::steady_ms;
@@ -156,7 +156,7 @@ pub(crate) struct Forward {
     /// A leader has failed since the session wrote, which its next WAIT must report.
     pub may_have_lost_writes: bool,
     /// Set if the session logged in without the leader.
-    pub unverified: Option<Unverified>,
+    pub unverified: Option<UnverifiedLogin>,
     pub watch: RemoteWatch,
     /// Signals when to check for a leader again.
     pub held: Option<Arc<Slot>>,

@@ -40,7 +40,7 @@ use crate::state::replicaof;
 use crate::state::scripts::Scripts;
 use crate::state::statistics::Stats;
 use crate::state::statistics::observation::Observation;
-use crate::state::statistics::slowlog::Slow;
+use crate::state::statistics::slowlog::SlowLogEntry;
 use crate::state::tracking::Tracking;
 use crate::state::transactions::watches::Watches;
 use crate::state::uncommitted::Uncommitted;
@@ -265,7 +265,7 @@ impl Server {
     }
 
     /// The newest `count` entries of the slow log.
-    pub fn slow_commands(&self, count: usize) -> Vec<Arc<Slow>> {
+    pub fn slow_commands(&self, count: usize) -> Vec<Arc<SlowLogEntry>> {
         self.observation().slowlog.newest(count)
     }
 

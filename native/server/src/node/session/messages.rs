@@ -6,8 +6,8 @@ use ferric_commands::table::CommandEntry;
 
 use super::Session;
 use crate::state::pubsub::{MailCallback, PubSub, Subscriptions, Topic};
-use crate::state::statistics::monitors::Watching;
-use crate::state::tracking::{Enabled, Tracking};
+use crate::state::statistics::monitors::MonitorGuard;
+use crate::state::tracking::{Tracking, TrackingGuard};
 
 impl Session {
     /// Sets the callback for the client's mailbox events. Only the first call has an effect.
@@ -51,8 +51,8 @@ impl Session {
     }
 
     /// The client's tracking registration, created on first use.
-    pub(crate) fn track(&mut self, registry: &Arc<Tracking>) -> &Enabled {
-        self.tracking.get_or_insert_with(|| Enabled::new(registry, &self.client))
+    pub(crate) fn track(&mut self, registry: &Arc<Tracking>) -> &TrackingGuard {
+        self.tracking.get_or_insert_with(|| TrackingGuard::new(registry, &self.client))
     }
 
     /// Turns tracking off.
@@ -70,11 +70,11 @@ impl Session {
 
     /// The key prefixes that the client tracks.
     pub(crate) fn tracked_prefixes(&self) -> Vec<Box<[u8]>> {
-        self.tracking.as_ref().map(Enabled::prefixes).unwrap_or_default()
+        self.tracking.as_ref().map(TrackingGuard::prefixes).unwrap_or_default()
     }
 
     /// Turns MONITOR on or off.
-    pub(crate) fn set_monitoring(&mut self, monitoring: Option<Watching>) {
+    pub(crate) fn set_monitoring(&mut self, monitoring: Option<MonitorGuard>) {
         self.monitoring = monitoring;
     }
 

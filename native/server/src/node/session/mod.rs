@@ -19,12 +19,12 @@ use crate::state::acl::Acl;
 use crate::state::acl::account::Account;
 use crate::state::blocked::{Blocked, Waiter};
 use crate::state::clients::{Client, Clients, Identity, Peer, Transport};
-use crate::state::export::Exporting;
+use crate::state::export::ExportState;
 use crate::state::pubsub::Subscriptions;
 use crate::state::replicaof::Work;
 use crate::state::scripts::Libraries;
-use crate::state::statistics::monitors::Watching;
-use crate::state::tracking::Enabled;
+use crate::state::statistics::monitors::MonitorGuard;
+use crate::state::tracking::TrackingGuard;
 use crate::state::transactions::Multi;
 use crate::state::transactions::watches::Watch;
 use freshness::Freshness;
@@ -78,8 +78,8 @@ pub struct Session {
     /// Set once the open transaction has changed the users or settings of a cluster.
     pub(crate) catalog_undo: Option<Undo>,
     /// Set while the client is a monitor.
-    monitoring: Option<Watching>,
-    tracking: Option<Enabled>,
+    monitoring: Option<MonitorGuard>,
+    tracking: Option<TrackingGuard>,
     /// Set while the client is blocked on a key.
     blocked: Option<Arc<Waiter>>,
     /// The wait whose command has to be run again, with its queue position and deadline.
@@ -97,7 +97,7 @@ pub struct Session {
     /// The client asked for the script debugger, so its scripts must not take effect.
     pub(crate) debugs_scripts: bool,
     pub(crate) service: Service,
-    pub(crate) exporting: Exporting,
+    pub(crate) exporting: ExportState,
     pub(crate) reply_mode: ReplyMode,
     pub(crate) input: Input,
     pub(crate) forward: Forward,
@@ -359,7 +359,7 @@ impl Session {
     fn interests(&self) -> usize {
         let watched = self.watch.as_ref().map_or(0, Watch::bytes);
         let subscribed = self.subscriptions.as_ref().map_or(0, |all| all.bytes());
-        watched + subscribed + self.tracking.as_ref().map_or(0, Enabled::bytes)
+        watched + subscribed + self.tracking.as_ref().map_or(0, TrackingGuard::bytes)
     }
 
     /// Enters replay mode with a hold from [`ferric_engine::Engine::hold_expiry`], or leaves it.

@@ -24,7 +24,7 @@ const MAX_ADDRESSES: usize = 10_000;
 
 /// Failed logins by address.
 #[derive(Default)]
-pub(crate) struct Attempts(Mutex<HashMap<IpAddr, Failures>>);
+pub(crate) struct LoginThrottle(Mutex<HashMap<IpAddr, Failures>>);
 
 #[derive(Clone, Copy)]
 struct Failures {
@@ -38,7 +38,7 @@ impl Failures {
     }
 }
 
-impl Attempts {
+impl LoginThrottle {
     /// The delay before a client's password is checked, in milliseconds.
     pub(crate) fn wait_ms(&self, peer: &Peer, now_ms: u64) -> u64 {
         let Some(address) = address(peer) else { return 0 };
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn waits_grow_for_the_address_alone_and_end() {
-        let attempts = Attempts::default();
+        let attempts = LoginThrottle::default();
         let (guessing, other) = (peer("10.0.0.1:5"), peer("10.0.0.2:5"));
         (0..FREE_FAILURES).for_each(|_| attempts.failed(&guessing, 0));
         assert_eq!(attempts.wait_ms(&guessing, 0), 0);
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn an_ipv6_network_is_one_address() {
-        let attempts = Attempts::default();
+        let attempts = LoginThrottle::default();
         (0..=FREE_FAILURES).for_each(|n| attempts.failed(&peer(&format!("[2001:db8::{n}]:1")), 0));
         assert!(attempts.wait_ms(&peer("[2001:db8::ffff:1]:1"), 0) > 0);
         assert_eq!(attempts.wait_ms(&peer("[2001:db8:0:1::1]:1"), 0), 0);
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_bounded_number_of_addresses_is_remembered() {
-        let attempts = Attempts::default();
+        let attempts = LoginThrottle::default();
         for n in 0..MAX_ADDRESSES as u32 + 5 {
             let address = std::net::Ipv4Addr::from(n);
             attempts.failed(&peer(&format!("{address}:1")), 0);

@@ -34,8 +34,8 @@ use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::base::options::ServerOptions;
 use crate::state::audit::Audit;
 use crate::state::clients::Client;
-use attempts::Attempts;
-use password::Given;
+use attempts::LoginThrottle;
+use password::Candidate;
 use rules::join_selectors;
 
 pub use account::Account;
@@ -75,7 +75,7 @@ pub struct Acl {
     /// Number of users with an Argon2id password.
     slow_users: AtomicUsize,
     log: Log,
-    attempts: Attempts,
+    attempts: LoginThrottle,
     audit: Arc<Audit>,
     file: File,
     /// Users from the startup options. They override the file.
@@ -96,7 +96,7 @@ impl Acl {
             slow_passwords: AtomicBool::new(false),
             slow_users: AtomicUsize::new(0),
             log: Log::default(),
-            attempts: Attempts::default(),
+            attempts: LoginThrottle::default(),
             audit: Arc::default(),
             file,
             given: Mutex::default(),
@@ -135,7 +135,7 @@ impl Acl {
     }
 
     /// Failed logins.
-    pub(crate) fn attempts(&self) -> &Attempts {
+    pub(crate) fn attempts(&self) -> &LoginThrottle {
         &self.attempts
     }
 
@@ -178,7 +178,7 @@ impl Acl {
         may_block: bool,
     ) -> Result<Option<Arc<Account>>, Fault> {
         // Hash first, so that timing does not reveal whether the user exists.
-        let given = Given::new(word);
+        let given = Candidate::new(word);
         let account = self.find(name);
         let user = account.as_ref().map(|account| account.user());
         let admits = if user.as_ref().is_some_and(|user| user.admits_at_once(&given)) {

@@ -25,35 +25,35 @@ pub(crate) enum Password {
     /// A SHA-256 digest.
     Digest(Digest),
     /// An Argon2id hash.
-    Slow(Arc<Slow>),
+    Argon2Hash(Arc<Argon2Hash>),
 }
 
 /// An Argon2id hash.
 #[derive(Debug)]
-pub(crate) struct Slow {
+pub(crate) struct Argon2Hash {
     hash: PasswordHash,
     /// The password's SHA-256, cached after a successful check so that later logins are fast. It is
     /// only kept in memory.
     proven: OnceLock<Digest>,
 }
 
-impl PartialEq for Slow {
-    fn eq(&self, other: &Slow) -> bool {
+impl PartialEq for Argon2Hash {
+    fn eq(&self, other: &Argon2Hash) -> bool {
         self.hash == other.hash
     }
 }
 
-impl Eq for Slow {}
+impl Eq for Argon2Hash {}
 
 /// A password supplied by a client.
-pub(crate) struct Given<'w> {
+pub(crate) struct Candidate<'w> {
     word: &'w [u8],
     digest: Digest,
 }
 
-impl Given<'_> {
-    pub(crate) fn new(word: &[u8]) -> Given<'_> {
-        Given { word, digest: Sha256::digest(word).into() }
+impl Candidate<'_> {
+    pub(crate) fn new(word: &[u8]) -> Candidate<'_> {
+        Candidate { word, digest: Sha256::digest(word).into() }
     }
 
     /// Computes and discards a hash, to take as long as an Argon2id verification.
@@ -72,7 +72,7 @@ impl Password {
     /// the system cannot supply random numbers.
     pub(crate) fn slow_of(word: &[u8]) -> Option<Password> {
         let hash = Argon2::default().hash_password(word).ok()?;
-        Some(Password::Slow(Arc::new(Slow { hash, proven: OnceLock::new() })))
+        Some(Password::Argon2Hash(Arc::new(Argon2Hash { hash, proven: OnceLock::new() })))
     }
 
     /// Parses a hash: 64 lower-case hexadecimal digits or, for Argon2id, a string in the [PHC
@@ -83,8 +83,8 @@ impl Password {
             let params = Params::try_from(&hash).ok()?;
             let is_fit = hash.hash.is_some() && hash.salt.is_some();
             let is_bounded = params.m_cost() <= MAX_MEMORY_KIB && params.t_cost() <= MAX_PASSES;
-            let slow = Slow { hash, proven: OnceLock::new() };
-            return (is_fit && is_bounded).then(|| Password::Slow(Arc::new(slow)));
+            let slow = Argon2Hash { hash, proven: OnceLock::new() };
+            return (is_fit && is_bounded).then(|| Password::Argon2Hash(Arc::new(slow)));
         }
         let value = |digit: u8| match digit {
             b'0'..=b'9' => Some(digit - b'0'),
@@ -108,21 +108,21 @@ impl Password {
 
     /// Whether this is an Argon2id hash, for which only [`Password::is`] can rule out a match.
     pub(crate) fn is_slow(&self) -> bool {
-        matches!(self, Password::Slow(_))
+        matches!(self, Password::Argon2Hash(_))
     }
 
     /// Whether `given` is known to match without a slow hash. Compares in constant time.
-    pub(crate) fn is_known(&self, given: &Given<'_>) -> bool {
+    pub(crate) fn is_known(&self, given: &Candidate<'_>) -> bool {
         let digest = match self {
             Password::Digest(digest) => Some(digest),
-            Password::Slow(slow) => slow.proven.get(),
+            Password::Argon2Hash(slow) => slow.proven.get(),
         };
         digest.is_some_and(|digest| digest.ct_eq(&given.digest).into())
     }
 
     /// Whether `given` matches. Slow for Argon2id, unless the match is cached.
-    pub(crate) fn is(&self, given: &Given<'_>) -> bool {
-        let Password::Slow(slow) = self else { return self.is_known(given) };
+    pub(crate) fn is(&self, given: &Candidate<'_>) -> bool {
+        let Password::Argon2Hash(slow) = self else { return self.is_known(given) };
         let is_right = self.is_known(given)
             || Argon2::default().verify_password(given.word, &slow.hash).is_ok();
         if is_right {
@@ -136,14 +136,14 @@ impl fmt::Display for Password {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Password::Digest(digest) => digest.iter().try_for_each(|byte| write!(f, "{byte:02x}")),
-            Password::Slow(slow) => write!(f, "{}", slow.hash),
+            Password::Argon2Hash(slow) => write!(f, "{}", slow.hash),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Given, Password};
+    use super::{Candidate, Password};
 
     #[test]
     fn digests_are_written_and_read() {
@@ -151,7 +151,7 @@ mod tests {
         let digits = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         assert_eq!(Password::of(b"abc").to_string(), digits);
         let parsed = Password::parse(digits.as_bytes()).expect("a digest");
-        let is = |word: &[u8]| parsed.is_known(&Given::new(word));
+        let is = |word: &[u8]| parsed.is_known(&Candidate::new(word));
         assert_eq!((is(b"abc"), is(b"abd")), (true, false));
         for wrong in [&digits[1..], &digits.to_uppercase(), &digits.replace('b', "g"), ""] {
             assert_eq!(Password::parse(wrong.as_bytes()), None, "{wrong}");
@@ -163,8 +163,8 @@ mod tests {
         let made = Password::slow_of(b"abc").expect("random numbers");
         let slow = Password::parse(made.to_string().as_bytes()).expect("one of ours");
         assert_eq!(slow, made);
-        let is_known = |word: &[u8]| slow.is_known(&Given::new(word));
-        let is = |word: &[u8]| slow.is(&Given::new(word));
+        let is_known = |word: &[u8]| slow.is_known(&Candidate::new(word));
+        let is = |word: &[u8]| slow.is(&Candidate::new(word));
         assert_eq!((is_known(b"abc"), is(b"abd"), is(b"abc")), (false, false, true));
         assert_eq!((is_known(b"abc"), is_known(b"abd")), (true, false));
         let text = made.to_string();

@@ -6,7 +6,7 @@ use ferric_commands::table::{lookup, lookup_full};
 use ferric_values::pattern::is_option;
 
 use super::command_set::{CATEGORIES, Commands, Subject};
-use super::password::{Given, Password};
+use super::password::{Candidate, Password};
 use super::selector::{Access, KeyPattern, Selector};
 use super::user::User;
 
@@ -72,7 +72,7 @@ impl User {
             [b'>', word @ ..] => self.add_password(Password::of(word)),
             [b'#', digits @ ..] => self.add_password(digest(digits)?),
             [b'$', ..] => self.add_password(digest(rule)?),
-            [b'<', word @ ..] => self.remove_password(|own| own.is(&Given::new(word)))?,
+            [b'<', word @ ..] => self.remove_password(|own| own.is(&Candidate::new(word)))?,
             [b'!', digits @ ..] => {
                 let password = digest(digits)?;
                 self.remove_password(|own| *own == password)?;

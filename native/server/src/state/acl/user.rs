@@ -4,7 +4,7 @@ use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
 
 use super::denied::Denied;
-use super::password::{Given, Password};
+use super::password::{Candidate, Password};
 use super::rules::RuleError;
 use super::selector::Selector;
 
@@ -82,7 +82,7 @@ impl User {
 
     /// Adds a password as an Argon2id hash, replacing its SHA-256 digest if present. Slow.
     pub(super) fn add_slowly(&mut self, word: &[u8]) -> Result<(), RuleError> {
-        let given = Given::new(word);
+        let given = Candidate::new(word);
         self.passwords.retain(|own| own.is_slow() || !own.is(&given));
         if !self.passwords.iter().any(|own| own.is(&given)) {
             self.passwords.push(Password::slow_of(word).ok_or(RuleError::NotHashed)?);
@@ -102,12 +102,12 @@ impl User {
     }
 
     /// Whether this password is accepted without computing a slow hash.
-    pub(super) fn admits_at_once(&self, given: &Given<'_>) -> bool {
+    pub(super) fn admits_at_once(&self, given: &Candidate<'_>) -> bool {
         self.enabled && (self.open || self.passwords.iter().any(|own| own.is_known(given)))
     }
 
     /// Whether this password is accepted. Takes equally long for an unknown user.
-    pub(super) fn admits_slowly(user: Option<&User>, given: &Given<'_>) -> bool {
+    pub(super) fn admits_slowly(user: Option<&User>, given: &Candidate<'_>) -> bool {
         let Some(user) = user.filter(|user| user.has_slow_password()) else {
             given.hash_in_vain();
             return false;

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use crate::base::clock::steady_ms;
 use crate::state::acl::account::Account;
-use crate::state::pubsub::mailbox::{MailEvent, Mailbox, Message, Put};
+use crate::state::pubsub::mailbox::{MailEvent, Mailbox, Message, PutOutcome};
 use crate::state::tracking::mode::Mode;
 use crate::state::uncommitted::{Commit, Hold, Holder};
 use output_limits::OutputLimit;
@@ -207,9 +207,11 @@ impl Client {
         now_ms: impl Fn() -> u64,
     ) {
         match self.mailbox.put(message, hold, limit, now_ms) {
-            Put::Accepted => {}
-            Put::Held => hold.into_iter().for_each(|hold| hold.register(Arc::clone(self) as _)),
-            Put::Overflow => self.overflow(),
+            PutOutcome::Accepted => {}
+            PutOutcome::Held => {
+                hold.into_iter().for_each(|hold| hold.register(Arc::clone(self) as _))
+            }
+            PutOutcome::Overflow => self.overflow(),
         }
     }
 

@@ -5,7 +5,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::eviction::POLICIES;
-use ferric_commands::notifications::Wanted;
+use ferric_commands::notifications::EventFilter;
 use ferric_config::parse_redis_size;
 use ferric_values::numbers::{parse_f64, parse_i64};
 
@@ -157,7 +157,7 @@ fn source(value: &[u8], field: fn(&mut SourceSettings) -> &mut Vec<u8>) -> Resul
 
 fn events(value: &[u8]) -> Result<Change, String> {
     let wanted =
-        Wanted::parse(value).ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")?;
+        EventFilter::parse(value).ok_or("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")?;
     Ok(Box::new(move |config| config.events.set(wanted)))
 }
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use ferric_commands::eviction::Eviction;
 use ferric_commands::limits::Limits;
-use ferric_commands::notifications::Wanted;
+use ferric_commands::notifications::EventFilter;
 use ferric_config::{Access, Setting, table};
 use ferric_engine::Durability;
 use ferric_values::thresholds::Thresholds;
@@ -47,7 +47,7 @@ pub struct Config {
     source: RwLock<source::SourceSettings>,
     limits: Limits,
     tunables: Tunables,
-    events: Wanted,
+    events: EventFilter,
     max_tracked: AtomicUsize,
     /// The parameters that the server was started with, and later changes to the listeners.
     given: RwLock<Vec<(String, String)>>,
@@ -76,7 +76,7 @@ impl Config {
             source: RwLock::default(),
             limits: Limits::new(options.databases),
             tunables: Tunables::default(),
-            events: Wanted::default(),
+            events: EventFilter::default(),
             max_tracked: AtomicUsize::default(),
             given: RwLock::new(options.parameters.clone()),
             fixed: options,
@@ -193,7 +193,7 @@ impl Config {
 
     /// Which keyspace events are sent (`notify-keyspace-events`).
     #[inline]
-    pub fn events(&self) -> &Wanted {
+    pub fn events(&self) -> &EventFilter {
         &self.events
     }
 

@@ -21,7 +21,7 @@ pub(crate) struct Slots(pub(crate) [Arc<AtomicBool>; MAX_EXPORTS]);
 
 /// The export state of a session.
 #[derive(Default)]
-pub(crate) struct Exporting {
+pub(crate) struct ExportState {
     /// The options received through REPLCONF.
     pub(crate) is_replica: bool,
     pub(crate) reads_eof_mark: bool,
@@ -30,7 +30,7 @@ pub(crate) struct Exporting {
     pub(crate) stream: Option<Box<Stream>>,
 }
 
-impl Exporting {
+impl ExportState {
     /// Whether the connection carries an export instead of replies.
     #[inline]
     pub(crate) fn is_streaming(&self) -> bool {

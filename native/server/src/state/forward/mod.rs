@@ -11,7 +11,7 @@ pub type Wake = Arc<dyn Fn() + Send + Sync>;
 
 /// Why a link has to be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Broken {
+pub enum LinkError {
     /// The peer has sent something that is not part of the protocol.
     Malformed,
     /// The peer has sent nothing for too long.

@@ -3,7 +3,7 @@
 //! A frame is a length of five bytes, a tag, and the fields in order. Numbers are LEB128, and byte
 //! strings follow their length. Later fields are ignored, so a version may add some.
 
-use super::Broken;
+use super::LinkError;
 use super::mesh::Interest;
 
 const HEADER_BYTES: usize = 5;
@@ -209,8 +209,8 @@ impl Frames {
     pub(crate) fn receive(
         &mut self,
         bytes: &[u8],
-        mut handle: impl FnMut(Message<'_>) -> Result<(), Broken>,
-    ) -> Result<(), Broken> {
+        mut handle: impl FnMut(Message<'_>) -> Result<(), LinkError>,
+    ) -> Result<(), LinkError> {
         if self.0.is_empty() {
             let used = each(bytes, &mut handle)?;
             self.0.extend_from_slice(&bytes[used..]);
@@ -229,15 +229,15 @@ impl Frames {
 /// Handles each complete frame, and returns the number of bytes consumed.
 fn each(
     bytes: &[u8],
-    handle: &mut impl FnMut(Message<'_>) -> Result<(), Broken>,
-) -> Result<usize, Broken> {
+    handle: &mut impl FnMut(Message<'_>) -> Result<(), LinkError>,
+) -> Result<usize, LinkError> {
     let mut rest = bytes;
     while let Some((header, after)) = rest.split_first_chunk::<HEADER_BYTES>() {
         let mut len = [0; 8];
         len[..HEADER_BYTES].copy_from_slice(header);
-        let len = usize::try_from(u64::from_le_bytes(len)).map_err(|_| Broken::Malformed)?;
+        let len = usize::try_from(u64::from_le_bytes(len)).map_err(|_| LinkError::Malformed)?;
         let Some((body, after)) = after.split_at_checked(len) else { break };
-        handle(Message::decode(body).ok_or(Broken::Malformed)?)?;
+        handle(Message::decode(body).ok_or(LinkError::Malformed)?)?;
         rest = after;
     }
     Ok(bytes.len() - rest.len())
@@ -288,7 +288,7 @@ mod tests {
     fn a_malformed_frame_breaks_the_link() {
         for body in [&[][..], &[99], &[32, 3, 0], &[38, 5, b'x'], &[5, 0x80]] {
             let frame = [&[body.len() as u8, 0, 0, 0, 0], body].concat();
-            assert_eq!(Frames::default().receive(&frame, |_| Ok(())), Err(Broken::Malformed));
+            assert_eq!(Frames::default().receive(&frame, |_| Ok(())), Err(LinkError::Malformed));
         }
     }
 }

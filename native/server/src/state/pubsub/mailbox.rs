@@ -137,7 +137,7 @@ impl Message for Arc<[u8]> {
 
 /// The result of adding a message.
 #[derive(PartialEq, Eq)]
-pub(crate) enum Put {
+pub(crate) enum PutOutcome {
     Accepted,
     /// The message is held back, and the client has to [register](Hold::register).
     Held,
@@ -192,10 +192,10 @@ impl Mailbox {
         hold: Option<Hold<'_>>,
         limit: OutputLimit,
         now_ms: impl Fn() -> u64,
-    ) -> Put {
+    ) -> PutOutcome {
         let mut state = self.state.lock();
         if state.closed {
-            return Put::Accepted;
+            return PutOutcome::Accepted;
         }
         let bytes = self.bytes() + message.bytes().len() + OVERHEAD_BYTES;
         // Read the clock only above the soft limit.
@@ -205,12 +205,12 @@ impl Mailbox {
         if limit.is_exceeded(bytes, state.over_since_ms, now_ms) {
             *state = State { closed: true, ..State::default() };
             self.bytes.store(0, Ordering::Release);
-            return Put::Overflow;
+            return PutOutcome::Overflow;
         }
         self.bytes.store(bytes, Ordering::Release);
         if hold.is_some() || !state.held.is_empty() {
             let must_register = state.held.push(message.share(), hold);
-            return if must_register { Put::Held } else { Put::Accepted };
+            return if must_register { PutOutcome::Held } else { PutOutcome::Accepted };
         }
         state.push(message);
         let notification = !std::mem::replace(&mut state.is_notified, true);
@@ -218,7 +218,7 @@ impl Mailbox {
         if notification {
             self.notify(MailEvent::Arrived);
         }
-        Put::Accepted
+        PutOutcome::Accepted
     }
 
     /// Lets the client's own call take the messages that are committed.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use arc_swap::ArcSwapOption;
-use ferric_lua::{ByDigest, Digest};
+use ferric_lua::{Digest, DigestBuildHasher};
 
 use super::{MAX_BYTES, Script};
 
@@ -16,8 +16,8 @@ const MAX_EVALUATED: usize = 500;
 
 /// Scripts by their digests.
 #[derive(Default)]
-pub(super) struct Known {
-    scripts: HashMap<Digest, Arc<Script>, ByDigest>,
+pub(super) struct ScriptCache {
+    scripts: HashMap<Digest, Arc<Script>, DigestBuildHasher>,
     /// The eviction queue: scripts from EVAL, each with its last use at the time it was queued. It
     /// includes those that SCRIPT LOAD has pinned since.
     evaluated: VecDeque<(Arc<Script>, u64)>,
@@ -27,7 +27,7 @@ pub(super) struct Known {
     bytes: usize,
 }
 
-impl Known {
+impl ScriptCache {
     pub(super) fn get(&self, digest: &Digest) -> Option<&Arc<Script>> {
         self.scripts.get(digest)
     }
@@ -98,7 +98,7 @@ impl Known {
     }
 }
 
-impl Drop for Known {
+impl Drop for ScriptCache {
     fn drop(&mut self) {
         self.scripts.values().for_each(|script| script.forgotten.store(true, Relaxed));
     }
@@ -141,7 +141,7 @@ impl Recent {
 mod tests {
     use super::*;
 
-    fn add(known: &mut Known, number: u64) -> Arc<Script> {
+    fn add(known: &mut ScriptCache, number: u64) -> Arc<Script> {
         let text = format!("return {number}");
         let script = Script::new(text.as_bytes(), Digest::of(text.as_bytes())).expect("a script");
         script.used.store(number, Relaxed);
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn scripts_that_were_used_or_loaded_stay() {
-        let (mut known, count) = (Known::default(), MAX_EVALUATED as u64);
+        let (mut known, count) = (ScriptCache::default(), MAX_EVALUATED as u64);
         let (used, loaded) = (add(&mut known, 0), add(&mut known, 1));
         known.keep(&loaded);
         known.keep(&loaded);
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn a_script_stays_that_was_forgotten_and_came_again_while_it_was_loaded() {
-        let (mut known, count) = (Known::default(), MAX_EVALUATED as u64);
+        let (mut known, count) = (ScriptCache::default(), MAX_EVALUATED as u64);
         let found = add(&mut known, 0);
         (1..=count).for_each(|number| drop(add(&mut known, number)));
         assert!(known.get(&found.digest).is_none());
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_recent_script_is_found_by_its_text_while_it_is_known() {
-        let (mut known, recent) = (Known::default(), Recent::new());
+        let (mut known, recent) = (ScriptCache::default(), Recent::new());
         let script = add(&mut known, 7);
         assert!(recent.find(b"return 7").is_none());
         recent.add(&script);
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn a_script_is_there_once() {
-        let mut known = Known::default();
+        let mut known = ScriptCache::default();
         let (first, second) = (add(&mut known, 7), add(&mut known, 7));
         assert!(Arc::ptr_eq(&first, &second));
         assert_eq!(known.statistics().0, 1);

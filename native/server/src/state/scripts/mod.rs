@@ -28,7 +28,7 @@ use ferric_lua::Digest;
 use parking_lot::RwLock;
 
 use crate::state::forward::mesh::Mesh;
-use known::{Known, Recent};
+use known::{Recent, ScriptCache};
 use pool::Pool;
 use running::Running;
 
@@ -42,7 +42,7 @@ const MAX_BYTES: usize = 256 << 20;
 
 /// The scripts of a server, and its libraries of functions.
 pub(crate) struct Scripts {
-    known: RwLock<Known>,
+    known: RwLock<ScriptCache>,
     recent: Recent,
     /// Counts uses of scripts.
     uses: AtomicU64,

@@ -5,7 +5,7 @@ use std::collections::hash_map::Entry;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use ferric_lua::{Allowance, ByDigest, Chunk, Digest, Interpreter, Registered};
+use ferric_lua::{Allowance, Chunk, Digest, DigestBuildHasher, Interpreter, Registered};
 use ferric_resp::{Encoder, Protocol};
 use parking_lot::Mutex;
 
@@ -24,7 +24,7 @@ const MAX_MEMORY: usize = 16 << 20;
 /// An interpreter and the scripts that it has compiled.
 pub(crate) struct Worker {
     pub(crate) interpreter: Interpreter,
-    chunks: HashMap<Digest, Chunk, ByDigest>,
+    chunks: HashMap<Digest, Chunk, DigestBuildHasher>,
     /// Reusable buffers for the reply of a script and for the replies of its commands.
     pub(crate) replies: [Encoder; 2],
     /// The functions of the loaded libraries, by library ID and function name.

@@ -199,7 +199,7 @@ impl Striped {
 
 /// Counters that other components keep since startup, and that INFO shows since CONFIG RESETSTAT.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Others {
+pub struct ExternalCounters {
     /// Keys that have expired.
     pub expired: u64,
     /// Keys that have been evicted.
@@ -226,7 +226,7 @@ pub struct Stats {
     sampled_ms: AtomicU64,
     samples: Mutex<Samples>,
     /// The values of other components' counters at the last reset.
-    others: Mutex<Others>,
+    others: Mutex<ExternalCounters>,
 }
 
 impl Default for Stats {
@@ -259,9 +259,9 @@ impl Stats {
     }
 
     /// Converts `now`, the counts since startup, to the counts since CONFIG RESETSTAT.
-    pub fn of_others(&self, now: Others) -> Others {
+    pub fn of_others(&self, now: ExternalCounters) -> ExternalCounters {
         let before = *self.others.lock();
-        Others {
+        ExternalCounters {
             expired: now.expired.saturating_sub(before.expired),
             evicted: now.evicted.saturating_sub(before.evicted),
             freed: now.freed.saturating_sub(before.freed),
@@ -269,7 +269,7 @@ impl Stats {
     }
 
     /// Sets the baseline for [`Stats::of_others`].
-    pub(crate) fn reset_others(&self, now: Others) {
+    pub(crate) fn reset_others(&self, now: ExternalCounters) {
         *self.others.lock() = now;
     }
 

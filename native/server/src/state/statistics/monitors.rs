@@ -70,20 +70,20 @@ impl Monitors {
 }
 
 /// Keeps a client in MONITOR mode until dropped.
-pub(crate) struct Watching {
+pub(crate) struct MonitorGuard {
     observation: Arc<Observation>,
     client: Arc<Client>,
 }
 
-impl Watching {
-    pub(crate) fn new(observation: &Arc<Observation>, client: &Arc<Client>) -> Watching {
+impl MonitorGuard {
+    pub(crate) fn new(observation: &Arc<Observation>, client: &Arc<Client>) -> MonitorGuard {
         observation.monitors.add(client);
         client.monitor.store(true, Ordering::Relaxed);
-        Watching { observation: Arc::clone(observation), client: Arc::clone(client) }
+        MonitorGuard { observation: Arc::clone(observation), client: Arc::clone(client) }
     }
 }
 
-impl Drop for Watching {
+impl Drop for MonitorGuard {
     fn drop(&mut self) {
         self.client.monitor.store(false, Ordering::Relaxed);
         self.observation.monitors.remove(&self.client);

@@ -16,7 +16,7 @@ const MAX_ARG_BYTES: usize = 128;
 
 /// An entry of the slow log.
 #[derive(Debug)]
-pub struct Slow {
+pub struct SlowLogEntry {
     /// Unique and increasing while the server runs, from 0.
     pub id: u64,
     /// When the command ran, in microseconds since 1970.
@@ -41,7 +41,7 @@ pub(crate) struct SlowLog {
 
 #[derive(Default)]
 struct Kept {
-    entries: VecDeque<Arc<Slow>>,
+    entries: VecDeque<Arc<SlowLogEntry>>,
     next_id: u64,
 }
 
@@ -60,7 +60,7 @@ impl SlowLog {
         let mut kept = self.kept.lock();
         let id = kept.next_id;
         kept.next_id += 1;
-        kept.entries.push_front(Arc::new(Slow {
+        kept.entries.push_front(Arc::new(SlowLogEntry {
             id,
             at_us,
             micros,
@@ -73,7 +73,7 @@ impl SlowLog {
     }
 
     /// Up to `count` of the newest entries.
-    pub(crate) fn newest(&self, count: usize) -> Vec<Arc<Slow>> {
+    pub(crate) fn newest(&self, count: usize) -> Vec<Arc<SlowLogEntry>> {
         self.kept.lock().entries.iter().take(count).cloned().collect()
     }
 

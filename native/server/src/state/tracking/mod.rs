@@ -325,19 +325,19 @@ impl Tracking {
 }
 
 /// A guard that keeps tracking enabled for a client, until dropped.
-pub(crate) struct Enabled {
+pub(crate) struct TrackingGuard {
     tracking: Arc<Tracking>,
     client: Arc<Client>,
     /// Memory of the client's prefixes, in bytes.
     bytes: AtomicUsize,
 }
 
-impl Enabled {
+impl TrackingGuard {
     /// Activates the checks for changed keys.
-    pub(crate) fn new(tracking: &Arc<Tracking>, client: &Arc<Client>) -> Enabled {
+    pub(crate) fn new(tracking: &Arc<Tracking>, client: &Arc<Client>) -> TrackingGuard {
         tracking.active.fetch_add(1, Ordering::AcqRel);
         tracking.mesh.note(Interest::Tracking, b"", 1);
-        Enabled {
+        TrackingGuard {
             tracking: Arc::clone(tracking),
             client: Arc::clone(client),
             bytes: AtomicUsize::new(0),
@@ -369,7 +369,7 @@ impl Enabled {
     }
 }
 
-impl Drop for Enabled {
+impl Drop for TrackingGuard {
     fn drop(&mut self) {
         if self.client.tracking().is_broadcast() {
             self.tracking.prefixes.write().retain(|_, clients| {

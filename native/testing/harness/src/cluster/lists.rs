@@ -25,14 +25,14 @@ pub(super) enum Event {
 
 /// An event, with the times of its request and its reply.
 #[derive(Debug, Clone)]
-pub(super) struct Told {
+pub(super) struct Observation {
     pub(super) event: Event,
     pub(super) sent: u64,
     pub(super) at: u64,
 }
 
 /// The clients' events, each with the number of its list.
-pub(super) type History = Vec<(u64, Told)>;
+pub(super) type History = Vec<(u64, Observation)>;
 
 pub(super) fn key(list: u64) -> String {
     format!("list:{list}")
@@ -73,7 +73,7 @@ pub(super) fn operate(
             _ => return Err(format!("RPUSH {key} was answered {values:?}")),
         },
     };
-    history.push((list, Told { event, sent, at }));
+    history.push((list, Observation { event, sent, at }));
     Ok(())
 }
 
@@ -100,7 +100,7 @@ fn digests(numbers: &[u64]) -> impl Iterator<Item = u64> {
 ///
 /// # Errors
 /// The first inconsistency.
-pub(super) fn check(list: &[u64], told: &[Told]) -> Result<(), String> {
+pub(super) fn check(list: &[u64], told: &[Observation]) -> Result<(), String> {
     let digests: Vec<u64> = [0].into_iter().chain(digests(list)).collect();
     let positions: HashMap<u64, u64> =
         list.iter().zip(1..).map(|(number, at)| (*number, at)).collect();
@@ -141,7 +141,7 @@ pub(super) fn check(list: &[u64], told: &[Told]) -> Result<(), String> {
 
 /// Checks real-time order: no operation sees a shorter list than one that completed before it was
 /// sent.
-fn in_time(told: &[Told], positions: &HashMap<u64, u64>) -> Result<(), String> {
+fn in_time(told: &[Observation], positions: &HashMap<u64, u64>) -> Result<(), String> {
     // Each observed length, with the times of its request and its reply.
     let mut lengths: Vec<(u64, u64, u64)> = Vec::new();
     for told in told {
@@ -181,12 +181,12 @@ fn in_time(told: &[Told], positions: &HashMap<u64, u64>) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    fn told(event: Event, sent: u64, at: u64) -> Told {
-        Told { event, sent, at }
+    fn told(event: Event, sent: u64, at: u64) -> Observation {
+        Observation { event, sent, at }
     }
 
     /// The event of a client that reads `list`.
-    fn seen(list: &[u64], sent: u64) -> Told {
+    fn seen(list: &[u64], sent: u64) -> Observation {
         told(
             Event::Seen(list.len() as u64, digests(list).last().unwrap_or_default()),
             sent,
@@ -202,7 +202,7 @@ mod tests {
             told(Event::Pushed(7, None), 2, 3),
             told(Event::Refused(8), 2, 3),
         ];
-        let with = |others: &[Told]| [&pushes[..], others].concat();
+        let with = |others: &[Observation]| [&pushes[..], others].concat();
         assert_eq!(check(&[5, 6], &with(&[seen(&[5], 4), seen(&[5, 6], 7)])), Ok(()));
         assert_eq!(check(&[5], &with(&[seen(&[], 0)])), Ok(()));
         // Stale reads, and a read that was rolled back.

@@ -116,7 +116,7 @@ fn round(
 /// Checks the clients' histories of a round.
 pub(super) fn check(nodes: &mut Nodes, clients: &mut [Client], dir: &Path) -> Result<(), Failure> {
     let mut caller = Caller::new(&nodes.addresses(), Rng::new(0));
-    let mut told: BTreeMap<u64, Vec<lists::Told>> = BTreeMap::new();
+    let mut told: BTreeMap<u64, Vec<lists::Observation>> = BTreeMap::new();
     for (list, event) in clients.iter_mut().flat_map(|client| client.lists.drain(..)) {
         told.entry(list).or_default().push(event);
     }

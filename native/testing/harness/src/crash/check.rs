@@ -249,7 +249,7 @@ mod tests {
     use super::*;
     use crate::crash::library;
     use crate::crash::model::Expiry;
-    use crate::crash::together::Way;
+    use crate::crash::together::Grouping;
 
     /// A writer that has sent four commands, of which two were acknowledged.
     fn scene() -> (Journal, Load) {
@@ -320,7 +320,7 @@ mod tests {
             let mut ops = vec![Op::SharedIncr(0)];
             ops.extend(keys.map(|key| Op::Set(key.to_vec(), b"0.1.".to_vec())));
             ops.push(Op::LoadLibrary(b"w0".to_vec(), b"code".to_vec()));
-            journal.pending(Op::Together(Way::Transaction, ops));
+            journal.pending(Op::Atomic(Grouping::Transaction, ops));
             journal
         };
         let mut whole = holding(&[("w0:s0", "0.1."), ("w0:s1", "0.1.")], COUNTED);

@@ -99,7 +99,7 @@ impl Model {
     /// Applies a command and returns the expected reply.
     pub(super) fn apply(&mut self, op: &Op) -> Answer {
         let reply = match op {
-            Op::Together(_, ops) => {
+            Op::Atomic(_, ops) => {
                 return Answer::Each(ops.iter().map(|op| self.apply(op)).collect());
             }
             Op::SharedIncr(_) => return Answer::Integer,

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::library;
 use super::model::Key;
-use super::together::{Args, Way};
+use super::together::{Args, Grouping};
 use crate::rng::Rng;
 
 /// Keys for strings, counters and groups that a writer has in a database.
@@ -52,14 +52,14 @@ pub(super) enum Op {
     /// FCALL of a function of a library, by the names of both.
     CallFunction(Key, Vec<u8>),
     /// Several commands, applied atomically.
-    Together(Way, Vec<Op>),
+    Atomic(Grouping, Vec<Op>),
 }
 
 impl Op {
     /// The requests to send: one, unless several commands are grouped atomically.
     pub(super) fn requests(&self) -> Vec<Args> {
         match self {
-            Op::Together(way, ops) => way.requests(ops.iter().map(Op::words).collect()),
+            Op::Atomic(way, ops) => way.requests(ops.iter().map(Op::words).collect()),
             op => vec![op.words()],
         }
     }
@@ -67,7 +67,7 @@ impl Op {
     /// The number of replies to those requests.
     pub(super) fn replies(&self) -> usize {
         match self {
-            Op::Together(way, ops) => way.replies(ops.len()),
+            Op::Atomic(way, ops) => way.replies(ops.len()),
             _ => 1,
         }
     }
@@ -75,7 +75,7 @@ impl Op {
     /// The commands that are executed.
     pub(super) fn parts(&self) -> &[Op] {
         match self {
-            Op::Together(_, ops) => ops,
+            Op::Atomic(_, ops) => ops,
             op => std::slice::from_ref(op),
         }
     }
@@ -112,7 +112,7 @@ impl Op {
                 vec![word("FUNCTION"), word("LOAD"), word("REPLACE"), code.clone()]
             }
             Op::CallFunction(_, function) => vec![word("FCALL"), function.clone(), word("0")],
-            Op::Together(..) => unreachable!("a transaction within another"),
+            Op::Atomic(..) => unreachable!("a transaction within another"),
         }
     }
 }
@@ -200,7 +200,7 @@ pub(super) fn random(rng: &mut Rng, writer: usize, sequence: u64, db: u8) -> Op 
 /// An atomic batch that sets a group's keys one by one, mixed with other commands. No client may
 /// ever see it partly applied.
 fn together(rng: &mut Rng, writer: usize, sequence: u64, db: u8) -> Op {
-    let way = Way::random(rng);
+    let way = Grouping::random(rng);
     let value = value(rng, writer, sequence);
     let set = |key| Op::Set(key, value.clone());
     let mut ops: Vec<Op> = group(rng, writer).into_iter().map(set).collect();
@@ -210,10 +210,10 @@ fn together(rng: &mut Rng, writer: usize, sequence: u64, db: u8) -> Op {
         let last_index = if matches!(op, Op::SetAll(..)) { 0 } else { ops.len() as u64 };
         ops.insert(rng.between(0, last_index) as usize, op);
     }
-    if way == Way::Transaction && rng.chance(5) {
+    if way == Grouping::Transaction && rng.chance(5) {
         ops.push(Op::LoadLibrary(library::name(writer), library::code(writer, sequence)));
     }
-    Op::Together(way, ops)
+    Op::Atomic(way, ops)
 }
 
 /// A random single command.

@@ -26,7 +26,7 @@ pub(super) type Args = Vec<Vec<u8>>;
 
 /// How commands are grouped atomically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Grouping {
     /// MULTI and EXEC.
     Transaction,
     /// EVAL with their keys.
@@ -35,24 +35,24 @@ pub(super) enum Way {
     Keyless,
 }
 
-impl Way {
-    pub(super) fn random(rng: &mut Rng) -> Way {
-        *rng.pick(&[Way::Transaction, Way::Script, Way::Keyless])
+impl Grouping {
+    pub(super) fn random(rng: &mut Rng) -> Grouping {
+        *rng.pick(&[Grouping::Transaction, Grouping::Script, Grouping::Keyless])
     }
 
     /// The requests to send for `commands`. Only the reply to the last one carries their results.
     pub(super) fn requests(self, commands: Vec<Args>) -> Vec<Args> {
         let word = |text: &str| text.as_bytes().to_vec();
         let keys: Args = match self {
-            Way::Transaction => {
+            Grouping::Transaction => {
                 let end = [vec![word("EXEC")]];
                 return [vec![word("MULTI")]].into_iter().chain(commands).chain(end).collect();
             }
-            Way::Script => commands.iter().flat_map(keys).collect(),
-            Way::Keyless => Vec::new(),
+            Grouping::Script => commands.iter().flat_map(keys).collect(),
+            Grouping::Keyless => Vec::new(),
         };
         let mut words = match self {
-            Way::Keyless => vec![word("EVALSHA"), word(DIGEST)],
+            Grouping::Keyless => vec![word("EVALSHA"), word(DIGEST)],
             _ => vec![word("EVAL"), word(SCRIPT)],
         };
         words.push(keys.len().to_string().into_bytes());
@@ -67,8 +67,8 @@ impl Way {
     /// The number of replies to those requests.
     pub(super) fn replies(self, commands: usize) -> usize {
         match self {
-            Way::Transaction => commands + 2,
-            Way::Script | Way::Keyless => 1,
+            Grouping::Transaction => commands + 2,
+            Grouping::Script | Grouping::Keyless => 1,
         }
     }
 }
@@ -129,16 +129,16 @@ mod tests {
     fn each_way_names_what_it_needs() {
         let command = |line: &str| line.split(' ').map(|word| word.into()).collect::<Args>();
         let commands = || vec![command("MSET a 1 b 2"), command("SWAPDB 1 2"), command("GET c")];
-        let sent = |way: Way| {
+        let sent = |way: Grouping| {
             let requests = way.requests(commands());
             assert_eq!(requests.len(), way.replies(3));
             requests.iter().map(|words| command_line(words)).collect()
         };
-        let transaction: Vec<String> = sent(Way::Transaction);
+        let transaction: Vec<String> = sent(Grouping::Transaction);
         assert_eq!(transaction, ["MULTI", "MSET a 1 b 2", "SWAPDB 1 2", "GET c", "EXEC"]);
-        let script: Vec<String> = sent(Way::Script);
+        let script: Vec<String> = sent(Grouping::Script);
         assert!(script[0].ends_with(" 3 a b c 5 MSET a 1 b 2 3 SWAPDB 1 2 2 GET c"), "{script:?}");
-        let keyless: Vec<String> = sent(Way::Keyless);
+        let keyless: Vec<String> = sent(Grouping::Keyless);
         assert!(keyless[0].contains(" 0 5 MSET"), "{keyless:?}");
     }
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::crash::large::{Halt, LargePlan, LargeStore, Proof, TierStats, limit_memory};
+use crate::crash::large::{Halt, LargePlan, LargeStore, RequiredWrites, TierStats, limit_memory};
 use crate::disk::{CuttableDisk, DiskError, Mount};
 use crate::rng::Rng;
 use crate::server::{Durability, Product, Scratch, Server, ServerError, Settings};
@@ -166,7 +166,7 @@ fn cut(
     disk: &CuttableDisk,
     copy: &Path,
     halt: &Halt<'_>,
-) -> Result<Proof, CutError> {
+) -> Result<RequiredWrites, CutError> {
     server.pause()?;
     std::thread::sleep(DRAIN);
     // Every reply that the clients have by now was sent before the pause.
@@ -182,7 +182,7 @@ fn cut(
 fn open_copy(
     plan: &CutPlan,
     store: &LargeStore,
-    proof: &Proof,
+    proof: &RequiredWrites,
     copy: &Path,
     scratch: &Path,
 ) -> Result<TierStats, CutError> {

@@ -20,7 +20,7 @@ const MAX_ATTEMPTS: u32 = 1000;
 
 /// Which of a file's descriptors a read uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum ReadMode {
     /// O_DIRECT, whole blocks.
     Direct,
     /// The page cache.
@@ -39,7 +39,7 @@ pub(super) struct Flight {
     skip: usize,
     /// Bytes of the memory that have been read.
     filled: usize,
-    way: Way,
+    way: ReadMode,
     attempts: u32,
 }
 
@@ -58,7 +58,7 @@ impl Flight {
     /// Allocates a buffer for `read`, or returns the read with the error.
     pub(super) fn new(
         read: Read,
-        way: Way,
+        way: ReadMode,
         memory: &mut Memory,
     ) -> std::result::Result<Self, (Read, Error)> {
         match Self::place(&read, way, memory) {
@@ -70,12 +70,12 @@ impl Flight {
         }
     }
 
-    fn place(read: &Read, way: Way, memory: &mut Memory) -> Result<(u64, MmapMut)> {
+    fn place(read: &Read, way: ReadMode, memory: &mut Memory) -> Result<(u64, MmapMut)> {
         // Allows one extra block on either side.
         check_range(read.len.saturating_add(2 * DIRECT_ALIGNMENT as usize), read.offset)?;
         let start = match way {
-            Way::Direct => read.offset - read.offset % DIRECT_ALIGNMENT,
-            Way::Buffered => read.offset,
+            ReadMode::Direct => read.offset - read.offset % DIRECT_ALIGNMENT,
+            ReadMode::Buffered => read.offset,
         };
         let len = (read.offset - start) as usize + read.len;
         Ok((start, memory.take(len.next_multiple_of(DIRECT_ALIGNMENT as usize))?))
@@ -99,13 +99,13 @@ impl Flight {
     ) -> Option<Entry> {
         let descriptors = self.read.file.descriptors()?;
         let (fd, registrable) = match (self.way, descriptors.direct) {
-            (Way::Direct, Some(direct)) => (direct.as_raw_fd(), true),
+            (ReadMode::Direct, Some(direct)) => (direct.as_raw_fd(), true),
             // Only the more frequently used descriptor of each file is registered.
             (_, direct) => (descriptors.buffered.as_raw_fd(), direct.is_none()),
         };
         let end = match self.way {
-            Way::Direct => self.wanted().next_multiple_of(DIRECT_ALIGNMENT as usize),
-            Way::Buffered => self.wanted(),
+            ReadMode::Direct => self.wanted().next_multiple_of(DIRECT_ALIGNMENT as usize),
+            ReadMode::Buffered => self.wanted(),
         };
         let offset = self.start + self.filled as u64;
         let part = &mut self.memory[self.filled..end];
@@ -133,7 +133,7 @@ impl Flight {
             return Progress::Failed(Error::new(ErrorKind::UnexpectedEof, reason));
         }
         // The remainder may no longer be block-aligned.
-        self.way = Way::Buffered;
+        self.way = ReadMode::Buffered;
         Progress::More
     }
 
@@ -142,7 +142,9 @@ impl Flight {
             libc::EINTR | libc::EAGAIN if self.attempts < MAX_ATTEMPTS => self.attempts += 1,
             libc::EINTR | libc::EAGAIN | libc::ECANCELED => return Progress::Abandoned,
             // The device wants larger blocks, or the file system does direct reads only sometimes.
-            libc::EINVAL | libc::EOPNOTSUPP if self.way == Way::Direct => self.way = Way::Buffered,
+            libc::EINVAL | libc::EOPNOTSUPP if self.way == ReadMode::Direct => {
+                self.way = ReadMode::Buffered
+            }
             errno => return Progress::Failed(Error::from_raw_os_error(errno)),
         }
         Progress::More
@@ -157,7 +159,7 @@ mod tests {
     use super::super::super::{Io, OpenMode};
     use super::*;
 
-    fn flight(offset: u64, len: usize, way: Way) -> Flight {
+    fn flight(offset: u64, len: usize, way: ReadMode) -> Flight {
         let sim = SimIo::new();
         let file = sim.open(Path::new("/f"), OpenMode::Create).unwrap();
         let read = Read { file, offset, len, cached: false, token: 1 };
@@ -166,16 +168,16 @@ mod tests {
 
     #[test]
     fn a_direct_read_covers_whole_blocks() {
-        let flight = flight(5000, 4000, Way::Direct);
+        let flight = flight(5000, 4000, ReadMode::Direct);
         assert_eq!((flight.start, flight.skip, flight.wanted()), (4096, 904, 4904));
         assert_eq!(flight.bytes().len(), 4000);
     }
 
     #[test]
     fn a_short_read_goes_on_without_blocks_until_the_file_ends() {
-        let mut flight = flight(5000, 4000, Way::Direct);
+        let mut flight = flight(5000, 4000, ReadMode::Direct);
         assert!(matches!(flight.progress(1000), Progress::More));
-        assert_eq!((flight.filled, flight.way), (1000, Way::Buffered));
+        assert_eq!((flight.filled, flight.way), (1000, ReadMode::Buffered));
         assert!(matches!(flight.progress(3904), Progress::Done));
         flight.filled = 1000;
         let Progress::Failed(error) = flight.progress(0) else { panic!("an end") };
@@ -184,13 +186,13 @@ mod tests {
 
     #[test]
     fn interruptions_and_refused_alignment_are_tried_again_and_the_rest_is_reported() {
-        let mut flight = flight(0, 10, Way::Direct);
+        let mut flight = flight(0, 10, ReadMode::Direct);
         for errno in [libc::EINTR, libc::EAGAIN] {
             assert!(matches!(flight.progress(-errno), Progress::More));
-            assert_eq!(flight.way, Way::Direct);
+            assert_eq!(flight.way, ReadMode::Direct);
         }
         assert!(matches!(flight.progress(-libc::EINVAL), Progress::More));
-        assert_eq!(flight.way, Way::Buffered);
+        assert_eq!(flight.way, ReadMode::Buffered);
         assert!(matches!(flight.progress(-libc::EINVAL), Progress::Failed(_)));
         let Progress::Failed(error) = flight.progress(-libc::EIO) else { panic!("an error") };
         assert_eq!(error.raw_os_error(), Some(libc::EIO));

@@ -11,7 +11,7 @@ use io_uring::squeue::Entry;
 use io_uring::{IoUring, opcode, types};
 
 use super::super::batch::{BatchReader, ImmediateReader, MAX_DEPTH, Read, Waker};
-use super::flight::{Flight, Progress, Way};
+use super::flight::{Flight, Progress, ReadMode};
 use super::memory::Memory;
 use super::registered::Registered;
 use super::ring::failed;
@@ -276,7 +276,7 @@ impl UringReader {
             return Err(Refusal::Plain(read));
         };
         let direct = descriptors.direct.is_some() && !read.cached;
-        let way = if direct { Way::Direct } else { Way::Buffered };
+        let way = if direct { ReadMode::Direct } else { ReadMode::Buffered };
         Flight::new(read, way, &mut self.memory)
             .map_err(|(read, error)| Refusal::Known(read.token, error))
     }

@@ -6,9 +6,9 @@ mod graph;
 use ferric_commands::families::help;
 use ferric_commands::table::{self, CommandEntry};
 
-use crate::node::context::{Args, Context, Fault, Functions, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 
-pub(crate) const HANDLERS: Functions = &[
+pub(crate) const HANDLERS: Handlers = &[
     ("latency|doctor", doctor),
     ("latency|graph", graph),
     ("latency|help", print_help),

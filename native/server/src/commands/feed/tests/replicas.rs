@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ferric_engine::replica::{FrameAt, Identity, Replication};
+use ferric_engine::replica::{FrameInfo, Identity, Replication};
 use ferric_test_support::Deadline;
 use parking_lot::Mutex;
 
@@ -11,12 +11,12 @@ use super::*;
 /// The frames that a leader has yet to send.
 #[derive(Default)]
 struct Outbox {
-    frames: Mutex<Vec<FrameAt>>,
+    frames: Mutex<Vec<FrameInfo>>,
     is_upgraded: bool,
 }
 
 impl Replication for Outbox {
-    fn sealed(&self, frame: FrameAt) {
+    fn sealed(&self, frame: FrameInfo) {
         self.frames.lock().push(frame);
     }
 

@@ -74,7 +74,7 @@ fn snapshots_and_verifications_run_on_request() {
 fn an_empty_node_starts_only_on_an_archive_of_its_own_cluster() {
     struct Unconnected;
     impl ferric_engine::replica::Replication for Unconnected {
-        fn sealed(&self, _: ferric_engine::replica::FrameAt) {}
+        fn sealed(&self, _: ferric_engine::replica::FrameInfo) {}
         fn written(&self, _: u64, _: u32) {}
     }
     let dir = ArchiveDir::new();

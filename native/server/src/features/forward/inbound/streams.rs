@@ -15,7 +15,7 @@ use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::blocked::WakeReason;
 use crate::state::clients::{Client, Peer, Transport};
-use crate::state::forward::Broken;
+use crate::state::forward::LinkError;
 use crate::state::forward::mesh::client_id;
 use crate::state::forward::wire::{Message, RemoteWatch, Stage};
 use crate::state::transactions::Multi;
@@ -54,7 +54,7 @@ pub(super) struct Stream {
 }
 
 /// The result of a call on a worker.
-pub(super) struct Returned {
+pub(super) struct WorkerResult {
     server: Arc<Server>,
     session: Session,
     replies: Vec<u8>,
@@ -89,7 +89,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 impl Inbound {
-    pub(super) fn open(&mut self, message: Message<'_>) -> Result<(), Broken> {
+    pub(super) fn open(&mut self, message: Message<'_>) -> Result<(), LinkError> {
         let Message::Open {
             stream: id,
             address,
@@ -109,7 +109,7 @@ impl Inbound {
             max_exec_reply,
         } = message
         else {
-            return Err(Broken::Malformed);
+            return Err(LinkError::Malformed);
         };
         let (server, acl) = (&self.server, self.server.acl());
         let account = if is_trusted { Some(Arc::clone(acl.trusted())) } else { acl.find(user) };
@@ -142,7 +142,7 @@ impl Inbound {
             }
         });
         let is_idle = stream.is_idle();
-        let session = stream.session.as_mut().filter(|_| is_idle).ok_or(Broken::Malformed)?;
+        let session = stream.session.as_mut().filter(|_| is_idle).ok_or(LinkError::Malformed)?;
         // Take the new expiry hold before logging in releases the previous one.
         let hold = is_replaying.then(|| server.engine().hold_expiry());
         session.log_in(account);
@@ -157,7 +157,7 @@ impl Inbound {
         Ok(())
     }
 
-    pub(super) fn begin_round(&mut self, message: Message<'_>) -> Result<(), Broken> {
+    pub(super) fn begin_round(&mut self, message: Message<'_>) -> Result<(), LinkError> {
         let Message::Run {
             stream: id,
             is_transaction,
@@ -168,14 +168,14 @@ impl Inbound {
             commands,
         } = message
         else {
-            return Err(Broken::Malformed);
+            return Err(LinkError::Malformed);
         };
         let Some(stream) = self.streams.get_mut(&id) else {
             self.reply(id, Stage::Closed, &[], None);
             return Ok(());
         };
         let is_idle = stream.is_idle();
-        let session = stream.session.as_mut().filter(|_| is_idle).ok_or(Broken::Malformed)?;
+        let session = stream.session.as_mut().filter(|_| is_idle).ok_or(LinkError::Malformed)?;
         if watch != RemoteWatch::Active {
             session.unwatch();
         }
@@ -420,13 +420,13 @@ impl Inbound {
         (self.spawn)(Box::new(move || {
             let mut replies = Vec::new();
             let progress = run(&server, &mut session, (b"", &mut replies), true);
-            let returned = Returned { server, session, replies, progress };
-            events.push(Event::Returned(id, Box::new(returned)));
+            let returned = WorkerResult { server, session, replies, progress };
+            events.push(Event::WorkerResult(id, Box::new(returned)));
         }));
     }
 
-    pub(super) fn take_back(&mut self, id: u64, returned: Returned) {
-        let Returned { server, session, replies, progress } = returned;
+    pub(super) fn take_back(&mut self, id: u64, returned: WorkerResult) {
+        let WorkerResult { server, session, replies, progress } = returned;
         if let Some(stream) = self.streams.get_mut(&id) {
             (stream.session, stream.replies) = (Some(session), replies);
         }

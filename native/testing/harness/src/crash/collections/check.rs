@@ -57,7 +57,7 @@ fn explain(owner: &Owner, found: &Model, earlier: Option<usize>, min: &Model) ->
 mod tests {
     use super::*;
     use crate::crash::collections::op::Op;
-    use crate::crash::together::Way;
+    use crate::crash::together::Grouping;
 
     /// A writer with three of five commands acknowledged.
     fn owner() -> Owner {
@@ -67,8 +67,8 @@ mod tests {
             Op::Fields { hash: 1, fields: vec![1, 2, 3] },
             Op::Members { sorted: 2, members: vec![7, 8] },
             Op::Move { from: 0, to: 1 },
-            Op::Together(
-                Way::Transaction,
+            Op::Atomic(
+                Grouping::Transaction,
                 vec![
                     Op::RemoveFields { hash: 1, fields: vec![1, 2] },
                     Op::Push { list: 3, count: 1 },

@@ -65,7 +65,7 @@ impl Model {
     pub(super) fn apply(&mut self, op: &Op, sequence: u64) -> Answer {
         let element = |position: u32| Element { sequence, position };
         match op {
-            Op::Together(_, ops) => {
+            Op::Atomic(_, ops) => {
                 Answer::Each(ops.iter().map(|op| self.apply(op, sequence)).collect())
             }
             Op::Push { list, count } => {

@@ -3,7 +3,7 @@
 use super::element::Element;
 use super::model::{Model, Name, SETS};
 use super::text;
-use crate::crash::together::{Args, Way};
+use crate::crash::together::{Args, Grouping};
 use crate::rng::Rng;
 
 /// The length that a list tends towards, and the number of distinct field and member names.
@@ -44,7 +44,7 @@ pub(super) enum Op {
     /// DEL of a list, a hash and a sorted set.
     Delete { number: usize },
     /// Several commands, applied atomically.
-    Together(Way, Vec<Op>),
+    Atomic(Grouping, Vec<Op>),
 }
 
 /// The key of a collection.
@@ -68,7 +68,7 @@ pub(super) fn random(rng: &mut Rng, model: &Model) -> Op {
     let mut ops: Vec<Op> = (0..rng.between(2, 5)).map(|_| single(rng, model)).collect();
     // An earlier command in the group may remove the element that LSET addresses.
     ops.retain(|op| !matches!(op, Op::SetAt { .. }));
-    Op::Together(Way::random(rng), ops)
+    Op::Atomic(Grouping::random(rng), ops)
 }
 
 /// A random single command.
@@ -130,7 +130,7 @@ impl Op {
     /// grouped atomically.
     pub(super) fn requests(&self, writer: usize, sequence: u64) -> Vec<Args> {
         match self {
-            Op::Together(way, ops) => {
+            Op::Atomic(way, ops) => {
                 way.requests(ops.iter().map(|op| op.words(writer, sequence)).collect())
             }
             op => vec![op.words(writer, sequence)],
@@ -140,7 +140,7 @@ impl Op {
     /// The number of replies to those requests.
     pub(super) fn replies(&self) -> usize {
         match self {
-            Op::Together(way, ops) => way.replies(ops.len()),
+            Op::Atomic(way, ops) => way.replies(ops.len()),
             _ => 1,
         }
     }
@@ -203,7 +203,7 @@ impl Op {
                 let keys = ["list", "hash", "sorted"].map(|kind| key(writer, kind, *number));
                 with(vec![b"DEL".to_vec()], keys.to_vec())
             }
-            Op::Together(..) => unreachable!("a transaction within another"),
+            Op::Atomic(..) => unreachable!("a transaction within another"),
         }
     }
 }

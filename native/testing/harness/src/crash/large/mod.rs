@@ -22,7 +22,7 @@ mod writer;
 pub use figures::TierStats;
 pub(in crate::crash) use maintenance::maintain;
 pub use rounds::LargeTest;
-pub use store::{Halt, LargePlan, LargeStore, Proof, Verified};
+pub use store::{Halt, LargePlan, LargeStore, RequiredWrites, Verified};
 pub use value::whole as value_of;
 
 use crate::server::{Product, Settings};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use ferric_test_support::eventually;
 
 use super::figures::TierStats;
-use super::store::{LargePlan, LargeStore, Proof};
+use super::store::{LargePlan, LargeStore, RequiredWrites};
 use super::{MAX_MEMORY, limit_memory};
 use crate::crash::round::{Failure, Outcome, Plan, Rounds, Stop, end, random_settings};
 use crate::rng::Rng;
@@ -38,7 +38,7 @@ pub struct LargeTest {
     store: LargeStore,
     has_maintenance: bool,
     /// The last round's durability requirement, still to be checked, and how it ended.
-    last: Option<(Proof, Stop)>,
+    last: Option<(RequiredWrites, Stop)>,
     /// How long the server took to start.
     start: Duration,
     disk_bytes: u64,

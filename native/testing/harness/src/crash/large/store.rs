@@ -28,7 +28,7 @@ pub struct LargePlan {
 
 /// The writes that must have survived a crash.
 #[derive(Debug, Clone)]
-pub struct Proof {
+pub struct RequiredWrites {
     /// Only writes acknowledged before this time count; all acknowledged writes if `None`.
     before: Option<Instant>,
     /// The latest command of each writer whose value a reader was shown.
@@ -81,7 +81,7 @@ impl LargeStore {
         port: u16,
         time: Duration,
         end: impl FnOnce(&Halt<'_>) -> R,
-    ) -> Result<(R, Proof), String> {
+    ) -> Result<(R, RequiredWrites), String> {
         let load = Load::new(port, self.plan.writers);
         let keys = self.owners.first().map_or(0, |owner| owner.base.keys());
         let readers: Vec<Rng> = (0..self.plan.readers).map(|_| self.rng.fork()).collect();
@@ -111,8 +111,8 @@ impl LargeStore {
     }
 
     /// Requires all acknowledged writes, for use when none is in flight.
-    pub fn everything(&self) -> Proof {
-        Proof { before: None, shown: vec![0; self.owners.len()] }
+    pub fn everything(&self) -> RequiredWrites {
+        RequiredWrites { before: None, shown: vec![0; self.owners.len()] }
     }
 
     /// Compares all data on the server at `port` with the writers' histories. If `scan` is set,
@@ -120,7 +120,12 @@ impl LargeStore {
     ///
     /// # Errors
     /// A description of the violation.
-    pub fn verify(&self, port: u16, proof: &Proof, scan: bool) -> Result<Verified, String> {
+    pub fn verify(
+        &self,
+        port: u16,
+        proof: &RequiredWrites,
+        scan: bool,
+    ) -> Result<Verified, String> {
         let observed = thread::scope(|scope| {
             let observe = |owner: &Owner| {
                 let (writer, keys) = (owner.writer, owner.base.keys());
@@ -179,17 +184,17 @@ impl Halt<'_> {
 
     /// Requires only the writes acknowledged or seen so far. The server must not be answering at
     /// this moment.
-    pub fn until_now(&self) -> Proof {
+    pub fn until_now(&self) -> RequiredWrites {
         self.proof(Some(Instant::now()))
     }
 
-    fn proof(&self, before: Option<Instant>) -> Proof {
+    fn proof(&self, before: Option<Instant>) -> RequiredWrites {
         let shown = (0..self.load.writers).map(|writer| self.load.shown(writer)).collect();
-        Proof { before, shown }
+        RequiredWrites { before, shown }
     }
 }
 
-impl Proof {
+impl RequiredWrites {
     /// How many of a writer's commands must have survived.
     fn needed(&self, owner: &Owner) -> usize {
         let acknowledged = match self.before {

@@ -13,7 +13,7 @@ use super::template::Arg::{
     AtMillis, AtSeconds, CommandName, Cursor, Db, Float, Int, Key, Maybe, Millis, Name, Nested,
     Nonsense, OneOf, Options, Pattern, Repeat, Seconds, Small, Text, Value, W,
 };
-use super::template::{Arg, Damage, Family, Template};
+use super::template::{Arg, Family, Mutation, Template};
 use super::waits::{WAITING, WAKING};
 use crate::rng::Rng;
 
@@ -79,7 +79,7 @@ pub(super) fn names() -> Vec<&'static str> {
 }
 
 pub(super) const fn often(weight: u32, args: &'static [Arg]) -> Template {
-    Template { weight, args, damage: Damage::Allowed }
+    Template { weight, args, damage: Mutation::Allowed }
 }
 
 pub(super) const fn once(args: &'static [Arg]) -> Template {
@@ -92,7 +92,7 @@ pub(super) const fn rare(args: &'static [Arg]) -> Template {
 
 /// A template that is never mutated, because it only makes sense, or is only harmless, as written.
 pub(super) const fn fixed(args: &'static [Arg]) -> Template {
-    Template { weight: 3, args, damage: Damage::Forbidden }
+    Template { weight: 3, args, damage: Mutation::Forbidden }
 }
 
 const SET_OPTIONS: Arg = Options(&[

@@ -6,7 +6,7 @@ use super::template::Arg::{
     AtMillis, AtSeconds, EntryId, Float, Int, Maybe, Millis, OneOf, Options, Repeat, Seconds,
     Small, Text, Value, W,
 };
-use super::template::{self, Arg, Damage, Template};
+use super::template::{self, Arg, Mutation, Template};
 use super::words;
 use crate::differential::session::CONNECTIONS;
 use crate::differential::{Command, Session, Step};
@@ -28,9 +28,9 @@ pub fn session(seed: u64, peer: Peer) -> Session {
     let pipeline = |connection, commands| Step::Pipeline { connection, commands, cuts: Vec::new() };
     let (families, damage): (&[&[Template]], _) = match peer {
         Peer::Redis => {
-            (&[STRINGS, COMBINED, FIELDS, ODD_FIELDS, STREAMS, STREAMS], Damage::Allowed)
+            (&[STRINGS, COMBINED, FIELDS, ODD_FIELDS, STREAMS, STREAMS], Mutation::Allowed)
         }
-        Peer::Valkey => (&[VALKEY, FIELDS], Damage::Forbidden),
+        Peer::Valkey => (&[VALKEY, FIELDS], Mutation::Forbidden),
     };
     let mut steps =
         vec![pipeline(1, vec![words::command(&["HELLO", "3"])]), pipeline(0, data(rng))];
@@ -110,7 +110,7 @@ macro_rules! one_of {
 /// A template that is never mutated, because that would only show how Redis 8 differs from Redis
 /// 7.0.
 const fn intact(weight: u32, args: &'static [Arg]) -> Template {
-    Template { weight, args, damage: Damage::Forbidden }
+    Template { weight, args, damage: Mutation::Forbidden }
 }
 
 const KEY: Arg = one_of!("a", "a", "b", "b", "c", "list");

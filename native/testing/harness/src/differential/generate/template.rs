@@ -48,7 +48,7 @@ pub(super) enum Arg {
 
 /// Whether a template's commands may be mutated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Damage {
+pub(super) enum Mutation {
     Allowed,
     Forbidden,
 }
@@ -58,7 +58,7 @@ pub(super) struct Template {
     /// Its weight relative to the other templates of its family.
     pub(super) weight: u32,
     pub(super) args: &'static [Arg],
-    pub(super) damage: Damage,
+    pub(super) damage: Mutation,
 }
 
 /// A group of templates.
@@ -96,7 +96,7 @@ const MUTATED_PERCENT: u64 = 15;
 
 /// A command of `family`.
 pub(super) fn command(rng: &mut Rng, family: Family) -> Command {
-    let mut command = any_of(rng, families::templates(family), Damage::Allowed);
+    let mut command = any_of(rng, families::templates(family), Mutation::Allowed);
     if family != Family::Waiting {
         time::keep_streams_predictable(&mut command);
         time::keep_waits_short(&mut command);
@@ -105,7 +105,7 @@ pub(super) fn command(rng: &mut Rng, family: Family) -> Command {
 }
 
 /// A command of one of these templates.
-pub(super) fn any_of(rng: &mut Rng, templates: &[Template], may: Damage) -> Command {
+pub(super) fn any_of(rng: &mut Rng, templates: &[Template], may: Mutation) -> Command {
     let total: u64 = templates.iter().map(|template| u64::from(template.weight)).sum();
     let mut at = rng.below(total);
     let chosen = templates.iter().find(|template| {
@@ -116,7 +116,7 @@ pub(super) fn any_of(rng: &mut Rng, templates: &[Template], may: Damage) -> Comm
     let mut command = Command::new();
     let Some(template) = chosen else { return command };
     fill(rng, template.args, &mut command);
-    if [may, template.damage] == [Damage::Allowed; 2] && rng.chance(MUTATED_PERCENT) {
+    if [may, template.damage] == [Mutation::Allowed; 2] && rng.chance(MUTATED_PERCENT) {
         damage(rng, &mut command);
     }
     time::keep_away_from_now(rng, &mut command);
