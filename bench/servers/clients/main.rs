@@ -76,23 +76,26 @@ fn rows(
         row
     };
     Ok(vec![
-        row("nobody else", beside(server, time)?),
-        row(&format!("{idle} that do nothing"), crowd(server, idle, time, |_| None)?),
+        row("nobody else", measure_idle(server, time)?),
+        row(&format!("{idle} that do nothing"), with_idle_clients(server, idle, time, |_| None)?),
         row(
             &format!("{idle} that wait for a key each (BLPOP)"),
-            crowd(server, idle, time, |n| Some(format!("BLPOP queue:{n} 0")))?,
+            with_idle_clients(server, idle, time, |n| Some(format!("BLPOP queue:{n} 0")))?,
         ),
         row(
             &format!("{idle} that wait for the same key"),
-            crowd(server, idle, time, |_| Some("BLPOP queue 0".to_owned()))?,
+            with_idle_clients(server, idle, time, |_| Some("BLPOP queue 0".to_owned()))?,
         ),
-        row(&format!("{busy} with a GET or SET on its way"), crowded(server, busy, time)?),
+        row(
+            &format!("{busy} with a GET or SET on its way"),
+            with_busy_clients(server, busy, time)?,
+        ),
     ])
 }
 
 /// Connects `count` clients and measures their cost. Each sends its blocking command, if it has
 /// one.
-fn crowd(
+fn with_idle_clients(
     server: &Server,
     count: u64,
     time: Duration,
@@ -112,7 +115,7 @@ fn crowd(
     }
     sleep(SETTLE);
     let grown = Resident::of(server.pid())?.anonymous.saturating_sub(before);
-    let mut cells = beside(server, time)?;
+    let mut cells = measure_idle(server, time)?;
     cells[0] = format!("{:.1}", grown as f64 / 1024.0 / count.max(1) as f64);
     drop(clients);
     sleep(SETTLE);
@@ -121,7 +124,7 @@ fn crowd(
 
 /// Measures the server's CPU use while the connected clients are silent, then another client's
 /// latency.
-fn beside(server: &Server, time: Duration) -> Result<Vec<String>, Failure> {
+fn measure_idle(server: &Server, time: Duration) -> Result<Vec<String>, Failure> {
     let (began, used) = (Instant::now(), machine::cpu_seconds(server.pid())?);
     sleep(time);
     let share = (machine::cpu_seconds(server.pid())? - used) / began.elapsed().as_secs_f64();
@@ -131,7 +134,7 @@ fn beside(server: &Server, time: Duration) -> Result<Vec<String>, Failure> {
 }
 
 /// Measures another client's latency while `count` clients send requests continuously.
-fn crowded(server: &Server, count: u64, time: Duration) -> Result<Vec<String>, Failure> {
+fn with_busy_clients(server: &Server, count: u64, time: Duration) -> Result<Vec<String>, Failure> {
     let request = |number: u64| {
         let (mut request, key) = (Vec::new(), format!("busy:{number}"));
         match number % 2 {

@@ -118,11 +118,11 @@ fn measure(
     let keys = capacity * percent / 100 / each;
     eprintln!("{} B at {percent} %: writing {keys} keys", values.mean());
     write(&server, keys, values, |n, _| n)?;
-    let before = amplified(&server)?;
+    let before = write_amplification(&server)?;
     let count = keys * plan.overwrites;
     eprintln!("{} B at {percent} %: overwriting {count} times", values.mean());
     let written = write(&server, count, values, |_, rng| rng.below(keys))?;
-    let after = amplified(&server)?;
+    let after = write_amplification(&server)?;
     check(&server, keys, values)?;
     server.kill();
     let rate = count as f64 / written.seconds;
@@ -146,7 +146,7 @@ fn free_space(dir: &Path) -> Result<u64, Failure> {
 }
 
 /// The server's write amplification since its start.
-fn amplified(server: &Server) -> Result<f64, Failure> {
+fn write_amplification(server: &Server) -> Result<f64, Failure> {
     let info = Info::of(server)?;
     Ok(info.field("write_amplification").ok_or("INFO has no write_amplification")?.parse()?)
 }

@@ -71,7 +71,7 @@ fn run() -> Result<(), Failure> {
             let wanted = workloads.into_iter().filter(|workload| is_wanted(workload, &options));
             let workloads: Vec<Workload> =
                 wanted.map(|workload| Workload { client, ..workload }).collect();
-            hold(contest, &workloads, &options, &mut report)?;
+            run_contest(contest, &workloads, &options, &mut report)?;
         }
     }
     let text = report.to_markdown();
@@ -106,7 +106,7 @@ fn write(path: &Path, text: &str) -> Result<(), Failure> {
 }
 
 /// Measures all workloads of a contest.
-fn hold(
+fn run_contest(
     contest: Contest,
     workloads: &[Workload],
     options: &Options,

@@ -54,7 +54,7 @@ impl Workload {
         &self,
         port: u16,
         seconds: f64,
-        mut heard: impl FnMut(Line<'_>) -> Result<(), Failure>,
+        mut on_line: impl FnMut(Line<'_>) -> Result<(), Failure>,
     ) -> Result<bool, Failure> {
         // `run` execs the program, which is killed when this process exits.
         let mut child = Command::new("setpriv")
@@ -79,8 +79,8 @@ impl Workload {
         loop {
             match lines.recv_timeout(OUTPUT_TIMEOUT) {
                 Ok(line) => match line.split_once(' ') {
-                    Some(("begin", name)) => heard(Line::Begin(name))?,
-                    Some(("end", operations)) => heard(Line::End(operations.parse()?))?,
+                    Some(("begin", name)) => on_line(Line::Begin(name))?,
+                    Some(("end", operations)) => on_line(Line::End(operations.parse()?))?,
                     _ => eprintln!("{}: {line}", self.name),
                 },
                 Err(mpsc::RecvTimeoutError::Disconnected) => break,

@@ -71,11 +71,13 @@ fn accept(listener: &TcpListener, server_port: u16, recorder: &Recorder) {
         let Ok((from_client, to_server, to_client, from_server)) = pair else { return };
         let (requests, replies) = (recorder.clone(), recorder.clone());
         std::thread::spawn(move || {
-            pass(from_client, to_server, |bytes| requests.add(&Event::Send { connection, bytes }))
+            forward(from_client, to_server, |bytes| {
+                requests.add(&Event::Send { connection, bytes })
+            })
         });
         std::thread::spawn(move || {
             let mut rest = Vec::new();
-            pass(from_server, to_client, |bytes| {
+            forward(from_server, to_client, |bytes| {
                 rest.extend_from_slice(bytes);
                 let (replies_now, errors) = take_replies(&mut rest)?;
                 if replies_now == 0 {
@@ -88,7 +90,7 @@ fn accept(listener: &TcpListener, server_port: u16, recorder: &Recorder) {
 }
 
 /// Forwards bytes, recording them first so that the receiver's reaction is recorded after them.
-fn pass(mut from: TcpStream, mut to: TcpStream, mut note: impl FnMut(&[u8]) -> io::Result<()>) {
+fn forward(mut from: TcpStream, mut to: TcpStream, mut note: impl FnMut(&[u8]) -> io::Result<()>) {
     let mut buffer = vec![0; READ_BUFFER_BYTES];
     while let Ok(count @ 1..) = from.read(&mut buffer) {
         if note(&buffer[..count]).and_then(|()| to.write_all(&buffer[..count])).is_err() {

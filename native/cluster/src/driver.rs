@@ -52,10 +52,10 @@ impl Driver {
     fn spawn(&self, name: &str, work: impl FnOnce(&Shared) + Send + 'static) -> bool {
         let shared = Arc::clone(&self.shared);
         let spawned = std::thread::Builder::new().name(name.into()).spawn(move || work(&shared));
-        spawned.inspect_err(|error| self.lacks_thread(error)).is_ok()
+        spawned.inspect_err(|error| self.warn_spawn_failed(error)).is_ok()
     }
 
-    fn lacks_thread(&self, error: &std::io::Error) {
+    fn warn_spawn_failed(&self, error: &std::io::Error) {
         self.shared.warnings.warn(&format!("cannot start a thread: {error}"));
     }
 }
@@ -77,7 +77,7 @@ impl Environment for Driver {
             if self.links.iter().all(|link| link.peer != *peer) {
                 match Link::start(peer.clone(), &self.shared) {
                     Ok(link) => self.links.push(link),
-                    Err(error) => self.lacks_thread(&error),
+                    Err(error) => self.warn_spawn_failed(&error),
                 }
             }
         }

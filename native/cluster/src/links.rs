@@ -73,7 +73,7 @@ impl Link {
             let (sender, queue) = sync_channel(QUEUE_CAPACITY);
             let (shared, peer) = (Arc::downgrade(shared), peer.clone());
             let thread = std::thread::Builder::new().name("ferric-link".into());
-            thread.spawn(move || keep(&shared, &peer, purpose, &queue))?;
+            thread.spawn(move || maintain(&shared, &peer, purpose, &queue))?;
             Ok::<_, Error>(sender)
         };
         let (control, frames) = (start(Purpose::Control)?, start(Purpose::Frames)?);
@@ -116,7 +116,7 @@ impl Drop for ConnectedGuard<'_> {
 }
 
 /// Sends queued messages, and reconnects whenever the connection ends.
-fn keep(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiver<Queued>) {
+fn maintain(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiver<Queued>) {
     // A message that found the connection closed. It is kept because Raft does not resend votes.
     let mut unsent = None;
     loop {

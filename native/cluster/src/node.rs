@@ -98,7 +98,7 @@ impl Node {
         if opening.is_withheld {
             return Err(String::new());
         }
-        let identity = opening.identity.ok_or_else(|| opening.lacking.clone())?;
+        let identity = opening.identity.ok_or_else(|| opening.waiting_for.clone())?;
         let dir = self.shared.dir.join(&*self.shared.store.read());
         Ok(StoreParameters { identity, last_frame: opening.last_frame, dir })
     }

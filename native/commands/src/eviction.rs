@@ -134,7 +134,7 @@ impl Eviction {
     }
 
     /// Whether Redis would stop sharing values between keys, to track accesses per key.
-    pub fn keeps_use(&self) -> bool {
+    pub fn tracks_access(&self) -> bool {
         self.limit() != 0 && matches!(self.policy().order, Some(Order::Idle | Order::Rare))
     }
 
@@ -174,14 +174,14 @@ impl Eviction {
 
     /// Whether the limit is exceeded now, or was at the last check.
     #[inline]
-    pub fn is_pressed(&self, access: &Access<'_>) -> bool {
+    pub fn needs_eviction(&self, access: &Access<'_>) -> bool {
         self.exceeded_since.load(Relaxed) != 0 || self.is_exceeded(access)
     }
 
     /// Runs one round of eviction on a thread that may block.
     pub fn in_background(&self, access: &mut Access<'_>, events: &Events<'_>) {
         let began = Instant::now();
-        while self.is_pressed(access)
+        while self.needs_eviction(access)
             && self.evict(access, events, true) == EvictionOutcome::OverLimit
             && began.elapsed() < ROUND_DURATION
         {}
@@ -200,7 +200,7 @@ impl Eviction {
                 result = EvictionOutcome::WithinLimit;
                 break;
             }
-            match self.give_up(access, events, may_wait) {
+            match self.evict_next(access, events, may_wait) {
                 Ok(true) => {}
                 Ok(false) => result = EvictionOutcome::NoCandidates,
                 Err(Fault::Rerun(Rerun::Cold)) => result = EvictionOutcome::Cold,
@@ -217,7 +217,7 @@ impl Eviction {
 
     /// Evicts one key, or several if their names must be read from disk. Returns false if there is
     /// no candidate.
-    fn give_up(
+    fn evict_next(
         &self,
         access: &mut Access<'_>,
         events: &Events<'_>,

@@ -115,7 +115,7 @@ impl FieldExpiry {
         let now_ms = access.now_ms();
         for _ in 0..MAX_HASHES_PER_CALL {
             let Some((database, key)) = self.take(now_ms) else { return };
-            match tidy(access, (database, &key), shards, events) {
+            match remove_expired_fields(access, (database, &key), shards, events) {
                 Ok(Some(next_ms)) => self.note(database, &key, next_ms),
                 Ok(None) => {}
                 // A hash that is on disk only takes no memory, and is registered again when it is
@@ -144,7 +144,7 @@ pub(crate) fn has_field_expiry(meta: Meta) -> bool {
 
 /// Removes a hash's expired fields, and the key with the last of them. Returns the earliest
 /// remaining expiry.
-fn tidy(
+fn remove_expired_fields(
     access: &mut Access<'_>,
     (database, key): (u16, &[u8]),
     shards: u16,

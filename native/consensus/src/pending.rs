@@ -71,7 +71,7 @@ impl Pending {
     }
 
     /// Records that the log is overwritten from `number` on, so those frames are not on disk yet.
-    pub(crate) fn cut(&mut self, number: u64) {
+    pub(crate) fn truncate(&mut self, number: u64) {
         self.frames = self.frames.min(number - 1);
     }
 

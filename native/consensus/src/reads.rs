@@ -65,7 +65,7 @@ pub(crate) struct Lease {
     until: Option<u64>,
     /// A leadership transfer has begun. The transferee may be elected at any time, even if the
     /// transfer is aborted.
-    over: bool,
+    has_ended: bool,
 }
 
 impl Lease {
@@ -96,11 +96,11 @@ impl Lease {
 
     /// Ends the lease for the rest of this term.
     pub(crate) fn end(&mut self) {
-        self.over = true;
+        self.has_ended = true;
     }
 
     /// The end of the lease, if there is one.
     pub(crate) fn until(&self) -> Option<u64> {
-        self.until.filter(|_| !self.over)
+        self.until.filter(|_| !self.has_ended)
     }
 }

@@ -108,7 +108,7 @@ pub struct ReplicaSet {
     suspicion: Option<Suspicion>,
     /// Until this frame or a later one is committed, the log may lack acknowledged frames, so this
     /// member has no vote.
-    lacking: Option<FrameId>,
+    lost_until: Option<FrameId>,
     /// The acknowledged frames that leaders have reported for each member. `last_named` is the
     /// member that this leader's latest heartbeat reported on.
     witnessed: BTreeMap<u64, FrameId>,
@@ -191,7 +191,7 @@ impl ReplicaSet {
             lease: Lease::default(),
             read_index: ReadIndex::new(settings.seed),
             suspicion: None,
-            lacking: missing.then(|| FrameId::end_of_term(known.term.max(log.expected.term))),
+            lost_until: missing.then(|| FrameId::end_of_term(known.term.max(log.expected.term))),
             members_of,
             was_founded_alone: members_of == 0 && members.voters == [settings.node],
             lossy: BTreeSet::new(),
@@ -236,12 +236,12 @@ impl ReplicaSet {
         let mut actions = Actions::default();
         self.tick_read_index(&mut actions);
         self.replace_lost_leader();
-        if !self.may_stand() || self.delays_campaign() {
+        if !self.may_campaign() || self.delays_campaign() {
             // The timer still advances: `raft` grants no vote within an election timeout of its
             // leader.
             let elapsed = &mut self.raft.raft.election_elapsed;
             *elapsed = self.settings.election_ticks.min(*elapsed + 1);
-            return self.drive_on(actions);
+            return self.drive_with(actions);
         }
         if self.was_founded_alone && self.is_alone() && !self.leads() {
             // A node that has always been alone need not wait. If other members were removed, one
@@ -253,7 +253,7 @@ impl ReplicaSet {
             self.randomized_timeout = self.draw_timeout();
         }
         self.resign_if_impaired();
-        self.drive_on(actions)
+        self.drive_with(actions)
     }
 
     /// Handles a message. The caller must have received all frames that it lists, and checked that
@@ -291,7 +291,7 @@ impl ReplicaSet {
             message.term = self.raft.raft.term.max(term);
         }
         if self.leads() && term == self.raft.raft.term {
-            self.find_end(from, end, lossy);
+            self.resume_at_log_end(from, end, lossy);
         }
         // This fails only for responses from a node that is no longer a member.
         let _ = self.raft.step(message);
@@ -436,11 +436,11 @@ impl ReplicaSet {
 
     /// Advances `raft` after an event, and collects the resulting actions.
     fn drive(&mut self) -> Actions {
-        self.drive_on(Actions::default())
+        self.drive_with(Actions::default())
     }
 
     /// Like `drive`, but adds to `actions`.
-    fn drive_on(&mut self, mut actions: Actions) -> Actions {
+    fn drive_with(&mut self, mut actions: Actions) -> Actions {
         loop {
             self.follow_role(&mut actions);
             if self.opening.is_some() {
@@ -507,7 +507,7 @@ impl ReplicaSet {
             if !self.leads() {
                 actions.write = Some(first.index);
             }
-            self.pending.cut(first.index);
+            self.pending.truncate(first.index);
             self.raft.mut_store().write(&entries);
         }
         for state in ready.take_read_states() {
@@ -555,7 +555,7 @@ impl ReplicaSet {
             sent: self.now,
             last_contact,
             end: self.last().number,
-            lossy: self.lacking.is_some(),
+            lossy: self.lost_until.is_some(),
             impaired: self.disk() != Disk::Healthy,
             corrupt: self.is_corrupt(),
         }

@@ -95,7 +95,7 @@ impl LogView {
     }
 
     /// Removes the frames from `number` on.
-    pub(crate) fn cut(&mut self, number: u64) {
+    pub(crate) fn truncate(&mut self, number: u64) {
         self.locations.truncate(number.saturating_sub(self.before.number + 1) as usize);
         while self.terms.back().is_some_and(|first| first.number >= number) {
             self.terms.pop_back();
@@ -106,7 +106,7 @@ impl LogView {
     /// Writes `entries` to the log, discarding any frames from the first entry's index on.
     pub(crate) fn write(&mut self, entries: &[Entry]) {
         if let Some(first) = entries.first() {
-            self.cut(first.index);
+            self.truncate(first.index);
         }
         for entry in entries {
             let change = (entry.entry_type != EntryType::EntryNormal).then(|| entry.data.clone());

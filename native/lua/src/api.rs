@@ -77,7 +77,7 @@ fn exactly_one(stack: Stack<'_>, otherwise: &str) -> Result<(), Thrown> {
 /// # Errors
 /// No script is running, because a function library is being loaded.
 fn in_script(stack: Stack<'_>, name: &str) -> Result<(), Thrown> {
-    if stack.runtime.is_served() { Ok(()) } else { Err(outside(stack, name)) }
+    if stack.runtime.has_host() { Ok(()) } else { Err(outside(stack, name)) }
 }
 
 #[cold]

@@ -35,7 +35,7 @@ unsafe impl Send for Interpreter {}
 pub struct Chunk {
     pub(crate) function: c_int,
     /// Whether this is a library function, which takes keys and arguments as parameters.
-    pub(crate) of_library: bool,
+    pub(crate) is_library_function: bool,
 }
 
 /// The inputs of one script run.
@@ -117,7 +117,7 @@ impl Interpreter {
     pub fn compile(&self, source: &[u8], name: &str) -> Result<Chunk, String> {
         let stack = self.state.stack();
         if state::compile(stack, source, name.as_bytes()) {
-            return Ok(Chunk { function: self.state.keep(), of_library: false });
+            return Ok(Chunk { function: self.state.keep(), is_library_function: false });
         }
         let text = String::from_utf8_lossy(stack.to_text(-1).unwrap_or_default()).into_owned();
         stack.truncate(0);
@@ -181,7 +181,7 @@ impl Interpreter {
     /// Returns the number of parameters pushed.
     fn push_arguments(&self, script: &Chunk, run: &Run<'_>) -> c_int {
         let stack = self.state.stack();
-        if script.of_library {
+        if script.is_library_function {
             if self.has_keys.replace(false) {
                 self.set_global("KEYS", None);
                 self.set_global("ARGV", None);

@@ -72,7 +72,7 @@ impl Interpreter {
                 stack.pop(1);
             }
             stack.get_field(-4, "callback");
-            let function = Chunk { function: self.state.keep(), of_library: true };
+            let function = Chunk { function: self.state.keep(), is_library_function: true };
             stack.truncate(list);
             all.push(Registered { name, description, flags, function });
         }

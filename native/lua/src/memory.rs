@@ -30,7 +30,7 @@ pub(crate) struct Memory {
     /// The enforced limit on `held`, or 0 while no limit is enforced.
     limit: Cell<usize>,
     /// The running script's limit.
-    of_script: Cell<usize>,
+    script_limit: Cell<usize>,
     /// One free list per size class.
     free: [Cell<Option<NonNull<Link>>>; MAX_SMALL_BYTES / SIZE_CLASS_BYTES],
     /// The list of chunks. The unused part of the first one starts at offset `cut`.
@@ -40,7 +40,7 @@ pub(crate) struct Memory {
 
 /// The size class for `len` bytes, or `None` for a large block. `len` must be at least 1.
 #[inline]
-fn size_of_small(len: usize) -> Option<usize> {
+fn size_class(len: usize) -> Option<usize> {
     (len <= MAX_SMALL_BYTES).then_some((len - 1) / SIZE_CLASS_BYTES)
 }
 
@@ -56,7 +56,7 @@ impl Memory {
 
     /// Allows the state to grow by `more` bytes from now on. `None` removes the limit.
     pub(crate) fn allow(&self, more: Option<usize>) {
-        self.of_script.set(more.map_or(0, |more| self.held.get().saturating_add(more)));
+        self.script_limit.set(more.map_or(0, |more| self.held.get().saturating_add(more)));
         self.enforce();
     }
 
@@ -64,7 +64,7 @@ impl Memory {
     /// limit is suspended while a native function runs, whose values must be dropped.
     #[inline]
     pub(crate) fn enforce(&self) {
-        self.limit.set(self.of_script.get());
+        self.limit.set(self.script_limit.get());
     }
 
     #[inline]
@@ -75,7 +75,7 @@ impl Memory {
     /// Whether the script has exceeded its limit.
     #[inline]
     pub(crate) fn is_exceeded(&self) -> bool {
-        let limit = self.of_script.get();
+        let limit = self.script_limit.get();
         limit != 0 && self.held.get() > limit
     }
 
@@ -104,7 +104,7 @@ impl Memory {
     /// Allocates `len` bytes, at least 1. Returns null on failure.
     #[inline]
     fn get(&self, len: usize) -> *mut u8 {
-        let Some(size) = size_of_small(len) else {
+        let Some(size) = size_class(len) else {
             return layout_of_large(len).map_or(ptr::null_mut(), |layout| self.take(layout));
         };
         let Some(block) = self.free[size].get() else {
@@ -137,7 +137,7 @@ impl Memory {
     /// The block came from [`Memory::get`] with this `len`, and is no longer in use.
     #[inline]
     unsafe fn put(&self, block: NonNull<u8>, len: usize) {
-        if let Some(size) = size_of_small(len) {
+        if let Some(size) = size_class(len) {
             let block = block.cast::<Link>();
             // SAFETY: the block has the size and alignment for a link.
             unsafe { block.write(Link(self.free[size].get())) };
@@ -154,7 +154,7 @@ impl Memory {
     /// # Safety
     /// The block came from this allocator, and has `old` bytes.
     unsafe fn resize(&self, block: NonNull<u8>, old: usize, new: usize) -> *mut u8 {
-        match (size_of_small(old), size_of_small(new)) {
+        match (size_class(old), size_class(new)) {
             (None, None) if new <= old || self.admits(new - old) => {
                 let Some(layout) = layout_of_large(old) else { return ptr::null_mut() };
                 // SAFETY: the block was allocated with this layout. Lua never requests a size that

@@ -287,8 +287,8 @@ impl<'s> Reader<'s> {
         for _ in 0..len {
             self.value(depth + 1)?;
             self.value(depth + 1)?;
-            if self.stack.is_no_key(-2) {
-                let what = if self.stack.is_nothing(-2) { "nil" } else { "NaN" };
+            if self.stack.is_invalid_key(-2) {
+                let what = if self.stack.is_none_or_nil(-2) { "nil" } else { "NaN" };
                 self.stack.push_text(format!("table index is {what}"));
                 return Err(Thrown);
             }

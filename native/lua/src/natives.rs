@@ -38,8 +38,8 @@ pub(crate) fn install(stack: Stack<'_>) {
         ("pairs", native(pairs)),
         ("pcall", protected_call),
         ("rawget", guarded(raw_get)),
-        ("rawset", guarded(unless_shown)),
-        ("setmetatable", guarded(unless_shown)),
+        ("rawset", guarded(unless_proxy)),
+        ("setmetatable", guarded(unless_proxy)),
         ("unpack", guarded(unpack)),
         ("xpcall", uncaught),
         ("refuse", native(|stack| Err(stack.fail(READ_ONLY)))),
@@ -101,7 +101,7 @@ unsafe fn original(state: *mut ffi::lua_State) -> c_int {
 }
 
 /// Whether the value at `at` is a read-only proxy. If so, pushes the table behind it.
-fn get_shown(stack: Stack<'_>, at: c_int) -> bool {
+fn push_proxied(stack: Stack<'_>, at: c_int) -> bool {
     if stack.kind(at) != Kind::Table || !stack.get_metatable(at) {
         return false;
     }
@@ -109,26 +109,26 @@ fn get_shown(stack: Stack<'_>, at: c_int) -> bool {
     stack.get_element(ffi::LUA_REGISTRYINDEX, PROXIES);
     stack.push_copy(at);
     stack.get(-2);
-    let is_shown = !stack.is_nothing(-1);
+    let is_proxy = !stack.is_none_or_nil(-1);
     stack.replace(-2);
-    if !is_shown {
+    if !is_proxy {
         stack.pop(1);
     }
-    is_shown
+    is_proxy
 }
 
 /// Whether the value at `at` is a read-only proxy for a shared table.
-pub(crate) fn is_shown(stack: Stack<'_>, at: c_int) -> bool {
-    let is_shown = get_shown(stack, at);
-    if is_shown {
+pub(crate) fn is_proxy(stack: Stack<'_>, at: c_int) -> bool {
+    let is_proxy = push_proxied(stack, at);
+    if is_proxy {
         stack.pop(1);
     }
-    is_shown
+    is_proxy
 }
 
 /// Raises an error if the first argument is a read-only proxy.
-fn unless_shown(stack: Stack<'_>) -> Guard {
-    if is_shown(stack, 1) {
+fn unless_proxy(stack: Stack<'_>) -> Guard {
+    if is_proxy(stack, 1) {
         stack.push_text(READ_ONLY);
         return Err(Thrown);
     }
@@ -136,7 +136,7 @@ fn unless_shown(stack: Stack<'_>) -> Guard {
 }
 
 fn raw_get(stack: Stack<'_>) -> Guard {
-    if get_shown(stack, 1) {
+    if push_proxied(stack, 1) {
         stack.replace(1);
     }
     Ok(None)
@@ -144,7 +144,7 @@ fn raw_get(stack: Stack<'_>) -> Guard {
 
 fn pairs(stack: Stack<'_>) -> Outcome {
     stack.table(1)?;
-    if get_shown(stack, 1) {
+    if push_proxied(stack, 1) {
         stack.push_table(0, 0);
         stack.push_nil();
         while stack.next(-3) {
@@ -169,7 +169,7 @@ fn work(stack: Stack<'_>, amount: f64) -> Guard {
 }
 
 fn sort(stack: Stack<'_>) -> Guard {
-    unless_shown(stack)?;
+    unless_proxy(stack)?;
     stack.table(1)?;
     work(stack, stack.length(1) as f64)
 }
@@ -179,7 +179,7 @@ fn sort(stack: Stack<'_>) -> Guard {
 fn insert(stack: Stack<'_>) -> Guard {
     /// Well below any position that real scripts use.
     const MIN_POSITION: f64 = -65_536.0;
-    unless_shown(stack)?;
+    unless_proxy(stack)?;
     if stack.kind(1) == Kind::Table
         && stack.len() == 3
         && let Some(position) = stack.to_number(2)
@@ -320,7 +320,7 @@ fn loaded(stack: Stack<'_>, text: &[u8], name: &[u8]) -> Outcome {
 fn load_string(stack: Stack<'_>) -> Outcome {
     let text = stack.text(1)?;
     work(stack, text.len() as f64)?;
-    let name = if stack.is_nothing(2) { text } else { stack.text(2)? };
+    let name = if stack.is_none_or_nil(2) { text } else { stack.text(2)? };
     loaded(stack, text, name)
 }
 
@@ -330,7 +330,7 @@ unsafe extern "C-unwind" fn load(state: *mut ffi::lua_State) -> c_int {
     // SAFETY: Lua calls this with the running state, and nothing here has a destructor.
     unsafe {
         enter(state, |stack| {
-            if !stack.is_nothing(2) {
+            if !stack.is_none_or_nil(2) {
                 stack.text(2)?;
             }
             if stack.kind(1) != Kind::Function {
@@ -349,7 +349,7 @@ unsafe extern "C-unwind" fn load(state: *mut ffi::lua_State) -> c_int {
                     check_caught(stack)?;
                     return Ok(None);
                 }
-                if stack.is_nothing(-1) {
+                if stack.is_none_or_nil(-1) {
                     return Ok(Some(false));
                 }
                 let Some(part) = stack.to_text(-1) else {

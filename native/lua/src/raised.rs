@@ -4,7 +4,7 @@ use std::ffi::{CStr, c_int};
 
 use mlua_sys as ffi;
 
-use crate::natives::is_shown;
+use crate::natives::is_proxy;
 use crate::stack::{Kind, Stack};
 use crate::watch::{NO_MEMORY, Stop};
 
@@ -71,7 +71,7 @@ pub(crate) fn annotate(stack: Stack<'_>) -> Result<c_int, Thrown> {
     if check_caught(stack).is_err() {
         return Ok(1);
     }
-    if is_shown(stack, 1) {
+    if is_proxy(stack, 1) {
         push_error(stack, b"ERR execution failure", false);
         stack.replace(1);
     }

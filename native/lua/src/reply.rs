@@ -118,7 +118,7 @@ impl<'r> Reader<'r> {
             } else {
                 self.value(depth)?;
             }
-            if stack.is_no_key(-2) { stack.pop(2) } else { stack.set(-3) }
+            if stack.is_invalid_key(-2) { stack.pop(2) } else { stack.set(-3) }
         }
         match kind {
             b'%' => self.wrap("map"),
@@ -249,7 +249,7 @@ impl Writer<'_> {
         }
         loop {
             stack.get_element(-1, len as c_int + 1);
-            if stack.is_nothing(-1) {
+            if stack.is_none_or_nil(-1) {
                 stack.pop(1);
                 break;
             }

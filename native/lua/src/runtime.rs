@@ -59,7 +59,7 @@ impl Runtime {
     }
 
     /// Whether a script is running. False while a library is being loaded.
-    pub(crate) fn is_served(&self) -> bool {
+    pub(crate) fn has_host(&self) -> bool {
         let host = self.host.get();
         host.is_some()
     }

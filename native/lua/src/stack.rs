@@ -124,7 +124,7 @@ impl<'s> Stack<'s> {
 
     /// Whether the value is absent or nil.
     #[inline]
-    pub(crate) fn is_nothing(self, at: c_int) -> bool {
+    pub(crate) fn is_none_or_nil(self, at: c_int) -> bool {
         matches!(self.kind(at), Kind::None | Kind::Nil)
     }
 
@@ -279,8 +279,8 @@ impl<'s> Stack<'s> {
     }
 
     /// Whether the value is invalid as a table key: nil or NaN.
-    pub(crate) fn is_no_key(self, at: c_int) -> bool {
-        self.is_nothing(at)
+    pub(crate) fn is_invalid_key(self, at: c_int) -> bool {
+        self.is_none_or_nil(at)
             || self.kind(at) == Kind::Number && self.to_number(at).is_some_and(f64::is_nan)
     }
 
@@ -382,7 +382,7 @@ impl<'s> Stack<'s> {
     /// An integer argument, or `default` if it is absent or nil.
     #[inline]
     pub(crate) fn integer_or(self, position: c_int, default: i64) -> Result<i64, Thrown> {
-        if self.is_nothing(position) { Ok(default) } else { self.integer(position) }
+        if self.is_none_or_nil(position) { Ok(default) } else { self.integer(position) }
     }
 
     /// # Errors

@@ -20,7 +20,7 @@ pub(crate) enum Move {
 }
 
 /// Decides whether thread `own` should move clients to another thread.
-pub(crate) fn moving(own: usize, loads: &[Option<Load>]) -> Option<Move> {
+pub(crate) fn plan_move(own: usize, loads: &[Option<Load>]) -> Option<Move> {
     let load = loads[own]?;
     let does_as_well = |other: &Load| {
         // Threads that mostly need the same lock only take turns, and the data bounces between
@@ -39,8 +39,8 @@ pub(crate) fn moving(own: usize, loads: &[Option<Load>]) -> Option<Move> {
 }
 
 /// The thread that gets the next client. An idle thread is not woken for it, because only
-/// [`moving`] can tell whether that pays off.
-pub(crate) fn receiving(loads: &[Option<Load>]) -> Option<usize> {
+/// [`plan_move`] can tell whether that pays off.
+pub(crate) fn pick_thread(loads: &[Option<Load>]) -> Option<usize> {
     let first = running(loads).next()?.0;
     let serving = || running(loads).filter(|(number, load)| *number == first || load.percent > 0);
     let free = serving().find(|(_, load)| load.percent < LOADED_PERCENT);
@@ -65,33 +65,33 @@ mod tests {
 
     #[test]
     fn a_busy_thread_shares_if_a_thread_and_a_processor_are_free() {
-        assert_eq!(moving(0, &[at(95), at(30), None, at(0)]), Some(Move::Half(3)));
-        assert_eq!(moving(0, &[at(80), at(0)]), None);
-        assert_eq!(moving(0, &[at(95), at(60)]), None);
-        assert_eq!(moving(0, &[Some(Load { percent: 100, ..Load::default() }), at(0)]), None);
+        assert_eq!(plan_move(0, &[at(95), at(30), None, at(0)]), Some(Move::Half(3)));
+        assert_eq!(plan_move(0, &[at(80), at(0)]), None);
+        assert_eq!(plan_move(0, &[at(95), at(60)]), None);
+        assert_eq!(plan_move(0, &[Some(Load { percent: 100, ..Load::default() }), at(0)]), None);
     }
 
     #[test]
     fn writers_of_a_hot_key_have_one_thread() {
-        assert_eq!(moving(0, &[at_shard(1), at(0)]), None);
-        assert_eq!(moving(0, &[at_shard(1), at_shard(1)]), None);
-        assert_eq!(moving(1, &[at_shard(1), at_shard(1)]), Some(Move::All(0)));
-        assert_eq!(moving(1, &[at_shard(0), at_shard(1)]), None);
+        assert_eq!(plan_move(0, &[at_shard(1), at(0)]), None);
+        assert_eq!(plan_move(0, &[at_shard(1), at_shard(1)]), None);
+        assert_eq!(plan_move(1, &[at_shard(1), at_shard(1)]), Some(Move::All(0)));
+        assert_eq!(plan_move(1, &[at_shard(0), at_shard(1)]), None);
     }
 
     #[test]
     fn threads_with_little_to_do_become_one() {
-        assert_eq!(moving(2, &[at(80), at(20), at(20)]), Some(Move::All(1)));
-        assert_eq!(moving(1, &[at(45), at(45)]), None);
-        assert_eq!(moving(1, &[None, at(5)]), None);
+        assert_eq!(plan_move(2, &[at(80), at(20), at(20)]), Some(Move::All(1)));
+        assert_eq!(plan_move(1, &[at(45), at(45)]), None);
+        assert_eq!(plan_move(1, &[None, at(5)]), None);
     }
 
     #[test]
     fn a_new_client_wakes_no_thread_that_rests() {
-        assert_eq!(receiving(&[at(100), at(0)]), Some(0));
-        assert_eq!(receiving(&[at(0), at(10)]), Some(0));
-        assert_eq!(receiving(&[at(100), at(80), at(0)]), Some(1));
-        assert_eq!(receiving(&[None, at(0)]), Some(1));
-        assert_eq!(receiving(&[None, None]), None);
+        assert_eq!(pick_thread(&[at(100), at(0)]), Some(0));
+        assert_eq!(pick_thread(&[at(0), at(10)]), Some(0));
+        assert_eq!(pick_thread(&[at(100), at(80), at(0)]), Some(1));
+        assert_eq!(pick_thread(&[None, at(0)]), Some(1));
+        assert_eq!(pick_thread(&[None, None]), None);
     }
 }

@@ -19,7 +19,7 @@ use mio::unix::SourceFd;
 use mio::{Events, Poll, Token};
 use slab::Slab;
 
-use crate::balance::{FREE_PERCENT, Move, moving};
+use crate::balance::{FREE_PERCENT, Move, plan_move};
 use crate::connection::{Connection, State};
 use crate::inbox::{Inbox, LoopEvent, Place, Returned, loads};
 use crate::listener::Listener;
@@ -57,7 +57,7 @@ pub(crate) struct EventLoop {
     buffers: ReadBuffers,
     replies: Vec<u8>,
     /// The run queue: clients that have more to do after others have had their turn.
-    going: VecDeque<Place>,
+    run_queue: VecDeque<Place>,
     /// Clients whose replies wait until the log is durable up to the given position.
     held: Vec<(Lsn, Place)>,
     /// Execution time of the held clients' commands since a sync was last requested.
@@ -72,7 +72,7 @@ pub(crate) struct EventLoop {
     /// Relays clients that another node serves.
     relay: Option<Relay>,
     /// When to retry after a failed accept.
-    accepts_again: Option<Instant>,
+    accept_retry_at: Option<Instant>,
     failures: Throttle,
     load: LoadMeter,
     options: Options,
@@ -103,7 +103,7 @@ impl EventLoop {
             events: None,
             buffers: ReadBuffers::default(),
             replies: Vec::new(),
-            going: VecDeque::new(),
+            run_queue: VecDeque::new(),
             held: Vec::new(),
             held_work: Duration::ZERO,
             awaited: 0,
@@ -111,7 +111,7 @@ impl EventLoop {
             delegated_syncs: 0,
             timers: Timers::default(),
             relay: None,
-            accepts_again: None,
+            accept_retry_at: None,
             failures: Throttle::default(),
             load: LoadMeter::new(Instant::now()),
             options,
@@ -182,9 +182,9 @@ impl EventLoop {
         self.inbox.take().into_iter().for_each(|event| self.handle_event(event, inboxes));
         self.has_synced = false;
         self.fire_timers();
-        self.accept_again(inboxes);
-        for _ in 0..self.going.len() {
-            let Some(place) = self.going.pop_front() else { break };
+        self.retry_accept(inboxes);
+        for _ in 0..self.run_queue.len() {
+            let Some(place) = self.run_queue.pop_front() else { break };
             if let Some(connection) = self.get(place) {
                 connection.scheduled = false;
                 self.advance(place);
@@ -195,7 +195,7 @@ impl EventLoop {
     /// Adds a client to the run queue.
     fn schedule(&mut self, place: Place) {
         if self.get(place).is_some_and(|it| !std::mem::replace(&mut it.scheduled, true)) {
-            self.going.push_back(place);
+            self.run_queue.push_back(place);
         }
     }
 
@@ -205,7 +205,7 @@ impl EventLoop {
         let Some(load) = self.load.sample(now).filter(|_| self.stop.is_none()) else { return };
         self.inbox.set_load(load, now);
         let own = inboxes.iter().position(|inbox| Arc::ptr_eq(inbox, &self.inbox));
-        let (other, count) = match own.and_then(|own| moving(own, &loads(inboxes, now))) {
+        let (other, count) = match own.and_then(|own| plan_move(own, &loads(inboxes, now))) {
             None => return,
             Some(Move::All(other)) => {
                 self.inbox.set_load(Load::default(), now);
@@ -234,10 +234,10 @@ impl EventLoop {
 
     /// How long to wait for sockets.
     fn timeout(&self) -> Option<Duration> {
-        if !self.going.is_empty() || !self.inbox.fall_asleep() {
+        if !self.run_queue.is_empty() || !self.inbox.fall_asleep() {
             return Some(Duration::ZERO);
         }
-        let again = self.accepts_again.map(|at| at.saturating_duration_since(Instant::now()));
+        let again = self.accept_retry_at.map(|at| at.saturating_duration_since(Instant::now()));
         let stop = self.stop.map(|end| end.saturating_duration_since(Instant::now()));
         self.timers.next().into_iter().chain(again).chain(stop).min()
     }
@@ -271,7 +271,9 @@ impl EventLoop {
                 connection.session = Some(session);
                 let is_gone = connection.gone;
                 match progress {
-                    Some(Some(progress)) if !is_gone => self.settle(place, progress, &mut replies),
+                    Some(Some(progress)) if !is_gone => {
+                        self.handle_progress(place, progress, &mut replies)
+                    }
                     Some(None) if !is_gone => self.fail(place),
                     progress => {
                         // The client's writes must still be synced, although no reply waits for
@@ -330,7 +332,7 @@ impl EventLoop {
                     connection.fill_in(&mut replies, &lent, is_due);
                 }
                 self.load.add(progress.exclusive);
-                self.settle(place, progress, &mut replies);
+                self.handle_progress(place, progress, &mut replies);
             }
             None => self.close(place),
         }

@@ -76,14 +76,14 @@ impl Listener {
                 Ok(client) => return Ok(Some(client)),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(None),
                 // The client has already disconnected.
-                Err(error) if is_about_client(&error) => {}
+                Err(error) if is_client_error(&error) => {}
                 Err(error) => return Err(error),
             }
         }
     }
 }
 
-fn is_about_client(error: &io::Error) -> bool {
+fn is_client_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         ErrorKind::Interrupted

@@ -54,14 +54,16 @@ fn await_news<'a>(
     client: ResourceArc<Client>,
     reference: Term<'a>,
 ) -> NifResult<Term<'a>> {
-    let mut working = working(&client)?;
-    let awaited = working.awaited.take().ok_or(Error::BadArg)?;
+    let mut session_state = session_state(&client)?;
+    let awaited = session_state.awaited.take().ok_or(Error::BadArg)?;
     let caller = Caller::new(client.store.messenger, reference);
     let server = client.store.server();
-    if matches!(awaited, WaitCondition::Records(_)) && working.generation != server.generation() {
+    if matches!(awaited, WaitCondition::Records(_))
+        && session_state.generation != server.generation()
+    {
         return Ok(atoms::done().encode(env));
     }
-    let of = (&**server.engine(), &working.session);
+    let of = (&**server.engine(), &session_state.session);
     Ok(waiting::call_again(env, of, awaited, caller))
 }
 
@@ -85,11 +87,11 @@ fn await_durable<'a>(
 /// The messages that have been published to a client since the last call.
 #[rustler::nif]
 fn messages<'a>(env: Env<'a>, client: ResourceArc<Client>) -> NifResult<Vec<Term<'a>>> {
-    let mut working = working(&client)?;
-    let SessionState { session, replies, .. } = &mut *working;
+    let mut session_state = session_state(&client)?;
+    let SessionState { session, replies, .. } = &mut *session_state;
     replies.clear();
     client.store.server().execute(session, &[], replies, false);
-    terms::all_of(env, replies)
+    terms::from_replies(env, replies)
 }
 
 /// See [`ferric_server::Server::version_of`].
@@ -117,13 +119,13 @@ fn await_barrier<'a>(env: Env<'a>, store: ResourceArc<Store>, reference: Term<'a
 /// See [`Session::is_in_doubt`].
 #[rustler::nif]
 fn is_in_doubt(client: ResourceArc<Client>) -> bool {
-    working(&client).is_ok_and(|working| working.session.is_in_doubt())
+    session_state(&client).is_ok_and(|session_state| session_state.session.is_in_doubt())
 }
 
 /// Ends a client's wait for a key at its timeout. Its process is notified as for any other wake-up.
 #[rustler::nif]
 fn end_wait(env: Env<'_>, client: ResourceArc<Client>) -> NifResult<Atom> {
-    working(&client)?.session.end_wait();
+    session_state(&client)?.session.end_wait();
     waiting::deliver_here(env);
     Ok(atoms::ok())
 }
@@ -131,7 +133,7 @@ fn end_wait(env: Env<'_>, client: ResourceArc<Client>) -> NifResult<Atom> {
 /// See [`Session::cancel_wait`].
 #[rustler::nif]
 fn cancel_wait(env: Env<'_>, client: ResourceArc<Client>) -> NifResult<Atom> {
-    working(&client)?.session.cancel_wait();
+    session_state(&client)?.session.cancel_wait();
     waiting::deliver_here(env);
     Ok(atoms::ok())
 }
@@ -145,14 +147,14 @@ fn charge(env: Env<'_>, took: Duration) {
 }
 
 /// The session, if it is open and no other call is using it.
-fn working(client: &Client) -> NifResult<MappedMutexGuard<'_, SessionState>> {
+fn session_state(client: &Client) -> NifResult<MappedMutexGuard<'_, SessionState>> {
     let guard = client.session.try_lock().ok_or(Error::BadArg)?;
     MutexGuard::try_map(guard, Option::as_mut).map_err(|_| Error::BadArg)
 }
 
 fn run<'a>(env: Env<'a>, client: &Client, data: &[u8], long: bool) -> NifResult<Term<'a>> {
-    let mut working = working(client)?;
-    let SessionState { session, replies, .. } = &mut *working;
+    let mut session_state = session_state(client)?;
+    let SessionState { session, replies, .. } = &mut *session_state;
     replies.clear();
     let server = client.store.server();
     let progress = server.execute(session, data, replies, long);
@@ -192,8 +194,8 @@ fn run_arguments<'a>(
     args: &[&[u8]],
     long: bool,
 ) -> NifResult<Term<'a>> {
-    let mut working = working(client)?;
-    let SessionState { session, replies, awaited, generation } = &mut *working;
+    let mut session_state = session_state(client)?;
+    let SessionState { session, replies, awaited, generation } = &mut *session_state;
     replies.clear();
     let server = client.store.server();
     *generation = server.generation();

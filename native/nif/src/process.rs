@@ -40,11 +40,11 @@ fn await_signals(env: Env<'_>) -> Result<bool, String> {
         return Ok(true);
     }
     let thread = thread::Builder::new().name("ferric-signals".into());
-    let thread = thread.spawn(move || pass_on(held));
+    let thread = thread.spawn(move || forward_signals(held));
     thread.map(|_| true).map_err(|error| error.to_string())
 }
 
-fn pass_on(held: SigSet) {
+fn forward_signals(held: SigSet) {
     let mut messages = OwnedEnv::new();
     while let Ok(signal) = held.wait() {
         let Some(pid) = *LISTENER.lock() else { continue };
@@ -67,14 +67,14 @@ fn run_anew() -> String {
 
 fn try_to_restart() -> std::io::Result<std::convert::Infallible> {
     let (arguments, environment) = platform::start_strings()?;
-    let mut arguments = words(&arguments);
+    let mut arguments = split_at_nul(&arguments);
     let program = arguments.next().ok_or_else(|| std::io::Error::other("no program"))?;
-    let pairs = words(&environment).filter_map(|pair| {
+    let pairs = split_at_nul(&environment).filter_map(|pair| {
         let at = pair.as_bytes().iter().position(|&byte| byte == b'=')?;
         let (name, value) = pair.as_bytes().split_at(at);
         Some((OsStr::from_bytes(name), OsStr::from_bytes(&value[1..])))
     });
-    close_files_when_it_runs()?;
+    set_close_on_exec()?;
     // Block the signals as the start script did, so that they stay pending until the new program
     // subscribes. If the script did not block them, `env` lacks this option.
     let mut command = if LISTENER.lock().is_some() {
@@ -89,7 +89,7 @@ fn try_to_restart() -> std::io::Result<std::convert::Infallible> {
 
 /// Sets close-on-exec. Otherwise the port mapper, for example, would consider the old program
 /// alive.
-fn close_files_when_it_runs() -> std::io::Result<()> {
+fn set_close_on_exec() -> std::io::Result<()> {
     for entry in std::fs::read_dir(platform::DESCRIPTORS)? {
         let number = entry?.file_name().to_str().and_then(|name| name.parse().ok());
         if let Some(number) = number.filter(|number: &RawFd| *number > 2) {
@@ -102,6 +102,6 @@ fn close_files_when_it_runs() -> std::io::Result<()> {
     Ok(())
 }
 
-fn words(bytes: &[u8]) -> impl Iterator<Item = &OsStr> {
+fn split_at_nul(bytes: &[u8]) -> impl Iterator<Item = &OsStr> {
     bytes.strip_suffix(b"\0").unwrap_or(bytes).split(|&byte| byte == 0).map(OsStr::from_bytes)
 }

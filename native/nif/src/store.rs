@@ -397,9 +397,9 @@ fn session<'a>(env: Env<'a>, store: ResourceArc<Store>, peer: PeerTerm) -> Term<
                 session.set_http(MAX_HTTP_EXEC_REPLY);
             }
             session.on_mail(waiting::for_mail(env, store.messenger));
-            let working =
+            let session_state =
                 SessionState { session, replies: Vec::new(), awaited: None, generation: 0 };
-            let client = Client { store, session: Mutex::new(Some(working)) };
+            let client = Client { store, session: Mutex::new(Some(session_state)) };
             (atoms::ok(), ResourceArc::new(client)).encode(env)
         }
     }

@@ -15,7 +15,7 @@ pub(crate) fn from_reply<'a>(env: Env<'a>, bytes: &[u8]) -> NifResult<Term<'a>> 
 }
 
 /// The terms of all replies in `bytes`.
-pub(crate) fn all_of<'a>(env: Env<'a>, mut bytes: &[u8]) -> NifResult<Vec<Term<'a>>> {
+pub(crate) fn from_replies<'a>(env: Env<'a>, mut bytes: &[u8]) -> NifResult<Vec<Term<'a>>> {
     let mut terms = Vec::new();
     while let Some((value, len)) =
         Value::borrow(bytes).map_err(|error| Error::RaiseTerm(Box::new(error.to_string())))?

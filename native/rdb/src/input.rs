@@ -130,7 +130,7 @@ impl<R: BufRead> Input<R> {
         &mut self,
         use_both: impl FnOnce(&[u8], &[u8]) -> Result<T, E>,
     ) -> Result<T, E> {
-        let buffer = at_hand(&mut self.0)?;
+        let buffer = buffered(&mut self.0)?;
         if let Some((first, rest)) = split_string(buffer)
             && let Some((second, rest)) = split_string(rest)
         {
@@ -145,7 +145,7 @@ impl<R: BufRead> Input<R> {
 
 /// The bytes that the input has buffered.
 #[inline]
-pub(crate) fn at_hand(input: &mut impl BufRead) -> Result<&[u8], Error> {
+pub(crate) fn buffered(input: &mut impl BufRead) -> Result<&[u8], Error> {
     match input.fill_buf() {
         Err(error) if error.kind() == ErrorKind::Interrupted => Ok(&[]),
         buffer => Ok(buffer?),

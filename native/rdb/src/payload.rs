@@ -27,7 +27,7 @@ impl Value<'_> {
     }
 
     /// Whether this is a module value.
-    pub fn is_modules(&self) -> bool {
+    pub fn is_module_value(&self) -> bool {
         self.bytes.first() == Some(&MODULE_2)
     }
 

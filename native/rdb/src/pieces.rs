@@ -13,7 +13,7 @@ pub trait Output {
     ///
     /// # Errors
     /// The output fails.
-    fn make_way(&mut self, key: &[u8]) -> Result<bool, Self::Error>;
+    fn clear_key(&mut self, key: &[u8]) -> Result<bool, Self::Error>;
 
     /// Sends a command. `args` starts with its `name`.
     ///
@@ -181,7 +181,7 @@ impl<'p, O: Output> ChunkedWriter<'p, O> {
 
     /// Deletes an existing key, or finds that it must be kept.
     fn begin_writing(&mut self) -> Result<(), O::Error> {
-        let is_free = self.output.make_way(&self.key.name)?;
+        let is_free = self.output.clear_key(&self.key.name)?;
         self.state = if is_free { State::Writing } else { State::Existing };
         Ok(())
     }

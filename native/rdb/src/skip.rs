@@ -6,7 +6,7 @@
 
 use std::io::BufRead;
 
-use crate::input::{at_hand, split_string};
+use crate::input::{buffered, split_string};
 use crate::kind::MODULE_2;
 use crate::{Error, MAX_STRING, ValueType, module};
 
@@ -123,7 +123,7 @@ impl<'i, R: BufRead> Skipper<'i, R> {
         let mut left = number;
         while left > 0 {
             // Strings that are already buffered are copied in one step.
-            let buffer = at_hand(self.input)?;
+            let buffer = buffered(self.input)?;
             let mut rest = buffer;
             while left > 0
                 && let Some((_, behind)) = split_string(rest)

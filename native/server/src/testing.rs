@@ -121,7 +121,7 @@ impl Fixture {
             progress = next;
         }
         assert!(matches!(progress.next, Next::Read | Next::Control(_)), "{:?}", progress.next);
-        self.settle(progress.wait);
+        self.wait_until_durable(progress.wait);
         String::from_utf8_lossy(&out).into_owned()
     }
 
@@ -151,7 +151,7 @@ impl Fixture {
     }
 
     /// Waits until `lsn` is durable.
-    pub fn settle(&self, lsn: u64) {
+    pub fn wait_until_durable(&self, lsn: u64) {
         let (sender, receiver) = mpsc::channel();
         let callback = Box::new(move |outcome| {
             let _ = sender.send(outcome);

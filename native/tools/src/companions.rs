@@ -22,7 +22,7 @@ pub(crate) fn verify(report: &mut CheckReport) {
             report.corruptions.push(CorruptRange { file, offset: 0, len: 0, what, impact });
         }
     }
-    note_strangers(&report.others, &mut report.notes);
+    note_unknown_files(&report.others, &mut report.notes);
 }
 
 /// Replaces corrupt users and settings files, so that the salvaged store in `out` can start.
@@ -48,9 +48,9 @@ pub(crate) fn replace_corrupt(report: &mut SalvageReport, out: &Path) -> std::io
 }
 
 /// Adds a note for each file that belongs to neither the store nor the server.
-pub(crate) fn note_strangers(others: &[PathBuf], notes: &mut Vec<String>) {
-    let strangers = others.iter().map(|file| name(file)).filter(|name| !NAMES.contains(&&**name));
-    notes.extend(strangers.map(|name| format!("{name}: not part of a store")));
+pub(crate) fn note_unknown_files(others: &[PathBuf], notes: &mut Vec<String>) {
+    let unknown = others.iter().map(|file| name(file)).filter(|name| !NAMES.contains(&&**name));
+    notes.extend(unknown.map(|name| format!("{name}: not part of a store")));
 }
 
 #[cfg(test)]

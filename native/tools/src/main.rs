@@ -121,7 +121,7 @@ fn run(command: &Command) -> Result<u8, OpenError> {
         }
         _ => {
             let mut report = stat(&dir, &mut settings)?;
-            companions::note_strangers(&report.others, &mut report.notes);
+            companions::note_unknown_files(&report.others, &mut report.notes);
             let text = if command.json { json::stat(&report) } else { show::stat(&report) };
             Ok(print(&text, EXIT_OK))
         }

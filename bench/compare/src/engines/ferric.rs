@@ -61,7 +61,7 @@ impl Store for Ferric {
                 }
             }
             let depends = access.depends_on();
-            self.overcome(access, obstacle)?;
+            self.wait_for_retry(access, obstacle)?;
             if self.synced {
                 self.wait_durable(depends)?;
             }
@@ -147,7 +147,11 @@ impl Ferric {
     }
 
     /// Ends an access and waits until the cause of its failed write, if any, is gone.
-    fn overcome(&self, access: Access<'_>, obstacle: Option<WriteError>) -> Result<(), Failure> {
+    fn wait_for_retry(
+        &self,
+        access: Access<'_>,
+        obstacle: Option<WriteError>,
+    ) -> Result<(), Failure> {
         match obstacle {
             None => drop(access),
             Some(WriteError::Cold) => self.fetch(access),

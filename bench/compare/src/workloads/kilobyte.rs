@@ -4,7 +4,7 @@ use ferric_harness::dataset::Values;
 use ferric_harness::report::{Report, short};
 use ferric_harness::server::Scratch;
 
-use super::{BATCH, race, unsynced};
+use super::{BATCH, throughput, unsynced};
 use crate::data::{Pairs, expect};
 use crate::engines::with_store;
 use crate::results::Results;
@@ -50,7 +50,7 @@ fn measure<S: Store>(
         let rate = KEYS as f64 / started.elapsed().as_secs_f64();
         results.add(name, &format!("put{note}"), rate);
         pairs.check(&store)?;
-        let rate = race(1, plan.time, |_, call| {
+        let rate = throughput(1, plan.time, |_, call| {
             let from = call as usize * batch % KEYS;
             let mut right = 0;
             store.get_all(&pairs.keys[from..from + batch], |number, value| {
@@ -62,7 +62,7 @@ fn measure<S: Store>(
         })?;
         results.add(name, &format!("get{note}"), rate);
         if batch == 1 {
-            results.add(name, "scan", race(1, plan.time, |_, _| scan(&store, values))?);
+            results.add(name, "scan", throughput(1, plan.time, |_, _| scan(&store, values))?);
         }
         store.close()?;
     }

@@ -9,7 +9,7 @@ use ferric_harness::rng::Rng;
 use ferric_harness::server::Scratch;
 
 use super::small::column;
-use super::{BATCH, THREADS, race, unsynced};
+use super::{BATCH, THREADS, throughput, unsynced};
 use crate::data::{expect, load};
 use crate::engines::{Engine, Ferric, with_store};
 use crate::results::Results;
@@ -63,7 +63,7 @@ fn measure<S: Store>(
         for threads in THREADS {
             let cold = store.cold_reads();
             let reads = AtomicU64::new(0);
-            let rate = race(threads, plan.time, |thread, call| {
+            let rate = throughput(threads, plan.time, |thread, call| {
                 reads.fetch_add(BATCH as u64, Ordering::Relaxed);
                 get(&store, &picks(plan, (run, thread, call)), values, 0)
             })?;
@@ -76,7 +76,7 @@ fn measure<S: Store>(
     }
     for run in 0..plan.runs {
         for threads in THREADS {
-            let rate = race(threads, plan.time, |thread, call| {
+            let rate = throughput(threads, plan.time, |thread, call| {
                 set(&store, &picks(plan, (run, thread, call)), values)
             })?;
             results.add(name, &column("SET", threads), rate);

@@ -25,7 +25,7 @@ fn unsynced<'a>(plan: &Plan, dir: &'a Path) -> Setup<'a> {
 
 /// Calls `step` on `threads` threads for `time`, passing the thread number and the call number.
 /// `step` returns how many operations it did; the result is operations per second.
-fn race(
+fn throughput(
     threads: usize,
     time: Duration,
     step: impl Fn(usize, u64) -> Result<u64, Failure> + Sync,

@@ -7,7 +7,7 @@ use ferric_harness::dataset::Values;
 use ferric_harness::report::{Report, short};
 use ferric_harness::server::Scratch;
 
-use super::{BATCH, THREADS, race, unsynced};
+use super::{BATCH, THREADS, throughput, unsynced};
 use crate::data::{Pairs, expect, load};
 use crate::engines::{Engine, Ferric, with_store};
 use crate::results::Results;
@@ -68,7 +68,7 @@ fn measure<S: Store>(
     store.load(pairs.part(0..KEYS))?;
     gets(plan, &store, name, pairs, results)?;
     for threads in THREADS {
-        let rate = race(threads, plan.time, |thread, call| {
+        let rate = throughput(threads, plan.time, |thread, call| {
             let from = begin(thread, threads, call);
             store.put_all(pairs.part(from..from + BATCH))?;
             Ok(BATCH as u64)
@@ -94,7 +94,7 @@ fn gets<S: Store>(
     results: &mut Results,
 ) -> Result<(), Failure> {
     for threads in THREADS {
-        let rate = race(threads, plan.time, |thread, call| {
+        let rate = throughput(threads, plan.time, |thread, call| {
             get(store, pairs, begin(thread, threads, call))
         })?;
         results.add(name, &column("GET", threads), rate);

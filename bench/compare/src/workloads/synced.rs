@@ -5,7 +5,7 @@ use ferric_harness::report::{Report, short};
 use ferric_harness::server::Scratch;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::race;
+use super::throughput;
 use crate::data::expect;
 use crate::engines::with_store;
 use crate::results::Results;
@@ -42,7 +42,7 @@ fn measure<S: Store>(plan: &Plan, name: &str, threads: usize) -> Result<f64, Fai
     // Puts per thread. A thread writes its keys in turn, so the count gives each key's version.
     let puts: Vec<AtomicU64> = (0..threads).map(|_| AtomicU64::new(0)).collect();
     let own = KEYS / threads as u64;
-    let rate = race(threads, plan.time, |thread, call| {
+    let rate = throughput(threads, plan.time, |thread, call| {
         let n = thread as u64 * own + call % own;
         let value = values.value(n, call / own);
         store.put_all(std::iter::once((&key(n)[..], value.as_slice())))?;

@@ -55,11 +55,11 @@ impl<'f> Cut<'f> {
             let is_late = |uploaded_ms| uploaded_ms > self.end_ms + TOLERANCE_MS;
             let has_gone_back = time_ms + TOLERANCE_MS < self.latest_ms;
             if has_gone_back && is_late(chunk.uploaded_ms) && !is_late(previous_ms) {
-                return Err(self.doubt("was set back", frame, None));
+                return Err(self.ambiguity_error("was set back", frame, None));
             }
             let hides = |it: &&Skew| it.may_hide(time_ms, chunk.uploaded_ms, self.end_ms);
             if let Some(skew) = self.skews.iter().find(hides) {
-                return Err(self.doubt(&format!("was {skew}"), frame, None));
+                return Err(self.ambiguity_error(&format!("was {skew}"), frame, None));
             }
             self.latest_ms = self.latest_ms.max(time_ms);
             return Ok(false);
@@ -99,7 +99,11 @@ impl<'f> Cut<'f> {
             ));
             return Ok(false);
         } else if ahead_ms > MAX_SKEW_MS {
-            return Err(self.doubt("was ahead of the bucket's", frame, Some(last.to.frame)));
+            return Err(self.ambiguity_error(
+                "was ahead of the bucket's",
+                frame,
+                Some(last.to.frame),
+            ));
         }
         self.notes.push(format!(
             "the server's clock was {} s ahead of the bucket's, by which that time is --frame {}",
@@ -118,14 +122,14 @@ impl<'f> Cut<'f> {
         for first in [own].into_iter().chain(steps.map_while(|at| Some(later.get(at)?.0))) {
             let sample = self.folder.last_intact_chunk(&[first])?.filter(|it| !it.is_gap());
             if let Some(sample) = sample.filter(|it| it.last_ms + TOLERANCE_MS < self.end_ms) {
-                return Err(self.doubt("was set back", frame, Some(sample.to.frame)));
+                return Err(self.ambiguity_error("was set back", frame, Some(sample.to.frame)));
             }
         }
         Ok(())
     }
 
     /// The error for a restore that could end before either `frame` or `other`.
-    fn doubt(&self, what: &str, frame: u64, other: Option<u64>) -> Error {
+    fn ambiguity_error(&self, what: &str, frame: u64, other: Option<u64>) -> Error {
         let (time, timeline) = (show(self.end_ms), self.folder.timeline);
         let other =
             other.map(|it| format!(", and `--frame {}` may be before that time too", it - 1));

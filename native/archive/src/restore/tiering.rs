@@ -69,7 +69,7 @@ impl Tiering {
     pub(super) fn begin_portion(&mut self, io: &dyn Io, dir: &Path, address: Lsn) {
         let allowed =
             self.limit.saturating_sub(self.local).max(self.limit / DEFAULT_PORTION_DIVISOR);
-        let free = io.settle_removals(dir).and_then(|()| io.free_space(dir)).unwrap_or(u64::MAX);
+        let free = io.reclaim_removed(dir).and_then(|()| io.free_space(dir)).unwrap_or(u64::MAX);
         let portion = allowed.min(free / 2).max(self.limit / MIN_PORTION_DIVISOR);
         self.portion_end = address.saturating_add(portion);
     }

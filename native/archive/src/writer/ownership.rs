@@ -203,7 +203,7 @@ impl Coordinator {
             Role::Unknown | Role::Copy if wants_takeover && !is_recognized => Ok(false),
             Role::Unknown if !is_recognized => Ok(false),
             Role::Unknown | Role::Copy if wants_takeover => self.claim_for(timeline, history),
-            Role::Unknown => self.settle(history, timeline),
+            Role::Unknown => self.decide_role(history, timeline),
             Role::Copy if self.is_node() => self.search(history, false),
             Role::Copy => Ok(false),
             Role::Owner if is_record_lost => self.claim_for(timeline, history),
@@ -217,9 +217,9 @@ impl Coordinator {
     fn read_owners(&mut self, now_ms: u64) -> Result<()> {
         let archive = &self.shared.archive;
         // The records may also have been deleted, with the whole archive or by a lifecycle rule.
-        let is_doubted = std::mem::take(&mut self.shared.state.lock().doubts_owners);
+        let must_reread = std::mem::take(&mut self.shared.state.lock().must_reread_owners);
         let is_due = self.listed_ms.is_none_or(|at| now_ms >= at + LIST_INTERVAL_MS);
-        if is_doubted || is_due || archive.has_later_owner(&self.owners)? {
+        if must_reread || is_due || archive.has_later_owner(&self.owners)? {
             (self.owners, self.listed_ms) = (archive.owners()?, Some(now_ms));
         }
         Ok(())
@@ -345,7 +345,7 @@ impl Coordinator {
     }
 
     /// Decides the role of a server whose log continues its timeline.
-    fn settle(&mut self, history: Timeline, timeline: Timeline) -> Result<bool> {
+    fn decide_role(&mut self, history: Timeline, timeline: Timeline) -> Result<bool> {
         let is_own = self.owner().is_some_and(|owner| owner.current.timeline == timeline);
         let outcome = match self.owner() {
             // Any answer, even that the owner is stopping, shows that it ran at the same time as

@@ -137,7 +137,7 @@ pub(super) struct State {
     pub confirmed_ms: Option<u64>,
     /// Make the coordinator run at once, and reread all owner records, respectively.
     pub needs_coordinator: bool,
-    pub doubts_owners: bool,
+    pub must_reread_owners: bool,
     pub takeovers: Vec<Done>,
     pub phase: Phase,
     /// The uploader sets it. Either worker clears it when it has been superseded.

@@ -104,7 +104,7 @@ impl Uploader {
                     }
                     (state.phase, state.claim) = (Phase::Starting, None);
                     state.is_diverged = matches!(error, Error::Diverged);
-                    (state.needs_coordinator, state.doubts_owners) = (true, true);
+                    (state.needs_coordinator, state.must_reread_owners) = (true, true);
                     // Otherwise nodes that were all asked for a snapshot would take turns forever.
                     state.cancel_requests()
                 });

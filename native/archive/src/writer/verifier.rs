@@ -131,7 +131,7 @@ impl Work {
             return Ok(None);
         }
         // A restore reads the owner records too.
-        shared.update(|state| (state.doubts_owners, state.needs_coordinator) = (true, true));
+        shared.update(|state| (state.must_reread_owners, state.needs_coordinator) = (true, true));
         let own = self.claim.folder.clone();
         let frame = end.position.frame.max(snapshot.frame);
         let report = Report { time_ms: shared.now_ms(), frame: frame - 1, damaged: 0 };

@@ -92,7 +92,7 @@ impl Run {
     fn replace(&mut self) {
         let world = &mut self.world;
         if self.random.bool() {
-            world.calm();
+            world.clear_faults();
             assert!(!world.replace(self.random.u64(1..15)), "a running owner was replaced");
             return;
         }
@@ -109,7 +109,7 @@ impl Run {
         let last = world.servers.len() - 1;
         world.servers.swap(0, last);
         assert!(world.servers[0].engine.committed().frame > self.archived);
-        world.calm();
+        world.clear_faults();
         world.run(3);
         self.limit_servers();
     }
@@ -122,7 +122,7 @@ impl Run {
 
     /// Once the faults are over, the owner repairs the archive by itself.
     fn heal(&mut self) {
-        self.world.calm();
+        self.world.clear_faults();
         self.world.run_until_archived(0);
         if self.world.verify(0).is_err() {
             self.world.run_until_archived(0);
@@ -143,7 +143,7 @@ impl Run {
             45..47 => world.run(70),
             47..51 => world.compact(at),
             51..54 => world.servers[at].bucket.set_outage(true),
-            54..60 => world.calm(),
+            54..60 => world.clear_faults(),
             60..64 => {
                 world.servers[at].bucket.fail_after(random.u64(..30));
                 world.run(1);
@@ -153,7 +153,7 @@ impl Run {
             67..69 => drop(world.add_restored(Target::Latest)),
             69..71 => {
                 // A volume snapshot cannot be distinguished from an original that does not answer.
-                world.calm();
+                world.clear_faults();
                 world.run(3);
                 world.add_volume_snapshot(0);
                 world.run(6);
@@ -172,7 +172,7 @@ impl Run {
             85..92 if at > 0 => self.check_harmless(at),
             92..95 => self.check_verified(),
             95..97 if at > 0 => {
-                world.calm();
+                world.clear_faults();
                 world.run(3);
                 assert_eq!(world.take_over(at), Ok(()));
                 world.servers.swap(0, at);
@@ -190,7 +190,7 @@ impl Run {
 
 impl World {
     /// Ends all faults of the bucket.
-    fn calm(&self) {
+    fn clear_faults(&self) {
         for server in &self.servers {
             server.bucket.set_outage(false);
             server.bucket.set_faults(Faults::default());

@@ -108,7 +108,7 @@ pub fn put(engine: &Engine, key: u8, value: Option<(u8, usize)>) -> Result<(), W
 }
 
 /// Waits for the threads of an engine without replicas, so that a seed decides what follows.
-fn settle(engine: &Engine) {
+fn wait_until_synced(engine: &Engine) {
     let deadline = Deadline::start();
     while engine.undurable() > 0 {
         engine.sync();
@@ -120,9 +120,9 @@ fn settle(engine: &Engine) {
 /// Lets a server's workers do all that is due. `single` is its engine unless it has replicas.
 fn drive(workers: &mut Workers, single: Option<&Engine>) {
     loop {
-        single.into_iter().for_each(settle);
+        single.into_iter().for_each(wait_until_synced);
         let has_more = workers.coordinator.step() | workers.uploader.step();
-        single.into_iter().for_each(settle);
+        single.into_iter().for_each(wait_until_synced);
         if !(has_more
             | workers.snapshotter.step()
             | workers.verifier.step()
@@ -424,7 +424,7 @@ impl World {
         let io = io.snapshot();
         let engine = Engine::open(options(&io, &self.clock)).expect("the store opens");
         put(&engine, key, Some(value)).expect("written");
-        settle(&engine);
+        wait_until_synced(&engine);
         engine.close().expect("closed");
         let mut state = states.last_key_value().map(|(_, it)| it.clone()).unwrap_or_default();
         state.insert(key, value);

@@ -159,7 +159,7 @@ impl<E: Environment> Machine<E> {
                 Some(known) if self.is_active(known.hello.node) => known.hello.node,
                 _ => {
                     let reason = format!("{name} is not reachable, so its version is unknown");
-                    return self.refuse_for_silence(reason);
+                    return self.refuse_unreachable(reason);
                 }
             };
             added.push(Entry { id, name: name.clone(), address: address.clone() });
@@ -183,14 +183,14 @@ impl<E: Environment> Machine<E> {
         if 2 * healthy > voters.len() {
             return Ok(());
         }
-        self.refuse_for_silence(format!(
+        self.refuse_unreachable(format!(
             "the cluster would lose its majority: {healthy} of {} voters would be reachable",
             voters.len()
         ))
     }
 
     /// Members need time to answer a new leader, so its first election timeout proves nothing.
-    fn refuse_for_silence<T>(&self, reason: String) -> Outcome<T> {
+    fn refuse_unreachable<T>(&self, reason: String) -> Outcome<T> {
         match self.leading() {
             Some(open) if open.commits.len() < ELECTION_TICKS as usize => not_yet(reason),
             _ => invalid(reason),

@@ -111,7 +111,7 @@ impl<E: Environment> Machine<E> {
                 problem => problem?,
             },
             (None, None) if member.cluster == 0 => {
-                return Some(self.published.opening.lock().lacking.clone());
+                return Some(self.published.opening.lock().waiting_for.clone());
             }
             (None, None) => self.repair.problem().unwrap_or("the store is not open"),
         };

@@ -109,9 +109,9 @@ impl<E: Environment> Machine<E> {
     /// host open the store.
     pub(super) fn bootstrap(&mut self) {
         if self.member.member().cluster == 0
-            && let Err(lacking) = self.try_to_join()
+            && let Err(waiting_for) = self.try_to_join()
         {
-            self.published.opening.lock().lacking = lacking;
+            self.published.opening.lock().waiting_for = waiting_for;
             return;
         }
         if self.published.opening.lock().identity.is_some() {
@@ -121,7 +121,7 @@ impl<E: Environment> Machine<E> {
         if self.membership.as_ref().is_some_and(|it| it.is_seeding)
             && let Err(error) = seed::move_into(io, dir, &member.store)
         {
-            self.published.opening.lock().lacking = format!("cannot move its data: {error}");
+            self.published.opening.lock().waiting_for = format!("cannot move its data: {error}");
             return;
         }
         self.seed = None;

@@ -117,7 +117,7 @@ impl<E: Environment> Machine<E> {
         let now = self.env.now_ms();
         self.report_disk(now);
         self.reopen_failed_store();
-        self.settle_store_name();
+        self.repair_store_name();
         self.watch_store();
         if !self.is_removed() || now < self.needed_until {
             self.step(|set| Some(set.tick(now)));
@@ -155,7 +155,7 @@ impl<E: Environment> Machine<E> {
                 }
                 self.publish_role();
             }
-            Event::AppendFailed(reason) => self.lost(reason),
+            Event::AppendFailed(reason) => self.handle_append_failure(reason),
             Event::Unopenable(location, answer) => {
                 let _ = answer.send(self.unopenable(location));
             }

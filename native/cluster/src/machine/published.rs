@@ -18,7 +18,7 @@ pub struct OpenPlan {
     /// The last frame that the log may keep.
     pub last_frame: Option<u64>,
     /// What a node without a cluster is waiting for.
-    pub lacking: String,
+    pub waiting_for: String,
     /// The store is corrupt, and is not to be opened until it has been set aside.
     pub is_withheld: bool,
 }

@@ -39,7 +39,7 @@ pub(super) struct Repair {
     /// By member: the end of its log when this node last resigned because it was stuck.
     resigned_at: BTreeMap<u64, u64>,
     /// When the store last rejected frames.
-    lost_at: Option<u64>,
+    rejected_at: Option<u64>,
 }
 
 impl Repair {
@@ -50,8 +50,8 @@ impl Repair {
 
     /// Records that the store has rejected frames, and returns whether it also did so recently. A
     /// leader of release 1eb4713 keeps resending a corrupt frame.
-    pub(super) fn is_repeated_loss(&mut self, now: u64) -> bool {
-        self.lost_at.replace(now).is_some_and(|before| now < before + REPEATED_REJECTION_MS)
+    pub(super) fn is_repeated_rejection(&mut self, now: u64) -> bool {
+        self.rejected_at.replace(now).is_some_and(|before| now < before + REPEATED_REJECTION_MS)
     }
 
     /// Records that the node's store is about to be replaced.
@@ -109,9 +109,9 @@ impl<E: Environment> Machine<E> {
         let is_corrupt = self.repair.corruption.is_some();
         let is_free =
             self.leading().is_some_and(|OpenStore { set, leader_transfer, closing, .. }| {
-                let is_settled =
+                let is_established =
                     set.serves_until().is_some() || is_corrupt && !set.is_transferring();
-                is_settled && leader_transfer.is_none() && !closing
+                is_established && leader_transfer.is_none() && !closing
             });
         if !is_free || !is_corrupt {
             self.repair.ends.clear();

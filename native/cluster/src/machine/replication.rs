@@ -135,13 +135,13 @@ impl<E: Environment> Machine<E> {
         self.step(|set| Some(set.frames_written(last)));
     }
 
-    pub(super) fn lost(&mut self, reason: String) {
+    pub(super) fn handle_append_failure(&mut self, reason: String) {
         // A store that is being closed is expected to refuse frames.
         if let Some(open) = self.open.as_ref().filter(|open| !open.closing) {
             let reason = open.store.failure().unwrap_or(reason);
             log::error!("reopening the store: {reason}");
             // Without a pause between repeated reopenings, the host would give up.
-            if self.repair.is_repeated_loss(self.env.now_ms()) {
+            if self.repair.is_repeated_rejection(self.env.now_ms()) {
                 return self.pause(reason);
             }
             self.reopen(None);
@@ -154,7 +154,7 @@ impl<E: Environment> Machine<E> {
         let is_idle = |set: &ReplicaSet| set.serves_until().is_none() && !set.is_transferring();
         let idle = self.open.as_ref().filter(|it| it.role != NodeRole::Leader || is_idle(&it.set));
         if let Some(reason) = idle.and_then(|open| open.store.failure()) {
-            self.lost(reason);
+            self.handle_append_failure(reason);
         }
     }
 

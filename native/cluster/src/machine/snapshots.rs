@@ -142,7 +142,7 @@ impl<E: Environment> Machine<E> {
     }
 
     /// Overwrites what a failed installation may have left in MEMBER.
-    pub(super) fn settle_store_name(&mut self) {
+    pub(super) fn repair_store_name(&mut self) {
         let (io, dir) = (&*self.settings.io, &self.settings.dir);
         if !self.published.is_spare_store_free() && self.member.repair(io, dir).is_ok() {
             self.published.is_store_uncertain.store(false, Ordering::Release);

@@ -84,7 +84,7 @@ impl Partial {
         let available = || self.io.free_space(&self.dir).map(|free| free.saturating_add(used));
         let mut space = available();
         if space.as_ref().is_ok_and(|space| *space < needed) {
-            space = self.io.settle_removals(&self.dir).and_then(|()| available());
+            space = self.io.reclaim_removed(&self.dir).and_then(|()| available());
         }
         match space.map_err(Error::disk(&self.dir))? {
             available if available < needed => {

@@ -267,7 +267,7 @@ fn a_leader_tells_a_silent_node_from_one_that_answers() {
 }
 
 /// The log's last frame as recorded in MEMBER.
-fn remembered(disk: &SimIo) -> Option<FrameId> {
+fn recorded_end(disk: &SimIo) -> Option<FrameId> {
     let member = MemberFile::open(&disk.snapshot(), Path::new("/node")).expect("MEMBER");
     member.expect("it is a member").member().end
 }
@@ -312,7 +312,7 @@ fn the_end_of_the_log_is_remembered_until_it_gives_up_frames() {
         }
         // If it stepped down before it stopped, MEMBER has an earlier frame, which the others
         // share.
-        if let Some(end) = remembered(&disks[leader]).filter(|end| end.number > others_have) {
+        if let Some(end) = recorded_end(&disks[leader]).filter(|end| end.number > others_have) {
             return Some((leader, end));
         }
         members[leader] = start(leader, &disks[leader]);
@@ -324,7 +324,7 @@ fn the_end_of_the_log_is_remembered_until_it_gives_up_frames() {
         let engine = members[leader].as_ref().and_then(Member::engine)?;
         (get(&engine, b"key") == Some(b"2".to_vec())).then_some(())
     });
-    assert_ne!(remembered(&disks[leader]), Some(given_up));
+    assert_ne!(recorded_end(&disks[leader]), Some(given_up));
     for (member, disk) in members.into_iter().zip(&disks) {
         member.expect("it runs").kill(disk);
     }
@@ -381,11 +381,11 @@ fn a_node_waits_until_all_have_been_heard_of() {
     let ports = ports(3);
     let disks: Vec<SimIo> = (0..3).map(|_| SimIo::new()).collect();
     let first = Member::start(0, &ports, &disks[0]);
-    let lacking = wait_for("it says what is missing", || {
-        let lacking = first.node.wait_for_cluster(Duration::ZERO).expect_err("two are missing");
-        (!lacking.is_empty()).then_some(lacking)
+    let waiting_for = wait_for("it says what is missing", || {
+        let waiting_for = first.node.wait_for_cluster(Duration::ZERO).expect_err("two are missing");
+        (!waiting_for.is_empty()).then_some(waiting_for)
     });
-    assert_eq!(lacking, "waiting for node-1, node-2");
+    assert_eq!(waiting_for, "waiting for node-1, node-2");
     assert!(!first.node.serves());
     let others: Vec<Member> = (1..3).map(|n| Member::start(n, &ports, &disks[n])).collect();
     wait_for("the cluster is founded", || first.node.wait_for_cluster(ELECTION).ok());

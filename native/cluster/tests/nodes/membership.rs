@@ -53,7 +53,7 @@ impl Cluster {
     }
 
     /// Repeats a command on the current leader until `is_done`.
-    fn bring_about(&self, command: &Command, is_done: impl Fn(&Status) -> bool) {
+    fn run_until(&self, command: &Command, is_done: impl Fn(&Status) -> bool) {
         wait_for(&format!("{command:?} is done"), || {
             let leader = self.node(self.leader());
             let status = leader.status();
@@ -68,14 +68,14 @@ impl Cluster {
 
     fn join(&self, n: usize, command: &Command) {
         let id = self.node(n).status().id;
-        self.bring_about(command, |status| status.members.iter().any(|it| it.id == id));
+        self.run_until(command, |status| status.members.iter().any(|it| it.id == id));
         self.promote(n);
     }
 
     fn promote(&self, n: usize) {
         let id = self.node(n).status().id;
         let is_done = |status: &Status| status.members.iter().any(|it| it.id == id && it.is_voter);
-        self.bring_about(&Command::Promote(name(n)), is_done);
+        self.run_until(&Command::Promote(name(n)), is_done);
     }
 
     fn remove(&self, n: usize) {

@@ -46,7 +46,7 @@ pub struct Image {
 
 pub struct Disk {
     pub io: SimIo,
-    pub fate: Arc<Mutex<FaultPlan>>,
+    pub fault_plan: Arc<Mutex<FaultPlan>>,
     /// The logs of model stores, by directory. They are kept out of `io` for speed.
     pub logs: BTreeMap<PathBuf, Rc<RefCell<Log>>>,
     /// The backups of real stores that are on this disk, as they were taken.
@@ -62,30 +62,30 @@ impl Disk {
     }
 
     fn of(io: SimIo) -> Disk {
-        let fate = Arc::<Mutex<FaultPlan>>::default();
-        let (shared, thread) = (Arc::clone(&fate), std::thread::current().id());
+        let fault_plan = Arc::<Mutex<FaultPlan>>::default();
+        let (shared, thread) = (Arc::clone(&fault_plan), std::thread::current().id());
         io.on_call(Box::new(move |io, call| {
-            let mut fate = shared.lock();
-            if fate.is_failing {
+            let mut fault_plan = shared.lock();
+            if fault_plan.is_failing {
                 io.fail_at(call, Fault::Eio);
             }
             // Power is not cut on a store's thread: the simulation's concurrent steps would be
             // neither before nor after the cut.
-            if std::thread::current().id() != thread || fate.is_off() {
+            if std::thread::current().id() != thread || fault_plan.is_off() {
                 return;
             }
-            if let Some(seed) = count_down(&mut fate.power_cut) {
-                fate.left = Some(after_power_cut(io, seed));
-            } else if let Some(fault) = count_down(&mut fate.error) {
+            if let Some(seed) = count_down(&mut fault_plan.power_cut) {
+                fault_plan.left = Some(after_power_cut(io, seed));
+            } else if let Some(fault) = count_down(&mut fault_plan.error) {
                 io.fail_at(call, fault);
             }
         }));
         let (logs, backups) = Default::default();
-        Disk { io, fate, logs, backups, is_full: false, hung_until: 0 }
+        Disk { io, fault_plan, logs, backups, is_full: false, hung_until: 0 }
     }
 
     pub fn is_off(&self) -> bool {
-        self.fate.lock().is_off()
+        self.fault_plan.lock().is_off()
     }
 
     /// Whether a call may have failed since the disk was powered on.
@@ -106,12 +106,12 @@ impl Disk {
     }
 
     pub fn cut_power(&mut self, seed: u64) {
-        self.fate.lock().left.get_or_insert_with(|| after_power_cut(&self.io, seed));
+        self.fault_plan.lock().left.get_or_insert_with(|| after_power_cut(&self.io, seed));
     }
 
     /// Powers the disk on again if it is off.
     pub fn power_on(&mut self) {
-        let left = self.fate.lock().left.clone();
+        let left = self.fault_plan.lock().left.clone();
         if let Some(io) = left {
             let (logs, backups) = (std::mem::take(&mut self.logs), Rc::clone(&self.backups));
             *self = Disk { logs, backups, ..Disk::of(io) };
@@ -125,9 +125,9 @@ impl Disk {
     }
 
     pub fn repair(&mut self) {
-        let mut fate = self.fate.lock();
-        (fate.power_cut, fate.error, fate.is_failing) = (None, None, false);
-        drop(fate);
+        let mut fault_plan = self.fault_plan.lock();
+        (fault_plan.power_cut, fault_plan.error, fault_plan.is_failing) = (None, None, false);
+        drop(fault_plan);
         self.hung_until = 0;
         self.fill(None);
     }

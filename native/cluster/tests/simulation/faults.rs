@@ -85,8 +85,8 @@ fn draw(faults: &[(Fault, u32)], mut lot: u32) -> Option<(usize, Fault)> {
 
 impl World {
     pub fn inject_fault(&mut self) -> Outcome {
-        let optional = draw(&OPTIONAL, self.rng.u32(..self.habits.calm));
-        let optional = optional.filter(|(index, _)| self.habits.faults >> index & 1 == 1);
+        let optional = draw(&OPTIONAL, self.rng.u32(..self.scenario.fault_rarity));
+        let optional = optional.filter(|(index, _)| self.scenario.faults >> index & 1 == 1);
         for (_, fault) in optional.into_iter().chain(draw(&ALWAYS_ENABLED, self.rng.u32(..300))) {
             let leader = self.leader().filter(|_| self.rng.u8(..3) == 0);
             let at = leader.unwrap_or_else(|| self.rng.usize(..self.nodes.len()));
@@ -105,7 +105,7 @@ impl World {
             _ => {}
         }
         let rarity = if self.breaks(Broken::ReadsIgnoreTheReadLease) { 20 } else { 80 };
-        if let Some(leader) = self.leader().filter(|_| self.habits.has_readers)
+        if let Some(leader) = self.leader().filter(|_| self.scenario.has_readers)
             && self.rng.u8(..rarity) == 0
         {
             log::debug!("a firewall resets the connections from n{leader}");
@@ -121,7 +121,7 @@ impl World {
     }
 
     fn restart(&mut self, at: usize) -> Outcome {
-        if self.habits.mixes_timeouts {
+        if self.scenario.mixes_timeouts {
             self.nodes[at].election_ms = ELECTION_MS[self.rng.usize(..ELECTION_MS.len())];
         }
         self.start(at)
@@ -150,12 +150,12 @@ impl World {
                 (0..self.nodes.len()).try_for_each(|at| self.cut_power(at))?;
             }
             (Fault::LaterPowerCut, _) => {
-                node.disk.fate.lock().power_cut = Some((rng.u64(..12), rng.u64(..)));
+                node.disk.fault_plan.lock().power_cut = Some((rng.u64(..12), rng.u64(..)));
             }
             (Fault::Pause, Some(process)) if process.paused_until <= self.now => {
                 process.paused_until = self.now + duration;
                 // The clock of a paused virtual machine may stop. Only ReadIndex is safe then.
-                if self.habits.read_index {
+                if self.scenario.read_index {
                     node.clock.0 -= duration * node.clock.1 / 1000;
                 }
                 self.plan(at, duration, Due::Resume);
@@ -166,9 +166,9 @@ impl World {
             }
             (Fault::DiskError, _) => {
                 let kinds = [DiskFault::Eio, DiskFault::ShortWrite, DiskFault::FailedSync];
-                node.disk.fate.lock().error = Some((rng.u64(..8), kinds[rng.usize(..3)]));
+                node.disk.fault_plan.lock().error = Some((rng.u64(..8), kinds[rng.usize(..3)]));
             }
-            (Fault::FailingDisk, _) => node.disk.fate.lock().is_failing = true,
+            (Fault::FailingDisk, _) => node.disk.fault_plan.lock().is_failing = true,
             (Fault::HungDisk, _) => node.disk.hung_until = self.now + 3 * duration,
             // A real store would react to a full disk asynchronously, which a seed cannot
             // reproduce.
@@ -188,8 +188,8 @@ impl World {
             (Fault::EmptiedStore, _) => self.empty_store(at)?,
             (Fault::SwappedStore, _) => self.swap_store(at)?,
             (Fault::RolledBackStore, _) => self.roll_back_store()?,
-            (Fault::WipedNode, _) if self.habits.losses > 0 => {
-                self.habits.losses -= 1;
+            (Fault::WipedNode, _) if self.scenario.losses > 0 => {
+                self.scenario.losses -= 1;
                 self.wipe(at)?;
             }
             (Fault::WrongCommand, _) => self.run_any_command(at)?,
@@ -208,7 +208,7 @@ impl World {
 
     pub fn end_faults(&mut self) -> Outcome {
         log::debug!("faults end");
-        (self.is_troubled, self.network) = (false, Network::default());
+        (self.injects_faults, self.network) = (false, Network::default());
         for at in 0..self.nodes.len() {
             self.nodes[at].disk.repair();
             for log in self.nodes[at].disk.logs.values() {

@@ -44,7 +44,7 @@ pub struct Host {
 
 impl Host {
     /// Whether the store is open and no reopening or shutdown is pending.
-    pub fn is_settled(&self) -> bool {
+    pub fn is_stable(&self) -> bool {
         matches!(self.phase, Phase::Open) && !self.must_reopen && self.stopping.is_none()
     }
 }
@@ -55,7 +55,7 @@ impl World {
         self.kill(at)?;
         let settings = self.settings(at);
         let node = &mut self.nodes[at];
-        node.life += 1;
+        node.start_count += 1;
         node.clock.0 = self.rng.u64(1_000_000..2_000_000);
         node.record.was_stopped_gracefully = false;
         if self.broken == Some(Broken::VotesAreForgotten) {
@@ -104,7 +104,8 @@ impl World {
     }
 
     fn settings(&self, at: usize) -> Settings {
-        let listed = (0..self.habits.founders).chain((at >= self.habits.founders).then_some(at));
+        let listed = (0..self.scenario.initial_nodes)
+            .chain((at >= self.scenario.initial_nodes).then_some(at));
         Settings {
             name: name_of(at),
             nodes: listed.map(|at| (name_of(at), address_of(at))).collect(),
@@ -113,10 +114,10 @@ impl World {
             announced: String::new(),
             secret: Vec::new(),
             dir: DIR.into(),
-            retained_bytes: self.habits.retained_bytes,
+            retained_bytes: self.scenario.retained_bytes,
             io: Arc::new(self.nodes[at].disk.io.clone()),
             election: Duration::from_millis(self.nodes[at].election_ms),
-            read_index: self.habits.read_index,
+            read_index: self.scenario.read_index,
             segment_shift: real::SEGMENT_SHIFT,
         }
     }
@@ -154,7 +155,7 @@ impl World {
 
     fn plan_host(&mut self, at: usize) {
         let Some(Process { host, .. }) = &mut self.nodes[at].process else { return };
-        if !host.is_settled() && !std::mem::replace(&mut host.is_due, true) {
+        if !host.is_stable() && !std::mem::replace(&mut host.is_due, true) {
             let max = if self.rng.u8(..8) == 0 { 400 } else { 30 };
             let delay = self.rng.u64(1..max);
             self.plan(at, delay, Due::Host);
@@ -227,19 +228,19 @@ impl World {
         // The tests' route divides keys by a remainder, which makes ranges only for 1 and 3 shards.
         let shards = match at % 2 {
             1 if self.broken == Some(Broken::ShardsAreNotRanges) => 2,
-            1 if self.habits.has_readers => 1,
+            1 if self.scenario.has_readers => 1,
             _ => 3,
         };
         let engine = match self.kind {
             Kind::Model => Model::open(disk, &dir, last_frame, self.broken).map(|mut engine| {
-                engine.applies_slowly = self.habits.has_readers;
+                engine.applies_slowly = self.scenario.has_readers;
                 Box::new(engine) as Box<dyn Engine>
             }),
             Kind::Real => Real::open(disk, &dir, (identity, shards), last_frame, self.broken)
                 .map(|engine| Box::new(engine) as _),
         };
         let store = match engine {
-            Ok(engine) => Store::new(engine, &disk.fate),
+            Ok(engine) => Store::new(engine, &disk.fault_plan),
             Err(error) if error == CORRUPT => {
                 let (answer, answered) = sync_channel(1);
                 process.host.phase = Phase::Unopenable(answered);

@@ -19,7 +19,7 @@ pub type Connection = Option<(u32, u128)>;
 #[derive(Clone)]
 pub struct Envelope {
     from: usize,
-    life: u32,
+    start_count: u32,
     cluster: u128,
     message: Vec<u8>,
     frames: Vec<u8>,
@@ -30,12 +30,12 @@ impl World {
     pub fn dial(&mut self, at: usize) -> Outcome {
         self.plan(at, DIAL_MS, Due::Dial);
         for to in 0..self.nodes.len() {
-            let life = self.nodes[to].process.as_ref().map(|_| self.nodes[to].life);
+            let start_count = self.nodes[to].process.as_ref().map(|_| self.nodes[to].start_count);
             let has_timed_out = !self.network.connects(at, to) && self.rng.u8(..5) == 0;
             let Some(process) = &mut self.nodes[at].process else { break };
             let is_wanted = process.machine.environment().peers[to];
             let connection = &mut process.connections[to];
-            connection.take_if(|it| !is_wanted || has_timed_out || Some(it.0) != life);
+            connection.take_if(|it| !is_wanted || has_timed_out || Some(it.0) != start_count);
             if is_wanted
                 && connection.is_none()
                 && let Some((own, other)) = self.handshake(at, to)?
@@ -43,7 +43,7 @@ impl World {
                 && own.min(other) != 0
                 && let Some(process) = &mut self.nodes[at].process
             {
-                process.connections[to] = life.map(|life| (life, other));
+                process.connections[to] = start_count.map(|start_count| (start_count, other));
             }
         }
         Ok(())
@@ -85,7 +85,7 @@ impl World {
         let Some(process) = &mut self.nodes[from].process else { return Ok(()) };
         let is_wanted = process.machine.environment().peers[to];
         process.connections[to].take_if(|_| !is_wanted);
-        let Some((life, cluster)) = process.connections[to] else { return Ok(()) };
+        let Some((start_count, cluster)) = process.connections[to] else { return Ok(()) };
         let mut frames = Vec::new();
         for frame in message.frames() {
             match process.store.as_ref().and_then(|it| it.borrow().engine.read_frame(&frame)) {
@@ -93,26 +93,33 @@ impl World {
                 None => return Ok(()),
             }
         }
-        if self.nodes[to].is_old && life == self.nodes[to].life && message.changes().count() > 0 {
+        if self.nodes[to].is_old
+            && start_count == self.nodes[to].start_count
+            && message.changes().count() > 0
+        {
             return Err(format!("cluster version exceeded: n{to} is sent a membership change"));
         }
-        if self.nodes[to].is_old && life == self.nodes[to].life && message.is_read_index() {
+        if self.nodes[to].is_old
+            && start_count == self.nodes[to].start_count
+            && message.is_read_index()
+        {
             return Err(format!("cluster version exceeded: n{to} is asked for a read index"));
         }
         let count = message.frames().len() as u64;
-        let parcel = Envelope { from, life, cluster, message: wire::encode(message), frames };
+        let envelope =
+            Envelope { from, start_count, cluster, message: wire::encode(message), frames };
         let [first, second] = self.network.delays((from, to), count, self.now, &mut self.rng);
         if let Some(delay) = second {
-            self.plan(to, delay, Due::Arrival(Box::new(parcel.clone())));
+            self.plan(to, delay, Due::Arrival(Box::new(envelope.clone())));
         }
         if let Some(delay) = first {
-            self.plan(to, delay, Due::Arrival(Box::new(parcel)));
+            self.plan(to, delay, Due::Arrival(Box::new(envelope)));
         }
         Ok(())
     }
 
-    pub fn arrive(&mut self, at: usize, parcel: Envelope) -> Outcome {
-        let Envelope { from, life, cluster, message, frames } = parcel;
+    pub fn arrive(&mut self, at: usize, envelope: Envelope) -> Outcome {
+        let Envelope { from, start_count, cluster, message, frames } = envelope;
         let message = match wire::decode(&message) {
             Ok(Packet::Message(message)) => *message,
             _ => return Err(format!("malformed message: from n{from}")),
@@ -120,8 +127,8 @@ impl World {
         let current = self.nodes[from].process.as_ref().and_then(|it| it.connections[at]);
         // A vote or a response may be sent again on the next connection.
         let is_repeated =
-            !message.is_from_leader() && current == Some((self.nodes[at].life, cluster));
-        if life != self.nodes[at].life && !is_repeated {
+            !message.is_from_leader() && current == Some((self.nodes[at].start_count, cluster));
+        if start_count != self.nodes[at].start_count && !is_repeated {
             return Ok(());
         }
         log::trace!("n{at} receives from n{from}: {message:?}");

@@ -32,10 +32,11 @@ impl World {
         let node = &self.nodes[at];
         let is_member = node.record.history.is_some();
         // The previous release does not detect tampering.
-        if node.is_old || !is_member || node.record.displaced.is_some() || self.habits.losses == 0 {
+        if node.is_old || !is_member || node.record.displaced.is_some() || self.scenario.losses == 0
+        {
             return Ok(false);
         }
-        self.habits.losses -= 1;
+        self.scenario.losses -= 1;
         self.cut_power(at).map(|()| true)
     }
 
@@ -76,13 +77,13 @@ impl World {
         let node = &mut self.nodes[at];
         let log = node.store_dir().and_then(|dir| node.disk.logs.get(&dir));
         let is_exposed = self.kind == Kind::Model && !node.is_old && node.record.history.is_some();
-        if let Some(log) = log.filter(|_| is_exposed && self.habits.losses > 0) {
+        if let Some(log) = log.filter(|_| is_exposed && self.scenario.losses > 0) {
             let frame = node.record.commit.saturating_sub(self.rng.u64(..8));
             let prevents_opening = self.rng.u8(..3) == 0;
             let corruption = Corruption { frame, is_known: false, prevents_opening };
             log.borrow_mut().corruption = Some(corruption);
             node.record.was_corrupt = true;
-            self.habits.losses -= 1;
+            self.scenario.losses -= 1;
         }
     }
 

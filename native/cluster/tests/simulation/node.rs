@@ -37,19 +37,19 @@ enum Output {
 pub struct Environment {
     now_ms: u64,
     rng: Rng,
-    fate: Arc<Mutex<FaultPlan>>,
+    fault_plan: Arc<Mutex<FaultPlan>>,
     pub peers: [bool; MAX_NODES],
     outputs: Vec<Output>,
 }
 
 impl Environment {
     pub fn new(now_ms: u64, rng: Rng, disk: &Disk) -> Environment {
-        let (fate, peers) = (Arc::clone(&disk.fate), Default::default());
-        Environment { now_ms, rng, fate, peers, outputs: Vec::new() }
+        let (fault_plan, peers) = (Arc::clone(&disk.fault_plan), Default::default());
+        Environment { now_ms, rng, fault_plan, peers, outputs: Vec::new() }
     }
 
     fn push(&mut self, output: Output) {
-        if !self.fate.lock().is_off() {
+        if !self.fault_plan.lock().is_off() {
             self.outputs.push(output);
         }
     }
@@ -135,7 +135,7 @@ pub struct Node {
     pub disk: Disk,
     pub process: Option<Process>,
     /// The number of times it has been started.
-    pub life: u32,
+    pub start_count: u32,
     /// Its clock's reading at time 0, and its speed in thousandths.
     pub clock: (u64, u64),
     pub election_ms: u64,
@@ -314,7 +314,7 @@ impl World {
     pub fn plan_work(&mut self, at: usize) {
         let Some(process) = &mut self.nodes[at].process else { return };
         if !std::mem::replace(&mut process.is_working, true) {
-            let is_slow = self.is_troubled && self.rng.f64() < self.habits.slow_writes;
+            let is_slow = self.injects_faults && self.rng.f64() < self.scenario.slow_writes;
             let delay = self.rng.u64(if is_slow { 20..300 } else { 1..5 });
             self.plan(at, delay, Due::Work);
         }
@@ -332,7 +332,7 @@ impl World {
         let Some(shared) = process.store.clone() else { return Ok(()) };
         let mut store = shared.borrow_mut();
         store.is_full = disk.is_full;
-        if disk.fate.lock().is_failing {
+        if disk.fault_plan.lock().is_failing {
             store.engine.abandon("input/output error");
         }
         let mut continues = store.engine.flush();
@@ -358,7 +358,9 @@ impl World {
         }
         match event {
             Some(event) => self.notify(at, event),
-            None if self.habits.has_readers => self.check_node(at).and_then(|()| self.run_node(at)),
+            None if self.scenario.has_readers => {
+                self.check_node(at).and_then(|()| self.run_node(at))
+            }
             None => self.run_node(at),
         }
     }
@@ -401,7 +403,7 @@ impl World {
         self.finish_reads(at)?;
         if elected.is_some() {
             self.summary.elections += 1;
-            if self.is_troubled && self.rng.f64() < self.habits.isolated_leaders {
+            if self.injects_faults && self.rng.f64() < self.scenario.isolated_leaders {
                 self.network.isolate(at, &mut self.rng);
             }
         }
@@ -452,9 +454,9 @@ impl World {
                 self.histories[old].fork(cluster, record.commit)
             }
             None => {
-                let founders = &self.nodes[..self.habits.founders];
-                let members = founders.iter().filter(|node| node.record.history.is_some());
-                if 2 * members.count() > founders.len() {
+                let initial_nodes = &self.nodes[..self.scenario.initial_nodes];
+                let members = initial_nodes.iter().filter(|node| node.record.history.is_some());
+                if 2 * members.count() > initial_nodes.len() {
                     return Err("lost frame: a second cluster was bootstrapped".into());
                 }
                 let mut history = History::new(cluster);

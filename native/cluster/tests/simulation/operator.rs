@@ -35,7 +35,9 @@ impl World {
             let process = self.nodes[at].process.as_ref();
             let is_unseen = |(other, node): (usize, &Node)| {
                 let connection = process.and_then(|it| it.connections[other]);
-                node.is_old && node.was_rolled_back && connection.is_none_or(|it| it.0 != node.life)
+                node.is_old
+                    && node.was_rolled_back
+                    && connection.is_none_or(|it| it.0 != node.start_count)
             };
             if self.nodes.iter().enumerate().any(is_unseen) {
                 return Ok(());
@@ -149,18 +151,18 @@ impl World {
         let Some((cluster, own)) = statuses else { return Ok(false) };
         let name = name_of(at);
         let is_member = cluster.members.iter().any(|member| member.id == own.id);
-        let is_foreign = ![0, cluster.cluster].contains(&own.cluster) && !self.is_troubled;
+        let is_foreign = ![0, cluster.cluster].contains(&own.cluster) && !self.injects_faults;
         if cluster.version < VERSION && !is_foreign {
             self.command(leader, Command::Finalize)?;
         } else if cluster.is_changing {
             // One change at a time.
         } else if own.cluster == cluster.cluster && is_member {
-            let is_settled = self.nodes[at].process.as_ref().is_some_and(|it| it.host.is_settled());
+            let is_stable = self.nodes[at].process.as_ref().is_some_and(|it| it.host.is_stable());
             let is_healthy = own.problem.is_none() && own.corruption.is_none();
-            return Ok(is_settled && is_healthy && own.members == cluster.members);
+            return Ok(is_stable && is_healthy && own.members == cluster.members);
         } else if own.cluster != 0 {
             // While faults continue, this leader may be stale, and outside nodes stay for a while.
-            if !self.is_troubled || self.rng.u8(..3) == 0 && self.is_outside(leader, at) {
+            if !self.injects_faults || self.rng.u8(..3) == 0 && self.is_outside(leader, at) {
                 self.wipe(at)?;
             }
         } else if is_member {

@@ -138,7 +138,7 @@ impl World {
 
     /// Notifies the node `at` that its connection from the node with this ID has ended.
     pub fn report_disconnect(&mut self, at: usize, id: u64) -> Outcome {
-        if self.habits.has_readers { self.notify(at, Event::Disconnected(id)) } else { Ok(()) }
+        if self.scenario.has_readers { self.notify(at, Event::Disconnected(id)) } else { Ok(()) }
     }
 
     /// Notifies all other nodes that their connections from a node have ended, even if it still

@@ -24,7 +24,7 @@ enum Stage {
 pub struct Transfer {
     id: u64,
     to: usize,
-    life: u32,
+    start_count: u32,
     has_header: bool,
     is_cancelled: bool,
     last: FrameId,
@@ -39,7 +39,7 @@ impl Transfer {
         Transfer {
             id,
             to,
-            life: 0,
+            start_count: 0,
             has_header,
             is_cancelled: false,
             last,
@@ -68,7 +68,7 @@ impl World {
     }
 
     pub fn continue_transfer(&mut self, at: usize) -> Outcome {
-        let life = self.nodes[at].life;
+        let start_count = self.nodes[at].start_count;
         let process = self.nodes[at].process.as_mut();
         let Some(mut transfer) = process.and_then(|it| it.transfer.take()) else { return Ok(()) };
         transfer.stage = self.next_stage(at, &mut transfer)?;
@@ -84,8 +84,8 @@ impl World {
             Stage::Sending(..) => self.rng.u64(10..500),
             _ => self.rng.u64(1..40),
         };
-        if let Node { process: Some(process), life: current, .. } = &mut self.nodes[at]
-            && *current == life
+        if let Node { process: Some(process), start_count: current, .. } = &mut self.nodes[at]
+            && *current == start_count
         {
             process.transfer = Some(transfer);
             self.plan(at, delay, Due::Transfer);
@@ -97,11 +97,11 @@ impl World {
         let (to, failed) = (transfer.to, Stage::Ended(false));
         let is_connected = !transfer.is_cancelled
             && self.nodes[to].process.is_some()
-            && self.nodes[to].life == transfer.life
+            && self.nodes[to].start_count == transfer.start_count
             && self.network.connects(at, to);
         Ok(match std::mem::replace(&mut transfer.stage, Stage::Connecting) {
             Stage::Connecting => {
-                transfer.life = self.nodes[to].life;
+                transfer.start_count = self.nodes[to].start_count;
                 match self.handshake(at, to)? {
                     Some((own, other)) if own == other || other == 0 && transfer.has_header => {
                         Stage::BackingUp

@@ -72,7 +72,7 @@ pub enum Job {
 
 pub struct Store {
     pub engine: Box<dyn Engine>,
-    fate: Arc<Mutex<FaultPlan>>,
+    fault_plan: Arc<Mutex<FaultPlan>>,
     pub jobs: VecDeque<Job>,
     /// The frames of the log after `before`, including those in `jobs`.
     pub frames: Vec<Frame>,
@@ -97,11 +97,11 @@ pub struct Store {
 }
 
 impl Store {
-    pub fn new(engine: Box<dyn Engine>, fate: &Arc<Mutex<FaultPlan>>) -> Store {
+    pub fn new(engine: Box<dyn Engine>, fault_plan: &Arc<Mutex<FaultPlan>>) -> Store {
         let LogEnd { before: (number, term), frames, committed } = engine.log_end();
         Store {
             engine,
-            fate: Arc::clone(fate),
+            fault_plan: Arc::clone(fault_plan),
             jobs: VecDeque::new(),
             frames: frames.iter().map(frame_of).collect(),
             before: FrameId { number, term: term.into() },
@@ -162,7 +162,7 @@ impl Handle {
     /// Changes the store, unless the power was cut earlier in this step.
     fn change(&self, change: impl FnOnce(&mut Store)) {
         let mut store = self.0.borrow_mut();
-        if !store.fate.lock().is_off() {
+        if !store.fault_plan.lock().is_off() {
             change(&mut store);
         }
     }

@@ -56,12 +56,12 @@ pub enum Due {
 /// explored more deeply.
 pub struct Scenario {
     /// The nodes that bootstrap the cluster. The others can be added.
-    pub founders: usize,
+    pub initial_nodes: usize,
     /// The share of commands that are writes.
     writes: f64,
     keys: u64,
     /// A higher value makes faults rarer.
-    pub calm: u32,
+    pub fault_rarity: u32,
     /// One bit for each kind of fault that happens.
     pub faults: u64,
     /// The share of leaders that are cut off as soon as they are elected.
@@ -83,10 +83,10 @@ impl Scenario {
             Kind::Real => [0, 70_000, 300_000, 1 << 30],
         };
         Scenario {
-            founders: [1, 2, 3, 3, 3, 3, nodes, nodes][rng.usize(..8)],
+            initial_nodes: [1, 2, 3, 3, 3, 3, nodes, nodes][rng.usize(..8)],
             writes: rng.f64(),
             keys: rng.u64(1..=MAX_KEYS),
-            calm: [300, 600, 1500][rng.usize(..3)],
+            fault_rarity: [300, 600, 1500][rng.usize(..3)],
             faults: rng.u64(..) | rng.u64(..),
             isolated_leaders: [0.0, 0.0, 0.3, 0.7][rng.usize(..4)],
             slow_writes: [0.0, 0.05, 0.5][rng.usize(..3)],
@@ -118,8 +118,8 @@ pub struct World {
     pub rng: Rng,
     pub kind: Kind,
     pub broken: Option<Broken>,
-    pub habits: Scenario,
-    pub is_troubled: bool,
+    pub scenario: Scenario,
+    pub injects_faults: bool,
     pub nodes: Vec<Node>,
     pub network: Network,
     pub operator: Operator,
@@ -150,16 +150,19 @@ impl World {
         let mut rng = Rng::with_seed(seed);
         let count = rng.usize(3..=MAX_NODES);
         let has_readers = seed >= READER_SEEDS || broken.is_some_and(Broken::needs_readers);
-        let habits = Scenario::new(&mut rng, count, kind, has_readers);
+        let scenario = Scenario::new(&mut rng, count, kind, has_readers);
         let (default_ms, is_upgrade) = (ELECTION_MS[rng.usize(..4)], rng.u8(..4) == 0);
         let nodes = (0..count).map(|at| Node {
             disk: Disk::new(),
             process: None,
-            life: 0,
+            start_count: 0,
             clock: (0, rng.u64(960..=1040)),
             election_ms: default_ms,
             // A single node creates its cluster before the simulation can lower its version.
-            is_old: is_upgrade && habits.founders > 1 && at < habits.founders && rng.u8(..4) > 0,
+            is_old: is_upgrade
+                && scenario.initial_nodes > 1
+                && at < scenario.initial_nodes
+                && rng.u8(..4) > 0,
             was_rolled_back: false,
             record: Record::default(),
         });
@@ -167,7 +170,7 @@ impl World {
             now: 0,
             kind,
             broken,
-            is_troubled: true,
+            injects_faults: true,
             nodes: nodes.collect(),
             network: Network::new(&mut rng),
             operator: Operator::default(),
@@ -177,7 +180,7 @@ impl World {
             queue: BTreeMap::new(),
             scheduled: 0,
             writes: SEED_WRITES,
-            habits,
+            scenario,
             rng,
         };
         let outcome = world.play().map_err(|error| format!("{error}, at {} ms", world.now));
@@ -193,7 +196,7 @@ impl World {
     fn play(&mut self) -> Outcome {
         if self.rng.u8(..6) == 0 && self.nodes.iter().all(|node| !node.is_old) {
             let copies = if self.kind == Kind::Model { self.rng.usize(1..3) } else { 1 };
-            for node in self.nodes[..self.habits.founders].iter_mut().rev().take(copies) {
+            for node in self.nodes[..self.scenario.initial_nodes].iter_mut().rev().take(copies) {
                 write_seed(&mut node.disk, self.kind);
             }
         }
@@ -279,17 +282,18 @@ impl World {
 
     pub fn plan(&mut self, at: usize, delay: u64, due: Due) {
         self.scheduled += 1;
-        self.queue.insert((self.now + delay, self.scheduled), (at, self.nodes[at].life, due));
+        self.queue
+            .insert((self.now + delay, self.scheduled), (at, self.nodes[at].start_count, due));
     }
 
     fn pass(&mut self, duration: u64) -> Outcome {
         let until = self.now + duration;
         while let Some(next) = self.queue.first_entry().filter(|next| next.key().0 < until) {
             self.now = next.key().0;
-            let (at, life, due) = next.remove();
+            let (at, start_count, due) = next.remove();
             self.trace(at);
             let node = &self.nodes[at];
-            let is_current = life == node.life || matches!(due, Due::Arrival(_));
+            let is_current = start_count == node.start_count || matches!(due, Due::Arrival(_));
             let Some(process) = node.process.as_ref().filter(|_| is_current) else { continue };
             if process.paused_until > self.now {
                 self.plan(at, process.paused_until - self.now, due);
@@ -302,7 +306,7 @@ impl World {
                 Due::Work => self.work(at)?,
                 Due::Transfer => self.continue_transfer(at)?,
                 Due::Reader => self.run_reader(at)?,
-                Due::Arrival(parcel) => self.arrive(at, *parcel)?,
+                Due::Arrival(envelope) => self.arrive(at, *envelope)?,
                 Due::Resume => {
                     // Client commands arrive before the node learns what it has missed.
                     (0..5).try_for_each(|_| self.run_client(at))?;
@@ -328,7 +332,7 @@ impl World {
         for _ in 0..if serving.len() > 1 { 10 } else { 2 } {
             serving.iter().try_for_each(|at| self.run_client(*at))?;
         }
-        if self.habits.has_readers {
+        if self.scenario.has_readers {
             // Some arrive while those writes are being replicated.
             for delay in [self.rng.u64(1..30), self.rng.u64(1..30)] {
                 let at = self.rng.usize(..self.nodes.len());
@@ -346,16 +350,16 @@ impl World {
             .as_ref()
             .is_some_and(|it| it.published.has_read_lease(|| node.now_ms(self.now)))
             || self.breaks(Broken::ReadsIgnoreTheReadLease)
-            || self.habits.read_index
-            || !self.habits.has_readers
+            || self.scenario.read_index
+            || !self.scenario.has_readers
     }
 
     fn run_client(&mut self, at: usize) -> Outcome {
         let node = &self.nodes[at];
         let open = node.store().zip(node.record.history).filter(|_| self.serves(at));
         let Some((shared, history)) = open else { return Ok(()) };
-        let (mut store, key) = (shared.borrow_mut(), self.rng.u64(..self.habits.keys));
-        if !self.is_troubled || self.rng.f64() < self.habits.writes {
+        let (mut store, key) = (shared.borrow_mut(), self.rng.u64(..self.scenario.keys));
+        if !self.injects_faults || self.rng.f64() < self.scenario.writes {
             self.writes += 1;
             let write = Write { id: self.writes, key };
             store.is_full = node.disk.is_full;
@@ -375,7 +379,7 @@ impl World {
         let Some((id, position)) = store.engine.read(key) else { return Ok(()) };
         let reply =
             Reply { write: Write { id, key }, at_least: self.histories[history].newest(key) };
-        let is_confirmed = self.habits.read_index && !self.breaks(Broken::ReadsAreNotConfirmed);
+        let is_confirmed = self.scenario.read_index && !self.breaks(Broken::ReadsAreNotConfirmed);
         store.tickets[0] += u64::from(is_confirmed);
         let ticket = store.tickets[0];
         store.replies.push((position, ticket, reply));

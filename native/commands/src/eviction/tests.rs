@@ -132,7 +132,7 @@ fn the_key_that_was_not_used_for_longest_goes() {
     let events = Events::new(&wanted);
     let mut gone = 0;
     while gone < 100 {
-        assert_eq!(eviction.give_up(&mut access, &events, false), Ok(true));
+        assert_eq!(eviction.evict_next(&mut access, &events, false), Ok(true));
         gone += 1;
     }
     let mut is_there = |n: u32| {

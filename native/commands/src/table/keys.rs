@@ -68,7 +68,7 @@ pub fn keys_of(entry: &CommandEntry, args: Args<'_>) -> Result<Keys, KeyError> {
         for spec in entry.command.keys.iter().filter(is_key) {
             collect(entry, spec, args, &mut keys)?;
         }
-        if entry.command.keys.iter().any(|spec| is_counted_oddly(spec, args)) {
+        if entry.command.keys.iter().any(|spec| has_noncanonical_count(spec, args)) {
             // Redis's key specifications cannot parse this number. Its legacy method then finds the
             // keys, puts a destination last and reports no flags.
             let destinations = keys.iter().take_while(|key| key.position == 1).count();
@@ -88,7 +88,7 @@ pub fn keys_of(entry: &CommandEntry, args: Args<'_>) -> Result<Keys, KeyError> {
 }
 
 /// Whether the key count is present but is not a canonical integer.
-fn is_counted_oddly(spec: &KeySpec, args: Args<'_>) -> bool {
+fn has_noncanonical_count(spec: &KeySpec, args: Args<'_>) -> bool {
     let (Find::KeyNum { num, .. }, Some(begin)) = (&spec.find, begin(spec, args)) else {
         return false;
     };

@@ -10,7 +10,7 @@ const STORE_SUBDIR: &str = "ferricstore";
 const REDIS_FILES: &[&str] = &["dump.rdb", "appendonly.aof", "appendonlydir"];
 
 /// The store's directory for this `dir`, and an optional note for the operator.
-pub(super) fn of_store(dir: &Path) -> (PathBuf, Option<String>) {
+pub(super) fn store_dir(dir: &Path) -> (PathBuf, Option<String>) {
     let beside = dir.join(STORE_SUBDIR);
     let has_store = |dir: &Path| dir.join(MANIFEST).exists();
     let is_of_redis = REDIS_FILES.iter().any(|name| dir.join(name).exists());
@@ -36,16 +36,16 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("ferricstore-dir-{}", std::process::id()));
         let beside = dir.join(STORE_SUBDIR);
         std::fs::create_dir_all(&beside).expect("a folder");
-        assert_eq!(of_store(&dir), (dir.clone(), None));
+        assert_eq!(store_dir(&dir), (dir.clone(), None));
         std::fs::write(dir.join("dump.rdb"), "").expect("written");
-        let (data, note) = of_store(&dir);
+        let (data, note) = store_dir(&dir);
         assert!(data == beside && note.is_some_and(|note| note.contains("import")));
         // The store stays in the subdirectory after Redis's file is removed.
         std::fs::write(beside.join(MANIFEST), "").expect("written");
         std::fs::remove_file(dir.join("dump.rdb")).expect("removed");
-        assert_eq!(of_store(&dir), (beside, None));
+        assert_eq!(store_dir(&dir), (beside, None));
         std::fs::write(dir.join(MANIFEST), "").expect("written");
-        assert_eq!(of_store(&dir), (dir.clone(), None));
+        assert_eq!(store_dir(&dir), (dir.clone(), None));
         std::fs::remove_dir_all(&dir).expect("removed");
     }
 }

@@ -167,7 +167,7 @@ impl Reader {
         let mut base = PathBuf::new();
         if let Some((dir, source)) = self.paths.get_mut("data-dir") {
             base = std::path::absolute(&dir).map_err(|error| format!("{source}: {error}"))?;
-            let (data, note) = directory::of_store(&base);
+            let (data, note) = directory::store_dir(&base);
             *dir = data.display().to_string();
             self.overrides.notes.extend(note);
         }

@@ -26,9 +26,9 @@ impl ReplicaSet {
     /// be on disk before any further message is sent.
     #[must_use]
     pub fn expected_end(&self, stored: Option<FrameId>) -> Option<FrameId> {
-        let wanted = match self.lacking {
+        let wanted = match self.lost_until {
             // Otherwise a restart halfway through recovery would restore its vote.
-            Some(lacking) => FrameId::end_of_term(lacking.term),
+            Some(lost_until) => FrameId::end_of_term(lost_until.term),
             // Any committed frame is enough to notice later that the log was emptied.
             None if stored.is_none_or(FrameId::is_end_of_term) => self.applied(),
             None => return None,
@@ -41,19 +41,19 @@ impl ReplicaSet {
     pub(super) fn trusted_commit(&mut self, heartbeat: &RaftMessage) -> u64 {
         let last = self.last();
         let is_current = heartbeat.term >= self.raft.raft.term;
-        if heartbeat.commit > last.number && is_current && self.lacking.is_none() {
-            self.lacking = Some(FrameId::end_of_term(heartbeat.term));
+        if heartbeat.commit > last.number && is_current && self.lost_until.is_none() {
+            self.lost_until = Some(FrameId::end_of_term(heartbeat.term));
         }
         // An older copy of the log may end with frames that this leader has replaced since.
-        let may_diverge = self.lacking.is_some() && last.term != heartbeat.term;
+        let may_diverge = self.lost_until.is_some() && last.term != heartbeat.term;
         if may_diverge { 0 } else { heartbeat.commit.min(last.number) }
     }
 
     /// Records the end of the leader's log. That log contains every frame that this member has
     /// acknowledged and that can still be committed.
     pub(super) fn note_leader_end(&mut self, end: FrameId) {
-        if self.lacking == Some(FrameId::end_of_term(end.term)) {
-            self.lacking = Some(end);
+        if self.lost_until == Some(FrameId::end_of_term(end.term)) {
+            self.lost_until = Some(end);
         }
         if self.catch_up.target.is_none() {
             (self.catch_up.target, self.catch_up.age) = (Some(end), 0);
@@ -62,8 +62,8 @@ impl ReplicaSet {
 
     /// Restores the member's vote once it has its lost frames again.
     pub(super) fn check_recovered(&mut self) {
-        if self.lacking.is_some_and(|lacking| !lacking.is_after(self.applied())) {
-            self.lacking = None;
+        if self.lost_until.is_some_and(|lost_until| !lost_until.is_after(self.applied())) {
+            self.lost_until = None;
         }
     }
 

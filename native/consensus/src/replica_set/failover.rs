@@ -67,7 +67,7 @@ impl ReplicaSet {
             && self.silence < self.settings.election_ticks
             && self.suspicion.is_some_and(|it| !it.yields)
             && self.raft.raft.promotable()
-            && self.may_stand()
+            && self.may_campaign()
             && !self.delays_campaign()
     }
 

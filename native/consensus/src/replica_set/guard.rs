@@ -11,11 +11,11 @@ use crate::message::Message;
 impl ReplicaSet {
     /// Whether this member may campaign. Other nodes only vote for a log that is on this node's
     /// disk. A sole voter is elected at once, but `raft` still relies on its log being on disk.
-    pub(super) fn may_stand(&self) -> bool {
+    pub(super) fn may_campaign(&self) -> bool {
         let log = &self.raft.raft.raft_log;
         let all_on_disk = log.persisted == log.last_index();
         let can_write = matches!(self.disk(), Disk::Healthy | Disk::Full);
-        self.leads() || self.lacking.is_none() && can_write && (all_on_disk || !self.is_alone())
+        self.leads() || self.lost_until.is_none() && can_write && (all_on_disk || !self.is_alone())
     }
 
     /// Whether this member must wait before it campaigns on its own. A leader can still transfer
@@ -60,7 +60,7 @@ impl ReplicaSet {
     /// Whether this is an election message that this node must ignore, even if `raft` would not.
     pub(super) fn ignores(&self, message: &RaftMessage) -> bool {
         match message.msg_type {
-            MessageType::MsgTimeoutNow => !self.may_stand(),
+            MessageType::MsgTimeoutNow => !self.may_campaign(),
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
                 // This node may have responded to a leader just before it restarted, and that
                 // leader's lease must hold.
@@ -68,7 +68,7 @@ impl ReplicaSet {
                 let is_free =
                     self.promised_ticks == 0 && self.silence >= self.settings.election_ticks;
                 let silence = self.leads() || is_free || self.has_lost_leader();
-                self.lacking.is_some() || !is_transfer && !silence
+                self.lost_until.is_some() || !is_transfer && !silence
             }
             _ => false,
         }
@@ -77,7 +77,7 @@ impl ReplicaSet {
     /// Restarts replication at the end of a member's log, if `raft` would continue elsewhere: the
     /// member has lost acknowledged frames, or has installed a snapshot meanwhile. Otherwise `raft`
     /// would send nothing that the member can use.
-    pub(super) fn find_end(&mut self, member: u64, end: u64, lossy: bool) {
+    pub(super) fn resume_at_log_end(&mut self, member: u64, end: u64, lossy: bool) {
         let (first, last) = (self.raft.store().before().number, self.last().number);
         if let Some(progress) = self.raft.raft.mut_prs().get_mut(member)
             && (lossy && progress.matched > end || progress.next_idx <= first && end >= first)

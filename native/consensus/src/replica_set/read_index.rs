@@ -48,7 +48,7 @@ impl ReplicaSet {
         self.read_index.is_open = true;
         let mut actions = Actions::default();
         self.send_request(&mut actions);
-        self.drive_on(actions)
+        self.drive_with(actions)
     }
 
     /// Stops repeating the request.
@@ -94,7 +94,7 @@ impl ReplicaSet {
             self.begin_notifying(message.from);
             self.serve(message.from, request, message.reject, &mut actions);
         }
-        self.drive_on(actions)
+        self.drive_with(actions)
     }
 
     /// A follower that serves reads must not have to wait for a heartbeat to learn of a commit.

@@ -19,7 +19,7 @@ impl ReplicaSet {
     /// elections.
     #[must_use]
     pub fn is_lossy(&self) -> bool {
-        self.lacking.is_some()
+        self.lost_until.is_some()
     }
 
     /// Whether another member has reported that its log may lack such frames.

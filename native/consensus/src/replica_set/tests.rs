@@ -13,9 +13,9 @@ const ELECTION: usize = 10;
 struct Group {
     sets: Vec<(u64, ReplicaSet)>,
     logs: Vec<Vec<Frame>>,
-    under_way: VecDeque<Message>,
+    in_flight: VecDeque<Message>,
     /// Members that neither receive nor send messages.
-    away: Vec<u64>,
+    isolated: Vec<u64>,
     /// Members whose syncs do not complete.
     slow: Vec<u64>,
     now: u64,
@@ -45,8 +45,8 @@ impl Group {
         Group {
             sets: ids.iter().map(|id| (*id, start(*id, &Log::default(), ids))).collect(),
             logs: vec![Vec::new(); ids.len()],
-            under_way: VecDeque::new(),
-            away: Vec::new(),
+            in_flight: VecDeque::new(),
+            isolated: Vec::new(),
             slow: Vec::new(),
             now: 1,
             read_indexes: Vec::new(),
@@ -72,7 +72,7 @@ impl Group {
             self.logs[at].truncate(from as usize - 1);
             self.logs[at].extend(came.iter().filter(|frame| frame.id.number >= from));
         }
-        self.under_way.extend(actions.send);
+        self.in_flight.extend(actions.send);
         self.read_indexes.extend(actions.read_index.map(|index| (id, index)));
         if let Some(hard_state) = actions.hard_state {
             let actions = self.set(id).hard_state_written(hard_state);
@@ -107,9 +107,9 @@ impl Group {
     }
 
     fn deliver(&mut self) {
-        while let Some(message) = self.under_way.pop_front() {
+        while let Some(message) = self.in_flight.pop_front() {
             let (to, from) = (message.to(), message.from());
-            if self.away.contains(&to) || self.away.contains(&from) {
+            if self.isolated.contains(&to) || self.isolated.contains(&from) {
                 continue;
             }
             let came: Vec<Frame> = message.frames().collect();
@@ -132,7 +132,7 @@ impl Group {
     }
 
     fn leader(&self) -> Option<u64> {
-        let leads = |(id, set): &(u64, ReplicaSet)| set.leads() && !self.away.contains(id);
+        let leads = |(id, set): &(u64, ReplicaSet)| set.leads() && !self.isolated.contains(id);
         self.sets.iter().find(|set| leads(set)).map(|(id, _)| *id)
     }
 
@@ -188,7 +188,7 @@ fn a_majority_and_the_own_disk_agree() {
     group.sync(leader);
     assert_eq!(group.committed(leader), frame.id.number);
     let followers: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
-    group.away.clone_from(&followers);
+    group.isolated.clone_from(&followers);
     group.write(leader);
     assert_eq!(group.committed(leader), frame.id.number, "nobody else has it");
 }
@@ -198,7 +198,7 @@ fn a_frame_written_during_a_hand_over_counts_when_that_fails() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let transferee = leader % 3 + 1;
-    group.away.push(transferee);
+    group.isolated.push(transferee);
     let actions = group.set(leader).transfer_leadership(transferee).unwrap();
     group.act(leader, actions, &[]);
     let frame = group.write(leader);
@@ -249,7 +249,7 @@ fn who_has_just_started_gives_no_vote_at_once() {
     let leader = group.elect();
     let (restarted, lonely) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     // `lonely` has lost contact with the leader; `restarted` has just responded to it.
-    group.away = vec![leader];
+    group.isolated = vec![leader];
     let at = group.at(restarted);
     let log = Log {
         frames: group.logs[at].iter().map(|frame| (*frame, None)).collect(),
@@ -280,19 +280,19 @@ fn who_has_lost_frames_has_no_vote_until_they_are_back() {
         ..Log::default()
     };
     group.sets[at].1 = start(truncated, &log, &[1, 2, 3]);
-    group.away = vec![leader];
+    group.isolated = vec![leader];
     group.tick(&[truncated, other], 6 * ELECTION);
     assert_eq!(
         group.leader(),
         None,
         "a majority, but nobody knows what the damaged one had answered for"
     );
-    group.away.clear();
+    group.isolated.clear();
     let leader = group.elect();
     group.write(leader);
     group.tick(&[1, 2, 3], 4);
     assert_eq!(group.logs[at], group.logs[group.at(leader)]);
-    assert!(group.set(truncated).lacking.is_none());
+    assert!(group.set(truncated).lost_until.is_none());
 }
 
 #[test]
@@ -342,7 +342,7 @@ fn a_member_is_replaced_while_the_group_goes_on() {
     group.tick(&[1, 2, 3, 4], 4);
     group.seal(leader, term, Some(&Change::Finish)).unwrap();
     group.deliver();
-    group.away.push(removed);
+    group.isolated.push(removed);
     let frame = group.write(leader);
     group.tick(&[1, 2, 3, 4], 2);
     assert_eq!((group.committed(leader), group.committed(4)), (frame.id.number, frame.id.number));
@@ -365,18 +365,18 @@ fn who_is_too_far_behind_needs_a_copy() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let behind = leader % 3 + 1;
-    group.away.push(behind);
+    group.isolated.push(behind);
     for _ in 0..5 {
         group.write(leader);
     }
     group.set(leader).compacted(4);
-    group.away.clear();
+    group.isolated.clear();
     let mut asked = false;
     for _ in 0..6 {
         let now = group.now;
         let actions = group.set(leader).tick(now);
         group.act(leader, actions, &[]);
-        while let Some(message) = group.under_way.pop_front() {
+        while let Some(message) = group.in_flight.pop_front() {
             let (to, came) = (message.to(), message.frames().collect::<Vec<_>>());
             let actions = group.set(to).receive(message, now).unwrap();
             asked |= actions.behind == [behind];
@@ -428,11 +428,11 @@ fn a_lease_ends_when_the_members_change() {
     let term = group.set(leader).raft.raft.term;
     let removed = (1..=3).filter(|id| *id != leader).collect();
     let begin = Change::Begin { voters: vec![4, 5], learners: vec![], removed, context: vec![] };
-    group.away = vec![4, 5];
+    group.isolated = vec![4, 5];
     group.seal(leader, term, Some(&begin)).unwrap();
-    while let Some(message) = group.under_way.pop_front() {
+    while let Some(message) = group.in_flight.pop_front() {
         let (to, came) = (message.to(), message.frames().collect::<Vec<_>>());
-        if group.away.contains(&to) {
+        if group.isolated.contains(&to) {
             continue;
         }
         let actions = group.set(to).receive(message, now).unwrap();
@@ -536,7 +536,7 @@ fn who_is_left_alone_waits_for_the_end_of_the_old_lease() {
     group.seal(leader, term, Some(&Change::Finish)).unwrap();
     group.deliver();
     assert!(group.set(left).is_alone() && group.set(leader).leads());
-    group.away.push(leader);
+    group.isolated.push(leader);
     group.tick(&[left], ELECTION - 1);
     assert!(!group.set(left).leads());
     group.tick(&[left], 2 * ELECTION);
@@ -550,7 +550,7 @@ fn who_has_no_room_for_frames_votes_all_the_same() {
     let (full, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     group.slow.push(full);
     group.write(leader);
-    group.away.push(leader);
+    group.isolated.push(leader);
     group.tick(&[full, other], 4 * ELECTION);
     assert!(group.set(other).leads());
 }

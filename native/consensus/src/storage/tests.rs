@@ -40,7 +40,7 @@ proptest! {
                 }
                 // Compacted frames are never truncated.
                 Step::Cut(number) if number > first => {
-                    log.cut(number);
+                    log.truncate(number);
                     list.truncate(number as usize);
                 }
                 Step::Cut(_) => {}

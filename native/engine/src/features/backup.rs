@@ -209,7 +209,7 @@ impl Backup {
         self.core.log.await_durable(awaited)?;
         let failed = |error: std::io::Error| format!("writing the backup: {error}");
         let log_end = self.frames_end();
-        let copies = self.take_hold().map_err(failed)?;
+        let copies = self.link_or_open().map_err(failed)?;
         for copy in copies {
             self.copy(&copy).or_else(|error| self.copy_remains(copy, error))?;
         }
@@ -265,7 +265,7 @@ impl Backup {
 
     /// Links the files that can be linked, and opens those that must be copied. No file of the
     /// store is deleted meanwhile, and the open ones stay readable for as long as needed.
-    fn take_hold(&mut self) -> IoResult<Vec<Copy>> {
+    fn link_or_open(&mut self) -> IoResult<Vec<Copy>> {
         let core = Arc::clone(&self.core);
         let files = Arc::clone(&self.files);
         let capture = Capture::begin(&core, &files)?;

@@ -76,7 +76,7 @@ impl Usage {
 
     /// The stamp of an entry that was saved at the second `then_s` and is loaded at `now_s`. The
     /// time between does not count.
-    pub(crate) fn woken(&self, slot: Slot, then_s: u32, now_s: u32) -> u32 {
+    pub(crate) fn after_restart(&self, slot: Slot, then_s: u32, now_s: u32) -> u32 {
         if self.keeps_frequencies() {
             stamp(frequency(slot, then_s), now_s)
         } else {
@@ -145,12 +145,12 @@ mod tests {
             usage.keep_frequencies(frequencies);
             let mut slot = entry(&usage);
             for closed_s in [0, 1, 5_000, 8_192, 1_000_000] {
-                let mut woken = slot;
+                let mut after_restart = slot;
                 let now_s = NOW_S + 120 + closed_s;
-                woken.touch(usage.woken(slot, NOW_S + 120, now_s));
+                after_restart.touch(usage.after_restart(slot, NOW_S + 120, now_s));
                 match frequencies {
-                    false => assert_eq!(woken.idle_s(now_s), 120),
-                    true => assert_eq!(frequency(woken, now_s), FIRST_COUNT - 2),
+                    false => assert_eq!(after_restart.idle_s(now_s), 120),
+                    true => assert_eq!(frequency(after_restart, now_s), FIRST_COUNT - 2),
                 }
             }
             slot.touch(usage.next(slot, NOW_S));

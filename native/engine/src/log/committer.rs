@@ -171,7 +171,7 @@ impl Log {
         let (position, previous_end) = (tail.frame_start, tail.previous_end);
         drop(tail);
         // Without the lock: copying a large value takes long.
-        self.reservation.settle(position);
+        self.reservation.wait_for_writers(position);
         self.submitted.store(position, Ordering::Release);
         (frames, Durable { position, previous_end }, next)
     }

@@ -111,7 +111,7 @@ impl MarkWriter {
     ///
     /// # Errors
     /// The log does not take it.
-    pub(crate) fn secure_deferred(&self, log: &Log) -> Result<(), WriteError> {
+    pub(crate) fn force_deferred(&self, log: &Log) -> Result<(), WriteError> {
         match self.deferred_ms.load(Ordering::Relaxed) {
             0 => Ok(()),
             _ if log.expiry_holds.any() => Err(WriteError::Busy),

@@ -480,7 +480,7 @@ impl Log {
         is_spill: bool,
     ) -> Result<Option<Claim<'_>>, WriteError> {
         let tail = self.tail.lock();
-        if self.reservation.gives(len, self.limit(tier)) {
+        if self.reservation.can_take(len, self.limit(tier)) {
             return Ok(None);
         }
         let mut tail = self.hold_locked(tail);

@@ -234,8 +234,8 @@ impl Io for View {
         self.io.volume(dir)
     }
 
-    fn settle_removals(&self, dir: &Path) -> Result<()> {
-        self.io.settle_removals(dir)
+    fn reclaim_removed(&self, dir: &Path) -> Result<()> {
+        self.io.reclaim_removed(dir)
     }
 
     fn reader(&self, depth: usize) -> Result<Box<dyn BatchReader>> {

@@ -142,7 +142,7 @@ impl<const SHORT: u64> Reservation<SHORT> {
 
     /// Whether [`Reservation::take`] would reserve `len` bytes. The caller has the tail's lock;
     /// otherwise the word could be held again.
-    pub(crate) fn gives(&self, len: u64, limit: u64) -> bool {
+    pub(crate) fn can_take(&self, len: u64, limit: u64) -> bool {
         let border = self.open.border.load(Ordering::Relaxed);
         len <= SHORT && self.next().is_some_and(|next| next + len <= limit.min(border))
     }
@@ -192,7 +192,7 @@ impl<const SHORT: u64> Reservation<SHORT> {
     }
 
     /// Waits until no writer changes anything below `position`, where the open frame begins.
-    pub(crate) fn settle(&self, position: u64) {
+    pub(crate) fn wait_for_writers(&self, position: u64) {
         for writer in &self.writers {
             let mut round = 0;
             while writer.at.load(Ordering::SeqCst) < position {

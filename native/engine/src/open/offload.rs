@@ -62,12 +62,12 @@ pub fn offload(
     let engine = Engine::open(options).map_err(|error| error.to_string())?;
     engine.commit(u64::MAX);
     let cloud = Cloud::of(engine.core()).ok_or("no cloud tier is configured");
-    let local = cloud.map_err(String::from).and_then(|cloud| settle(&engine, cloud, check));
+    let local = cloud.map_err(String::from).and_then(|cloud| offload_excess(&engine, cloud, check));
     engine.close().map_err(|error| error.to_string())?;
     local
 }
 
-fn settle(
+fn offload_excess(
     engine: &Engine,
     cloud: &Cloud,
     check: &mut dyn FnMut() -> std::io::Result<()>,

@@ -133,7 +133,7 @@ impl Budget {
     }
 
     /// Bytes of new bases that a round may have written.
-    pub(crate) fn bases_of_a_round(&self) -> u64 {
+    pub(crate) fn round_base_bytes(&self) -> u64 {
         let all = self.beyond_largest(self.measured.changed);
         let all_fit = all == 0 || self.slack() >= all.saturating_sub(self.scattered) as i64;
         if all_fit { u64::MAX } else { self.slack().max(0) as u64 }

@@ -124,7 +124,7 @@ impl CrashChecker {
 }
 
 /// Fails if any image failed its check.
-pub fn assert_none(watch: &CrashChecker, when: &str) {
+pub fn assert_no_failures(watch: &CrashChecker, when: &str) {
     let failures = watch.failures.lock();
     assert!(failures.is_empty(), "{when}: {}", failures.join("\n"));
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use crate::common::chains::{Change, Lists as Model, SHARED, Step, execute, random_step};
 use crate::common::rng::Rng;
 use crate::common::watch::{
-    CrashChecker, SMALL_BUDGET, assert_none, checkpoint, merge, open, with_lists,
+    CrashChecker, SMALL_BUDGET, assert_no_failures, checkpoint, merge, open, with_lists,
 };
 use crate::common::{first_seed, options, quiet, rounds, wait};
 use ferric_engine::io::sim::{Fault, SimIo};
@@ -58,13 +58,13 @@ fn run(seed: u64, steps: u64) -> Arc<CrashChecker> {
         if acknowledge {
             watch.acked.store(number as usize + 1, Ordering::SeqCst);
         }
-        assert_none(&watch, &format!("seed {seed}, step {number}, {step:?}"));
+        assert_no_failures(&watch, &format!("seed {seed}, step {number}, {step:?}"));
     }
     assert!(Model::read(&engine) == Ok(model), "seed {seed}");
     watch.close(&engine);
     watch.acked.store(steps as usize, Ordering::SeqCst);
     watch.check_images(&io, seed);
-    assert_none(&watch, &format!("seed {seed}"));
+    assert_no_failures(&watch, &format!("seed {seed}"));
     watch
 }
 

@@ -407,8 +407,8 @@ fn a_store_with_fewer_key_spaces_can_be_opened_if_none_was_logged() {
 fn every_call_of_a_checkpoint_fails_in_turn() {
     let mut fired = 0;
     for fault in [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault::FailedSync] {
-        for lasting in [false, true] {
-            fired += (1..).take_while(|&n| fail_in_checkpoint(fault, lasting, n)).count();
+        for persistent in [false, true] {
+            fired += (1..).take_while(|&n| fail_in_checkpoint(fault, persistent, n)).count();
         }
     }
     println!("{fired} runs with a failing call");
@@ -416,15 +416,15 @@ fn every_call_of_a_checkpoint_fails_in_turn() {
 }
 
 /// False if a checkpoint makes fewer than `n` calls.
-fn fail_in_checkpoint(fault: Fault, lasting: bool, n: u64) -> bool {
-    let what = format!("{fault:?} at {n}, lasting {lasting}");
+fn fail_in_checkpoint(fault: Fault, persistent: bool, n: u64) -> bool {
+    let what = format!("{fault:?} at {n}, lasting {persistent}");
     let io = SimIo::new();
     let engine = open(&io);
     fill(&engine, 0, 300);
     checkpoint(&engine).expect("the first");
     fill(&engine, 300, 700);
     let (call, before) = (io.calls() + n, io.faults_fired());
-    if lasting {
+    if persistent {
         io.fail_from(call, fault);
     } else {
         io.fail_at(call, fault);

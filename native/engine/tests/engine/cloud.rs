@@ -76,7 +76,7 @@ impl Node {
         let (node, mut model) = (Node::new(seed), Model::new());
         let engine = node.open(TINY);
         fill(&engine, &mut model, 0..keys, 0);
-        send_away(&engine);
+        offload_all(&engine);
         engine.close().expect("close");
         (node, model)
     }
@@ -126,7 +126,7 @@ fn cloud(engine: &Engine) -> CloudStats {
 }
 
 /// Seals what has been written, and waits until nothing sealed is local.
-fn send_away(engine: &Engine) {
+fn offload_all(engine: &Engine) {
     for _ in 0..3 {
         change(engine, b"filler", Some(&[0; 30_000])).expect("written");
         assert!(wait(engine, engine.written()));
@@ -249,7 +249,7 @@ fn the_servers_own_records_are_readable_during_an_outage() {
     engine.close().expect("close");
     let engine = node.open(TINY);
     fill(&engine, &mut Model::new(), 0..20, 0);
-    send_away(&engine);
+    offload_all(&engine);
     engine.close().expect("close");
     node.bucket.set_outage(true);
     let engine = node.open(TINY);
@@ -291,7 +291,7 @@ fn large_collections_leave_and_their_chains_survive_an_outage() {
     // The first pass makes one record of the chain, and the second moves that.
     change(&engine, b"filler", Some(&[0; 200_000])).expect("written");
     eventually("the chain has a new base", || engine.stats().base_rewrites > 0);
-    send_away(&engine);
+    offload_all(&engine);
     engine.pause_compaction(true);
     let list = append(&engine, value(31, 0));
     engine.close().expect("close");
@@ -388,7 +388,7 @@ fn a_slow_upload_does_not_hold_up_the_next_one() {
     let engine = Engine::open(Options { cloud, ..node.options(TINY) }).expect("open");
     eventually("uploads overlap", || hanging.2.load(Ordering::Relaxed) > 1);
     drop(closed);
-    send_away(&engine);
+    offload_all(&engine);
     verify(&engine, &model);
 }
 
@@ -403,7 +403,7 @@ fn the_merge_rate_does_not_apply_above_the_limit() {
     let (node, mut model) = (Node::new(14), Model::new());
     let engine = Engine::open(Options { merge_rate: 1, ..node.options(TINY) }).expect("open");
     fill(&engine, &mut model, 0..40, 0);
-    send_away(&engine);
+    offload_all(&engine);
     verify(&engine, &model);
 }
 
@@ -418,7 +418,7 @@ fn a_large_index_is_not_checkpointed_after_each_round_above_the_limit() {
     }
     engine.close().expect("close");
     let engine = open(TINY).expect("open");
-    send_away(&engine);
+    offload_all(&engine);
     let stats = engine.stats();
     assert!(stats.checkpoints < stats.merges - 1, "{} of {}", stats.checkpoints, stats.merges);
     let crashed = Node::of(node.io.crash_images(1, 1).remove(0), node.bucket.new_client());

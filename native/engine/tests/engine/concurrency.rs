@@ -27,7 +27,7 @@ impl Workers {
     }
 
     /// Starts a thread that calls `work` with 0, 1, 2 … until it is stopped.
-    fn hire(&mut self, mut work: impl FnMut(u64) + Send + 'static) {
+    fn start(&mut self, mut work: impl FnMut(u64) + Send + 'static) {
         let (stop, completed) = (Arc::clone(&self.stop), Arc::new(AtomicU64::new(0)));
         let counter = Arc::clone(&completed);
         let thread = thread::spawn(move || {
@@ -79,7 +79,7 @@ fn readers_without_a_lock_see_no_part_of_a_batch() {
     let mut crew = Workers::new();
     {
         let engine = Arc::clone(&engine);
-        crew.hire(move |round| {
+        crew.start(move |round| {
             let value = round.to_string();
             let changes = names.map(|name| (name.as_bytes(), Some(value.as_bytes())));
             while let Err(error) = write(&engine, 0, &changes) {
@@ -94,7 +94,7 @@ fn readers_without_a_lock_see_no_part_of_a_batch() {
     };
     for order in [[0, 1, 2, 3], [3, 1, 0, 2]] {
         let engine = Arc::clone(&engine);
-        crew.hire(move |_| {
+        crew.start(move |_| {
             let found = order.map(|at| number(&engine, names[at]));
             assert!(found.is_sorted(), "{found:?}");
         });
@@ -111,7 +111,7 @@ fn keys_written_together_are_seen_together() {
     let pairs: Vec<[String; 2]> = (0..8).map(|n| [format!("a{n}"), format!("b{n}")]).collect();
     for thread in 0..2u64 {
         let (engine, pairs) = (Arc::clone(&engine), pairs.clone());
-        crew.hire(move |round| {
+        crew.start(move |round| {
             let mut rng = Rng(thread << 32 | round);
             let [a, b] = &pairs[rng.below(8) as usize];
             let value = rng.next().to_le_bytes();
@@ -124,7 +124,7 @@ fn keys_written_together_are_seen_together() {
     }
     {
         let engine = Arc::clone(&engine);
-        crew.hire(move |round| {
+        crew.start(move |round| {
             let mut access = engine.enter(NOW);
             match if round % 2 == 0 { access.flush(&[0]) } else { access.swap(0, 1) } {
                 Ok(()) | Err(WriteError::Busy) => {}
@@ -137,7 +137,7 @@ fn keys_written_together_are_seen_together() {
     let seen = Arc::new(AtomicU64::new(0));
     {
         let (engine, pairs, seen) = (Arc::clone(&engine), pairs.clone(), Arc::clone(&seen));
-        crew.hire(move |round| {
+        crew.start(move |round| {
             let pair = &pairs[round as usize % 8];
             let read = |access: &mut Access<'_>| {
                 let keys: Vec<Key<'_>> =
@@ -178,7 +178,7 @@ fn what_a_reader_may_show_survives_a_crash() {
     let mut crew = Workers::new();
     for thread in 0..2u64 {
         let engine = Arc::clone(&engine);
-        crew.hire(move |round| {
+        crew.start(move |round| {
             // Numbers of a key only grow; some of them are updates in place.
             let name = format!("n{}", thread * 4 + round % 4);
             let filler = (round / 4 % 7 == 0) as usize * 3_000;
@@ -190,7 +190,7 @@ fn what_a_reader_may_show_survives_a_crash() {
     let checked = Arc::new(AtomicU64::new(0));
     for reader in 0..2u64 {
         let (engine, io, checked) = (Arc::clone(&engine), io.clone(), Arc::clone(&checked));
-        crew.hire(move |round| {
+        crew.start(move |round| {
             let name = format!("n{}", round % 8);
             let (number, depends) = number_at(&engine, name.as_bytes());
             // One reader waits until its read is durable; the other skips reads that would have to
@@ -223,7 +223,7 @@ fn a_slow_disk_makes_writers_wait_and_memory_stays_bounded() {
     for thread in 0..3u64 {
         let (engine, busy, written) =
             (Arc::clone(&engine), Arc::clone(&busy), Arc::clone(&written));
-        crew.hire(move |round| {
+        crew.start(move |round| {
             let mut rng = Rng(thread << 32 | round);
             let value = vec![1; rng.below(LARGEST - 100) as usize];
             let name = format!("{thread}:{}", round % 50);
@@ -238,7 +238,7 @@ fn a_slow_disk_makes_writers_wait_and_memory_stays_bounded() {
     let highest = Arc::new(AtomicU64::new(0));
     {
         let (engine, highest) = (Arc::clone(&engine), Arc::clone(&highest));
-        crew.hire(move |_| {
+        crew.start(move |_| {
             highest.fetch_max(engine.undurable(), Ordering::Relaxed);
             thread::sleep(Duration::from_micros(200));
         });

@@ -254,7 +254,7 @@ fn what_can_be_read_after_all_is_no_damage_any_more() {
 }
 
 /// Overwrites all frames of the segment that holds the key, and its hint if `hint`.
-fn wreck(io: &SimIo, key: &[u8], hint: bool) -> PathBuf {
+fn corrupt_segment(io: &SimIo, key: &[u8], hint: bool) -> PathBuf {
     let file = place(io, key).file;
     let len = bytes(io, &file).len();
     overwrite(io, &file, 4096, &vec![0xa5; (64 << 10) - 4096]);
@@ -275,7 +275,7 @@ fn a_segment_that_is_damaged_as_a_whole_costs_its_keys_and_no_others() {
             of_file.map(|it| String::from_utf8_lossy(&it.key[1..]).parse().expect("n")).collect()
         };
         assert!(lost.len() > 30);
-        wreck(&io, b"k100", hint);
+        corrupt_segment(&io, b"k100", hint);
         let engine = open(&io, max_memory);
         for n in 0..KEYS {
             let expected =
@@ -329,7 +329,7 @@ fn damaged_keys_expire_and_can_be_given_up_for_others() {
         run(&engine, NOW, put).expect("put");
     }
     engine.close().expect("close");
-    wreck(&io, b"k10", true);
+    corrupt_segment(&io, b"k10", true);
     flip(&io, b"k200");
     let engine = Engine::open(options()).expect("open");
     (0..KEYS).for_each(|n| drop(read(&engine, &name(n))));

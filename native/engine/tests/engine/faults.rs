@@ -162,14 +162,14 @@ fn workload(seed: u64) -> Vec<Step> {
 }
 
 /// Lets call `n` of the workload fail, and perhaps all later ones; false if there is no such call.
-fn fail_nth_call(seed: u64, n: u64, fault: Fault, lasting: bool) -> Result<bool, String> {
+fn fail_nth_call(seed: u64, n: u64, fault: Fault, persistent: bool) -> Result<bool, String> {
     let (before, steps, after) = (workload(seed), workload(seed + 1_000), workload(seed + 2_000));
     let mut run = Run::new(SimIo::new());
     // The fault hits a store that has been used and is opened again.
     run.go(&before[..6]);
     assert!(!run.failed);
     let call = run.io.calls() + n;
-    if lasting {
+    if persistent {
         run.io.fail_from(call, fault)
     } else {
         run.io.fail_at(call, fault)
@@ -186,11 +186,11 @@ fn fail_nth_call(seed: u64, n: u64, fault: Fault, lasting: bool) -> Result<bool,
     Ok(true)
 }
 
-fn fail_each_call(lasting: bool) {
+fn fail_each_call(persistent: bool) {
     for seed in first_seed()..first_seed() + rounds(1) {
         for fault in FAULTS {
             let one = |n| {
-                let more = fail_nth_call(seed, n, fault, lasting);
+                let more = fail_nth_call(seed, n, fault, persistent);
                 more.unwrap_or_else(|e| panic!("seed {seed}, {fault:?} at {n}: {e}"))
             };
             assert!((1..).take_while(|&n| one(n)).count() > 0, "no call has failed");

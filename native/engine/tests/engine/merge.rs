@@ -43,16 +43,16 @@ fn checkpoint(engine: &Engine) {
     receiver.receive("the checkpoint").expect("a checkpoint");
 }
 
-fn settle(engine: &Engine) {
+fn sync_all(engine: &Engine) {
     assert!(wait(engine, engine.written()));
 }
 
 /// Fills up the active segment.
 fn fill(engine: &Engine) {
     put(engine, b"filler", &value(1, 40_000)).expect("put");
-    settle(engine);
+    sync_all(engine);
     put(engine, b"filler", &value(2, 40_000)).expect("put");
-    settle(engine);
+    sync_all(engine);
 }
 
 fn delete(engine: &Engine, key: &[u8]) {
@@ -158,7 +158,7 @@ fn an_expired_key_does_not_return_after_a_merge_and_the_loss_of_the_checkpoints(
     put(&engine, b"k", b"lasting").expect("put");
     // This segment is never compacted, because it has no other garbage.
     put(&engine, b"bulk", &value(1, 60_000)).expect("put");
-    settle(&engine);
+    sync_all(&engine);
     let brief = Meta { expiry_ms: NOW + 10, ..Meta::default() };
     let expiring = |access: &mut ferric_engine::Access<'_>| {
         let key = key(&engine, access, 0, b"k");
@@ -195,7 +195,7 @@ fn a_long_run_of_overwrites_takes_bounded_room() {
         put(&engine, format!("key{n}").as_bytes(), &value(number, 3_000)).expect("put");
         written += 3_000;
         if number % 8 == 7 {
-            settle(&engine);
+            sync_all(&engine);
         }
         if number % 3_000 == 2_999 {
             merge(&engine).expect("merge");
@@ -221,7 +221,7 @@ fn merging_happens_by_itself_and_can_be_paused() {
     assert_eq!(engine.stats().merge_state, "paused");
     for number in 0..300 {
         put(&engine, b"one", &value(number, 3_000)).expect("put");
-        settle(&engine);
+        sync_all(&engine);
     }
     // The thread that takes a checkpoint first seals segments and compacts what is due.
     (0..3).for_each(|_| checkpoint(&engine));
@@ -241,7 +241,7 @@ fn closing_does_not_wait_for_a_slow_merge() {
     let engine = Engine::open(options).expect("open");
     for number in 0..40 {
         put(&engine, format!("k{}", number % 30).as_bytes(), &value(number, 10_000)).expect("put");
-        settle(&engine);
+        sync_all(&engine);
     }
     let (sender, receiver) = channel();
     engine.compact_now(Box::new(move |outcome| drop(sender.send(outcome))));
@@ -343,7 +343,7 @@ fn what_was_acknowledged_survives_a_crash_during_merges() {
                 work.step(&engine, &mut model, &history);
             }
             if work.rng.one_in(2) {
-                settle(&engine);
+                sync_all(&engine);
                 history.ack();
             }
             if work.rng.one_in(3) {
@@ -365,7 +365,7 @@ fn what_was_acknowledged_survives_a_crash_during_merges() {
 /// the log if the call is the log's. Nothing is lost, even if the power then fails.
 #[test]
 fn every_call_of_a_merge_fails_in_turn() {
-    for (fault, lasting) in
+    for (fault, persistent) in
         [(Fault::Eio, false), (Fault::Eio, true), (Fault::Enospc, true), (Fault::FailedSync, false)]
     {
         for n in 1.. {
@@ -381,21 +381,21 @@ fn every_call_of_a_merge_fails_in_turn() {
                 }
                 fill(&engine);
                 delete(&engine, b"filler");
-                settle(&engine);
+                sync_all(&engine);
                 if round < 2 {
                     merge(&engine).expect("merge");
                 }
             }
             history.ack();
             let (call, fired) = (io.calls() + n, io.faults_fired());
-            if lasting {
+            if persistent {
                 io.fail_from(call, fault)
             } else {
                 io.fail_at(call, fault)
             }
             let outcome = merge(&engine);
             let beyond = io.calls() < call;
-            let what = format!("{fault:?} at {n}, lasting {lasting}");
+            let what = format!("{fault:?} at {n}, lasting {persistent}");
             assert!(outcome.is_ok() || io.faults_fired() > fired, "{what}: {outcome:?}");
             assert_eq!(Model::read(&engine).digest(), model.digest(), "{what}");
             for image in io.crash_images(n, 6) {
@@ -460,7 +460,7 @@ fn the_store_is_a_map_while_segments_are_merged() {
                     }
                     model.apply(&step);
                     if rng.one_in(4) {
-                        settle(&engine);
+                        sync_all(&engine);
                     }
                     continue;
                 }
@@ -484,7 +484,7 @@ fn an_idle_store_frees_the_memory_of_a_little_garbage() {
         for n in numbers {
             put(&engine, &n.to_le_bytes(), &[7; 7000]).expect("put");
         }
-        settle(&engine);
+        sync_all(&engine);
     };
     set(0..1300);
     // About a sixth of the first segment.

@@ -185,8 +185,8 @@ impl Pair {
                 break (len, expires);
             }
         };
-        let lasting = live.values().filter(|(_, expiry)| *expiry == 0).count() as u64;
-        prop_assert_eq!(len - expires, lasting);
+        let persistent = live.values().filter(|(_, expiry)| *expiry == 0).count() as u64;
+        prop_assert_eq!(len - expires, persistent);
         prop_assert!(len >= live.len() as u64);
         prop_assert_eq!(found, live);
         Ok(())

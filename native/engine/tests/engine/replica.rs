@@ -159,7 +159,7 @@ impl Pair {
     }
 
     /// Makes everything before `lsn` durable on both stores.
-    fn settle(&mut self, lsn: u64, max_frames: usize) {
+    fn replicate(&mut self, lsn: u64, max_frames: usize) {
         let deadline = Deadline::start();
         while !self.leader.engine.is_durable(lsn) {
             assert_eq!(self.leader.engine.failure(), None);
@@ -195,7 +195,7 @@ impl Pair {
     }
 
     /// Random maintenance, reads and follower restarts.
-    fn tend(&mut self, rng: &mut Rng, seed: u64) {
+    fn disturb(&mut self, rng: &mut Rng, seed: u64) {
         match rng.below(12) {
             0 => self.on_both(merge),
             1 => self.on_both(checkpoint),
@@ -250,12 +250,12 @@ fn a_follower_has_what_its_leader_has() {
             };
             expected.apply(&step);
             if rng.one_in(3) {
-                pair.settle(lsn, 1 + rng.below(4) as usize);
+                pair.replicate(lsn, 1 + rng.below(4) as usize);
             }
-            pair.tend(&mut rng, seed + number);
+            pair.disturb(&mut rng, seed + number);
         }
         let end = pair.leader.engine.written();
-        pair.settle(end, 4);
+        pair.replicate(end, 4);
         for engine in [&pair.leader.engine, &pair.follower.engine] {
             assert_eq!(Model::read(engine).digest(), expected.digest(), "seed {seed}");
         }
@@ -279,12 +279,12 @@ fn a_follower_has_the_large_values_of_its_leader() {
             let lsn = pair.meanwhile(|| chains::execute(&engine, &step)).expect("written");
             expected.apply(&step);
             if rng.one_in(3) {
-                pair.settle(lsn, 1 + rng.below(4) as usize);
+                pair.replicate(lsn, 1 + rng.below(4) as usize);
             }
-            pair.tend(&mut rng, seed + number);
+            pair.disturb(&mut rng, seed + number);
         }
         let end = pair.leader.engine.written();
-        pair.settle(end, 4);
+        pair.replicate(end, 4);
         pair.agree_with(&expected, seed);
         // The follower takes over where the leader left off.
         let successor = pair.follower.crash(seed, None);
@@ -296,7 +296,7 @@ fn a_follower_has_the_large_values_of_its_leader() {
         let engine = Arc::clone(&pair.leader.engine);
         let lsn = pair.meanwhile(|| chains::execute(&engine, &step)).expect("written");
         expected.apply(&step);
-        pair.settle(lsn, 4);
+        pair.replicate(lsn, 4);
         pair.agree_with(&expected, seed);
     }
 }
@@ -305,7 +305,7 @@ fn a_follower_has_the_large_values_of_its_leader() {
 fn who_has_led_gives_up_what_others_lack() {
     let mut pair = Pair::new();
     let lsn = put(&pair.leader.engine, b"agreed", b"1").expect("put");
-    pair.settle(lsn, 9);
+    pair.replicate(lsn, 9);
     let committed = pair.leader.last();
     // Frames that the follower never gets.
     for n in 0..5u8 {
@@ -318,7 +318,7 @@ fn who_has_led_gives_up_what_others_lack() {
     (pair.leader, pair.follower) = (pair.follower, old);
     for n in 0..3u8 {
         let lsn = put(&pair.leader.engine, b"new", &[n]).expect("put");
-        pair.settle(lsn, 9);
+        pair.replicate(lsn, 9);
     }
     // Remains of the old frames on its disk are not mistaken for part of the log.
     let again = pair.follower.crash(2, None);
@@ -337,7 +337,7 @@ fn a_leader_with_little_memory_merges_again_and_again() {
     for round in 0..4u8 {
         for n in 0..200u8 {
             let lsn = put(&pair.leader.engine, &[n], &[round; 32 << 10]).expect("put");
-            pair.settle(lsn, 9);
+            pair.replicate(lsn, 9);
         }
         pair.on_both(merge);
     }
@@ -354,7 +354,7 @@ fn a_follower_reads_together_what_a_frame_replaces() {
     let set = |pair: &mut Pair, names: &[[u8; 2]], value: &[u8]| {
         let changes: Vec<_> = names.iter().map(|name| (&name[..], Some(value))).collect();
         let lsn = crate::common::write(&pair.leader.engine, 0, &changes).expect("written");
-        pair.settle(lsn, 9);
+        pair.replicate(lsn, 9);
     };
     names.chunks(50).for_each(|names| set(&mut pair, names, &[1; 1000]));
     wait_until!(pair.follower.engine.stats().cold_segments >= 20, pair.follower.engine.stats());
@@ -397,7 +397,7 @@ fn a_follower_takes_no_writes_and_only_the_next_frames() {
 fn frames_that_others_may_lack_are_uncommitted_after_a_start() {
     let mut pair = Pair::new();
     let lsn = put(&pair.leader.engine, b"agreed", b"1").expect("put");
-    pair.settle(lsn, 9);
+    pair.replicate(lsn, 9);
     let committed = pair.leader.last();
     let mut node = pair.leader;
     for term in 2..5 {
@@ -426,7 +426,7 @@ fn a_log_that_gives_up_a_segment_goes_on_in_the_one_before() {
     let mut pair = Pair::new();
     let large = vec![1; 40_000];
     let lsn = put(&pair.leader.engine, b"agreed", &large).expect("put");
-    pair.settle(lsn, 9);
+    pair.replicate(lsn, 9);
     let committed = pair.leader.last();
     // Does not fit in the same segment.
     pair.leader.write_alone(b"lost", &large);
@@ -437,7 +437,7 @@ fn a_log_that_gives_up_a_segment_goes_on_in_the_one_before() {
     pair.follower.engine.lead(2).expect("lead");
     (pair.leader, pair.follower) = (pair.follower, old);
     let lsn = put(&pair.leader.engine, b"new", b"1").expect("put");
-    pair.settle(lsn, 9);
+    pair.replicate(lsn, 9);
     let again = pair.follower.crash(3, None);
     assert_eq!(get(&again.engine, b"agreed"), Some(large));
     assert_eq!((get(&again.engine, b"new"), get(&again.engine, b"lost")), (Some(vec![b'1']), None));
@@ -458,7 +458,7 @@ fn a_follower_holds_expiry_for_as_long_as_its_leader() {
     let mut pair = Pair::new();
     let write = |pair: &mut Pair| {
         let lsn = put(&pair.leader.engine, b"key", b"value").expect("put");
-        pair.settle(lsn, 9);
+        pair.replicate(lsn, 9);
         pair.follower.engine.enter(0).is_expiry_held()
     };
     assert!(!write(&mut pair));
@@ -484,7 +484,7 @@ fn the_record_of_a_source_holds_expiry_on_a_new_leader_and_after_a_restart() {
         let op = if is_present { put } else { Op::Delete { key } };
         access.acquire(&key).expect("the lock").write(&[op]).expect("written");
         drop(access);
-        pair.settle(engine.written(), 9);
+        pair.replicate(engine.written(), 9);
         pair.follower.engine.has_source()
     };
     let mut pair = Pair::new();
@@ -583,7 +583,7 @@ fn a_corrupt_frame_is_not_read_for_a_follower() {
     let mut pair = Pair::new();
     for n in 0..40u8 {
         let lsn = put(&pair.leader.engine, &[n], &[n; 10_000]).expect("put");
-        pair.settle(lsn, 9);
+        pair.replicate(lsn, 9);
     }
     let Pair { leader: Node { io, engine, .. }, frames, .. } = pair;
     engine.set_max_memory(1);

@@ -15,7 +15,7 @@ use crate::common::list::{KIND, List, Lists, delta, strings};
 use crate::common::model::{Model, execute_in, random_step};
 use crate::common::rng::Rng;
 use crate::common::watch::{
-    CrashChecker, SMALL_BUDGET, assert_none, checkpoint, merge, with_lists,
+    CrashChecker, SMALL_BUDGET, assert_no_failures, checkpoint, merge, with_lists,
 };
 use crate::common::{NOW, get, key, put, quiet, rounds, run, wait, wait_for_space};
 
@@ -111,9 +111,9 @@ fn a_key_that_is_not_locked_makes_the_transaction_too_narrow() {
     let keys: Vec<_> = names.iter().map(|name| key(&engine, &access, 0, name)).collect();
     let other = keys.iter().find(|key| key.shard != keys[0].shard).expect("several shards");
     access.begin(Some(&mut keys[..1].iter().map(|key| key.shard))).expect("free");
-    assert!(access.acquire(&keys[0]).is_ok() && !access.is_too_narrow());
+    assert!(access.acquire(&keys[0]).is_ok() && !access.needs_more_shards());
     assert_eq!(access.read(other, true, |_| ()), Err(ReadError::Contended));
-    assert!(access.is_too_narrow());
+    assert!(access.needs_more_shards());
     assert!(access.roll_back());
 }
 
@@ -283,7 +283,7 @@ fn run_groups_with_crashes(seed: u64, groups: u64) -> (u64, Arc<CrashChecker>) {
             watch.acked.store(done, Ordering::SeqCst);
         }
         assert!(chains::Lists::read(&engine).as_ref() == Ok(&lists), "seed {seed}, {number}");
-        assert_none(&watch, &format!("seed {seed}, group {number}: {steps:?}"));
+        assert_no_failures(&watch, &format!("seed {seed}, group {number}: {steps:?}"));
     }
     watch.close(&engine);
     (again, watch)

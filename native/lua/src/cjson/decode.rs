@@ -184,7 +184,7 @@ impl Decoder<'_> {
             }
         }
         let may_be_number = matches!(rest.first(), Some(b'i' | b'I' | b'n' | b'N' | b'+'));
-        if self.settings.decode_invalid && may_be_number && is_no_json(rest) {
+        if self.settings.decode_invalid && may_be_number && is_non_json_number(rest) {
             return self.number();
         }
         Kind::Error("invalid token")
@@ -192,7 +192,7 @@ impl Decoder<'_> {
 
     fn number(&mut self) -> Kind {
         let rest = &self.text[self.at..];
-        if !self.settings.decode_invalid && is_no_json(rest) {
+        if !self.settings.decode_invalid && is_non_json_number(rest) {
             return Kind::Error("invalid number");
         }
         match number::read(rest) {
@@ -271,7 +271,7 @@ fn unicode(text: &[u8]) -> Option<(char, usize)> {
 
 /// Whether a number uses syntax that C accepts but JSON does not: a plus sign, a leading zero,
 /// hexadecimal, `inf` or `nan`.
-fn is_no_json(text: &[u8]) -> bool {
+fn is_non_json_number(text: &[u8]) -> bool {
     if text.first() == Some(&b'+') {
         return true;
     }

@@ -129,7 +129,7 @@ fn integer(
     setting: &mut i64,
     (min, max): (i64, i64),
 ) -> Result<(), Thrown> {
-    if !stack.is_nothing(at) {
+    if !stack.is_none_or_nil(at) {
         let value = i64::from(stack.integer(at)? as i32);
         if !(min..=max).contains(&value) {
             return Err(stack.bad(1, format!("expected integer between {min} and {max}")));

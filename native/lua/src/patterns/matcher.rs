@@ -136,14 +136,14 @@ impl<'m> Matcher<'m> {
                         Some(b'+') => return self.max_expand(s, p..end, 1),
                         Some(b'-') => return self.min_expand(s, p..end),
                         Some(b'?') => {
-                            if self.is_one(s, p..end)
+                            if self.matches_class(s, p..end)
                                 && let Some(found) = self.matches(s + 1, end + 1)?
                             {
                                 return Ok(Some(found));
                             }
                             p = end + 1;
                         }
-                        _ if self.is_one(s, p..end) => (s, p) = (s + 1, end),
+                        _ if self.matches_class(s, p..end) => (s, p) = (s + 1, end),
                         _ => return Ok(None),
                     }
                 }
@@ -249,7 +249,7 @@ impl<'m> Matcher<'m> {
     }
 
     /// Whether the byte at `s` exists and matches the class in this range of the pattern.
-    fn is_one(&self, s: usize, class: Range<usize>) -> bool {
+    fn matches_class(&self, s: usize, class: Range<usize>) -> bool {
         let Some(&byte) = self.text.get(s) else { return false };
         match self.pattern[class.clone()] {
             [b'.'] => true,
@@ -268,7 +268,7 @@ impl<'m> Matcher<'m> {
         min_expand: usize,
     ) -> Result<Option<usize>> {
         let mut count = 0;
-        while self.is_one(s + count, class.clone()) {
+        while self.matches_class(s + count, class.clone()) {
             count += 1;
             self.count_step()?;
         }
@@ -290,7 +290,7 @@ impl<'m> Matcher<'m> {
             if let Some(end) = self.matches(s, class.end + 1)? {
                 return Ok(Some(end));
             }
-            if !self.is_one(s, class.clone()) {
+            if !self.matches_class(s, class.clone()) {
                 return Ok(None);
             }
             s += 1;

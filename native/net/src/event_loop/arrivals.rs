@@ -9,7 +9,7 @@ use mio::unix::SourceFd;
 use mio::{Interest, Token};
 
 use super::{EventLoop, FIRST_LISTENER, MAX_LISTENERS};
-use crate::balance::receiving;
+use crate::balance::pick_thread;
 use crate::connection::{Connection, State};
 use crate::inbox::{Inbox, LoopEvent, Place, loads};
 use crate::listener::{ACCEPT_RETRY, Listener};
@@ -35,7 +35,7 @@ impl EventLoop {
                 Ok(None) => return,
                 Err(error) => {
                     self.failures.warn(format_args!("cannot accept a client: {error}"));
-                    self.accepts_again = Some(Instant::now() + ACCEPT_RETRY);
+                    self.accept_retry_at = Some(Instant::now() + ACCEPT_RETRY);
                     return;
                 }
             }
@@ -52,7 +52,7 @@ impl EventLoop {
                 Err(reply) => stream.refuse(&reply),
                 Ok(session) => {
                     let connection = Box::new(Connection::new(stream, session));
-                    if let Some(number) = receiving(&loads(inboxes, Instant::now())) {
+                    if let Some(number) = pick_thread(&loads(inboxes, Instant::now())) {
                         inboxes[number].push(LoopEvent::Connected(connection));
                     }
                 }
@@ -88,9 +88,9 @@ impl EventLoop {
     }
 
     /// Retries accepting clients after a failure, once the retry time has come.
-    pub(super) fn accept_again(&mut self, inboxes: &[Arc<Inbox>]) {
-        if self.accepts_again.is_some_and(|at| at <= Instant::now()) {
-            self.accepts_again = None;
+    pub(super) fn retry_accept(&mut self, inboxes: &[Arc<Inbox>]) {
+        if self.accept_retry_at.is_some_and(|at| at <= Instant::now()) {
+            self.accept_retry_at = None;
             (0..self.listeners.len()).for_each(|listener| self.accept(listener, inboxes));
         }
     }

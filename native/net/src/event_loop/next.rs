@@ -12,7 +12,7 @@ use crate::inbox::{LoopEvent, Place, Returned};
 
 impl EventLoop {
     /// Registers a wake-up for the event that the command waits for.
-    pub(super) fn ask_for(&mut self, place: Place, next: &Next, missing: Missing) {
+    pub(super) fn register_wakeup(&mut self, place: Place, next: &Next, missing: Missing) {
         let inbox = Arc::clone(&self.inbox);
         let wake = move || inbox.push(LoopEvent::Woken(place));
         let engine = self.server.engine();
@@ -60,7 +60,7 @@ impl EventLoop {
             Next::Again => State::Runnable,
             // The command is classified as long again after the client has read some replies.
             Next::Long if connection.is_stalled(&self.server) => State::Runnable,
-            Next::Long => return self.hand_over(place),
+            Next::Long => return self.run_on_worker(place),
             Next::Busy | Next::Cold | Next::Waiting if connection.woken => State::Runnable,
             Next::Busy | Next::Cold | Next::Waiting => State::Waiting,
             Next::Control(Control::Close) => return self.finish(place),
@@ -80,7 +80,7 @@ impl EventLoop {
     }
 
     /// Passes the next command to a worker.
-    pub(super) fn hand_over(&mut self, place: Place) {
+    pub(super) fn run_on_worker(&mut self, place: Place) {
         let Some(connection) = self.get(place) else { return };
         connection.state = State::OnWorker;
         let Some(mut session) = connection.session.take() else { return };

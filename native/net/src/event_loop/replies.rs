@@ -26,9 +26,14 @@ const BOTH: Interest = Interest::READABLE.add(Interest::WRITABLE);
 impl EventLoop {
     /// Sends the replies, now or when the log is durable, and registers a wake-up if the command
     /// waits.
-    pub(super) fn settle(&mut self, place: Place, progress: Progress, replies: &mut Vec<u8>) {
+    pub(super) fn handle_progress(
+        &mut self,
+        place: Place,
+        progress: Progress,
+        replies: &mut Vec<u8>,
+    ) {
         let Progress { wait, next, missing, took, .. } = progress;
-        self.ask_for(place, &next, missing);
+        self.register_wakeup(place, &next, missing);
         let durable = wait == 0 || self.server.engine().is_durable(wait);
         if durable && self.has_synced && !replies.is_empty() {
             // This reply could have been sent while this thread waited for the disk.

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, Read};
 
 use crate::functions::FUNCTION;
-use crate::input::{Input, at_hand, split_string};
+use crate::input::{Input, buffered, split_string};
 use crate::kind::{MODULE_2, MODULE_PRE_GA, VALKEY};
 use crate::module::ModuleType;
 use crate::skip::{ARRAY, CRON, Skipper, Stop};
@@ -233,7 +233,7 @@ impl<R: BufRead> Reader<R> {
                     None => continue,
                 },
                 END => return self.end(),
-                mark if self.skip_others(mark)? => continue,
+                mark if self.skip_vendor_opcode(mark)? => continue,
                 value_type => self.key(value_type, expiry_ms)?,
             };
             return Ok(Some(item));
@@ -251,7 +251,7 @@ impl<R: BufRead> Reader<R> {
         &mut self,
         use_both: impl FnOnce(&[u8], &[u8]) -> Result<(), E>,
     ) -> Result<bool, E> {
-        let buffer = at_hand(&mut self.input)?;
+        let buffer = buffered(&mut self.input)?;
         if let Some((&STRING, rest)) = buffer.split_first()
             && let Some((name, rest)) = split_string(rest)
             && let Some((value, rest)) = split_string(rest)
@@ -281,7 +281,7 @@ impl<R: BufRead> Reader<R> {
     }
 
     fn key(&mut self, value_type: u8, expiry_ms: Option<i64>) -> Result<Item, Error> {
-        if let Some(item) = self.others_key(value_type, expiry_ms)? {
+        if let Some(item) = self.vendor_key(value_type, expiry_ms)? {
             return Ok(item);
         }
         let kind = match value_type {

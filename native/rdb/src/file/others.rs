@@ -37,7 +37,7 @@ const TEMPLATES_SINCE: u16 = 15;
 
 impl<R: BufRead> Reader<R> {
     /// If `mark` is another program's opcode, consumes its operands and returns true.
-    pub(super) fn skip_others(&mut self, mark: u8) -> Result<bool, Error> {
+    pub(super) fn skip_vendor_opcode(&mut self, mark: u8) -> Result<bool, Error> {
         let mut input = Input(&mut self.input);
         match mark {
             _ if ENTERPRISE.contains(&mark) => drop(input.count()?),
@@ -61,7 +61,7 @@ impl<R: BufRead> Reader<R> {
     }
 
     /// Reads a key with one of this module's value types, and converts the value into a known type.
-    pub(super) fn others_key(
+    pub(super) fn vendor_key(
         &mut self,
         value_type: u8,
         expiry_ms: Option<i64>,

@@ -35,14 +35,14 @@ impl<R: BufRead> Tap<R> {
 
     /// The checksum of the bytes read so far.
     pub(super) fn sum(&mut self) -> io::Result<u64> {
-        self.hand_back()?;
+        self.consume_taken()?;
         Ok(self.digest.clone().finalize())
     }
 
     /// The underlying input, positioned after the bytes that were read.
     pub(super) fn into_inner(mut self) -> R {
         // This only touches buffered bytes, so it cannot fail.
-        let _ = self.hand_back();
+        let _ = self.consume_taken();
         self.file
     }
 
@@ -61,7 +61,7 @@ impl<R: BufRead> Tap<R> {
         self.unread = (bytes, 0);
     }
 
-    fn hand_back(&mut self) -> io::Result<()> {
+    fn consume_taken(&mut self) -> io::Result<()> {
         if self.taken > 0 {
             self.digest.update(&self.file.fill_buf()?[..self.taken]);
             self.file.consume(self.taken);
@@ -76,7 +76,7 @@ impl<R: BufRead> BufRead for Tap<R> {
     #[inline]
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         if self.taken > 0 && self.taken == self.file.fill_buf()?.len() {
-            self.hand_back()?;
+            self.consume_taken()?;
         }
         let (unread, used) = &self.unread;
         if *used < unread.len() {

@@ -88,7 +88,7 @@ fn transact(
     }
     cold::limit_restarts(ctx)?;
     run(ctx, attempt, (entry, args))?;
-    if ctx.access.is_too_narrow() {
+    if ctx.access.needs_more_shards() {
         return Err(Fault::Rerun(Rerun::Contended));
     }
     Ok(ctx.access.commit()?)

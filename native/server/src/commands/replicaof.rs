@@ -58,7 +58,8 @@ fn start(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     add_login(&mut source, ctx.caller.server.config().changed_source_login());
     ctx.bound(usize::MAX, 0)?;
     let is_empty =
-        crate::features::replicaof::snapshot::holdings(ctx.caller.server, ctx.access)? == (0, 0);
+        crate::features::replicaof::snapshot::content_counts(ctx.caller.server, ctx.access)?
+            == (0, 0);
     change(ctx, |records| {
         let Records { source: old, mut position } = match records {
             None if !is_empty && !replace => return Err(NOT_EMPTY),
@@ -129,7 +130,7 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
     // A store with its own data must be able to cancel before the snapshot replaces that data.
     let has_nothing = awaits_snapshot && {
         ctx.bound(usize::MAX, 0)?;
-        crate::features::replicaof::snapshot::holdings(server, ctx.access)? == (0, 0)
+        crate::features::replicaof::snapshot::content_counts(server, ctx.access)? == (0, 0)
     };
     let is_complete = !position.data.is_partial() && !has_nothing;
     // A stopped migration has already reported what is missing, so it needs no FORCE.
@@ -187,7 +188,7 @@ fn change(
     server.migration().publish(Some(records));
     drop(locked);
     // Clients blocked in a pop get READONLY.
-    server.blocked().recall_all();
+    server.blocked().wake_all();
     log::info!("migration: following {address}; clients cannot write until REPLICAOF NO ONE");
     await_sync(ctx);
     Ok(())

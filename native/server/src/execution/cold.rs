@@ -53,11 +53,11 @@ pub(crate) fn note_command(
     let names_only = entry.is(Trait::ReadsNoValue) || is_plain_set(entry, args);
     // A script's use of its keys is unknown. One that has stopped for a value probably reads more,
     // but a wrong guess must stay cheap.
-    let guesses = entry.is(Trait::RunsScript).then(|| access.misses_values());
+    let guesses = entry.is(Trait::RunsScript).then(|| access.has_missing_values());
     let mut end = end_read(entry, args);
     // Without keys, or with wrong arguments, there is nothing to fetch.
     for at in table::keys_of(entry, args).unwrap_or_default().iter().take(max_keys) {
-        if access.is_note_full() {
+        if access.is_fetch_full() {
             break;
         }
         let bytes = args[at.position];

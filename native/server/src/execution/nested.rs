@@ -35,7 +35,7 @@ pub(crate) fn nested(
         let transaction = ctx.access.is_in_transaction().then_some(ctx.events);
         server.track(session.client(), (entry, args), transaction);
     }
-    let (mark, position) = (ctx.reply.len(), session.place_to_show());
+    let (mark, position) = (ctx.reply.len(), session.monitor_position());
     let started = Instant::now();
     let (events, lookups) = (ctx.events.len(), ctx.tally.mark());
     let mut attempts = 0;
@@ -60,7 +60,7 @@ pub(crate) fn nested(
         cold::note_command(ctx.access, keyspace, (entry, args), usize::MAX);
         // A script or ONCE may have written before it stopped; any other command has done nothing.
         let may_have_written = entry.is(Trait::RunsScript) || entry.is(Trait::Wraps);
-        if may_have_written || !ctx.access.may_block() || !ctx.access.misses_anything() {
+        if may_have_written || !ctx.access.may_block() || !ctx.access.has_missing() {
             break outcome;
         }
         ctx.reply.truncate(mark);
@@ -122,6 +122,6 @@ fn report(
         let in_script = !outer.is(Trait::RunsTransaction) && !outer.is(Trait::Wraps);
         let origin = if in_script { Origin::Script } else { Origin::Client(client) };
         let line = monitors::line(origin, db, (entry, args), ctx.now_us);
-        session.show_later(line, position);
+        session.buffer_monitor_line(line, position);
     }
 }

@@ -110,7 +110,7 @@ pub fn engine_stats(ctx: &Context<'_, '_>) -> Stats {
 }
 
 /// Counters that other components keep and that are reported with the command counters.
-pub(crate) fn counted_by_others(ctx: &Context<'_, '_>) -> ExternalCounters {
+pub(crate) fn external_counters(ctx: &Context<'_, '_>) -> ExternalCounters {
     let stats = engine_stats(ctx);
     let evicted = ctx.limits.eviction.evicted();
     ExternalCounters { expired: stats.expired, evicted, freed: stats.objects_freed }

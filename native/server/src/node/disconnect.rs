@@ -43,11 +43,11 @@ pub(crate) fn is(client: &Client, account: &Arc<Account>) -> bool {
 
 /// Closes the matching clients' connections and stops executing their commands. The caller's own
 /// connection is closed after its reply.
-pub(crate) fn disconnect(ctx: &mut Context<'_, '_>, fits: impl Fn(&Client) -> bool) -> usize {
+pub(crate) fn disconnect(ctx: &mut Context<'_, '_>, matches: impl Fn(&Client) -> bool) -> usize {
     let own = ctx.caller.session.id();
     // The embedded API has no connection that could be closed.
     let mut listed = ctx.caller.server.clients().list();
-    listed.retain(|client| client.peer.transport != Transport::Embedded && fits(client));
+    listed.retain(|client| client.peer.transport != Transport::Embedded && matches(client));
     for client in &listed {
         if client.id == own {
             ctx.caller.session.close();

@@ -54,7 +54,7 @@ impl Server {
         let (timeout_s, limit) = (config.tunables().timeout_s.get(), self.clients_memory_limit());
         let limits = config.output_limits();
         let clients = self.clients().list();
-        let has_to_go = |client: &Arc<Client>| {
+        let must_disconnect = |client: &Arc<Client>| {
             let is_slow = client.is_too_slow(self.output_limit_of(client), now_ms)
                 || client.mailbox().is_overdue(limits.pubsub(), now_ms);
             if is_slow {
@@ -64,7 +64,7 @@ impl Server {
             }
             is_slow || is_idle(client, timeout_s, now_ms)
         };
-        let (gone, mut others): (Vec<_>, Vec<_>) = clients.into_iter().partition(has_to_go);
+        let (gone, mut others): (Vec<_>, Vec<_>) = clients.into_iter().partition(must_disconnect);
         if limit > 0 {
             others.retain(|client| client.peer.transport != Transport::Embedded);
             others.sort_by_key(|client| client.memory());

@@ -158,12 +158,12 @@ impl Server {
         drop(ends);
         // Other leaders may change keys without this node's engine reporting it.
         self.watches().break_all();
-        self.stats().reset_others(ExternalCounters::default());
+        self.stats().reset_external(ExternalCounters::default());
         let mut current = openings.current.0.write();
         *current = Arc::downgrade(&next);
         self.opening().is_replaced.store(true, Release);
         drop(current);
-        self.blocked().recall_all();
+        self.blocked().wake_all();
         self.mesh().wake_inbound();
         openings.watchers.lock().retain(|watcher| watcher());
         next

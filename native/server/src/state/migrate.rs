@@ -21,9 +21,13 @@ impl Migration {
     pub(crate) fn arrived(&self) -> impl Iterator<Item = &[u8]> {
         let answers = self.answers.get().and_then(|answers| answers.as_ref().ok());
         let split = answers.and_then(|answers| answers.split_at_checked(self.preamble));
-        let taken = split.filter(|(preamble, _)| preamble.iter().all(|answer| is_fine(answer)));
+        let taken = split.filter(|(preamble, _)| preamble.iter().all(|answer| is_success(answer)));
         let answers = taken.into_iter().flat_map(|(_, answers)| answers);
-        self.sent.iter().zip(answers).filter(|(_, answer)| is_fine(answer)).map(|(name, _)| &**name)
+        self.sent
+            .iter()
+            .zip(answers)
+            .filter(|(_, answer)| is_success(answer))
+            .map(|(name, _)| &**name)
     }
 
     /// The target's first error reply.
@@ -33,7 +37,7 @@ impl Migration {
     }
 }
 
-fn is_fine(answer: &[u8]) -> bool {
+fn is_success(answer: &[u8]) -> bool {
     !answer.starts_with(b"-")
 }
 

@@ -74,7 +74,7 @@ pub(crate) fn monitoring(entry: &CommandEntry) -> Refusal {
 }
 
 /// Whether the command accesses the keyspace, which a monitor must not.
-pub(crate) fn is_about_keys(entry: &CommandEntry) -> bool {
+pub(crate) fn accesses_keyspace(entry: &CommandEntry) -> bool {
     [Flag::Write, Flag::Readonly, Flag::MayReplicate].iter().any(|&flag| entry.has(flag))
 }
 

@@ -18,7 +18,7 @@ fn root(document: &Document) -> Json {
 }
 
 /// Checks that a document round-trips through its image and through its text.
-fn written_and_read(document: &Document) {
+fn check_round_trip(document: &Document) {
     let (image, value) = (document.encode(), root(document));
     assert_eq!(image.len(), document.image_len());
     assert!(value.depth() <= MAX_DEPTH);
@@ -46,11 +46,11 @@ fuzz_target!(|data: &[u8]| {
     let path = parts.next().unwrap_or_default();
     let from_text = || text::parse(str::from_utf8(document).ok()?).ok().map(Document::new);
     let Some(mut document) = Document::decode(document).ok().or_else(from_text) else { return };
-    written_and_read(&document);
+    check_round_trip(&document);
     if let Ok(path) = str::from_utf8(path) {
         find(&root(&document), path);
     }
     if document.apply(delta).is_ok() {
-        written_and_read(&document);
+        check_round_trip(&document);
     }
 });

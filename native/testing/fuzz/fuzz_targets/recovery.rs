@@ -74,13 +74,13 @@ fn change<'a>(file: &mut Vec<u8>, input: &'a [u8]) -> &'a [u8] {
         }
     }
     if head[7] & 1 == 1 {
-        mend(file, to / BLOCK * BLOCK);
+        fix_checksum(file, to / BLOCK * BLOCK);
     }
     &rest[bytes.len()..]
 }
 
 /// Recomputes the checksum of the segment or frame header at `at`.
-fn mend(file: &mut [u8], at: usize) {
+fn fix_checksum(file: &mut [u8], at: usize) {
     let Some(header) = file.get_mut(at..at + 64) else { return };
     let (place, from) = if at == 0 { (8, 12) } else { (4, 8) };
     let sum = crc32c::crc32c(&header[from..]);

@@ -34,7 +34,7 @@ fn is_of(key: Key, slot: Slot) -> bool {
 }
 
 /// The version that a reader finds, 0 for none.
-fn look(reader: &IndexReader, key: Key, guard: &Guard) -> u64 {
+fn lookup(reader: &IndexReader, key: Key, guard: &Guard) -> u64 {
     let found = reader.find(key.hash, guard, |slot| is_of(key, slot));
     found.map_or(0, |slot| {
         assert!(slot.hash() == key.hash && is_of(key, slot), "another key's entry");
@@ -67,7 +67,7 @@ fn fill(index: &mut Index, count: u64) {
 
 /// Runs `write` concurrently with two calls of `read`, each under its own guard, and then checks
 /// the result with `then`.
-fn beside(
+fn run_concurrently(
     preemptions: usize,
     prepare: fn(&mut Index),
     write: fn(&mut Index),
@@ -95,12 +95,12 @@ fn beside(
 /// A key's entry is replaced twice: it is never missed, and its version never decreases.
 pub fn replaced_entries_are_not_missed() {
     let read = |reader: &IndexReader, guard: &Guard| {
-        let first = look(reader, A, guard);
-        let second = look(reader, A, guard);
+        let first = lookup(reader, A, guard);
+        let second = lookup(reader, A, guard);
         assert!(first >= 1 && second >= first, "{first}, then {second}");
     };
     let write = |index: &mut Index| (2..4).for_each(|version| set(index, A, version));
-    beside(3, |index| set(index, A, 1), write, read, |_, _| {});
+    run_concurrently(3, |index| set(index, A, 1), write, read, |_, _| {});
 }
 
 /// A key is removed, another takes its slot, and the first is reinserted elsewhere.
@@ -115,14 +115,14 @@ pub fn a_slot_taken_by_another_key_is_no_entry_of_the_old_one() {
         set(index, A, 2);
     };
     let read = |reader: &IndexReader, guard: &Guard| {
-        let seen = [A, A, A].map(|key| look(reader, key, guard));
+        let seen = [A, A, A].map(|key| lookup(reader, key, guard));
         // Version 1, absent, version 2: in this order only.
         let stage = |version: u64| [1, 0, 2].iter().position(|&stage| stage == version);
         assert!(seen.is_sorted_by_key(|&version| stage(version)), "{seen:?}");
-        assert_eq!(look(reader, C, guard), 1, "it is there all the time");
-        assert!(look(reader, B, guard) <= 1);
+        assert_eq!(lookup(reader, C, guard), 1, "it is there all the time");
+        assert!(lookup(reader, B, guard) <= 1);
     };
-    beside(2, prepare, write, read, |_, _| {});
+    run_concurrently(2, prepare, write, read, |_, _| {});
 }
 
 /// Slot reuse by a key with the same hash: only the record distinguishes them.
@@ -133,12 +133,12 @@ pub fn a_slot_taken_by_a_key_of_the_same_hash() {
         set(index, A, 2);
     };
     let read = |reader: &IndexReader, guard: &Guard| {
-        let seen = [A, A].map(|key| look(reader, key, guard));
+        let seen = [A, A].map(|key| lookup(reader, key, guard));
         let stage = |version: u64| [1, 0, 2].iter().position(|&stage| stage == version);
         assert!(seen.is_sorted_by_key(|&version| stage(version)), "{seen:?}");
-        assert!(look(reader, TWIN, guard) <= 1);
+        assert!(lookup(reader, TWIN, guard) <= 1);
     };
-    beside(3, |index| set(index, A, 1), write, read, |_, _| {});
+    run_concurrently(3, |index| set(index, A, 1), write, read, |_, _| {});
 }
 
 /// A key is found while the keys before it in its probe sequence are removed and inserted.
@@ -149,8 +149,8 @@ pub fn searches_get_past_entries_that_come_and_go() {
         remove(index, A);
         set(index, TWIN, 1);
     };
-    let read = |reader: &IndexReader, guard: &Guard| assert_eq!(look(reader, C, guard), 1);
-    beside(3, prepare, write, read, |_, _| {});
+    let read = |reader: &IndexReader, guard: &Guard| assert_eq!(lookup(reader, C, guard), 1);
+    run_concurrently(3, prepare, write, read, |_, _| {});
 }
 
 /// A crowded table is replaced by a clean one; later writes are visible there.
@@ -167,11 +167,11 @@ pub fn a_rebuilt_table_has_everything() {
         set(index, A, 2);
     };
     let read = |reader: &IndexReader, guard: &Guard| {
-        let (a, b) = (look(reader, A, guard), look(reader, B, guard));
+        let (a, b) = (lookup(reader, A, guard), lookup(reader, B, guard));
         assert!(a >= 1 && b == 1, "{a} {b}");
-        assert!(look(reader, A, guard) >= a);
+        assert!(lookup(reader, A, guard) >= a);
     };
-    beside(2, prepare, write, read, |index, trash| {
+    run_concurrently(2, prepare, write, read, |index, trash| {
         assert_eq!((index.tables(), trash.len()), (1, 1), "one table was replaced");
     });
 }
@@ -188,12 +188,12 @@ pub fn split_tables_have_everything() {
         set(index, A, 2);
     };
     let read = |reader: &IndexReader, guard: &Guard| {
-        let (a, far) = (look(reader, A, guard), look(reader, FAR, guard));
+        let (a, far) = (lookup(reader, A, guard), lookup(reader, FAR, guard));
         assert!(a >= 1 && far >= 1, "{a} {far}");
         // A later write is never visible before an earlier one.
-        assert!(look(reader, FAR, guard) >= a.max(far));
+        assert!(lookup(reader, FAR, guard) >= a.max(far));
     };
-    beside(2, prepare, write, read, |index, trash| {
+    run_concurrently(2, prepare, write, read, |index, trash| {
         // The table, the directory, and the empty table it leads to now.
         assert_eq!((index.tables(), trash.len()), (2, 3));
     });
@@ -215,12 +215,14 @@ pub fn a_shrunk_table_has_everything() {
         remove(index, B);
     };
     let read = |reader: &IndexReader, guard: &Guard| {
-        let (b, a) = (look(reader, B, guard), look(reader, A, guard));
+        let (b, a) = (lookup(reader, B, guard), lookup(reader, A, guard));
         assert!(a >= 1, "it is there all the time");
         assert!(b == 1 || a == 2, "the deletion was seen before the write that precedes it");
-        assert!(look(reader, A, guard) >= a);
+        assert!(lookup(reader, A, guard) >= a);
     };
-    beside(2, prepare, write, read, |_, trash| assert_eq!(trash.len(), 1, "the larger table"));
+    run_concurrently(2, prepare, write, read, |_, trash| {
+        assert_eq!(trash.len(), 1, "the larger table")
+    });
 }
 
 /// Recording an access concurrently with a write does not undo the write.
@@ -253,7 +255,7 @@ pub fn a_dropped_index_is_searched_to_the_end() {
         let (reader, _handle) = (index.reader(), index.reader());
         let thread = loom::thread::spawn(move || {
             let guard = pin();
-            let (first, second) = (look(&reader, A, &guard), look(&reader, A, &guard));
+            let (first, second) = (lookup(&reader, A, &guard), lookup(&reader, A, &guard));
             assert!(second <= first, "it came back");
         });
         drop(index);

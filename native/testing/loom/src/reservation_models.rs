@@ -103,7 +103,7 @@ impl Log {
             (end.frame_start, end.next) = (frame.end, frame.end + 1);
             frame
         });
-        self.reservation.settle(frame.end);
+        self.reservation.wait_for_writers(frame.end);
         self.read(frame)
     }
 
@@ -114,7 +114,7 @@ impl Log {
 }
 
 /// Runs `write` for writers 0 and 1 on their own threads, concurrently with `take`.
-fn beside<T: 'static>(
+fn run_concurrently<T: 'static>(
     preemptions: usize,
     segment: u64,
     write: fn(&Log, usize) -> T,
@@ -135,7 +135,7 @@ fn beside<T: 'static>(
 
 /// Each record appears exactly once, and complete, in its frame.
 pub fn a_frame_is_taken_when_its_records_are_there() {
-    beside(
+    run_concurrently(
         3,
         CELLS as u64,
         |log, writer| log.append(writer, 2, writer as u32 + 1),
@@ -185,7 +185,7 @@ pub fn only_the_last_record_becomes_longer() {
 /// No record crosses the end of its segment, even during a segment switch, and none is lost between
 /// the two.
 pub fn records_stay_in_their_segment() {
-    beside(
+    run_concurrently(
         3,
         // Two cells before the segment boundary.
         2 + 2 * SHORT,
@@ -210,7 +210,7 @@ pub fn records_stay_in_their_segment() {
 
 /// The committer sleeps when there is no work, and is woken for each record that arrives later.
 pub fn no_record_is_overlooked() {
-    beside(
+    run_concurrently(
         2,
         CELLS as u64,
         |log, writer| {

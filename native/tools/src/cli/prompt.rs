@@ -63,7 +63,9 @@ pub(super) fn run(session: &mut Session) -> Outcome<()> {
                     );
                 }
                 _ => {
-                    if let Err(error) = session.revive().and_then(|()| Ok(session.run(&words)?)) {
+                    if let Err(error) =
+                        session.reconnect_if_closed().and_then(|()| Ok(session.run(&words)?))
+                    {
                         eprintln!("{error}");
                     }
                 }

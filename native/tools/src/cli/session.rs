@@ -62,7 +62,7 @@ impl Session {
     ///
     /// # Errors
     /// The server cannot be reached, or the next command would rely on a transaction that was lost.
-    pub(super) fn revive(&mut self) -> Outcome<()> {
+    pub(super) fn reconnect_if_closed(&mut self) -> Outcome<()> {
         if self.connection.has_ended() {
             self.connection = Connection::open(&self.endpoint)?;
             if std::mem::take(&mut self.in_transaction) | std::mem::take(&mut self.is_watching) {
@@ -102,7 +102,7 @@ impl Session {
             }
         }
         if !self.in_transaction {
-            self.follow(name, &args[1..]);
+            self.track_state(name, &args[1..]);
         }
         Ok(true)
     }
@@ -121,7 +121,7 @@ impl Session {
     }
 
     /// Records how a successful command has changed the connection's state.
-    fn follow(&mut self, name: &str, arguments: &[Vec<u8>]) {
+    fn track_state(&mut self, name: &str, arguments: &[Vec<u8>]) {
         let endpoint = &mut self.endpoint;
         match (name, arguments) {
             ("multi", _) => self.in_transaction = true,

@@ -138,7 +138,7 @@ impl Log<'_> {
             }
             _ => {}
         }
-        let how = match use_of(entry, &words, self.target.is_mapped()) {
+        let how = match action_for(entry, &words, self.target.is_mapped()) {
             Action::Skip => {
                 self.report.passed_over += 1;
                 return Ok(());
@@ -184,7 +184,7 @@ impl Log<'_> {
     }
 }
 
-fn use_of(entry: &'static CommandEntry, words: &Args, mapped: bool) -> Action {
+fn action_for(entry: &'static CommandEntry, words: &Args, mapped: bool) -> Action {
     const OTHER_DATABASES: &str = "involves another database, and --db was given";
     let is_subcommand = |wanted: &[&str]| {
         let name = words.get(1).map(|word| word.to_ascii_lowercase()).unwrap_or_default();

@@ -80,7 +80,7 @@ fn import(options: &Options, report: &mut Report) -> Result<(), Failure> {
     let last = sources.len() - 1;
     let mut result = Ok(());
     for (at, source) in sources.iter().enumerate() {
-        result = one(source, at == 0, at == last, &mut target, report);
+        result = import_source(source, at == 0, at == last, &mut target, report);
         if result.is_err() {
             break;
         }
@@ -94,7 +94,7 @@ fn import(options: &Options, report: &mut Report) -> Result<(), Failure> {
     result.and(finished)
 }
 
-fn one(
+fn import_source(
     source: &Source,
     is_first: bool,
     is_last: bool,
@@ -168,8 +168,8 @@ fn content(head: &[u8]) -> Option<Content> {
     let word = first.split(u8::is_ascii_whitespace).next().unwrap_or_default();
     let word: Vec<u8> = word.iter().copied().filter(|byte| !b"\"'".contains(byte)).collect();
     // Comments may be longer than `head`.
-    let remarks = first.is_empty() && head.is_ascii();
-    (remarks || lookup(&word).is_some()).then_some(Content::Commands { typed: true })
+    let is_all_comments = first.is_empty() && head.is_ascii();
+    (is_all_comments || lookup(&word).is_some()).then_some(Content::Commands { typed: true })
 }
 
 #[cfg(test)]

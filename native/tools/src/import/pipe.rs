@@ -180,7 +180,7 @@ impl Pipe {
         if commands.names.is_empty() {
             Ok(())
         } else {
-            self.sent.send(commands).map_err(|_| gone())
+            self.sent.send(commands).map_err(|_| receiver_ended())
         }
     }
 
@@ -206,7 +206,7 @@ impl Pipe {
         name: &'static str,
         args: &[W],
     ) -> Result<Value, Failure> {
-        self.ask(name, args)?.recv().map_err(|_| gone())
+        self.ask(name, args)?.recv().map_err(|_| receiver_ended())
     }
 
     /// Waits for all replies. Returns their summary, and the connection's error if it failed.
@@ -228,7 +228,7 @@ impl Pipe {
 impl Output for Pipe {
     type Error = Failure;
 
-    fn make_way(&mut self, key: &[u8]) -> Result<bool, Failure> {
+    fn clear_key(&mut self, key: &[u8]) -> Result<bool, Failure> {
         if self.replace {
             return self.send("DEL", key, &[&encode(&[b"DEL", key])]).map(|()| true);
         }
@@ -245,7 +245,7 @@ impl Output for Pipe {
 }
 
 /// The error when the receiver thread has ended. `finish` reports the cause.
-fn gone() -> Failure {
+fn receiver_ended() -> Failure {
     Failure::Connection(ErrorKind::ConnectionAborted.into())
 }
 

@@ -135,7 +135,7 @@ impl<R: BufRead> Snapshot<'_, R> {
     }
 
     /// Returns whether a key is skipped, and counts it if so.
-    fn passes_over(&mut self, expiry_ms: Option<i64>) -> bool {
+    fn skips(&mut self, expiry_ms: Option<i64>) -> bool {
         if let Some(time) = expiry_ms.filter(|_| self.target.is_wanted()) {
             self.target.note_expiry(time);
         }
@@ -150,7 +150,7 @@ impl<R: BufRead> Snapshot<'_, R> {
 
     fn key(&mut self, key: Key) -> Result<(), Failure> {
         let value = self.reader.whole_value(self.target.whole)?;
-        if self.passes_over(key.expiry_ms) {
+        if self.skips(key.expiry_ms) {
             if value.is_none() {
                 self.reader.value(&mut ferric_rdb::Discard)?;
             }
@@ -190,10 +190,10 @@ impl<R: BufRead> Snapshot<'_, R> {
         let may_be_empty =
             value.len() < MAYBE_EMPTY_BYTES && !matches!(shape, Shape::String | Shape::Stream);
         // The server validates the values that it receives whole.
-        if may_be_empty || value.len() > self.target.whole || self.target.is_nowhere() {
+        if may_be_empty || value.len() > self.target.whole || self.target.is_dry_run() {
             let mut counted = EmptyCheck::default();
             decode::value(key.value_type, &mut &value[1..], &mut counted)?;
-            if counted.is_empty() || self.target.is_nowhere() {
+            if counted.is_empty() || self.target.is_dry_run() {
                 return Ok(counted.is_empty());
             }
         }
@@ -248,7 +248,7 @@ impl<R: BufRead> Snapshot<'_, R> {
     /// A value of a module, or of a type that only another program has.
     fn foreign(&mut self, foreign: Foreign) -> Result<(), Failure> {
         let Foreign { name, expiry_ms, kind } = foreign;
-        if self.passes_over(expiry_ms) {
+        if self.skips(expiry_ms) {
             return Ok(());
         }
         self.last = None;

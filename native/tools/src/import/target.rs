@@ -86,7 +86,7 @@ impl Target {
     /// The server's count of evicted keys once it has run everything sent so far. `None` if it
     /// refuses INFO or the connection is lost, which [`Pipe::finish`] reports.
     fn evicted_keys(&mut self) -> Option<u64> {
-        self.settle().ok()?;
+        self.barrier().ok()?;
         let reply = self.pipes.first_mut()?.call("INFO", &["INFO", "stats"]).ok()?;
         let Value::Bulk(info) = reply else { return None };
         let info = String::from_utf8_lossy(&info);
@@ -99,8 +99,8 @@ impl Target {
             return Ok(None);
         }
         match (&route, self.alone) {
-            (Route::Alone, 0) => self.settle()?,
-            (Route::Key(_), 1) => self.settle()?,
+            (Route::Alone, 0) => self.barrier()?,
+            (Route::Key(_), 1) => self.barrier()?,
             _ => {}
         }
         self.alone = match route {
@@ -125,12 +125,12 @@ impl Target {
     pub(super) fn end_groups(&mut self) -> Result<(), Failure> {
         self.pipes.iter_mut().try_for_each(Pipe::send_group)?;
         // Groups that the server has refused by the time of these replies are resent.
-        self.settle()?;
+        self.barrier()?;
         self.pipes.iter_mut().try_for_each(Pipe::send_group)
     }
 
     /// Waits until the server has run all commands sent so far.
-    fn settle(&mut self) -> Result<(), Failure> {
+    fn barrier(&mut self) -> Result<(), Failure> {
         let asked = self.pipes.iter_mut().map(|pipe| pipe.ask("PING", &["PING"]));
         let asked = asked.collect::<Result<Vec<_>, _>>()?;
         // A lost connection is reported by `finish`.
@@ -144,7 +144,7 @@ impl Target {
     }
 
     /// Whether a file is only checked.
-    pub(super) fn is_nowhere(&self) -> bool {
+    pub(super) fn is_dry_run(&self) -> bool {
         self.pipes.is_empty()
     }
 

@@ -141,5 +141,5 @@ fn work(
         let keys = if is_of_b { comparer.sides[0].missing(databases.0, &keys)? } else { keys };
         comparer.compare(databases, keys)?;
     }
-    if failed.load(Relaxed) { Ok(()) } else { comparer.settle() }
+    if failed.load(Relaxed) { Ok(()) } else { comparer.recheck_all() }
 }

@@ -64,11 +64,11 @@ impl<'c> Comparer<'c> {
                 self.suspects.entry(dbs).or_default().insert(key, suspect);
             }
         }
-        if self.bytes > MAX_BYTES { self.settle() } else { Ok(()) }
+        if self.bytes > MAX_BYTES { self.recheck_all() } else { Ok(()) }
     }
 
     /// Rechecks all suspect keys until each is equal, different or given up.
-    pub(super) fn settle(&mut self) -> Result<(), String> {
+    pub(super) fn recheck_all(&mut self) -> Result<(), String> {
         for round in 1..=MAX_ROUNDS {
             if self.suspects.is_empty() {
                 break;

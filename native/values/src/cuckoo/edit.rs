@@ -74,7 +74,7 @@ impl<'c> Edit<'c> {
             .find_map(|layer| Some((layer, self.find(layer, homes, 0)?)));
         match free {
             Some((layer, at)) => self.layers[layer].draft.set(at, [print]),
-            None if self.move_about(Fingerprint { print, homes }) => {}
+            None if self.relocate(Fingerprint { print, homes }) => {}
             None if self.shape.expansion == 0 => return Inserted::Full,
             None => {
                 let Some(layer) = self.grow() else { return Inserted::TooLarge };
@@ -89,7 +89,7 @@ impl<'c> Edit<'c> {
 
     /// Inserts into the newest layer by moving fingerprints to their alternate buckets. If
     /// `max_iterations` moves find no free slot, undoes them all and returns false.
-    fn move_about(&mut self, new: Fingerprint) -> bool {
+    fn relocate(&mut self, new: Fingerprint) -> bool {
         let layer = self.layers.len() - 1;
         let buckets = self.layers[layer].buckets;
         let (mut print, mut home) = (new.print, new.homes[0] % buckets);

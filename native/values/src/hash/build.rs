@@ -59,7 +59,7 @@ impl Builder {
         self.image.splice(..self.header, header);
         self.hashes.sort_unstable();
         let alike = self.hashes.windows(2).any(|two| two[0] == two[1]);
-        if alike && has_twice(Packed::of(&self.image)) {
+        if alike && has_duplicates(Packed::of(&self.image)) {
             return Err(Malformed);
         }
         let last_expiry = if self.expiring == len { self.last_expiry } else { 0 };
@@ -68,7 +68,7 @@ impl Builder {
 }
 
 /// Whether any name occurs twice.
-fn has_twice(fields: Packed<'_>) -> bool {
+fn has_duplicates(fields: Packed<'_>) -> bool {
     let mut names: Vec<&[u8]> = fields.entries().map(|(name, _)| name).collect();
     names.sort_unstable();
     names.windows(2).any(|two| two[0] == two[1])
@@ -103,6 +103,6 @@ mod tests {
     fn names_that_are_there_twice() {
         assert!(built(3, &[b"a", b"b", b"a"], 0).is_err());
         let image = |names| built(3, names, 0).expect("different names").image;
-        assert!(!has_twice(Packed::of(&image(&[b"a", b"b", b"c"]))));
+        assert!(!has_duplicates(Packed::of(&image(&[b"a", b"b", b"c"]))));
     }
 }

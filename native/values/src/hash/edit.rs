@@ -69,7 +69,7 @@ impl<'h, 'a> Edit<'h, 'a> {
                 for (name, field) in packed.entries().filter(|(_, field)| field.expiry_ms != 0) {
                     self.expiring += 1;
                     self.last_expiry = self.last_expiry.max(field.expiry_ms);
-                    if field.is_over(self.live.now_ms()) {
+                    if field.is_expired(self.live.now_ms()) {
                         self.drop_field(name, field.expiry_ms);
                     }
                 }
@@ -78,7 +78,7 @@ impl<'h, 'a> Edit<'h, 'a> {
             FormView::Table(fields) => {
                 self.expiring = fields.expiring();
                 self.last_expiry = fields.last_expiry().unwrap_or(0);
-                for name in fields.names_over(self.live.now_ms()).take(MAX_SWEPT_FIELDS) {
+                for name in fields.expired_names(self.live.now_ms()).take(MAX_SWEPT_FIELDS) {
                     self.drop_field(name, 1);
                     self.swept.push(name);
                 }
@@ -113,7 +113,7 @@ impl<'h, 'a> Edit<'h, 'a> {
     pub fn set(&mut self, name: &'a [u8], value: &[u8], expiry_ms: u64) -> bool {
         let old = self.get(name);
         // An expired field that has not been swept is invisible but still stored.
-        let stored = old.or_else(|| self.stored_over(name));
+        let stored = old.or_else(|| self.stored_expired(name));
         if stored.is_none() {
             self.len += 1;
         }
@@ -186,7 +186,7 @@ impl<'h, 'a> Edit<'h, 'a> {
     }
 
     /// An expired field of a large hash that stays stored unless it is overwritten.
-    fn stored_over(&self, name: &[u8]) -> Option<Field<'h>> {
+    fn stored_expired(&self, name: &[u8]) -> Option<Field<'h>> {
         match self.live.form() {
             FormView::Table(fields) if fields.expiring() > 0 && !self.swept.contains(&name) => {
                 fields.get(name)

@@ -108,12 +108,12 @@ impl Fields {
     }
 
     /// Number of fields that are expired at `now_ms`.
-    pub(super) fn over(&self, now_ms: u64) -> usize {
+    pub(super) fn count_expired(&self, now_ms: u64) -> usize {
         self.past(now_ms).count()
     }
 
     /// Names of the expired fields, earliest expiry first.
-    pub(super) fn names_over(&self, now_ms: u64) -> impl Iterator<Item = &[u8]> {
+    pub(super) fn expired_names(&self, now_ms: u64) -> impl Iterator<Item = &[u8]> {
         self.past(now_ms).flat_map(move |past| {
             let same = self.table.with_hash(past.seq);
             same.filter(move |(_, payload)| read(payload).expiry_ms == past.ms)
@@ -172,13 +172,13 @@ impl Fields {
         }
         self.table.remove(name);
         if self.ranks.are_sparse(self.len()) {
-            self.close_ranks();
+            self.renumber_ranks();
         }
     }
 
     /// Gives the fields consecutive ranks, in the same order.
     #[cold]
-    fn close_ranks(&mut self) {
+    fn renumber_ranks(&mut self) {
         let entries = by_rank(&self.table, self.ranks).into_iter().flatten();
         let names: Vec<Box<[u8]>> = entries.map(|(name, _)| name.into()).collect();
         for (rank, name) in (0u16..).zip(&names) {

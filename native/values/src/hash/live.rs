@@ -55,15 +55,15 @@ impl<'a> Live<'a> {
             FormView::Packed(packed) => packed.get(name)?,
             FormView::Table(fields) => fields.get(name)?,
         };
-        (!field.is_over(self.now_ms)).then_some(field)
+        (!field.is_expired(self.now_ms)).then_some(field)
     }
 
-    /// Number of fields. Takes a time that grows with [`Live::over`].
+    /// Number of fields. Takes a time that grows with [`Live::count_expired`].
     pub fn len(&self) -> usize {
         match self.form {
             FormView::Packed(packed) if !packed.is_expiring() => packed.len(),
             FormView::Packed(_) => self.packed().count(),
-            FormView::Table(fields) => fields.len() - fields.over(self.now_ms),
+            FormView::Table(fields) => fields.len() - fields.count_expired(self.now_ms),
         }
     }
 
@@ -89,10 +89,10 @@ impl<'a> Live<'a> {
 
     /// Number of stored expired fields, up to `limit`. Always 0 for a packed hash, where they are
     /// cheap to count.
-    pub fn over(&self, limit: usize) -> usize {
+    pub fn count_expired(&self, limit: usize) -> usize {
         match self.form {
             FormView::Packed(_) => 0,
-            FormView::Table(fields) => fields.names_over(self.now_ms).take(limit).count(),
+            FormView::Table(fields) => fields.expired_names(self.now_ms).take(limit).count(),
         }
     }
 
@@ -110,7 +110,7 @@ impl<'a> Live<'a> {
         match self.form {
             FormView::Packed(_) => self.packed().for_each(|(name, field)| visit(name, field)),
             FormView::Table(fields) => fields.for_each(|name, field| {
-                if !field.is_over(self.now_ms) {
+                if !field.is_expired(self.now_ms) {
                     visit(name, field);
                 }
             }),
@@ -133,7 +133,7 @@ impl<'a> Live<'a> {
             }
             FormView::Table(fields) => fields.table().scan(cursor, count, &mut |name, payload| {
                 let field = fields.field(payload);
-                if !field.is_over(now_ms) {
+                if !field.is_expired(now_ms) {
                     visit(name, field);
                 }
             }),
@@ -149,7 +149,7 @@ impl<'a> Live<'a> {
         for _ in 0..MAX_DRAWS {
             let (name, payload) = fields.table().random(dice)?;
             let field = fields.field(payload);
-            if !field.is_over(self.now_ms) {
+            if !field.is_expired(self.now_ms) {
                 return Some((name, field));
             }
         }
@@ -170,6 +170,6 @@ impl<'a> Live<'a> {
             FormView::Table(_) => super::Packed::of(&[]),
         };
         let now_ms = self.now_ms;
-        packed.entries().filter(move |(_, field)| !field.is_over(now_ms))
+        packed.entries().filter(move |(_, field)| !field.is_expired(now_ms))
     }
 }

@@ -53,7 +53,7 @@ pub struct Field<'a> {
 impl Field<'_> {
     /// Whether the field has expired. As for keys, the clock must be past the expiry.
     #[inline]
-    fn is_over(&self, now_ms: u64) -> bool {
+    fn is_expired(&self, now_ms: u64) -> bool {
         self.expiry_ms != 0 && now_ms > self.expiry_ms
     }
 }

@@ -17,7 +17,7 @@ static LARGE_ELEMENT_BYTES: AtomicUsize = AtomicUsize::new(CHUNK_BYTES);
 
 /// Sets the length from which new elements get a chunk of their own, for all lists in the process;
 /// 0 restores the default. Lets tests have large elements without writing many bytes.
-pub fn set_alone(len: usize) {
+pub fn set_large_element_bytes(len: usize) {
     LARGE_ELEMENT_BYTES.store(if len == 0 { CHUNK_BYTES } else { len }, Relaxed);
 }
 

@@ -100,11 +100,11 @@ impl<'l> Cursor<'l> {
         };
         let mut cursor =
             Cursor { directory, block: place.block, node: place.node, chunk: None, at: place.at };
-        cursor.look();
+        cursor.load_chunk();
         cursor
     }
 
-    fn look(&mut self) {
+    fn load_chunk(&mut self) {
         self.chunk = self.directory.block(self.block).and_then(|block| block.chunk(self.node));
     }
 
@@ -118,10 +118,10 @@ impl<'l> Cursor<'l> {
                 return Some(chunk.get(self.at - 1));
             }
             (self.node, self.at) = (self.node + 1, 0);
-            self.look();
+            self.load_chunk();
             if self.chunk.is_none() {
                 (self.block, self.node) = (self.block + 1, 0);
-                self.look();
+                self.load_chunk();
             }
         }
     }
@@ -143,7 +143,7 @@ impl<'l> Cursor<'l> {
                     self.node = self.directory.block(self.block)?.len() - 1;
                 }
             }
-            self.look();
+            self.load_chunk();
             self.at = self.chunk?.len();
         }
     }

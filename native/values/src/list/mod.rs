@@ -32,7 +32,7 @@ use super::page::{put_word, read_word};
 use super::wire::{MAX_NUMBER, Reader, bytes_len, put_bytes, put_number};
 use super::{Kind, ValueChange};
 use chunk::Chunk;
-pub use chunk::set_alone;
+pub use chunk::set_large_element_bytes;
 pub use delta::Delta;
 use delta::Step;
 use directory::{Block, Content, Directory};

@@ -10,7 +10,7 @@ pub enum Bound<'a> {
         /// The score.
         score: f64,
         /// After them.
-        behind: bool,
+        after: bool,
     },
     /// Before or after the entry with this score and member, which need not exist.
     Entry {
@@ -19,14 +19,14 @@ pub enum Bound<'a> {
         /// The member.
         member: &'a [u8],
         /// After the entry.
-        behind: bool,
+        after: bool,
     },
     /// A lexicographic boundary, for a set whose scores are all equal.
     Lex {
         /// The member.
         limit: Limit<'a>,
         /// After the member itself.
-        behind: bool,
+        after: bool,
     },
 }
 
@@ -45,21 +45,21 @@ impl Bound<'_> {
     /// Whether the bound comes after an entry. `member` is called only if the score does not
     /// decide.
     #[inline]
-    pub fn is_behind<'m>(&self, score: f64, member: impl FnOnce() -> &'m [u8]) -> bool {
+    pub fn is_after<'m>(&self, score: f64, member: impl FnOnce() -> &'m [u8]) -> bool {
         match *self {
-            Bound::Score { score: limit, behind } => score < limit || behind && score == limit,
-            Bound::Entry { score: limit, member: key, behind } => {
+            Bound::Score { score: limit, after } => score < limit || after && score == limit,
+            Bound::Entry { score: limit, member: key, after } => {
                 score < limit
                     || score == limit
                         && match member().cmp(key) {
                             Ordering::Less => true,
-                            Ordering::Equal => behind,
+                            Ordering::Equal => after,
                             Ordering::Greater => false,
                         }
             }
-            Bound::Lex { limit, behind } => {
+            Bound::Lex { limit, after } => {
                 let order = Limit::Member(member()).cmp(&limit);
-                order == Ordering::Less || behind && order == Ordering::Equal
+                order == Ordering::Less || after && order == Ordering::Equal
             }
         }
     }

@@ -100,7 +100,7 @@ impl Leaf {
     #[inline]
     pub fn position(&self, bound: &Bound<'_>) -> usize {
         let member = |slot: &Slot| member_at(&self.bytes, slot.start);
-        self.slots.partition_point(|slot| bound.is_behind(slot.score, || member(slot)))
+        self.slots.partition_point(|slot| bound.is_after(slot.score, || member(slot)))
     }
 
     /// Inserts an entry at position `at`.

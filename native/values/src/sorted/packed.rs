@@ -52,7 +52,7 @@ impl<'a> Packed<'a> {
 
     /// How many entries lie before `bound`.
     pub fn position(self, bound: &Bound<'_>) -> usize {
-        self.iter().take_while(|(score, member)| bound.is_behind(*score, || member)).count()
+        self.iter().take_while(|(score, member)| bound.is_after(*score, || member)).count()
     }
 
     /// Passes the entries with these ranks to `visit` until it breaks.

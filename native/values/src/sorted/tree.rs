@@ -122,7 +122,7 @@ impl Tree {
     fn child_at(&self, id: u32, level: usize, bound: &Bound<'_>) -> usize {
         let children = self.children(id);
         children[1..].partition_point(|child| {
-            bound.is_behind(child.first, || self.first_member(child.id, level - 1))
+            bound.is_after(child.first, || self.first_member(child.id, level - 1))
         })
     }
 

@@ -43,11 +43,11 @@ pub struct LexRange<'a> {
 
 impl LexRange<'_> {
     fn start(&self) -> Bound<'_> {
-        Bound::Lex { limit: self.min, behind: self.min_exclusive }
+        Bound::Lex { limit: self.min, after: self.min_exclusive }
     }
 
     fn end(&self) -> Bound<'_> {
-        Bound::Lex { limit: self.max, behind: !self.max_exclusive }
+        Bound::Lex { limit: self.max, after: !self.max_exclusive }
     }
 
     fn is_empty(&self) -> bool {
@@ -86,7 +86,7 @@ impl<'a> View<'a> {
             View::Packed(packed) => packed.find(member),
             View::Tree(tree) => {
                 let score = tree.score(member)?;
-                Some((tree.position(&Bound::Entry { score, member, behind: false }), score))
+                Some((tree.position(&Bound::Entry { score, member, after: false }), score))
             }
         }
     }
@@ -101,8 +101,8 @@ impl<'a> View<'a> {
 
     /// The ranks of the entries with scores in a range.
     pub fn ranks_by_score(self, range: &ScoreRange) -> Range<usize> {
-        let start = Bound::Score { score: range.min, behind: range.min_exclusive };
-        let end = Bound::Score { score: range.max, behind: !range.max_exclusive };
+        let start = Bound::Score { score: range.min, after: range.min_exclusive };
+        let end = Bound::Score { score: range.max, after: !range.max_exclusive };
         let start = self.position(&start);
         start..self.position(&end).max(start)
     }
@@ -179,7 +179,7 @@ fn packed_ranks_by_lex(
     end: &Bound<'_>,
     reverse: bool,
 ) -> Range<usize> {
-    let before = |bound: &Bound<'_>, (score, member): Entry<'_>| bound.is_behind(score, || member);
+    let before = |bound: &Bound<'_>, (score, member): Entry<'_>| bound.is_after(score, || member);
     let (Some(first), Some(last)) = (packed.iter().next(), packed.iter().last()) else {
         return 0..0;
     };

@@ -40,13 +40,13 @@ impl Groups {
         self.heap_bytes += group.heap_bytes();
         self.image_len += group.image_len();
         let old = self.by_name.insert(name, Arc::new(group));
-        self.count_out(old.as_deref());
+        self.subtract_sizes(old.as_deref());
     }
 
     /// Removes a group.
     pub(super) fn remove(&mut self, name: &[u8]) {
         let old = self.by_name.remove(name);
-        self.count_out(old.as_deref());
+        self.subtract_sizes(old.as_deref());
     }
 
     /// Runs `change` on a group and returns its result; `None` if there is no such group.
@@ -63,7 +63,7 @@ impl Groups {
         Some(result)
     }
 
-    fn count_out(&mut self, old: Option<&Group>) {
+    fn subtract_sizes(&mut self, old: Option<&Group>) {
         self.heap_bytes -= old.map_or(0, Group::heap_bytes);
         self.image_len -= old.map_or(0, Group::image_len);
     }

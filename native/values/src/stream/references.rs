@@ -127,7 +127,7 @@ impl Trim {
                 let live = u64::from(chunk.head.live);
                 visited += live as usize * stream.groups().len();
                 outcome = check(visited);
-                if outcome.is_err() || self.is_too_much(removed + ids.len() as u64 + live) {
+                if outcome.is_err() || self.exceeds_limit(removed + ids.len() as u64 + live) {
                     return false;
                 }
                 let is_within = self.takes_all(live, chunk.head.last, left(&ids));

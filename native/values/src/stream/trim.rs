@@ -108,7 +108,7 @@ impl Trim {
     /// `length` is the stream's length before the plan.
     fn take(&self, candidate: &Candidate<'_>, length: u64, plan: &mut Plan) -> bool {
         let length = length - plan.removed;
-        if self.is_done(length) || self.is_too_much(plan.removed + candidate.live) {
+        if self.is_done(length) || self.exceeds_limit(plan.removed + candidate.live) {
             return false;
         }
         if self.takes_all(candidate.live, candidate.last, length) {
@@ -154,7 +154,7 @@ impl Trim {
         matches!(self.bound, Bound::Length(max) if length <= max)
     }
 
-    pub(super) fn is_too_much(&self, removed: u64) -> bool {
+    pub(super) fn exceeds_limit(&self, removed: u64) -> bool {
         self.limit != 0 && removed > self.limit
     }
 

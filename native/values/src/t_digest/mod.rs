@@ -244,7 +244,7 @@ impl TDigest {
     }
 
     /// The delta that forgets all numbers.
-    pub fn resetting() -> Vec<u8> {
+    pub fn reset_delta() -> Vec<u8> {
         vec![RESET]
     }
 }

@@ -112,7 +112,7 @@ proptest! {
             let part = digest.estimates().cdf(found).expect("numbers");
             prop_assert!((0.0..=1.0).contains(&part));
         }
-        digest.apply(&TDigest::resetting()).expect("a delta of its own");
+        digest.apply(&TDigest::reset_delta()).expect("a delta of its own");
         prop_assert_eq!(digest, TDigest::new(compression).expect("a compression"));
     }
 

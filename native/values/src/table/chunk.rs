@@ -404,7 +404,7 @@ impl Chunk {
         offsets.close_gap(last, offset, len);
         self.len -= 1;
         self.end -= len as u32;
-        self.give_back();
+        self.shrink();
     }
 
     /// Moves the entries for which `goes` is true into a new chunk.
@@ -487,7 +487,7 @@ impl Chunk {
     }
 
     /// Shrinks the buffer if much of it is unused.
-    fn give_back(&mut self) {
+    fn shrink(&mut self) {
         const SLACK_BYTES: usize = 128;
         let needed = self.used() + self.len() * 3;
         if self.buffer.len() > needed + needed / 2 + SLACK_BYTES {

@@ -148,7 +148,7 @@ impl Table {
                 self.change(index, |chunk| chunk.push(hash.tag(), key, payload));
             }
         }
-        self.settle();
+        self.rebalance();
         is_new
     }
 
@@ -172,7 +172,7 @@ impl Table {
         self.weight -= weighed;
         self.len -= 1;
         self.change(index, |chunk| chunk.remove(at));
-        self.settle();
+        self.rebalance();
         true
     }
 
@@ -308,7 +308,7 @@ impl Table {
     }
 
     /// Splits or joins chunks until their number matches the entries' weight.
-    fn settle(&mut self) {
+    fn rebalance(&mut self) {
         let wanted = self.weight.div_ceil(CHUNK_WEIGHT).max(1);
         while self.chunks < wanted {
             self.divide();

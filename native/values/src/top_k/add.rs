@@ -37,7 +37,7 @@ impl<'t> Addition<'t> {
             self.restore(place);
             return None;
         }
-        let displaced = self.kept.first().filter(|lowest| !lowest.is_nobody()).cloned();
+        let displaced = self.kept.first().filter(|lowest| !lowest.is_free()).cloned();
         self.put(0, HeapSlot { count, item: Arc::from(item) });
         self.restore(0);
         displaced.map(|displaced| displaced.item)
@@ -54,7 +54,7 @@ impl<'t> Addition<'t> {
             } else if cell.fingerprint == fingerprint {
                 cell.count.saturating_add(by)
             } else {
-                match self.attack(cell.count, by) {
+                match self.try_decay(cell.count, by) {
                     Ok(count) => count,
                     Err(left) => {
                         if left != cell.count {
@@ -73,7 +73,7 @@ impl<'t> Addition<'t> {
 
     /// Tries up to `by` times to decay another item's count. `Ok` with the rest of `by` if the cell
     /// becomes free, otherwise `Err` with the remaining count.
-    fn attack(&mut self, mut count: u32, by: u32) -> Result<u32, u32> {
+    fn try_decay(&mut self, mut count: u32, by: u32) -> Result<u32, u32> {
         for left in (1..=by).rev() {
             if self.next_random() < self.shape.decay.powi(i32::try_from(count).unwrap_or(i32::MAX))
             {

@@ -106,12 +106,12 @@ struct HeapSlot {
 }
 
 impl HeapSlot {
-    fn is_nobody(&self) -> bool {
+    fn is_free(&self) -> bool {
         self.count == 0 && self.item.is_empty()
     }
 
     fn is(&self, item: &[u8]) -> bool {
-        *self.item == *item && !self.is_nobody()
+        *self.item == *item && !self.is_free()
     }
 }
 

@@ -35,7 +35,7 @@ const SEGMENT_PREFIX: &str = "segment-";
 
 /// Collects the engine's events until the power is cut.
 struct Listener {
-    fate: Arc<Mutex<FaultPlan>>,
+    fault_plan: Arc<Mutex<FaultPlan>>,
     events: Mutex<VecDeque<Event>>,
     /// A frame has been sealed, and its write has not completed.
     is_writing: AtomicBool,
@@ -43,8 +43,8 @@ struct Listener {
 
 impl Listener {
     fn push(&self, event: Event) {
-        let fate = self.fate.lock();
-        if !fate.is_off() {
+        let fault_plan = self.fault_plan.lock();
+        if !fault_plan.is_off() {
             self.events.lock().push_back(event);
         }
     }
@@ -85,8 +85,8 @@ impl Real {
         last_frame: Option<u64>,
         broken: Option<Broken>,
     ) -> Outcome<Real> {
-        let (fate, is_writing) = (Arc::clone(&disk.fate), AtomicBool::new(false));
-        let listener = Arc::new(Listener { fate, events: Mutex::default(), is_writing });
+        let (fault_plan, is_writing) = (Arc::clone(&disk.fault_plan), AtomicBool::new(false));
+        let listener = Arc::new(Listener { fault_plan, events: Mutex::default(), is_writing });
         let options = Options {
             dir: dir.to_owned(),
             replication: Some(Arc::clone(&listener) as _),
@@ -274,7 +274,7 @@ impl Engine for Real {
         }
         let image =
             outcome.map(|_| Image { files: read_files(&self.io, &path), ..Image::default() });
-        let kept = image.clone().ok().filter(|_| !self.listener.fate.lock().is_off());
+        let kept = image.clone().ok().filter(|_| !self.listener.fault_plan.lock().is_off());
         self.backups.borrow_mut().push((path, kept.unwrap_or_default()));
         image
     }

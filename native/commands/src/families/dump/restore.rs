@@ -83,7 +83,7 @@ pub(super) fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args[3].len(), MAX_BYTES)?;
     let value = payload::open(args[3])
         .ok_or(Fault::error("ERR DUMP payload version or checksum are wrong"))?;
-    let built = if value.is_modules() {
+    let built = if value.is_module_value() {
         modules::build(value)
     } else {
         let mut builder = Builder::new(&value, &ctx.limits.thresholds, ctx.access.format());

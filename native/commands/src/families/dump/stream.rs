@@ -21,11 +21,11 @@ const TOO_LARGE: Error = Error::Malformed("the stream is too large");
 /// Nodes end where the stream's chunks do.
 const NO_LIMITS: NodeLimits = NodeLimits { bytes: 0, entries: 0 };
 
-fn outer(id: Id) -> rdb::Id {
+fn to_rdb_id(id: Id) -> rdb::Id {
     rdb::Id { ms: id.ms, seq: id.seq }
 }
 
-fn inner(id: rdb::Id) -> Id {
+fn from_rdb_id(id: rdb::Id) -> Id {
     Id::new(id.ms, id.seq)
 }
 
@@ -74,16 +74,16 @@ pub(super) fn write(
             let mut word = |end: usize| &text[std::mem::replace(&mut start, end)..end];
             let pairs: Vec<(&[u8], &[u8])> =
                 ends.chunks_exact(2).map(|ends| (word(ends[0]), word(ends[1]))).collect();
-            nodes.entry(outer(entry.id), &pairs);
+            nodes.entry(to_rdb_id(entry.id), &pairs);
         }
         !writer.has_failed()
     })?;
     let state = view.state();
     let state = StreamState {
         len: state.length,
-        last: outer(state.last),
-        first: view.first_id().map(outer).unwrap_or_default(),
-        max_deleted: outer(state.max_deleted),
+        last: to_rdb_id(state.last),
+        first: view.first_id().map(to_rdb_id).unwrap_or_default(),
+        max_deleted: to_rdb_id(state.max_deleted),
         added: state.added,
     };
     let groups = stream.groups().map(|(name, group)| contents(name, group));
@@ -102,7 +102,7 @@ pub(super) fn write(
 fn records(known: &Idempotence) -> rdb::Idempotence {
     let producers = known.producers().map(|(name, producer)| rdb::Producer {
         name: name.to_vec(),
-        records: producer.records().map(|(name, id)| (name.to_vec(), outer(*id))).collect(),
+        records: producer.records().map(|(name, id)| (name.to_vec(), to_rdb_id(*id))).collect(),
     });
     let Idempotence { retention: Retention { duration_s, max_size }, added, duplicates, .. } =
         *known;
@@ -113,7 +113,7 @@ fn records(known: &Idempotence) -> rdb::Idempotence {
 fn contents(name: &[u8], group: &Group) -> GroupContents {
     let read = (group.read != UNKNOWN_READ).then_some(group.read as u64);
     let pending = group.pending().iter().map(|pending| rdb::Pending {
-        id: outer(pending.id),
+        id: to_rdb_id(pending.id),
         delivered_ms: pending.time_ms(),
         deliveries: pending.deliveries,
     });
@@ -121,10 +121,10 @@ fn contents(name: &[u8], group: &Group) -> GroupContents {
         let Consumer { name, seen_ms, active_ms, pending } = consumer;
         let active_ms = (*active_ms != 0).then_some(*active_ms);
         let consumer = rdb::Consumer { name: name.to_vec(), seen_ms: *seen_ms, active_ms };
-        (consumer, pending.iter().copied().map(outer).collect())
+        (consumer, pending.iter().copied().map(to_rdb_id).collect())
     });
-    let released = group.released().iter().map(|pending| outer(pending.id)).collect();
-    let group = rdb::Group { name: name.to_vec(), last: outer(group.last), read };
+    let released = group.released().iter().map(|pending| to_rdb_id(pending.id)).collect();
+    let group = rdb::Group { name: name.to_vec(), last: to_rdb_id(group.last), read };
     GroupContents { group, pending: pending.collect(), consumers: consumers.collect(), released }
 }
 
@@ -173,14 +173,14 @@ impl Builder {
         let texts: SmallVec<[_; 8]> =
             fields.iter().flat_map(|(name, value)| [name.text(), value.text()]).collect();
         let words: SmallVec<[&[u8]; 8]> = texts.iter().map(|text| &text[..]).collect();
-        self.entries.append(inner(id), std::mem::take(&mut self.new_node), &words);
+        self.entries.append(from_rdb_id(id), std::mem::take(&mut self.new_node), &words);
         if self.entries.as_bytes().len() < DELTA_BATCH_BYTES { Ok(()) } else { self.add_entries() }
     }
 
     pub(super) fn state(&mut self, state: &StreamState) -> Result<(), Error> {
         self.add_entries()?;
         let mut delta = Delta::default();
-        delta.set_state(inner(state.last), state.added, inner(state.max_deleted));
+        delta.set_state(from_rdb_id(state.last), state.added, from_rdb_id(state.max_deleted));
         self.apply(&delta)
     }
 
@@ -192,7 +192,7 @@ impl Builder {
         let read = group.read.map_or(UNKNOWN_READ, |read| read as i64);
         let mut delta = Delta::default();
         delta.group(&self.group);
-        delta.set_group_position(inner(group.last), read);
+        delta.set_group_position(from_rdb_id(group.last), read);
         self.apply(&delta)
     }
 
@@ -202,11 +202,11 @@ impl Builder {
             return Err(MALFORMED);
         }
         self.consumer = Some(consumer.clone());
-        let delta = self.about_consumer(consumer);
+        let delta = self.consumer_delta(consumer);
         self.apply(&delta)
     }
 
-    fn about_consumer(&self, consumer: &rdb::Consumer) -> Delta {
+    fn consumer_delta(&self, consumer: &rdb::Consumer) -> Delta {
         let mut delta = Delta::default();
         delta.group(&self.group);
         delta.consumer(&consumer.name, consumer.seen_ms, consumer.active_ms.unwrap_or(0));
@@ -214,15 +214,15 @@ impl Builder {
     }
 
     pub(super) fn pending(&mut self, pending: &rdb::Pending) -> Result<(), Error> {
-        let mut delta = self.about_consumer(self.consumer.as_ref().ok_or(MALFORMED)?);
-        delta.deliver(pending.delivered_ms, pending.deliveries, &[inner(pending.id)]);
+        let mut delta = self.consumer_delta(self.consumer.as_ref().ok_or(MALFORMED)?);
+        delta.deliver(pending.delivered_ms, pending.deliveries, &[from_rdb_id(pending.id)]);
         self.apply(&delta)
     }
 
     pub(super) fn released(&mut self, pending: &rdb::Pending) -> Result<(), Error> {
         let mut delta = Delta::default();
         delta.group(&self.group);
-        delta.release(pending.deliveries, &[inner(pending.id)]);
+        delta.release(pending.deliveries, &[from_rdb_id(pending.id)]);
         self.apply(&delta)
     }
 
@@ -231,7 +231,7 @@ impl Builder {
         delta.retain(Retention { duration_s: known.duration_s, max_size: known.max_size });
         for producer in &known.producers {
             for (name, id) in &producer.records {
-                delta.record(&producer.name, name, inner(*id));
+                delta.record(&producer.name, name, from_rdb_id(*id));
                 // Each record repeats its producer's name, which the payload has only once.
                 self.apply(&std::mem::take(&mut delta))?;
             }

@@ -8,7 +8,7 @@ use ferric_server::testing::{Fixture, encode};
 /// Runs a command with binary arguments.
 fn call(fixture: &mut Fixture, args: &[&[u8]]) -> Value {
     let (out, progress) = fixture.feed(&encode(args));
-    fixture.settle(progress.wait);
+    fixture.wait_until_durable(progress.wait);
     Value::parse(&out).expect("RESP").expect("a whole reply").0
 }
 

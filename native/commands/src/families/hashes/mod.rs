@@ -29,7 +29,7 @@ fn view(
     let Context { access, reply, .. } = ctx;
     lookup.view_as::<Hash, _>(access, &key, |held| {
         let live = held.map_or(Live::empty(now_ms), |held| held.view.live(now_ms));
-        if live.over(1) > 0 {
+        if live.count_expired(1) > 0 {
             field_expiry.note(database, key.bytes, 0);
         }
         read(live, reply, &lookup)

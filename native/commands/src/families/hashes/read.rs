@@ -63,7 +63,7 @@ pub fn hstrlen(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `HLEN key`
 pub fn hlen(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     view(ctx, args[1], |live, reply, lookup| {
-        lookup.bound(live.over(MAX_KEYS + 1), MAX_KEYS)?;
+        lookup.bound(live.count_expired(MAX_KEYS + 1), MAX_KEYS)?;
         reply.integer(live.len() as i64);
         Ok(())
     })
@@ -158,7 +158,7 @@ pub fn hrandfield(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         [count, ref rest @ ..] => parse_count(count, rest)?,
     };
     view(ctx, args[1], |live, reply, lookup| {
-        lookup.bound(live.over(MAX_KEYS + 1), MAX_KEYS)?;
+        lookup.bound(live.count_expired(MAX_KEYS + 1), MAX_KEYS)?;
         let len = count.of(live.len());
         lookup.bound(len, MAX_KEYS)?;
         lookup.bound(live.bytes().saturating_mul(len) / live.stored().max(1), MAX_COPY)?;

@@ -5,7 +5,7 @@ use ferric_server::testing::{Fixture, encode};
 /// Runs a command with many arguments.
 fn run(fixture: &mut Fixture, args: &[&[u8]]) -> String {
     let (out, progress) = fixture.feed(&encode(args));
-    fixture.settle(progress.wait);
+    fixture.wait_until_durable(progress.wait);
     String::from_utf8_lossy(&out).into_owned()
 }
 

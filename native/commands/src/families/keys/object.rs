@@ -130,7 +130,7 @@ fn idletime(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `OBJECT REFCOUNT key`
 fn refcount(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let shares = !ctx.limits.eviction.keeps_use();
+    let shares = !ctx.limits.eviction.tracks_access();
     let Some(references) = value_info(ctx, args, |entry| match Kind::of(entry.meta.kind) {
         Some(Kind::String) if shares => string::references(entry.meta.flags, entry.value),
         _ => 1,

@@ -202,7 +202,7 @@ fn reset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;
     let held = lookup.modify_as::<TDigest>(&mut locked, &key)?.ok_or(MISSING)?;
-    let change = held.change(held.meta, &TDigest::resetting(), 1)?;
+    let change = held.change(held.meta, &TDigest::reset_delta(), 1)?;
     ctx.reply.ok();
     commit(&mut locked, &[(key, change)])
 }

@@ -9,7 +9,7 @@ use ferric_values::thresholds::Thresholds;
 use ferric_values::{Collection, ValueChange};
 
 use super::idempotence::{Recorder, Token};
-use super::ids::{self, IdRequest, is_sign, parse_wanted};
+use super::ids::{self, IdRequest, is_sign, parse_id_request};
 use super::references::References;
 use super::require_format_5;
 use crate::arguments::parse_i64_or_fault;
@@ -89,7 +89,7 @@ impl<'a> Options<'a> {
                 options.token = Some(token);
                 at += length;
             } else {
-                options.wanted = parse_wanted(arg)?;
+                options.wanted = parse_id_request(arg)?;
                 break;
             }
         }

@@ -10,7 +10,7 @@ use ferric_values::pattern::is_option;
 use ferric_values::stream::{Delta, Group, Id, Pending, Stream};
 
 use super::ids::{parse, parse_from};
-use super::pending::{once_more, since};
+use super::pending::{next_delivery_count, since};
 use super::read_group::Batch;
 use super::reply::{Budget, fault, no_group, put_entry, put_id};
 use crate::context::{Args, Context};
@@ -187,7 +187,8 @@ impl<'a> Claim<'a> {
             None if self.options.force => 1,
             _ => return Ok(false),
         };
-        let counted = if self.options.just_id { deliveries } else { once_more(deliveries) };
+        let counted =
+            if self.options.just_id { deliveries } else { next_delivery_count(deliveries) };
         let deliveries = self.options.deliveries.unwrap_or(counted);
         let time_ms = time(self.options.time_ms, self.now_ms, self.options.is_replaying);
         self.changed.insert(id, Some((time_ms, deliveries)));

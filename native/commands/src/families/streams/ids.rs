@@ -46,7 +46,7 @@ pub fn parse_or_end(arg: &[u8]) -> Result<Id, Fault> {
 ///
 /// # Errors
 /// The ID is invalid.
-pub fn parse_wanted(arg: &[u8]) -> Result<IdRequest, Fault> {
+pub fn parse_id_request(arg: &[u8]) -> Result<IdRequest, Fault> {
     if is_sign(arg, b'*') {
         return Ok(IdRequest::Any);
     }
@@ -158,11 +158,11 @@ mod tests {
 
     #[test]
     fn identifiers_wanted_by_xadd() {
-        assert_eq!(parse_wanted(b"*"), Ok(IdRequest::Any));
-        assert_eq!(parse_wanted(b"7-*"), Ok(IdRequest::InMillisecond(7)));
-        assert_eq!(parse_wanted(b"7"), Ok(IdRequest::Exactly(Id::new(7, 0))));
-        assert_eq!(parse_wanted(b"7-**"), Err(INVALID));
-        assert_eq!(parse_wanted(b"-"), Err(INVALID));
+        assert_eq!(parse_id_request(b"*"), Ok(IdRequest::Any));
+        assert_eq!(parse_id_request(b"7-*"), Ok(IdRequest::InMillisecond(7)));
+        assert_eq!(parse_id_request(b"7"), Ok(IdRequest::Exactly(Id::new(7, 0))));
+        assert_eq!(parse_id_request(b"7-**"), Err(INVALID));
+        assert_eq!(parse_id_request(b"-"), Err(INVALID));
     }
 
     #[test]

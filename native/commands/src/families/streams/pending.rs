@@ -165,6 +165,6 @@ pub fn since(now_ms: u64, then_ms: u64) -> i64 {
 pub const MAX_DELIVERIES: u64 = i64::MAX as u64;
 
 /// A delivery count after another delivery.
-pub fn once_more(deliveries: u64) -> u64 {
+pub fn next_delivery_count(deliveries: u64) -> u64 {
     deliveries.wrapping_add(u64::from(deliveries != MAX_DELIVERIES))
 }

@@ -10,7 +10,7 @@ use ferric_values::{Collection, Kind};
 
 use super::ids::{is_sign, parse};
 use super::lag::ReadCounter;
-use super::pending::{once_more, since};
+use super::pending::{next_delivery_count, since};
 use super::read::{ReadReply, Request};
 use super::reply::{Budget, Selection, limit, no_group, put_claimed, put_each, put_entry, put_id};
 use crate::context::{Args, BlockRequest, Context};
@@ -76,7 +76,7 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     // A key may be named more than once. Each read sees the changes of the earlier ones.
     let mut deltas: Vec<Delta> = Vec::with_capacity(keys.len());
-    let mut newcomer_at = Vec::new();
+    let mut new_consumer_keys = Vec::new();
     for (at, key) in keys.iter().enumerate() {
         let delta = lookup.modify_paged::<Stream, _>(&mut locked, key, |held, pages| {
             let Some(held) = held else { return Ok(Delta::default()) };
@@ -88,7 +88,7 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             let delta = delivery.from(&stream, pages, key.bytes, after[at])?;
             let is_new = stream.group(name).is_some_and(|group| group.named(consumer).is_none());
             if is_new && !delta.is_empty() {
-                newcomer_at.push(key);
+                new_consumer_keys.push(key);
             }
             Ok(delta)
         })?;
@@ -126,7 +126,7 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Ok(());
     }
     tend(&mut locked, &changes)?;
-    for key in newcomer_at {
+    for key in new_consumer_keys {
         ctx.events.note(Class::Stream, "xgroup-createconsumer", key);
     }
     Ok(())
@@ -199,7 +199,7 @@ impl Delivery<'_, '_> {
             self.again((view, pages), group, after, &mut delta)?;
             return Ok(delta);
         }
-        let idle = self.idle_ones((view, pages), group)?;
+        let idle = self.idle_entries((view, pages), group)?;
         let has_new = view.last_id().is_some_and(|last| last > group.last);
         // In Redis 7.0, a read that finds nothing has no effect and creates no consumer.
         if idle.is_empty() && !has_new {
@@ -212,14 +212,14 @@ impl Delivery<'_, '_> {
         let mut count = self.claim((view, pages), group, idle, &mut delta)?;
         if has_new && count < limit(self.request.count) && !self.budget.is_full(self.reply) {
             let max_count = self.request.count.saturating_sub(count as u64);
-            count += self.new_ones((view, pages), group, max_count, &mut delta)?;
+            count += self.deliver_new((view, pages), group, max_count, &mut delta)?;
         }
         self.reply.end_deferred_array(mark, count);
         Ok(delta)
     }
 
     /// The pending entries that CLAIM asks for. The first of them, if any, has not been deleted.
-    fn idle_ones(
+    fn idle_entries(
         &mut self,
         (view, pages): (View<'_>, &mut dyn PageSource),
         group: &Group,
@@ -280,7 +280,7 @@ impl Delivery<'_, '_> {
             view.with_entry(pending.id, pages, |entry| {
                 put_claimed(self.reply, &entry, idle_ms, pending.deliveries);
             })?;
-            batch.add(delta, self.now_ms, once_more(pending.deliveries), pending.id);
+            batch.add(delta, self.now_ms, next_delivery_count(pending.deliveries), pending.id);
             self.budget.spend(self.reply)?;
             count += 1;
             if count == limit(self.request.count) || self.budget.is_full(self.reply) {
@@ -294,7 +294,7 @@ impl Delivery<'_, '_> {
 
     /// Delivers up to `max_count` (0 for all) entries that are new to the group, and returns their
     /// number.
-    fn new_ones(
+    fn deliver_new(
         &mut self,
         (view, pages): (View<'_>, &mut dyn PageSource),
         group: &Group,
@@ -341,7 +341,7 @@ impl Delivery<'_, '_> {
             match view.with_entry(id, pages, |entry| put_entry(self.reply, &entry))? {
                 Some(()) => {
                     let deliveries = group.pending().get(id).map_or(0, |entry| entry.deliveries);
-                    batch.add(delta, self.now_ms, once_more(deliveries), id);
+                    batch.add(delta, self.now_ms, next_delivery_count(deliveries), id);
                 }
                 None => {
                     self.reply.array(2);

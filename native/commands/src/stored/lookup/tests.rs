@@ -138,7 +138,12 @@ fn a_snapshot_of_expiring_fields_keeps_their_deadlines() {
     let read = long(&tally, &events).view_as::<Hash, _>(&mut access, &key, |held| {
         let live = held.expect("there").view.live(4_102_444_800_001);
         meanwhile(server, "HPERSIST k FIELDS 1 f1");
-        Ok((live.len(), live.over(5), live.get(b"f1").is_some(), live.get(b"f3").is_some()))
+        Ok((
+            live.len(),
+            live.count_expired(5),
+            live.get(b"f1").is_some(),
+            live.get(b"f3").is_some(),
+        ))
     });
     assert_eq!(read.expect("read"), (ELEMENTS - 2, 2, false, true));
 }

@@ -64,7 +64,7 @@ pub static COMMANDS: &[Command] = &[
 const DANGEROUS: &[&str] = &["admin", "slow", "dangerous"];
 
 /// A subcommand that queries the cluster.
-const fn asks(
+const fn query(
     name: &'static str,
     arity: i32,
     tips: &'static [&'static str],
@@ -74,8 +74,8 @@ const fn asks(
 }
 
 /// A query subcommand for administrators.
-const fn asks_for_admins(name: &'static str, summary: &'static str) -> Command {
-    let row = asks(name, 3, NONDETERMINISTIC, summary);
+const fn admin_query(name: &'static str, summary: &'static str) -> Command {
+    let row = query(name, 3, NONDETERMINISTIC, summary);
     Command { flags: &[Admin, Stale], categories: DANGEROUS, ..row }
 }
 
@@ -98,8 +98,8 @@ static SUBCOMMANDS: &[Command] = &[
         tips: NONDETERMINISTIC,
         ..changes("bumpepoch", 2, "Begins a new configuration epoch.")
     },
-    asks_for_admins("count-failure-reports", "How many nodes report that a node has failed."),
-    asks("countkeysinslot", 3, &[], "How many keys a slot has here."),
+    admin_query("count-failure-reports", "How many nodes report that a node has failed."),
+    query("countkeysinslot", 3, &[], "How many keys a slot has here."),
     changes("delslots", -3, "Takes slots from this node."),
     Command {
         since: "7.0.0",
@@ -108,26 +108,26 @@ static SUBCOMMANDS: &[Command] = &[
     changes("failover", -2, "Has a replica take its master's place."),
     changes("flushslots", 2, "Takes all slots from this node."),
     changes("forget", 3, "Removes a node from the cluster."),
-    asks("getkeysinslot", 4, NONDETERMINISTIC, "Some keys of a slot."),
+    query("getkeysinslot", 4, NONDETERMINISTIC, "Some keys of a slot."),
     Command {
         flags: &[Loading, Stale],
         since: "5.0.0",
-        ..asks("help", 2, &[], "Lists the subcommands.")
+        ..query("help", 2, &[], "Lists the subcommands.")
     },
-    asks("info", 2, NONDETERMINISTIC, "Figures of the cluster."),
-    asks("keyslot", 3, &[], "The slot of a key."),
+    query("info", 2, NONDETERMINISTIC, "Figures of the cluster."),
+    query("keyslot", 3, &[], "The slot of a key."),
     Command {
         since: "7.0.0",
-        ..asks("links", 2, NONDETERMINISTIC, "The connections between nodes.")
+        ..query("links", 2, NONDETERMINISTIC, "The connections between nodes.")
     },
     changes("meet", -4, "Adds a node to the cluster."),
-    asks("myid", 2, &[], "The id of this node."),
+    query("myid", 2, &[], "The id of this node."),
     Command {
         since: "7.2.0",
-        ..asks("myshardid", 2, NONDETERMINISTIC, "The id of this node's shard.")
+        ..query("myshardid", 2, NONDETERMINISTIC, "The id of this node's shard.")
     },
-    asks("nodes", 2, NONDETERMINISTIC, "The nodes and their slots, as text."),
-    Command { since: "5.0.0", ..asks_for_admins("replicas", "The replicas of a node.") },
+    query("nodes", 2, NONDETERMINISTIC, "The nodes and their slots, as text."),
+    Command { since: "5.0.0", ..admin_query("replicas", "The replicas of a node.") },
     changes("replicate", 3, "Makes this node a replica of another one."),
     Command {
         flags: &[Admin, NoScript, Stale],
@@ -138,8 +138,8 @@ static SUBCOMMANDS: &[Command] = &[
     changes("setslot", -4, "Says to which node a slot belongs, or where it moves."),
     Command {
         since: "7.0.0",
-        ..asks("shards", 2, NONDETERMINISTIC, "The nodes by the slots that they serve.")
+        ..query("shards", 2, NONDETERMINISTIC, "The nodes by the slots that they serve.")
     },
-    asks_for_admins("slaves", "The replicas of a node."),
-    asks("slots", 2, NONDETERMINISTIC, "Which nodes serve which slots."),
+    admin_query("slaves", "The replicas of a node."),
+    query("slots", 2, NONDETERMINISTIC, "Which nodes serve which slots."),
 ];

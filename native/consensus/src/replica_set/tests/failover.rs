@@ -26,7 +26,7 @@ fn a_new_leader_is_elected_early_but_only_after_the_read_lease_has_ended() {
         let (mut group, leader, followers) = group(ids);
         let (start, term) = (group.now, group.set(leader).term());
         assert!(group.set(leader).has_read_lease(start));
-        group.away.push(leader);
+        group.isolated.push(leader);
         disconnect(&mut group, leader, &followers);
         group.tick(&followers, EARLY_VOTE_TICKS - 1);
         assert_eq!(group.leader(), None);
@@ -42,7 +42,7 @@ fn a_new_leader_is_elected_early_but_only_after_the_read_lease_has_ended() {
 #[test]
 fn followers_that_campaign_at_the_same_moment_do_not_split_the_vote() {
     let (mut group, leader, followers) = group(&[1, 2, 3]);
-    group.away.push(leader);
+    group.isolated.push(leader);
     group.tick(&followers, EARLY_VOTE_TICKS);
     disconnect(&mut group, leader, &followers);
     group.deliver();
@@ -52,9 +52,9 @@ fn followers_that_campaign_at_the_same_moment_do_not_split_the_vote() {
 #[test]
 fn the_follower_with_the_longer_log_wins_the_early_election() {
     let (mut group, leader, followers) = group(&[1, 2, 3]);
-    group.away = vec![followers[1]];
+    group.isolated = vec![followers[1]];
     group.write(leader);
-    group.away = vec![leader];
+    group.isolated = vec![leader];
     disconnect(&mut group, leader, &followers);
     group.tick(&followers, EARLY_VOTE_TICKS);
     assert_eq!(group.leader(), Some(followers[0]));
@@ -63,7 +63,7 @@ fn the_follower_with_the_longer_log_wins_the_early_election() {
 #[test]
 fn one_lost_connection_deposes_nobody() {
     let (mut group, leader, followers) = group(&[1, 2, 3]);
-    group.away.push(leader);
+    group.isolated.push(leader);
     disconnect(&mut group, leader, &followers[..1]);
     group.tick(&followers, ELECTION - 1);
     assert_eq!(group.leader(), None);
@@ -74,7 +74,7 @@ fn a_leader_that_reconnects_gets_the_whole_timeout_again() {
     let (mut group, leader, followers) = group(&[1, 2, 3]);
     disconnect(&mut group, leader, &followers);
     group.write(leader);
-    group.away.push(leader);
+    group.isolated.push(leader);
     group.tick(&followers, ELECTION - 1);
     assert_eq!(group.leader(), None);
 }

@@ -34,14 +34,14 @@ impl Group {
 #[test]
 fn a_member_without_its_log_does_not_elect_one_that_lags() {
     let (mut group, leader, [emptied, lagging]) = running();
-    group.away = vec![lagging];
+    group.isolated = vec![lagging];
     let acknowledged = group.write(leader);
     group.truncate(emptied, 0);
     group.restart(settings(emptied), FrameId::end_of_term(acknowledged.id.term));
-    group.away = vec![leader];
+    group.isolated = vec![leader];
     group.tick(&[emptied, lagging], 10 * ELECTION);
     assert_eq!(group.leader(), None);
-    group.away.clear();
+    group.isolated.clear();
     group.tick(&ALL, 10 * ELECTION);
     assert!(group.logs.iter().all(|log| log.contains(&acknowledged)));
     assert!(!group.set(emptied).is_lossy());
@@ -92,7 +92,7 @@ fn a_heartbeat_reveals_a_rolled_back_log() {
 fn assert_lease_ends_first(group: &mut Group, leader: u64) {
     let until = group.set(leader).serves_until().unwrap();
     assert!(group.now < until);
-    group.away = vec![leader];
+    group.isolated = vec![leader];
     group.elect();
     assert!(group.now >= until, "elected at {}, with a lease until {until}", group.now);
 }
@@ -164,7 +164,7 @@ fn one_member_leads_even_if_all_disks_are_full() {
     group.tick(&ALL, 10 * ELECTION);
     let now = group.now;
     assert!(group.set(leader).has_lease(now));
-    group.away = vec![leader];
+    group.isolated = vec![leader];
     assert!(followers.contains(&group.elect()));
 }
 
@@ -174,7 +174,7 @@ fn a_healthy_member_is_elected_before_an_impaired_one() {
         for which in 0..2 {
             let (mut group, leader, followers) = running();
             group.set(followers[which]).report_disk(disk, false);
-            group.away = vec![leader];
+            group.isolated = vec![leader];
             assert_eq!(group.elect(), followers[1 - which], "{disk:?}");
         }
     }
@@ -193,7 +193,7 @@ fn a_leader_steps_down_if_the_transfer_fails() {
             group.act(leader, actions, &[]);
         }
     }
-    group.away = group.set(leader).raft.raft.lead_transferee.into_iter().collect();
+    group.isolated = group.set(leader).raft.raft.lead_transferee.into_iter().collect();
     group.tick(&ALL, ELECTION);
     assert!(!group.set(leader).leads());
 }
@@ -227,7 +227,7 @@ fn a_corrupt_member_votes_but_leads_only_if_no_other_can() {
         assert!(set.is_peer_corrupt(corrupt) && !set.is_peer_impaired(corrupt));
         assert_eq!(set.is_peer_corrupt(other), all_corrupt);
         assert!(all_corrupt || set.transferee() == Some(other));
-        group.away = vec![leader];
+        group.isolated = vec![leader];
         let next = group.elect();
         assert!(next != leader && (all_corrupt || next == other));
     }

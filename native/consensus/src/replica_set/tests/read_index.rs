@@ -38,13 +38,13 @@ fn without_its_read_lease_a_leader_answers_only_when_a_majority_has_confirmed_it
     let mut group = Group::new(&[1, 2, 3, 4, 5]);
     let leader = group.elect();
     let (frame, follower) = (group.write(leader).id.number, leader % 5 + 1);
-    group.away = (1..=5).filter(|id| ![leader, follower].contains(id)).collect();
+    group.isolated = (1..=5).filter(|id| ![leader, follower].contains(id)).collect();
     group.now += ELECTION as u64 * TICK / 5;
     request(&mut group, follower);
     request(&mut group, leader);
     group.deliver();
     assert_eq!(group.read_indexes, []);
-    group.away.clear();
+    group.isolated.clear();
     group.tick(&[leader], 2);
     assert_eq!(group.read_indexes, [(leader, frame), (follower, frame)]);
 }
@@ -55,7 +55,7 @@ fn a_follower_that_distrusts_leases_gets_a_confirmation_round() {
     let leader = group.elect();
     let follower = leader % 5 + 1;
     group.write(leader);
-    group.away = (1..=5).filter(|id| ![leader, follower].contains(id)).collect();
+    group.isolated = (1..=5).filter(|id| ![leader, follower].contains(id)).collect();
     group.set(follower).settings.trusts_lease = false;
     request(&mut group, follower);
     group.deliver();
@@ -66,10 +66,10 @@ fn a_follower_that_distrusts_leases_gets_a_confirmation_round() {
 fn a_late_answer_does_not_count_for_a_later_request() {
     let (mut group, leader, follower) = group();
     request(&mut group, follower);
-    let (now, question) = (group.now, group.under_way.pop_front().unwrap());
+    let (now, question) = (group.now, group.in_flight.pop_front().unwrap());
     let late = group.set(leader).receive(question, now).unwrap().send;
     let frame = group.write(leader).id.number;
-    group.under_way.extend(late);
+    group.in_flight.extend(late);
     request(&mut group, follower);
     group.deliver();
     assert_eq!(group.read_indexes, [(follower, frame)]);
@@ -79,7 +79,7 @@ fn a_late_answer_does_not_count_for_a_later_request() {
 fn a_lost_request_is_repeated() {
     let (mut group, _, follower) = group();
     request(&mut group, follower);
-    group.under_way.clear();
+    group.in_flight.clear();
     group.tick(&[follower], 1);
     assert_eq!(group.read_indexes.len(), 1);
 }

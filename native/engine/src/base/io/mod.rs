@@ -116,7 +116,7 @@ pub trait Io: Send + Sync + 'static {
     }
 
     /// Makes a file system that frees the space of removed files lazily do so now.
-    fn settle_removals(&self, _dir: &Path) -> Result<()> {
+    fn reclaim_removed(&self, _dir: &Path) -> Result<()> {
         Ok(())
     }
 

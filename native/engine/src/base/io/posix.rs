@@ -140,8 +140,8 @@ impl Io for PosixIo {
         }
     }
 
-    fn settle_removals(&self, dir: &Path) -> Result<()> {
-        super::volume::settle_removals(or_current(dir))
+    fn reclaim_removed(&self, dir: &Path) -> Result<()> {
+        super::volume::reclaim_removed(or_current(dir))
     }
 
     fn reader(&self, depth: usize) -> Result<Box<dyn BatchReader>> {

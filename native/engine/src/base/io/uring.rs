@@ -128,8 +128,8 @@ impl Io for UringIo {
         PosixIo.volume(dir)
     }
 
-    fn settle_removals(&self, dir: &Path) -> Result<()> {
-        PosixIo.settle_removals(dir)
+    fn reclaim_removed(&self, dir: &Path) -> Result<()> {
+        PosixIo.reclaim_removed(dir)
     }
 
     fn reader(&self, depth: usize) -> Result<Box<dyn BatchReader>> {
@@ -265,14 +265,14 @@ impl File for UringFile {
             Some(result) => result?,
             None => self.posix.sync_data()?,
         }
-        self.shared.unsynced.settle(self.id, seen);
+        self.shared.unsynced.clear(self.id, seen);
         Ok(())
     }
 
     fn fill_zero(&self, len: u64) -> Result<()> {
         let seen = self.shared.unsynced.stamp(self.id);
         self.posix.fill_zero(len).inspect_err(|_| self.mark_unsynced())?;
-        self.shared.unsynced.settle(self.id, seen);
+        self.shared.unsynced.clear(self.id, seen);
         Ok(())
     }
 

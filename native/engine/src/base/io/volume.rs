@@ -48,9 +48,9 @@ impl Volume {
 
 /// Copy-on-write file systems free the blocks of a removed file with their next transaction, which
 /// can be half a minute away. Syncing the file system commits one.
-pub(super) fn settle_removals(dir: &Path) -> Result<()> {
+pub(super) fn reclaim_removed(dir: &Path) -> Result<()> {
     if !Volume::of(dir)?.copy_on_write {
         return Ok(());
     }
-    Os::settle_removals(&std::fs::File::open(dir)?)
+    Os::reclaim_removed(&std::fs::File::open(dir)?)
 }

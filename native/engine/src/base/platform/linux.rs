@@ -39,7 +39,7 @@ impl Platform for Linux {
         ignore_missing_dir_sync(dir.sync_all())
     }
 
-    fn settle_removals(dir: &File) -> Result<()> {
+    fn reclaim_removed(dir: &File) -> Result<()> {
         // SAFETY: the call takes no pointers, and the descriptor is open while `dir` is borrowed.
         succeeded(unsafe { libc::syncfs(dir.as_raw_fd()) })
     }

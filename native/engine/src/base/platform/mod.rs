@@ -36,7 +36,7 @@ pub(crate) trait Platform {
     fn sync_dir(dir: &File) -> Result<()>;
 
     /// Makes the file system release the blocks of removed files now.
-    fn settle_removals(dir: &File) -> Result<()>;
+    fn reclaim_removed(dir: &File) -> Result<()>;
 
     /// Makes the file at least `len` bytes long. Reserves the space if [`Volume::preallocates`].
     fn allocate(file: &File, len: u64) -> Result<()>;

@@ -43,7 +43,7 @@ impl Platform for Portable {
         Self::sync_data(dir)
     }
 
-    fn settle_removals(dir: &File) -> Result<()> {
+    fn reclaim_removed(dir: &File) -> Result<()> {
         Self::sync_data(dir)
     }
 

@@ -72,11 +72,11 @@ pub(crate) struct Deltas {
 impl Deltas {
     /// Adds a record with `len` bytes of changes.
     pub(crate) fn and(self, len: usize) -> Deltas {
-        Deltas { count: self.count.saturating_add(1), ..self.and_more(len) }
+        Deltas { count: self.count.saturating_add(1), ..self.plus_bytes(len) }
     }
 
     /// Adds `len` bytes to the last record.
-    pub(crate) fn and_more(self, len: usize) -> Deltas {
+    pub(crate) fn plus_bytes(self, len: usize) -> Deltas {
         Deltas { bytes: self.bytes.saturating_add(len as u64), ..self }
     }
 }

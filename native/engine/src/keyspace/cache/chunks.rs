@@ -88,7 +88,7 @@ impl Chunks {
 
     /// Raises the bound to cover all memory that now waits for readers, until the budget is set
     /// again. For a caller that has waited long enough for readers to finish.
-    pub(crate) fn concede(&self) {
+    pub(crate) fn raise_waiting_limit(&self) {
         self.max_waiting.fetch_max(self.waiting.load(Ordering::Relaxed), Ordering::Relaxed);
     }
 
@@ -129,7 +129,7 @@ impl Chunks {
     /// A chunk of the common size. `None` if there is no memory, or too much still waits for
     /// readers; the caller retries later.
     pub(super) fn take(self: &Arc<Self>) -> Option<Chunk> {
-        if self.is_clogged() {
+        if self.is_backlogged() {
             return None;
         }
         let spare = self.pool.lock().spare.pop();
@@ -141,11 +141,11 @@ impl Chunks {
 
     /// A chunk of `len` bytes, which may exceed the common size; `None` as for `take`.
     pub(super) fn take_sized(self: &Arc<Self>, len: usize) -> Option<Chunk> {
-        if self.is_clogged() { None } else { self.allocate(len) }
+        if self.is_backlogged() { None } else { self.allocate(len) }
     }
 
     /// Whether allocation is refused because too much memory waits for readers.
-    pub(crate) fn is_clogged(&self) -> bool {
+    pub(crate) fn is_backlogged(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > self.max_waiting.load(Ordering::Relaxed)
     }
 
@@ -296,11 +296,11 @@ mod tests {
         for _ in 0..1000 {
             epoch::pin().flush();
         }
-        assert!(chunks.is_clogged(), "3 MiB wait");
+        assert!(chunks.is_backlogged(), "3 MiB wait");
         assert!(chunks.take().is_none());
         assert_eq!(chunks.allocated(), (3 << 20) + chunks.size() as u64);
-        chunks.concede();
-        assert!(!chunks.is_clogged(), "who has waited long enough gets memory");
+        chunks.raise_waiting_limit();
+        assert!(!chunks.is_backlogged(), "who has waited long enough gets memory");
 
         done.send(()).expect("heard");
         thread.join().expect("joined");

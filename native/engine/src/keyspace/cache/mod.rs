@@ -253,7 +253,7 @@ impl Cache {
         while self.probation.held() + self.main.held() + growth > goal {
             let Some((which, oldest)) = self.victim(goal, guard) else { return true };
             // While too much memory waits for readers, further evictions would free none.
-            if done >= work || self.chunks.is_clogged() {
+            if done >= work || self.chunks.is_backlogged() {
                 return false;
             }
             let may_stay = which == QueueKind::Probation || done < work / 2;

@@ -164,7 +164,7 @@ impl Model {
         while !self.trim(work) {
             calls += 1;
             assert!(calls < 100_000, "each call gets on");
-            if self.chunks.is_clogged() {
+            if self.chunks.is_backlogged() {
                 epoch::pin().flush();
                 thread::sleep(Duration::from_micros(100));
             }

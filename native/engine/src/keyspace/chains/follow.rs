@@ -109,7 +109,7 @@ pub(crate) fn missing(
             Kind::Put | Kind::PutCompressed => shared && kind == Kind::BasePart,
             found => found == kind,
         };
-        let shared = records.of_others().contains(member);
+        let shared = records.shared_members().contains(member);
         let is_it =
             (of_key || shared) && is_kind(shared) && header.total_len() < member.size_bound();
         if is_it { Ok(()) } else { Err("unexpected record at this address".to_owned()) }

@@ -122,7 +122,7 @@ impl Load {
     pub(crate) fn take(&self, address: u64, (header, key, value): (Header, &[u8], &[u8])) {
         let Source::Chain { records, progress } = &self.source else { return };
         // A shared record may have any key. The address, which its checksum covers, identifies it.
-        let shared = || !records.of_others().is_empty() && records.contain(address);
+        let shared = || !records.shared_members().is_empty() && records.contain(address);
         let is_ours = header.space == self.value.space && *key == *self.key;
         let value = match header.kind {
             _ if !is_ours && !shared() => Err("the record belongs to another key"),

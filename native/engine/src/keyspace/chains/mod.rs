@@ -188,7 +188,7 @@ impl Chain {
 
     /// Whether its object is large and within 1/64 of its last measurement.
     #[inline]
-    pub(crate) fn is_about_as_measured(&self) -> bool {
+    pub(crate) fn is_near_measured_size(&self) -> bool {
         const LARGE: usize = 64 << 10;
         let now = || self.object.as_ref().map_or(0, |object| object.heap_bytes());
         self.object_bytes >= LARGE && now().abs_diff(self.object_bytes) < self.object_bytes / 64
@@ -285,7 +285,7 @@ impl Records {
     }
 
     /// The value's records that belong to other keys.
-    pub(crate) fn of_others(&self) -> &[Member] {
+    pub(crate) fn shared_members(&self) -> &[Member] {
         self.members.get(1..1 + self.shared as usize).unwrap_or_default()
     }
 
@@ -331,7 +331,7 @@ impl Records {
     /// Replaces the newest record, a delta, by `delta`, which has `len` more bytes of changes.
     /// Returns the old one.
     pub(crate) fn extend_last(&mut self, delta: Member, len: usize) -> Option<Member> {
-        self.deltas = self.deltas.and_more(len);
+        self.deltas = self.deltas.plus_bytes(len);
         self.members.last_mut().map(|last| std::mem::replace(last, delta))
     }
 

@@ -121,7 +121,7 @@ pub(crate) struct RewriteJob {
 
 impl RewriteJob {
     /// Whether the base was requested, and not merely due.
-    pub(crate) fn is_asked_for(&self) -> bool {
+    pub(crate) fn is_requested(&self) -> bool {
         self.done.is_some()
     }
 

@@ -97,7 +97,7 @@ impl Chains {
         };
         chain.records.count_in(live);
         chain.count_size(live);
-        if !chain.records.of_others().is_empty() {
+        if !chain.records.shared_members().is_empty() {
             self.sharing.insert(handle);
         }
         chain.stamp = self.next_stamp;

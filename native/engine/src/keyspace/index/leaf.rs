@@ -70,7 +70,7 @@ impl Leaf {
     /// Removes the entry at `at`.
     pub(crate) fn remove(&mut self, at: usize) {
         // No tombstone is needed if the next slot is empty.
-        let is_last = self.table.ends_behind(at);
+        let is_last = self.table.is_next_empty(at);
         self.live -= 1;
         self.used -= u32::from(is_last);
         self.table.cells()[at].clear(is_last);

@@ -91,7 +91,7 @@ impl Table {
     }
 
     /// Whether the slot after `at` was never used.
-    pub(crate) fn ends_behind(&self, at: usize) -> bool {
+    pub(crate) fn is_next_empty(&self, at: usize) -> bool {
         self.cells[(at + 1) & self.mask()].load().is_empty()
     }
 

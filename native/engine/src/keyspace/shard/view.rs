@@ -69,7 +69,7 @@ impl View {
     /// A reader that has seen one key of a batch either sees here that it is in progress, or sees
     /// all of it: the position is set in all affected shards before the first key changes.
     #[inline]
-    pub(crate) fn settled_below(&self) -> u64 {
+    pub(crate) fn stable_below(&self) -> u64 {
         self.batch.load(Ordering::Acquire)
     }
 

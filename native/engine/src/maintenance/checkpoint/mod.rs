@@ -84,9 +84,9 @@ impl Checkpointer {
     /// # Errors
     /// As for `publish`.
     pub(crate) fn release(&mut self, removed: &[u64]) -> Result<Option<String>, String> {
-        let doomed = self.ranges(removed);
+        let removed_ranges = self.ranges(removed);
         for shard in 0..self.core.keyspace.shards().len() {
-            self.spaces_without(shard, &doomed)?;
+            self.spaces_without(shard, &removed_ranges)?;
         }
         // The writes that made their records garbage must be durable before the segments are
         // removed.
@@ -113,10 +113,10 @@ impl Checkpointer {
         })
     }
 
-    /// See [`crate::base::io::Io::settle_removals`].
-    pub(crate) fn settle_removals(&self) {
+    /// See [`crate::base::io::Io::reclaim_removed`].
+    pub(crate) fn reclaim_removed(&self) {
         // If this fails, the space is still freed, only later.
-        drop(self.files.io.settle_removals(&self.files.dir));
+        drop(self.files.io.reclaim_removed(&self.files.dir));
     }
 
     /// Makes `list` the current segment list, and removes the files that it no longer names.
@@ -135,7 +135,8 @@ impl Checkpointer {
     fn write(&self, id: u64, removed: &[u64]) -> Result<(TakenCheckpoint, SegmentsFile), String> {
         let failed = |error: std::io::Error| format!("writing checkpoint {id}: {error}");
         let core = &*self.core;
-        let settled = Some(core.log.sequence()).filter(|_| core.log.undurable() == 0).unwrap_or(0);
+        let durable_sequence =
+            Some(core.log.sequence()).filter(|_| core.log.undurable() == 0).unwrap_or(0);
         let (mark, used_s) = (core.log.mark(), core.time.now_s());
         // Read under a lock that every writer of the table holds, so the table is not older than
         // `mark`.
@@ -144,9 +145,9 @@ impl Checkpointer {
         drop(shard);
         let file = self.files.create_checkpoint().map_err(failed)?;
         let mut writer = Writer::new(file);
-        let doomed = self.ranges(removed);
+        let removed_ranges = self.ranges(removed);
         for shard in 0..core.keyspace.shards().len() {
-            self.copy_shard(shard, &doomed, &mut writer)?;
+            self.copy_shard(shard, &removed_ranges, &mut writer)?;
             writer.end_section();
         }
         let sequence = core.log.sequence();
@@ -170,7 +171,12 @@ impl Checkpointer {
         let bytes = writer.finish(footer).map_err(failed)?;
         self.files.name_checkpoint(id).map_err(failed)?;
         Ok((
-            TakenCheckpoint { begin: mark.position, sequence: settled, bytes, left_over: None },
+            TakenCheckpoint {
+                begin: mark.position,
+                sequence: durable_sequence,
+                bytes,
+                left_over: None,
+            },
             list,
         ))
     }
@@ -180,14 +186,15 @@ impl Checkpointer {
     fn copy_shard(
         &self,
         shard: usize,
-        doomed: &[Range<u64>],
+        removed_ranges: &[Range<u64>],
         writer: &mut Writer,
     ) -> Result<(), String> {
-        let ids = self.spaces_without(shard, doomed)?;
+        let ids = self.spaces_without(shard, removed_ranges)?;
         for id in ids {
             let mut from = 0;
             while let Some(copy) = self.copy_table(shard, id, from) {
-                let in_use = |slot: &Slot| doomed.iter().any(|of| of.contains(&slot.address()));
+                let in_use =
+                    |slot: &Slot| removed_ranges.iter().any(|of| of.contains(&slot.address()));
                 if copy.slots.iter().any(in_use) {
                     return Err(STILL_IN_USE.into());
                 }
@@ -200,13 +207,17 @@ impl Checkpointer {
     }
 
     /// The generations of a shard's key spaces. Fails if a live record, including one of a chain,
-    /// is in a `doomed` range.
-    fn spaces_without(&self, shard: usize, doomed: &[Range<u64>]) -> Result<Vec<u32>, String> {
+    /// is in a `removed_ranges` range.
+    fn spaces_without(
+        &self,
+        shard: usize,
+        removed_ranges: &[Range<u64>],
+    ) -> Result<Vec<u32>, String> {
         let size = self.core.log.segments.size();
         let shard = self.core.keyspace.shards()[shard].read();
         let span = |of: &Range<u64>| ((of.end - of.start) / size) as u32;
         let in_use = |of: &Range<u64>| shard.live.of(of.start, span(of)).records > 0;
-        if doomed.iter().any(in_use) {
+        if removed_ranges.iter().any(in_use) {
             return Err(STILL_IN_USE.into());
         }
         Ok(shard.spaces.iter().map(|space| space.id).collect())

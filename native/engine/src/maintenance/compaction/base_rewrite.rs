@@ -124,10 +124,9 @@ fn sharing(
     for (shard, number) in core.keyspace.shards().iter().zip(0..) {
         let shard = shard.read();
         for space in &shard.spaces {
-            let of_inputs = space
-                .chains
-                .sharing()
-                .filter(|(_, chain)| which(chain) && are_in(inputs, chain.records.of_others()));
+            let of_inputs = space.chains.sharing().filter(|(_, chain)| {
+                which(chain) && are_in(inputs, chain.records.shared_members())
+            });
             values.extend(of_inputs.map(|(handle, chain)| ColdValue {
                 shard: number,
                 space: space.id,

@@ -63,14 +63,14 @@ pub(crate) struct Goal<'g> {
     pub costly: &'g BTreeSet<u64>,
 }
 
-/// The inputs of the next round; empty if nothing is worth it. Segments in `left_alone` are
+/// The inputs of the next round; empty if nothing is worth it. Segments in `excluded` are
 /// excluded.
 pub(super) fn choose(
     survey: &SegmentStats,
     goal: &Goal<'_>,
-    left_alone: &HashSet<u64>,
+    excluded: &HashSet<u64>,
 ) -> Vec<SegmentInfo> {
-    let is_usable = |known: &SegmentInfo| is_usable(survey, goal, left_alone, known);
+    let is_usable = |known: &SegmentInfo| is_usable(survey, goal, excluded, known);
     let usable: Vec<SegmentInfo> = survey.known.iter().copied().filter(is_usable).collect();
     let round = |candidates| limited(survey, goal.copy.0, candidates);
     let (chosen, is_blocked) = match goal.effort {
@@ -96,10 +96,10 @@ pub(super) fn choose(
 pub(super) fn is_usable(
     survey: &SegmentStats,
     goal: &Goal<'_>,
-    left_alone: &HashSet<u64>,
+    excluded: &HashSet<u64>,
     known: &SegmentInfo,
 ) -> bool {
-    !left_alone.contains(&known.number)
+    !excluded.contains(&known.number)
         && goal.only.is_none_or(|only| only.contains(&known.number))
         && Estimate::of(survey, known).copy <= goal.copy.1
         && !matches!(goal.effort, Effort::Tight { horizon, .. }

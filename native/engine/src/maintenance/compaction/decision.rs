@@ -104,7 +104,7 @@ impl<'c> RecordFilter<'c> {
             Kind::Spaces => false,
             Kind::Delete => !self.is_droppable(header.sequence),
             _ if is_live => true,
-            // This record may be the only evidence that the key has expired: see `unheld`.
+            // This record may be the only evidence that the key has expired: see `unreferenced`.
             Kind::Put | Kind::PutCompressed | Kind::Delta | Kind::Base | Kind::Shared => {
                 header.expiry_ms != 0 && !self.is_droppable(header.sequence)
             }
@@ -143,11 +143,13 @@ impl<'c> RecordFilter<'c> {
             let record = &mut found[at as usize];
             let key = record.key(bytes);
             record.verdict = match (self.holder(&shard, record, &guard), record.header.kind) {
-                (Some(holder), _) => self.held(&mut shard, record, key, holder, now_ms, &guard),
+                (Some(holder), _) => {
+                    self.referenced(&mut shard, record, key, holder, now_ms, &guard)
+                }
                 (
                     None,
                     Kind::Put | Kind::PutCompressed | Kind::Delta | Kind::Base | Kind::Shared,
-                ) => self.unheld(&shard, record, key, now_ms, &guard),
+                ) => self.unreferenced(&shard, record, key, now_ms, &guard),
                 (None, Kind::Delete) => self.tombstone(&shard, record, key, &guard),
                 (None, Kind::Spaces | Kind::BasePart) => Decision::Drop,
             };
@@ -174,7 +176,7 @@ impl<'c> RecordFilter<'c> {
     }
 
     /// The decision for a referenced record, which is needed unless it has expired.
-    fn held(
+    fn referenced(
         &mut self,
         shard: &mut Shard,
         record: &Found,
@@ -272,7 +274,7 @@ impl<'c> RecordFilter<'c> {
 
     /// The decision for an unreferenced value. Either a younger record overwrote or deleted it, or
     /// it expired; in that case no other record shows that the key is gone.
-    fn unheld(
+    fn unreferenced(
         &self,
         shard: &Shard,
         record: &Found,

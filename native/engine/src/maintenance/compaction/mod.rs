@@ -225,13 +225,13 @@ impl Compactor {
         let mut survey = SegmentStats::take(&self.core, &self.retired);
         survey.record_bytes.clone_from(&self.record_bytes);
         let is_tight = matches!(goal.effort, Effort::Tight { .. });
-        let mut left_alone = self.left_alone();
+        let mut excluded = self.excluded();
         if goal.effort == Effort::Patient {
-            left_alone.extend(self.decay.worth_waiting_for(&survey.known, time::now()));
+            excluded.extend(self.decay.worth_waiting_for(&survey.known, time::now()));
         }
-        left_alone.extend(remote::left_in_bucket(&self.core, &survey, goal.effort));
+        excluded.extend(remote::left_in_bucket(&self.core, &survey, goal.effort));
         if matches!(goal.effort, Effort::Demote(_)) {
-            left_alone.extend(remote::bound_to_log(&self.core));
+            excluded.extend(remote::bound_to_log(&self.core));
         }
         let must_stay = |known: &&SegmentInfo| {
             !self.may_go(known, rewriting_from)
@@ -239,18 +239,18 @@ impl Compactor {
                 || goal.costly.range(known.start..known.summary.end).next().is_some()
                 || goal.effort != Effort::Everything && self.is_postponed(known)
         };
-        left_alone.extend(survey.known.iter().filter(must_stay).map(|known| known.number));
+        excluded.extend(survey.known.iter().filter(must_stay).map(|known| known.number));
         let is_unread = |it: &&SegmentInfo| is_in_log(it.start) && it.summary.end > unread_from;
-        let mut spared = left_alone.clone();
+        let mut spared = excluded.clone();
         spared.extend(survey.known.iter().filter(is_unread).map(|known| known.number));
         let mut inputs = choice::choose(&survey, goal, &spared);
-        if inputs.is_empty() && is_blocked && spared.len() > left_alone.len() {
-            inputs = choice::choose(&survey, goal, &left_alone);
+        if inputs.is_empty() && is_blocked && spared.len() > excluded.len() {
+            inputs = choice::choose(&survey, goal, &excluded);
         }
         let is_manual = goal.effort == Effort::Everything;
         if inputs.is_empty() && is_manual {
             let is_corrupt = |it: &&SegmentInfo| self.core.is_corrupt_at(it.start);
-            let is_usable = |it: &&SegmentInfo| choice::is_usable(&survey, goal, &left_alone, it);
+            let is_usable = |it: &&SegmentInfo| choice::is_usable(&survey, goal, &excluded, it);
             inputs.extend(survey.known.iter().filter(is_usable).find(is_corrupt));
         }
         if inputs.is_empty() {
@@ -380,7 +380,7 @@ impl Compactor {
 
     /// Segments that cannot be inputs now: those with corrupt values, which cannot be copied, and
     /// those that were recently unreadable.
-    fn left_alone(&self) -> HashSet<u64> {
+    fn excluded(&self) -> HashSet<u64> {
         let mut numbers = self.core.corrupt_segments();
         let recent =
             self.unreadable.iter().filter(|(_, (tried, wait))| time::since(*tried) < *wait);
@@ -393,7 +393,7 @@ impl Compactor {
         self.unreadable.clear();
     }
 
-    fn leave_alone(&mut self, number: u64) {
+    fn back_off(&mut self, number: u64) {
         let known = self.unreadable.get(&number);
         let wait = known.map_or(MIN_BACKOFF, |(_, wait)| (2 * *wait).min(MAX_BACKOFF));
         self.unreadable.insert(number, (time::now(), wait));
@@ -412,13 +412,13 @@ impl Compactor {
             }
             ReadFailure::Io(error) => {
                 if !lacks_descriptors(&error) {
-                    self.leave_alone(number);
+                    self.back_off(number);
                 }
                 let what = format!("{file}: {error}");
                 CompactionError::Io(std::io::Error::new(error.kind(), what))
             }
             ReadFailure::Corruption { offset, what } => {
-                self.leave_alone(number);
+                self.back_off(number);
                 CompactionError::Corrupt { file, offset, what }
             }
         }

@@ -123,7 +123,12 @@ impl<'m> Round<'m> {
             let mut found = [Found::new(start + offset, header, HEADER)];
             self.filter.filter(&bytes, &mut found);
             if !self.is_dry_run {
-                self.settle(input, &found[0], found[0].key(&bytes), found[0].value(&bytes))?;
+                self.apply_decision(
+                    input,
+                    &found[0],
+                    found[0].key(&bytes),
+                    found[0].value(&bytes),
+                )?;
             }
         }
         self.keep_current_spaces()
@@ -174,7 +179,7 @@ impl<'m> Round<'m> {
                     true => run.value(&hinted, record).map_err(unreadable)?,
                     false => &[],
                 };
-                self.settle(input, record, record.key(hinted.keys()), value)?;
+                self.apply_decision(input, record, record.key(hinted.keys()), value)?;
             }
         }
     }
@@ -195,7 +200,12 @@ impl<'m> Round<'m> {
                 continue;
             }
             for record in &found {
-                self.settle(input, record, record.key(reader.chunk()), reader.value(record))?;
+                self.apply_decision(
+                    input,
+                    record,
+                    record.key(reader.chunk()),
+                    reader.value(record),
+                )?;
             }
         }
     }
@@ -206,7 +216,7 @@ impl<'m> Round<'m> {
         Ok(self.throttle.spend(read)?)
     }
 
-    fn settle(
+    fn apply_decision(
         &mut self,
         input: &SegmentInfo,
         record: &Found,

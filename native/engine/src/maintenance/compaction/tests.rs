@@ -194,7 +194,7 @@ impl Store {
     }
 
     /// Waits until everything is durable.
-    fn settle(&self) {
+    fn wait_synced(&self) {
         let lsn = self.core.log.written();
         let (sender, receiver) = std::sync::mpsc::channel();
         let waiter = Box::new(move |outcome: Result<Lsn, _>| {
@@ -212,13 +212,13 @@ impl Store {
     }
 
     fn seal_without_looking(&mut self) {
-        self.settle();
+        self.wait_synced();
         let before = self.core.log.written() >> 16;
         let mut filler = 0u32;
         while self.core.log.written() >> 16 == before {
             self.put(format!("filler{filler}").as_bytes(), &[0; 24_000]);
             self.delete(0, format!("filler{filler}").as_bytes());
-            self.settle();
+            self.wait_synced();
             filler += 1;
         }
     }
@@ -286,7 +286,7 @@ impl Store {
 
     /// `last` chooses whether the last or the first of two copies of a record counts.
     fn truth_by(&self, with_retired: bool, last: bool) -> Content {
-        self.settle();
+        self.wait_synced();
         type Version = (u64, Option<(Vec<u8>, u64)>);
         let mut newest: BTreeMap<(u32, Vec<u8>), Version> = BTreeMap::new();
         let mut spaces = (0, SpaceTable::first(SPACES));
@@ -385,7 +385,7 @@ impl Store {
         self.sweep();
         let retired = self.compactor.retired().to_vec();
         assert_eq!(retired, self.compactor.retired, "nothing points to them");
-        self.settle();
+        self.wait_synced();
         for &number in &retired {
             drop(self.core.log.segments.remove(number, &self.core.log.trash));
         }
@@ -675,7 +675,7 @@ fn garbage_that_outgrows_the_rest_is_removed_without_a_limit() {
         for n in 0..10 {
             store.put(&[b'k', n], &[round; 1_000]);
         }
-        store.settle();
+        store.wait_synced();
     }
     store.seal();
     assert!(store.round(Effort::Everything).expect("in no time"));
@@ -692,7 +692,7 @@ fn cold_values_are_compressed() {
         for n in 0..30u8 {
             store.put(&[b'k', n], &[n; 1_000]);
             // A frame each: the padding makes them worth compacting.
-            store.settle();
+            store.wait_synced();
         }
         store.put(b"short", b"1");
         store.seal();
@@ -767,7 +767,7 @@ fn a_full_disk_changes_nothing() {
     for n in 0..50u8 {
         store.delete(0, &[b'k', n]);
     }
-    store.settle();
+    store.wait_synced();
     for call in 1.. {
         let (from, fired) = (store.io.calls(), store.io.faults_fired());
         store.io.fail_from(from + call, Fault::Enospc);
@@ -863,7 +863,7 @@ fn random_compaction(store: &mut Store, rng: &mut Rng) {
     // Some segments are left out, so that old and new garbage is on either side.
     let out = states.iter().filter(|_| rng.below(3) == 0).map(|state| state.number);
     store.compactor.leave_out(out);
-    store.settle();
+    store.wait_synced();
     if rng.below(3) == 0 {
         store.io.fail_from(store.io.calls() + 1 + rng.below(20), Fault::Enospc);
     }

@@ -49,7 +49,7 @@ impl Worker {
     /// the reserve without releasing anything.
     pub(super) fn costly_segments(&self, budget: &Budget) -> BTreeSet<u64> {
         let scan = self.gather.scan.as_ref();
-        scan.map(|(it, _)| it.costlier_than(budget.bases_of_a_round())).unwrap_or_default()
+        scan.map(|(it, _)| it.costlier_than(budget.round_base_bytes())).unwrap_or_default()
     }
 
     pub(super) fn is_gathering(&self) -> bool {

@@ -344,7 +344,7 @@ impl Worker {
         // Files have holes, so their lengths overstate the space that is freed.
         let expected = level + retired / 4;
         if budget.is_tight() && self.disk.level() < expected {
-            self.checkpointer.settle_removals();
+            self.checkpointer.reclaim_removed();
             self.reclaim.awaited = Some((expected, time::now() + LATE_SPACE_TIMEOUT));
         }
         Ok(())

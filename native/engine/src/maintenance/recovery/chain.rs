@@ -142,7 +142,7 @@ impl Chain {
             address += BLOCK;
         }
         self.check_unreadable(last, bytes)?;
-        self.settle(last, bytes).map_err(OpenError::io("recover the end of", &last.path))
+        self.make_durable(last, bytes).map_err(OpenError::io("recover the end of", &last.path))
     }
 
     /// An unreadable block after the end is harmless, unless it may be part of the next frame: that
@@ -165,7 +165,7 @@ impl Chain {
     ///
     /// The start of a torn frame is wiped. Otherwise its remaining records, or identical ones
     /// written to the same place later, could make it valid again after the next crash.
-    fn settle(&self, last: &SegmentFile, bytes: &[u8]) -> std::io::Result<()> {
+    fn make_durable(&self, last: &SegmentFile, bytes: &[u8]) -> std::io::Result<()> {
         let to = (self.end - last.start) as usize;
         let from = self.last_frame.filter(|at| *at >= last.start);
         // A segment is created only once the previous one's frames are durable.

@@ -16,7 +16,7 @@ use crate::log::Files;
 ///
 /// # Errors
 /// A file cannot be read or changed. The call may be retried.
-pub(super) fn cut_behind(files: &Files, number: u64) -> Result<(), OpenError> {
+pub(super) fn truncate_after(files: &Files, number: u64) -> Result<(), OpenError> {
     let listing = files.listing().map_err(OpenError::io("list", &files.dir))?;
     for &id in listing.log.iter().rev() {
         let (path, start) = (files.path_of(id), id << files.shift);

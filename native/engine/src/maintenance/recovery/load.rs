@@ -48,7 +48,7 @@ pub(crate) fn load(
     if let Some(missing) = of.segments.iter().find(|number| !present.contains(number)) {
         return Err(format!("it needs segment {missing:#x}, which has been compacted"));
     }
-    if !is_whole_behind(inventory, of.mark.position) {
+    if !is_complete_from(inventory, of.mark.position) {
         return Err("later segments have been compacted".into());
     }
     let known = KnownSegments::of(inventory, files.shift);
@@ -68,7 +68,7 @@ pub(crate) fn load(
 }
 
 /// Whether all log segments from `begin` on are present.
-fn is_whole_behind(inventory: &Inventory, begin: u64) -> bool {
+fn is_complete_from(inventory: &Inventory, begin: u64) -> bool {
     let behind = inventory.log.iter().filter(|segment| segment.limit >= begin);
     // A removed earlier segment may have ended exactly at `begin`.
     let follows = |first: &SegmentFile| first.start < begin || first.header.previous_end == begin;
@@ -119,7 +119,9 @@ fn adopt(slots: &mut [Slot], footer: &Footer, options: &Options) -> Result<(), S
     }
     let (then_s, now_s) = (footer.of.used_s, (options.clock.steady_ms() / 1000) as u32);
     if then_s != 0 {
-        slots.iter_mut().for_each(|slot| slot.touch(options.usage.woken(*slot, then_s, now_s)));
+        slots
+            .iter_mut()
+            .for_each(|slot| slot.touch(options.usage.after_restart(*slot, then_s, now_s)));
     }
     Ok(())
 }

@@ -101,11 +101,11 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     let is_backup = is_backup.map_err(OpenError::io("read", &files.dir))?;
     let expected_end = completeness::verify_files(&files, options)?;
     if let Some(number) = options.last_frame {
-        cut::cut_behind(&files, number)?;
+        cut::truncate_after(&files, number)?;
     }
     let found = loop {
         let found = Found::read(&files, options, &manifest)?;
-        let Some(number) = found.useless_end(options) else { break found };
+        let Some(number) = found.empty_last_segment(options) else { break found };
         let removed = files.forget_newest_segment().and_then(|()| files.remove_segments(&[number]));
         removed.map_err(OpenError::io("remove", &files.path_of(number)))?;
     };
@@ -191,7 +191,7 @@ impl Found {
     }
 
     /// The log's last segment, if it is empty and another store may continue in the previous one.
-    fn useless_end(&self, options: &Options) -> Option<u64> {
+    fn empty_last_segment(&self, options: &Options) -> Option<u64> {
         let [.., _, last] = &self.inventory.log[..] else { return None };
         let is_empty = self.index.chain.end == last.start + BLOCK;
         (options.replication.is_some() && is_empty).then_some(last.number)

@@ -64,7 +64,7 @@ pub(crate) fn rebuild(
     let (table_sequence, width) = (0, u64::MAX);
     let mut rebuild =
         Rebuild { inventory, options, log_id, hash_seed, hinted, state, table_sequence, width };
-    let (chain, last) = rebuild.survey()?;
+    let (chain, last) = rebuild.follow_log()?;
     let mut from = 0;
     while let Some(next) = rebuild.pass(from)? {
         from = next;
@@ -74,7 +74,7 @@ pub(crate) fn rebuild(
 
 impl Rebuild<'_> {
     /// Follows the log to its end, using hints where they exist.
-    fn survey(&mut self) -> Result<(Chain, Option<Mapping>), OpenError> {
+    fn follow_log(&mut self) -> Result<(Chain, Option<Mapping>), OpenError> {
         let mut chain = Chain::new(self.log_id);
         let mut previous = None;
         for (at, segment) in self.inventory.log.iter().enumerate() {

@@ -13,7 +13,7 @@ use ferric_runtime::{channel, thread};
 use super::chain::Chain;
 use super::inventory::SegmentFile;
 use super::prehashed::Prehashed;
-use super::resolve::{KeyCheck, answer, has_key};
+use super::resolve::{KeyCheck, check_keys, has_key};
 use super::state::{Parts, State, threads};
 use crate::base::deferred_free::DeferredFree;
 use crate::base::io::Mapping;
@@ -302,7 +302,7 @@ impl<'t> Worker<'_, 't> {
         let asked: Vec<usize> = questions.iter().map(|question| question.winner).collect();
         let segments = self.context.segments;
         let dir = &self.context.options.dir;
-        let answers = answer(dir, segments, &mut questions, |number| winners[number].0.key)?;
+        let answers = check_keys(dir, segments, &mut questions, |number| winners[number].0.key)?;
         let found: HashMap<usize, u64> =
             answers.into_iter().map(|yes| (yes.winner, yes.address)).collect();
         let mut last = None;

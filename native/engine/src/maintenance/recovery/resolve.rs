@@ -31,7 +31,7 @@ pub(crate) struct KeyCheck {
 ///
 /// # Errors
 /// A record cannot be read. `dir` is the directory of the segments.
-pub(crate) fn answer<'k>(
+pub(crate) fn check_keys<'k>(
     dir: &Path,
     segments: &Segments,
     questions: &mut [KeyCheck],
@@ -42,7 +42,7 @@ pub(crate) fn answer<'k>(
     let share = questions.len().div_ceil(readers).max(1);
     let key_of = &key_of;
     thread::scope(|scope| {
-        let read = |part| scope.spawn(move || answer_part(segments, part, key_of));
+        let read = |part| scope.spawn(move || check_part(segments, part, key_of));
         let parts: Vec<_> = questions.chunks(share).map(read).collect();
         let mut all = Vec::new();
         for part in parts {
@@ -78,7 +78,7 @@ impl FailedRead {
     }
 }
 
-fn answer_part<'k>(
+fn check_part<'k>(
     segments: &Segments,
     mut questions: &[KeyCheck],
     key_of: &(impl Fn(usize) -> &'k [u8] + Sync),
@@ -119,7 +119,7 @@ fn answer_part<'k>(
             // The bad block may be between the records, so read them one by one.
             Err(error) if count > 1 && is_unreadable(&error) => {
                 for question in questions[..count].chunks(1) {
-                    yes.extend(answer_part(segments, question, key_of)?);
+                    yes.extend(check_part(segments, question, key_of)?);
                 }
                 questions = &questions[count..];
                 continue;

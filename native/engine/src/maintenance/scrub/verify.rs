@@ -52,7 +52,7 @@ pub(super) struct FileVerifier {
     path: PathBuf,
     file: Arc<dyn File>,
     pace: Pace,
-    obstacle: Mutex<Option<Error>>,
+    io_error: Mutex<Option<Error>>,
 }
 
 impl FileVerifier {
@@ -63,7 +63,7 @@ impl FileVerifier {
         pace: Pace,
     ) -> Result<Arc<FileVerifier>, VerifyError> {
         match opened {
-            Ok(file) => Ok(Arc::new(FileVerifier { path, file, pace, obstacle: Mutex::default() })),
+            Ok(file) => Ok(Arc::new(FileVerifier { path, file, pace, io_error: Mutex::default() })),
             Err(error) if error.kind() == ErrorKind::NotFound || is_loss(&error) => {
                 let what = format!("the file cannot be opened: {error}");
                 Err(Corruption { file: path, offset: 0, what }.into())
@@ -73,7 +73,7 @@ impl FileVerifier {
     }
 
     fn fault(&self, offset: u64, what: impl ToString) -> VerifyError {
-        match self.obstacle.lock().take() {
+        match self.io_error.lock().take() {
             Some(error) => error.into(),
             None => Corruption { file: self.path.clone(), offset, what: what.to_string() }.into(),
         }
@@ -82,7 +82,7 @@ impl FileVerifier {
     fn note<T>(&self, outcome: IoResult<T>) -> IoResult<T> {
         outcome.inspect_err(|error| {
             if !is_loss(error) {
-                *self.obstacle.lock() = Some(Error::new(error.kind(), error.to_string()));
+                *self.io_error.lock() = Some(Error::new(error.kind(), error.to_string()));
             }
         })
     }
@@ -146,7 +146,7 @@ impl FileVerifier {
         at: u64,
     ) -> IoResult<Option<Hint>> {
         let hint = Hint::load(&(Arc::clone(self) as _), at, log_id, start);
-        self.obstacle.lock().take().map_or(Ok(hint), Err)
+        self.io_error.lock().take().map_or(Ok(hint), Err)
     }
 }
 

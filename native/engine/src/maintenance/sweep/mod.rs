@@ -147,14 +147,14 @@ impl Sweeper {
             if written.1 - bytes <= (written.0 - frames) * LARGE_FRAME_BYTES {
                 self.prepare_spare();
             }
-            self.core.keep_to_budget(&mut uses, &|| *self.stopping.lock());
+            self.core.enforce_budget(&mut uses, &|| *self.stopping.lock());
             self.free_retired();
             expiry.round(&self.core);
             trimmer.observe(
                 shrink_indexes(&self.core),
                 self.core.collections.objects().heap.released(),
             );
-            self.discount_emptied();
+            self.release_flushed();
             self.run_periodic_task();
             self.disk.refresh();
             watchdog.iter_mut().for_each(|it| it.round(&self.core, &self.files));
@@ -228,7 +228,7 @@ impl Sweeper {
     /// Subtracts the records of flushed keyspaces from the live bytes, and frees their indexes.
     /// Each keyspace stays on the list until it has no entry left, so that the read cache still
     /// finds them.
-    fn discount_emptied(&self) {
+    fn release_flushed(&self) {
         let emptied = &self.core.keyspace.spaces().emptied;
         let count = emptied.lock().len();
         for _ in 0..count {

@@ -126,7 +126,7 @@ impl ReadOnlyStore {
     ) -> Result<Vec<Vec<u8>>, ReadError> {
         let (mut access, mut found) = (self.enter(now_ms), Vec::new());
         while found.len() < BATCH_KEYS
-            && !access.is_note_full()
+            && !access.is_fetch_full()
             && let Some(entry) = entries.split_off_first()
         {
             found.push((entry, access.name_at(space, *entry)));

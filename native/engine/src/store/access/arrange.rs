@@ -51,7 +51,7 @@ impl Arrangement {
     }
 
     /// Whether the plan changes nothing.
-    pub(super) fn is_nothing(&self) -> bool {
+    pub(super) fn is_noop(&self) -> bool {
         !self.emptied.contains(&true) && !self.moves()
     }
 

@@ -104,7 +104,7 @@ impl Access<'_> {
     /// Notes as missing the on-disk records that these records replace.
     fn note_replaced<'r>(&mut self, records: impl Iterator<Item = (u64, View<'r>)>) {
         for (_, record) in records.take(LOOKAHEAD) {
-            if self.is_note_full() {
+            if self.is_fetch_full() {
                 return;
             }
             let shard = self.core.shard_of(record.key);
@@ -236,7 +236,7 @@ impl Locked<'_, '_> {
         self.point(key, old, newest.address(), meta.end(), header.total_len());
         if records.single_put().is_none() {
             let named = (key.bytes, key.hash);
-            self.lead_to(key, Chain::new(named, meta, records, None, self.access.now_s));
+            self.point_to_chain(key, Chain::new(named, meta, records, None, self.access.now_s));
         }
     }
 

@@ -151,17 +151,17 @@ impl Access<'_> {
     }
 
     /// Whether anything is noted as missing.
-    pub fn misses_anything(&self) -> bool {
+    pub fn has_missing(&self) -> bool {
         !self.missing.is_empty()
     }
 
     /// Whether more than names is noted as missing.
-    pub fn misses_values(&self) -> bool {
+    pub fn has_missing_values(&self) -> bool {
         self.missing.has_values()
     }
 
     /// Whether a full fetch batch is noted as missing, so that checking further keys is pointless.
-    pub fn is_note_full(&self) -> bool {
+    pub fn is_fetch_full(&self) -> bool {
         self.missing.is_full()
     }
 

@@ -94,7 +94,7 @@ impl Access<'_> {
         for number in self.every_shard() {
             let shard = self.hold(number)?;
             sum += stat(&shard.spaces[usize::from(space)]);
-            self.let_go(shard);
+            self.release_held(shard);
         }
         self.depend_on_tail();
         Ok(sum)
@@ -171,7 +171,7 @@ impl Access<'_> {
         let mut next = Cursor::decode(cursor);
         let (mut left, mut is_cold) = (budget.max(1), false);
         // Continues past a cold chunk, so that all data for this call is fetched at once.
-        while let Some(at) = next.filter(|_| left > 0 && !(is_cold && self.is_note_full())) {
+        while let Some(at) = next.filter(|_| left > 0 && !(is_cold && self.is_fetch_full())) {
             let (at, budget) = (at.adapt(shards), left.min(SCAN_CHUNK));
             let chunk = if at.count == shards {
                 let span = Span::From { position: at.position, budget };
@@ -205,7 +205,7 @@ impl Access<'_> {
         for number in shards.clone() {
             let shard = self.hold(number)?;
             entries += shard.spaces[usize::from(scanned.space)].index.len();
-            self.let_go(shard);
+            self.release_held(shard);
         }
         let window = Window::at(at.position, entries, budget);
         let mut all = Chunk { next: window.next(), used: 0, is_cold: false };
@@ -233,7 +233,7 @@ impl Access<'_> {
         for attempts in 0..MAX_CHUNK_FETCHES {
             let shard = self.hold(from.0)?;
             let outcome = self.chunk_of(&shard, scanned, from, visit);
-            self.let_go(shard);
+            self.release_held(shard);
             match outcome? {
                 chunk if chunk.is_cold && self.may_block() => self.wait_for_missing(attempts),
                 chunk => return Ok(chunk),
@@ -396,7 +396,7 @@ impl Access<'_> {
             let shard = self.hold(number as u16)?;
             let keys = shard.spaces[usize::from(space)].index.len();
             let found = (rank < keys).then(|| self.random_of(&shard, (number, space), rng));
-            self.let_go(shard);
+            self.release_held(shard);
             if let Some(found) = found {
                 return found;
             }
@@ -462,6 +462,6 @@ impl Access<'_> {
         if let Some((a, b)) = swapped {
             plan.order.swap(usize::from(a), usize::from(b));
         }
-        if plan.is_nothing() { Ok(()) } else { locked.write_arranged(&[], &[], Some(&plan)) }
+        if plan.is_noop() { Ok(()) } else { locked.write_arranged(&[], &[], Some(&plan)) }
     }
 }

@@ -237,7 +237,7 @@ impl<'e> Access<'e> {
         }
     }
 
-    /// Locks a shard for reading, until [`Access::let_go`].
+    /// Locks a shard for reading, until [`Access::release_held`].
     pub(super) fn hold(&mut self, number: u16) -> Result<ShardReadGuard<'e>, Contended> {
         match &mut self.transaction {
             // A long scan that may block must not have to start again.
@@ -253,7 +253,7 @@ impl<'e> Access<'e> {
         }
     }
 
-    pub(super) fn let_go(&mut self, held: ShardReadGuard<'e>) {
+    pub(super) fn release_held(&mut self, held: ShardReadGuard<'e>) {
         if let ShardReadGuard::Borrowed(mut shards, _) = held {
             self.return_locks(&mut shards, false);
         }

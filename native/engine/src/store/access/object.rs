@@ -127,7 +127,7 @@ impl Locked<'_, '_> {
         let number = usize::from(key.space);
         // Memory runs out before handles do.
         let handle = core
-            .found_chain(shard, number, found.place, what, object, guard)
+            .create_chain(shard, number, found.place, what, object, guard)
             .ok_or(ReadError::Cold)?;
         let slot = shard.spaces[number].index.slot(found.place);
         Ok(Found { slot, value: Location::Chain(handle), ..found })
@@ -149,7 +149,7 @@ impl Locked<'_, '_> {
             let (number, position) = (usize::from(key.space), self.position(key));
             let (shard, guard) = (&mut *self.shards[position].1, &self.access.guard);
             let what = ((key.bytes, key.hash), meta, u64::from(len));
-            core.found_chain(shard, number, place, what, object, guard);
+            core.create_chain(shard, number, place, what, object, guard);
         }
     }
 
@@ -251,7 +251,7 @@ impl Locked<'_, '_> {
         }
         let (newest, deltas) = (chain.records.newest(), chain.records.deltas);
         let more = change_len(delta.len());
-        let (at, bytes) = DeltaHead::bytes_of(deltas.and_more(more));
+        let (at, bytes) = DeltaHead::bytes_of(deltas.plus_bytes(more));
         let with = Extension {
             address: newest.address(),
             tag: meta.tag(),
@@ -278,7 +278,7 @@ impl Locked<'_, '_> {
         }
         self.apply_deltas(key, place, (handle, newest.address()), meta, [delta]);
         // Can be skipped: a new record follows within 4 KiB of changes, and always does both.
-        if !self.space(key).chains.get(handle).is_some_and(Chain::is_about_as_measured) {
+        if !self.space(key).chains.get(handle).is_some_and(Chain::is_near_measured_size) {
             self.space_mut(key).chains.measure(handle);
             self.rewrite_if_due(key, handle);
         }

@@ -39,7 +39,7 @@ pub(super) struct Change {
     pub stored: bool,
     value: Value,
     /// When the key was first written, by [`Pending::made`]. Observers are notified in this order.
-    came: u64,
+    first_write: u64,
     /// How it is reported if the key had a value before.
     pub update: ChangeKind,
 }
@@ -74,7 +74,7 @@ impl Change {
         Key { space: self.space, shard: self.shard, hash: self.hash, bytes: &self.key }
     }
 
-    fn is_about(&self, key: &Key<'_>) -> bool {
+    fn has_key(&self, key: &Key<'_>) -> bool {
         self.hash == key.hash && self.space == key.space && *self.key == *key.bytes
     }
 
@@ -211,9 +211,9 @@ impl Pending {
     #[inline]
     pub(super) fn find(&self, key: &Key<'_>) -> Option<usize> {
         if self.changes.len() <= MAX_LINEAR_KEYS {
-            return self.changes.iter().position(|change| change.is_about(key));
+            return self.changes.iter().position(|change| change.has_key(key));
         }
-        let is_it = |&place: &usize| self.changes[place].is_about(key);
+        let is_it = |&place: &usize| self.changes[place].has_key(key);
         self.places.find(spread(key.hash), is_it).copied()
     }
 
@@ -241,7 +241,7 @@ impl Pending {
         if let Some(place) = place {
             let before = &mut self.changes[place];
             if !before.exists() {
-                before.came = self.made;
+                before.first_write = self.made;
             }
             self.replaced.extend(before.take_tentative());
             before.update = more(before.update, update);
@@ -249,12 +249,22 @@ impl Pending {
             return;
         }
         let Key { space, shard, hash, bytes } = *key;
-        let (key, came) = (Text::from_slice(bytes), self.made);
+        let (key, first_write) = (Text::from_slice(bytes), self.made);
         if self.changes.len() == 4 {
             // A transaction with this many keys likely writes more, and changes are costly to move.
             self.changes.reserve(MAX_LINEAR_KEYS - 4);
         }
-        self.changes.push(Change { space, shard, hash, key, meta, stored, value, came, update });
+        self.changes.push(Change {
+            space,
+            shard,
+            hash,
+            key,
+            meta,
+            stored,
+            value,
+            first_write,
+            update,
+        });
         self.note_places();
     }
 
@@ -285,8 +295,8 @@ impl Pending {
 
     /// Calls `write` with all operations, and with how each is reported if its key had a value.
     pub(super) fn finish<R>(mut self, write: impl FnOnce(&[Op<'_>], &[ChangeKind]) -> R) -> R {
-        if !self.changes.is_sorted_by_key(|change| change.came) {
-            self.changes.sort_by_key(|change| change.came);
+        if !self.changes.is_sorted_by_key(|change| change.first_write) {
+            self.changes.sort_by_key(|change| change.first_write);
         }
         for change in &mut self.changes {
             match &mut change.value {

@@ -46,7 +46,7 @@ impl<'e> Access<'e> {
             return None;
         }
         let core = self.core;
-        let (bytes, snapshot) = match self.find_settled(key) {
+        let (bytes, snapshot) = match self.find_immutable(key) {
             Some((entry, depends)) => {
                 let bytes = is_wanted(&entry).then_some(std::ptr::from_ref(entry.value))?;
                 self.depends = self.depends.max(depends);

@@ -76,7 +76,7 @@ impl Access<'_> {
                 return Ok(result);
             }
         }
-        let use_entry = match self.read_together(key, touch, use_entry)? {
+        let use_entry = match self.read_shared(key, touch, use_entry)? {
             SharedRead::Done(result) => return Ok(result),
             SharedRead::NotPossible(use_entry) => use_entry,
         };
@@ -86,7 +86,7 @@ impl Access<'_> {
     }
 
     /// [`Access::read`] under the shared lock, if the value exists and reading it changes nothing.
-    fn read_together<R, F: FnOnce(Option<Entry<'_>>) -> R>(
+    fn read_shared<R, F: FnOnce(Option<Entry<'_>>) -> R>(
         &mut self,
         key: &Key<'_>,
         touch: bool,
@@ -196,7 +196,7 @@ impl Access<'_> {
 
     /// The key's value if it is in a record that no longer changes, and the log position that it
     /// depends on.
-    pub(super) fn find_settled(&self, key: &Key<'_>) -> Option<(Entry<'_>, u64)> {
+    pub(super) fn find_immutable(&self, key: &Key<'_>) -> Option<(Entry<'_>, u64)> {
         match self.look_up_unlocked(key, Purpose { touch: false, value: true }) {
             (Lookup::Entry(entry, _), depends) => Some((entry, depends)),
             _ => None,
@@ -213,7 +213,7 @@ impl Access<'_> {
         const UNCLEAR: (Lookup<'_>, u64) = (Lookup::Unclear, 0);
         let (core, guard) = (self.core, &self.guard);
         let view = &core.keyspace.views()[usize::from(key.shard)];
-        let below = view.settled_below();
+        let below = view.stable_below();
         let Some(space) = view.space(key.space, guard).filter(|_| below > 0) else {
             return UNCLEAR;
         };
@@ -221,8 +221,8 @@ impl Access<'_> {
         let found = space.index.find(key.hash, guard, |slot| {
             let address = slot.address();
             // Loaded before the record is read: records below this position no longer change.
-            let settled = !is_in_log(address) || address < core.log.submitted();
-            record = if settled { core.record(address, guard) } else { None };
+            let is_immutable = !is_in_log(address) || address < core.log.submitted();
+            record = if is_immutable { core.record(address, guard) } else { None };
             // A record that cannot be read here may be the key's: the search ends there.
             record.is_none_or(|record| record.has_key(key.bytes))
         });
@@ -232,12 +232,12 @@ impl Access<'_> {
             let current = view.space(key.space, guard);
             let unchanged = current.is_some_and(|current| std::ptr::eq(current, space));
             // A multi-key change that is still in progress may have deleted the key.
-            let unchanged = unchanged && below == NO_BATCH && view.settled_below() == NO_BATCH;
+            let unchanged = unchanged && below == NO_BATCH && view.stable_below() == NO_BATCH;
             return if unchanged { (Lookup::Absent, deleted) } else { UNCLEAR };
         };
         let Some(record) = record else { return UNCLEAR };
         let is_old = !is_in_log(slot.address()) || slot.address() < below;
-        if !is_old || view.settled_below() != below {
+        if !is_old || view.stable_below() != below {
             return UNCLEAR;
         }
         let header = record.header();

@@ -75,7 +75,7 @@ impl Locked<'_, '_> {
         self.point(target, entry, addresses[0], meta.end(), len);
         let records = Records::shared(Member::new(addresses[0], len), base);
         let named = (target.bytes, target.hash);
-        self.lead_to(target, Chain::new(named, meta, records, object, self.access.now_s));
+        self.point_to_chain(target, Chain::new(named, meta, records, object, self.access.now_s));
         if let Some(&ended_at) = addresses.get(1) {
             self.access.depend_on(ended_at);
             self.shard(source).view.note_deletion(source.hash, ended_at + 1);
@@ -154,7 +154,7 @@ impl Locked<'_, '_> {
     }
 
     /// Repoints the key's index entry from the chain's newest record to the chain itself.
-    pub(super) fn lead_to(&mut self, key: &Key<'_>, chain: Chain) {
+    pub(super) fn point_to_chain(&mut self, key: &Key<'_>, chain: Chain) {
         let (position, core) = (self.position(key), self.access.core);
         let (number, newest) = (usize::from(key.space), chain.records.newest().address());
         let shard = &mut *self.shards[position].1;

@@ -32,7 +32,7 @@ impl Access<'_> {
                 total_ms += mean_ms * u128::from(part.ends.given);
                 keys += u128::from(part.ends.given);
             }
-            self.let_go(shard);
+            self.release_held(shard);
         }
         Ok(total_ms.checked_div(keys).unwrap_or(0) as u64)
     }

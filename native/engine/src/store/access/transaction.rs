@@ -242,7 +242,7 @@ impl<'e> Access<'e> {
 
     /// Whether the transaction needed keys whose shards it has not locked. The replies of its
     /// commands are invalid then.
-    pub fn is_too_narrow(&self) -> bool {
+    pub fn needs_more_shards(&self) -> bool {
         self.transaction.as_ref().is_some_and(|transaction| transaction.widen)
     }
 
@@ -263,7 +263,7 @@ impl<'e> Access<'e> {
         transaction.revert_tentative(self.now_s);
         let Transaction { shards, waits, mut reserved, arrangement, pending, claimed, .. } =
             *transaction;
-        let plan = arrangement.as_ref().filter(|it| !it.is_nothing());
+        let plan = arrangement.as_ref().filter(|it| !it.is_noop());
         let mut locked = Locked { access: self, shards };
         pending.finish(|ops, updates| {
             let mut attempts = 0;
@@ -276,7 +276,7 @@ impl<'e> Access<'e> {
                     _ => locked.write_arranged(ops, updates, plan),
                 };
                 // Data that the commands read may have been evicted during their waits.
-                if !(waits && outcome == Err(WriteError::Cold) && locked.access.misses_anything()) {
+                if !(waits && outcome == Err(WriteError::Cold) && locked.access.has_missing()) {
                     return outcome;
                 }
                 locked.access.wait_reserved(&mut locked.shards, &mut reserved, attempts);

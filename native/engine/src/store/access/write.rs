@@ -56,12 +56,12 @@ impl<'a> Op<'a> {
         }
     }
 
-    fn is_about(&self, key: &Key<'_>) -> bool {
+    fn has_key(&self, key: &Key<'_>) -> bool {
         self.key().space == key.space && self.key().bytes == key.bytes
     }
 
     fn puts(&self, key: &Key<'_>) -> bool {
-        !matches!(self, Op::Delete { .. }) && self.is_about(key)
+        !matches!(self, Op::Delete { .. }) && self.has_key(key)
     }
 }
 
@@ -310,7 +310,7 @@ impl Locked<'_, '_> {
                 Op::Put { value, .. } => check_sizes(key.bytes, value.len())?,
                 Op::Patch { delta, .. } => {
                     check_sizes(key.bytes, delta.len() + LEAD_LEN)?;
-                    if ops[..number].iter().any(|earlier| earlier.is_about(key)) {
+                    if ops[..number].iter().any(|earlier| earlier.has_key(key)) {
                         return Err(WriteError::NoObject);
                     }
                 }
@@ -320,7 +320,7 @@ impl Locked<'_, '_> {
             match self.old_of(op, update, arranging) {
                 Ok(before) => old.push(before),
                 // Continues, so that the data for the other operations is fetched at the same time.
-                Err(WriteError::Cold) if !self.access.is_note_full() => is_cold = true,
+                Err(WriteError::Cold) if !self.access.is_fetch_full() => is_cold = true,
                 Err(error) => return Err(error),
             }
         }

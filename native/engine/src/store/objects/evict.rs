@@ -78,7 +78,7 @@ impl Core {
             let Some((number, space, until_s)) = self.oldest_objects() else { return };
             let mut gone: Vec<Discarded> = Vec::new();
             let mut shard = self.keyspace.shards()[number].write();
-            self.let_go(&mut shard, space, until_s, excess, &mut gone);
+            self.evict_batch(&mut shard, space, until_s, excess, &mut gone);
             drop(shard);
             if gone.is_empty() {
                 return;
@@ -110,7 +110,7 @@ impl Core {
 
     /// Evicts some objects of one part that were last used before `until_s`, the oldest in any
     /// case, until `excess` bytes are freed.
-    fn let_go(
+    fn evict_batch(
         &self,
         shard: &mut Shard,
         space: usize,
@@ -150,7 +150,7 @@ impl Core {
     }
 
     /// Evicts a value's object that was only needed briefly.
-    pub(super) fn give_up_object(&self, value: ColdValue) {
+    pub(super) fn release_object(&self, value: ColdValue) {
         let shard = &mut *self.keyspace.shards()[usize::from(value.shard)].write();
         let Some((space, handle)) = locate_chain(shard, value) else { return };
         let end = shard.spaces[space].chains.get(handle).map(|chain| chain.end(false, true));

@@ -113,7 +113,7 @@ pub(super) fn advance(core: &Core, load: &Load) -> bool {
     let guard = epoch::pin();
     let mut shard = core.keyspace.shards()[usize::from(load.value.shard)].write();
     let left = match &load.source {
-        Source::Chain { records, .. } => give(core, load, &mut shard, records, object),
+        Source::Chain { records, .. } => attach_to_chain(core, load, &mut shard, records, object),
         Source::Record(image) => found(core, load, &mut shard, image, object, &guard),
     };
     drop(shard);
@@ -140,7 +140,7 @@ fn damage(core: &Core, load: &Load, newest: u64) -> CorruptValue {
 
 /// Attaches the object to its chain if that still has the records it was built from; otherwise
 /// returns it.
-fn give(
+fn attach_to_chain(
     core: &Core,
     load: &Load,
     shard: &mut Shard,
@@ -209,7 +209,7 @@ fn found(
         Ok(object) => {
             Counters::add(&core.log.counters.loaded, 1);
             let named = (&*load.key, hash);
-            core.found_chain(shard, number, place, (named, load.meta, load.len()), object, guard);
+            core.create_chain(shard, number, place, (named, load.meta, load.len()), object, guard);
         }
         Err(Malformed) => {
             let damage =
@@ -231,7 +231,7 @@ fn unused(object: Result<Box<dyn Object>, Malformed>) -> Unused {
 impl Core {
     /// Creates a chain for the ordinary record at `place` in a key space. Its image has `image_len`
     /// bytes and was decoded to `object`. `None` if the table of chains is full.
-    pub(crate) fn found_chain(
+    pub(crate) fn create_chain(
         &self,
         shard: &mut Shard,
         number: usize,

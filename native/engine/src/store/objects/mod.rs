@@ -84,7 +84,7 @@ fn tidy(core: &Arc<Core>) {
         let shared = Arc::clone(core);
         let tidied = move |outcome| {
             if outcome == RewriteOutcome::Done {
-                shared.give_up_object(value);
+                shared.release_object(value);
             }
             shared.collections.objects().tidied(outcome);
         };
@@ -93,9 +93,9 @@ fn tidy(core: &Arc<Core>) {
 }
 
 fn begin_rewrite(core: &Arc<Core>, mut job: RewriteJob) -> Option<(BaseRewrite, RewriteJob)> {
-    match BaseRewrite::begin(core, job.value, job.is_asked_for()) {
+    match BaseRewrite::begin(core, job.value, job.is_requested()) {
         Ok(fold) => return Some((fold, job)),
-        Err(RewriteOutcome::NotInMemory) if job.is_asked_for() && job.loads < MAX_LOADS => {
+        Err(RewriteOutcome::NotInMemory) if job.is_requested() && job.loads < MAX_LOADS => {
             job.loads += 1;
             let (shared, value) = (Arc::clone(core), job.value);
             core.collections.objects().load(

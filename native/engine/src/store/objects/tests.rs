@@ -353,7 +353,7 @@ fn accounts(core: &Core) -> Result<(), String> {
                 chains += 1;
                 let chain = space.chains.get(handle).expect("a chain in the table");
                 let members: &[Member] = chain.records.members();
-                let others = chain.records.of_others();
+                let others = chain.records.shared_members();
                 let lone = u64::from(chain.records.single_put().is_some());
                 for member in members {
                     let counts = match others.contains(member) {

@@ -89,13 +89,13 @@ pub(super) fn collect(
     readers.retain(|root| root.paged().is_some_and(|paged| paged.footprint().family == id));
     let is_read = !readers.is_empty();
     let all = roots.iter().map(|root| &**root).chain(readers.iter().map(|root| &**root));
-    keep_unnamed(&mut garbage, all);
+    keep_unreferenced(&mut garbage, all);
     drop((roots, readers));
     *marking += time::since(began);
 
     if !unused.is_empty() {
         // A root that has expired must not come back without its pages when the clock is set back.
-        core.expiry.marks().secure_deferred(&core.log).map_err(|_| Retry)?;
+        core.expiry.marks().force_deferred(&core.log).map_err(|_| Retry)?;
     }
     let mut deleted = 0;
     let count = |_: &[u8], freed: u64| {
@@ -138,7 +138,7 @@ fn state_of(core: &Core, holders: &[Box<[u8]>]) -> Result<Option<u64>, Retry> {
 }
 
 /// Sorts the page numbers, and removes those that a root references.
-fn keep_unnamed<'r>(numbers: &mut Vec<u64>, roots: impl Iterator<Item = &'r dyn Object>) {
+fn keep_unreferenced<'r>(numbers: &mut Vec<u64>, roots: impl Iterator<Item = &'r dyn Object>) {
     let mut named = Vec::new();
     roots.filter_map(Object::paged).for_each(|root| root.page_numbers(&mut named));
     named.sort_unstable();

@@ -218,9 +218,9 @@ impl Core {
         }
         match tries {
             0..YIELD_TRIES => thread::yield_now(),
-            _ if !self.residency.chunks().is_clogged() => {}
+            _ if !self.residency.chunks().is_backlogged() => {}
             YIELD_TRIES..SLEEP_TRIES => thread::sleep(PAUSE),
-            _ => self.residency.chunks().concede(),
+            _ => self.residency.chunks().raise_waiting_limit(),
         }
         epoch::pin().flush();
     }

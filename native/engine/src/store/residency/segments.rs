@@ -33,7 +33,7 @@ const INDEX_TOO_LARGE: &str = "the index of the keys alone exceeds the memory bu
 impl Core {
     /// Enforces the budget for one round. `uses` holds the counts of earlier rounds; `stopping` is
     /// polled between long steps.
-    pub(crate) fn keep_to_budget(&self, uses: &mut Uses, stopping: &dyn Fn() -> bool) {
+    pub(crate) fn enforce_budget(&self, uses: &mut Uses, stopping: &dyn Fn() -> bool) {
         let durable = self.log.durable();
         let segments = self.log.segments.states();
         let (sealed, open): (Vec<_>, Vec<_>) = segments
@@ -80,10 +80,10 @@ impl Core {
         let warm: HashSet<u64> = warm.into_iter().collect();
         let all_fits = warm.len() == count && !sealed.iter().any(|it| it.is_remote);
         self.residency.memory().all_fits.store(all_fits, Ordering::Relaxed);
-        self.put_out(&sealed, &warm);
+        self.evict_segments(&sealed, &warm);
         self.maintain_names();
         self.limit_cache(cache, stopping);
-        self.bring_in(&sealed, &warm, stopping);
+        self.load_segments(&sealed, &warm, stopping);
     }
 
     /// Whether all frames of a segment are on disk and no more will come.
@@ -119,7 +119,7 @@ impl Core {
         (bytes, self.collections.objects().uses.load(Ordering::Relaxed), fetched)
     }
 
-    fn put_out(&self, sealed: &[SegmentState], warm: &HashSet<u64>) {
+    fn evict_segments(&self, sealed: &[SegmentState], warm: &HashSet<u64>) {
         for segment in sealed {
             if segment.in_memory && !warm.contains(&segment.number) {
                 self.log.segments.replace(segment.number, None, &self.log.trash);
@@ -127,13 +127,18 @@ impl Core {
         }
     }
 
-    fn bring_in(&self, sealed: &[SegmentState], warm: &HashSet<u64>, stopping: &dyn Fn() -> bool) {
+    fn load_segments(
+        &self,
+        sealed: &[SegmentState],
+        warm: &HashSet<u64>,
+        stopping: &dyn Fn() -> bool,
+    ) {
         for segment in sealed.iter().rev() {
             if stopping() {
                 return;
             }
             if !segment.is_all_in_memory() && warm.contains(&segment.number) {
-                self.bring_in_one(segment);
+                self.load_segment(segment);
             }
         }
     }
@@ -144,11 +149,11 @@ impl Core {
         if self.residency.memory().all_fits.load(Ordering::Relaxed)
             && let Some(segment) = self.log.segments.state(number)
         {
-            self.bring_in_one(&segment);
+            self.load_segment(&segment);
         }
     }
 
-    fn bring_in_one(&self, segment: &SegmentState) {
+    fn load_segment(&self, segment: &SegmentState) {
         let Some(summary) = segment.summary else { return };
         match self.load(segment, summary.end) {
             Ok(memory) => {

@@ -151,7 +151,7 @@ fn an_old_copy_deletes_nothing_of_an_original_that_is_stopped() {
     eventually("it has claimed", || cloud(&original).state == "ok");
     let other = Node::of(node.io.snapshot(), node.bucket.new_client());
     fill(&original, &mut model, 60..120, 0);
-    send_away(&original);
+    offload_all(&original);
     let prefix = cloud(&original).location;
     original.close().expect("closed");
     drop(original);
@@ -295,7 +295,7 @@ fn an_archive_snapshot_lets_go_of_the_segments_that_leave() {
     eventually("all is back", || cloud(&engine).remote_segments == 0);
     let snapshot = engine.snapshot().expect("a snapshot");
     tier.set_local_limit(TINY);
-    send_away(&engine);
+    offload_all(&engine);
     let before = node.bucket.stats().bytes_downloaded;
     verify(&open_snapshot(&snapshot), &model);
     assert!(node.bucket.stats().bytes_downloaded > before + 10_000);

@@ -97,8 +97,8 @@ impl World {
         choices[self.rng.below(choices.len() as u64) as usize]
     }
 
-    fn settle(&mut self) {
-        self.pair.settle(self.pair.leader.engine.written(), 9);
+    fn replicate(&mut self) {
+        self.pair.replicate(self.pair.leader.engine.written(), 9);
     }
 
     fn write(&mut self, value: u64) {
@@ -118,14 +118,14 @@ impl World {
             engine.sweep_now();
             self.pair.ship(9);
         }
-        self.settle();
+        self.replicate();
         self.keys.insert(number, Written { value, expiry_ms, may_be_gone: false, is_gone: false });
     }
 
     fn check_key(&mut self, number: u64) -> Option<u64> {
         let now_ms = self.clocks[0].now_ms();
         let (found, position) = read(&self.pair.leader.engine, number, now_ms);
-        self.pair.settle(position, 9);
+        self.pair.replicate(position, 9);
         match (found, self.keys.get_mut(&number)) {
             (None, None) => {}
             (None, Some(written)) => {
@@ -151,7 +151,7 @@ impl World {
 
     fn sweep(&mut self) {
         self.pair.leader.engine.sweep_now();
-        self.settle();
+        self.replicate();
         self.pair.follower.engine.sweep_now();
     }
 

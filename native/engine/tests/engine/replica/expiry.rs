@@ -69,10 +69,10 @@ fn a_new_leader_reports_exactly_the_keys_that_the_previous_one_has_not() {
         let key = key(engine, &access, 0, name);
         access.lock(&key).put(&key, Meta { expiry_ms, ..Meta::default() }, b"v").expect("put");
     }
-    pair.settle(pair.leader.engine.written(), 9);
+    pair.replicate(pair.leader.engine.written(), 9);
     clock.set(START_MS + 200);
     let _hold = pair.leader.engine.finish_expiry(time::now() + Duration::from_secs(120));
-    pair.settle(pair.leader.engine.written(), 9);
+    pair.replicate(pair.leader.engine.written(), 9);
     clock.set(START_MS + 400);
     pair.leader.engine.sweep_now();
     first.keys.lock().sort_unstable();

@@ -29,7 +29,7 @@ impl Pair {
         let mut pair = Pair::new();
         for name in names {
             let lsn = put(&pair.leader.engine, name, b"old").expect("put");
-            pair.settle(lsn, 1);
+            pair.replicate(lsn, 1);
         }
         pair
     }
@@ -99,7 +99,7 @@ fn a_follower_leaves_expiry_to_the_leader() {
             access.lock(&key).put(&key, Meta { expiry_ms, ..Meta::default() }, b"value")
         };
         let (_, lsn) = run(engine, NOW, put).expect("put");
-        pair.settle(lsn, 1);
+        pair.replicate(lsn, 1);
     }
     let (engine, written) = (&pair.follower.engine, pair.follower.engine.written());
     // The leader may have shown it as expired, though this clock is a minute behind.

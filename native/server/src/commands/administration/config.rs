@@ -7,7 +7,7 @@ use ferric_values::pattern::{self, is_option};
 use crate::base::clock::steady_ms;
 use crate::commands::replicaof::store_login;
 use crate::node::catalog::changes as catalog;
-use crate::node::context::{Args, Context, Fault, Handlers, Outcome, counted_by_others};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, external_counters};
 
 pub(crate) const HANDLERS: Handlers = &[
     ("config|get", get),
@@ -65,7 +65,7 @@ fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         ctx.bound(ctx.caller.server.tracking().statistics().keys, MAX_KEYS)?;
     }
     let (server, config) = (ctx.caller.server, ctx.caller.server.config());
-    let asked = config.asked_of_listeners(&pairs).map_err(Fault::Bytes)?;
+    let asked = config.listener_changes(&pairs).map_err(Fault::Bytes)?;
     if !asked.is_empty() {
         if ctx.access.is_in_transaction() {
             return Err(Fault::error("ERR TLS parameters cannot be set in a transaction"));
@@ -84,8 +84,8 @@ fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 fn resetstat(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let others = counted_by_others(ctx);
-    ctx.caller.server.stats().reset_others(others);
+    let others = external_counters(ctx);
+    ctx.caller.server.stats().reset_external(others);
     ctx.caller.server.stats().reset();
     ctx.reply.ok();
     Ok(())

@@ -72,7 +72,9 @@ fn debug(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             populate::populate(ctx, rest)
         }
         [name, kind] if is_option(name, "protocol") => protocol(ctx, kind),
-        [name, size] if is_option(name, "quicklist-packed-threshold") => keep_apart(ctx, size),
+        [name, size] if is_option(name, "quicklist-packed-threshold") => {
+            set_packed_threshold(ctx, size)
+        }
         [name, on] if is_option(name, "set-active-expire") => set_active_expire(ctx, on),
         [name, on] if is_option(name, "set-disable-deny-scripts") => {
             ctx.caller.server.scripts().allow_debug(is_true(on));
@@ -120,14 +122,14 @@ fn is_true(on: &[u8]) -> bool {
     parse_i64(on).unwrap_or(0) != 0
 }
 
-fn keep_apart(ctx: &mut Context<'_, '_>, size: &[u8]) -> Outcome {
+fn set_packed_threshold(ctx: &mut Context<'_, '_>, size: &[u8]) -> Outcome {
     /// As in Redis: a little below 4 GiB.
     const MAX: u64 = (1 << 32) - (1 << 20);
     let size = ferric_config::parse_redis_size(size).filter(|size| *size <= MAX);
     let size = size.and_then(|size| usize::try_from(size).ok()).ok_or(Fault::error(
         "ERR argument must be a memory value bigger than 1 and smaller than 4gb",
     ))?;
-    list::set_alone(size);
+    list::set_large_element_bytes(size);
     ctx.reply.ok();
     Ok(())
 }

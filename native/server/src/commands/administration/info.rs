@@ -12,7 +12,7 @@ use super::persistence::last_sync_s;
 use crate::base::clock::steady_ms;
 use crate::base::platform::{Os, Platform};
 use crate::commands::discovery::roles;
-use crate::node::context::{Args, Context, Handlers, Outcome, counted_by_others, engine_stats};
+use crate::node::context::{Args, Context, Handlers, Outcome, engine_stats, external_counters};
 use crate::node::discovery::Service;
 use crate::state::clients::Client;
 use crate::state::pubsub::Topic;
@@ -187,7 +187,7 @@ fn memory(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.line(format_args!("mem_fragmentation_ratio:{:.2}", memory.fragmentation()));
     text.field("mem_fragmentation_bytes", memory.lost);
     text.field("active_defrag_running", 0);
-    let freed = ctx.caller.server.stats().of_others(counted_by_others(ctx)).freed;
+    let freed = ctx.caller.server.stats().external_since_reset(external_counters(ctx)).freed;
     text.field("lazyfree_pending_objects", stats.objects_unfreed);
     text.field("lazyfreed_objects", freed);
     text.bytes("total_system_memory", process.machine);
@@ -237,7 +237,7 @@ fn stats(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("sync_full", 0);
     text.field("sync_partial_ok", 0);
     text.field("sync_partial_err", 0);
-    let others = ctx.caller.server.stats().of_others(counted_by_others(ctx));
+    let others = ctx.caller.server.stats().external_since_reset(external_counters(ctx));
     text.field("expired_keys", others.expired);
     let eviction = ctx.caller.server.config().eviction();
     let (exceeded_ms, current_ms) = eviction.exceeded_ms(ctx.now_ms());

@@ -30,12 +30,12 @@ struct Filter<'a> {
 }
 
 impl Filter<'_> {
-    fn fits(&self, client: &Client) -> bool {
+    fn matches(&self, client: &Client) -> bool {
         self.spared != Some(client.id)
             && self.id.is_none_or(|id| id == client.id)
             && self.address.is_none_or(|address| address == client.address().as_bytes())
             && self.local.is_none_or(|local| local == client.local().as_bytes())
-            && self.kind.is_none_or(|kind| kind.fits(client))
+            && self.kind.is_none_or(|kind| kind.matches(client))
             && self.before_ms.is_none_or(|before| client.created_ms <= before)
             && self.user.as_ref().is_none_or(|user| Arc::ptr_eq(user, &client.account.load()))
     }
@@ -79,14 +79,14 @@ fn parse<'a>(ctx: &Context<'_, '_>, args: &[&'a [u8]]) -> Result<Filter<'a>, Fau
 fn kill(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if let [address] = args[2..] {
         let filter = Filter { address: Some(address), ..Filter::default() };
-        if disconnect(ctx, |client| filter.fits(client)) == 0 {
+        if disconnect(ctx, |client| filter.matches(client)) == 0 {
             return Err(Fault::error("ERR No such client"));
         }
         ctx.reply.ok();
         return Ok(());
     }
     let filter = parse(ctx, &args[2..])?;
-    let closed = disconnect(ctx, |client| filter.fits(client));
+    let closed = disconnect(ctx, |client| filter.matches(client));
     ctx.reply.integer(i64::try_from(closed).unwrap_or(i64::MAX));
     Ok(())
 }

@@ -28,7 +28,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    pub(super) fn fits(self, client: &Client) -> bool {
+    pub(super) fn matches(self, client: &Client) -> bool {
         match self {
             Kind::Normal => !client.is_subscriber(),
             Kind::Pubsub => client.is_subscriber(),
@@ -64,7 +64,7 @@ fn list(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         [option, arg] if is_option(option, "type") => {
             let kind = kind(arg)?;
             let mut clients = ctx.caller.server.clients().list();
-            clients.retain(|client| kind.fits(client));
+            clients.retain(|client| kind.matches(client));
             clients
         }
         [option, ref ids @ ..] if is_option(option, "id") && !ids.is_empty() => by_id(ctx, ids)?,

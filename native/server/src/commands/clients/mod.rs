@@ -127,13 +127,13 @@ fn setname(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// Names appear in CLIENT LIST, whose fields are separated by spaces.
-fn is_shown_whole(arg: &[u8]) -> bool {
+fn is_printable(arg: &[u8]) -> bool {
     arg.iter().all(u8::is_ascii_graphic)
 }
 
 /// Validates a client name.
 pub(super) fn check_name(name: &[u8]) -> Outcome {
-    if is_shown_whole(name) {
+    if is_printable(name) {
         return Ok(());
     }
     Err(Fault::error("ERR Client names cannot contain spaces, newlines or special characters."))
@@ -149,7 +149,7 @@ fn setinfo(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let text = [b"ERR Unrecognized option '", attribute, b"'"].concat();
         return Err(Fault::Bytes(text));
     };
-    if !is_shown_whole(value) {
+    if !is_printable(value) {
         let why = b" cannot contain spaces, newlines or special characters.";
         return Err(Fault::Bytes([b"ERR ", attribute, why].concat()));
     }

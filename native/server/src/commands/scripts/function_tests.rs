@@ -21,7 +21,7 @@ impl Fixture {
         let args: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
         let (out, progress) = self.feed(&encode(&args));
         assert_eq!(progress.next, Next::Read);
-        self.settle(progress.wait);
+        self.wait_until_durable(progress.wait);
         String::from_utf8_lossy(&out).into_owned()
     }
 }
@@ -110,7 +110,7 @@ fn restoring_is_all_or_nothing() {
     let dump = &dump[start..dump.len() - 2];
     let restore = |fixture: &mut Fixture, policy: &[u8]| {
         let (out, progress) = fixture.feed(&encode(&[b"FUNCTION", b"RESTORE", dump, policy]));
-        fixture.settle(progress.wait);
+        fixture.wait_until_durable(progress.wait);
         String::from_utf8_lossy(&out).into_owned()
     };
     fixture.run("FUNCTION FLUSH");

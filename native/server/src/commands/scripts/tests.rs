@@ -20,7 +20,7 @@ impl Fixture {
             head.iter().chain(keys).chain(arguments).map(|arg| arg.as_bytes()).collect();
         let (out, progress) = self.feed(&encode(&args));
         assert_eq!(progress.next, Next::Read);
-        self.settle(progress.wait);
+        self.wait_until_durable(progress.wait);
         String::from_utf8_lossy(&out).into_owned()
     }
 }

@@ -148,7 +148,7 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
         Some(attempt) => attempt.record_transaction(ctx, multi, |ctx| run_queue(ctx, multi))?,
         None => run_queue(ctx, multi)?,
     }
-    if ctx.access.is_too_narrow() {
+    if ctx.access.needs_more_shards() {
         return Err(Fault::Rerun(Rerun::Paused));
     }
     Ok(ctx.access.commit()?)
@@ -164,7 +164,7 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
     for number in 0..multi.len() {
         if number % MAX_COMMANDS == 0 && ctx.access.may_block() {
             note_next(ctx, queue.clone());
-            if ctx.access.misses_anything() {
+            if ctx.access.has_missing() {
                 ctx.access.wait_for_missing(0);
             }
         }

@@ -120,7 +120,7 @@ fn a_crash_leaves_all_or_nothing() {
     }));
     let (out, progress) = fixture.feed(&encode(&[b"EXEC"]));
     assert!(out.starts_with(b"*5\r\n"));
-    fixture.settle(progress.wait);
+    fixture.wait_until_durable(progress.wait);
     fixture.disk.on_call(Box::new(|_, _| {}));
     let mut images = std::mem::take(&mut *images.lock());
     images.extend(fixture.disk.crash_images(0, 20));

@@ -27,7 +27,7 @@ impl Batch<'_> {
         let eviction = self.server.config().eviction();
         let outcome = eviction.evict(&mut self.access, &self.events, self.long);
         if self.access.has_changed() || !self.events.is_empty() {
-            self.follow_up(None);
+            self.propagate_changes(None);
             // Keys that the client tracks may have been evicted. It gets those invalidations before
             // the reply.
             self.take_mail(usize::MAX);
@@ -87,7 +87,7 @@ impl Batch<'_> {
         {
             return Err(refusal::no_replicas(entry));
         }
-        if self.session.is_monitor() && refusal::is_about_keys(entry) {
+        if self.session.is_monitor() && refusal::accesses_keyspace(entry) {
             return Err(refusal::monitoring(entry));
         }
         if self.session.is_subscriber()
@@ -127,7 +127,7 @@ impl Batch<'_> {
             Err(fault) => {
                 multi.refused = true;
                 // Nothing has run, so the fault cannot be a rerun.
-                self.settle(fault, None, self.reply.len());
+                self.handle_fault(fault, None, self.reply.len());
             }
         }
         self.session.end_turn();
@@ -137,7 +137,7 @@ impl Batch<'_> {
     /// Marks the transaction of a refused command as failed, so that EXEC aborts it. If EXEC itself
     /// is refused, ends the transaction and returns the abort error.
     #[cold]
-    pub(super) fn spoil_multi(&mut self, refused: refusal::Refusal) -> refusal::Refusal {
+    pub(super) fn fail_multi(&mut self, refused: refusal::Refusal) -> refusal::Refusal {
         if refused.index.is_some_and(|index| table::entries()[index].is(Trait::RunsTransaction)) {
             self.session.leave_multi();
             return refusal::aborted(refused);

@@ -8,7 +8,7 @@ use ferric_resp::{ArgSlices, Encoder, Feed, Limits, Step};
 
 use super::limits::{
     CLOCK_BYTES, LOCK_TIMEOUT, LONG_LOCK_TIMEOUT, MAX_REPLY_BYTES, OWN_SLICE, REPLY_RESERVE_BYTES,
-    SLICE, wants_quick,
+    SLICE, has_low_slowlog_threshold,
 };
 use super::lookahead::Lookahead;
 use super::meter::Meter;
@@ -100,7 +100,8 @@ impl<'c> Batch<'c> {
         let mut reply = Encoder::with_buffer(buffer, session.protocol());
         reply.set_limit(start.saturating_add(server.largest_reply(session)));
         let measures = server.observation().wants_sizes(server.config().tunables());
-        let is_timed = long || wants_quick(server) || server.observation().key_profile.is_on();
+        let is_timed =
+            long || has_low_slowlog_threshold(server) || server.observation().key_profile.is_on();
         let mut batch = Batch {
             measures,
             access,
@@ -132,7 +133,7 @@ impl<'c> Batch<'c> {
         };
         if batch.access.has_changed() || !batch.events.is_empty() {
             // Hash fields have expired, which no client caused.
-            batch.follow_up(None);
+            batch.propagate_changes(None);
         }
         batch
     }
@@ -191,7 +192,10 @@ impl<'c> Batch<'c> {
             return ran;
         }
         self.take_mail(usize::MAX);
-        if self.server.config().eviction().is_pressed(&self.access) && self.leads && !self.evict() {
+        if self.server.config().eviction().needs_eviction(&self.access)
+            && self.leads
+            && !self.evict()
+        {
             return Ran::Stopped(Next::Long);
         }
         let mark = self.reply.len();
@@ -199,7 +203,7 @@ impl<'c> Batch<'c> {
             Err(_) if refusal::is_http(args) => Ran::Control(Control::Close),
             Err(refused) => {
                 scripts::note_refused(self.session, args);
-                let refused = self.spoil_multi(refused);
+                let refused = self.fail_multi(refused);
                 self.refuse(refused);
                 Ran::Done
             }

@@ -3,7 +3,7 @@
 use ferric_engine::Missing;
 
 use super::batch::Batch;
-use super::{Ran, not_here};
+use super::{Ran, not_leader};
 use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::base::control::Control;
 use crate::base::progress::{Next, Progress};
@@ -31,7 +31,7 @@ impl Server {
         let (start, permit) = (out.len(), self.permit_call(session));
         if !permit.routes {
             if !self.serves() {
-                return not_here(out, start, Next::Read);
+                return not_leader(out, start, Next::Read);
             }
             return self.call_now(session, &permit, args, out, long).0;
         }

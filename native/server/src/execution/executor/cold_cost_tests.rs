@@ -29,7 +29,7 @@ fn cool(fixture: &mut Fixture) {
         send(fixture, &["SET", &format!("filler{n}"), &"f".repeat(VALUE)]);
     }
     fixture.server.engine().sync_soon();
-    fixture.settle(fixture.server.engine().written());
+    fixture.wait_until_durable(fixture.server.engine().written());
     wait_until(fixture, |stats| stats.warm_segments() <= 2);
 }
 

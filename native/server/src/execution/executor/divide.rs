@@ -25,7 +25,7 @@ pub(crate) fn leaders_part<'a>(
         return args;
     }
     let pairs: Vec<_> = args[2..].chunks_exact(2).map(|it| (it[0], it[1])).collect();
-    let is_valid = config.asked_of_listeners(&pairs).is_ok_and(|asked| asked.is_empty());
+    let is_valid = config.listener_changes(&pairs).is_ok_and(|asked| asked.is_empty());
     if is_valid { cluster_wide_part(&args) } else { args }
 }
 

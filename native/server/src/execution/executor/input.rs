@@ -6,7 +6,7 @@ use ferric_resp::Decoder;
 use super::batch::Batch;
 use super::limits::MAX_REPLY_BYTES;
 use super::lookahead::Lookahead;
-use super::not_here;
+use super::not_leader;
 use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::base::control::Control;
 use crate::base::progress::{Next, PinnedReply, Progress};
@@ -92,7 +92,7 @@ impl Server {
                 permit.leads && out.len() == start && pending.len() <= MAX_REPEATED_BYTES;
             kept = may_repeat.then(|| pending.to_vec());
         } else if !self.serves() {
-            return not_here(out, start, Next::Control(Control::Close));
+            return not_leader(out, start, Next::Control(Control::Close));
         }
         if bytes.is_empty()
             && let Some(progress) = self.deliver(session, out)

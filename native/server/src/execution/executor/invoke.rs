@@ -17,7 +17,7 @@ use crate::state::scripts::Kind;
 impl Batch<'_> {
     /// Whether a command would pop something for a client that has hung up.
     #[inline]
-    pub(super) fn is_for_nobody(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
+    pub(super) fn pops_for_closed_client(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
         entry.has(Flag::Blocking)
             && entry.has(Flag::Write)
             && self.session.client().is_abandoned()
@@ -29,7 +29,7 @@ impl Batch<'_> {
         if !self.long && self.server.may_take_long(entry, args) {
             return Ran::Stopped(Next::Long);
         }
-        if self.is_for_nobody(entry, args) {
+        if self.pops_for_closed_client(entry, args) {
             return Ran::Control(Control::Close);
         }
         if !entry.is_callable() {
@@ -68,8 +68,8 @@ impl Batch<'_> {
         let ran = match outcome {
             Ok(()) => control.map_or(Ran::Done, Ran::Control),
             Err(fault) => {
-                let fault = self.give_up_on_script(entry, fault);
-                self.settle(fault, control, mark)
+                let fault = self.fail_if_script_busy(entry, fault);
+                self.handle_fault(fault, control, mark)
             }
         };
         if matches!(ran, Ran::Stopped(_)) {
@@ -104,7 +104,7 @@ impl Batch<'_> {
         }
         if self.access.has_changed() || !self.events.is_empty() || self.server.blocked().len() > 0 {
             self.access.keep_locked(false);
-            self.follow_up(Some(self.session.id()));
+            self.propagate_changes(Some(self.session.id()));
         }
         ran
     }
@@ -151,7 +151,12 @@ impl Batch<'_> {
 
     /// Writes a fault as the error reply, or returns why the command has to wait.
     #[cold]
-    pub(super) fn settle(&mut self, fault: Fault, control: Option<Control>, mark: usize) -> Ran {
+    pub(super) fn handle_fault(
+        &mut self,
+        fault: Fault,
+        control: Option<Control>,
+        mark: usize,
+    ) -> Ran {
         self.reply.truncate(mark);
         let text = match fault {
             Fault::Rerun(Rerun::Busy) => return Ran::Stopped(Next::Busy),
@@ -191,14 +196,14 @@ impl Batch<'_> {
     /// Fails a command with a BUSY error if a long-running script holds the lock that it needs.
     /// Other commands still run.
     #[cold]
-    fn give_up_on_script(&mut self, entry: &CommandEntry, fault: Fault) -> Fault {
+    fn fail_if_script_busy(&mut self, entry: &CommandEntry, fault: Fault) -> Fault {
         let is_contended = fault == Fault::Rerun(Rerun::Contended);
         let threshold = self.server.config().busy_threshold();
         let script = is_contended.then(|| self.server.scripts().busy(threshold)).flatten();
         let Some(text) = script.map(Kind::busy) else { return fault };
         let refused = Refusal { index: Some(entry.index), text: text.into() };
         // Clients treat any reply to EXEC as the end of their transaction.
-        Fault::Bytes(self.spoil_multi(refused).text)
+        Fault::Bytes(self.fail_multi(refused).text)
     }
 
     /// Chooses the next step after a lock timeout. A call that has made progress yields, which lets

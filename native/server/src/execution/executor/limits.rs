@@ -67,7 +67,7 @@ impl Server {
 }
 
 /// Whether the slow log threshold is below a time slice.
-pub(super) fn wants_quick(server: &Server) -> bool {
+pub(super) fn has_low_slowlog_threshold(server: &Server) -> bool {
     let slower_than = server.config().tunables().slowlog_slower_than.get();
     (0..SLICE.as_micros() as i64).contains(&slower_than)
 }

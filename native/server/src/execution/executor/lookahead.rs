@@ -134,7 +134,7 @@ pub(super) fn note_keys(
     let mut decoder = Decoder::new();
     let mut feed = decoder.feed(input, limits);
     for number in 0..MAX_COMMANDS {
-        if access.is_note_full() || !matches!(feed.next(), Step::Command) {
+        if access.is_fetch_full() || !matches!(feed.next(), Step::Command) {
             break;
         }
         let max_keys = if number == 0 { usize::MAX } else { MAX_KEYS };

@@ -71,7 +71,7 @@ fn find(args: Args<'_>) -> Result<&'static CommandEntry, Refusal> {
 }
 
 /// Replaces `out` from `start` on with the reply that this node is not the leader.
-pub(crate) fn not_here(out: &mut Vec<u8>, start: usize, next: Next) -> Progress {
+pub(crate) fn not_leader(out: &mut Vec<u8>, start: usize, next: Next) -> Progress {
     out.truncate(start);
     out.extend_from_slice(NOT_LEADING);
     Progress { next, ..Progress::closed() }

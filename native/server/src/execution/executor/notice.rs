@@ -46,7 +46,7 @@ impl Batch<'_> {
     /// script after it.
     #[cold]
     pub(super) fn show(&mut self, entry: &CommandEntry, args: Args<'_>) {
-        let within = self.session.take_shown();
+        let within = self.session.take_monitor_lines();
         let own = {
             let (client, db) = (self.session.client(), self.session.db());
             monitors::line(Origin::Client(client), db, (entry, args), self.now_us)

@@ -35,6 +35,6 @@ impl Batch<'_> {
     /// read-only.
     fn may_change(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
         (entry.has(Flag::Write) || entry.has(Flag::MayReplicate))
-            && !self.server.scripts().is_said_to_read(entry, args)
+            && !self.server.scripts().declares_no_writes(entry, args)
     }
 }

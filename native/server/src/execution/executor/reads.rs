@@ -82,9 +82,11 @@ impl Batch<'_> {
     fn may_read_here(&self, entry: &CommandEntry) -> bool {
         let (session, config) = (&*self.session, self.server.config());
         // Only the leader has the access statistics of keys, which it uses for eviction.
-        let is_about_use = entry.full_name == "touch" || entry.full_name.starts_with("object|");
+        let uses_access_stats =
+            entry.full_name == "touch" || entry.full_name.starts_with("object|");
         // A script could hold locks that replication waits for.
-        let is_plain = !entry.has(Flag::Blocking) && !entry.is(Trait::RunsScript) && !is_about_use;
+        let is_plain =
+            !entry.has(Flag::Blocking) && !entry.is(Trait::RunsScript) && !uses_access_stats;
         entry.has(Flag::Readonly)
             && !has_effects(entry)
             && is_plain

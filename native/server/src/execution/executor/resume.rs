@@ -23,7 +23,7 @@ impl Batch<'_> {
     /// before any further command.
     pub(super) fn resume_blocked(&mut self) -> Option<Next> {
         if let Some(waiter) = self.session.blocked().cloned() {
-            let Some(ending) = waiter.take_ending() else {
+            let Some(ending) = waiter.take_wake_reason() else {
                 let left = waiter.alarm_ms().map(|end| end.saturating_sub(steady_ms()));
                 return Some(Next::Control(Control::Block(left)));
             };

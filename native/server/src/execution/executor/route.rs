@@ -134,7 +134,7 @@ impl Batch<'_> {
                 let pairs: Vec<_> = args[2..].chunks_exact(2).map(|it| (it[0], it[1])).collect();
                 !args.len().is_multiple_of(2)
                     || !is_for_leader(entry, args)
-                    || self.server.config().asked_of_listeners(&pairs).is_err()
+                    || self.server.config().listener_changes(&pairs).is_err()
             }
             Runs::Node | Runs::Announced => false,
         };
@@ -242,7 +242,7 @@ impl Batch<'_> {
         if let Some(ran) = self.check_leader(entry, link.leadership()) {
             return ran;
         }
-        if self.is_for_nobody(entry, args) {
+        if self.pops_for_closed_client(entry, args) {
             return Ran::Control(Control::Close);
         }
         self.session.bind(link);

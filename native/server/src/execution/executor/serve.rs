@@ -31,7 +31,7 @@ impl Batch<'_> {
     /// Publishes the changes made by `client`, if any, and serves the clients blocked on the
     /// changed keys, in arrival order per key.
     #[cold]
-    pub(super) fn follow_up(&mut self, client: Option<u64>) {
+    pub(super) fn propagate_changes(&mut self, client: Option<u64>) {
         let mut ready = self.notify(client);
         ready.extend(self.server.blocked().take_changed());
         while let Some((db, key)) = ready.pop_front() {
@@ -102,7 +102,7 @@ impl Batch<'_> {
 
     fn try_waiter(&mut self, waiter: &Waiter, name: &[u8]) -> Served {
         match self.kind_of(waiter.db, name) {
-            Ok(kind) if kind == Some(waiter.kind) || waiter.is_of_group() => {}
+            Ok(kind) if kind == Some(waiter.kind) || waiter.waits_on_group() => {}
             Ok(_) => return Served::StillBlocked,
             Err(_) => return Served::Ended(WakeReason::Again),
         }

@@ -116,7 +116,7 @@ fn replies_wait_for_what_they_depend_on() {
     let (_, written) = fixture.feed(b"SET a 1\r\n");
     assert!(written.wait > 0);
     drop(stuck);
-    fixture.settle(written.wait);
+    fixture.wait_until_durable(written.wait);
     let (_, read) = fixture.feed(b"GET a\r\n");
     assert_eq!(read.wait, 0);
 }
@@ -130,7 +130,7 @@ fn asynchronous_replies_wait_only_for_save() {
     assert_eq!(out, b"+OK\r\n");
     assert!(saved.wait > 0);
     drop(stuck);
-    fixture.settle(saved.wait);
+    fixture.wait_until_durable(saved.wait);
     assert_eq!(fixture.feed(b"SAVE\r\n").1.wait, 0);
 }
 

@@ -70,7 +70,7 @@ fn a_crash_keeps_the_effect_and_the_reply_or_neither() {
     fixture.run("ONCE a 600 INCR n");
     let mut images = vec![fixture.disk.snapshot()];
     fixture.server.engine().sync_soon();
-    fixture.settle(fixture.server.engine().written());
+    fixture.wait_until_durable(fixture.server.engine().written());
     images.push(fixture.disk.snapshot());
     fixture.run("ONCE b 600 INCR n");
     images.extend(fixture.disk.crash_images(1, 8));

@@ -27,14 +27,14 @@ const WITH_WRITES: Fault =
 /// The script's error, or a request to rerun it.
 pub(crate) fn run(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Outcome {
     let (flags, hints) = (call.code.flags(), call.code.hints());
-    let says_it_writes = !flags.compatible && !flags.no_writes;
-    if says_it_writes && !flags.allow_oom && ctx.caller.server.config().eviction().is_exhausted() {
+    let declares_writes = !flags.compatible && !flags.no_writes;
+    if declares_writes && !flags.allow_oom && ctx.caller.server.config().eviction().is_exhausted() {
         return Err(Fault::error(refusal::OUT_OF_MEMORY));
     }
-    if says_it_writes && !flags.allow_oom {
+    if declares_writes && !flags.allow_oom {
         ctx.access.set_adds_data(true);
     }
-    if call.read_only && says_it_writes {
+    if call.read_only && declares_writes {
         return Err(WITH_WRITES);
     }
     if !ctx.long && hints.long.load(Relaxed) {
@@ -83,7 +83,7 @@ fn begin(ctx: &mut Context<'_, '_>, call: &Call<'_>, wide: bool) -> Outcome {
 fn finish(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault> {
     cold::limit_restarts(ctx)?;
     let outcome = run_once(ctx, call)?;
-    if ctx.access.is_too_narrow() {
+    if ctx.access.needs_more_shards() {
         return Err(Fault::Rerun(Rerun::Contended));
     }
     ctx.access.commit()?;
@@ -95,7 +95,7 @@ fn run_once(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault
     let (code, server, long) = (call.code, ctx.caller.server, ctx.long);
     let scripts = server.scripts();
     let mut worker = scripts.pool.take()?;
-    if !long && !code.is_near(&worker) {
+    if !long && !code.is_ready_in(&worker) {
         scripts.pool.put(worker);
         return Err(Fault::Rerun(Rerun::Long));
     }

@@ -115,7 +115,7 @@ fn the_state_before_a_flush_has_every_earlier_write_and_the_users_of_that_time()
     fixture.run("ACL SETUSER shop on >secret +@all ~*");
     fixture.run("ACL SAVE");
     let (_, progress) = fixture.feed(b"SET a 1\r\nFLUSHALL\r\nFLUSHALL\r\nSWAPDB 0 1\r\n");
-    fixture.settle(progress.wait);
+    fixture.wait_until_durable(progress.wait);
     fixture.run("ACL DELUSER shop");
     fixture.run("ACL SAVE");
     let mut before = restored(&fixture, Target::BeforeFlush);

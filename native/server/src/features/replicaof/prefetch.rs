@@ -28,7 +28,7 @@ pub(super) fn fetch<'w>(
     commands: impl Iterator<Item = Command<'w>>,
 ) {
     note(server, access, db, commands, |access| access.wait_for_missing(0));
-    if access.misses_anything() {
+    if access.has_missing() {
         access.wait_for_missing(0);
     }
 }
@@ -45,7 +45,7 @@ impl Reads {
         access.set_replaying(true);
         let db = note(server, &mut access, db, commands.queue(), |_| ());
         let (sender, receiver) = mpsc::channel();
-        if access.misses_anything() {
+        if access.has_missing() {
             server.engine().fetch(access.take_missing(), Box::new(move || _ = sender.send(())));
         }
         (Reads(receiver), db)
@@ -83,7 +83,7 @@ fn note<'w>(
                 keyspace.db = db.filter(|db| *db < server.databases()).unwrap_or(0);
             }
             cold::note_command(access, keyspace, (entry, &args), cold::MAX_KEYS);
-            if access.is_note_full() {
+            if access.is_fetch_full() {
                 when_full(access);
             }
         }

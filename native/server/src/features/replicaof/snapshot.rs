@@ -35,7 +35,10 @@ const MARK_BYTES: usize = 40;
 const SCAN_COUNT: usize = 1000;
 
 /// The numbers of keys and of function libraries in the store.
-pub(crate) fn holdings(server: &Server, access: &mut Access<'_>) -> Result<(u64, usize), Fault> {
+pub(crate) fn content_counts(
+    server: &Server,
+    access: &mut Access<'_>,
+) -> Result<(u64, usize), Fault> {
     let keys = (0..server.databases()).map(|db| access.try_len(db)).sum::<Result<_, _>>()?;
     Ok((keys, server.scripts().library_count()))
 }
@@ -48,7 +51,7 @@ pub(super) fn load(
     sync: FullSync,
 ) -> Result<(), End> {
     let server = applier.store().get()?;
-    let held = server.with_access(|access| holdings(&server, access));
+    let held = server.with_access(|access| content_counts(&server, access));
     let (own_keys, own_libraries) = held.map_err(|_| End::Cancelled)?;
     let (old, databases) = (applier.position().clone(), server.databases());
     drop(server);
@@ -335,7 +338,7 @@ impl Loader<'_, '_> {
 impl Output for Loader<'_, '_> {
     type Error = End;
 
-    fn make_way(&mut self, key: &[u8]) -> Result<bool, End> {
+    fn clear_key(&mut self, key: &[u8]) -> Result<bool, End> {
         self.run(&[b"DEL", key]).map(|()| true)
     }
 

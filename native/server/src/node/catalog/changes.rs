@@ -120,7 +120,9 @@ pub(crate) fn set_parameters(ctx: &mut Context<'_, '_>, pairs: &[(&[u8], &[u8])]
     if ctx.caller.session.running.answer.is_some() {
         // The leader has set the shared ones, but its catalog has only a hash of the password.
         let password = shared.iter().find(|(name, _)| name.eq_ignore_ascii_case(b"requirepass"));
-        password.into_iter().for_each(|(_, word)| config.remember_password(word.to_vec()));
+        password
+            .into_iter()
+            .for_each(|(_, plaintext)| config.remember_password(plaintext.to_vec()));
         return Ok(config.set(&local)?);
     }
     let password = change(ctx, |catalog| {
@@ -142,7 +144,7 @@ pub(crate) fn set_parameters(ctx: &mut Context<'_, '_>, pairs: &[(&[u8], &[u8])]
         }
         Ok(password)
     })?;
-    password.into_iter().for_each(|word| config.remember_password(word));
+    password.into_iter().for_each(|plaintext| config.remember_password(plaintext));
     Ok(config.set(&local)?)
 }
 

@@ -72,7 +72,7 @@ pub(super) fn capture(acl: &Acl, config: &Config) -> Items {
 /// Puts `new` into effect in place of `old`, and returns the users that were created or changed.
 pub(super) fn install(acl: &Acl, config: &Config, old: &Items, new: &Items) -> Vec<Arc<Account>> {
     install_settings(config, new);
-    config.keep_password_if(|word| password_rule(word).as_ref() == new.get(REQUIREPASS));
+    config.keep_password_if(|plaintext| password_rule(plaintext).as_ref() == new.get(REQUIREPASS));
     let differing = old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name));
     let names: BTreeSet<&[u8]> = differing
         .filter_map(|name| if name == PASSWORD { Some(DEFAULT) } else { name.strip_prefix(USER) })

@@ -50,7 +50,7 @@ impl Server {
             let mut command = Vec::new();
             encode(&mut command, &waiter.command.words());
             session.resume(None);
-            session.give_back(command, waiter.silent, Wait::of(&waiter));
+            session.return_to_input(command, waiter.silent, Wait::of(&waiter));
         }
         let (update, unblock) = match &session.forward.stream {
             Some(stream) if session.forward.round.phase == Phase::Sent => stream.slot.take(),
@@ -148,7 +148,7 @@ impl Session {
     /// Requeues the commands of the last call, if they only read.
     pub(crate) fn repeat_reads(&mut self) -> bool {
         let Some(reads) = self.forward.reads.take() else { return false };
-        self.give_back(reads, false, Wait::default());
+        self.return_to_input(reads, false, Wait::default());
         true
     }
 }
@@ -227,7 +227,7 @@ fn end_round(session: &mut Session, stage: Stage, extra: Vec<u8>, out: &mut Vec<
             if round.is_chosen && round.answered == 0 {
                 session.client().tracking().choose();
             }
-            session.give_back(commands, round.is_silent, round.wait);
+            session.return_to_input(commands, round.is_silent, round.wait);
             Resumed::Ready
         }
     };

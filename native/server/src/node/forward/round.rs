@@ -329,7 +329,7 @@ impl Session {
     }
 
     /// Requeues commands that did not run.
-    pub(super) fn give_back(&mut self, commands: Vec<u8>, is_silent: bool, wait: Wait) {
+    pub(super) fn return_to_input(&mut self, commands: Vec<u8>, is_silent: bool, wait: Wait) {
         self.command_done();
         (self.running.deadline_ms, self.running.since_us) = (wait.deadline_ms, wait.since_us);
         if is_silent && self.reply_mode == ReplyMode::On {

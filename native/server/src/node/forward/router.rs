@@ -276,7 +276,7 @@ impl Server {
             self.mesh().wake_inbound();
         }
         if !serves {
-            self.blocked().recall_all();
+            self.blocked().wake_all();
         }
         if is_cut_off {
             log::warn!("no leader can be reached: commands fail, and subscribers are disconnected");

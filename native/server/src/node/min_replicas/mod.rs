@@ -55,7 +55,7 @@ impl Server {
         args: Args<'_>,
     ) -> bool {
         let writes = |entry: &CommandEntry, args: Args<'_>| {
-            applies_to(session, entry) || self.scripts().is_said_to_write(entry, args)
+            applies_to(session, entry) || self.scripts().declares_writes(entry, args)
         };
         let queue_writes = || {
             let mut queue = session.multi().into_iter().flat_map(Multi::queue);

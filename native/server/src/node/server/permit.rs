@@ -73,10 +73,10 @@ impl Server {
 
 /// Whether a write is refused while the store is read-only.
 pub(crate) fn refuses(session: &Session, entry: &CommandEntry) -> bool {
-    !session.is_source && !is_about_store(entry)
+    !session.is_source && !is_store_command(entry)
 }
 
 /// Whether a command is a `FERRICSTORE.*` command, such as those for change feed consumers.
-pub(crate) fn is_about_store(entry: &CommandEntry) -> bool {
+pub(crate) fn is_store_command(entry: &CommandEntry) -> bool {
     entry.full_name.starts_with("ferricstore.")
 }

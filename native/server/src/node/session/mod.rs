@@ -351,12 +351,12 @@ impl Session {
     pub(crate) fn restore(&mut self, input: Input) {
         self.client.buffered.store(input.decoder.buffered(), Relaxed);
         self.client.allocated.store(input.decoder.allocated(), Relaxed);
-        self.client.interests.store(self.interests(), Relaxed);
+        self.client.registration_bytes.store(self.registration_bytes(), Relaxed);
         self.input = input;
     }
 
     /// Memory of the client's watches, subscriptions and tracking prefixes, in bytes.
-    fn interests(&self) -> usize {
+    fn registration_bytes(&self) -> usize {
         let watched = self.watch.as_ref().map_or(0, Watch::bytes);
         let subscribed = self.subscriptions.as_ref().map_or(0, |all| all.bytes());
         watched + subscribed + self.tracking.as_ref().map_or(0, TrackingGuard::bytes)

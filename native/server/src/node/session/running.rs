@@ -36,7 +36,7 @@ pub(crate) struct Running {
     /// Set by ONCE around a blocking command.
     pub(crate) once: once::Wait,
     /// The MONITOR lines of nested commands.
-    pub(super) shown: Vec<Arc<[u8]>>,
+    pub(super) monitor_lines: Vec<Arc<[u8]>>,
     /// When the command first stopped to be run again.
     stopped: Option<Instant>,
     /// How long the command, or a nested one, has slept.
@@ -61,19 +61,19 @@ pub(crate) struct Running {
 
 impl Session {
     /// The position for the MONITOR line of a nested command that begins now.
-    pub(crate) fn place_to_show(&self) -> usize {
-        self.running.shown.len()
+    pub(crate) fn monitor_position(&self) -> usize {
+        self.running.monitor_lines.len()
     }
 
     /// Buffers a MONITOR line at that position until the running command is done.
-    pub(crate) fn show_later(&mut self, line: Option<Arc<[u8]>>, position: usize) {
-        let position = position.min(self.running.shown.len());
-        self.running.shown.splice(position..position, line);
+    pub(crate) fn buffer_monitor_line(&mut self, line: Option<Arc<[u8]>>, position: usize) {
+        let position = position.min(self.running.monitor_lines.len());
+        self.running.monitor_lines.splice(position..position, line);
     }
 
     /// Takes the buffered MONITOR lines.
-    pub(crate) fn take_shown(&mut self) -> Vec<Arc<[u8]>> {
-        std::mem::take(&mut self.running.shown)
+    pub(crate) fn take_monitor_lines(&mut self) -> Vec<Arc<[u8]>> {
+        std::mem::take(&mut self.running.monitor_lines)
     }
 
     /// Records that the running command has stopped and will be run again.

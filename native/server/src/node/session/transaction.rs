@@ -48,7 +48,7 @@ impl Session {
     pub(crate) fn roll_back(&mut self) {
         self.libraries = None;
         self.catalog_undo = None;
-        self.running.shown.clear();
+        self.running.monitor_lines.clear();
         if let Some(subscriptions) = &mut self.subscriptions {
             subscriptions.roll_back();
         }

@@ -120,7 +120,7 @@ impl Session {
     /// Called when the timeout of `Control::Block` has passed.
     pub fn end_wait(&self) {
         if let Some(waiter) = &self.blocked {
-            self.waiters.time_has_passed(waiter);
+            self.waiters.timer_fired(waiter);
         } else if let Some(turn) = &self.running.turn {
             turn.wake();
         }

@@ -33,7 +33,7 @@ struct Failures {
 }
 
 impl Failures {
-    fn is_forgotten(self, now_ms: u64) -> bool {
+    fn has_expired(self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.last_ms) > RESET_AFTER_MS
     }
 }
@@ -43,7 +43,7 @@ impl LoginThrottle {
     pub(crate) fn wait_ms(&self, peer: &Peer, now_ms: u64) -> u64 {
         let Some(address) = address(peer) else { return 0 };
         match self.0.lock().get(&address) {
-            Some(failures) if failures.count > FREE_FAILURES && !failures.is_forgotten(now_ms) => {
+            Some(failures) if failures.count > FREE_FAILURES && !failures.has_expired(now_ms) => {
                 let doubled = (failures.count - FREE_FAILURES - 1).min(10);
                 MAX_DELAY_MS.min(FIRST_DELAY_MS << doubled)
             }
@@ -56,14 +56,14 @@ impl LoginThrottle {
         let Some(address) = address(peer) else { return };
         let mut addresses = self.0.lock();
         if addresses.len() >= MAX_ADDRESSES && !addresses.contains_key(&address) {
-            addresses.retain(|_, failures| !failures.is_forgotten(now_ms));
+            addresses.retain(|_, failures| !failures.has_expired(now_ms));
             // Per-address throttling is useless against an attacker with this many addresses.
             if addresses.len() >= MAX_ADDRESSES {
                 addresses.clear();
             }
         }
         let failures = addresses.entry(address).or_insert(Failures { count: 0, last_ms: now_ms });
-        if failures.is_forgotten(now_ms) {
+        if failures.has_expired(now_ms) {
             failures.count = 0;
         }
         failures.count = failures.count.saturating_add(1);

@@ -83,7 +83,7 @@ pub(super) fn parse(
     let text = text::decode(text).map_err(|why| format!("{}: {why}. ", path.display()))?;
     let (mut users, mut errors) = (BTreeMap::new(), String::new());
     for (index, line) in text.split(|&byte| byte == b'\n').enumerate() {
-        if text::is_idle(line) {
+        if text::is_blank_or_comment(line) {
             continue;
         }
         let words: Vec<&[u8]> = line
@@ -120,8 +120,8 @@ fn parse_user<'a>(words: &[&'a [u8]], open: bool) -> std::result::Result<(&'a [u
         return Err("the username contains invalid characters".to_owned());
     }
     // ACL SAVE can write such names too, but always with an `on` or `off` rule.
-    let says_whether = rules.iter().any(|rule| matches!(*rule, b"on" | b"off"));
-    if !says_whether && has_no_break(&name) {
+    let has_on_or_off = rules.iter().any(|rule| matches!(*rule, b"on" | b"off"));
+    if !has_on_or_off && has_no_break(&name) {
         return Err(no_break.to_owned());
     }
     let rules = join_selectors(rules)

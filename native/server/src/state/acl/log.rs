@@ -33,7 +33,7 @@ pub(crate) struct Denial {
 }
 
 impl Denial {
-    fn is_like(&self, other: &Denial) -> bool {
+    fn is_similar(&self, other: &Denial) -> bool {
         self.reason == other.reason
             && self.context == other.context
             && self.time_ms.abs_diff(other.time_ms) <= GROUP_WINDOW_MS
@@ -80,8 +80,11 @@ impl Log {
         denial.object.truncate(MAX_NAME_BYTES);
         denial.user.truncate(MAX_NAME_BYTES);
         let mut entries = self.entries.lock();
-        let known =
-            entries.latest.iter().take(MAX_SEARCHED).position(|known| known.last.is_like(&denial));
+        let known = entries
+            .latest
+            .iter()
+            .take(MAX_SEARCHED)
+            .position(|known| known.last.is_similar(&denial));
         let entry = match known.and_then(|at| entries.latest.remove(at)) {
             Some(known) => Entry { count: known.count + 1, last: denial, ..known },
             None => {

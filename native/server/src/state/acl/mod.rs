@@ -160,10 +160,10 @@ impl Acl {
     }
 
     /// Sets the default user's password (`requirepass`). An empty one means that none is needed.
-    pub(crate) fn set_password(&self, word: &[u8]) {
+    pub(crate) fn set_password(&self, plaintext: &[u8]) {
         let _changing = self.changing.lock();
         let mut user = (*self.default.user()).clone();
-        user.require(word);
+        user.require(plaintext);
         self.set(&self.default, user);
     }
 
@@ -174,14 +174,14 @@ impl Acl {
     pub(crate) fn log_in(
         &self,
         name: &[u8],
-        word: &[u8],
+        plaintext: &[u8],
         may_block: bool,
     ) -> Result<Option<Arc<Account>>, Fault> {
         // Hash first, so that timing does not reveal whether the user exists.
-        let given = Candidate::new(word);
+        let given = Candidate::new(plaintext);
         let account = self.find(name);
         let user = account.as_ref().map(|account| account.user());
-        let admits = if user.as_ref().is_some_and(|user| user.admits_at_once(&given)) {
+        let admits = if user.as_ref().is_some_and(|user| user.admits_cached(&given)) {
             true
         } else if !self.has_slow_passwords() {
             false
@@ -233,7 +233,7 @@ impl Acl {
         let mut user = user.unwrap_or_else(|| User::new(open));
         for rule in &rules {
             let applied = match rule.as_slice() {
-                [b'>', word @ ..] if self.slow_passwords() => user.add_slowly(word),
+                [b'>', plaintext @ ..] if self.slow_passwords() => user.add_slowly(plaintext),
                 rule => user.apply(rule, open),
             };
             applied.map_err(|error| {
@@ -368,7 +368,7 @@ impl Acl {
         self.slow_users.fetch_add(user.has_slow_password().into(), Relaxed);
         self.slow_users.fetch_sub(account.user().has_slow_password().into(), Relaxed);
         account.set(user);
-        self.closed.store(!self.default.user().is_for_everybody(), Relaxed);
+        self.closed.store(!self.default.user().needs_no_login(), Relaxed);
     }
 
     /// Checks that a client's user may run a command with these arguments, and records a denial.

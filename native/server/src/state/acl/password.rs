@@ -47,31 +47,31 @@ impl Eq for Argon2Hash {}
 
 /// A password supplied by a client.
 pub(crate) struct Candidate<'w> {
-    word: &'w [u8],
+    plaintext: &'w [u8],
     digest: Digest,
 }
 
 impl Candidate<'_> {
-    pub(crate) fn new(word: &[u8]) -> Candidate<'_> {
-        Candidate { word, digest: Sha256::digest(word).into() }
+    pub(crate) fn new(plaintext: &[u8]) -> Candidate<'_> {
+        Candidate { plaintext, digest: Sha256::digest(plaintext).into() }
     }
 
     /// Computes and discards a hash, to take as long as an Argon2id verification.
-    pub(crate) fn hash_in_vain(&self) {
-        let _ = Password::slow_of(self.word);
+    pub(crate) fn dummy_hash(&self) {
+        let _ = Password::slow_of(self.plaintext);
     }
 }
 
 impl Password {
     /// Hashes a password with SHA-256.
-    pub(crate) fn of(word: &[u8]) -> Password {
-        Password::Digest(Sha256::digest(word).into())
+    pub(crate) fn of(plaintext: &[u8]) -> Password {
+        Password::Digest(Sha256::digest(plaintext).into())
     }
 
     /// Hashes a password with Argon2id. Takes tens of milliseconds and 19 MiB of memory. `None` if
     /// the system cannot supply random numbers.
-    pub(crate) fn slow_of(word: &[u8]) -> Option<Password> {
-        let hash = Argon2::default().hash_password(word).ok()?;
+    pub(crate) fn slow_of(plaintext: &[u8]) -> Option<Password> {
+        let hash = Argon2::default().hash_password(plaintext).ok()?;
         Some(Password::Argon2Hash(Arc::new(Argon2Hash { hash, proven: OnceLock::new() })))
     }
 
@@ -81,10 +81,10 @@ impl Password {
         if text.starts_with(b"$argon2id$") {
             let hash = PasswordHash::new(std::str::from_utf8(text).ok()?).ok()?;
             let params = Params::try_from(&hash).ok()?;
-            let is_fit = hash.hash.is_some() && hash.salt.is_some();
+            let is_complete = hash.hash.is_some() && hash.salt.is_some();
             let is_bounded = params.m_cost() <= MAX_MEMORY_KIB && params.t_cost() <= MAX_PASSES;
             let slow = Argon2Hash { hash, proven: OnceLock::new() };
-            return (is_fit && is_bounded).then(|| Password::Argon2Hash(Arc::new(slow)));
+            return (is_complete && is_bounded).then(|| Password::Argon2Hash(Arc::new(slow)));
         }
         let value = |digit: u8| match digit {
             b'0'..=b'9' => Some(digit - b'0'),
@@ -124,7 +124,7 @@ impl Password {
     pub(crate) fn is(&self, given: &Candidate<'_>) -> bool {
         let Password::Argon2Hash(slow) = self else { return self.is_known(given) };
         let is_right = self.is_known(given)
-            || Argon2::default().verify_password(given.word, &slow.hash).is_ok();
+            || Argon2::default().verify_password(given.plaintext, &slow.hash).is_ok();
         if is_right {
             slow.proven.get_or_init(|| given.digest);
         }
@@ -151,7 +151,7 @@ mod tests {
         let digits = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         assert_eq!(Password::of(b"abc").to_string(), digits);
         let parsed = Password::parse(digits.as_bytes()).expect("a digest");
-        let is = |word: &[u8]| parsed.is_known(&Candidate::new(word));
+        let is = |plaintext: &[u8]| parsed.is_known(&Candidate::new(plaintext));
         assert_eq!((is(b"abc"), is(b"abd")), (true, false));
         for wrong in [&digits[1..], &digits.to_uppercase(), &digits.replace('b', "g"), ""] {
             assert_eq!(Password::parse(wrong.as_bytes()), None, "{wrong}");
@@ -163,8 +163,8 @@ mod tests {
         let made = Password::slow_of(b"abc").expect("random numbers");
         let slow = Password::parse(made.to_string().as_bytes()).expect("one of ours");
         assert_eq!(slow, made);
-        let is_known = |word: &[u8]| slow.is_known(&Candidate::new(word));
-        let is = |word: &[u8]| slow.is(&Candidate::new(word));
+        let is_known = |plaintext: &[u8]| slow.is_known(&Candidate::new(plaintext));
+        let is = |plaintext: &[u8]| slow.is(&Candidate::new(plaintext));
         assert_eq!((is_known(b"abc"), is(b"abd"), is(b"abc")), (false, false, true));
         assert_eq!((is_known(b"abc"), is_known(b"abd")), (true, false));
         let text = made.to_string();

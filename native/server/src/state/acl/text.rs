@@ -5,8 +5,8 @@ use super::rules::{RuleError, join_selectors};
 use super::user::User;
 
 /// The rule that adds this password by its hash; `None` for an empty one.
-pub(crate) fn password_rule(word: &[u8]) -> Option<Vec<u8>> {
-    (!word.is_empty()).then(|| Password::of(word).rule().into_bytes())
+pub(crate) fn password_rule(plaintext: &[u8]) -> Option<Vec<u8>> {
+    (!plaintext.is_empty()).then(|| Password::of(plaintext).rule().into_bytes())
 }
 
 impl User {

@@ -50,7 +50,7 @@ impl User {
     }
 
     /// Whether any client can log in as this user without a password.
-    pub(crate) fn is_for_everybody(&self) -> bool {
+    pub(crate) fn needs_no_login(&self) -> bool {
         self.enabled && self.open
     }
 
@@ -66,10 +66,10 @@ impl User {
     }
 
     /// Makes this the only password. An empty one means that none is needed.
-    pub(super) fn require(&mut self, word: &[u8]) {
-        self.set_open(word.is_empty());
-        if !word.is_empty() {
-            self.add_password(Password::of(word));
+    pub(super) fn require(&mut self, plaintext: &[u8]) {
+        self.set_open(plaintext.is_empty());
+        if !plaintext.is_empty() {
+            self.add_password(Password::of(plaintext));
         }
     }
 
@@ -81,35 +81,35 @@ impl User {
     }
 
     /// Adds a password as an Argon2id hash, replacing its SHA-256 digest if present. Slow.
-    pub(super) fn add_slowly(&mut self, word: &[u8]) -> Result<(), RuleError> {
-        let given = Candidate::new(word);
+    pub(super) fn add_slowly(&mut self, plaintext: &[u8]) -> Result<(), RuleError> {
+        let given = Candidate::new(plaintext);
         self.passwords.retain(|own| own.is_slow() || !own.is(&given));
         if !self.passwords.iter().any(|own| own.is(&given)) {
-            self.passwords.push(Password::slow_of(word).ok_or(RuleError::NotHashed)?);
+            self.passwords.push(Password::slow_of(plaintext).ok_or(RuleError::NotHashed)?);
         }
         self.open = false;
         Ok(())
     }
 
-    /// Removes the passwords that match `is_meant`.
+    /// Removes the passwords that match `should_remove`.
     pub(super) fn remove_password(
         &mut self,
-        is_meant: impl Fn(&Password) -> bool,
+        should_remove: impl Fn(&Password) -> bool,
     ) -> Result<(), RuleError> {
         let before = self.passwords.len();
-        self.passwords.retain(|own| !is_meant(own));
+        self.passwords.retain(|own| !should_remove(own));
         if self.passwords.len() == before { Err(RuleError::NoSuchPassword) } else { Ok(()) }
     }
 
     /// Whether this password is accepted without computing a slow hash.
-    pub(super) fn admits_at_once(&self, given: &Candidate<'_>) -> bool {
+    pub(super) fn admits_cached(&self, given: &Candidate<'_>) -> bool {
         self.enabled && (self.open || self.passwords.iter().any(|own| own.is_known(given)))
     }
 
     /// Whether this password is accepted. Takes equally long for an unknown user.
     pub(super) fn admits_slowly(user: Option<&User>, given: &Candidate<'_>) -> bool {
         let Some(user) = user.filter(|user| user.has_slow_password()) else {
-            given.hash_in_vain();
+            given.dummy_hash();
             return false;
         };
         user.passwords.iter().any(|own| own.is(given)) && user.enabled

@@ -95,7 +95,7 @@ impl Waiter {
     }
 
     /// Whether the client waits on a consumer group, whose removal ends the wait.
-    pub(crate) fn is_of_group(&self) -> bool {
+    pub(crate) fn waits_on_group(&self) -> bool {
         self.of_group
     }
 
@@ -161,7 +161,7 @@ impl Waiter {
     }
 
     /// Takes the wake reason. `None` while the client is still blocked, or if already taken.
-    pub(crate) fn take_ending(&self) -> Option<WakeReason> {
+    pub(crate) fn take_wake_reason(&self) -> Option<WakeReason> {
         match &mut self.state.lock().phase {
             Phase::Ended(ending) => ending.take(),
             _ => None,
@@ -343,20 +343,20 @@ impl Blocked {
         let mut ticket = None;
         while let Some(waiter) = self.next(db, key, ticket) {
             ticket = Some(waiter.ticket);
-            if waiter.is_of_group() {
+            if waiter.waits_on_group() {
                 waiter.end(WakeReason::Again);
             }
         }
     }
 
     /// Called when the timer of the client's process fires.
-    pub(crate) fn time_has_passed(&self, waiter: &Waiter) {
+    pub(crate) fn timer_fired(&self, waiter: &Waiter) {
         let is_over = waiter.deadline_ms.is_some() && waiter.alarm_ms() == waiter.deadline_ms;
         waiter.end(if is_over { WakeReason::Timeout } else { WakeReason::Again });
     }
 
     /// Makes all blocked clients rerun their commands, because the leader may have changed.
-    pub(crate) fn recall_all(&self) {
+    pub(crate) fn wake_all(&self) {
         let waiters: Vec<_> = self.registered.lock().by_client.values().cloned().collect();
         waiters.iter().for_each(|waiter| waiter.end(WakeReason::Again));
     }

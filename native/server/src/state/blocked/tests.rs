@@ -129,7 +129,7 @@ fn a_reply_waits_for_the_log_as_the_change_does() {
     let (_, _, popped) = execute(&fixture.server, &mut waiting.session, b"");
     assert!(popped >= pushed && pushed > 0, "{popped} {pushed}");
     drop(stuck);
-    fixture.settle(popped);
+    fixture.wait_until_durable(popped);
 }
 
 #[test]

@@ -87,7 +87,7 @@ pub struct Client {
     /// Bytes of input that the transport has read ahead.
     pub(crate) queued: AtomicUsize,
     pub(crate) killed: AtomicBool,
-    overflown: AtomicBool,
+    overflowed: AtomicBool,
     /// See [`Client::abandon`].
     abandoned: AtomicBool,
     /// See [`Client::note_draining`].
@@ -101,7 +101,7 @@ pub struct Client {
     /// Memory of the queued commands, in bytes.
     pub(crate) multi_bytes: AtomicUsize,
     /// Memory of the client's watched keys, channels and tracking prefixes, in bytes.
-    pub(crate) interests: AtomicUsize,
+    pub(crate) registration_bytes: AtomicUsize,
     /// Number of subscribed channels, patterns and shard channels.
     pub(crate) subscriptions: [AtomicUsize; 3],
     /// Undelivered messages.
@@ -148,14 +148,14 @@ impl Client {
             allocated: AtomicUsize::new(0),
             queued: AtomicUsize::new(0),
             killed: AtomicBool::new(false),
-            overflown: AtomicBool::new(false),
+            overflowed: AtomicBool::new(false),
             abandoned: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             forwarding: AtomicU8::new(0),
             blocked: AtomicBool::new(false),
             multi: AtomicI64::new(-1),
             multi_bytes: AtomicUsize::new(0),
-            interests: AtomicUsize::new(0),
+            registration_bytes: AtomicUsize::new(0),
             subscriptions: Default::default(),
             mailbox: Mailbox::default(),
             unsent: AtomicUsize::new(0),
@@ -218,7 +218,7 @@ impl Client {
     /// Disconnects the client for exceeding its output limit.
     pub(crate) fn overflow(&self) {
         self.kill();
-        if !self.overflown.swap(true, Relaxed) {
+        if !self.overflowed.swap(true, Relaxed) {
             self.log_disconnect("its pending output exceeds client-output-buffer-limit");
         }
         self.mailbox.notify(MailEvent::Overflow);
@@ -287,7 +287,7 @@ impl Client {
     /// The client's memory in bytes, excluding the arguments of a running command.
     pub(crate) fn memory(&self) -> usize {
         let buffers = self.input_bytes() + self.output_bytes();
-        let kept = self.multi_bytes.load(Relaxed) + self.interests.load(Relaxed);
+        let kept = self.multi_bytes.load(Relaxed) + self.registration_bytes.load(Relaxed);
         size_of::<Client>() + buffers + kept
     }
 

@@ -111,7 +111,7 @@ impl Pause {
     pub(crate) fn end(&self) {
         let mut state = self.state.lock();
         state.end();
-        self.call_next(&mut state);
+        self.wake_next(&mut state);
     }
 
     /// Number of paused clients.
@@ -144,7 +144,7 @@ impl Pause {
             return Err((until - now_ms).min(POLL_INTERVAL_MS));
         }
         let Some(Turn { ticket, .. }) = turn else {
-            self.call_next(&mut state);
+            self.wake_next(&mut state);
             return Ok(());
         };
         let first = state.queue.keys().next() == Some(ticket);
@@ -158,7 +158,7 @@ impl Pause {
     }
 
     /// Wakes the first waiting client, if the pause is over.
-    fn call_next(&self, state: &mut State) {
+    fn wake_next(&self, state: &mut State) {
         if state.held.is_some() {
             return;
         }
@@ -199,7 +199,7 @@ impl Drop for Turn {
         let mut state = self.pause.state.lock();
         state.queue.remove(&self.ticket);
         self.client.postponed.store(false, Ordering::Relaxed);
-        self.pause.call_next(&mut state);
+        self.pause.wake_next(&mut state);
     }
 }
 

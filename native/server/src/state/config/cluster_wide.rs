@@ -49,14 +49,14 @@ impl Config {
     }
 
     /// Sets what CONFIG GET shows as `requirepass`. The catalog has only its hash.
-    pub(crate) fn remember_password(&self, word: Vec<u8>) {
-        *self.password.write() = word;
+    pub(crate) fn remember_password(&self, plaintext: Vec<u8>) {
+        *self.password.write() = plaintext;
     }
 
     /// Keeps CONFIG GET from showing a password that is no longer in effect.
     pub(crate) fn keep_password_if(&self, is_current: impl Fn(&[u8]) -> bool) {
         let known = [Some(self.password()), self.fixed.password.clone()];
-        let current = known.into_iter().flatten().find(|word| is_current(word));
+        let current = known.into_iter().flatten().find(|plaintext| is_current(plaintext));
         self.remember_password(current.unwrap_or_default());
     }
 }

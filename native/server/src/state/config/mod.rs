@@ -84,7 +84,7 @@ impl Config {
         };
         config.apply_defaults()?;
         config.apply_options()?;
-        config.initial = config.changeable();
+        config.initial = config.mutable_values();
         Ok(config)
     }
 
@@ -240,7 +240,7 @@ impl Config {
     ///
     /// # Errors
     /// See [`Config::set`].
-    pub(crate) fn asked_of_listeners(
+    pub(crate) fn listener_changes(
         &self,
         pairs: &[(&[u8], &[u8])],
     ) -> Result<Vec<(String, String)>, Vec<u8>> {

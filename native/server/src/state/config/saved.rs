@@ -30,7 +30,7 @@ fn parse(line: &str) -> Option<(&str, Option<&str>, &str)> {
 impl Config {
     /// The values of all mutable parameters, except the password, which ACL SAVE keeps, and those
     /// of the listeners, which always start with their configured values.
-    pub(super) fn changeable(&self) -> Vec<(&'static str, Vec<u8>)> {
+    pub(super) fn mutable_values(&self) -> Vec<(&'static str, Vec<u8>)> {
         let saved =
             table::parameters().filter(|(_, it)| it.access == Access::Mutable && !it.is_secret);
         saved.map(|(name, setting)| (name, self.value(setting))).collect()
@@ -38,7 +38,7 @@ impl Config {
 
     /// The changes since startup, in the file format.
     pub(crate) fn changes(&self) -> String {
-        let pairs = self.initial.iter().zip(self.changeable());
+        let pairs = self.initial.iter().zip(self.mutable_values());
         let changed = pairs.filter(|((_, before), (_, now))| before != now);
         changed.fold(String::new(), |text, ((name, before), (_, now))| {
             let [before, now] = [before, &now].map(|value| String::from_utf8_lossy(value));
@@ -85,7 +85,7 @@ impl Config {
     fn each_change(&self, text: &[u8], counts: impl Fn(&str, &str) -> bool) -> Result<(), String> {
         let text = text::decode(text)?;
         for (index, line) in text.split(|byte| *byte == b'\n').enumerate() {
-            if text::is_idle(line) {
+            if text::is_blank_or_comment(line) {
                 continue;
             }
             let wrong = |why: &str| format!("line {}: {why}", index + 1);

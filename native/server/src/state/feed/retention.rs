@@ -64,7 +64,10 @@ impl Feed {
     /// See [`ferric_engine::Observer::needs_log_from`].
     pub(crate) fn needs_log_from(&self, access: &mut Access<'_>, config: &Config) -> Option<Lsn> {
         self.archive.release_unused();
-        let (stored, pins) = match (waiting(access, read_lease), waiting(access, consumers::read)) {
+        let (stored, pins) = match (
+            retry_until_loaded(access, read_lease),
+            retry_until_loaded(access, consumers::read),
+        ) {
             // A corrupt record retains no log. The consumer commands report it.
             (stored @ (Ok(_) | Err(Fault::Error(_))), pins @ (Ok(_) | Err(Fault::Error(_)))) => {
                 (stored.unwrap_or_default(), pins.unwrap_or_default())
@@ -83,7 +86,7 @@ impl Feed {
         let leased = segments.into_iter().find_map(|segment| kept_from(access, config, segment));
         if leased != stored {
             // If the log takes no writes, the next round tries again.
-            let _ = waiting(access, |access| write_lease(access, leased));
+            let _ = retry_until_loaded(access, |access| write_lease(access, leased));
         }
         let timeline = access.timeline();
         let (mut kept, mut behind) = (Vec::from_iter(leased), Vec::new());
@@ -115,7 +118,7 @@ fn write_lease(access: &mut Access<'_>, segment: Option<Lsn>) -> Result<(), Faul
 }
 
 /// Retries an operation, waiting for its disk reads, until it completes.
-fn waiting<T>(
+fn retry_until_loaded<T>(
     access: &mut Access<'_>,
     operation: impl Fn(&mut Access<'_>) -> Result<T, Fault>,
 ) -> Result<T, Fault> {

@@ -170,7 +170,7 @@ impl<'s> Writer<'s> {
     fn write(&mut self, bytes: &[u8]) -> Option<(Arc<File>, u64)> {
         let file = match self.file.take().filter(|(_, len)| *len < FILE_BYTES) {
             Some(file) => Ok(file),
-            None => nameless_file(&self.directory).map(|file| (Arc::new(file), 0)),
+            None => unlinked_file(&self.directory).map(|file| (Arc::new(file), 0)),
         };
         match file.and_then(|(file, at)| file.write_all_at(bytes, at).map(|()| (file, at))) {
             Ok((file, at)) => {
@@ -187,7 +187,7 @@ impl<'s> Writer<'s> {
     }
 }
 
-fn nameless_file(directory: &Path) -> io::Result<File> {
+fn unlinked_file(directory: &Path) -> io::Result<File> {
     // Always the same name, so the next file replaces an empty one that a crash has left.
     let path = directory.join("migration.spool");
     let mut options = OpenOptions::new();

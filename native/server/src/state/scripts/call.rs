@@ -42,7 +42,7 @@ impl<'a> Code<'a> {
 
     /// Whether an interpreter has the code, or can get it quickly: loading a library or compiling a
     /// long script may be slow.
-    pub(crate) fn is_near(self, worker: &Worker) -> bool {
+    pub(crate) fn is_ready_in(self, worker: &Worker) -> bool {
         match self {
             Code::Script(script) => worker.has_compiled(script),
             Code::Function(member) => worker.has(&member.library),

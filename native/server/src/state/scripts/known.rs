@@ -53,7 +53,7 @@ impl ScriptCache {
             return Err(b"OOM the script cache is full; clear it with SCRIPT FLUSH".to_vec());
         }
         if self.unloaded >= MAX_EVALUATED {
-            self.forget_one();
+            self.evict_one();
         }
         let script = Arc::new(script);
         self.bytes += script.bytes();
@@ -79,7 +79,7 @@ impl ScriptCache {
 
     /// Evicts the first script that is neither pinned nor used since it was queued. Used scripts go
     /// to the back of the queue.
-    fn forget_one(&mut self) {
+    fn evict_one(&mut self) {
         while let Some((script, seen)) = self.evaluated.pop_front() {
             let used = script.used.load(Relaxed);
             if script.loaded.load(Relaxed) {

@@ -82,12 +82,12 @@ impl Scripts {
     }
 
     /// Whether a command runs a script or a function with the `no-writes` flag.
-    pub(crate) fn is_said_to_read(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
+    pub(crate) fn declares_no_writes(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
         self.flags_of(entry, args).is_some_and(|flags| flags.no_writes)
     }
 
     /// Whether a command runs a script or a function that has flags, and not `no-writes`.
-    pub(crate) fn is_said_to_write(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
+    pub(crate) fn declares_writes(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
         self.flags_of(entry, args).is_some_and(|flags| !flags.compatible && !flags.no_writes)
     }
 

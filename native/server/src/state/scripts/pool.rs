@@ -138,9 +138,12 @@ impl Pool {
         const KEPT_REPLY_BYTES: usize = 16 << 10;
         worker.replies.iter_mut().for_each(|reply| reply.clear_to(KEPT_REPLY_BYTES));
         let chunks = worker.chunks.len() + worker.libraries.len();
-        let is_fit = chunks <= MAX_CHUNKS && worker.interpreter.memory() <= MAX_MEMORY;
+        let is_reusable = chunks <= MAX_CHUNKS && worker.interpreter.memory() <= MAX_MEMORY;
         let mut idle = self.idle.lock();
-        if is_fit && idle.len() < MAX_IDLE && worker.generation == self.generation.load(Relaxed) {
+        if is_reusable
+            && idle.len() < MAX_IDLE
+            && worker.generation == self.generation.load(Relaxed)
+        {
             idle.push(worker);
             return;
         }

@@ -32,7 +32,7 @@ pub(crate) struct Stored {
 
 /// Splits the version key's value into the version and the packed texts. The value is missing
 /// before the first change.
-fn parted(value: &[u8]) -> (u64, &[u8]) {
+fn split_version(value: &[u8]) -> (u64, &[u8]) {
     let (version, texts) = value.split_first_chunk().unwrap_or((&[0; 8], &[]));
     (u64::from_le_bytes(*version), texts)
 }
@@ -44,12 +44,12 @@ fn parted(value: &[u8]) -> (u64, &[u8]) {
 pub(crate) fn read(engine: &Engine, now_ms: u64, shards: u16) -> Result<Stored, String> {
     let (mut access, space) = (engine.enter(now_ms), engine.reserved_space());
     let key = access.key(space, slot::shard_of(VERSION, shards), VERSION);
-    let value = patiently(&mut access, |access| {
+    let value = retry_until_loaded(&mut access, |access| {
         let mut locked = access.acquire(&key)?;
         Ok(locked.get(&key)?.map(|entry| entry.image().into_owned()))
     });
     let value = value.map_err(|error| format!("{error:?}"))?.unwrap_or_default();
-    let (version, packed) = parted(&value);
+    let (version, packed) = split_version(&value);
     if !packed.is_empty() {
         let texts = functions::read(packed).map_err(|error| error.to_string())?;
         return Ok(Stored { version, is_packed: true, texts });
@@ -58,7 +58,7 @@ pub(crate) fn read(engine: &Engine, now_ms: u64, shards: u16) -> Result<Stored, 
     // it is scanned only if there has ever been a library, and without reading values.
     let (mut names, mut cursor) = (BTreeSet::new(), (version > 0).then_some(0));
     while let Some(from) = cursor {
-        let next = patiently(&mut access, |access| {
+        let next = retry_until_loaded(&mut access, |access| {
             access.scan_names(space, from, BATCH, &mut |key, _| {
                 if key.starts_with(LIBRARY) {
                     names.insert(key.to_vec());
@@ -70,7 +70,7 @@ pub(crate) fn read(engine: &Engine, now_ms: u64, shards: u16) -> Result<Stored, 
     let mut texts = Vec::new();
     for name in &names {
         let key = access.key(space, slot::shard_of(name, shards), name);
-        let text = patiently(&mut access, |access| {
+        let text = retry_until_loaded(&mut access, |access| {
             Ok(access.acquire(&key)?.get(&key)?.map(|entry| entry.image().into_owned()))
         });
         texts.extend(text.map_err(|error| format!("{error:?}"))?);
@@ -79,7 +79,7 @@ pub(crate) fn read(engine: &Engine, now_ms: u64, shards: u16) -> Result<Stored, 
 }
 
 /// Retries a read until all data that it needs is in memory.
-fn patiently<'e, T>(
+fn retry_until_loaded<'e, T>(
     access: &mut Access<'e>,
     mut read: impl FnMut(&mut Access<'e>) -> Result<T, ReadError>,
 ) -> Result<T, ReadError> {
@@ -123,7 +123,7 @@ pub(crate) fn write<C: ?Sized>(
     let version_key = ctx.key_in(space, VERSION);
     let keys: Vec<Key<'_>> = values.keys().map(|name| ctx.key_in(space, name)).collect();
     let mut locked = ctx.access.acquire_all(keys.iter().chain([&version_key]))?;
-    let stored = locked.get(&version_key)?.map_or(0, |entry| parted(&entry.image()).0);
+    let stored = locked.get(&version_key)?.map_or(0, |entry| split_version(&entry.image()).0);
     if stored != libraries.version {
         return Err(Fault::Rerun(Rerun::Contended));
     }

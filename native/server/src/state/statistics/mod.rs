@@ -259,7 +259,7 @@ impl Stats {
     }
 
     /// Converts `now`, the counts since startup, to the counts since CONFIG RESETSTAT.
-    pub fn of_others(&self, now: ExternalCounters) -> ExternalCounters {
+    pub fn external_since_reset(&self, now: ExternalCounters) -> ExternalCounters {
         let before = *self.others.lock();
         ExternalCounters {
             expired: now.expired.saturating_sub(before.expired),
@@ -268,8 +268,8 @@ impl Stats {
         }
     }
 
-    /// Sets the baseline for [`Stats::of_others`].
-    pub(crate) fn reset_others(&self, now: ExternalCounters) {
+    /// Sets the baseline for [`Stats::external_since_reset`].
+    pub(crate) fn reset_external(&self, now: ExternalCounters) {
         *self.others.lock() = now;
     }
 

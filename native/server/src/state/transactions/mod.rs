@@ -47,12 +47,12 @@ impl Queued {
     }
 
     pub(crate) fn words(&self) -> QueuedArgs<'_> {
-        parted(&self.text, 0, &self.ends)
+        split_arguments(&self.text, 0, &self.ends)
     }
 }
 
 /// Splits a text into arguments at `ends`. The first one begins at `start`.
-fn parted<'t>(text: &'t [u8], mut start: usize, ends: &[usize]) -> QueuedArgs<'t> {
+fn split_arguments<'t>(text: &'t [u8], mut start: usize, ends: &[usize]) -> QueuedArgs<'t> {
     let mut words = QueuedArgs::with_capacity(ends.len());
     for &end in ends {
         words.push(&text[start..end]);
@@ -112,7 +112,7 @@ impl Multi {
         let (mut first, mut start) = (0, 0);
         self.commands.iter().map(move |&(entry, end)| {
             let ends = &self.ends[first..end];
-            let words = parted(&self.text, start, ends);
+            let words = split_arguments(&self.text, start, ends);
             (first, start) = (end, ends.last().copied().unwrap_or(start));
             (entry, words)
         })

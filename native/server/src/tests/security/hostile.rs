@@ -61,7 +61,7 @@ pub(super) fn run(fixture: &Fixture, args: &[Vec<u8>]) {
 }
 
 /// Commands that write files, stop the server or pause it.
-fn is_of_server(entry: &CommandEntry) -> bool {
+fn affects_server(entry: &CommandEntry) -> bool {
     let of_server = entry.has(Flag::NoMulti)
         || matches!(entry.command.name, "config" | "replicaof" | "slaveof");
     entry.full_name == "client|pause" || (entry.has(Flag::Admin) && of_server)
@@ -70,7 +70,7 @@ fn is_of_server(entry: &CommandEntry) -> bool {
 #[test]
 fn no_command_takes_a_value_for_another() {
     let mut fixture = Fixture::asynchronous();
-    for (_, args) in calls().filter(|(entry, _)| !is_of_server(entry)) {
+    for (_, args) in calls().filter(|(entry, _)| !affects_server(entry)) {
         if !args.iter().any(|arg| arg == b"key") {
             continue;
         }
@@ -112,7 +112,7 @@ fn no_number_is_too_much_for_any_command() {
     fixture.run("CONFIG SET proto-max-bulk-len 1mb");
     let mut value = VALUES.iter().cycle();
     for (entry, args) in calls() {
-        if is_of_server(entry) {
+        if affects_server(entry) {
             continue;
         }
         let names = 1 + usize::from(entry.full_name.contains('|'));

@@ -165,7 +165,8 @@ impl Run {
                 false => Stop::Kill,
             };
             let result = store.test.round(stop);
-            let worn = store.rounds == ROUNDS_PER_STORE[*kind as usize] || store.test.is_worn();
+            let worn =
+                store.rounds == ROUNDS_PER_STORE[*kind as usize] || store.test.is_oversized();
             if result.is_err() {
                 self.close(store, result)?;
             } else if worn {

@@ -75,13 +75,13 @@ impl Caller {
     /// Sends commands at once, and waits for the replies to all of them. Nothing is sent twice.
     pub(super) fn ask<W: AsRef<[u8]>>(&mut self, commands: &[Vec<W>]) -> Answer {
         if self.rng.below(SWITCH_NODE_ONE_IN) == 0 {
-            self.move_on();
+            self.switch_node();
         }
         let answer = self.try_to_ask(commands);
         if matches!(answer, Answer::Done(_)) {
             self.answered += 1;
         } else {
-            self.move_on();
+            self.switch_node();
             thread::sleep(Duration::from_millis(
                 self.rng.between(self.pause_ms.0, self.pause_ms.1),
             ));
@@ -104,7 +104,7 @@ impl Caller {
         Err(format!("{command} was not answered for {READ_TIMEOUT:?}, without any fault"))
     }
 
-    fn move_on(&mut self) {
+    fn switch_node(&mut self) {
         self.client = None;
         self.at = (self.at + 1) % self.nodes.len();
     }

@@ -80,7 +80,7 @@ fn eviction(nodes: &mut Nodes, _: Rng) -> Outcome {
     }
     ask(&mut client, &["CONFIG", "SET", "maxmemory", "0"])?;
     match ask(&mut client, &["DBSIZE"])? {
-        Value::Integer(100..1000) => the_next_leader_has_the_same(nodes),
+        Value::Integer(100..1000) => check_next_leader_matches(nodes),
         keys => Err(format!("{keys:?} keys are left").into()),
     }
 }
@@ -112,10 +112,10 @@ fn empty_disk(nodes: &mut Nodes, _: Rng) -> Outcome {
 fn huge_frame(nodes: &mut Nodes, _: Rng) -> Outcome {
     let value = "0123456789".repeat(30_000_000);
     ask(&mut leader(nodes)?.1, &["MSET", "a", &value, "b", &value])?;
-    the_next_leader_has_the_same(nodes)
+    check_next_leader_matches(nodes)
 }
 
-fn the_next_leader_has_the_same(nodes: &mut Nodes) -> Outcome {
+fn check_next_leader_matches(nodes: &mut Nodes) -> Outcome {
     let (first, _) = leader(nodes)?;
     let digest = nodes.each[first].digest()?;
     nodes.each[first].kill();

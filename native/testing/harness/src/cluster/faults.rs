@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::Failure;
 use super::disks::Syncs;
-use super::network::{NODES, ways};
+use super::network::{NODES, links};
 use super::node::State;
 use super::nodes::Nodes;
 use crate::rng::Rng;
@@ -68,7 +68,7 @@ impl Kind {
     }
 
     /// Range of the fault's duration, in milliseconds.
-    fn lasts(self) -> (u64, u64) {
+    fn duration(self) -> (u64, u64) {
         match self {
             Kind::Kill | Kind::KillTwo | Kind::KillAll => (0, 4000),
             Kind::Stop => (0, 1000),
@@ -111,9 +111,9 @@ impl fmt::Display for Effect {
             Effect::Down(nodes) => write!(f, "killed {}", names(nodes)),
             Effect::Stopping(node) => write!(f, "told {} to stop", node + 1),
             Effect::Frozen(node) => write!(f, "froze {}", node + 1),
-            Effect::Cut(ways) => {
+            Effect::Cut(links) => {
                 let way = |(from, to): &(usize, usize)| format!("{}→{}", from + 1, to + 1);
-                write!(f, "cut {}", ways.iter().map(way).collect::<Vec<_>>().join(" "))
+                write!(f, "cut {}", links.iter().map(way).collect::<Vec<_>>().join(" "))
             }
             Effect::Full(_) => write!(f, "filled the disk of {NODES}"),
             Effect::Failed(node) => write!(f, "failed the disk of {}", node + 1),
@@ -128,7 +128,7 @@ pub(super) struct Faults {
     rng: Rng,
     began: Instant,
     next: Instant,
-    lasting: Vec<(Effect, Instant)>,
+    active: Vec<(Effect, Instant)>,
     /// The number of successful requests when a fault was last active.
     answered: u64,
     /// Number of faults injected so far.
@@ -138,18 +138,18 @@ pub(super) struct Faults {
 impl Faults {
     /// `kinds` must not be empty.
     pub(super) fn new(kinds: &[Kind], rng: Rng) -> Faults {
-        let (began, lasting) = (Instant::now(), Vec::new());
-        Faults { kinds: kinds.to_vec(), rng, began, next: began, lasting, answered: 0, count: 0 }
+        let (began, active) = (Instant::now(), Vec::new());
+        Faults { kinds: kinds.to_vec(), rng, began, next: began, active, answered: 0, count: 0 }
     }
 
     /// Starts and ends the faults that are due. `answered` counts successful requests.
     pub(super) fn tick(&mut self, nodes: &mut Nodes, answered: u64) -> Result<(), Failure> {
-        while let Some(due) = self.lasting.iter().position(|(_, until)| *until <= Instant::now()) {
-            let (effect, _) = self.lasting.swap_remove(due);
+        while let Some(due) = self.active.iter().position(|(_, until)| *until <= Instant::now()) {
+            let (effect, _) = self.active.swap_remove(due);
             self.say(&format!("    over: {effect}"));
             effect.undo(nodes)?;
         }
-        let is_calm = self.lasting.is_empty();
+        let is_calm = self.active.is_empty();
         if !is_calm {
             self.answered = answered;
         }
@@ -165,11 +165,11 @@ impl Faults {
             return Ok(());
         }
         let kind = *self.rng.pick(&self.kinds);
-        let lasts = kind.lasts();
-        let lasts = Duration::from_millis(self.rng.between(lasts.0, lasts.1));
+        let duration = kind.duration();
+        let duration = Duration::from_millis(self.rng.between(duration.0, duration.1));
         if let Some(effect) = self.begin(kind, nodes)? {
-            self.say(&format!("{effect}, for {:.1} s", lasts.as_secs_f64()));
-            self.lasting.push((effect, Instant::now() + lasts));
+            self.say(&format!("{effect}, for {:.1} s", duration.as_secs_f64()));
+            self.active.push((effect, Instant::now() + duration));
             self.count += 1;
         }
         Ok(())
@@ -177,9 +177,9 @@ impl Faults {
 
     /// Ends all active faults, in random order.
     pub(super) fn heal(&mut self, nodes: &mut Nodes) -> Result<(), Failure> {
-        while !self.lasting.is_empty() {
-            let one = self.rng.below(self.lasting.len() as u64) as usize;
-            let (effect, _) = self.lasting.swap_remove(one);
+        while !self.active.is_empty() {
+            let one = self.rng.below(self.active.len() as u64) as usize;
+            let (effect, _) = self.active.swap_remove(one);
             self.say(&format!("    over: {effect}"));
             effect.undo(nodes)?;
         }
@@ -252,7 +252,7 @@ impl Effect {
             Kind::OneWay => cut(nodes, vec![(node, other)])?,
             Kind::Link => cut(nodes, vec![(node, other), (other, node)])?,
             Kind::Alone => {
-                cut(nodes, ways().filter(|(from, to)| *from == node || *to == node).collect())?
+                cut(nodes, links().filter(|(from, to)| *from == node || *to == node).collect())?
             }
             Kind::FullDisk => {
                 let ballast = nodes.each[NODES - 1].data.with_extension("ballast");
@@ -284,8 +284,8 @@ impl Effect {
                 nodes.each[node].resume();
                 Ok(())
             }
-            Effect::Cut(ways) => {
-                ways.into_iter().try_for_each(|(from, to)| nodes.network.heal(from, to))
+            Effect::Cut(links) => {
+                links.into_iter().try_for_each(|(from, to)| nodes.network.heal(from, to))
             }
             Effect::Full(ballast) => fs::remove_dir_all(ballast).map_err(Failure::io("ballast")),
             Effect::Failed(node) => {
@@ -298,9 +298,9 @@ impl Effect {
     }
 }
 
-fn cut(nodes: &mut Nodes, ways: Vec<(usize, usize)>) -> Result<Effect, Failure> {
-    ways.iter().try_for_each(|(from, to)| nodes.network.cut(*from, *to))?;
-    Ok(Effect::Cut(ways))
+fn cut(nodes: &mut Nodes, links: Vec<(usize, usize)>) -> Result<Effect, Failure> {
+    links.iter().try_for_each(|(from, to)| nodes.network.cut(*from, *to))?;
+    Ok(Effect::Cut(links))
 }
 
 /// Fills a disk with files in a new directory.

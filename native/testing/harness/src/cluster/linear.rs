@@ -73,7 +73,7 @@ pub(super) fn check(operations: &[Operation]) -> Linearizability {
                         return Linearizability::Undecided;
                     }
                 } else {
-                    search.give_back(found, before);
+                    search.undo(found, before);
                     next = search.next_after(found);
                 }
             }
@@ -81,7 +81,7 @@ pub(super) fn check(operations: &[Operation]) -> Linearizability {
                 let Some((last, before)) = path.pop() else {
                     return Linearizability::Impossible(best);
                 };
-                search.give_back(last, before);
+                search.undo(last, before);
                 next = search.next_after(last);
             }
         }
@@ -166,7 +166,7 @@ impl Search<'_> {
         self.replies += usize::from(self.operations[index].reply.is_some());
     }
 
-    fn give_back(&mut self, index: usize, value: Option<i64>) {
+    fn undo(&mut self, index: usize, value: Option<i64>) {
         self.value = value;
         self.taken[index / 64] &= !(1 << (index % 64));
         self.replies -= usize::from(self.operations[index].reply.is_some());
@@ -192,49 +192,49 @@ mod tests {
     use super::*;
     use Request::{Get, Increment, Set};
 
-    fn told(request: Request, sent: u64, at: u64, value: impl Into<Option<i64>>) -> Operation {
+    fn answered(request: Request, sent: u64, at: u64, value: impl Into<Option<i64>>) -> Operation {
         Operation { request, sent, reply: Some((at, value.into())) }
     }
 
-    fn untold(request: Request, sent: u64) -> Operation {
+    fn unanswered(request: Request, sent: u64) -> Operation {
         Operation { request, sent, reply: None }
     }
 
     #[test]
     fn what_overlaps_may_have_any_order() {
-        let set = told(Set(STEP), 0, 10, STEP);
-        assert_eq!(check(&[set, told(Get, 1, 9, None)]), Linearizability::Explained);
-        assert_eq!(check(&[set, told(Get, 1, 9, STEP)]), Linearizability::Explained);
-        let increments = [told(Increment, 0, 9, 2), told(Increment, 1, 8, 1)];
+        let set = answered(Set(STEP), 0, 10, STEP);
+        assert_eq!(check(&[set, answered(Get, 1, 9, None)]), Linearizability::Explained);
+        assert_eq!(check(&[set, answered(Get, 1, 9, STEP)]), Linearizability::Explained);
+        let increments = [answered(Increment, 0, 9, 2), answered(Increment, 1, 8, 1)];
         assert_eq!(check(&increments), Linearizability::Explained);
     }
 
     #[test]
     fn a_stale_read_is_noticed() {
-        let set = told(Set(STEP), 0, 10, STEP);
-        assert_eq!(check(&[set, told(Get, 11, 12, None)]), Linearizability::Impossible(1));
+        let set = answered(Set(STEP), 0, 10, STEP);
+        assert_eq!(check(&[set, answered(Get, 11, 12, None)]), Linearizability::Impossible(1));
         // One client reads the new value, and another later reads the old one.
-        let reads = [told(Get, 1, 2, STEP), told(Get, 3, 4, None)];
+        let reads = [answered(Get, 1, 2, STEP), answered(Get, 3, 4, None)];
         assert!(matches!(check(&[set, reads[0], reads[1]]), Linearizability::Impossible(_)));
     }
 
     #[test]
     fn an_increment_is_neither_lost_nor_done_twice() {
-        let twice = [told(Increment, 0, 1, 1), told(Get, 2, 3, 2)];
+        let twice = [answered(Increment, 0, 1, 1), answered(Get, 2, 3, 2)];
         assert!(matches!(check(&twice), Linearizability::Impossible(_)));
-        let lost = [told(Increment, 0, 1, 1), told(Increment, 2, 3, 1)];
+        let lost = [answered(Increment, 0, 1, 1), answered(Increment, 2, 3, 1)];
         assert!(matches!(check(&lost), Linearizability::Impossible(_)));
     }
 
     #[test]
     fn what_was_never_answered_was_done_once_or_not_at_all() {
-        let maybe = untold(Increment, 0);
-        let read = |value: Option<i64>, at| told(Get, at, at + 1, value);
+        let maybe = unanswered(Increment, 0);
+        let read = |value: Option<i64>, at| answered(Get, at, at + 1, value);
         assert_eq!(check(&[maybe, read(None, 5)]), Linearizability::Explained);
         assert_eq!(check(&[maybe, read(None, 5), read(Some(1), 7)]), Linearizability::Explained);
         assert!(matches!(check(&[maybe, read(Some(2), 5)]), Linearizability::Impossible(_)));
         assert_eq!(check(&[maybe, maybe, read(Some(2), 5)]), Linearizability::Explained);
-        let [set, other] = [untold(Set(STEP), 0), told(Set(2 * STEP), 1, 2, 2 * STEP)];
+        let [set, other] = [unanswered(Set(STEP), 0), answered(Set(2 * STEP), 1, 2, 2 * STEP)];
         assert_eq!(check(&[set, other, read(Some(STEP), 5)]), Linearizability::Explained);
         let back = [set, read(Some(STEP), 3), other, read(Some(2 * STEP), 5), read(Some(STEP), 7)];
         assert!(matches!(check(&back), Linearizability::Impossible(_)));

@@ -100,14 +100,14 @@ fn digests(numbers: &[u64]) -> impl Iterator<Item = u64> {
 ///
 /// # Errors
 /// The first inconsistency.
-pub(super) fn check(list: &[u64], told: &[Observation]) -> Result<(), String> {
+pub(super) fn check(list: &[u64], observed: &[Observation]) -> Result<(), String> {
     let digests: Vec<u64> = [0].into_iter().chain(digests(list)).collect();
     let positions: HashMap<u64, u64> =
         list.iter().zip(1..).map(|(number, at)| (*number, at)).collect();
     if positions.len() < list.len() {
         return Err("a number is there twice".into());
     }
-    let pushed = told.iter().filter_map(|it| match it.event {
+    let pushed = observed.iter().filter_map(|it| match it.event {
         Event::Pushed(number, _) | Event::Refused(number) => Some(number),
         Event::Seen(..) => None,
     });
@@ -115,8 +115,8 @@ pub(super) fn check(list: &[u64], told: &[Observation]) -> Result<(), String> {
     if let Some(number) = list.iter().find(|number| !pushed.contains(number)) {
         return Err(format!("{number} is there, which nobody has added"));
     }
-    for told in told {
-        match told.event {
+    for observed in observed {
+        match observed.event {
             Event::Pushed(number, Some(len)) if positions.get(&number) != Some(&len) => {
                 let position = positions.get(&number);
                 return Err(format!(
@@ -136,25 +136,28 @@ pub(super) fn check(list: &[u64], told: &[Observation]) -> Result<(), String> {
             _ => {}
         }
     }
-    in_time(told, &positions)
+    check_real_time_order(observed, &positions)
 }
 
 /// Checks real-time order: no operation sees a shorter list than one that completed before it was
 /// sent.
-fn in_time(told: &[Observation], positions: &HashMap<u64, u64>) -> Result<(), String> {
+fn check_real_time_order(
+    observed: &[Observation],
+    positions: &HashMap<u64, u64>,
+) -> Result<(), String> {
     // Each observed length, with the times of its request and its reply.
     let mut lengths: Vec<(u64, u64, u64)> = Vec::new();
-    for told in told {
-        match told.event {
-            Event::Seen(len, _) => lengths.push((len, told.sent, told.at)),
+    for observed in observed {
+        match observed.event {
+            Event::Seen(len, _) => lengths.push((len, observed.sent, observed.at)),
             // A push must be placed after every element that was observed before it was sent.
             Event::Pushed(number, reply) => {
                 let Some(position) = positions.get(&number) else { continue };
-                lengths.push((position - 1, told.sent, u64::MAX));
+                lengths.push((position - 1, observed.sent, u64::MAX));
                 lengths.push((
                     *position,
                     u64::MAX,
-                    if reply.is_some() { told.at } else { u64::MAX },
+                    if reply.is_some() { observed.at } else { u64::MAX },
                 ));
             }
             Event::Refused(_) => {}
@@ -181,13 +184,13 @@ fn in_time(told: &[Observation], positions: &HashMap<u64, u64>) -> Result<(), St
 mod tests {
     use super::*;
 
-    fn told(event: Event, sent: u64, at: u64) -> Observation {
+    fn observed(event: Event, sent: u64, at: u64) -> Observation {
         Observation { event, sent, at }
     }
 
     /// The event of a client that reads `list`.
     fn seen(list: &[u64], sent: u64) -> Observation {
-        told(
+        observed(
             Event::Seen(list.len() as u64, digests(list).last().unwrap_or_default()),
             sent,
             sent + 1,
@@ -197,10 +200,10 @@ mod tests {
     #[test]
     fn a_list_that_only_grows_is_right() {
         let pushes = [
-            told(Event::Pushed(5, Some(1)), 0, 1),
-            told(Event::Pushed(6, None), 2, 3),
-            told(Event::Pushed(7, None), 2, 3),
-            told(Event::Refused(8), 2, 3),
+            observed(Event::Pushed(5, Some(1)), 0, 1),
+            observed(Event::Pushed(6, None), 2, 3),
+            observed(Event::Pushed(7, None), 2, 3),
+            observed(Event::Refused(8), 2, 3),
         ];
         let with = |others: &[Observation]| [&pushes[..], others].concat();
         assert_eq!(check(&[5, 6], &with(&[seen(&[5], 4), seen(&[5, 6], 7)])), Ok(()));
@@ -220,10 +223,10 @@ mod tests {
     #[test]
     fn additions_follow_each_other_in_time() {
         let [first, second] = [(5, 0), (6, 2)]
-            .map(|(number, sent)| told(Event::Pushed(number, None), sent, sent + 1));
+            .map(|(number, sent)| observed(Event::Pushed(number, None), sent, sent + 1));
         let shown = seen(&[5], 4);
         assert_eq!(check(&[5, 6], &[first.clone(), second.clone(), shown.clone()]), Ok(()));
-        let late = told(Event::Pushed(6, None), 6, 7);
+        let late = observed(Event::Pushed(6, None), 6, 7);
         assert!(check(&[6, 5], &[first, late, shown]).is_err());
     }
 }

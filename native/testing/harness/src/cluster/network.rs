@@ -14,7 +14,7 @@ use std::process::{Command, ExitStatus};
 
 use super::Failure;
 use crate::server::free_port;
-use crate::server::process::tied_to_us;
+use crate::server::process::killed_with_parent;
 
 /// Number of nodes in a cluster.
 pub const NODES: usize = 3;
@@ -51,7 +51,7 @@ pub fn enter(scratch: &Path) -> Result<ExitStatus, String> {
         return Err(format!("no namespaces, which take root: {}", why.trim_end()));
     }
     let program = std::env::current_exe().map_err(|error| error.to_string())?;
-    let mut command = tied_to_us(Path::new("unshare"));
+    let mut command = killed_with_parent(Path::new("unshare"));
     command
         .args(NAMESPACES)
         .arg(program)
@@ -98,9 +98,9 @@ impl Endpoint {
     /// starts it.
     pub fn command(&self, program: &Path) -> Command {
         match self.namespace {
-            None => tied_to_us(program),
+            None => killed_with_parent(program),
             Some(number) => {
-                let mut command = tied_to_us(Path::new("nsenter"));
+                let mut command = killed_with_parent(Path::new("nsenter"));
                 command.arg(format!("--net=/run/netns/{}", name(number))).arg("--").arg(program);
                 command
             }
@@ -148,8 +148,8 @@ impl Network {
             run("ip", &format!("-n {node} link set lo up"))?;
             run("ip", &format!("-n {node} addr add {}/24 dev eth0", address(at)))?;
             run("ip", &format!("-n {node} link set eth0 up"))?;
-            teach(&format!("-n {node}"), "eth0", CLIENTS, CLIENTS)?;
-            teach("", "faults", at, at)?;
+            set_neighbor(&format!("-n {node}"), "eth0", CLIENTS, CLIENTS)?;
+            set_neighbor("", "faults", at, at)?;
         }
         let endpoint = |number| Endpoint {
             ip: IpAddr::V4(address(digit(number))),
@@ -160,8 +160,8 @@ impl Network {
         };
         let endpoints = (0..NODES).map(endpoint).collect();
         let network = Network { endpoints, cuts: Default::default(), has_links: true };
-        for (from, to) in ways() {
-            network.show(from, to)?;
+        for (from, to) in links() {
+            network.update_link(from, to)?;
         }
         Ok(network)
     }
@@ -182,7 +182,7 @@ impl Network {
     /// `ip` fails.
     pub fn cut(&mut self, from: usize, to: usize) -> Result<(), Failure> {
         self.cuts[from][to] += 1;
-        self.show(from, to)
+        self.update_link(from, to)
     }
 
     /// Undoes one cut.
@@ -191,22 +191,22 @@ impl Network {
     /// `ip` fails.
     pub fn heal(&mut self, from: usize, to: usize) -> Result<(), Failure> {
         self.cuts[from][to] -= 1;
-        self.show(from, to)
+        self.update_link(from, to)
     }
 
-    fn show(&self, from: usize, to: usize) -> Result<(), Failure> {
+    fn update_link(&self, from: usize, to: usize) -> Result<(), Failure> {
         let hardware = if self.cuts[from][to] == 0 { digit(to) } else { UNUSED_MAC };
-        teach(&format!("-n {}", name(from)), "eth0", digit(to), hardware)
+        set_neighbor(&format!("-n {}", name(from)), "eth0", digit(to), hardware)
     }
 }
 
 /// All ordered pairs of distinct nodes.
-pub fn ways() -> impl Iterator<Item = (usize, usize)> {
+pub fn links() -> impl Iterator<Item = (usize, usize)> {
     (0..NODES * NODES).map(|pair| (pair / NODES, pair % NODES)).filter(|(from, to)| from != to)
 }
 
 /// Sets a permanent neighbor (ARP) entry in a namespace.
-fn teach(namespace: &str, device: &str, to: u8, hardware_of: u8) -> Result<(), Failure> {
+fn set_neighbor(namespace: &str, device: &str, to: u8, hardware_of: u8) -> Result<(), Failure> {
     let (to, hardware) = (address(to), hardware(hardware_of));
     run(
         "ip",

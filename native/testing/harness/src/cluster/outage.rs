@@ -77,7 +77,8 @@ pub fn run(
             let served = &served;
             scope.spawn(move || served.write(number, caller, clock));
         }
-        let outages = (0..times).map(|_| strike(&mut nodes, kind, at_follower, &served, clock));
+        let outages =
+            (0..times).map(|_| measure_outage(&mut nodes, kind, at_follower, &served, clock));
         let outages: Result<Vec<Duration>, Failure> = outages.collect();
         served.ended.store(true, Relaxed);
         outages
@@ -89,7 +90,7 @@ pub fn run(
     Ok(outages)
 }
 
-fn strike(
+fn measure_outage(
     nodes: &mut Nodes,
     kind: Kind,
     at_follower: bool,

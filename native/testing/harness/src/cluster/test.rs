@@ -116,18 +116,18 @@ fn round(
 /// Checks the clients' histories of a round.
 pub(super) fn check(nodes: &mut Nodes, clients: &mut [Client], dir: &Path) -> Result<(), Failure> {
     let mut caller = Caller::new(&nodes.addresses(), Rng::new(0));
-    let mut told: BTreeMap<u64, Vec<lists::Observation>> = BTreeMap::new();
+    let mut observed: BTreeMap<u64, Vec<lists::Observation>> = BTreeMap::new();
     for (list, event) in clients.iter_mut().flat_map(|client| client.lists.drain(..)) {
-        told.entry(list).or_default().push(event);
+        observed.entry(list).or_default().push(event);
     }
-    let (mut elements, lists) = (0, told.len());
-    for (list, told) in told {
+    let (mut elements, lists) = (0, observed.len());
+    for (list, observed) in observed {
         let key = lists::key(list);
         let reply = caller.read(vec!["LRANGE", &key, "0", "-1"]).map_err(Failure::Broken)?;
         let numbers = lists::numbers(&reply);
         let numbers = numbers.ok_or_else(|| Failure::Broken(format!("{key} is {reply:?}")))?;
         elements += numbers.len();
-        let checked = lists::check(&numbers, &told);
+        let checked = lists::check(&numbers, &observed);
         checked.map_err(|why| Failure::Broken(format!("{key}: {why}")))?;
     }
     let history = clients.iter_mut().flat_map(|client| client.registers.drain(..)).collect();

@@ -37,7 +37,7 @@ pub(super) fn check(
     load: &Load,
     promise: Promise,
 ) -> Result<(), String> {
-    if let Some((db, key)) = dump.strange.first() {
+    if let Some((db, key)) = dump.unexpected_keys.first() {
         return Err(format!("database {db} holds {}, which nobody has written", quote(key)));
     }
     let mut survived = Vec::with_capacity(journals.len());
@@ -269,7 +269,7 @@ mod tests {
         let own = keys.iter().map(|(key, value)| ((0, key.as_bytes().to_vec()), entry(value)));
         let shared =
             shared.iter().map(|(key, value)| (key.as_bytes().to_vec(), value.as_bytes().to_vec()));
-        Dump { writers: vec![own.collect()], shared: shared.collect(), strange: Vec::new() }
+        Dump { writers: vec![own.collect()], shared: shared.collect(), unexpected_keys: Vec::new() }
     }
 
     const COUNTED: &[(&str, &str)] = &[("shared:counter0", "1")];
@@ -356,7 +356,7 @@ mod tests {
         assert!(error(&[("w0:s0", "0.1."), ("w0:s9", "0.0.")], COUNTED).contains("writer 0"));
         let (journal, load) = scene();
         let mut dump = holding(&[("w0:s0", "0.1.")], COUNTED);
-        dump.strange.push((3, b"x".to_vec()));
+        dump.unexpected_keys.push((3, b"x".to_vec()));
         assert!(verdict(journal, &load, &dump).is_err());
     }
 

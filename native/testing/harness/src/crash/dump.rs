@@ -18,7 +18,7 @@ pub(super) struct Dump {
     /// The keys that writers share.
     pub(super) shared: BTreeMap<Key, Vec<u8>>,
     /// Keys that no writer can have written.
-    pub(super) strange: Vec<DbKey>,
+    pub(super) unexpected_keys: Vec<DbKey>,
 }
 
 /// Reads all databases and function libraries.
@@ -29,7 +29,7 @@ pub(super) fn dump(client: &mut Client, writers: usize) -> Result<Dump, ClientEr
     let mut dump = Dump {
         writers: vec![BTreeMap::new(); writers],
         shared: BTreeMap::new(),
-        strange: Vec::new(),
+        unexpected_keys: Vec::new(),
     };
     for db in 0..DATABASES {
         client.call(&["SELECT", &db.to_string()])?;
@@ -58,7 +58,7 @@ impl Dump {
         } else if db == 0 && key.starts_with(b"shared:") {
             self.shared.insert(key, entry.value);
         } else {
-            self.strange.push((db, key));
+            self.unexpected_keys.push((db, key));
         }
     }
 }

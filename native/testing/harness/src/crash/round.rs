@@ -75,7 +75,7 @@ pub trait Rounds {
     fn finish(&mut self) -> Result<(), Failure>;
 
     /// Whether the store has become too large for more rounds.
-    fn is_worn(&self) -> bool;
+    fn is_oversized(&self) -> bool;
 
     /// The statistics so far.
     fn outcome(&self) -> Outcome;
@@ -255,7 +255,7 @@ impl Rounds for Test {
     }
 
     /// The store has too few keys to grow.
-    fn is_worn(&self) -> bool {
+    fn is_oversized(&self) -> bool {
         false
     }
 

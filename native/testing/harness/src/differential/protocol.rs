@@ -222,14 +222,14 @@ pub fn random_case(rng: &mut Rng) -> Case {
         }
     }
     for _ in 0..rng.between(1, 3) {
-        spoil(rng, &mut bytes);
+        mutate(rng, &mut bytes);
     }
     let count = rng.below(3);
     Case { password: rng.chance(20), packets: cut(rng, &bytes, count) }
 }
 
 /// Changes a byte, or removes or inserts some.
-fn spoil(rng: &mut Rng, bytes: &mut Vec<u8>) {
+fn mutate(rng: &mut Rng, bytes: &mut Vec<u8>) {
     const INSERTED: &[&[u8]] =
         &[b"\r\n", b"\n", b"\r", b"*", b"$", b"-", b"0", b"9", b"\0", b"\"", b"'", b"*1\r\n", b" "];
     if bytes.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::server::process::tied_to_us;
+use crate::server::process::killed_with_parent;
 
 /// The device's performance, as measured by fio.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -24,7 +24,7 @@ const PERCENTILES: std::ops::Range<usize> = 17..37;
 /// # Errors
 /// fio is missing, has failed, or its output cannot be parsed.
 pub fn random_reads(dir: &Path, bytes: u64, depth: u64, seconds: u64) -> Result<Device, String> {
-    let output = tied_to_us(Path::new("fio"))
+    let output = killed_with_parent(Path::new("fio"))
         .args(["--name=cold", "--rw=randread", "--bs=4k", "--direct=1", "--ioengine=io_uring"])
         .args(["--time_based", "--output-format=terse", "--terse-version=3", "--refill_buffers"])
         .args([format!("--runtime={seconds}"), format!("--iodepth={depth}")])

@@ -115,12 +115,12 @@ enum Written {
 
 impl Keys {
     fn connect(server: &Server) -> Result<Keys, String> {
-        let client = server.connect().map_err(sentence)?;
+        let client = server.connect().map_err(error_text)?;
         Ok(Keys { client, acknowledged: Vec::new(), refused: Vec::new(), next: 1 })
     }
 
     fn reconnect(&mut self, server: &Server) -> Result<(), String> {
-        self.client = server.connect().map_err(sentence)?;
+        self.client = server.connect().map_err(error_text)?;
         Ok(())
     }
 
@@ -171,10 +171,10 @@ impl Keys {
         for number in numbers.clone() {
             encode(&mut request, &[b"SET".to_vec(), key(number), value_of(0, number)]);
         }
-        self.client.send(&request).map_err(sentence)?;
+        self.client.send(&request).map_err(error_text)?;
         let mut written = Written::All;
         for number in numbers {
-            match self.client.reply().map_err(sentence)?.value {
+            match self.client.reply().map_err(error_text)?.value {
                 Value::Simple(text) if text == b"OK" => {
                     self.acknowledged.push(number);
                     *bytes += value_of(0, number).len() as u64;
@@ -209,9 +209,9 @@ impl Keys {
         for numbers in numbers.chunks(DEPTH as usize) {
             let mut request = Vec::new();
             numbers.iter().for_each(|n| encode(&mut request, &[b"GET".to_vec(), key(*n)]));
-            self.client.send(&request).map_err(sentence)?;
+            self.client.send(&request).map_err(error_text)?;
             for number in numbers {
-                let value = self.client.reply().map_err(sentence)?.value;
+                let value = self.client.reply().map_err(error_text)?.value;
                 if !right(*number, &value) {
                     let shown = crate::text::quote(format!("{value:?}").as_bytes());
                     return Err(format!("key {number} is {shown}"));
@@ -230,6 +230,6 @@ fn is_refusal(text: &[u8]) -> bool {
     text.starts_with(REFUSAL.0) && String::from_utf8_lossy(text).contains(REFUSAL.1)
 }
 
-fn sentence(error: ClientError) -> String {
+fn error_text(error: ClientError) -> String {
     error.to_string()
 }

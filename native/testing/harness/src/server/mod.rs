@@ -309,7 +309,7 @@ fn release(settings: &Settings, script: &Path, port: u16, health_port: u16) -> C
         Durability::Synced => "quorum",
         Durability::Soon | Durability::Never => "async",
     };
-    let mut command = process::tied_to_us(script);
+    let mut command = process::killed_with_parent(script);
     command
         .arg("start")
         .env("FERRICSTORE_PORT", port.to_string())
@@ -331,7 +331,7 @@ fn redis(settings: &Settings, port: u16) -> Command {
         Durability::Soon => ("yes", "everysec"),
         Durability::Never => ("no", "no"),
     };
-    let mut command = process::tied_to_us(&settings.redis_program);
+    let mut command = process::killed_with_parent(&settings.redis_program);
     command
         .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--daemonize", "no"])
         .args(["--save", "", "--appendonly", append_only, "--appendfsync", sync])

@@ -71,7 +71,7 @@ impl Tree {
 
     /// Adds an entry below a node. Returns the new right sibling if the node was split.
     fn insert_below(&mut self, id: u32, level: usize, new: New<'_>) -> Option<u32> {
-        let bound = Bound::Entry { score: new.score, member: new.member, behind: false };
+        let bound = Bound::Entry { score: new.score, member: new.member, after: false };
         if level == 0 {
             return self.insert_in_leaf(id, &bound, new);
         }
@@ -170,7 +170,7 @@ impl Tree {
                 (at, Removed::Ranks { from: from - ranks.start, max_count })
             }
             Removed::Entry { score, member, .. } => {
-                let bound = Bound::Entry { score, member, behind: true };
+                let bound = Bound::Entry { score, member, after: true };
                 (self.child_at(id, level, &bound), removed)
             }
         };

@@ -34,7 +34,7 @@ fn sealed(name: &str, version: u16, parts: &[Part<'_>]) -> Vec<u8> {
 
 fn call(fixture: &mut Fixture, args: &[&[u8]]) -> Value {
     let (out, progress) = fixture.feed(&encode(args));
-    fixture.settle(progress.wait);
+    fixture.wait_until_durable(progress.wait);
     Value::parse(&out).expect("RESP").expect("a whole reply").0
 }
 

@@ -68,7 +68,7 @@ impl Images<'_> {
             names.values().map(|id| (*id, self.disk.inode(*id).durable().clone())).collect();
         for ((id, op), fate) in self.unsynced.iter().zip(&plan.files) {
             if let Some(content) = contents.get_mut(id) {
-                settle(op, fate, content);
+                apply_fate(op, fate, content);
             }
         }
         let new = self.seen.insert(self.fingerprint(&names, &contents));
@@ -89,7 +89,7 @@ impl Images<'_> {
 }
 
 /// Applies `op` according to `fate`. A synced change survives regardless of the plan.
-fn settle(op: &FileOp, fate: &Fate, content: &mut Content) {
+fn apply_fate(op: &FileOp, fate: &Fate, content: &mut Content) {
     if op.progress == Progress::Synced {
         return op.change.apply(content);
     }

@@ -75,7 +75,7 @@ impl Wake {
 
     /// Drains the pipe. Only then may the next waker call write a byte; a call in between is served
     /// by the return of this wait.
-    fn settle(&mut self) {
+    fn drain_pipe(&mut self) {
         self.armed = false;
         drop(self.pipe.read(&mut [0]));
         self.pending.swap(false, Ordering::AcqRel);
@@ -188,7 +188,7 @@ impl UringReader {
                 // The pipe may be empty, so it must not be read. The next wait polls it again.
                 self.wake.armed = false;
             } else if number == WAKE {
-                self.wake.settle();
+                self.wake.drain_pipe();
                 woken = true;
             } else {
                 count += usize::from(self.advance(number as usize, result, done));
@@ -231,10 +231,10 @@ impl UringReader {
         let Some(flight) = self.flights[number].take() else { return };
         self.vacant.push(number);
         self.memory.put(flight.memory);
-        self.read_plainly(flight.read);
+        self.read_by_syscall(flight.read);
     }
 
-    fn read_plainly(&mut self, read: Read) {
+    fn read_by_syscall(&mut self, read: Read) {
         let token = read.token;
         if self.plain.submit(read).is_err() {
             self.refused.push((token, Error::new(ErrorKind::WouldBlock, "too many reads")));
@@ -251,7 +251,7 @@ impl UringReader {
             let Some(flight) = self.flights[number].take() else { continue };
             self.vacant.push(number);
             std::mem::forget(flight.memory);
-            self.read_plainly(flight.read);
+            self.read_by_syscall(flight.read);
         }
     }
 
@@ -306,7 +306,7 @@ impl BatchReader for UringReader {
                     self.fall_back(number);
                 }
             }
-            Err(Refusal::Plain(read)) => self.read_plainly(read),
+            Err(Refusal::Plain(read)) => self.read_by_syscall(read),
             Err(Refusal::Known(token, error)) => self.refused.push((token, error)),
         }
         Ok(())

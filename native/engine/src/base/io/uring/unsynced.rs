@@ -36,14 +36,14 @@ impl Unsynced {
         self.0.lock().files.contains_key(&file)
     }
 
-    /// The file's latest mark, to be taken before a sync and given to [`Unsynced::settle`] after.
+    /// The file's latest mark, to be taken before a sync and given to [`Unsynced::clear`] after.
     pub(super) fn stamp(&self, file: FileId) -> Option<u64> {
         self.0.lock().files.get(&file).copied()
     }
 
     /// Clears the mark `seen` after a successful sync; a write that returned since keeps the file
     /// unsynced.
-    pub(super) fn settle(&self, file: FileId, seen: Option<u64>) {
+    pub(super) fn clear(&self, file: FileId, seen: Option<u64>) {
         let mut marks = self.0.lock();
         if seen.is_some() && marks.files.get(&file).copied() == seen {
             marks.files.remove(&file);
@@ -61,9 +61,9 @@ mod tests {
         unsynced.mark(file);
         let seen = unsynced.stamp(file);
         unsynced.mark(file);
-        unsynced.settle(file, seen);
+        unsynced.clear(file, seen);
         assert!(unsynced.contains(file));
-        unsynced.settle(file, unsynced.stamp(file));
+        unsynced.clear(file, unsynced.stamp(file));
         assert!(!unsynced.contains(file));
     }
 }

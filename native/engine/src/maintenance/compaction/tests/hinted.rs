@@ -42,7 +42,7 @@ fn a_segment_of_which_nothing_is_needed_is_not_read() {
     let mut store = hinted();
     for round in 0..50u8 {
         store.put(b"k", &[round; 1_000]);
-        store.settle();
+        store.wait_synced();
     }
     store.seal();
     store.put(b"k", b"last");
@@ -61,7 +61,7 @@ fn a_damaged_record_that_is_not_needed_does_not_stop_merging() {
     let mut store = hinted();
     store.put(b"dead", &[1; 30_000]);
     store.put(b"live", &[2; 20_000]);
-    store.settle();
+    store.wait_synced();
     store.put(b"dead", b"newer");
     store.seal();
     store.corrupt_first(first_value(4) + 200);
@@ -76,7 +76,7 @@ fn a_damaged_record_that_is_needed_is_reported_with_its_place() {
     let mut store = hinted();
     store.put(b"live", &[2; 30_000]);
     store.put(b"dead", &[1; 2_000]);
-    store.settle();
+    store.wait_synced();
     store.delete(0, b"dead");
     store.seal();
     for offset in [first_value(4) + 200, first_value(4) - 1, first_value(4) - 10] {
@@ -161,7 +161,7 @@ fn without_an_intact_hint_the_data_are_read() {
         let mut store = hinted();
         for n in 0..20u8 {
             store.put(&[b'k', n], &[n; 1_000]);
-            store.settle();
+            store.wait_synced();
         }
         store.seal();
         for n in 1..20u8 {

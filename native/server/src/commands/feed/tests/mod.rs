@@ -133,7 +133,7 @@ impl Store {
     fn write(&mut self, lines: &str) {
         for line in lines.split("; ") {
             assert!(!matches!(self.ask(line), Value::Error(_)), "{line:.60}");
-            self.settle(self.server.engine().written());
+            self.wait_until_durable(self.server.engine().written());
         }
     }
 

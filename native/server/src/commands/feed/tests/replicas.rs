@@ -86,7 +86,9 @@ impl Group {
     pub(super) fn commit(&mut self) {
         let (engine, written) =
             (self.leader.server.engine(), self.leader.server.engine().written());
-        let Some(follower) = &mut self.follower else { return self.leader.settle(written) };
+        let Some(follower) = &mut self.follower else {
+            return self.leader.wait_until_durable(written);
+        };
         let other = follower.store.server.engine();
         engine.sync_soon();
         let deadline = Deadline::start();

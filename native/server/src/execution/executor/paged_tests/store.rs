@@ -117,7 +117,7 @@ impl Store {
                 next => panic!("{next:?}"),
             }
         }
-        self.fixture.settle(wait);
+        self.fixture.wait_until_durable(wait);
         out
     }
 

@@ -218,11 +218,11 @@ impl Inbound {
             return;
         };
         let progress = run(&self.server, session, (bytes, replies), false);
-        self.settle(id, progress);
+        self.send_or_hold(id, progress);
     }
 
     /// Sends the replies of a call, now or when the log is committed.
-    fn settle(&mut self, id: u64, progress: Option<Progress>) {
+    fn send_or_hold(&mut self, id: u64, progress: Option<Progress>) {
         let Some(Progress { wait, next, missing, took, .. }) = progress else {
             self.close(id);
             return self.reply(id, Stage::Closed, &[], None);
@@ -330,7 +330,7 @@ impl Inbound {
         let (mut blocked, mut timeout_ms) = (None, None);
         stream.state = State::Waiting;
         let is_ready = match stream.next {
-            Next::Long => return self.hand_over(id),
+            Next::Long => return self.run_on_worker(id),
             Next::Busy => engine.wait_for_space(Box::new(move |_| wake())).is_some(),
             // The missing records may belong to an earlier generation of the store.
             Next::Cold if session.forward.generation == self.server.generation() => {
@@ -412,7 +412,7 @@ impl Inbound {
     }
 
     /// Runs the next command on a worker.
-    fn hand_over(&mut self, id: u64) {
+    fn run_on_worker(&mut self, id: u64) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let Some(mut session) = stream.session.take() else { return };
         stream.state = State::Running;
@@ -432,7 +432,7 @@ impl Inbound {
         }
         match progress.map(|progress| self.server.take_over(&server, progress)) {
             Some(None) => self.fail(id),
-            progress => self.settle(id, progress.flatten()),
+            progress => self.send_or_hold(id, progress.flatten()),
         }
     }
 }

@@ -157,7 +157,7 @@ impl Rounds for CollectionsTest {
         end(server, Stop::Terminate)
     }
 
-    fn is_worn(&self) -> bool {
+    fn is_oversized(&self) -> bool {
         self.disk_bytes > MAX_DISK
     }
 

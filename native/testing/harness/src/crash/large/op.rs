@@ -100,7 +100,7 @@ pub(super) fn any(rng: &mut Rng, keys: Index) -> Index {
 }
 
 /// A random key that does not expire.
-fn lasting(rng: &mut Rng, keys: Index) -> Index {
+fn non_expiring(rng: &mut Rng, keys: Index) -> Index {
     let index = any(rng, keys);
     if may_expire(index) { index + 1 } else { index }
 }
@@ -115,12 +115,12 @@ pub(super) fn random(rng: &mut Rng, keys: Index) -> Op {
             _ => Op::Del([index, index]),
         };
     }
-    let other = lasting(rng, keys);
+    let other = non_expiring(rng, keys);
     match rng.below(100) {
         0..50 => Op::Set(index),
         50..58 => Op::GetSet(index),
         58..68 => Op::Append(index),
-        68..78 => Op::SetAll([index, other, lasting(rng, keys)]),
+        68..78 => Op::SetAll([index, other, non_expiring(rng, keys)]),
         78..87 => Op::Del([index, other]),
         87..92 if index != other => Op::Rename(index, other),
         92..98 if index != other => Op::Copy(index, other),

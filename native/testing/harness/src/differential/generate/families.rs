@@ -79,7 +79,7 @@ pub(super) fn names() -> Vec<&'static str> {
 }
 
 pub(super) const fn often(weight: u32, args: &'static [Arg]) -> Template {
-    Template { weight, args, damage: Mutation::Allowed }
+    Template { weight, args, mutate: Mutation::Allowed }
 }
 
 pub(super) const fn once(args: &'static [Arg]) -> Template {
@@ -92,7 +92,7 @@ pub(super) const fn rare(args: &'static [Arg]) -> Template {
 
 /// A template that is never mutated, because it only makes sense, or is only harmless, as written.
 pub(super) const fn fixed(args: &'static [Arg]) -> Template {
-    Template { weight: 3, args, damage: Mutation::Forbidden }
+    Template { weight: 3, args, mutate: Mutation::Forbidden }
 }
 
 const SET_OPTIONS: Arg = Options(&[

@@ -158,7 +158,7 @@ impl Generator {
         for _ in 0..self.rng.below(8) {
             let family = families::data(&mut self.rng);
             let command = template::command(&mut self.rng, family);
-            if !takes_more_now(&command) {
+            if !exceeds_redis_7_arity(&command) {
                 commands.extend(prepared(command));
             }
         }
@@ -235,7 +235,7 @@ fn prepared(command: Command) -> impl Iterator<Item = Command> {
 
 /// Whether the command has more arguments than Redis 7.0 accepts. Redis 7.0 then aborts the
 /// transaction, and newer servers do not.
-fn takes_more_now(command: &Command) -> bool {
+fn exceeds_redis_7_arity(command: &Command) -> bool {
     let is = |name: &[u8]| command[0].eq_ignore_ascii_case(name);
     (is(b"zrank") || is(b"zrevrank") || is(b"move")) && command.len() > 3
 }

@@ -26,7 +26,7 @@ pub enum Peer {
 pub fn session(seed: u64, peer: Peer) -> Session {
     let rng = &mut Rng::new(seed);
     let pipeline = |connection, commands| Step::Pipeline { connection, commands, cuts: Vec::new() };
-    let (families, damage): (&[&[Template]], _) = match peer {
+    let (families, mutate): (&[&[Template]], _) = match peer {
         Peer::Redis => {
             (&[STRINGS, COMBINED, FIELDS, ODD_FIELDS, STREAMS, STREAMS], Mutation::Allowed)
         }
@@ -43,7 +43,7 @@ pub fn session(seed: u64, peer: Peer) -> Session {
             continue;
         }
         let mut commands: Vec<Command> =
-            (0..rng.between(1, 6)).map(|_| template::any_of(rng, family, damage)).collect();
+            (0..rng.between(1, 6)).map(|_| template::any_of(rng, family, mutate)).collect();
         commands.retain(|command| peer == Peer::Valkey || !is_unpredictable(command));
         if rng.chance(15) {
             commands.insert(0, words::command(&["MULTI"]));
@@ -110,7 +110,7 @@ macro_rules! one_of {
 /// A template that is never mutated, because that would only show how Redis 8 differs from Redis
 /// 7.0.
 const fn intact(weight: u32, args: &'static [Arg]) -> Template {
-    Template { weight, args, damage: Mutation::Forbidden }
+    Template { weight, args, mutate: Mutation::Forbidden }
 }
 
 const KEY: Arg = one_of!("a", "a", "b", "b", "c", "list");

@@ -58,7 +58,7 @@ pub(super) struct Template {
     /// Its weight relative to the other templates of its family.
     pub(super) weight: u32,
     pub(super) args: &'static [Arg],
-    pub(super) damage: Mutation,
+    pub(super) mutate: Mutation,
 }
 
 /// A group of templates.
@@ -116,8 +116,8 @@ pub(super) fn any_of(rng: &mut Rng, templates: &[Template], may: Mutation) -> Co
     let mut command = Command::new();
     let Some(template) = chosen else { return command };
     fill(rng, template.args, &mut command);
-    if [may, template.damage] == [Mutation::Allowed; 2] && rng.chance(MUTATED_PERCENT) {
-        damage(rng, &mut command);
+    if [may, template.mutate] == [Mutation::Allowed; 2] && rng.chance(MUTATED_PERCENT) {
+        mutate(rng, &mut command);
     }
     time::keep_away_from_now(rng, &mut command);
     command
@@ -173,7 +173,7 @@ fn single(rng: &mut Rng, arg: Arg) -> Vec<u8> {
 }
 
 /// Mutates a command so that it is probably invalid.
-fn damage(rng: &mut Rng, command: &mut Command) {
+fn mutate(rng: &mut Rng, command: &mut Command) {
     let at = rng.between(1, command.len() as u64) as usize;
     match rng.below(6) {
         0 if at < command.len() => {
