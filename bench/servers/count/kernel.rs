@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_perf_says_is_understood() {
+    fn perf_output_is_parsed() {
         let text =
             "29,,raw_syscalls:sys_enter,463188,100.00,,\n1,,context-switches,463188,100.00,,\n";
         assert_eq!(parse(text).expect("counts"), Counted { calls: 29.0, switches: 1.0 });

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_the_request_s_own() {
+    fn each_request_kind_has_its_own_keys() {
         assert_eq!(Kind::Set.commands(KEYS + 1), [["SET", "Set:1", "1"]]);
         let transaction = Kind::Multi.commands(3);
         assert_eq!(transaction.len(), TRANSACTION + 2);

@@ -110,7 +110,7 @@ mod tests {
     use ferric_harness::server::Scratch;
 
     #[test]
-    fn what_is_written_can_be_read() {
+    fn events_round_trip() {
         let events = [
             Event::Begin("jobs added"),
             Event::Send { connection: 2, bytes: b"*1\r\n$4\r\nPI\n\0\r\n" },
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_event_is_refused() {
+    fn malformed_events_are_rejected() {
         for text in ["wait 1\n", "send 1 x\n", "wait 1000 1 0\n", "rest\n", "send 0 99\nabc\n"] {
             assert!(parse(text.as_bytes()).is_err(), "{text}");
         }

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_with_another_cookie_gets_no_greeting() {
+    fn a_node_with_another_cookie_gets_no_hello() {
         let (dialer, acceptor) = sockets();
         let dialer = node(dialer, "one", true, Plaintext::Refused);
         let acceptor = node(acceptor, "other", false, Plaintext::Refused);

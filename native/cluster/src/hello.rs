@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_greeting_survives_encoding() {
+    fn a_hello_survives_encoding() {
         let decoded = Hello::decode(&hello("a").encode(Purpose::Frames));
         assert_eq!(decoded, Some((hello("a"), Purpose::Frames)));
     }

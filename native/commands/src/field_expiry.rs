@@ -196,7 +196,7 @@ mod tests {
     const NOW: u64 = 2_000_000_000_000;
 
     #[test]
-    fn a_hash_goes_with_its_last_field_whatever_its_own_expiry() {
+    fn a_hash_expires_with_its_last_field_despite_its_own_expiry() {
         for own in ["PERSIST h", "PEXPIREAT h 2000009999999"] {
             let mut fixture = Fixture::asynchronous_at(NOW);
             at(&mut fixture, NOW, "HSET h a 1 b 2");
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn the_expiry_of_fields_is_not_one_of_the_key() {
+    fn field_expiry_is_not_key_expiry() {
         let mut fixture = Fixture::asynchronous_at(NOW);
         let expiring = "HPEXPIREAT h 2000000000500 FIELDS 1 a";
         for (command, reply) in [
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_that_goes_with_its_last_field_is_told_of_as_redis_does() {
+    fn expiry_of_the_last_field_sends_hexpired_and_del() {
         let mut fixture = Fixture::asynchronous_at(NOW);
         let mut listener = fixture.server.connect(local_peer(7)).expect("accepted");
         let mut out = Vec::new();
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_that_never_expires_any_more_goes_with_its_last_field_all_the_same() {
+    fn a_persisted_hash_expires_with_its_last_field() {
         for fields in [1, 300] {
             let mut fixture = Fixture::asynchronous_at(NOW);
             let names: Vec<String> = (0..fields).map(|n| format!("field-{n}")).collect();
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_that_are_over_leave_memory_without_a_write() {
+    fn expired_fields_are_freed_without_a_write() {
         const FIELDS: usize = 300;
         let mut fixture = Fixture::asynchronous_at(NOW);
         let names: Vec<String> = (0..FIELDS).map(|n| format!("field-{n}")).collect();
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_is_noted_under_its_new_name() {
+    fn a_hash_is_registered_under_its_new_name() {
         for command in ["RENAME h other", "RENAMENX h other", "COPY h other", "MOVE h 1"] {
             let mut fixture = Fixture::asynchronous_at(NOW);
             at(&mut fixture, NOW, "HSET h a 1");
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_noted_once_with_its_earliest_time() {
+    fn a_key_is_registered_once_with_its_earliest_time() {
         let notes = super::FieldExpiry::default();
         for at_ms in [50, 30, 40] {
             notes.note(1, b"h", at_ms);

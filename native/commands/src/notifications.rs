@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_goes_with_its_last_element_is_told_of() {
+    fn removing_the_last_element_sends_a_del_event() {
         let lines = ["RPUSH l a", "LPOP l", "SADD s a", "SREM s a", "HSET h f v", "HDEL h f"];
         assert_eq!(
             events("EA", &lines),
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_comes_again_within_a_transaction_is_new_again() {
+    fn a_key_recreated_in_a_transaction_sends_a_new_event() {
         let lines = ["SET a 1", "MULTI", "SET a 2", "DEL a", "SET a 3", "EXEC"];
         let expected = ["new a", "set a", "set a", "del a", "new a", "set a"];
         let events = events("En$g", &lines);
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn what_xadd_trims_is_told_behind_it() {
+    fn a_trimming_xadd_sends_xtrim_after_xadd() {
         let reported = |trim: &str| {
             let add = format!("XADD s {trim} 9-1 f v");
             events("Et", &["XADD s 1-1 f v", "XADD s 2-1 f v", &add]).split_off(2)
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_wanted_is_sent() {
+    fn only_enabled_events_are_sent() {
         let lines = ["SET a 1 PX 1000", "GET none", "DEL a none", "RPUSH l a"];
         assert_eq!(events("KA", &lines).len(), 0);
         assert_eq!(events("A", &lines).len(), 0);

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn is_the_same_in_whatever_way_it_was_saved() {
+    fn all_encodings_and_line_endings_decode_alike() {
         let text = "user käthe on\n# 用户\n";
         let marked = format!("\u{feff}{text}").into_bytes();
         let windows = text.replace('\n', "\r\n").into_bytes();
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn other_bytes_stay_and_halves_of_letters_are_told() {
+    fn invalid_utf8_is_kept_and_truncated_utf16_is_rejected() {
         assert_eq!(decode(b"~k\xffy\n").as_deref(), Ok(&b"~k\xffy\n"[..]));
         assert_eq!(decode(b"").as_deref(), Ok(&b""[..]));
         assert!(decode(b"\xff\xfeu\0s").is_err());

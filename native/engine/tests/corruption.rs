@@ -241,7 +241,7 @@ fn a_flipped_bit_anywhere_is_harmless_or_reported() {
 }
 
 #[test]
-fn a_flipped_bit_in_what_is_checked_is_always_reported() {
+fn a_flipped_bit_in_checksummed_bytes_is_always_reported() {
     let sample = Sample::new(true);
     let mut rng = Rng(first_seed());
     for frame in disk::frames(&sample.io).into_iter().filter(|frame| frame.records > 0) {
@@ -457,7 +457,7 @@ fn a_segment_header_does_not_decide_how_much_memory_is_used() {
 }
 
 #[test]
-fn a_lost_or_damaged_manifest_is_reported() {
+fn a_lost_or_corrupt_manifest_is_reported() {
     let sample = Sample::new(true);
     sample.reported("no manifest", |io| io.remove(&disk::manifest()).expect("remove"));
     for len in [0, 1, 47, 49, 100_000] {
@@ -472,7 +472,7 @@ fn a_lost_or_damaged_manifest_is_reported() {
 
 /// Closing is recorded on disk, however little space the last segment has left.
 #[test]
-fn after_closing_damage_to_the_last_write_is_reported() {
+fn corruption_of_the_last_write_is_reported_after_a_close() {
     for len in (0..64).map(|n| 56_000 + n * 128).chain([100, 62_000, 64_000, 120_000, 126_900]) {
         let io = SimIo::new();
         let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
@@ -511,7 +511,7 @@ fn expect_report(io: &SimIo, frame: &FrameLocation, what: &str) {
 
 /// The same for a session that recovered the last write and wrote nothing itself.
 #[test]
-fn after_closing_a_recovered_store_damage_is_reported() {
+fn corruption_is_reported_after_closing_a_recovered_store() {
     for len in [100, 58_000, 61_000, 90_000] {
         let io = SimIo::new();
         let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");

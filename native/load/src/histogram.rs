@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bucket_reaches_hardly_further_than_what_is_in_it() {
+    fn bucket_upper_bound_is_close_to_the_sample() {
         for n in (0..300).chain([1000, 12_345, 1 << 30, (1 << 40) + 17]) {
             let top = upper(bucket(n));
             assert!(top >= n && top as f64 <= n as f64 * 1.016 + 1.0, "{n}: {top}");

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_is_one() {
+    fn an_error_reply_fails() {
         let mut replies = Replies::default();
         replies.await_more(1);
         assert!(replies.take(b"-ERR no\r\n").is_err());

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_number_is_drawn_for_itself() {
+    fn each_placeholder_gets_its_own_random_number() {
         let words = ["SET", "key:__rand_int__", "__data__"];
         let load = Load { words: &words, value: 3, numbers: 1000, depth: 2, closing: &[] };
         let mut pipeline = Pipeline::new(&load, Rng::with_seed(1));

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digits_there_and_back() {
+    fn hex_round_trip() {
         let digest = Digest::of(b"");
         assert_eq!(digest.to_string(), "da39a3ee5e6b4b0d3255bfef95601890afd80709");
         assert_eq!(Digest::parse(digest.to_string().to_uppercase().as_bytes()), Some(digest));

@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn less_is_given_whatever_the_limit() {
+    fn shrinking_succeeds_despite_the_limit() {
         let runtime = Runtime::new();
         let large = ask(&runtime, ptr::null_mut(), 0, 1_000);
         runtime.memory.allow(Some(0));

@@ -80,14 +80,14 @@ mod tests {
     }
 
     #[test]
-    fn threads_with_little_to_do_become_one() {
+    fn lightly_loaded_threads_are_consolidated() {
         assert_eq!(plan_move(2, &[at(80), at(20), at(20)]), Some(Move::All(1)));
         assert_eq!(plan_move(1, &[at(45), at(45)]), None);
         assert_eq!(plan_move(1, &[None, at(5)]), None);
     }
 
     #[test]
-    fn a_new_client_wakes_no_thread_that_rests() {
+    fn a_new_client_wakes_no_idle_thread() {
         assert_eq!(pick_thread(&[at(100), at(0)]), Some(0));
         assert_eq!(pick_thread(&[at(0), at(10)]), Some(0));
         assert_eq!(pick_thread(&[at(100), at(80), at(0)]), Some(1));

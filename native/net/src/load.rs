@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_window_says_what_was_used() {
+    fn a_window_reports_cpu_use_and_the_hot_shard() {
         let mut meter = LoadMeter::new(Instant::now());
         meter.add(Exclusive { shard: 5, time: 2 * WINDOW });
         assert_eq!(meter.sample(meter.since + WINDOW / 2), None);
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_sleep_says_nothing_of_the_work_that_ends_it() {
+    fn no_load_is_reported_after_a_long_sleep() {
         let mut meter = LoadMeter::new(Instant::now());
         assert_eq!(meter.sample(meter.since + 100 * WINDOW), None);
     }

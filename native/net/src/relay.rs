@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_is_told_when_no_address_answers() {
+    fn a_client_gets_an_error_when_no_address_answers() {
         let (_bound, refusing) = refusing_port();
         let (_relay, mut client) = forward("b:1", vec![refusing]);
         let mut reply = vec![0; UNREACHABLE.len()];

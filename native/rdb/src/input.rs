@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn strings_at_hand_are_the_same() {
+    fn buffered_strings_decode_the_same() {
         let long = [&b"\x41\x00"[..], &[b'x'; 256]].concat();
         for whole in
             [&b"\x02ab"[..], b"\0", b"\xc0\xff", b"\xc1\x00\x80", b"\xc2\xff\xff\xff\x7f", &long]
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_that_is_a_lie_costs_little() {
+    fn an_overstated_length_is_rejected() {
         assert!(matches!(string(b"\x80\x1f\xff\xff\xffab"), Err(Error::Truncated)));
         assert!(matches!(
             string(b"\x81\xff\xff\xff\xff\xff\xff\xff\xff"),

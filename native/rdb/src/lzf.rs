@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_compressed_bytes_is_refused() {
+    fn malformed_input_is_refused() {
         for (input, len) in [
             (&b"\x05ab"[..], 6),
             (b"\x00a\x20", 4),
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn strings_before_leave_no_trace() {
+    fn earlier_strings_do_not_affect_the_output() {
         let mut used = Compressor::default();
         for input in [&b"abcabcabcabcabcabcabcabcabcabc"[..], b"xyz", b"", &[b'c'; 300]] {
             for base in [used.base, u32::MAX - 40, u32::MAX - 1] {
@@ -282,7 +282,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_compressed_is_decompressed(input in repetitive()) {
+        fn compression_round_trips(input in repetitive()) {
             if let Some(bytes) = packed(&input) {
                 prop_assert!(bytes.len() <= input.len() - 4);
                 prop_assert!(input.len() as u64 <= max_expansion(bytes.len() as u64));

@@ -33,7 +33,7 @@ fn decode_in_chunks(stream: &[u8], chunk: usize) -> (usize, u64) {
 }
 
 #[test]
-fn a_large_bulk_string_in_small_pieces_is_linear() {
+fn a_large_bulk_string_in_small_chunks_is_linear() {
     let stream = command(&[b"SET".as_slice(), b"key", &vec![b'x'; 8 << 20]]);
     let (args, work) = decode_in_chunks(&stream, 1024);
     assert_eq!(args, 3);
@@ -41,7 +41,7 @@ fn a_large_bulk_string_in_small_pieces_is_linear() {
 }
 
 #[test]
-fn a_command_of_many_arguments_in_small_pieces_is_linear() {
+fn a_command_of_many_arguments_in_small_chunks_is_linear() {
     let args: Vec<String> = (0..100_000).map(|number| format!("argument:{number}")).collect();
     let stream = command(&args);
     for chunk in [1, 7, 100, 1500, 65536] {
@@ -97,7 +97,7 @@ fn stopping_after_each_command_is_linear() {
 /// Before AUTH a client may send ten arguments of 16 KiB. It costs little more memory than it has
 /// sent, however the input is split.
 #[test]
-fn a_stranger_costs_what_it_has_sent() {
+fn an_unauthenticated_client_has_little_spare_capacity() {
     let stream = command(&vec![vec![b'x'; 16 << 10]; 10]);
     let half_sent = &stream[..stream.len() - 1];
     for chunk in [1, 1500, 65536, half_sent.len()] {

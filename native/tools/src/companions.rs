@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_store_that_has_lost_its_users_is_salvaged_closed_and_not_called_complete() {
+    fn salvage_with_lost_users_requires_a_login_and_is_incomplete() {
         let (out, mut report) = (TempDir::new(), SalvageReport::default());
         for known in [USERS, SETTINGS] {
             let (file, what, impact) = (known.into(), "missing".into(), Impact::Store);

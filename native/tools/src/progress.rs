@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_how_much_and_how_fast() {
+    fn a_progress_line_shows_the_percentage_and_the_rate() {
         let second = Duration::from_secs(2);
         let reading = Progress { stage: "reading", done: 50_000_000, total: 200_000_000 };
         assert_eq!(line(reading, second), "reading: 25 % of 200 MB (25 MB/s)");

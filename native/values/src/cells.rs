@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_take_no_room() {
+    fn zeros_take_no_space() {
         let mut cells = Cells::new(100 << 20);
         assert!(image(&cells, usize::MAX).len() < 8 && cells.heap_bytes() < 1024);
         cells.set(50 << 20, [1]);

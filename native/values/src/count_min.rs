@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn counters_have_an_end() {
+    fn counters_saturate() {
         let mut sketch = CountMin::new(Shape::new(5, 2).expect("a size"));
         let item = |by| [("a".to_owned(), by)];
         assert_eq!(add(&mut sketch, &item(u64::from(u32::MAX) - 1)), [Some(u32::MAX - 1)]);

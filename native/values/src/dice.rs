@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn the_seed_decides() {
+    fn output_depends_only_on_the_seed() {
         assert_eq!(SampleRng::new(3).bits(), SampleRng::new(3).bits());
         assert_ne!(SampleRng::new(3).bits(), SampleRng::new(4).bits());
     }

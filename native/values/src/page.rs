@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_takes_a_short_rest_along() {
+    fn a_page_includes_a_short_remainder() {
         assert_eq!(next_page([40, 40, 40, 4].into_iter(), 100), (4, 124));
         assert_eq!(next_page([40, 40, 40, 40].into_iter(), 100), (3, 120));
         assert_eq!(next_page([500, 1].into_iter(), 100), (1, 500));
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn only_runs_of_short_pieces_are_merged() {
+    fn only_runs_of_short_parts_are_combined() {
         assert_eq!(short_run([90, 90, 5, 90, 20, 30, 40, 50].into_iter(), 100), Some(4..7));
         assert_eq!(short_run([200, 50, 50, 50, 50].into_iter(), 100), None);
     }

@@ -190,7 +190,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_put_is_read(number: u64, signed: i64, double: f64, text: Vec<u8>) {
+        fn values_round_trip(number: u64, signed: i64, double: f64, text: Vec<u8>) {
             let mut out = Vec::new();
             put_number(&mut out, number);
             prop_assert_eq!(out.len(), number_len(number));

@@ -112,7 +112,7 @@ impl Observer for PinMover {
 }
 
 #[test]
-fn a_pin_that_moves_during_a_manual_compaction_is_no_lack_of_space() {
+fn a_manual_compaction_succeeds_if_the_pin_moves_meanwhile() {
     let (mut world, mover) = (World::without_servers(1), Arc::new(PinMover::default()));
     (world.observer, world.settings.max_backlog) = (Some(Arc::clone(&mover) as _), u64::MAX);
     world.add(SimIo::new(), BTreeMap::new());

@@ -143,7 +143,7 @@ fn taking_over_fences_a_running_owner_which_can_take_the_archive_back() {
 }
 
 #[test]
-fn a_volume_snapshot_of_an_idle_server_is_told_by_its_answer() {
+fn a_volume_snapshot_is_a_copy_if_the_idle_original_answers() {
     let mut world = archived(World::single(1));
     world.add_volume_snapshot(0);
     world.flush(1);

@@ -46,7 +46,7 @@ fn a_flush_before_a_gap_is_not_taken_for_the_last_one() {
 }
 
 #[test]
-fn a_damaged_object_is_named_and_an_older_snapshot_stands_in() {
+fn a_corrupt_object_is_named_and_an_older_snapshot_is_used() {
     let mut world = archived(World::single(1));
     world.write(0, 1, Some((2, 10)));
     world.run(16);
@@ -87,7 +87,7 @@ fn a_bucket_that_ignores_conditions_is_refused() {
 }
 
 #[test]
-fn what_expires_during_a_verification_is_not_damage() {
+fn objects_that_expire_during_a_verification_are_not_reported() {
     let mut world = archived(World::single(1));
     for key in 1..4 {
         world.write(0, key, Some((2, 10)));

@@ -60,7 +60,7 @@ fn forget_owners(world: &mut World) {
 }
 
 #[test]
-fn a_trial_restore_is_passed_over_and_named() {
+fn the_timeline_of_a_test_restore_is_skipped_and_named() {
     let (mut world, timelines) = side_by_side();
     assert_eq!((world.roles(), notes(&mut world)), (vec![Owner, Copy], Vec::new()));
     world.pass(HOURS_MS);

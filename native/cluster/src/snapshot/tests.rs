@@ -233,7 +233,7 @@ fn send_by_hand(io: &SimIo, name: &str, data: &[u8], digest_of: &[u8]) -> Error 
 }
 
 #[test]
-fn what_is_not_an_intact_store_is_not_installed() {
+fn an_invalid_snapshot_is_not_installed() {
     let refusal = |data, digest_of| send_by_hand(&SimIo::new(), "STORE", data, digest_of);
     assert!(matches!(refusal(b"12345", b"12345"), Error::Unusable(_)));
     assert!(matches!(refusal(b"12345", b"12346"), Error::Checksum(_)));
@@ -261,7 +261,7 @@ fn a_former_store_is_not_overwritten_because_backups_share_its_files() {
 }
 
 #[test]
-fn a_receiver_without_enough_space_says_so_and_frees_what_it_has() {
+fn a_full_receiver_reports_it_and_removes_the_partial_snapshot() {
     let (leader, io) = (Leader::new(), SimIo::new());
     interrupt(&leader, &io);
     let (with_quota, just_enough) = (io.snapshot(), io.snapshot());

@@ -150,7 +150,7 @@ fn writes_resume_while_the_disk_of_the_leader_hangs() {
 }
 
 #[test]
-fn a_node_that_could_not_write_its_vote_says_so_and_returns() {
+fn a_node_that_cannot_write_its_vote_reports_it_and_rejoins() {
     let mut cluster = Cluster::new();
     let [leader, unlucky, other] = cluster.roles();
     cluster.kill(leader);

@@ -223,7 +223,7 @@ fn three_nodes_lose_nothing_when_their_leaders_die() {
 }
 
 #[test]
-fn a_leader_that_is_to_stop_has_another_one_lead() {
+fn a_stopping_leader_transfers_leadership() {
     let ports = ports(3);
     let disks: Vec<SimIo> = (0..3).map(|_| SimIo::new()).collect();
     let mut members: Vec<Option<Member>> =
@@ -249,7 +249,7 @@ fn a_leader_that_is_to_stop_has_another_one_lead() {
 }
 
 #[test]
-fn a_leader_tells_a_silent_node_from_one_that_answers() {
+fn a_leader_reports_how_long_each_peer_is_silent() {
     let ports = ports(3);
     let disks: Vec<SimIo> = (0..3).map(|_| SimIo::new()).collect();
     let mut members: Vec<Option<Member>> =
@@ -273,7 +273,7 @@ fn recorded_end(disk: &SimIo) -> Option<FrameId> {
 }
 
 #[test]
-fn the_end_of_the_log_is_remembered_until_it_gives_up_frames() {
+fn the_recorded_log_end_is_cleared_by_truncation() {
     let ports = ports(3);
     let mut disks: Vec<SimIo> = (0..3).map(|_| SimIo::new()).collect();
     let start = |n: usize, disk: &SimIo| Some(Member::start(n, &ports, disk));
@@ -331,7 +331,7 @@ fn the_end_of_the_log_is_remembered_until_it_gives_up_frames() {
 }
 
 #[test]
-fn a_node_that_was_away_for_long_gets_a_copy() {
+fn a_node_that_is_far_behind_gets_a_snapshot() {
     let ports = ports(3);
     let mut disks: Vec<SimIo> = (0..3).map(|_| SimIo::new()).collect();
     let mut members: Vec<Option<Member>> =
@@ -377,7 +377,7 @@ fn a_node_that_was_away_for_long_gets_a_copy() {
 }
 
 #[test]
-fn a_node_waits_until_all_have_been_heard_of() {
+fn bootstrap_waits_for_all_listed_nodes() {
     let ports = ports(3);
     let disks: Vec<SimIo> = (0..3).map(|_| SimIo::new()).collect();
     let first = Member::start(0, &ports, &disks[0]);

@@ -143,7 +143,7 @@ fn every_node_is_replaced_in_turn_with_an_empty_disk() {
 }
 
 #[test]
-fn a_node_that_was_away_follows_members_that_it_has_never_met() {
+fn a_returning_node_follows_members_added_while_it_was_down() {
     let mut cluster = Cluster::of(3);
     cluster.assert_has(2, b"first");
     cluster.kill(2);
@@ -170,7 +170,7 @@ fn a_node_that_was_away_follows_members_that_it_has_never_met() {
 }
 
 #[test]
-fn changes_that_would_do_harm_are_refused() {
+fn unsafe_membership_changes_are_refused() {
     let mut cluster = Cluster::of(3);
     (0..3).for_each(|n| cluster.assert_has(n, b"first"));
     let other = |leader: usize| name((leader + 1) % 3);

@@ -92,7 +92,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_corrupt_leader_and_follower_are_repaired_while_writes_go_on() {
+fn a_corrupt_leader_and_follower_are_repaired_during_writes() {
     let cluster = filled();
     let [leader, follower, _] = cluster.roles();
     cluster.corrupt(follower);

@@ -51,7 +51,7 @@ fn data_stay_within_the_limit() {
 }
 
 #[test]
-fn nothing_goes_unless_it_is_allowed() {
+fn eviction_respects_the_policy() {
     for policy in ["noeviction", "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"]
     {
         let mut fixture = limited(policy);
@@ -77,7 +77,7 @@ fn nothing_goes_unless_it_is_allowed() {
 }
 
 #[test]
-fn a_hash_whose_fields_expire_has_no_expiry_to_go_for() {
+fn field_expiry_does_not_make_a_hash_volatile() {
     for policy in ["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"] {
         let mut fixture = limited(policy);
         for n in 0..50 {
@@ -110,7 +110,7 @@ fn a_transaction_that_adds_data_is_refused_as_a_whole() {
 }
 
 #[test]
-fn the_key_that_was_not_used_for_longest_goes() {
+fn lru_evicts_the_least_recently_used_key() {
     // The engine's background thread updates access times, so its clock must match the times of the
     // writes.
     let now_ms = 1_000_000_000_000;
@@ -149,7 +149,7 @@ fn the_key_that_was_not_used_for_longest_goes() {
 }
 
 #[test]
-fn the_key_that_is_used_least_goes() {
+fn lfu_keeps_a_frequently_used_key() {
     let mut fixture = limited("allkeys-lfu");
     assert_eq!(fixture.run("SET hot value"), "+OK\r\n");
     // The frequency is one less if a minute has just begun.
@@ -165,7 +165,7 @@ fn the_key_that_is_used_least_goes() {
 }
 
 #[test]
-fn a_server_without_traffic_makes_room_too() {
+fn an_idle_server_evicts_in_the_background() {
     let mut fixture = Fixture::asynchronous();
     for n in 0..2000 {
         fixture.run(&format!("SET key:{n} value"));
@@ -178,7 +178,7 @@ fn a_server_without_traffic_makes_room_too() {
 }
 
 #[test]
-fn what_is_on_disk_only_can_go() {
+fn keys_that_are_only_on_disk_are_evicted() {
     let mut fixture = Fixture::with(Default::default(), |engine| {
         engine.segment_size = 64 << 10;
         engine.max_memory = (4 << 20) + (64 << 10) + (256 << 10);
@@ -201,7 +201,7 @@ fn what_is_on_disk_only_can_go() {
 }
 
 #[test]
-fn a_flush_makes_room_at_once() {
+fn a_flush_frees_space_at_once() {
     let mut fixture = limited("noeviction");
     while fixture.run("RPUSH list value") != OOM {}
     assert_eq!(fixture.run("FLUSHALL"), "+OK\r\n");
@@ -209,7 +209,7 @@ fn a_flush_makes_room_at_once() {
 }
 
 #[test]
-fn who_listens_or_tracks_is_told_of_keys_that_go() {
+fn eviction_notifies_subscribers_and_tracking_clients() {
     let mut fixture = Fixture::asynchronous();
     fixture.run("SET key value");
     fixture.run("CONFIG SET notify-keyspace-events Ee");
@@ -235,7 +235,7 @@ fn who_listens_or_tracks_is_told_of_keys_that_go() {
 }
 
 #[test]
-fn scripts_add_no_data_unless_they_say_so_or_have_begun_to_write() {
+fn scripts_get_oom_unless_flagged_or_already_writing() {
     let mut fixture = limited("noeviction");
     fixture.run("SET key value");
     fixture.run("CONFIG SET maxmemory 1");
@@ -254,7 +254,7 @@ fn scripts_add_no_data_unless_they_say_so_or_have_begun_to_write() {
 
 /// Test suites of clients set such a limit to provoke the OOM error.
 #[test]
-fn no_data_at_all_are_too_much_for_a_tiny_limit() {
+fn a_tiny_limit_is_exceeded_by_an_empty_store() {
     let mut fixture = Fixture::new();
     fixture.run("CONFIG SET maxmemory 1");
     assert!(fixture.run("SET k v").starts_with("-OOM "));

@@ -123,7 +123,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn differences_are_the_way_from_one_to_the_other(old in prop::collection::vec(0u8..3, 0..300), places in prop::collection::vec(any::<usize>(), 0..9), more: Vec<u8>) {
+        fn applying_a_difference_yields_the_new_string(old in prop::collection::vec(0u8..3, 0..300), places in prop::collection::vec(any::<usize>(), 0..9), more: Vec<u8>) {
             let mut new = old.clone();
             places.iter().filter(|_| !old.is_empty()).for_each(|place| new[place % old.len()] ^= 1);
             new.extend_from_slice(&more);

@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_command_is_found_in_every_spelling() {
+    fn command_lookup_ignores_case() {
         for entry in all() {
             let name = entry.command.name;
             for spelling in [name.to_owned(), name.to_uppercase(), mixed(name)] {

@@ -60,7 +60,7 @@ fn scan_visits_every_key() {
 }
 
 #[test]
-fn cursors_from_elsewhere_do_no_harm() {
+fn arbitrary_cursors_are_harmless() {
     let mut store = Store::new();
     store.run("SET k v");
     for cursor in ["-1", "+7", "18446744073709551615", "8796093022207", "9007199254740993"] {

@@ -88,7 +88,7 @@ fn a_stream_named_twice_is_read_twice() {
 }
 
 #[test]
-fn trimming_about_takes_whole_nodes() {
+fn approximate_trimming_removes_whole_nodes() {
     let mut store = filled(1000);
     assert_eq!(store.run("XTRIM s MAXLEN ~ 250"), ":700");
     assert_eq!(store.run("XTRIM s MINID ~ 899"), ":100");
@@ -122,7 +122,7 @@ fn a_stream_is_the_same_after_a_restart() {
 }
 
 #[test]
-fn long_ranges_run_elsewhere() {
+fn long_ranges_run_on_a_dirty_scheduler() {
     let mut store = filled(3000);
     store.run("XRANGE s - + COUNT 100");
     store.run("XREADGROUP GROUP g ada COUNT 100 STREAMS s >");

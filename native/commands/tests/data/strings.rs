@@ -128,7 +128,7 @@ fn large_values_go_to_a_dirty_scheduler() {
 }
 
 #[test]
-fn lcs_does_large_work_elsewhere() {
+fn a_large_lcs_runs_on_a_dirty_scheduler() {
     let mut store = Store::new();
     store.run("MSET a ohmytext b mynewtext");
     assert_eq!(store.run("LCS a b"), "$6 mytext");

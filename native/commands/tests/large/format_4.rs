@@ -44,7 +44,7 @@ fn check(store: &mut Store, more: usize) {
 }
 
 #[test]
-fn a_store_of_format_4_opens_whole_and_goes_on_in_format_5() {
+fn a_format_4_store_opens_intact_and_continues_in_format_5() {
     let _shared = meter::shared();
     let mut store = Store::over(unpack(FILES));
     assert_eq!(store.engine().format(), Format::V5);

@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_store_is_not_mixed_up_with_what_redis_has_saved() {
+    fn store_uses_a_subdirectory_next_to_redis_files() {
         let dir = std::env::temp_dir().join(format!("ferricstore-dir-{}", std::process::id()));
         let beside = dir.join(STORE_SUBDIR);
         std::fs::create_dir_all(&beside).expect("a folder");

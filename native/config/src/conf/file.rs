@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn files_include_others_and_say_where_something_is() {
+    fn included_files_are_read_in_order_with_locations() {
         let dir = std::env::temp_dir().join(format!("ferricstore-settings-{}", std::process::id()));
         std::fs::create_dir_all(dir.join("more")).expect("a folder");
         let write =

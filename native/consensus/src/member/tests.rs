@@ -34,7 +34,7 @@ fn member(term: u64) -> Member {
 }
 
 #[test]
-fn what_was_written_last_is_read() {
+fn the_last_write_is_read_back() {
     let io = disk();
     assert!(MemberFile::open(&io, dir()).unwrap().is_none(), "a blank node");
     let mut file = MemberFile::create(&io, dir(), member(1)).unwrap();
@@ -50,7 +50,7 @@ fn what_was_written_last_is_read() {
 }
 
 #[test]
-fn a_power_cut_leaves_the_old_or_the_new_ballot() {
+fn a_power_cut_leaves_the_old_or_the_new_hard_state() {
     for failing in 1..20 {
         let io = disk();
         io.sync_dir(Path::new("/")).unwrap();
@@ -75,7 +75,7 @@ fn a_power_cut_leaves_the_old_or_the_new_ballot() {
 }
 
 #[test]
-fn damage_is_told_from_a_blank_node() {
+fn a_corrupt_file_is_not_mistaken_for_a_blank_node() {
     let io = disk();
     let mut file = MemberFile::create(&io, dir(), member(1)).unwrap();
     file.write(member(2)).unwrap();
@@ -89,7 +89,7 @@ fn damage_is_told_from_a_blank_node() {
 }
 
 #[test]
-fn what_has_no_room_is_refused() {
+fn oversized_contents_are_refused() {
     let io = disk();
     let mut file = MemberFile::create(&io, dir(), member(1)).unwrap();
     let long = Member { store: "n".repeat(MAX_NAME + 1), ..member(1) };

@@ -161,7 +161,7 @@ impl Group {
 }
 
 #[test]
-fn who_is_alone_leads_at_once() {
+fn a_sole_voter_leads_at_once() {
     let mut group = Group::new(&[7]);
     group.tick(&[7], 1);
     assert_eq!(group.leader(), Some(7));
@@ -173,7 +173,7 @@ fn who_is_alone_leads_at_once() {
 }
 
 #[test]
-fn a_majority_and_the_own_disk_agree() {
+fn a_commit_needs_a_majority_and_the_local_disk() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let before = group.committed(leader);
@@ -194,7 +194,7 @@ fn a_majority_and_the_own_disk_agree() {
 }
 
 #[test]
-fn a_frame_written_during_a_hand_over_counts_when_that_fails() {
+fn a_frame_written_during_a_failed_transfer_is_committed() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let transferee = leader % 3 + 1;
@@ -210,7 +210,7 @@ fn a_frame_written_during_a_hand_over_counts_when_that_fails() {
 }
 
 #[test]
-fn the_lead_is_handed_over_without_silence() {
+fn leadership_is_transferred_without_an_election_timeout() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let transferee = leader % 3 + 1;
@@ -223,7 +223,7 @@ fn the_lead_is_handed_over_without_silence() {
 }
 
 #[test]
-fn nobody_who_misses_frames_is_asked_to_lead() {
+fn a_member_that_lost_frames_is_never_the_transferee() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let term = group.set(leader).term();
@@ -244,7 +244,7 @@ fn nobody_who_misses_frames_is_asked_to_lead() {
 }
 
 #[test]
-fn who_has_just_started_gives_no_vote_at_once() {
+fn a_restarted_member_withholds_its_vote_for_a_timeout() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let (restarted, lonely) = (leader % 3 + 1, (leader + 1) % 3 + 1);
@@ -264,7 +264,7 @@ fn who_has_just_started_gives_no_vote_at_once() {
 }
 
 #[test]
-fn who_has_lost_frames_has_no_vote_until_they_are_back() {
+fn a_member_that_lost_frames_has_no_vote_until_it_recovers() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let (truncated, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
@@ -296,7 +296,7 @@ fn who_has_lost_frames_has_no_vote_until_they_are_back() {
 }
 
 #[test]
-fn a_leader_that_stays_sends_lost_frames_again() {
+fn the_same_leader_resends_frames_that_a_follower_lost() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let truncated = leader % 3 + 1;
@@ -317,7 +317,7 @@ fn a_leader_that_stays_sends_lost_frames_again() {
 }
 
 #[test]
-fn a_member_is_replaced_while_the_group_goes_on() {
+fn a_member_is_replaced_while_the_group_commits() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let removed = leader % 3 + 1;
@@ -361,7 +361,7 @@ fn a_member_is_replaced_while_the_group_goes_on() {
 }
 
 #[test]
-fn who_is_too_far_behind_needs_a_copy() {
+fn a_member_that_lacks_compacted_frames_needs_a_snapshot() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let behind = leader % 3 + 1;
@@ -387,7 +387,7 @@ fn who_is_too_far_behind_needs_a_copy() {
 }
 
 #[test]
-fn odd_messages_are_refused_and_change_nothing() {
+fn invalid_messages_are_refused_and_change_nothing() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let follower = leader % 3 + 1;
@@ -446,7 +446,7 @@ fn a_lease_ends_when_the_members_change() {
 }
 
 #[test]
-fn a_leader_that_was_removed_has_another_one_lead() {
+fn a_removed_leader_transfers_leadership() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let term = group.set(leader).raft.raft.term;
@@ -463,7 +463,7 @@ fn a_leader_that_was_removed_has_another_one_lead() {
 }
 
 #[test]
-fn who_is_alone_leads_when_its_vote_is_on_disk() {
+fn a_sole_voter_leads_once_its_vote_is_on_disk() {
     let mut set = start(7, &Log::default(), &[7]);
     let actions = set.tick(1);
     let hard_state = actions.hard_state.unwrap();
@@ -476,7 +476,7 @@ fn who_is_alone_leads_when_its_vote_is_on_disk() {
 }
 
 #[test]
-fn a_change_of_members_proves_after_a_start_that_the_one_before_is_agreed() {
+fn at_startup_a_membership_change_proves_the_previous_one_committed() {
     let change = |number: u64| match number {
         2 => Some(Change::Begin {
             voters: vec![],
@@ -498,7 +498,7 @@ fn a_change_of_members_proves_after_a_start_that_the_one_before_is_agreed() {
 }
 
 #[test]
-fn who_refuses_a_vote_in_an_older_term_tells_what_is_agreed() {
+fn a_rejected_pre_vote_of_an_older_term_advances_the_commit_index() {
     let frame = |number| Frame { id: FrameId { number, term: 1 }, address: number * 64, len: 64 };
     let log =
         Log { frames: (1..=3).map(|number| (frame(number), None)).collect(), ..Log::default() };
@@ -522,7 +522,7 @@ fn who_refuses_a_vote_in_an_older_term_tells_what_is_agreed() {
 }
 
 #[test]
-fn who_is_left_alone_waits_for_the_end_of_the_old_lease() {
+fn the_last_remaining_voter_waits_for_the_old_lease_to_end() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let (left, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
@@ -544,7 +544,7 @@ fn who_is_left_alone_waits_for_the_end_of_the_old_lease() {
 }
 
 #[test]
-fn who_has_no_room_for_frames_votes_all_the_same() {
+fn a_member_that_cannot_write_frames_still_votes() {
     let mut group = Group::new(&[1, 2, 3]);
     let leader = group.elect();
     let (full, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);

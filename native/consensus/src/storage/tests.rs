@@ -23,7 +23,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     /// Compares the log with a plain list of all frames.
     #[test]
-    fn terms_and_places_are_those_of_a_plain_list(steps in steps()) {
+    fn terms_and_locations_match_a_plain_list(steps in steps()) {
         let mut log = LogView::new(FrameId::default());
         let mut list = vec![FrameId::default()];
         let mut first = 0;
@@ -63,7 +63,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_sent_is_bounded_by_bytes_and_by_number() {
+fn sent_entries_are_bounded_by_bytes_and_count() {
     let mut log = LogView::new(FrameId::default());
     for number in 1..=3000 {
         let len = if number == 1 { 5000 } else { 10 };

@@ -58,7 +58,7 @@ proptest! {
     }
 
     #[test]
-    fn frames_come_in_pieces(len in 1..3 * MAX_CHUNK_BYTES, from in any::<u8>()) {
+    fn frames_are_reassembled_from_chunks(len in 1..3 * MAX_CHUNK_BYTES, from in any::<u8>()) {
         let bytes: Vec<u8> = (0..len).map(|at| (at / 999) as u8 ^ from).collect();
         let id = FrameId { number: 1, term: 5 };
         let entry = Entry { index: 1, term: 5, context: encode_location(4096, len as u64), ..Entry::default() };
@@ -84,7 +84,7 @@ proptest! {
 
     /// If a corrupted packet decodes, the result is a valid message that survives re-encoding.
     #[test]
-    fn damaged_messages_are_refused_or_mean_something(
+    fn corrupt_packets_are_refused_or_decode_to_valid_messages(
         message in messages(),
         at in any::<prop::sample::Index>(),
         byte in any::<u8>(),
@@ -106,7 +106,7 @@ proptest! {
 }
 
 #[test]
-fn lengths_are_refused_before_there_is_room_for_them() {
+fn excessive_lengths_are_refused_before_allocation() {
     let raft = RaftMessage { msg_type: MessageType::MsgHeartbeat, ..RaftMessage::default() };
     let mut header = *encode(&Message { raft, ..Message::default() }).first_chunk().unwrap();
     header[..4].copy_from_slice(&u32::MAX.to_le_bytes());

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn chains_are_told_by_their_address() {
+    fn chain_locations_round_trip_through_addresses() {
         for place in [0, 1, u32::MAX].map(ChainLocation::Handle) {
             assert_eq!(ChainLocation::of(place.address()), Some(place));
             assert_eq!(region(place.address()), Region::Chain);

@@ -123,7 +123,7 @@ mod tests {
     use crate::format::record::Kind;
 
     #[test]
-    fn a_record_says_whose_expiry_it_has() {
+    fn a_record_distinguishes_key_and_contents_expiry() {
         for (expiry_ms, contents_expiry_ms, end_ms, change) in [
             (0, 0, 0, Change::Expired),
             (7, 0, 7, Change::Expired),

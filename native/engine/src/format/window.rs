@@ -134,7 +134,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn what_is_around_an_unreadable_place_is_read() {
+    fn bytes_around_an_unreadable_range_are_read() {
         let io = SimIo::new();
         let file = io.open(Path::new("/f"), OpenMode::Create).unwrap();
         let bytes: Vec<u8> = (0..20_000u32).map(|n| n as u8).collect();

@@ -277,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_counted_in_is_counted_out() {
+    fn removing_records_reverses_adding_them() {
         let mut live = Live::new(16);
         let slots: Vec<Slot> =
             (1..500u64).map(|n| Slot::new(n as u32, n * 1000 * 8, 32 + n * 7, 0, 0)).collect();

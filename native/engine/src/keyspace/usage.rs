@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_those_of_the_last_access_but_never_come_round() {
+    fn access_times_are_clamped_instead_of_wrapping() {
         let usage = Usage::default();
         let mut slot = entry(&usage);
         slot.touch(usage.next(slot, NOW_S + 100));
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_was_closed_for_long_knows_which_key_was_used_last() {
+    fn access_stamps_ignore_downtime() {
         for frequencies in [false, true] {
             let usage = Usage::default();
             usage.keep_frequencies(frequencies);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_counts_if_that_is_what_is_kept() {
+    fn imported_usage_applies_only_to_the_tracked_kind() {
         let usage = Usage::default();
         let mut slot = entry(&usage);
         assert_eq!(usage.given(Use::Frequency(7), NOW_S), None);

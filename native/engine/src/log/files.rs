@@ -496,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spare_that_does_not_fit_takes_no_room() {
+    fn spare_that_does_not_fit_takes_no_space() {
         let (io, dir) = (SimIo::new(), Path::new("/d"));
         io.create_dir(dir).unwrap();
         io.disk_full_after(50_000);

@@ -127,7 +127,7 @@ fn an_empty_store_has_a_backup_too() {
 }
 
 #[test]
-fn what_cannot_be_a_backup_is_refused() {
+fn invalid_backup_requests_are_refused() {
     let io = SimIo::new();
     let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
     for path in ["relative", "/no/parent", "/store", "/store/inside", "/"] {
@@ -316,7 +316,7 @@ fn a_backup_larger_than_memory_is_served_and_written_to_apart_from_its_store() {
 }
 
 #[test]
-fn what_goes_with_a_store_goes_with_its_backup_and_with_what_is_salvaged() {
+fn companion_files_are_copied_by_backup_and_salvage() {
     let io = SimIo::new();
     let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
     wait(&engine, put(&engine, b"key", b"value").expect("write"));

@@ -151,7 +151,7 @@ fn a_damaged_value_can_be_deleted_and_written_again() {
 
 /// Whichever record was corrupt, the whole chain is followed again.
 #[test]
-fn a_value_whose_records_can_be_read_after_all_is_whole_again() {
+fn a_value_recovers_when_its_records_become_readable() {
     let (io, model) = sample();
     for (key, kind) in [(0, PUT), (0, DELTA), (1, BASE), (1, BASE_PART), (1, DELTA)] {
         let (copy, clock) = (io.snapshot(), Arc::new(ManualClock::new(NOW)));
@@ -182,7 +182,7 @@ fn a_value_whose_records_can_be_read_after_all_is_whole_again() {
 
 /// While a record that links to the rest of a value is unreadable, the rest is kept.
 #[test]
-fn merging_waits_for_records_that_may_be_read_again() {
+fn compaction_waits_for_records_that_may_become_readable() {
     let (io, mut model) = sample();
     model.0.remove(&3);
     for (key, kind) in [(0, DELTA), (1, DELTA), (1, BASE)] {
@@ -221,7 +221,7 @@ fn merging_waits_for_records_that_may_be_read_again() {
 }
 
 #[test]
-fn tools_know_values_of_several_records() {
+fn tools_handle_multi_record_values() {
     let (io, model) = sample();
     let report = check_it(&io);
     assert_eq!((report.corruptions, report.live_keys), (Vec::new(), Some(3 + 4)));
@@ -244,7 +244,7 @@ fn tools_know_values_of_several_records() {
 }
 
 #[test]
-fn salvaging_keeps_a_value_as_it_was_before_the_damaged_change() {
+fn salvage_keeps_a_value_as_it_was_before_the_corrupt_change() {
     let (io, mut model) = sample();
     // Not the newest delta: without that one, the previous value would be a complete chain.
     let deltas = records(&io).into_iter().filter(|it| it.kind == DELTA && it.key == name(0));
@@ -293,7 +293,7 @@ fn a_backup_has_values_of_several_records() {
 }
 
 #[test]
-fn an_index_is_made_anew_of_values_of_several_records_with_little_memory() {
+fn multi_record_values_are_reindexed_with_little_memory() {
     let (io, mut model) = (SimIo::new(), Model::default());
     let engine = open(&io);
     for round in 0..40 {
@@ -327,7 +327,7 @@ fn an_index_is_made_anew_of_values_of_several_records_with_little_memory() {
 }
 
 #[test]
-fn an_expired_value_does_not_return_when_its_base_has_been_merged() {
+fn an_expired_value_does_not_return_after_its_base_is_compacted() {
     let (io, mut model) = (SimIo::new(), Model::default());
     let clock = Arc::new(ManualClock::new(NOW));
     let options = || Options { clock: Arc::clone(&clock) as _, ..options(&io) };

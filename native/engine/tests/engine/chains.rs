@@ -69,7 +69,7 @@ fn run(seed: u64, steps: u64) -> Arc<CrashChecker> {
 }
 
 #[test]
-fn what_was_acknowledged_survives_a_crash_at_every_call() {
+fn acknowledged_writes_survive_a_crash_at_every_call() {
     let (mut images, mut base_rewrites, mut loads) = (0, 0, 0);
     let first = first_seed();
     // How much a seed covers also depends on the engine's threads.
@@ -176,7 +176,7 @@ fn with_garbage(io: &SimIo, count: u64, changes: usize) -> (Arc<Engine>, Model) 
 }
 
 #[test]
-fn a_change_of_what_was_just_merged_survives_a_crash_before_the_next_checkpoint() {
+fn a_change_after_compaction_survives_a_crash_before_the_checkpoint() {
     let mut failed = 0;
     for n in 1.. {
         let io = SimIo::new();
@@ -202,7 +202,7 @@ fn a_change_of_what_was_just_merged_survives_a_crash_before_the_next_checkpoint(
 }
 
 #[test]
-fn merging_gives_back_the_room_of_what_values_had_changed() {
+fn compaction_reclaims_the_space_of_deltas() {
     let io = SimIo::new();
     let (engine, model) = with_garbage(&io, 6, 50);
     assert!(engine.stats().segments > 20);
@@ -223,7 +223,7 @@ fn merging_gives_back_the_room_of_what_values_had_changed() {
 
 /// A requested compaction must not fail when the log temporarily has no space for a base.
 #[test]
-fn merging_waits_for_room_in_the_log() {
+fn compaction_waits_for_space_in_the_log() {
     let io = SimIo::new();
     let (engine, model) = with_garbage(&io, 6, 50);
     engine.close().expect("close");

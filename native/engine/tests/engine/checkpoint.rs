@@ -260,7 +260,7 @@ fn hints(io: &SimIo) -> Vec<(PathBuf, usize, usize)> {
 }
 
 #[test]
-fn damaged_hints_are_not_used() {
+fn corrupt_hints_are_not_used() {
     let sample = Sample::new();
     let files = checkpoints(&sample.io);
     let without_checkpoints = |io: &SimIo| {
@@ -331,7 +331,7 @@ fn a_segment_that_is_listed_and_missing_is_reported() {
 }
 
 #[test]
-fn damage_below_the_end_is_met_when_it_is_read() {
+fn corruption_before_the_tail_is_found_on_read() {
     let io = SimIo::new();
     let engine = open(&io);
     let keys: Vec<String> = (0..40).map(|number| format!("k{number}")).collect();

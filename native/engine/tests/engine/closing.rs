@@ -84,7 +84,7 @@ const WORK: [(&str, Work); 3] = [
 ];
 
 #[test]
-fn a_store_that_is_closed_at_work_loses_nothing() {
+fn closing_during_background_work_loses_nothing() {
     for (what, work) in WORK {
         for fault in [None, Some(Fault::Eio)] {
             for nth in [1, 2, 3, 5, 8, 13] {

@@ -259,7 +259,7 @@ fn the_servers_own_records_are_readable_during_an_outage() {
 }
 
 #[test]
-fn large_collections_leave_and_their_chains_survive_an_outage() {
+fn large_collections_are_offloaded_and_survive_an_outage() {
     let node = Node::new(4);
     let open = || {
         // Enough for a value of several parts to become one record.
@@ -510,7 +510,7 @@ fn a_wrong_bucket_is_an_outage_and_is_not_written_to() {
 }
 
 #[test]
-fn a_missing_or_corrupt_object_is_damage_of_its_keys_only() {
+fn a_missing_or_corrupt_object_affects_only_its_keys() {
     let (node, model) = Node::with_remote(11, 60);
     let objects = node.objects();
     node.bucket.delete(&objects[0]).expect("deleted");

@@ -29,7 +29,7 @@ fn put_quietly(engine: &Engine, name: &[u8], value: &[u8]) -> u64 {
 }
 
 #[test]
-fn what_writers_have_synced_themselves_survives_a_power_cut() {
+fn writes_synced_by_their_writer_survive_a_power_cut() {
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     thread::scope(|scope| {
@@ -72,7 +72,7 @@ fn commit_all(engine: &Engine, position: u64) {
 }
 
 #[test]
-fn a_sync_that_fails_there_ends_the_log() {
+fn a_failed_sync_by_a_writer_fails_the_log() {
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     commit_all(&engine, put_quietly(&engine, b"a", b"1"));

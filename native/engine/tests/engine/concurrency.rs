@@ -172,7 +172,7 @@ fn number_at(engine: &Engine, name: &[u8]) -> (u64, u64) {
 }
 
 #[test]
-fn what_a_reader_may_show_survives_a_crash() {
+fn acknowledged_reads_survive_a_crash() {
     let io = slow_disk(Duration::from_micros(500));
     let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
     let mut crew = Workers::new();
@@ -267,7 +267,7 @@ fn in_async_mode_a_waiter_does_not_wait_for_the_interval() {
 }
 
 #[test]
-fn an_engine_that_is_dropped_writes_everything_and_lets_go() {
+fn a_dropped_engine_writes_everything_and_releases_its_lock() {
     let io = disk();
     for round in 0..20u64 {
         // The previous engine's threads may still be running.

@@ -228,7 +228,7 @@ fn run_seeds(name: &str, count: u64, durability: Durability) {
 }
 
 #[test]
-fn what_was_acknowledged_survives_a_crash_at_every_call() {
+fn acknowledged_writes_survive_a_crash_at_every_call() {
     run_seeds("quorum", 2, Durability::Quorum);
 }
 

@@ -99,7 +99,7 @@ fn logged_errors(engine: &Engine) -> Vec<String> {
 }
 
 #[test]
-fn a_damaged_value_is_named_and_everything_else_goes_on() {
+fn a_damaged_key_is_reported_and_other_keys_keep_working() {
     let io = filled();
     let record = flip(&io, b"k7");
     let engine = open(&io, SMALL_BUDGET);
@@ -156,7 +156,7 @@ fn merge(engine: &Engine) -> Result<(), String> {
 
 /// This also works before the key's name has been identified.
 #[test]
-fn a_damaged_value_is_mended_by_writing_or_deleting_it() {
+fn a_damaged_key_is_repaired_by_writing_or_deleting_it() {
     let io = filled();
     for n in [7, 8, 9] {
         flip(&io, &name(n));
@@ -212,7 +212,7 @@ fn a_damaged_value_is_mended_by_writing_or_deleting_it() {
 
 /// Preloading the segments finds the corruption without any read by a client.
 #[test]
-fn damage_is_found_where_all_has_room_in_memory() {
+fn corruption_is_found_when_all_data_fits_in_memory() {
     let io = filled();
     flip(&io, b"k7");
     flip(&io, b"k250");
@@ -225,7 +225,7 @@ fn damage_is_found_where_all_has_room_in_memory() {
 }
 
 #[test]
-fn what_can_be_read_after_all_is_no_damage_any_more() {
+fn a_key_that_becomes_readable_is_no_longer_damaged() {
     let io = filled();
     flip(&io, b"k7");
     let clock = Arc::new(ManualClock::new(NOW));
@@ -266,7 +266,7 @@ fn corrupt_segment(io: &SimIo, key: &[u8], hint: bool) -> PathBuf {
 }
 
 #[test]
-fn a_segment_that_is_damaged_as_a_whole_costs_its_keys_and_no_others() {
+fn a_fully_corrupt_segment_affects_only_its_keys() {
     for (hint, max_memory) in [(false, SMALL_BUDGET), (false, u64::MAX), (true, SMALL_BUDGET)] {
         let io = filled();
         let lost: Vec<u64> = {
@@ -308,7 +308,7 @@ fn a_segment_that_is_damaged_as_a_whole_costs_its_keys_and_no_others() {
 }
 
 #[test]
-fn damaged_keys_expire_and_can_be_given_up_for_others() {
+fn damaged_keys_expire_and_can_be_evicted() {
     let (io, clock) = (SimIo::new(), Arc::new(ManualClock::new(NOW)));
     let options = || Options {
         max_memory: SMALL_BUDGET,

@@ -423,7 +423,7 @@ impl Store {
 const LENS: [(u64, u64); 3] = [(60, 300), (2_000, 12_000), (0, 4_000)];
 
 #[test]
-fn writes_go_on_below_85_percent_and_deleting_leads_out_of_a_full_disk() {
+fn writes_continue_below_85_percent_and_deleting_frees_a_full_disk() {
     for seed in first_seed()..first_seed() + rounds(4) {
         println!("seed {seed}");
         let mut store = Store::new(seed, CAPACITY, LENS[seed as usize % LENS.len()]);
@@ -618,7 +618,7 @@ fn a_quota_is_budgeted_like_a_disk() {
 }
 
 #[test]
-fn nobody_waits_for_ever_for_a_frame_that_finds_no_space() {
+fn waiting_for_a_frame_without_disk_space_times_out() {
     let mut store = Store::new(1, SMALL, LENS[0]);
     store.io.copy_on_write();
     store.add(0).expect("there is space");

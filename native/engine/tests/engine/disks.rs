@@ -102,7 +102,7 @@ fn a_lost_block_is_named_when_a_store_is_opened_unless_nothing_is_in_it() {
 }
 
 #[test]
-fn a_store_that_is_open_goes_on_beside_a_lost_block() {
+fn an_open_store_keeps_working_despite_a_lost_block() {
     let io = SimIo::new();
     let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
     fill(&engine, 0, 100);
@@ -183,7 +183,7 @@ fn a_value_that_does_not_fit_is_refused_and_others_are_not() {
 }
 
 #[test]
-fn a_store_lives_where_no_file_can_be_mapped() {
+fn a_store_works_without_file_mappings() {
     let mut io = SimIo::new();
     for round in 0..3 {
         io.refuse_mappings();
@@ -302,7 +302,7 @@ fn a_large_value_waits_for_the_file_of_the_segment_it_would_widen() {
 }
 
 #[test]
-fn a_large_value_gives_its_room_back_without_further_writes() {
+fn a_large_values_space_is_freed_without_further_writes() {
     let io = SimIo::new();
     let options = || Options { checkpoint_bytes: 1 << 20, ..options(Arc::new(io.clone())) };
     let engine = Engine::open(options()).expect("open");

@@ -39,7 +39,7 @@ fn unpack(store: &[u8]) -> Arc<SimIo> {
 }
 
 #[test]
-fn a_checkpoint_that_does_not_say_whose_an_expiry_is_leads_to_the_records() {
+fn a_version_1_checkpoint_with_expiries_falls_back_to_the_records() {
     let io = unpack(CHECKPOINT_1);
     for opened in ["as it was", "again"] {
         let engine = Engine::open(quiet(Arc::clone(&io) as _)).expect(opened);
@@ -69,7 +69,7 @@ fn a_checkpoint_that_does_not_say_whose_an_expiry_is_leads_to_the_records() {
 }
 
 #[test]
-fn a_store_of_format_3_opens_whole_and_goes_on() {
+fn a_store_of_format_3_opens_intact_and_accepts_writes() {
     let mut io = unpack(FORMAT_3);
     for opened in 0..3u8 {
         let engine = Engine::open(with_lists(quiet(Arc::clone(&io) as _))).expect("open");

@@ -35,7 +35,7 @@ fn open(clock: &Arc<ManualClock>) -> Arc<Engine> {
 }
 
 #[test]
-fn many_keys_of_one_second_go_while_others_are_read() {
+fn many_keys_expire_together_while_others_are_read() {
     const KEYS: u32 = 300_000;
     let clock = Arc::new(ManualClock::new(NOW));
     let engine = open(&clock);
@@ -65,7 +65,7 @@ fn many_keys_of_one_second_go_while_others_are_read() {
 }
 
 #[test]
-fn keys_go_after_their_second_and_not_when_told_not_to() {
+fn keys_are_swept_after_their_second_unless_sweeping_is_off() {
     let clock = Arc::new(ManualClock::new(NOW));
     let engine = open(&clock);
     (0..100).for_each(|n| put(&engine, n, NOW + 1_000 * u64::from(n + 1)));

@@ -338,7 +338,7 @@ fn a_store_that_is_closed_on_a_full_disk_keeps_what_was_acknowledged() {
 }
 
 #[test]
-fn everybody_who_waits_is_told_once() {
+fn every_waiter_is_notified_of_a_failure_once() {
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     let gate = crate::common::gate::Gate::before(&io);

@@ -115,7 +115,7 @@ fn a_store_keeps_to_a_budget_that_is_smaller_than_its_segments() {
 }
 
 #[test]
-fn a_flushed_key_space_is_discounted_after_the_cache_has_evicted_its_records() {
+fn a_flushed_keyspace_is_released_after_its_records_leave_the_cache() {
     let options = Options { max_memory: 4 << 20, ..quiet(Arc::new(SimIo::new())) };
     let engine = Engine::open(options).expect("it opens");
     let value = [7; 4_000];

@@ -90,7 +90,7 @@ fn close(engine: &Engine) {
 }
 
 #[test]
-fn a_deleted_key_does_not_return_after_a_merge() {
+fn a_deleted_key_does_not_return_after_compaction() {
     let io = SimIo::new();
     let engine = open(&io);
     put(&engine, b"gone", b"1").expect("put");
@@ -109,7 +109,7 @@ fn a_deleted_key_does_not_return_after_a_merge() {
 }
 
 #[test]
-fn an_index_offset_is_not_stale_after_a_merge() {
+fn an_index_offset_is_not_stale_after_compaction() {
     let io = SimIo::new();
     let mut engine = open(&io);
     let name = |n: u64| format!("key{n}").into_bytes();
@@ -149,7 +149,7 @@ fn an_index_offset_is_not_stale_after_a_merge() {
 
 /// Compaction drops the expired version; the older one must not reappear.
 #[test]
-fn an_expired_key_does_not_return_after_a_merge_and_the_loss_of_the_checkpoints() {
+fn an_expired_key_does_not_return_after_compaction_and_a_rebuild() {
     let io = SimIo::new();
     let clock = Arc::new(ManualClock::new(NOW));
     let mut options = options_on(&io);
@@ -182,7 +182,7 @@ fn an_expired_key_does_not_return_after_a_merge_and_the_loss_of_the_checkpoints(
 }
 
 #[test]
-fn a_long_run_of_overwrites_takes_bounded_room() {
+fn a_long_run_of_overwrites_takes_bounded_space() {
     let io = SimIo::new();
     let mut options = options_on(&io);
     (options.maintenance, options.checkpoint_bytes) = (true, 1 << 20);
@@ -212,7 +212,7 @@ fn a_long_run_of_overwrites_takes_bounded_room() {
 }
 
 #[test]
-fn merging_happens_by_itself_and_can_be_paused() {
+fn compaction_is_automatic_and_can_be_paused() {
     let io = SimIo::new();
     let mut options = options_on(&io);
     options.maintenance = true;
@@ -234,7 +234,7 @@ fn merging_happens_by_itself_and_can_be_paused() {
 }
 
 #[test]
-fn closing_does_not_wait_for_a_slow_merge() {
+fn closing_does_not_wait_for_a_slow_compaction() {
     let io = SimIo::new();
     let mut options = options_on(&io);
     options.merge_rate = 1;
@@ -311,7 +311,7 @@ impl Work {
 /// After a power cut before any call of writes, compactions and checkpoints, every acknowledged
 /// write is present, with or without the checkpoints.
 #[test]
-fn what_was_acknowledged_survives_a_crash_during_merges() {
+fn acknowledged_writes_survive_a_crash_during_compaction() {
     let (mut images, seeds) = (0, first_seed()..first_seed() + rounds(3));
     for seed in seeds {
         let io = SimIo::new();
@@ -364,7 +364,7 @@ fn what_was_acknowledged_survives_a_crash_during_merges() {
 /// Each call of a compaction fails, alone and with all that follow. That fails the compaction, or
 /// the log if the call is the log's. Nothing is lost, even if the power then fails.
 #[test]
-fn every_call_of_a_merge_fails_in_turn() {
+fn every_call_of_a_compaction_fails_in_turn() {
     for (fault, persistent) in
         [(Fault::Eio, false), (Fault::Eio, true), (Fault::Enospc, true), (Fault::FailedSync, false)]
     {
@@ -422,7 +422,7 @@ fn every_call_of_a_merge_fails_in_turn() {
 
 /// The store behaves as a map, whenever it is compacted and however its index is recovered.
 #[test]
-fn the_store_is_a_map_while_segments_are_merged() {
+fn the_store_is_a_map_while_segments_are_compacted() {
     for seed in first_seed()..first_seed() + rounds(12) {
         let io = SimIo::new();
         let clock = Arc::new(ManualClock::new(NOW));

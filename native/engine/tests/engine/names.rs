@@ -185,7 +185,7 @@ fn a_long_hint_is_loaded_once_it_is_in_demand() {
 }
 
 #[test]
-fn a_damaged_hint_is_not_believed() {
+fn a_corrupt_hint_is_ignored() {
     for is_loaded in [false, true] {
         let io = SimIo::new();
         let engine = with_hints(options(&io));
@@ -202,7 +202,7 @@ fn a_damaged_hint_is_not_believed() {
 }
 
 #[test]
-fn a_record_that_does_not_fit_its_index_entry_is_damaged() {
+fn a_record_that_does_not_match_its_index_entry_is_corrupt() {
     // Its key space, its expiry and its key.
     for at in [12, 26, 33] {
         let io = SimIo::new();

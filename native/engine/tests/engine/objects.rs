@@ -120,7 +120,7 @@ fn evicted(engine: &Engine, count: u64) -> BTreeMap<u64, Strings> {
 }
 
 #[test]
-fn an_object_is_read_by_several_at_once_and_changed_by_nobody_meanwhile() {
+fn concurrent_readers_share_an_object_and_exclude_writers() {
     let engine = open(&SimIo::new());
     let strings = list(1, 40, 500);
     put(&engine, b"list", &strings);
@@ -175,7 +175,7 @@ fn memory_stays_within_the_budget() {
 }
 
 #[test]
-fn what_is_not_in_memory_is_deleted_overwritten_expired_flushed_and_exchanged() {
+fn cold_objects_are_deleted_overwritten_expired_flushed_and_swapped() {
     let io = SimIo::new();
     let clock = Arc::new(ManualClock::new(NOW));
     let options = Options { clock: Arc::clone(&clock) as _, max_memory: BUDGET, ..options(&io) };
@@ -466,7 +466,7 @@ fn get_both(engine: &Engine, pair: u64) -> (Strings, Strings) {
 
 /// Chains take memory even when their objects are evicted.
 #[test]
-fn chains_without_objects_are_given_up_when_they_take_too_much() {
+fn chains_without_objects_are_dropped_when_over_budget() {
     const COUNT: u64 = 3_000;
     let engine = open_small(&SimIo::new());
     let mut model = BTreeMap::new();
@@ -599,7 +599,7 @@ fn segments_that_only_objects_need_are_not_kept_in_memory() {
 
 /// The active segment takes little memory if it holds only the records of objects.
 #[test]
-fn the_durable_part_of_the_open_segment_is_given_back() {
+fn the_durable_part_of_the_open_segment_is_released() {
     const SEGMENT: u64 = 4 << 20;
     let io = SimIo::new();
     let engine = Engine::open(Options { segment_size: SEGMENT, ..options(&io) }).expect("open");

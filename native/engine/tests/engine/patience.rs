@@ -12,7 +12,7 @@ use crate::common::backend::disk;
 use crate::common::{NOW, key, open, put, quiet, wait, wait_for_space};
 
 #[test]
-fn a_busy_shard_turns_the_impatient_away_and_keeps_the_patient_waiting() {
+fn a_locked_shard_fails_callers_with_a_timeout_and_blocks_others() {
     let engine = open(disk()).expect("open");
     let (held, release) = std::sync::mpsc::channel();
     let (let_go, hold) = std::sync::mpsc::channel::<()>();
@@ -51,7 +51,7 @@ fn a_busy_shard_turns_the_impatient_away_and_keeps_the_patient_waiting() {
 }
 
 #[test]
-fn a_kept_shard_is_free_once_its_keeper_wants_another_one_or_lets_go() {
+fn a_kept_lock_is_released_on_request_or_for_another_shard() {
     let engine = open(disk()).expect("open");
     let mut access = engine.enter(NOW);
     let one = key(&engine, &access, 0, b"k");
@@ -90,7 +90,7 @@ fn a_kept_shard_is_free_once_its_keeper_wants_another_one_or_lets_go() {
 /// Prefetching a pipeline's keys must not skip those whose shard is briefly locked. Otherwise each
 /// of their commands would fetch separately.
 #[test]
-fn a_look_waits_for_a_busy_shard_within_its_patience() {
+fn lookup_on_a_locked_shard_waits_until_its_timeout() {
     let max_memory = (4 << 20) + (64 << 10) + (256 << 10);
     let options = Options { max_memory, ..quiet(Arc::new(SimIo::new())) };
     let engine = Engine::open(options).expect("open");
@@ -141,7 +141,7 @@ fn a_look_waits_for_a_busy_shard_within_its_patience() {
 /// cache retires is freed because a stalled reader may still use it. This test is apart from the
 /// other read cache tests, since the reader holds up all stores of its process.
 #[test]
-fn a_reader_that_stands_still_keeps_nobody_from_reading() {
+fn a_stalled_reader_does_not_block_other_reads() {
     let max_memory = (4 << 20) + (64 << 10) + (256 << 10);
     let options = Options { max_memory, ..quiet(Arc::new(SimIo::new())) };
     let engine = Engine::open(options).expect("open");

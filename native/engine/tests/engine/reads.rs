@@ -65,7 +65,7 @@ impl Held {
 }
 
 #[test]
-fn what_is_written_so_far_includes_what_is_in_flight() {
+fn the_written_position_includes_writes_in_flight() {
     let held = in_flight(&[], &put_step(b"k", b"1", 0));
     assert!(held.engine.written() > held.engine.durable());
     held.finish();
@@ -171,7 +171,7 @@ fn a_key_that_the_sweeper_removed_still_depends_on_its_last_write() {
 }
 
 #[test]
-fn a_lent_value_outlasts_its_record() {
+fn a_pinned_value_outlives_its_record() {
     let engine = Engine::open(quiet(Arc::new(SimIo::new()))).expect("open");
     let set = |byte| assert!(wait(&engine, put(&engine, b"key", &[byte; 40_000]).expect("put")));
     set(1);

@@ -65,7 +65,7 @@ fn a_torn_group_stays_lost() {
 }
 
 #[test]
-fn a_torn_group_lends_nothing_to_the_next() {
+fn a_torn_group_does_not_complete_the_next() {
     // The second record begins with a block of its own: 64 + (32 + 1 + 3999) = 4096.
     tear_twice(3_999, b"3");
 }
@@ -119,7 +119,7 @@ fn a_group_found_after_a_failed_sync_is_written_again() {
 }
 
 #[test]
-fn opening_and_closing_again_and_again_takes_no_room_worth_mentioning() {
+fn repeated_opening_and_closing_takes_little_space() {
     let io = SimIo::new();
     let engine = open(&io);
     let lsn = put(&engine, b"k", &value(1, 100_000)).expect("put");

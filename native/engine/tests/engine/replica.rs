@@ -236,7 +236,7 @@ impl Pair {
 }
 
 #[test]
-fn a_follower_has_what_its_leader_has() {
+fn a_follower_matches_its_leader() {
     for seed in first_seed()..first_seed() + rounds(6) {
         let (mut pair, mut rng) = (Pair::new(), Rng(seed));
         let mut expected = Model::default();
@@ -302,7 +302,7 @@ fn a_follower_has_the_large_values_of_its_leader() {
 }
 
 #[test]
-fn who_has_led_gives_up_what_others_lack() {
+fn a_former_leader_truncates_unreplicated_frames() {
     let mut pair = Pair::new();
     let lsn = put(&pair.leader.engine, b"agreed", b"1").expect("put");
     pair.replicate(lsn, 9);
@@ -329,7 +329,7 @@ fn who_has_led_gives_up_what_others_lack() {
 
 /// By the next compaction, the leader's list of retained segments is on disk only.
 #[test]
-fn a_leader_with_little_memory_merges_again_and_again() {
+fn a_leader_with_little_memory_compacts_repeatedly() {
     let mut pair = Pair::new();
     pair.leader =
         Node::with_memory(5 << 20, SimIo::new(), Some(pair.leader.engine.identity()), None);
@@ -346,7 +346,7 @@ fn a_leader_with_little_memory_merges_again_and_again() {
 
 /// Adjacent records that are requested together take one read.
 #[test]
-fn a_follower_reads_together_what_a_frame_replaces() {
+fn a_follower_batches_reads_of_replaced_records() {
     let mut pair = Pair::new();
     pair.follower =
         Node::with_memory(5 << 20, SimIo::new(), Some(pair.leader.engine.identity()), None);
@@ -422,7 +422,7 @@ fn frames_that_others_may_lack_are_uncommitted_after_a_start() {
 }
 
 #[test]
-fn a_log_that_gives_up_a_segment_goes_on_in_the_one_before() {
+fn a_log_that_drops_a_segment_continues_in_the_previous_one() {
     let mut pair = Pair::new();
     let large = vec![1; 40_000];
     let lsn = put(&pair.leader.engine, b"agreed", &large).expect("put");
@@ -444,7 +444,7 @@ fn a_log_that_gives_up_a_segment_goes_on_in_the_one_before() {
 }
 
 #[test]
-fn an_empty_log_has_no_incarnation_however_often_it_is_opened() {
+fn an_empty_log_has_no_term_however_often_it_is_opened() {
     let io = SimIo::new();
     for _ in 0..3 {
         let node = Node::open(io.clone(), None, None);
@@ -517,7 +517,7 @@ fn frames_whose_sync_has_failed_are_written_again() {
 }
 
 #[test]
-fn a_follower_leaves_its_reserve_and_goes_on_when_there_is_space() {
+fn a_follower_keeps_its_reserve_and_resumes_when_there_is_space() {
     const CAPACITY: u64 = 2 << 20;
     let mut pair = Pair::new();
     let (io, identity) = (SimIo::new(), pair.leader.engine.identity());

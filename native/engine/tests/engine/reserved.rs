@@ -69,7 +69,7 @@ fn the_reserved_space_stays_whatever_happens_to_the_others() {
 }
 
 #[test]
-fn nobody_hears_of_its_keys_or_drives_them_out() {
+fn reserved_keys_are_neither_observed_nor_evicted() {
     let listener = Arc::<Listener>::default();
     let mut options = Options::new("/store", Arc::new(SimIo::new()));
     (options.spaces, options.observer) = (2, listener.clone());

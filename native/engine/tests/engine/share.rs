@@ -96,7 +96,7 @@ fn a_value_moves_from_key_to_key_and_back() {
 }
 
 #[test]
-fn a_copy_and_its_original_change_each_for_itself() {
+fn a_copy_and_its_original_change_independently() {
     let mut store = Store::new();
     store.give(BIG, OTHER, Source::Kept);
     // The newest record of the original is part of both: it must not get the next change.
@@ -113,7 +113,7 @@ fn a_copy_and_its_original_change_each_for_itself() {
 /// The first key's records must stay as long as another key uses them, and must not reappear under
 /// the first key.
 #[test]
-fn merging_gives_a_value_records_of_its_own_before_the_others_go() {
+fn compaction_rewrites_a_shared_value_before_dropping_its_records() {
     let mut store = Store::new();
     checkpoint(&store.engine).expect("checkpoint");
     store.give(BIG, OTHER, Source::Deleted);

@@ -13,7 +13,7 @@ use crate::common::gate::Gate;
 use crate::common::{dump, eventually, get, get_at, key, open, options, put, quiet, wait, write};
 
 #[test]
-fn what_was_put_is_there_also_after_reopening() {
+fn writes_survive_reopening() {
     let io = disk();
     let engine = open(io.clone()).expect("open");
     let mut lsn = 0;
@@ -37,7 +37,7 @@ fn what_was_put_is_there_also_after_reopening() {
 }
 
 #[test]
-fn a_read_of_what_is_not_durable_says_so() {
+fn a_read_of_undurable_data_returns_its_position() {
     let io = SimIo::new();
     let engine = open(Arc::new(io.clone())).expect("open");
     let gate = Gate::before(&io);
@@ -274,7 +274,7 @@ fn keys_of_a_space_that_is_not_there_any_more_are_refused() {
 }
 
 #[test]
-fn what_is_mostly_zeros_is_stored_as_it_is() {
+fn sparse_values_round_trip() {
     let io = disk();
     let engine = open(io.clone()).expect("a new store");
     let mut values = BTreeMap::new();

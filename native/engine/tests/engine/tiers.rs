@@ -65,7 +65,7 @@ impl Observer for ExpiredKeys {
 }
 
 #[test]
-fn keys_on_disk_that_expire_are_told_of_by_name() {
+fn expired_cold_keys_are_reported_by_name() {
     const KEYS: u64 = 1_000;
     let (observer, clock) = (Arc::new(ExpiredKeys::default()), Arc::new(ManualClock::new(NOW)));
     let options = Options {
@@ -95,7 +95,7 @@ fn keys_on_disk_that_expire_are_told_of_by_name() {
 }
 
 #[test]
-fn what_was_put_out_is_read_from_disk() {
+fn evicted_records_are_read_from_disk() {
     let engine = filled(&SimIo::new());
     for n in (0..2_000).rev() {
         assert_eq!(get(&engine, name(n).as_bytes()), Some(value(n, 1_000)), "{n}");
@@ -106,7 +106,7 @@ fn what_was_put_out_is_read_from_disk() {
 }
 
 #[test]
-fn a_cold_key_is_said_to_be_cold_and_not_missing() {
+fn a_cold_key_is_reported_as_cold_and_not_missing() {
     let engine = filled(&SimIo::new());
     let mut access = engine.enter(NOW);
     let key = key(&engine, &access, 0, b"k0");
@@ -116,7 +116,7 @@ fn a_cold_key_is_said_to_be_cold_and_not_missing() {
 }
 
 #[test]
-fn what_is_read_again_is_in_the_read_cache() {
+fn repeated_reads_hit_the_read_cache() {
     let engine = filled(&SimIo::new());
     for n in 0..20 {
         get(&engine, name(n).as_bytes());
@@ -146,7 +146,7 @@ fn memory_stays_within_the_budget() {
 }
 
 #[test]
-fn a_scan_finds_what_is_on_disk_only() {
+fn a_scan_finds_cold_keys() {
     let engine = filled(&SimIo::new());
     let all = dump(&engine, 0);
     assert_eq!(all.len(), 2_000);
@@ -174,7 +174,7 @@ fn cold_keys_are_overwritten_deleted_and_counted() {
 }
 
 #[test]
-fn a_damaged_record_is_reported_and_never_served() {
+fn a_corrupt_record_is_reported_and_never_served() {
     let io = SimIo::new();
     let engine = filled(&io);
     let path = std::path::Path::new("/store/segment-000000000003");
@@ -207,7 +207,7 @@ fn a_damaged_record_is_reported_and_never_served() {
 
 /// Segments leave memory without the locks of the shards whose keys are in them.
 #[test]
-fn segments_may_be_put_out_while_their_keys_are_looked_up() {
+fn segments_may_be_evicted_while_their_keys_are_looked_up() {
     let engine = Engine::open(small(&SimIo::new())).expect("open");
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -239,7 +239,7 @@ fn segments_may_be_put_out_while_their_keys_are_looked_up() {
 
 /// Includes the last record of each merged segment, with which the file ends.
 #[test]
-fn what_was_merged_and_compressed_is_read_from_disk() {
+fn compacted_and_compressed_records_are_read_from_disk() {
     for compression in [Compression::None, Compression::Lz4, Compression::Zstd] {
         let io = SimIo::new();
         let options = || Options { compression, merge_rate: 0, ..small(&io) };

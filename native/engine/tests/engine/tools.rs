@@ -126,7 +126,7 @@ fn a_store_in_use_is_refused_but_can_be_described() {
 }
 
 #[test]
-fn no_store_is_said_to_be_none_and_nothing_is_made() {
+fn a_missing_store_is_reported_and_nothing_is_created() {
     let io = SimIo::new();
     io.create_dir(&store()).expect("directory");
     assert!(matches!(check(&store(), &mut settings(&io)), Err(OpenError::Config(_))));
@@ -196,7 +196,7 @@ fn a_flipped_bit_elsewhere_is_found_where_it_is() {
 
 /// Checkpoints and hints can be rebuilt on opening, but the segment list cannot.
 #[test]
-fn a_flipped_bit_in_what_is_derived_from_the_records_is_found() {
+fn a_flipped_bit_in_derived_data_is_found() {
     let (io, _, content) = sample(11, true);
     let mut rng = Rng(first_seed());
     for file in io.file_names() {
@@ -323,7 +323,7 @@ fn a_store_that_has_lost_its_list_is_salvaged() {
 }
 
 #[test]
-fn a_missing_merged_segment_is_said() {
+fn a_missing_merged_segment_is_reported() {
     let (io, _, content) = merged_sample(first_seed() + 2);
     let file = merged_segments(&io).remove(0);
     io.remove(&file).expect("remove");
@@ -336,7 +336,7 @@ fn a_missing_merged_segment_is_said() {
 }
 
 #[test]
-fn a_missing_list_or_checkpoint_is_said() {
+fn a_missing_list_or_checkpoint_is_reported() {
     let (io, _, content) = sample(12, true);
     let is_checkpoint = |file: &PathBuf| file.to_string_lossy().contains("checkpoint-");
     let newest = io.file_names().into_iter().rfind(is_checkpoint).expect("one");
@@ -364,7 +364,7 @@ fn padding_of_a_frame_is_checked_and_harmless() {
 }
 
 #[test]
-fn a_torn_tail_is_no_damage() {
+fn a_torn_tail_is_not_corruption() {
     let (io, ..) = sample(5, false);
     let last = frames(&io).pop().expect("a frame");
     io.corrupt(&last.file, last.offset as u64 + 20, 4).expect("corrupt");
@@ -375,7 +375,7 @@ fn a_torn_tail_is_no_damage() {
 }
 
 #[test]
-fn what_is_missing_or_mixed_up_is_said_and_the_rest_is_saved() {
+fn missing_or_swapped_files_are_reported_and_the_rest_is_salvaged() {
     let (io, ever, content) = sample(6, true);
     let files = segments(&io);
     assert!(files.len() >= 3);
@@ -421,7 +421,7 @@ fn what_is_missing_or_mixed_up_is_said_and_the_rest_is_saved() {
 /// Overwritten blocks, random bytes and zeros anywhere cause no panic and no invented value, and no
 /// store that the engine refuses is reported as intact.
 #[test]
-fn wild_damage_is_survived() {
+fn random_corruption_causes_no_panic_or_invented_value() {
     let (io, ever, _) = sample(7, true);
     for seed in first_seed()..first_seed() + rounds(60) {
         let image = io.snapshot();
@@ -494,7 +494,7 @@ fn crc32c(bytes: &[u8]) -> u32 {
 }
 
 #[test]
-fn sectors_that_cannot_be_read_are_damage_and_cost_what_is_in_them() {
+fn unreadable_sectors_are_reported_and_lose_only_their_contents() {
     let (io, ever, content) = sample(9, true);
     let mut unreadable = 0;
     let total_calls = {
@@ -560,7 +560,7 @@ fn key_spaces_expiries_and_flushes_are_kept() {
 
 /// If the keyspace table is lost, the keyspace numbers are a guess, and the report says so.
 #[test]
-fn a_lost_table_of_key_spaces_is_said() {
+fn a_lost_keyspace_table_is_reported() {
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     let put = |key: &str| {

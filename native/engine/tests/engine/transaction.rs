@@ -36,7 +36,7 @@ fn get_in(engine: &Engine, access: &mut Access<'_>, bytes: &[u8]) -> Option<Vec<
 }
 
 #[test]
-fn what_is_kept_back_is_read_and_then_written() {
+fn buffered_writes_are_readable_and_then_written() {
     let io = SimIo::new();
     let engine = open(&io);
     put(&engine, b"old", b"1").expect("room");
@@ -327,7 +327,7 @@ impl Observer for Listener {
 }
 
 #[test]
-fn an_observer_hears_of_changes_when_they_happen() {
+fn an_observer_is_notified_when_changes_take_effect() {
     let listener = Arc::new(Listener::default());
     let options = Options { observer: listener.clone(), ..quiet(Arc::new(SimIo::new())) };
     let engine = Engine::open(options).expect("open");

@@ -45,7 +45,7 @@ fn malformed_patterns() {
 }
 
 #[test]
-fn captures_that_were_given_up_are_forgotten() {
+fn backtracking_discards_captures() {
     let watch = Watch::new();
     let mut matcher = Matcher::new(b"aab", b"(a*(.)%w(%s*))()", &watch);
     assert_eq!(matcher.find(0, false), Ok(Some(0..3)));

@@ -163,7 +163,7 @@ fn values_are_packed_as_redis_does() {
 }
 
 #[test]
-fn functions_decide_what_comes_in_place_of_matches() {
+fn gsub_takes_replacements_from_functions_and_tables() {
     check_texts(&[
         ("(('hello world'):gsub('o', function(c) return c:upper() end))", "hellO wOrld"),
         ("(('abc'):gsub('%w', {a = 1, b = false}))", "1bc"),

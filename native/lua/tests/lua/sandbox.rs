@@ -7,7 +7,7 @@ use ferric_lua::{Allowance, End, Interpreter, Run, Stop};
 use ferric_resp::{Encoder, Protocol};
 
 #[test]
-fn nothing_leads_outside() {
+fn system_access_and_bytecode_are_unavailable() {
     let interpreter = Interpreter::new("7.0.0");
     for name in [
         "io", "package", "require", "debug", "dofile", "loadfile", "print", "module", "getfenv",
@@ -24,7 +24,7 @@ fn nothing_leads_outside() {
 
 /// Whatever a script tries, the next one finds everything as it was.
 #[test]
-fn what_others_use_cannot_be_changed() {
+fn shared_state_cannot_be_changed() {
     let interpreter = Interpreter::new("7.0.0");
     for change in [
         "redis = 1",
@@ -92,7 +92,7 @@ fn memory_is_bounded() {
 
 /// Lua truncates a position to 32 bits, and also accepts numeric strings.
 #[test]
-fn nothing_is_moved_that_is_not_there() {
+fn table_insert_rejects_out_of_range_positions() {
     let interpreter = Interpreter::new("7.0.0");
     for position in ["-2147483648", "'-2147483648'", "2^31", "2^32 - 1", "-2^63", "0/0"] {
         let reply = run(&interpreter, &format!("table.insert({{1, 2}}, {position}, 3)"));
@@ -122,7 +122,7 @@ fn a_function_may_have_many_results() {
 
 /// A few nested tables can expand to an enormous number of values.
 #[test]
-fn what_is_made_of_a_scripts_values_is_bounded() {
+fn output_built_from_script_values_is_bounded() {
     let interpreter = Interpreter::new("7.0.0");
     let little = Allowance { memory: 2 << 20, ..LONG };
     let tables = "local t = {1} for i = 1, 12 do t = {t, t, t, t, t, t, t, t} end";
@@ -219,7 +219,7 @@ fn numbers_are_names_in_json_objects() {
 
 /// During loading, a library can only register functions. Afterwards registering is unavailable.
 #[test]
-fn a_library_that_is_loaded_only_registers() {
+fn a_loading_library_can_only_register_functions() {
     let interpreter = Interpreter::new("7.0.0");
     let load = |text: &str, allowance| match interpreter.load_library(text.as_bytes(), allowance) {
         Ok(functions) => functions.into_iter().map(|it| it.name).collect::<Vec<_>>().join(" "),

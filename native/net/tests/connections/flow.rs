@@ -13,7 +13,7 @@ over!([tcp, unix, tls, forwarded, redis]:
     a_long_pipeline_may_precede_the_first_read,
     a_large_request_may_follow_a_large_reply,
     values_that_are_sent_in_place_keep_their_order,
-    writes_are_executed_although_nobody_reads_their_replies,
+    writes_are_executed_while_their_replies_are_unread,
     a_pipeline_may_wait_behind_a_blocking_command,
     a_blocked_client_is_bound_by_the_query_buffer_limit,
     unread_replies_are_bound_by_the_hard_limit,
@@ -65,7 +65,7 @@ fn values_that_are_sent_in_place_keep_their_order(setup: &Setup) {
     client.ask("SET c 1\nGET b\nDEL b\nGET b\n", &format!("+OK\n{b}:1\n$-1\n"));
 }
 
-fn writes_are_executed_although_nobody_reads_their_replies(setup: &Setup) {
+fn writes_are_executed_while_their_replies_are_unread(setup: &Setup) {
     let mut client = setup.connect();
     let (echo, reply) = (format!("ECHO {}\n", "x".repeat(1000)), "$1000\n");
     client.send(&format!("{}SET done 1\n", echo.repeat(8000)));

@@ -33,7 +33,7 @@ fn the_leader_applies_protected_mode_to_a_forwarded_client() {
 }
 
 #[test]
-fn an_introduction_needs_the_secret_and_the_first_place() {
+fn an_introduction_must_be_signed_and_come_first() {
     let setup = Setup::forwarded();
     let leader = setup.node().listen(&any_port(), false);
     let signed = String::from_utf8(setup.node().server.introduction(&local_peer(7)).unwrap());

@@ -11,13 +11,13 @@ use crate::setup::{Setup, eventually};
 
 over!([tcp, unix, tls, forwarded, redis]:
     commands_are_answered_in_order_however_they_arrive,
-    waiting_clients_are_served_by_others_and_by_time,
+    waiting_clients_wake_on_data_and_on_timeout,
 );
 
 over!([tcp, unix, tls]:
     nothing_is_acknowledged_when_the_disk_fails,
-    a_slow_disk_holds_up_only_those_who_depend_on_it,
-    a_long_command_holds_up_nobody_else,
+    a_slow_disk_delays_only_clients_that_wait_for_it,
+    a_long_command_delays_no_other_client,
     shutdown_does_not_wait_for_its_caller,
     stopping_lets_commands_end_but_not_for_ever,
 );
@@ -37,7 +37,7 @@ fn commands_are_answered_in_order_however_they_arrive(setup: &Setup) {
     clients[0].ask(&"INCR n\n".repeat(20_000), &replies);
 }
 
-fn waiting_clients_are_served_by_others_and_by_time(setup: &Setup) {
+fn waiting_clients_wake_on_data_and_on_timeout(setup: &Setup) {
     let (mut waiting, id) = setup.identified();
     waiting.send("BLPOP list 0\nPING\n");
     setup.await_blocked(id);
@@ -60,7 +60,7 @@ fn nothing_is_acknowledged_when_the_disk_fails(setup: &Setup) {
     assert!(setup.call("SET b 1").starts_with("-MISCONF"));
 }
 
-fn a_slow_disk_holds_up_only_those_who_depend_on_it(setup: &Setup) {
+fn a_slow_disk_delays_only_clients_that_wait_for_it(setup: &Setup) {
     let (mut writer, id) = setup.identified();
     writer.ask("SET old 1\n", "+OK\n");
     // More than once, because the thread that was stuck has to become the standby.
@@ -109,7 +109,7 @@ fn deep_pipelines_are_on_disk_when_they_are_answered(setup: &Setup) {
 
 const PEEK: i32 = nix::libc::MSG_PEEK | nix::libc::MSG_DONTWAIT;
 
-fn a_long_command_holds_up_nobody_else(setup: &Setup) {
+fn a_long_command_delays_no_other_client(setup: &Setup) {
     let (mut busy, id) = setup.identified();
     busy.send("EVAL \"while true do end\" 0\n");
     setup.await_command(id, "eval");

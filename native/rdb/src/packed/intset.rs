@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read() {
+    fn elements_round_trip() {
         for (list, len) in [
             (vec![], 8),
             (vec![-32768, 0, 32767], 14),
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_intset_is_refused() {
+    fn a_malformed_intset_is_refused() {
         let blob = write(&[1, 2]);
         for (at, byte) in [(0, 3), (4, 3), (8, 2), (10, 1), (10, 0)] {
             let mut blob = blob.clone();

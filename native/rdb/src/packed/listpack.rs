@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_listpack_is_refused() {
+    fn a_malformed_listpack_is_refused() {
         let blob = listpack(&[b"1".to_vec(), b"ab".to_vec()]);
         for (at, byte) in [(0, 1), (4, 3), (6, 0xff), (6, 0xf5), (7, 2), (8, 0x83), (11, 1)] {
             let mut blob = blob.clone();
@@ -266,7 +266,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_written_is_read(elements in prop::collection::vec(any::<Vec<u8>>(), 0..50)) {
+        fn elements_round_trip(elements in prop::collection::vec(any::<Vec<u8>>(), 0..50)) {
             prop_assert_eq!(texts(&listpack(&elements)).expect("intact"), elements);
         }
 

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_ziplist_is_refused() {
+    fn a_malformed_ziplist_is_refused() {
         let blob = ziplist(&[b"\x01a", b"\xf2"]);
         for (at, byte) in [(0, 1), (4, 11), (8, 3), (10, 1), (11, 0xff), (11, 5), (13, 2), (15, 0)]
         {

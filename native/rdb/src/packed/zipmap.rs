@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_zipmap_is_refused() {
+    fn a_malformed_zipmap_is_refused() {
         for blob in [
             &b""[..],
             b"\x01",

@@ -119,7 +119,7 @@ fn the_seeds_are_intact() {
 }
 
 #[test]
-fn lengths_that_are_lies_cost_little() {
+fn overstated_lengths_allocate_little() {
     let huge = [&[0x81][..], &(1u64 << 62).to_be_bytes()].concat();
     let large = [0x80, 0x1f, 0xff, 0xff, 0xff];
     for value_type in 0..=36 {

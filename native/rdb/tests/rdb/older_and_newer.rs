@@ -91,7 +91,7 @@ fn in_order(mut value: Value) -> Value {
 }
 
 #[test]
-fn what_older_servers_wrote_means_what_redis_says() {
+fn older_encodings_decode_as_in_redis() {
     let redis = Redis::start(&[]);
     for (what, value) in older() {
         let payload = payload::seal_bytes(value);
@@ -173,7 +173,7 @@ fn sets_and_streams_of_redis_7_2() {
 
 /// A file of version 12 with everything that is not a value.
 #[test]
-fn what_a_file_may_have_besides_values() {
+fn items_other_than_values_are_read() {
     let mut file = b"REDIS0012".to_vec();
     file.extend([&[250][..], &text(b"redis-ver"), &text(b"7.4.0")].concat());
     file.extend([&[245][..], &text(b"#!lua name=x\n")].concat());

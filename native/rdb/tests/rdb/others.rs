@@ -76,7 +76,7 @@ fn valkey_gives_type_22_its_own_meaning() {
 }
 
 #[test]
-fn who_has_written_a_file_that_is_too_new() {
+fn the_error_for_a_newer_file_names_its_writer() {
     let remarks = [&b"\xfa"[..], &text(b"redis-ver"), &text(b"9.9.1"), b"\xfa\x01a\x01b"].concat();
     let error = Reader::new(&file(b"REDIS0099", &[&remarks])[..]).expect_err("unknown");
     let text = "version 99 of the format, written by Redis 9.9.1, is not understood";
@@ -86,7 +86,7 @@ fn who_has_written_a_file_that_is_too_new() {
 }
 
 #[test]
-fn redis_enterprise_says_more_of_its_keys() {
+fn redis_enterprise_key_metadata_is_skipped() {
     let items = read(&file(b"REDIS0012", &[b"\x79\x40\xff\x6b\x80\0\0\x01\x02\0\x01k\x01v"]));
     assert_eq!(items.len(), 1);
     assert_eq!(items[0].1, Some(Value::String(b"v".to_vec())));

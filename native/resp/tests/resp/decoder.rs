@@ -95,7 +95,7 @@ proptest! {
     }
 
     #[test]
-    fn any_stream_decodes_the_same_in_pieces(
+    fn any_stream_decodes_the_same_in_chunks(
         stream in common::nearly_protocol(),
         positions in prop::collection::vec(any::<usize>(), 0..20),
     ) {
@@ -178,7 +178,7 @@ fn a_command_beyond_the_query_limit_fails_before_it_is_gathered() {
 }
 
 #[test]
-fn slices_are_lent_again_and_again() {
+fn the_slice_array_is_reused() {
     let mut slices = ferric_resp::ArgSlices::new();
     let mut decoder = Decoder::new();
     let mut feed = decoder.feed(b"SET a b\r\n*2\r\n$3\r\nGET\r\n$1\r\na\r\n", &LIMITS);

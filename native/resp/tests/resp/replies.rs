@@ -246,7 +246,7 @@ fn attributes_are_skipped() {
 }
 
 #[test]
-fn what_has_no_room_is_left_out_and_said_to_be() {
+fn strings_over_the_limit_are_omitted_and_flagged() {
     let mut out = Encoder::new(Protocol::Resp2);
     out.set_limit(100);
     out.array(3);

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_waiter_is_told_once_the_outcome_is_there() {
+    fn a_waiter_is_woken_when_the_job_is_done() {
         let (job, done) = Job::new();
         let (sender, receiver) = mpsc::channel();
         assert_eq!(job.outcome(), None);
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_is_forgotten_ends_with_an_error() {
+    fn a_job_whose_callback_is_dropped_fails() {
         let (job, done) = Job::new();
         drop(done);
         assert_eq!(job.outcome(), Some(Err("the store was closed".to_owned())));

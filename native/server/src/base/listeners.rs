@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn without_listeners_there_is_nothing_to_change() {
+    fn setting_tls_parameters_fails_without_listeners() {
         let mut fixture = Fixture::asynchronous();
         let set = encode(&[b"CONFIG", b"SET", b"tls-port", b"7"]);
         assert_eq!(fixture.feed(&set).1.next, Next::Waiting);

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_stands_for_one_value_whatever_happens_to_the_keys() {
+    fn a_version_always_identifies_one_value() {
         let seed = ferric_test_support::first_seed();
         let (mut fixture, mut random) = (Fixture::new(), fastrand::Rng::with_seed(seed));
         let large = "x".repeat(5_000);
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_has_no_version() {
+    fn a_missing_key_has_no_version() {
         let mut fixture = Fixture::new();
         fixture.run("SET k v PX 400000");
         assert!(fixture.server.version_of(0, b"k").is_some());

@@ -124,7 +124,7 @@ mod tests {
     use crate::testing::{Fixture, encode, local_peer};
 
     #[test]
-    fn idle_clients_go_unless_they_wait_for_something() {
+    fn idle_clients_are_disconnected_unless_they_are_waiting() {
         let mut fixture = Fixture::new();
         let mut subscriber = fixture.server.connect(local_peer(7)).expect("accepted");
         fixture.server.execute(&mut subscriber, b"subscribe news\r\n", &mut Vec::new(), true);
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_client_goes_first_and_some_never() {
+    fn the_largest_client_is_evicted_unless_it_is_no_evict() {
         let mut fixture = Fixture::new();
         let begun = format!("*2\r\n$3\r\nGET\r\n$200000\r\n{}", "x".repeat(150_000));
         let mut others: Vec<_> = (0..2)
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leaves_a_reply_unread_goes_after_a_time() {
+    fn a_client_with_unread_replies_is_disconnected_at_the_soft_limit() {
         let mut fixture = Fixture::new();
         let limits = b"normal 0 1000 2";
         fixture.feed(&encode(&[b"CONFIG", b"SET", b"client-output-buffer-limit", limits]));
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_client_waits_to_be_told_counts_and_less_memory_for_all_counts_at_once() {
+    fn subscriptions_count_as_client_memory_and_a_lower_limit_applies_at_once() {
         let mut fixture = Fixture::new();
         let mut other = fixture.server.connect(local_peer(7)).expect("accepted");
         let mut run = |server: &Server, command: String| {
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leaves_messages_unread_goes_after_a_time() {
+    fn a_client_with_unread_messages_is_disconnected_at_the_soft_limit() {
         let mut fixture = Fixture::new();
         let mut subscriber = fixture.server.connect(local_peer(7)).expect("accepted");
         fixture.server.execute(&mut subscriber, b"subscribe news\r\n", &mut Vec::new(), true);

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn denials_and_what_administrators_do_are_noted_without_passwords() {
+    fn denials_and_admin_commands_are_audited_without_passwords() {
         let mut fixture = Fixture::new();
         fixture.run("CONFIG SET maxclients 100");
         assert_eq!(texts(&fixture), [""; 0]);
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bounded_number_of_events_waits() {
+    fn the_event_queue_is_bounded() {
         let mut fixture = Fixture::new();
         fixture.server.audit().turn_on();
         fixture.run("ACL SETUSER bob on nopass");

@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_in_whatever_way_they_were_saved() {
+    fn files_are_read_in_any_encoding_and_line_ending() {
         for text in saved("user default on nopass ~* &* +@all\nuser a off (~b +get)\n") {
             assert_eq!(verify(USERS, Path::new(USERS), &text), Ok(()), "{text:?}");
         }

@@ -171,7 +171,7 @@ fn config_over_the_wire() {
 }
 
 #[test]
-fn a_bulk_limit_that_is_set_holds() {
+fn a_configured_bulk_limit_is_enforced() {
     let mut fixture = Fixture::new();
     fixture.run("CONFIG SET proto-max-bulk-len 1mb");
     let (out, progress) = fixture.feed(b"*2\r\n$4\r\nECHO\r\n$1048577\r\n");
@@ -439,7 +439,7 @@ fn debug_populate_adds_what_is_missing() {
 }
 
 #[test]
-fn memory_stats_have_all_figures_of_redis() {
+fn memory_stats_have_all_fields_of_redis() {
     let reply = Fixture::new().run("MEMORY STATS");
     assert!(reply.starts_with("*54\r\n$14\r\npeak.allocated\r\n:"), "{reply}");
     for name in ["functions.caches", "allocator.active", "fragmentation.bytes"] {

@@ -62,7 +62,7 @@ fn check(fixture: &mut Fixture) {
 }
 
 #[test]
-fn a_store_of_format_2_opens_and_is_one_of_this_version_then() {
+fn a_store_of_format_2_opens_and_is_upgraded() {
     let mut fixture = Fixture::over(format_2(), ServerOptions::default());
     check(&mut fixture);
     let mut fixture = fixture.reopened(ServerOptions::default());

@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_add_the_elements_they_are_told() {
+    fn commands_add_the_given_elements() {
         let args = Kind::SortedSet.args("k".into(), 8..10);
         assert_eq!(args, ["ZADD", "k", "8", "element:000000008", "9", "element:000000009"]);
         assert_eq!(Kind::Stream.args("k".into(), 3..4).len(), 5);

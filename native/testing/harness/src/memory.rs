@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kinds_are_told_apart() {
+    fn anonymous_and_file_pages_are_separated() {
         let status =
             "Name:\tx\nVmRSS:\t 10 kB\nRssAnon:\t 5 kB\nRssFile:\t 4 kB\nRssShmem:\t 1 kB\n";
         let resident = Resident::parse(status);

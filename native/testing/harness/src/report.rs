@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_short() {
+    fn numbers_are_abbreviated() {
         let shown = [0.5, 12.345, 999.4, 9_994.0, 12_345.0, 1_234_567.0].map(short);
         assert_eq!(shown, ["0.50", "12.3", "999", "9994", "12.3 K", "1.23 M"]);
         assert_eq!((short(f64::NAN).as_str(), size(3 << 29).as_str()), ("–", "1.50 GiB"));

@@ -75,13 +75,13 @@ pub fn every_write_is_committed() {
 }
 
 /// An urgent request wakes a committer that would otherwise rest for an hour.
-pub fn no_hurry_is_overlooked() {
+pub fn an_urgent_request_wakes_the_committer() {
     with_writers(1, 3, Some(LONG), Handover::hurry);
     with_writers(2, 1, Some(LONG), Handover::hurry);
 }
 
 /// The committer stops on request, resting or not, and only after committing all earlier writes.
-pub fn stopping_is_not_overlooked() {
+pub fn a_stop_request_is_not_lost() {
     for rest in [None, Some(LONG)] {
         explore(3, move || {
             let log = Arc::new(Log::default());

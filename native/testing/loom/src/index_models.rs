@@ -226,7 +226,7 @@ pub fn a_shrunk_table_has_everything() {
 }
 
 /// Recording an access concurrently with a write does not undo the write.
-pub fn noting_an_access_undoes_nothing() {
+pub fn recording_an_access_does_not_undo_a_write() {
     explore(3, || {
         let mut index = Index::new(DeferredFree::default());
         set(&mut index, A, 1);

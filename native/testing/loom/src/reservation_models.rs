@@ -148,7 +148,7 @@ pub fn a_frame_is_taken_when_its_records_are_there() {
 }
 
 /// An overwrite is either visible in the sealed frame, or fails because it came too late.
-pub fn what_is_sealed_is_not_written_anew() {
+pub fn a_sealed_record_is_not_overwritten() {
     explore(3, || {
         let log = Arc::new(Log::new(CELLS as u64));
         let address = log.append(0, 1, 1);
@@ -209,7 +209,7 @@ pub fn records_stay_in_their_segment() {
 }
 
 /// The committer sleeps when there is no work, and is woken for each record that arrives later.
-pub fn no_record_is_overlooked() {
+pub fn every_record_wakes_the_committer() {
     run_concurrently(
         2,
         CELLS as u64,

@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_server_says_what_may_follow() {
+    fn hints_completions_and_help_come_from_command_docs() {
         let docs = Fixture::new().run("COMMAND DOCS");
         let mut manual = Manual::default();
         manual.add(&Value::parse(docs.as_bytes()).expect("RESP").expect("all of it").0);

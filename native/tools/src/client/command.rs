@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_around_a_word() {
+    fn encoding_around_an_argument_matches_encode() {
         let args = [&b"RESTORE"[..], b"key", b"0", b"value", b"ABSTTL"];
         for large in 0..args.len() {
             let (front, behind) = encode_around(&args, large);

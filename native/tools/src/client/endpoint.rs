@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_as_people_write_them() {
+    fn all_address_forms_are_parsed() {
         for (address, host_and_port) in [
             ("7000", "127.0.0.1:7000"),
             (":7000", "127.0.0.1:7000"),

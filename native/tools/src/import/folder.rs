@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_redis_would_load() {
+    fn the_files_that_redis_would_load_are_chosen() {
         let manifest = "appendonlydir/appendonly.aof.manifest";
         let base = "appendonlydir/appendonly.aof.1.base.rdb";
         let log = || Choice::Manifest(manifest.into());
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_chosen() {
+    fn missing_or_ambiguous_files_are_refused() {
         for (names, text) in [
             (&[][..], "neither"),
             (&["STORE", "segment-1"], "start a server"),

@@ -71,7 +71,7 @@ mod tests {
     use crate::client::command::encode;
 
     #[test]
-    fn together_or_one_by_one() {
+    fn a_group_encodes_as_one_command_or_one_per_key() {
         let mut group = Group::default();
         assert!(group.is_empty());
         assert!(!group.add(b"a", b"1") && !group.add(b"b", b""));

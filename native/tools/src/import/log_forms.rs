@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_that_the_server_has_stay() {
+    fn supported_commands_are_not_translated() {
         for logged in ["SET k v IFEQ old PXAT 5", "FUNCTION LOAD REPLACE '#!lua name=lib'"] {
             assert_eq!(translate(&words(logged)), None, "{logged}");
         }

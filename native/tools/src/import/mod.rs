@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_files_are() {
+    fn formats_are_detected_from_the_first_bytes() {
         let commands = |typed| Some(Content::Commands { typed });
         for (head, expected) in [
             (&b""[..], Some(Content::Nothing)),

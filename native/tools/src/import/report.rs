@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_out_is_counted_by_kind() {
+    fn skipped_items_are_counted_by_kind() {
         let options = super::super::parse(&["f".into()]).expect("valid").expect("not help");
         let mut report = Report::new(&options);
         assert!(report.is_whole());

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_and_remarks() {
+    fn comments_are_skipped_and_truncation_is_detected() {
         let bytes = b"#TS:1700000000\r\n*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*1\r\n$0\r\n\r\n";
         let (found, error) = commands(bytes, false);
         assert_eq!(found, ["SELECT 0", ""]);
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_as_people_type_them() {
+    fn inline_commands_are_parsed() {
         let text = b"# greetings\r\n\r\n  SET a \"b c\\x41\" \r\nset 'd e' f\n*1\r\n$4\r\nPING\r\nSET \"a\nGET x";
         let (found, error) = commands(text, true);
         assert_eq!(found, ["SET a b cA", "set d e f", "PING", "", "GET x"]);
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn more_words_than_redis_6_takes() {
+    fn more_arguments_than_redis_6_allows_are_read() {
         let count = (1 << 20) + 1;
         let bytes = [format!("*{count}\r\n").into_bytes(), b"$1\r\na\r\n".repeat(count)].concat();
         let words =
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_command_is_refused() {
+    fn malformed_commands_are_refused() {
         for bytes in [
             &b"SET a b\r\n"[..],
             b"*0\r\n",

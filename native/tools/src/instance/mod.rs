@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_with_one_port_number_are_told_apart_by_their_addresses() {
+    fn servers_with_one_port_number_are_distinguished_by_address() {
         let bound = |address| environment(&[("FERRICSTORE_BIND", address)]);
         let first = Server { pid: None, socket: None, env: Some(bound("127.0.0.1")) };
         assert!(first.is_on_other_addresses(&bound("127.0.0.2")));

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_own_user_is_no_other_one_and_an_ended_process_has_no_owner() {
+    fn if_other_ignores_the_own_user_and_fails_for_an_ended_process() {
         assert_eq!(kernel::owner(std::process::id()).map(|it| it.user), Some(own_user()));
         assert_eq!(Owner::if_other(std::process::id()).expect("it runs"), None);
         assert!(Owner::if_other(i32::MAX as u32).is_err());

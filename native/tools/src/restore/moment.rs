@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_one_past_moment_is_named() {
+    fn invalid_ambiguous_and_future_times_are_explained() {
         for (text, cause) in [
             ("03/04/2026 10:00", "2026-03-04 or 2026-04-03"),
             ("2026-10-25 02:30", "2026-10-25T00:30:00Z or 2026-10-25T01:30:00Z"),

@@ -73,7 +73,7 @@ fn stream(redis: &Redis, key: &str, seen: bool) -> common::value::Value {
 }
 
 #[test]
-fn a_snapshot_arrives_whole() {
+fn a_snapshot_is_imported_completely() {
     let redis = source(&[]);
     let mut rng = Rng::new(21);
     let keys = samples::fill(&redis, &mut rng);
@@ -140,7 +140,7 @@ fn keys_that_do_not_fit_in_maxmemory_are_reported() {
 }
 
 #[test]
-fn functions_arrive_and_are_replaced_if_asked_for() {
+fn functions_are_imported_and_replaced_on_request() {
     let redis = source(&[]);
     let target = Target::start();
     for (number, options, status, result) in
@@ -156,7 +156,7 @@ fn functions_arrive_and_are_replaced_if_asked_for() {
 }
 
 #[test]
-fn what_is_in_a_file_is_named() {
+fn check_reports_the_contents_and_db_selects_databases() {
     let redis = source(&[]);
     let code = "#!lua name=mylib\nredis.register_function('f', function() return 1 end)";
     redis.call(&["FUNCTION", "LOAD", code]);
@@ -188,7 +188,7 @@ fn what_is_in_a_file_is_named() {
 }
 
 #[test]
-fn append_only_files_arrive_whole() {
+fn append_only_files_are_imported_completely() {
     let options = ["--appendonly", "yes", "--appendfsync", "no"];
     let redis = source(&options);
     let mut rng = Rng::new(31);
@@ -239,7 +239,7 @@ fn append_only_files_arrive_whole() {
 }
 
 #[test]
-fn a_transaction_counts_when_it_is_complete() {
+fn only_complete_transactions_are_imported() {
     let target = Target::start();
     let file = target.redis.folder().join("log.aof");
     let text = [

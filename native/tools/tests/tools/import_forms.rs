@@ -31,7 +31,7 @@ fn snapshot(value: &str) -> Vec<u8> {
 }
 
 #[test]
-fn packed_and_piped() {
+fn compressed_and_piped_input_is_imported() {
     let (target, saved) = (Target::start(), snapshot("1"));
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     gzip.write_all(&saved).expect("packed");
@@ -72,7 +72,7 @@ fn packed_and_piped() {
 }
 
 #[test]
-fn commands_that_people_have_typed() {
+fn inline_commands_are_imported() {
     let target = Target::start();
     let typed =
         "# some\r\n\r\nSET a \"b c\"\r\nset 'd' e\r\nGET a\r\nRPUSH l 1 2\r\nSET x \"\r\nNOTHING y";
@@ -100,7 +100,7 @@ fn commands_that_people_have_typed() {
 
 /// Redis's log also contains commands that are not flagged as writes.
 #[test]
-fn scripts_and_counts_of_a_log() {
+fn scripts_and_pfcount_in_a_log_are_replayed() {
     let target = Target::start();
     let set = "redis.call('set', KEYS[1], ARGV[1])";
     let mut log = command(&["SELECT", "0"]);
@@ -128,7 +128,7 @@ fn scripts_and_counts_of_a_log() {
 }
 
 #[test]
-fn what_a_data_directory_has() {
+fn a_data_directory_is_imported_as_redis_would_load_it() {
     let (target, saved) = (Target::start(), snapshot("rdb"));
     let redis = target.redis.folder().join("redis");
     write(&target, "redis/dump.rdb", &saved);

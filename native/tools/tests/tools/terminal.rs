@@ -30,7 +30,7 @@ fn tool(name: &str, server: &Target, words: &str, input: impl AsRef<[u8]>) -> (i
 }
 
 #[test]
-fn replies_look_as_those_of_redis_cli() {
+fn replies_are_formatted_like_redis_cli() {
     let server = Target::start();
     let commands = r#"FLUSHALL
         SET k "a\x00\a\b\t\n'\"\\ ü"
@@ -73,7 +73,7 @@ fn replies_look_as_those_of_redis_cli() {
 }
 
 #[test]
-fn it_serves_in_scripts() {
+fn cli_works_non_interactively() {
     let server = Target::start();
     let cli = |words: &str, input: &str| tool("cli", &server, words, input);
     assert_eq!(cli("-n 2 -x SET k", "two\nlines"), (0, "OK\n".into()));
@@ -166,7 +166,7 @@ fn both_clients_speak_tls() {
 }
 
 #[test]
-fn the_password_of_the_own_server_goes_to_no_other() {
+fn the_local_password_is_not_sent_to_other_servers() {
     let server = Target::start();
     tool("cli", &server, "CONFIG SET requirepass word", "");
     let port = server.port.to_string();
@@ -203,7 +203,7 @@ fn bench_sends_what_it_counts_to_both_servers() {
 }
 
 #[test]
-fn the_doctor_names_what_loses_or_exposes_data() {
+fn doctor_reports_settings_that_lose_or_expose_data() {
     let doctor = |variables: &[(&str, &str)]| {
         let variables =
             variables.iter().map(|(name, value)| (format!("FERRICSTORE_{name}"), value));

@@ -78,7 +78,7 @@ different: 1510 keys compared, 13 differ, 0 kept changing
 }
 
 #[test]
-fn what_redis_does_not_replicate_is_no_difference() {
+fn state_that_redis_does_not_replicate_is_ignored() {
     let (a, b) = (Target::start(), Target::start());
     run(&b.redis, "CONFIG SET hll-sparse-max-bytes 0");
     for redis in [&a.redis, &b.redis] {

@@ -91,7 +91,7 @@ fn dumps_are_loaded_again() {
 }
 
 #[test]
-fn damaged_headers_are_refused() {
+fn corrupt_headers_are_rejected() {
     let mut bloom = Bloom::new(5, 0.01, 2).expect("not too large");
     add(&mut bloom, &names(0..50));
     let header = dump::header(bloom.view());

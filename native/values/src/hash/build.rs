@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_are_there_twice() {
+    fn duplicate_names_are_rejected() {
         assert!(built(3, &[b"a", b"b", b"a"], 0).is_err());
         let image = |names| built(3, names, 0).expect("different names").image;
         assert!(!has_duplicates(Packed::of(&image(&[b"a", b"b", b"c"]))));

@@ -206,7 +206,7 @@ fn large_hashes_are_written_in_parts() {
 }
 
 #[test]
-fn a_short_hash_says_how_many_fields_it_has_however_many_bytes_that_takes() {
+fn packed_field_count_survives_header_growth() {
     let (mut stored, mut model) = (None, Model::new());
     for number in 0..150u16 {
         let (name, value) = (number.to_string().into_bytes(), vec![b'v'; usize::from(number % 3)]);

@@ -25,7 +25,7 @@ fn registers(value: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn an_empty_one() {
+fn an_empty_value_has_redis_bytes_and_count_zero() {
     assert_eq!(empty(), b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\0\x7f\xff");
     assert_eq!(cached_count(&empty()), Some(0));
     assert_eq!(count(&empty()), Ok(0));
@@ -75,7 +75,7 @@ fn the_cached_count_keeps_its_bits_when_it_gets_out_of_date() {
 }
 
 #[test]
-fn what_is_none() {
+fn invalid_headers_have_no_encoding() {
     let dense = with(elements(1), 0);
     assert_eq!(encoding(&dense[..dense.len() - 1]), None);
     assert_eq!(encoding(b"HYLL\x02\0\0\0\0\0\0\0\0\0\0\0"), None);
@@ -96,7 +96,7 @@ fn runs_that_do_not_cover_the_registers_are_refused() {
 }
 
 #[test]
-fn a_count_beyond_all_bounds() {
+fn an_overflowing_count_matches_redis() {
     let mut value = header(Encoding::Dense);
     value.resize(HEADER + dense::LEN, 0xff);
     assert_eq!(count(&value), Ok(1 << 63));

@@ -120,7 +120,7 @@ proptest! {
     }
 
     #[test]
-    fn a_trial_leaves_no_trace(
+    fn tentative_changes_are_fully_undone(
         value in any_json(),
         steps in proptest::collection::vec((any::<usize>(), 0u8..5, any_json()), 1..12),
     ) {

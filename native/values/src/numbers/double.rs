@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_strtod_reads() {
+    fn parse_strtod_matches_c() {
         for (text, value) in [
             ("", 0.0),
             (" \t\n\x0b\x0c\r-1.5", -1.5),

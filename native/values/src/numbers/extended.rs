@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn doubles_have_less_room() {
+    fn to_f64_overflows_but_never_underflows() {
         let double = |text: &str| Extended::parse(text.as_bytes()).expect(text).to_f64();
         assert_eq!(["1.5", "-0.25", "0"].map(double), [1.5, -0.25, 0.0]);
         let infinite = f64::INFINITY;

@@ -105,7 +105,7 @@ fn integers_take_the_bytes_of_the_widest() {
 }
 
 #[test]
-fn what_is_drawn_does_not_depend_on_how_the_set_is_kept() {
+fn random_draws_do_not_depend_on_the_representation() {
     let mut packed = Set::default();
     // Nearly as many members as an image of 1 KiB can hold.
     (0..=255u8).for_each(|byte| assert!(packed.insert(&[byte])));

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_meets_what_is_there_all_the_time() {
+    fn a_scan_returns_entries_present_throughout() {
         for steps in [0, 1, 3, 17, 40] {
             let mut index = Index::with_capacity(0);
             let kept: HashSet<u32> = tags(0..1000).collect();

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_score_is_refused() {
+    fn invalid_scores_are_rejected() {
         let mut nan = vec![1];
         put_double(&mut nan, f64::NAN);
         for bytes in [&nan[..], &[3], &[1, 0], &[]] {

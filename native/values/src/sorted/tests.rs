@@ -221,7 +221,7 @@ proptest! {
 }
 
 #[test]
-fn images_that_are_not_in_order_or_say_a_member_twice_are_refused() {
+fn unsorted_or_duplicate_images_are_rejected() {
     for count in [3usize, 100, 600] {
         let members: Vec<String> = (0..count).map(|n| format!("member:{n:05}")).collect();
         let mut entries: Vec<Entry<'_>> = members.iter().map(|m| (1.0, m.as_bytes())).collect();
@@ -278,7 +278,7 @@ fn very_long_members() {
 }
 
 #[test]
-fn a_visit_ends_when_told() {
+fn a_visit_stops_on_break() {
     let members: Vec<String> = (0..900).map(|n| format!("member:{n:05}")).collect();
     let entries: Vec<Entry<'_>> = members.iter().map(|m| (1.0, m.as_bytes())).collect();
     let set = SortedSet::from_entries(&entries).expect("distinct");

@@ -75,7 +75,7 @@ mod tests {
     use crate::stream::Id;
 
     #[test]
-    fn what_groups_take_is_known_without_looking_at_them() {
+    fn size_totals_match_the_groups() {
         let mut groups = Groups::default();
         for (round, name) in [b"a", b"b", b"a", b"c"].into_iter().enumerate() {
             groups.insert(name[..].into(), Group::new(Id::MIN, 0));

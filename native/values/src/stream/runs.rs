@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn what_grows_at_its_end_has_full_runs() {
+    fn appending_leaves_full_runs() {
         let mut runs = Runs::default();
         for n in 0..1000 {
             runs.insert(Id::new(n, 0));

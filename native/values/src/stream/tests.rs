@@ -361,7 +361,7 @@ fn check_groups(stream: &Stream, model: &Model) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
     #[test]
-    fn is_what_its_model_is(steps in prop::collection::vec(step(), 0..150)) {
+    fn a_stream_matches_its_model(steps in prop::collection::vec(step(), 0..150)) {
         let mut pair = Pair::default();
         let mut frozen = Vec::new();
         for step in &steps {
@@ -387,7 +387,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_images_and_deltas_do_no_harm(
+    fn corrupt_images_and_deltas_leave_a_valid_stream(
         steps in prop::collection::vec(step(), 0..40),
         corruptions in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {

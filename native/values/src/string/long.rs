@@ -190,7 +190,7 @@ mod tests {
         }
 
         #[test]
-        fn a_trial_leaves_no_trace(value: Vec<u8>, tried in overwrites(), made in overwrites()) {
+        fn tentative_changes_are_fully_undone(value: Vec<u8>, tried in overwrites(), made in overwrites()) {
             let (mut object, mut expected) = (LongString::new(&value), value.clone());
             prop_assert!(object.begin_tentative());
             prop_assert_eq!(object.apply(&delta_of(&tried, &mut expected)), Ok(()));
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_string_can_be_is_refused() {
+    fn overwrites_past_the_maximum_length_are_rejected() {
         for offset in [MAX_LEN, usize::MAX] {
             let mut delta = Vec::new();
             put_overwrite(&mut delta, offset, 0, b"x");

@@ -36,7 +36,7 @@ fn known_digests() {
 }
 
 #[test]
-fn nothing_is_known_of_no_numbers() {
+fn an_empty_digest_has_no_estimates() {
     let empty = digest(100, &[]);
     let estimates = empty.estimates();
     assert_eq!((empty.min(), empty.max(), empty.count()), (None, None, 0));

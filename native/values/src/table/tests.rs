@@ -131,7 +131,7 @@ fn a_chunk_may_outgrow_short_offsets() {
 }
 
 #[test]
-fn scans_see_what_stays_once_whatever_else_happens() {
+fn scans_return_stable_entries_once_despite_resizing() {
     let mut table = filled(0..3000);
     let mut next = 3000;
     // Grows to ten times its size while it is scanned, then shrinks.

@@ -41,7 +41,7 @@ fn the_same_payloads_as_redis() {
 
 /// Every kind of value survives a round trip.
 #[test]
-fn what_was_dumped_is_restored() {
+fn every_kind_survives_dump_and_restore() {
     let mut fixture = Fixture::new();
     let many: Vec<String> = (0..600).map(|n| format!("member:{n} {n}")).collect();
     for command in [
@@ -91,7 +91,7 @@ fn swap(pair: &str) -> String {
 }
 
 #[test]
-fn expiry_is_relative_absolute_or_over() {
+fn restore_handles_relative_absolute_and_past_expiry() {
     let mut fixture = Fixture::new();
     fixture.run("SET a 1");
     let payload = dump(&mut fixture, "a");
@@ -111,7 +111,7 @@ fn expiry_is_relative_absolute_or_over() {
 
 /// Arguments are checked in the same order as in redis-server.
 #[test]
-fn arguments_that_make_no_sense() {
+fn invalid_restore_arguments_are_rejected() {
     let mut fixture = Fixture::new();
     fixture.run("SET a 1");
     let payload = dump(&mut fixture, "a");
@@ -140,7 +140,7 @@ fn arguments_that_make_no_sense() {
 }
 
 #[test]
-fn values_that_cannot_be_are_bad_data() {
+fn malformed_payloads_are_rejected() {
     let mut fixture = Fixture::new();
     let written = |write: &dyn Fn(&mut Writer)| {
         let mut writer = Writer::default();

@@ -131,7 +131,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_within_a_circle_is_in_its_cells(
+        fn cells_cover_every_position_in_a_circle(
             longitude in -170.0..170.0, latitude in -60.0..60.0, radius in 1.0..200_000.0,
             east in -1.0..1.0, north in -1.0..1.0
         ) {

@@ -217,7 +217,7 @@ mod tests {
         }
 
         #[test]
-        fn places_lie_in_the_cells_of_all_their_grids(
+        fn a_position_is_in_its_cell_on_every_grid(
             longitude in -180.0..180.0, latitude in -85.0..85.0, step in 1..STEPS
         ) {
             let place = Position { longitude, latitude };

@@ -95,7 +95,7 @@ fn replies() {
 }
 
 #[test]
-fn places_in_resp3() {
+fn positions_in_resp3() {
     let mut fixture = Fixture::asynchronous();
     fixture.run("HELLO 3");
     let cases = [

@@ -60,7 +60,7 @@ fn fields_expire() {
 }
 
 #[test]
-fn a_hash_goes_with_its_last_field() {
+fn a_hash_expires_with_its_last_field() {
     let mut fixture = Fixture::asynchronous_at(NOW_MS);
     let cases = [
         ("HSET h a 1 b 2", ":2"),

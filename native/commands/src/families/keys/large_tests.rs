@@ -22,7 +22,7 @@ fn large_set(fixture: &mut Fixture) {
 }
 
 #[test]
-fn a_large_set_gets_another_key_as_it_is() {
+fn a_large_set_is_moved_and_copied_without_a_rewrite() {
     let mut fixture = Fixture::new();
     large_set(&mut fixture);
     let before = written(&fixture);
@@ -48,7 +48,7 @@ fn a_large_set_gets_another_key_as_it_is() {
 }
 
 #[test]
-fn a_large_string_gets_another_key_as_it_is() {
+fn a_large_string_is_renamed_without_a_rewrite() {
     let mut fixture = Fixture::new();
     let value = vec![b'x'; 2 << 20];
     run(&mut fixture, &[b"SET", b"string", &value]);

@@ -160,7 +160,7 @@ fn filters_are_described_layer_by_layer() {
 }
 
 #[test]
-fn filters_are_copied_in_pieces() {
+fn filters_are_copied_in_chunks() {
     let mut fixture = Fixture::asynchronous();
     for (add, dump, load, exists) in [
         ("BF.ADD", "BF.SCANDUMP", "BF.LOADCHUNK", "BF.EXISTS"),

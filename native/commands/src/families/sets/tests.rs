@@ -44,7 +44,7 @@ fn members_are_popped_until_none_is_left() {
 }
 
 #[test]
-fn a_set_that_is_made_anew_may_be_one_of_integers_again() {
+fn a_rebuilt_set_may_become_an_intset() {
     let mut fixture = Fixture::asynchronous();
     // With one text among 20 members, the last three are most often integers.
     let encodings: BTreeSet<String> = (0..40)
@@ -62,7 +62,7 @@ fn a_set_that_is_made_anew_may_be_one_of_integers_again() {
 }
 
 #[test]
-fn random_members_are_even() {
+fn random_members_are_uniform() {
     let mut fixture = Fixture::asynchronous();
     for len in [40usize, 400] {
         fill(&mut fixture, "s", (0..len).map(|n| format!("m{n}")));
@@ -84,7 +84,7 @@ fn random_members_are_even() {
 }
 
 #[test]
-fn large_sets_are_combined_piece_by_piece() {
+fn large_sets_are_combined_in_batches() {
     let mut fixture = Fixture::asynchronous();
     let member = |n: usize| format!("member:{n}");
     fill(&mut fixture, "twos", (0..6000).step_by(2).map(member));

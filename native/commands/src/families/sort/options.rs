@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_at_once() {
+    fn all_options_together() {
         let args = args("by w* limit 1 -5 GET # get v*->f desc ALPHA store d asc Store e");
         let options = Options::parse(&args, true, false).expect("valid");
         assert!(options.alpha && !options.descending && !options.unsorted);

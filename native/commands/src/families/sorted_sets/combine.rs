@@ -367,7 +367,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sums_that_are_no_numbers_count_as_zero() {
+    fn nan_sums_count_as_zero() {
         let mut score = f64::INFINITY;
         Aggregate::Sum.apply(&mut score, f64::NEG_INFINITY);
         assert_eq!(score, 0.0);

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_of_scores() {
+    fn score_bounds() {
         let range = parse_score_range(b"(1", b"+inf").expect("a range");
         let max = f64::INFINITY;
         let expected = ScoreRange { min: 1.0, min_exclusive: true, max, max_exclusive: false };
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_of_members() {
+    fn lex_bounds() {
         let range = parse_lex_range(b"[a", b"+").expect("a range");
         let (min, max) = (Limit::Member(b"a"), Limit::Highest);
         let expected = LexRange { min, min_exclusive: false, max, max_exclusive: true };

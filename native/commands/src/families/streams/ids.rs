@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn identifiers_wanted_by_xadd() {
+    fn id_arguments_of_xadd() {
         assert_eq!(parse_id_request(b"*"), Ok(IdRequest::Any));
         assert_eq!(parse_id_request(b"7-*"), Ok(IdRequest::InMillisecond(7)));
         assert_eq!(parse_id_request(b"7"), Ok(IdRequest::Exactly(Id::new(7, 0))));

@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_of_the_documentation() {
+    fn matches_of_the_documented_example() {
         let (a, b) = (b"ohmytext", b"mynewtext");
         let expected = [Match { a: (4, 7), b: (5, 8) }, Match { a: (2, 3), b: (0, 1) }];
         assert_eq!(fill(a, b).1.matches(a, b), expected);

@@ -71,7 +71,7 @@ fn key<'k>(access: &Access<'_>, name: &'k [u8]) -> Key<'k> {
 }
 
 #[test]
-fn a_long_read_of_one_key_lets_writers_pass() {
+fn a_long_read_of_one_key_does_not_block_writers() {
     for (kind, add, change) in TYPES {
         let mut fixture = Fixture::asynchronous();
         fill(&mut fixture, add);
@@ -100,7 +100,7 @@ fn a_long_read_of_one_key_lets_writers_pass() {
 }
 
 #[test]
-fn all_keys_of_a_long_read_are_as_of_one_time() {
+fn a_long_read_sees_one_snapshot_of_all_keys() {
     for (kind, add, change) in TYPES {
         let mut fixture = Fixture::asynchronous();
         fill(&mut fixture, add);

@@ -61,7 +61,7 @@ fn the_follower_with_the_longer_log_wins_the_early_election() {
 }
 
 #[test]
-fn one_lost_connection_deposes_nobody() {
+fn one_lost_connection_does_not_depose_the_leader() {
     let (mut group, leader, followers) = group(&[1, 2, 3]);
     group.isolated.push(leader);
     disconnect(&mut group, leader, &followers[..1]);

@@ -230,7 +230,7 @@ fn a_file_opened_for_reading_is_not_written() {
 }
 
 #[test]
-fn a_further_name_leads_to_the_same_file() {
+fn hard_link_refers_to_the_same_file() {
     on_each(|io, dir| {
         let (a, b, c) = (dir.join("a"), dir.join("b"), dir.join("c"));
         assert_eq!(kind(io.hard_link(&a, &b)), ErrorKind::NotFound);
@@ -253,7 +253,7 @@ fn a_further_name_leads_to_the_same_file() {
 }
 
 #[test]
-fn reserving_room_keeps_what_is_there() {
+fn allocate_keeps_existing_contents() {
     on_each(|io, dir| {
         let file = io.open(&dir.join("f"), OpenMode::Create).unwrap();
         file.allocate(0).unwrap();
@@ -383,7 +383,7 @@ fn a_reader_takes_no_more_than_its_depth() {
 }
 
 #[test]
-fn a_wait_ends_when_somebody_calls() {
+fn waker_ends_a_wait() {
     on_each(|io, dir| {
         let file = io.open(&dir.join("f"), OpenMode::Create).unwrap();
         file.write_all_at(&[1; 100], 0).unwrap();
@@ -451,7 +451,7 @@ fn a_reader_reads_files_that_come_and_go() {
 }
 
 #[test]
-fn what_is_written_in_pieces_is_whole_after_a_power_cut() {
+fn chunked_write_survives_a_power_cut() {
     let (io, dir) = (super::sim::SimIo::new(), Path::new("/d"));
     io.create_dir(dir).unwrap();
     let file = io.open(&dir.join("f"), OpenMode::Create).unwrap();

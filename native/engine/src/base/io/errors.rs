@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_told_apart() {
+    fn errors_are_classified() {
         let classify = |errno| {
             let error = Error::from_raw_os_error(errno);
             (is_full(&error), lacks_descriptors(&error), is_unreadable(&error))

@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn who_finds_no_descriptor_waits_for_one() {
+    fn open_waits_for_a_free_descriptor() {
         let (io, files, all) = disk(2);
         byte(&*all[0]).unwrap();
         io.limit_descriptors(1);
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_is_asked_for_once_and_follows_what_is_written() {
+    fn length_is_cached_and_follows_writes() {
         let (io, _files, all) = disk(1);
         assert_eq!(all[0].len().unwrap(), 1);
         let calls = io.calls();

@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_reserved_by_writing_where_there_is_no_other_way() {
+    fn allocate_falls_back_to_writing_zeros() {
         let dir = crate::base::io::TempDir::new();
         let file = PosixIo.open_file(&dir.path().join("f"), OpenMode::Create).unwrap();
         file.write_all_at(b"kept", 0).unwrap();
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_given_back() {
+    fn failed_allocate_restores_the_length() {
         let dir = crate::base::io::TempDir::new();
         let file = PosixIo.open_file(&dir.path().join("f"), OpenMode::Create).unwrap();
         file.write_all_at(b"kept", 0).unwrap();
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_system_that_cannot_lock_is_told_from_one_that_fails() {
+    fn only_unsupported_locks_get_an_explanation() {
         let error = Error::from_raw_os_error;
         assert!(explain_lock(error(libc::ENOLCK)).to_string().contains("does not support locks"));
         assert_eq!(explain_lock(error(libc::EACCES)).raw_os_error(), Some(libc::EACCES));

@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_name_is_told_what_is_allowed() {
+    fn unknown_backend_error_lists_allowed_values() {
         let message = "io_uring".parse::<Backend>().unwrap_err().to_string();
         assert_eq!(
             message,

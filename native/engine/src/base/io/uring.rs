@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn without_dsync_a_write_and_a_sync_do() {
+    fn without_dsync_a_write_is_followed_by_a_sync() {
         with_file(|uring, file| {
             file.sync_data().unwrap();
             file.dsync.store(false, Ordering::Relaxed);

@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_directory_sync_is_told_from_a_failed_one() {
+    fn an_unsupported_directory_sync_is_not_a_failure() {
         let outcome = |errno| ignore_missing_dir_sync(Err(Error::from_raw_os_error(errno)));
         for errno in [libc::EINVAL, libc::EOPNOTSUPP, libc::ENOSYS] {
             assert!(outcome(errno).is_ok(), "{errno}");

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_saves_a_tenth_is_compressed() {
+    fn values_are_compressed_only_if_that_saves_a_tenth() {
         assert!(Compressor::new(Compression::None).is_none());
         for codec in CODECS {
             let mut compressor = compressor(codec);
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bomb_takes_no_more_than_it_may() {
+    fn a_decompression_bomb_is_bounded_by_the_cap() {
         for codec in CODECS {
             let mut compressor = compressor(codec);
             let mut stored = compressor.compress(&vec![0; 1 << 20]).expect("zeros").to_vec();
@@ -170,7 +170,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_compressed_comes_back(
+        fn compressed_values_round_trip(
             pattern in proptest::collection::vec(any::<u8>(), 1..40), times in 1usize..200, zstd: bool,
         ) {
             let value = pattern.repeat(times);
@@ -199,7 +199,7 @@ mod tests {
         }
 
         #[test]
-        fn a_flipped_bit_is_no_panic(
+        fn a_flipped_bit_does_not_panic(
             pattern in proptest::collection::vec(any::<u8>(), 1..40), zstd: bool, bit in 0usize..10_000,
         ) {
             let mut compressor = compressor(CODECS[usize::from(zstd)]);

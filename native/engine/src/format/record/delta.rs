@@ -224,7 +224,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn members_keep_what_they_were_given(place in 1u64..1 << 44, len in 32u64..1 << 30) {
+        fn members_round_trip(place in 1u64..1 << 44, len in 32u64..1 << 30) {
             let member = Member::new(MERGED | (place * 8), len);
             prop_assert_eq!(member.address(), MERGED | (place * 8));
             prop_assert!(len < member.size_bound() && member.size_bound() <= 2 * len);

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incarnation_ends_only_where_the_next_one_says_so() {
+    fn a_term_changes_only_at_a_begin_frame() {
         let second = of(2, None).term();
         assert!(of(2, None).may_follow(second) && of(3, Some(2)).may_follow(second));
         // Frames of a diverged log.

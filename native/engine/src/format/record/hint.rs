@@ -418,12 +418,12 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_no_hint(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+        fn arbitrary_bytes_are_rejected(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             prop_assert!(Hint::load(&file(&bytes, 0), 0, 5, 1 << 16).is_none());
         }
 
         #[test]
-        fn a_cut_off_hint_is_none(records in proptest::collection::vec(header(), 1..5), cut: usize) {
+        fn a_truncated_hint_is_rejected(records in proptest::collection::vec(header(), 1..5), cut: usize) {
             let (block, _) = block(&records);
             let cut = cut % block.len();
             prop_assert!(Hint::load(&file(&block[..cut], 0), 0, 5, 1 << 16).is_none());

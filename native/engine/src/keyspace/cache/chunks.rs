@@ -250,7 +250,7 @@ mod tests {
     use crossbeam_epoch as epoch;
 
     #[test]
-    fn every_number_has_a_place_of_its_own() {
+    fn every_chunk_number_has_a_distinct_base_slot() {
         let (trash, _bin) = trash();
         let chunks = Chunks::new(0, 1, trash);
         let places: ferric_runtime::random::HashSet<*const AtomicPtr<u8>> =

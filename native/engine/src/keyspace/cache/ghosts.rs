@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_as_large_as_needed() {
+    fn table_size_follows_the_key_count() {
         let mut ghosts = Ghosts::new();
         ghosts.fit(1 << 16);
         assert_eq!(ghosts.bytes(), 4 << 16);

@@ -265,7 +265,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_used_stays_and_a_scan_passes_through() {
+fn reused_entries_survive_a_scan() {
     let mut model = Model::new(64 << 16);
     (0..20_000).for_each(|key| model.write(key, 600, false));
     for _ in 0..3 {
@@ -284,7 +284,7 @@ fn what_is_used_stays_and_a_scan_passes_through() {
 
 /// Records of one large batch must not evict each other before the waiting commands have read them.
 #[test]
-fn what_was_fetched_in_one_batch_is_there_until_it_has_been_read() {
+fn a_fetched_batch_stays_cached_until_it_is_read() {
     let mut model = Model::new(64 << 16);
     (0..20_000).for_each(|key| model.write(key, 600, false));
     // Fill the main queue with entries that are in use.
@@ -363,7 +363,7 @@ fn work_is_bounded_even_when_everything_has_been_used() {
 }
 
 #[test]
-fn room_left_over_in_chunks_counts() {
+fn unused_chunk_space_counts_against_the_limit() {
     let mut model = Model::new(64 << 16);
     for key in 0..2000 {
         // Four of them leave a seventh of the chunk.
@@ -393,7 +393,7 @@ fn an_entry_whose_key_was_overwritten_does_not_stay() {
 }
 
 #[test]
-fn a_record_larger_than_the_cache_is_served_all_the_same() {
+fn a_record_larger_than_the_cache_is_still_served() {
     let mut model = Model::new(8 << 16);
     (0..1000).for_each(|key| model.write(key, 600, false));
     (0..1000).for_each(|key| (0..3).for_each(|_| model.read(key)));

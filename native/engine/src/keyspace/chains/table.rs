@@ -446,7 +446,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_order_of_use_is_kept(steps in proptest::collection::vec((0u8..5, 0u32..8), 0..80)) {
+        fn lru_order_matches_the_model(steps in proptest::collection::vec((0u8..5, 0u32..8), 0..80)) {
             let (gauge, mut live) = (HeapGauge::default(), Live::new(16));
             let mut chains = Chains::new(gauge.clone());
             let mut model: Vec<u32> = Vec::new();
@@ -496,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_discarded_counts_until_it_is_freed() {
+    fn a_discarded_object_counts_until_it_is_freed() {
         let (gauge, mut live) = (HeapGauge::default(), Live::new(16));
         let mut chains = Chains::new(gauge.clone());
         let handle = chains.insert(chain(1000, true), &mut live).expect("room");

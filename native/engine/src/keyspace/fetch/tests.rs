@@ -156,7 +156,7 @@ fn on_each(test: impl Fn(Setup)) {
 }
 
 #[test]
-fn a_request_is_answered_when_all_of_it_has_landed() {
+fn waiter_is_called_when_all_reads_complete() {
     on_each(|setup| {
         setup.fetch(vec![cold(7)]);
         assert_eq!(setup.delivered(), [7 * RECORD]);
@@ -174,7 +174,7 @@ fn a_request_is_answered_when_all_of_it_has_landed() {
 }
 
 #[test]
-fn many_callers_are_each_told_once() {
+fn concurrent_callers_are_each_notified_once() {
     on_each(|setup| {
         let calls = AtomicUsize::new(0);
         thread::scope(|scope| {
@@ -199,7 +199,7 @@ fn many_callers_are_each_told_once() {
 }
 
 #[test]
-fn who_asks_for_what_is_on_its_way_joins() {
+fn duplicate_requests_share_an_in_flight_read() {
     let setup = on_sim(1);
     let closed = setup.delivered.gate.write();
     let first = setup.ask(vec![cold(1)]);
@@ -263,7 +263,7 @@ fn bytes_in_flight_are_bounded_but_a_long_record_passes() {
 }
 
 #[test]
-fn stopping_leaves_nobody_waiting() {
+fn stop_calls_all_waiters() {
     let setup = on_sim(2);
     let closed = setup.delivered.gate.write();
     let asked: Vec<_> = (0..300).map(|n| setup.ask(vec![cold(n * 3), cold(n * 3 + 1)])).collect();
@@ -294,7 +294,7 @@ fn a_fetcher_that_never_ran_stops_as_well() {
 }
 
 #[test]
-fn a_landing_that_panics_leaves_nobody_waiting() {
+fn panicking_handler_still_calls_all_waiters() {
     let setup = on_sim(1);
     setup.delivered.poison.store(2 * RECORD, Ordering::Relaxed);
     let asked: Vec<_> = (0..40).map(|n| setup.ask(vec![cold(n), cold(n + 1000)])).collect();

@@ -192,7 +192,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn keeps_what_it_was_given(
+        fn slot_fields_round_trip(
             hash in 0u32..1 << HASH_BITS, address in 1u64..1 << 47, len in 32u64..1 << 31, at_ms: u64, of_contents: bool, now in 0u32..2_000_000_000, later in 0u32..7000,
         ) {
             let end = End { at_ms, of_contents };

@@ -179,7 +179,7 @@ fn removed_slots_are_used_again() {
 }
 
 #[test]
-fn keys_of_one_hash_are_no_more_than_slow() {
+fn keys_with_one_hash_are_all_found() {
     const SAME: u64 = 10_000;
     let alike = |n: u64| Slot::new(0x2aaa_aaaa, (n + 1) * 8, 40, 0, 0);
     let mut index = Index::new(nowhere());
@@ -229,7 +229,7 @@ fn a_scan_misses_nothing_while_a_large_table_is_split() {
 }
 
 #[test]
-fn what_is_due_is_known_without_a_look_at_the_slots() {
+fn due_tables_are_found_without_scanning_slots() {
     let expiring = |n: u64, at_s: u64| Slot::new(hash(n), (n + 1) * 8, 40, at_s * 1000, 0);
     let mut index = index_of(0..20_000);
     assert!(index.tables() > 4);
@@ -431,7 +431,7 @@ fn write_for_a_while(
 }
 
 #[test]
-fn readers_without_the_lock_never_miss_what_is_there_nor_see_what_is_not() {
+fn lock_free_readers_see_no_missing_or_stale_entries() {
     for _ in 0..3 {
         let (trash, bin) = trash();
         let mut index = Index::new(trash);

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_damage_is_known_however_much_there_is() {
+    fn the_newest_entries_are_kept_at_the_limit() {
         let mut damages = CorruptValues::default();
         for n in 1..=3 * MAX_ENTRIES as u32 {
             damages.note(u64::from(n) * 8, damage(n));

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_names_leave_unless_commands_need_that_many() {
+    fn the_oldest_names_are_evicted_unless_commands_need_them() {
         let name = Name { key: b"key".as_slice().into(), meta: Meta::default() };
         let small = NameLimit { bytes: 10 * name.bytes(), count: 0 };
         let mut names = Names::default();

@@ -338,7 +338,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_goes_on_behind_segments_that_were_merged_at_its_end() {
+    fn the_log_continues_after_compacted_tail_segments() {
         let state = |number, span, has_file| SegmentState {
             number,
             span,

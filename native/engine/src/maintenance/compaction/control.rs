@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_waits_is_stopped_at_once() {
+    fn pause_or_stop_interrupts_a_throttled_wait() {
         for pause in [true, false] {
             let control = Arc::new(Control::default());
             let other = Arc::clone(&control);

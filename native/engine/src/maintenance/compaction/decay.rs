@@ -82,13 +82,13 @@ mod tests {
     }
 
     #[test]
-    fn next_to_nothing_is_not_waited_for() {
+    fn nearly_dead_segment_is_not_waited_for() {
         assert_eq!(waits(SAMPLE_INTERVAL, [8000, 2000, 500]), [true, true, false]);
         assert_eq!(waits(SAMPLE_INTERVAL, [0]), [false]);
     }
 
     #[test]
-    fn rounds_that_follow_each_other_closely_are_one_look() {
+    fn rounds_in_quick_succession_share_a_sample() {
         assert_eq!(waits(SAMPLE_INTERVAL / 2, [600_000, 590_000, 580_000]), [true, true, false]);
     }
 }

@@ -195,7 +195,7 @@ mod tests {
     use crate::base::io::{Io, OpenMode};
 
     #[test]
-    fn a_frame_that_begins_an_incarnation_has_no_checksum_of_records() {
+    fn frame_that_begins_a_term_has_no_record_checksum() {
         let header = Frame {
             log_id: 7,
             address: BLOCK,

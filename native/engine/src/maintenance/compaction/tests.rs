@@ -431,7 +431,7 @@ impl Drop for Store {
 /// Compaction searches for such values shard by shard, and would miss one that moves between keys
 /// meanwhile.
 #[test]
-fn a_value_is_written_again_for_another_key_while_merging_takes_its_records_away() {
+fn value_is_not_shared_while_its_segments_are_compacted() {
     let mut store = Store::new();
     store.put(b"from", &vec![7; 3 << 20]);
     let share = || {
@@ -454,7 +454,7 @@ fn a_value_is_written_again_for_another_key_while_merging_takes_its_records_away
 }
 
 #[test]
-fn a_deleted_key_does_not_return_after_a_merge() {
+fn deleted_key_does_not_return_after_compaction() {
     let mut store = Store::new();
     store.put(b"gone", b"1");
     store.put(b"kept", b"1");
@@ -582,7 +582,7 @@ fn flushes_and_exchanges_of_spaces_are_respected() {
 
 /// Another thread can change the records being copied at any write to an output.
 #[test]
-fn what_changes_during_a_merge_is_respected() {
+fn changes_during_compaction_are_preserved() {
     for change in 0..6 {
         let mut store = Store::new();
         for n in 0..40u8 {
@@ -737,7 +737,7 @@ fn a_record_larger_than_a_segment_moves_too() {
 }
 
 #[test]
-fn a_damaged_segment_is_left_alone() {
+fn corrupt_segment_is_skipped() {
     let mut store = Store::new();
     store.put(b"a", &[1; 30_000]);
     store.put(b"dead", &[1; 2_000]);
@@ -818,7 +818,7 @@ impl Rng {
 
 /// Random writes between random rounds, some of which fail in the middle.
 #[test]
-fn whatever_is_merged_when_the_files_tell_the_truth() {
+fn random_compactions_preserve_the_data_in_the_files() {
     for seed in seeds(30) {
         println!("FERRIC_TEST_SEED={seed}");
         let mut rng = Rng(seed);

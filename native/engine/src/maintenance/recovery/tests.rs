@@ -169,7 +169,7 @@ fn remove_checkpoints(io: &SimIo) {
 }
 
 #[test]
-fn of_all_segments_the_highest_sequence_counts() {
+fn the_highest_sequence_wins_across_segments() {
     for hint in [true, false] {
         let io = SimIo::new();
         let engine = open(&io);

@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_million_keys_of_one_second_go_in_a_few_rounds_and_short_holds() {
+    fn a_million_keys_expire_in_a_few_rounds_with_short_lock_holds() {
         const KEYS: u32 = 1_000_000;
         let (Recovered { core, .. }, clock) = store();
         // Two keys stay: one never expires, and one expires later.
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_store_loses_a_key_within_the_second_in_which_it_expires() {
+    fn a_small_store_removes_a_key_within_the_second_of_its_expiry() {
         let (Recovered { core, .. }, clock) = store();
         (0..100).for_each(|n| put(&core, n, NOW_MS + 300 + u64::from(n % 2) * 400));
         let mut expiry = Expiry::new(&core);
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_sets_the_clock_to_does_not_change_which_key_was_used_last() {
+    fn clock_steps_do_not_change_idle_times() {
         let (Recovered { core, .. }, clock) = store();
         let mut expiry = Expiry::new(&core);
         let idle_s = |n: u32| {
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn an_access_long_ago_does_not_come_round() {
+    fn an_old_access_time_does_not_wrap_around() {
         let (Recovered { core, .. }, clock) = store();
         (0..20_000).for_each(|n| put(&core, n, 0));
         // Without expiry, too.

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_heap_is_trimmed_once_after_a_large_and_lasting_drop() {
+    fn the_heap_is_trimmed_once_after_a_large_sustained_drop() {
         let mut trimmer = HeapTrimmer::default();
         let mut trims =
             |mib: u64, rounds: u32| (0..rounds).filter(|_| trimmer.is_due(mib << 20, 0)).count();

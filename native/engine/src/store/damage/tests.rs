@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_line_names_file_place_and_key_and_shows_no_more_of_it_than_fits() {
+fn a_message_has_file_offset_and_truncated_key() {
     let mut key = DamagedKey {
         space: Some(3),
         key: Some(b"a\"\n".to_vec()),

@@ -384,7 +384,7 @@ fn accounts(core: &Core) -> Result<(), String> {
 }
 
 #[test]
-fn objects_are_what_maps_are() {
+fn objects_match_a_map_model() {
     let (mut evicted, mut loaded, mut base_rewrites) = (0, 0, 0);
     for seed in 1..=4 {
         let mut store = Store::new(seed, BUDGET);

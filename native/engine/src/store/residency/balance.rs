@@ -113,19 +113,19 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_is_all_in_memory() {
+    fn all_segments_stay_in_memory_if_they_fit() {
         let Plan { mut warm, cache } = plan(1000, segments(9, true));
         warm.sort_unstable();
         assert_eq!((warm, cache), ((0..9).collect(), 100));
     }
 
     #[test]
-    fn what_does_not_fit_leaves_the_newest_of_the_log() {
+    fn only_the_newest_log_segments_stay_if_not_all_fit() {
         assert_eq!(plan(1000, segments(11, true)), Plan { warm: vec![10, 9], cache: 800 });
     }
 
     #[test]
-    fn what_was_put_out_comes_back_only_with_room_to_spare() {
+    fn evicted_segments_are_reloaded_only_with_headroom() {
         assert_eq!(plan(1000, segments(10, true)).cache, 0);
         assert_eq!(plan(1000, segments(10, false)).warm, [9, 8]);
         assert_eq!(plan(1100, segments(10, false)).warm.len(), 10);
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_divided_by_use() {
+    fn a_tight_budget_is_divided_by_use() {
         assert_eq!(divide(1000, 900, 5000, uses(30, 10)), (750, 250));
         assert_eq!(divide(1000, 900, 5000, uses(0, 10)), (125, 875));
         assert_eq!(divide(1000, 900, 5000, uses(10, 0)), (875, 125));

@@ -287,7 +287,7 @@ fn objects_from_before_a_start_are_kept_for_the_undo_period_which_restarts_do_no
 }
 
 #[test]
-fn an_archive_snapshot_lets_go_of_the_segments_that_leave() {
+fn an_archive_snapshot_releases_offloaded_segments() {
     let (node, model) = Node::with_remote(25, 60);
     let options = node.options(0);
     let tier = CloudTier::of(&options.cloud).expect("a tier");

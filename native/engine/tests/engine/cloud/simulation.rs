@@ -23,7 +23,7 @@ fn copy_of(bucket: &SimulatedBucket) -> SimulatedBucket {
 }
 
 #[test]
-fn a_crash_at_any_step_of_leaving_and_returning_loses_nothing() {
+fn a_crash_at_any_step_of_upload_and_download_loses_nothing() {
     let (node, mut model) = (Node::new(30), Model::new());
     let options = CloudOptions { delete_delay: Duration::ZERO, ..node.cloud(0) };
     let tier = CloudTier::new(options);

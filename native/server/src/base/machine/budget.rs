@@ -140,7 +140,7 @@ mod tests {
     const MACHINE: (&str, &str) = ("/proc/meminfo", "MemTotal:  8388608 kB\nMemFree: 1 kB\n");
 
     #[test]
-    fn a_start_ends_for_good_before_memory_runs_out() {
+    fn startup_fails_permanently_before_memory_runs_out() {
         assert_eq!(start_guard(GIB, || GIB / 2)(), Ok(()));
         let used = AtomicU64::new(GIB - MIN);
         let guard = start_guard(GIB, || used.swap(0, Ordering::Relaxed));
@@ -150,12 +150,12 @@ mod tests {
     }
 
     #[test]
-    fn of_a_machine_without_groups() {
+    fn budget_without_cgroups_uses_machine_memory() {
         assert_eq!(share_of(&[MACHINE]), 8 * GIB / 100 * 60);
     }
 
     #[test]
-    fn of_the_smallest_limit_above() {
+    fn budget_uses_the_smallest_ancestor_limit() {
         let files = [
             MACHINE,
             ("/proc/self/cgroup", "0::/outer/inner\n"),
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn of_the_smaller_of_two_limits() {
+    fn budget_uses_the_smaller_of_max_and_high() {
         for (max, high, expected) in [
             ("max", "1073741824", GIB),
             ("2147483648", "1073741824", GIB),
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_container_that_sees_only_itself() {
+    fn budget_uses_the_root_limit_in_a_container() {
         let files = [
             MACHINE,
             ("/proc/self/cgroup", "0::/../host/path\n"),
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn of_the_first_version_of_groups() {
+    fn budget_uses_cgroup_v1_limits() {
         let files = [
             MACHINE,
             ("/proc/self/cgroup", "5:cpu,cpuacct:/a\n4:memory:/a\n"),
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_parent_group_that_is_not_visible() {
+    fn budget_uses_the_limit_of_a_hidden_parent() {
         let files = [
             MACHINE,
             ("/proc/self/cgroup", "4:memory:/task/container\n"),
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn is_never_too_small() {
+    fn budget_is_never_below_the_minimum() {
         assert_eq!(share_of(&[]), MIN);
         assert_eq!(share_of(&[("/proc/meminfo", "MemTotal: 1000 kB\n")]), MIN);
     }

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_are_told_from_variables_by_their_number() {
+    fn argument_count_separates_arguments_from_variables() {
         let found = parse(3, b"/bin/erl\0\0\0\0erl\0\0A=1\0B=2\0C=\0\0\0main_stack=\0");
         let expected =
             StartStrings { arguments: b"erl\0\0A=1\0".into(), environment: b"B=2\0C=\0".into() };

@@ -27,7 +27,7 @@ fn run(server: &Server, session: &mut Session, command: &str) -> String {
 }
 
 #[test]
-fn users_log_in_and_do_what_they_may() {
+fn users_log_in_and_are_limited_by_their_rules() {
     let mut fixture = Fixture::new();
     let denied = "-NOPERM this user has no permissions to";
     for (command, reply) in [
@@ -54,7 +54,7 @@ fn users_log_in_and_do_what_they_may() {
 }
 
 #[test]
-fn rules_that_change_hold_at_once_everywhere() {
+fn rule_changes_apply_to_queued_commands() {
     let mut fixture = Fixture::new();
     fixture.run("ACL SETUSER bob on nopass +@all ~*");
     let mut bob = another(&fixture);
@@ -74,7 +74,7 @@ fn rules_that_change_hold_at_once_everywhere() {
 }
 
 #[test]
-fn a_client_that_waits_gets_nothing_it_may_not_have_any_more() {
+fn a_blocked_client_is_denied_after_losing_key_access() {
     let mut fixture = Fixture::new();
     fixture.run("ACL SETUSER bob on nopass +@all ~*");
     let mut bob = another(&fixture);
@@ -102,7 +102,7 @@ fn a_user_that_is_removed_is_disconnected() {
 }
 
 #[test]
-fn subscribers_go_when_their_channel_is_taken_away() {
+fn subscribers_are_disconnected_when_their_channel_is_revoked() {
     let mut fixture = Fixture::new();
     for (topic, kept, taken) in [
         ("SUBSCRIBE a1", "resetchannels &a*", "resetchannels &b"),
@@ -186,7 +186,7 @@ fn passwords_may_be_kept_as_slow_hashes() {
 }
 
 #[test]
-fn a_slow_password_is_there_once_and_can_be_removed() {
+fn an_argon2_password_is_stored_once_and_can_be_removed() {
     let mut fixture = Fixture::new();
     fixture.run("ACL SETUSER ann on >old >other");
     fixture.run("CONFIG SET password-hash argon2id");
@@ -245,7 +245,7 @@ fn denials_are_logged_and_counted() {
 }
 
 #[test]
-fn sort_reads_no_key_that_its_user_may_not() {
+fn sort_by_and_get_need_access_to_all_keys() {
     let mut fixture = Fixture::new();
     fixture.run("RPUSH list 1");
     fixture.run("ACL SETUSER bob on nopass (+sort ~list)");
@@ -309,7 +309,7 @@ fn disabled_commands_do_not_exist() {
 }
 
 #[test]
-fn who_guesses_passwords_waits_before_each() {
+fn repeated_failed_logins_are_delayed() {
     let open = ServerOptions { protected_mode: false, ..Default::default() };
     let mut fixture = Fixture::with(open, |_| {});
     fixture.run("ACL SETUSER bob on >secret");

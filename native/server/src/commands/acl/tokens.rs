@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_as_good_as_its_user_and_password() {
+    fn a_token_needs_an_enabled_user_and_its_password() {
         let mut fixture = Fixture::new();
         fixture.run(USER);
         let token = create(&mut fixture, "");
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_token_is_refused() {
+    fn invalid_token_commands_are_refused() {
         let mut fixture = Fixture::new();
         fixture.run(USER);
         for (args, error) in [

@@ -486,7 +486,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_for_people() {
+    fn sizes_are_formatted_with_units() {
         let shown = [0, 1023, 1024, 990_384, 25_276_510_208].map(human);
         assert_eq!(shown, ["0B", "1023B", "1.00K", "967.17K", "23.54G"]);
     }

@@ -272,7 +272,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn merging_is_paused_and_resumed() {
+    fn compaction_is_paused_and_resumed() {
         let mut fixture = Fixture::new();
         for (command, state) in [("PAUSE", "paused"), ("RESUME", "idle"), ("NOW", "idle")] {
             let args = ["FERRICSTORE.MERGE".as_bytes(), command.as_bytes()];

@@ -112,7 +112,7 @@ impl Gate for Nodes {
 }
 
 #[test]
-fn the_ordinary_port_answers_as_without_the_others() {
+fn the_ordinary_port_stays_standalone() {
     let fixture = server(None, &[]);
     Client::of(&fixture, PLAIN).expect(&[
         ("CLUSTER SLOTS", "cluster support disabled"),

@@ -74,7 +74,7 @@ fn ask(server: &Server, command: &str) -> String {
 }
 
 #[test]
-fn keys_go_once_they_have_arrived() {
+fn keys_are_deleted_once_the_target_has_them() {
     with_target(3, |source, target, port| {
         source.run("MSET a 1 b 2 c 3");
         source.run("PEXPIRE b 1000000");
@@ -106,7 +106,7 @@ fn keys_go_once_they_have_arrived() {
 }
 
 #[test]
-fn what_is_changed_on_its_way_is_sent_again() {
+fn a_key_changed_in_flight_is_sent_again() {
     with_target(4, |source, target, port| {
         source.run("MSET a 1 b 1");
         let command = format!("MIGRATE 127.0.0.1 {port} a 0 5000");
@@ -127,7 +127,7 @@ fn what_is_changed_on_its_way_is_sent_again() {
 }
 
 #[test]
-fn keys_stay_when_the_other_server_took_them_elsewhere() {
+fn keys_stay_if_select_or_auth_fails_on_the_target() {
     with_target(2, |source, target, port| {
         source.run("SET a 1");
         let refused = "-ERR Target instance replied with error: ERR DB index is out of range\r\n";
@@ -146,7 +146,7 @@ fn keys_stay_when_the_other_server_took_them_elsewhere() {
 }
 
 #[test]
-fn without_a_server_there_nothing_happens_here() {
+fn an_unreachable_target_or_invalid_call_changes_nothing() {
     let mut source = Fixture::asynchronous();
     source.run("SET a 1");
     let free = TcpListener::bind("127.0.0.1:0").expect("a free port");

@@ -52,7 +52,7 @@ fn subscribing_counts() {
 }
 
 #[test]
-fn a_subscriber_of_resp2_may_do_little() {
+fn a_resp2_subscriber_is_limited_to_pubsub_commands() {
     let mut fixture = Fixture::new();
     fixture.run("SUBSCRIBE a");
     for (command, name) in [("GET a", "get"), ("CLIENT LIST", "client|list"), ("MULTI", "multi")] {
@@ -68,7 +68,7 @@ fn a_subscriber_of_resp2_may_do_little() {
 }
 
 #[test]
-fn messages_come_to_who_sends_nothing_and_into_the_middle_of_a_command() {
+fn messages_reach_idle_clients_and_those_with_a_partial_command() {
     let mut fixture = Fixture::new();
     let mut other = fixture.server.connect(local_peer(7)).expect("accepted");
     for (hello, first) in [("PING", '*'), ("HELLO 3", '>')] {
@@ -153,7 +153,7 @@ fn confirmations_and_messages_are_sent_without_replies() {
 }
 
 #[test]
-fn what_others_see() {
+fn introspection_commands_show_subscriptions() {
     let mut fixture = Fixture::new();
     let mut other = fixture.server.connect(local_peer(7)).expect("accepted");
     run(&fixture.server, &mut other, "SUBSCRIBE a b\nPSUBSCRIBE p*\nSSUBSCRIBE s");

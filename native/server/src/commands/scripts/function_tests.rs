@@ -27,7 +27,7 @@ impl Fixture {
 }
 
 #[test]
-fn libraries_survive_restarts_and_whatever_happens_to_databases() {
+fn libraries_survive_restarts_flushes_and_swaps() {
     let mut fixture = Fixture::new();
     assert_eq!(fixture.say(&["FUNCTION", "LOAD", &library("f", "7")]), "$1\r\nf\r\n");
     assert_eq!(fixture.run("DBSIZE"), ":0\r\n");
@@ -55,7 +55,7 @@ fn libraries_survive_restarts_and_whatever_happens_to_databases() {
 }
 
 #[test]
-fn a_transaction_sees_its_own_libraries_and_others_when_it_is_done() {
+fn libraries_of_a_transaction_are_private_until_it_commits() {
     let mut fixture = Fixture::new();
     let mut other = fixture.server.connect(local_peer(2)).expect("accepted");
     fixture.run("MULTI");
@@ -127,7 +127,7 @@ fn restoring_is_all_or_nothing() {
 
 /// Earlier releases kept the texts of all libraries in one value.
 #[test]
-fn libraries_of_earlier_releases_are_there_and_can_be_changed() {
+fn libraries_of_earlier_releases_load_and_can_be_changed() {
     let fixture = Fixture::new();
     let texts = [library("a", "1"), library("b", "2")];
     let texts = ferric_rdb::functions::write(texts.iter().map(|text| text.as_bytes()));

@@ -44,7 +44,7 @@ fn a_script_that_is_run_again_with_more_keys_replies_once() {
 }
 
 #[test]
-fn what_a_script_has_done_before_an_error_stays() {
+fn writes_before_a_script_error_are_kept() {
     let mut fixture = Fixture::new();
     let reply = fixture.eval("redis.call('SET', 'a', 'x') redis.call('INCR', 'a')", &["a"], &[]);
     assert!(reply.starts_with("-ERR value is not an integer or out of range script: "), "{reply}");
@@ -79,7 +79,7 @@ fn scripts_are_known_by_their_digest_until_they_are_flushed() {
 
 /// An endless script is killed from another connection, and has no effect.
 #[test]
-fn a_script_that_is_killed_has_done_nothing() {
+fn a_killed_script_has_no_effect() {
     let mut fixture = Fixture::new();
     let server = &fixture.server;
     let mut other = server.connect(local_peer(7)).expect("accepted");

@@ -46,7 +46,7 @@ fn commands_see_what_those_before_them_did() {
 
 /// Collecting statistics takes the locks that EXEC holds.
 #[test]
-fn figures_within_a_transaction() {
+fn statistics_work_within_a_transaction() {
     let mut fixture = Fixture::new();
     all(
         &mut fixture,
@@ -210,7 +210,7 @@ fn objects_of_every_kind_change_several_times() {
 /// Changes of a watched key, as Redis defines them: some commands always count, and the commands of
 /// stream consumers never do.
 #[test]
-fn what_ends_a_watch() {
+fn a_watch_breaks_on_the_same_commands_as_in_redis() {
     let mut fixture = Fixture::new();
     let mut other = fixture.server.connect(local_peer(9)).expect("accepted");
     let stream = "XADD k 1-1 a b;XADD k 2-1 a b;XGROUP CREATE k g 0;XREADGROUP GROUP g c COUNT 1 STREAMS k >";
@@ -247,7 +247,7 @@ fn what_ends_a_watch() {
 }
 
 #[test]
-fn commands_keep_their_words_until_exec_however_many_and_short_they_are() {
+fn queued_commands_keep_many_and_empty_arguments() {
     let mut fixture = Fixture::new();
     let mut many = vec![&b"RPUSH"[..], b"list"];
     many.extend([&b""[..], b"a", b"", b"bc"].iter().cycle().take(200));

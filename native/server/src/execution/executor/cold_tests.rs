@@ -118,7 +118,7 @@ fn a_command_with_many_keys_gets_them_all() {
 }
 
 #[test]
-fn writes_to_cold_keys_change_what_was_there() {
+fn writes_to_cold_keys_see_their_stored_values() {
     let mut fixture = larger_than_memory(ServerOptions::default());
     let input = b"SETRANGE k1 0 abc\r\nGETRANGE k1 0 3\r\nRENAME k2 moved\r\nEXISTS k2 moved\r\n\
         DEL k3 k4 nosuch\r\nSETNX k5 x\r\nSET k6 y XX\r\nGET k6\r\nCOPY k7 copied\r\n\
@@ -129,7 +129,7 @@ fn writes_to_cold_keys_change_what_was_there() {
 }
 
 #[test]
-fn keys_that_nobody_names_are_found_on_disk() {
+fn randomkey_scan_and_keys_find_cold_keys() {
     let mut fixture = larger_than_memory(ServerOptions::default());
     for _ in 0..50 {
         let (out, stops) = finish(&mut fixture, b"RANDOMKEY\r\n");
@@ -153,7 +153,7 @@ fn keys_that_nobody_names_are_found_on_disk() {
 }
 
 #[test]
-fn a_command_with_too_few_words_behind_a_cold_key_is_refused() {
+fn a_command_with_too_few_arguments_after_a_cold_key_is_refused() {
     let mut fixture = larger_than_memory(ServerOptions::default());
     let input = [encode(&[b"GET", b"k0"]), encode(&[b"MIGRATE", b"host"])].concat();
     let (out, stops) = finish(&mut fixture, &input);
@@ -254,7 +254,7 @@ fn measure_disk(fixture: &Fixture, capacity: u64) {
 }
 
 #[test]
-fn a_full_disk_refuses_writes_until_there_is_room() {
+fn a_full_disk_refuses_writes_until_there_is_space() {
     let mut fixture = with_full_disk(&["SET kept 1"]);
     assert_eq!(finish(&mut fixture, b"GET kept\r\n").0, b"$1\r\n1\r\n");
     assert_eq!(finish(&mut fixture, b"PING\r\n").0, FULL.as_bytes());

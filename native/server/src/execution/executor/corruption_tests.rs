@@ -164,7 +164,7 @@ fn check_salvage(disk: &SimIo, contents: &Contents) {
 }
 
 #[test]
-fn after_one_flipped_bit_every_key_is_right_or_named() {
+fn after_one_flipped_bit_every_key_is_intact_or_reported() {
     let (intact, contents) = filled();
     for seed in seeds(60) {
         let disk = intact.snapshot();
@@ -177,7 +177,7 @@ fn after_one_flipped_bit_every_key_is_right_or_named() {
 
 /// A compacted segment that is less than half full has no hint to name a record.
 #[test]
-fn damage_without_a_hint_is_named_at_once_and_goes_with_its_keys() {
+fn corruption_without_a_hint_is_reported_until_its_keys_are_deleted() {
     let mut fixture = Fixture::with(ServerOptions::default(), |it| {
         configure(it, "store");
         it.compression = ferric_engine::Compression::None;

@@ -72,7 +72,7 @@ const DAMAGED: &str =
     "-ERR the key's record on disk is damaged; FERRICSTORE.DAMAGED says where\r\n";
 
 #[test]
-fn a_damaged_key_is_an_error_and_no_other_command_is() {
+fn only_commands_that_read_a_damaged_key_fail() {
     let mut fixture = with_corruption(&["k7", "h", "l"]);
     for command in ["GET k7", "STRLEN k7", "HGET h f1", "LLEN l", "APPEND k7 x", "HSET h f1 x"] {
         assert_eq!(fixture.run(command), DAMAGED, "{command}");
@@ -143,7 +143,7 @@ fn run_words(fixture: &mut Fixture, args: &[&[u8]]) -> String {
 }
 
 #[test]
-fn damaged_keys_are_given_up_like_others_and_go_with_their_database() {
+fn damaged_keys_can_be_evicted_and_flushed() {
     let mut fixture = with_corruption(&["k7", "k8", "h"]);
     for key in ["k7", "k8"] {
         assert_eq!(fixture.run(&format!("GET {key}")), DAMAGED);

@@ -110,7 +110,7 @@ fn any_command_may_follow_a_quick_one() {
 }
 
 #[test]
-fn replies_wait_for_what_they_depend_on() {
+fn replies_wait_until_their_writes_are_durable() {
     let mut fixture = Fixture::new();
     let stuck = fixture.stop_disk();
     let (_, written) = fixture.feed(b"SET a 1\r\n");
@@ -325,7 +325,7 @@ fn with_password() -> Fixture {
 }
 
 #[test]
-fn nothing_without_authentication() {
+fn commands_need_authentication() {
     let mut fixture = with_password();
     let cases = [
         ("GET a", "-NOAUTH Authentication required.\r\n"),
@@ -405,7 +405,7 @@ fn time_comes_from_the_caller() {
 }
 
 #[test]
-fn a_script_whose_batch_began_earlier_sees_no_earlier_time_than_the_one_before_it() {
+fn time_never_decreases_between_scripts() {
     let mut fixture = Fixture::new();
     let script = "local time = redis.call('TIME') local now = time[1] * 1000000 + time[2] \
                   local last = redis.call('SET', KEYS[1], string.format('%.0f', now), 'GET') \
@@ -420,7 +420,7 @@ fn a_script_whose_batch_began_earlier_sees_no_earlier_time_than_the_one_before_i
 }
 
 #[test]
-fn calls_are_commands_of_their_own() {
+fn call_runs_a_single_command() {
     let mut fixture = Fixture::new();
     let mut out = Vec::new();
     let stuck = fixture.stop_disk();

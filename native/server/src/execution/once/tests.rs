@@ -163,7 +163,7 @@ fn ids_belong_to_users_who_need_the_rights_for_the_command() {
 }
 
 #[test]
-fn wrong_calls_say_why_and_use_no_id() {
+fn invalid_calls_report_the_cause_and_use_no_id() {
     let mut fixture = Fixture::new();
     for (command, why) in [
         ("ONCE  60 INCR n", "1 to 256 bytes"),
@@ -309,7 +309,7 @@ fn a_reply_that_is_too_large_changes_nothing() {
 }
 
 #[test]
-fn the_limit_refuses_only_new_ids_and_has_ways_out() {
+fn the_limit_refuses_only_new_ids_until_raised_or_flushed() {
     let mut fixture = Fixture::new();
     fixture.run("CONFIG SET once-max-ids 2");
     expect(&mut fixture, &[("ONCE a 60 INCR n", ":1\r\n"), ("ONCE b 60 INCR n", ":2\r\n")]);

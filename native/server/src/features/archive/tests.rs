@@ -62,7 +62,7 @@ fn create(disk: &SimIo, name: &str) {
 }
 
 #[test]
-fn a_restore_leaves_alone_what_gets_into_the_directory_just_before_its_lock() {
+fn a_restore_keeps_files_created_just_before_its_lock() {
     let dir = ArchiveDir::new();
     let fixture = start(SimIo::new(), dir.options(false));
     assert!(fixture.server.flush_archive(TIMEOUT));
@@ -189,7 +189,7 @@ fn a_full_backlog_refuses_all_but_deletions_until_the_archive_is_back() {
 }
 
 #[test]
-fn no_tool_takes_an_unfinished_restore_for_a_store() {
+fn tools_refuse_an_unfinished_restore() {
     let fixture = start(SimIo::new(), ServerOptions::default());
     fixture.server.engine().close().expect("closed");
     let (io, dir): (Arc<dyn Io>, _) = (Arc::new(fixture.disk.clone()), Path::new(DIR));

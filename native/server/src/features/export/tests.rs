@@ -157,7 +157,7 @@ fn has_copies(disk: &SimIo) -> bool {
 }
 
 #[test]
-fn an_export_has_the_state_at_its_start_whatever_is_written_meanwhile() {
+fn an_export_is_unaffected_by_concurrent_writes() {
     let mut fixture = filled();
     assert!(fixture.server.engine().stats().pages_written > 0);
     let before = state(&mut fixture);
@@ -173,7 +173,7 @@ fn an_export_has_the_state_at_its_start_whatever_is_written_meanwhile() {
 }
 
 #[test]
-fn what_a_target_cannot_hold_is_named_and_left_out_only_on_request() {
+fn unsupported_data_is_reported_and_skipped_only_on_request() {
     let mut fixture = Fixture::new();
     run_all(&mut fixture, "SET s v; HSET h a 1; HEXPIRE h 9999 FIELDS 1 a; JSON.SET j\x01 $ 1");
     run_all(&mut fixture, "XADD x IDMP p i * f v; SELECT 3; CF.ADD cf a");

@@ -465,7 +465,7 @@ fn a_source_that_restarts_empty_does_not_wipe_the_copy() {
 }
 
 #[test]
-fn start_replaces_data_only_when_told_to() {
+fn start_replaces_data_only_with_replace() {
     let rig = Rig::new();
     let refused = rig.follow("SELECT 5, SET own 1, FERRICSTORE.FOLLOW START", "");
     assert!(refused.starts_with("-ERR the store is not empty"), "{refused}");
@@ -493,7 +493,7 @@ fn unsuitable_sources_are_named_before_anything_is_deleted() {
 }
 
 #[test]
-fn a_restored_backup_follows_again_only_when_told_to() {
+fn a_restored_backup_follows_again_only_after_resume() {
     let (rig, mut source) = Rig::following(&[]);
     let offset = source.commit("INCR n");
     let (sender, done) = mpsc::channel();
@@ -582,7 +582,7 @@ fn large_stream(commands: &str) -> (Rig, Vec<u8>) {
 }
 
 #[test]
-fn a_stream_in_pieces_keeps_its_idempotence_and_its_groups() {
+fn a_chunked_stream_keeps_its_idempotence_and_its_groups() {
     let (original, snapshot) = large_stream(&format!(
         "XGROUP CREATE s ahead 0 ENTRIESREAD 50, XGROUP CREATE s g 0, \
          XREADGROUP GROUP g c STREAMS s >, XNACK s g FAIL IDS 1 2-0, \
@@ -607,7 +607,7 @@ fn a_stream_in_pieces_keeps_its_idempotence_and_its_groups() {
 }
 
 #[test]
-fn a_stream_in_pieces_may_consist_of_idempotence_records_alone() {
+fn a_chunked_stream_may_consist_of_idempotence_records_alone() {
     let mut random = fastrand::Rng::with_seed(2);
     let name: String = (0..4000).map(|_| random.alphanumeric()).collect();
     let add = format!("XADD s IDMP p {name} * f v");
@@ -623,7 +623,7 @@ fn a_stream_in_pieces_may_consist_of_idempotence_records_alone() {
 }
 
 #[test]
-fn a_stream_in_pieces_does_not_silently_lose_a_deleted_pending_entry() {
+fn a_chunked_stream_does_not_silently_lose_a_deleted_pending_entry() {
     for (change, name) in [("PING", "XCLAIM"), ("XNACK s g FAIL IDS 1 2-0", "XNACK")] {
         let (_, snapshot) = large_stream(&format!(
             "XGROUP CREATE s g 0, XREADGROUP GROUP g c STREAMS s >, {change}, XDEL s 2-0"

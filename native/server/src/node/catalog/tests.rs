@@ -248,7 +248,7 @@ fn a_transaction_that_is_rolled_back_changes_nothing() {
 }
 
 #[test]
-fn clients_of_a_user_lose_what_it_loses() {
+fn clients_are_disconnected_when_their_access_is_revoked() {
     let mut leader = Node::leader(ServerOptions::default(), "user shop on >s &* +@all\n");
     for change in ["ACL SETUSER shop resetchannels", "ACL DELUSER shop"] {
         leader.ok(&["ACL SETUSER shop allchannels"]);

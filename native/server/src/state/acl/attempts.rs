@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_grow_for_the_address_alone_and_end() {
+    fn delays_grow_per_address_and_expire() {
         let attempts = LoginThrottle::default();
         let (guessing, other) = (peer("10.0.0.1:5"), peer("10.0.0.2:5"));
         (0..FREE_FAILURES).for_each(|_| attempts.failed(&guessing, 0));

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_one_is_quick_once_it_was_right() {
+    fn a_verified_argon2_password_is_cached() {
         let made = Password::slow_of(b"abc").expect("random numbers");
         let slow = Password::parse(made.to_string().as_bytes()).expect("one of ours");
         assert_eq!(slow, made);

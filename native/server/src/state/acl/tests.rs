@@ -34,7 +34,7 @@ fn check(user: &User, command: &str) -> Result<(), Denied> {
 }
 
 #[test]
-fn rules_about_commands_are_kept_without_the_void_ones() {
+fn superseded_command_rules_are_dropped() {
     for (rules, kept) in [
         ("", "-@all"),
         ("+get +get", "-@all +get"),
@@ -192,7 +192,7 @@ fn every_category_of_the_table_is_known() {
 }
 
 #[test]
-fn a_file_of_users_is_taken_as_a_whole() {
+fn an_acl_file_with_any_error_is_rejected() {
     let parse = |text: &str| parse("u.acl".as_ref(), text.as_bytes(), false);
     let users = parse("\nuser a on +get\r\n  user b (~x +get ) \n").expect("a good file");
     assert_eq!(users.len(), 2);

@@ -74,7 +74,7 @@ fn clients_are_served_in_the_order_in_which_they_came() {
 }
 
 #[test]
-fn who_has_waited_gets_what_has_changed_first() {
+fn a_waiter_is_served_from_the_key_that_changed_first() {
     let mut fixture = Fixture::new();
     let mut list = Waiting::with(&fixture, "BLPOP a b c 0");
     let mut streams = Waiting::with(&fixture, "XREAD BLOCK 0 STREAMS s t $ $");
@@ -92,7 +92,7 @@ fn who_has_waited_gets_what_has_changed_first() {
 }
 
 #[test]
-fn a_transaction_is_done_before_anybody_is_served() {
+fn waiters_are_served_after_the_whole_transaction() {
     let mut fixture = Fixture::new();
     let mut waiting = Waiting::with(&fixture, "BLPOP l 0");
     for args in ["MULTI", "RPUSH l 1", "DEL l", "EXEC"] {
@@ -106,7 +106,7 @@ fn a_transaction_is_done_before_anybody_is_served() {
 }
 
 #[test]
-fn who_is_served_may_serve_others() {
+fn serving_a_waiter_can_unblock_others() {
     let mut fixture = Fixture::new();
     let mut last = Waiting::with(&fixture, "BLPOP c 0");
     let mut second = Waiting::with(&fixture, "BLMOVE b c LEFT LEFT 0");
@@ -133,7 +133,7 @@ fn a_reply_waits_for_the_log_as_the_change_does() {
 }
 
 #[test]
-fn a_wait_ends_by_time_or_by_an_administrator_or_with_the_client() {
+fn a_wait_ends_on_timeout_unblock_or_disconnect() {
     let mut fixture = Fixture::new();
     let mut timed = Waiting::with(&fixture, "BLPOP l 0.01");
     timed.session.end_wait();
@@ -151,7 +151,7 @@ fn a_wait_ends_by_time_or_by_an_administrator_or_with_the_client() {
 }
 
 #[test]
-fn what_is_sent_meanwhile_is_answered_afterwards() {
+fn commands_behind_a_blocked_one_are_answered_after_it() {
     let mut fixture = Fixture::new();
     let mut session = fixture.server.connect(local_peer(9)).expect("accepted");
     let input = [command("BLPOP l 0"), command("PING")].concat();
@@ -163,7 +163,7 @@ fn what_is_sent_meanwhile_is_answered_afterwards() {
 }
 
 #[test]
-fn a_stream_serves_everybody_and_a_group_one() {
+fn an_entry_serves_all_readers_but_one_group_consumer() {
     let mut fixture = Fixture::new();
     fixture.run("XGROUP CREATE s g $ MKSTREAM");
     let mut readers: Vec<Waiting> =
@@ -194,7 +194,7 @@ fn reply_after(lines: &[&str]) -> String {
 }
 
 #[test]
-fn a_client_of_a_group_is_told_when_that_goes() {
+fn a_group_consumer_is_unblocked_when_its_group_is_removed() {
     for line in ["DEL s", "SET s 1", "RENAME s t", "MOVE s 1", "SWAPDB 0 1", "PEXPIREAT s 1"] {
         assert_eq!(reply_after(&[line]), GONE, "{line}");
     }
@@ -206,7 +206,7 @@ fn a_client_of_a_group_is_told_when_that_goes() {
 
 /// Nothing else accesses the expiring stream, so the client's process sets a timer.
 #[test]
-fn a_client_of_a_group_is_told_when_its_stream_expires() {
+fn a_group_consumer_is_unblocked_when_its_stream_expires() {
     let mut fixture = Fixture::new();
     fixture.run("XGROUP CREATE s g $ MKSTREAM");
     let mut waiting = Waiting::with(&fixture, OF_GROUP);
@@ -224,7 +224,7 @@ fn a_client_of_a_group_is_told_when_its_stream_expires() {
 }
 
 #[test]
-fn a_client_of_a_group_is_told_when_its_stream_is_evicted() {
+fn a_group_consumer_is_unblocked_when_its_stream_is_evicted() {
     let mut fixture = Fixture::new();
     fixture.run("XGROUP CREATE s g $ MKSTREAM");
     let mut waiting = Waiting::with(&fixture, OF_GROUP);
@@ -235,7 +235,7 @@ fn a_client_of_a_group_is_told_when_its_stream_is_evicted() {
 
 /// SWAPDB makes the key appear.
 #[test]
-fn an_exchange_of_databases_serves() {
+fn swapdb_serves_blocked_clients() {
     let mut fixture = Fixture::new();
     let mut waiting = Waiting::with(&fixture, "BLPOP l 0");
     fixture.run("SELECT 5");
@@ -246,7 +246,7 @@ fn an_exchange_of_databases_serves() {
 }
 
 #[test]
-fn who_asks_for_replicas_waits_for_nothing() {
+fn wait_for_replicas_times_out_on_a_single_server() {
     let mut fixture = Fixture::new();
     assert_eq!(fixture.run("WAIT 0 0"), ":0\r\n");
     assert_eq!(fixture.run("WAITAOF 1 0 0"), "*2\r\n:1\r\n:0\r\n");

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn the_soft_limit_has_a_time() {
+    fn the_soft_limit_applies_after_its_duration() {
         let limit = OutputLimit { hard: 100, soft: 10, soft_seconds: 2 };
         assert!(!limit.is_over_soft(10) && limit.is_over_soft(11));
         assert!(!limit.is_exceeded(100, Some(5_000), 7_000));

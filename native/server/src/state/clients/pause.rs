@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_go_on_in_the_order_in_which_they_came() {
+    fn paused_commands_resume_in_arrival_order() {
         let pause = Arc::<Pause>::default();
         let (one, two) = (client(1), client(2));
         let (mut first, mut second) = (None, None);

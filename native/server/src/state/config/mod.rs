@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_the_default_users() {
+    fn requirepass_sets_the_default_users_password() {
         let config = config();
         config.set(&[(b"requirepass", b"a\0b")]).expect("accepted");
         assert_eq!(value(&config, "requirepass"), "a\0b");

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_counts_until_the_start_says_something_else() {
+    fn a_saved_change_applies_until_the_startup_value_changes() {
         let before = config(100);
         assert_eq!(before.changes(), "");
         before.set(&[(b"maxclients", b"7"), (b"timeout", b"9")]).expect("accepted");
@@ -130,7 +130,7 @@ mod tests {
         assert!(config(100).apply_saved(b"nonsense").is_err());
     }
     #[test]
-    fn a_file_that_somebody_has_edited_is_understood() {
+    fn a_hand_edited_file_is_parsed() {
         let changed = config(100);
         for text in [
             "\u{feff}# mine\r\n\r\nmaxclients 100 -> 7\r\ntimeout 9",

@@ -60,7 +60,7 @@ fn a_message_reaches_each_subscription_once() {
 }
 
 #[test]
-fn what_a_transaction_changed_is_taken_back() {
+fn rollback_undoes_tentative_changes() {
     let registry = Arc::<PubSub>::default();
     let client = client(1);
     let mut own = Subscriptions::new(&registry, &client);
@@ -78,7 +78,7 @@ fn what_a_transaction_changed_is_taken_back() {
 }
 
 #[test]
-fn who_does_not_take_messages_is_disconnected() {
+fn a_slow_subscriber_is_disconnected() {
     let registry = Arc::<PubSub>::default();
     let big = "x".repeat(1000);
     // Hard limit; soft limit, after its time.
@@ -111,7 +111,7 @@ fn who_does_not_take_messages_is_disconnected() {
 }
 
 #[test]
-fn messages_are_taken_in_pieces() {
+fn messages_are_taken_in_chunks() {
     let registry = Arc::<PubSub>::default();
     let client = client(1);
     let mut own = Subscriptions::new(&registry, &client);

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_stays_that_was_forgotten_and_came_again_while_it_was_loaded() {
+    fn pinning_keeps_a_script_that_was_evicted_and_added_again() {
         let (mut known, count) = (ScriptCache::default(), MAX_EVALUATED as u64);
         let found = add(&mut known, 0);
         (1..=count).for_each(|number| drop(add(&mut known, number)));
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_is_there_once() {
+    fn a_script_is_cached_once() {
         let mut known = ScriptCache::default();
         let (first, second) = (add(&mut known, 7), add(&mut known, 7));
         assert!(Arc::ptr_eq(&first, &second));

@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn sampling_ends_when_nobody_asks() {
+    fn sampling_ends_without_queries() {
         let hot = HotKeys::default();
         let samples = || (0..1000).any(|_| hot.wants_sample());
         assert!(!samples());

@@ -551,7 +551,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_named_by_what_fits_into_a_line() {
+    fn error_kinds_are_sanitized_for_info() {
         let long = format!("{} text", "E".repeat(MAX_KIND_BYTES + 1));
         for (text, kind) in [
             ("WRONGTYPE Operation", "WRONGTYPE"),

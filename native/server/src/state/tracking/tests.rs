@@ -38,7 +38,7 @@ fn tracker(fixture: &Fixture, options: &str) -> Session {
 }
 
 #[test]
-fn a_reader_is_told_once_of_a_key_that_was_changed() {
+fn a_reader_is_notified_once_of_a_changed_key() {
     let mut fixture = Fixture::asynchronous();
     let mut reader = tracker(&fixture, "");
     run(&fixture.server, &mut reader, "GET a\nMGET b c\nSET d 1");
@@ -65,7 +65,7 @@ fn the_message_comes_after_the_reply_with_the_old_value() {
 }
 
 #[test]
-fn clients_with_prefixes_are_told_of_all_such_keys_at_once() {
+fn broadcast_clients_get_one_message_per_prefix() {
     let mut fixture = Fixture::asynchronous();
     let mut reader = tracker(&fixture, " BCAST PREFIX user: PREFIX x");
     let mut all = tracker(&fixture, " BCAST NOLOOP");
@@ -171,7 +171,7 @@ fn a_script_that_reads_registers_all_its_keys() {
 }
 
 #[test]
-fn what_was_flushed_while_nobody_tracked_is_not_told_later() {
+fn changes_while_tracking_is_off_are_not_reported_later() {
     let mut fixture = Fixture::asynchronous();
     let mut reader = tracker(&fixture, "");
     run(&fixture.server, &mut reader, "GET a\nGET b\nGET c\nCLIENT TRACKING off");
@@ -186,7 +186,7 @@ fn what_was_flushed_while_nobody_tracked_is_not_told_later() {
 }
 
 #[test]
-fn eviction_is_told_before_the_reply() {
+fn eviction_is_reported_before_the_reply() {
     let mut fixture = Fixture::asynchronous();
     // The client's own command is to evict the key, not the background thread.
     let engine = std::sync::Arc::clone(fixture.server.engine());
@@ -199,7 +199,7 @@ fn eviction_is_told_before_the_reply() {
 }
 
 #[test]
-fn options_that_do_not_fit() {
+fn invalid_options_are_refused() {
     let mut fixture = Fixture::asynchronous();
     for (options, reply) in [
         ("on PREFIX a", "-ERR PREFIX option requires BCAST mode to be enabled\r\n"),
@@ -221,7 +221,7 @@ fn options_that_do_not_fit() {
 /// cached number is never less than one that was acknowledged before the reader last polled for
 /// messages.
 #[test]
-fn no_cache_has_an_older_value_than_its_client_was_told_of() {
+fn no_cache_keeps_a_value_older_than_an_acknowledged_write() {
     const KEYS: usize = 3;
     const WRITES: u64 = 20_000;
     let fixture = Fixture::asynchronous();

@@ -68,7 +68,7 @@ fn affects_server(entry: &CommandEntry) -> bool {
 }
 
 #[test]
-fn no_command_takes_a_value_for_another() {
+fn every_command_withstands_every_value_type() {
     let mut fixture = Fixture::asynchronous();
     for (_, args) in calls().filter(|(entry, _)| !affects_server(entry)) {
         if !args.iter().any(|arg| arg == b"key") {
@@ -84,7 +84,7 @@ fn no_command_takes_a_value_for_another() {
 
 /// Commands that only extract another command's keys accept any arguments for it.
 #[test]
-fn no_number_is_too_much_for_who_looks_for_keys() {
+fn key_extraction_withstands_extreme_numbers() {
     let mut fixture = Fixture::asynchronous();
     for (entry, args) in calls() {
         let names = 1 + usize::from(entry.full_name.contains('|'));
@@ -106,7 +106,7 @@ fn no_number_is_too_much_for_who_looks_for_keys() {
 }
 
 #[test]
-fn no_number_is_too_much_for_any_command() {
+fn every_command_withstands_extreme_numbers() {
     let mut fixture = Fixture::asynchronous();
     // Strings of 512 MB are allowed otherwise, and slow to make.
     fixture.run("CONFIG SET proto-max-bulk-len 1mb");

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_may_have_been_written_last_is_right() {
+    fn only_the_last_or_an_in_doubt_value_is_accepted() {
         let mut large = Large::new(1);
         large.keys[0] = Written { last: 3, in_doubt: vec![2] };
         let check = |value| large.check(0, Some(&value));

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_overlaps_may_have_any_order() {
+    fn overlapping_operations_may_have_any_order() {
         let set = answered(Set(STEP), 0, 10, STEP);
         assert_eq!(check(&[set, answered(Get, 1, 9, None)]), Linearizability::Explained);
         assert_eq!(check(&[set, answered(Get, 1, 9, STEP)]), Linearizability::Explained);
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_never_answered_was_done_once_or_not_at_all() {
+    fn unanswered_operation_applies_at_most_once() {
         let maybe = unanswered(Increment, 0);
         let read = |value: Option<i64>, at| answered(Get, at, at + 1, value);
         assert_eq!(check(&[maybe, read(None, 5)]), Linearizability::Explained);

@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_wrote_is_noticed() {
+    fn unwritten_keys_are_detected() {
         assert!(error(&[("w0:s0", "0.1."), ("w0:s9", "0.0.")], COUNTED).contains("writer 0"));
         let (journal, load) = scene();
         let mut dump = holding(&[("w0:s0", "0.1.")], COUNTED);

@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_way_names_what_it_needs() {
+    fn each_grouping_encodes_its_commands_and_keys() {
         let command = |line: &str| line.split(' ').map(|word| word.into()).collect::<Args>();
         let commands = || vec![command("MSET a 1 b 2"), command("SWAPDB 1 2"), command("GET c")];
         let sent = |way: Grouping| {

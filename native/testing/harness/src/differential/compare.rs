@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_drawn_is_compared_where_there_is_no_choice() {
+    fn random_draws_are_compared_only_when_complete() {
         let (a, b) = ("*2\r\n$1\r\na\r\n$1\r\nb\r\n", "*2\r\n$1\r\nb\r\n$1\r\na\r\n");
         let other = "*2\r\n$1\r\nb\r\n$1\r\nc\r\n";
         assert!(equal("srandmember s 5000", a, b) && !equal("srandmember s 5000", a, other));
@@ -513,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn greetings_may_name_another_version() {
+    fn hello_replies_may_name_another_version() {
         let hello = |version: &str, mode: &str| {
             format!("*4\r\n$7\r\nversion\r\n$1\r\n{version}\r\n$4\r\nmode\r\n$1\r\n{mode}\r\n")
         };

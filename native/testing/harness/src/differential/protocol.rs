@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn greetings_are_made_anonymous() {
+    fn hello_replies_are_anonymized() {
         let text = |version, id| format!("x$7\r\nversion\r\n${version}\r\n$2\r\nid\r\n:{id}\r\ny");
         let one = anonymous(text("3\r\n1.0", 5).as_bytes());
         assert_eq!(one, anonymous(text("5\r\n1.2.3", 77).as_bytes()));

@@ -8,11 +8,11 @@ fn every_write_is_committed() {
 }
 
 #[test]
-fn no_hurry_is_overlooked() {
-    models::no_hurry_is_overlooked();
+fn an_urgent_request_wakes_the_committer() {
+    models::an_urgent_request_wakes_the_committer();
 }
 
 #[test]
-fn stopping_is_not_overlooked() {
-    models::stopping_is_not_overlooked();
+fn a_stop_request_is_not_lost() {
+    models::a_stop_request_is_not_lost();
 }

@@ -38,8 +38,8 @@ fn a_shrunk_table_has_everything() {
 }
 
 #[test]
-fn noting_an_access_undoes_nothing() {
-    models::noting_an_access_undoes_nothing();
+fn recording_an_access_does_not_undo_a_write() {
+    models::recording_an_access_does_not_undo_a_write();
 }
 
 #[test]

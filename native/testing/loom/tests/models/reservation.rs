@@ -8,8 +8,8 @@ fn a_frame_is_taken_when_its_records_are_there() {
 }
 
 #[test]
-fn what_is_sealed_is_not_written_anew() {
-    models::what_is_sealed_is_not_written_anew();
+fn a_sealed_record_is_not_overwritten() {
+    models::a_sealed_record_is_not_overwritten();
 }
 
 #[test]
@@ -23,6 +23,6 @@ fn records_stay_in_their_segment() {
 }
 
 #[test]
-fn no_record_is_overlooked() {
-    models::no_record_is_overlooked();
+fn every_record_wakes_the_committer() {
+    models::every_record_wakes_the_committer();
 }

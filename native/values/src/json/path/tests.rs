@@ -122,7 +122,7 @@ fn notation_beyond_the_rfc() {
 }
 
 #[test]
-fn texts_that_are_no_paths() {
+fn invalid_paths_are_rejected() {
     for path in [
         "",
         " ",
@@ -199,7 +199,7 @@ fn a_small_stack_suffices() {
 /// Nodes retained by a command's other paths must not cause the document to be counted again for
 /// each value that a filter tests.
 #[test]
-fn a_filter_costs_the_same_behind_other_paths() {
+fn a_filter_costs_the_same_after_other_paths() {
     let document = parse(&format!("[{}0]", "{\"a\":1},".repeat(20_000))).expect("JSON");
     let (all, mut budget) = (Path::parse("$..*").expect("a path"), Budget::long());
     for _ in 0..18 {

@@ -59,7 +59,7 @@ fn scan(fixture: &mut Fixture, command: &[u8]) -> [Vec<u8>; 2] {
 }
 
 #[test]
-fn filters_know_their_items() {
+fn restored_filters_contain_their_items() {
     let mut fixture = Fixture::new();
     fixture.run("BF.RESERVE filter 0.01 100");
     fixture.run("BF.MADD filter one two");
@@ -150,7 +150,7 @@ fn documents_in_all_their_forms() {
 }
 
 #[test]
-fn what_is_no_value_of_a_module_is_bad_data() {
+fn malformed_module_payloads_are_rejected() {
     let mut fixture = Fixture::new();
     let deep = [[0x81; 200].as_slice(), &[0xf6]].concat();
     for (name, version, parts) in [

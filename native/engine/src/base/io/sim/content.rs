@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_cut_off_comes_back_as_zeros() {
+    fn extending_after_truncation_reads_zeros() {
         let mut content = Content::default();
         content.write(&[1; 5000], 0);
         content.truncate(10);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_contents_hash_alike_however_they_came_about() {
+    fn equal_contents_hash_alike_regardless_of_history() {
         let mut base = Content::default();
         base.write(&[7; 8192], 0);
         let mut rewritten = base.clone();

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lasting_fault_spares_queries() {
+    fn persistent_fault_spares_queries() {
         let mut faults = Faults::default();
         faults.fail_from(5, Fault::Eio);
         assert_eq!(faults.take(4, CallKind::Write), None);

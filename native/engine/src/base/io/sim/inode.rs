@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_settles_everything() {
+    fn sync_makes_all_changes_durable() {
         let mut inode = Inode::default();
         write(&mut inode, 1, 0, b"abc");
         write(&mut inode, 2, 1, b"X");

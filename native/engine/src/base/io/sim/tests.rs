@@ -41,7 +41,7 @@ fn errno<T>(result: Result<T>) -> Option<i32> {
 }
 
 #[test]
-fn what_is_synced_is_in_every_image() {
+fn synced_data_is_in_every_image() {
     let (io, file) = disk_with("f");
     file.write_durable(b"kept", 0).unwrap();
     assert_eq!(io.crash_images(1, 100).len(), 1);
@@ -231,7 +231,7 @@ fn the_hook_sees_the_disk_before_every_change() {
 }
 
 #[test]
-fn a_hook_can_hand_over_to_another() {
+fn hook_can_install_another_hook() {
     let (io, file) = disk_with("f");
     let calls = Arc::new(Mutex::new(0));
     let count = calls.clone();
@@ -335,7 +335,7 @@ fn after_a_failed_directory_sync_no_later_one_succeeds() {
 }
 
 #[test]
-fn all_later_changes_fail_and_reads_go_on() {
+fn later_changes_fail_and_reads_continue() {
     let (io, file) = disk_with("f");
     file.write_durable(b"x", 0).unwrap();
     io.fail_from(io.calls() + 1, Fault::Eio);
@@ -409,7 +409,7 @@ fn images_of_a_large_file_share_its_pages() {
 }
 
 #[test]
-fn reserved_room_is_there_when_the_disk_is_full() {
+fn allocated_space_is_writable_on_a_full_disk() {
     let (io, file) = disk_with("f");
     io.disk_full_after(100);
     assert_eq!(file.allocate(101).unwrap_err().kind(), ErrorKind::StorageFull);
@@ -424,7 +424,7 @@ fn reserved_room_is_there_when_the_disk_is_full() {
 }
 
 #[test]
-fn reserved_room_survives_a_power_cut_only_when_synced() {
+fn allocation_survives_a_power_cut_only_when_synced() {
     let (io, file) = disk_with("f");
     file.allocate(1000).unwrap();
     let lengths = |io: &SimIo| -> BTreeSet<usize> {
@@ -436,7 +436,7 @@ fn reserved_room_survives_a_power_cut_only_when_synced() {
 }
 
 #[test]
-fn a_further_name_survives_only_with_its_directory() {
+fn hard_link_is_durable_only_after_directory_sync() {
     let (io, file) = disk_with("f");
     file.write_durable(b"x", 0).unwrap();
     io.hard_link(&path("f"), &path("g")).unwrap();
@@ -448,7 +448,7 @@ fn a_further_name_survives_only_with_its_directory() {
 }
 
 #[test]
-fn reads_of_a_batch_are_calls_that_fail_and_see_damage() {
+fn batch_reads_see_faults_and_corruption() {
     let (io, file) = disk_with("f");
     file.write_durable(b"abc", 0).unwrap();
     io.corrupt(&path("f"), 1, 0xFF).unwrap();

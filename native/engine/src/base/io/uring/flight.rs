@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_read_goes_on_without_blocks_until_the_file_ends() {
+    fn short_direct_read_continues_buffered() {
         let mut flight = flight(5000, 4000, ReadMode::Direct);
         assert!(matches!(flight.progress(1000), Progress::More));
         assert_eq!((flight.filled, flight.way), (1000, ReadMode::Buffered));

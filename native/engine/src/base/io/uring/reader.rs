@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_that_fails_hands_its_reads_over() {
+    fn failed_ring_falls_back_to_system_calls() {
         with_reader(4, |mut reader, file| {
             reader.submit(read(&file, 256, 256)).unwrap();
             reader.submit(read(&file, 512, 256)).unwrap();
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_file_is_let_go_of() {
+    fn dropped_file_is_unregistered() {
         with_reader(4, |mut reader, file| {
             reader.submit(read(&file, 0, 1)).unwrap();
             collect(&mut reader);
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn dropping_it_waits_for_what_is_in_flight() {
+    fn drop_waits_for_in_flight_reads() {
         with_reader(64, |mut reader, file| {
             for at in 0..64 {
                 reader.submit(read(&file, at * 1000, 900)).unwrap();

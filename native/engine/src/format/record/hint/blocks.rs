@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn each_record_is_found_in_a_short_block_unless_that_is_damaged() {
+    fn each_record_is_found_in_a_short_block_unless_it_is_corrupt() {
         let offsets: Vec<u64> = (0..500).map(|n| 4096 + n * 1000).collect();
         let (bytes, blocks) = hint_of(&offsets);
         let blocks = blocks.expect("in order");

@@ -57,7 +57,7 @@ fn a_segment_of_which_nothing_is_needed_is_not_read() {
 }
 
 #[test]
-fn a_damaged_record_that_is_not_needed_does_not_stop_merging() {
+fn corrupt_dead_record_does_not_stop_compaction() {
     let mut store = hinted();
     store.put(b"dead", &[1; 30_000]);
     store.put(b"live", &[2; 20_000]);
@@ -72,7 +72,7 @@ fn a_damaged_record_that_is_not_needed_does_not_stop_merging() {
 }
 
 #[test]
-fn a_damaged_record_that_is_needed_is_reported_with_its_place() {
+fn corrupt_live_record_is_reported_with_its_offset() {
     let mut store = hinted();
     store.put(b"live", &[2; 30_000]);
     store.put(b"dead", &[1; 2_000]);

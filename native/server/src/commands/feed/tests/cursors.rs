@@ -50,7 +50,7 @@ fn a_restored_backup_refuses_even_a_cursor_from_before_it() {
 }
 
 #[test]
-fn a_damaged_record_is_neither_returned_nor_skipped() {
+fn a_corrupt_record_is_neither_returned_nor_skipped() {
     let mut store = open(SimIo::new());
     let mut cursor = store.cursor();
     store.write("SET a 1; SET a 2; SET a 3");

@@ -80,7 +80,7 @@ fn nothing_is_kept_beyond_the_retention() {
 }
 
 #[test]
-fn a_pin_gives_way_before_a_write_is_refused() {
+fn a_pin_is_dropped_before_a_write_is_refused() {
     let disk = SimIo::new();
     disk.disk_full_after(40 * SEGMENT as u64);
     let mut store = open_with(disk, |options| {

@@ -125,7 +125,7 @@ fn a_value_without_pages_is_converted_in_the_background() {
 }
 
 #[test]
-fn pages_go_however_their_value_does() {
+fn pages_are_freed_however_their_value_is_removed() {
     let ways =
         ["DEL q", "SET q 1", "FLUSHDB", "LPOP q 50", "LTRIM q 1 0", "PEXPIREAT q 1", "RENAME k q"];
     for way in ways {
@@ -141,7 +141,7 @@ fn pages_go_however_their_value_does() {
 }
 
 #[test]
-fn pages_go_when_their_value_expires() {
+fn pages_are_freed_when_their_value_expires() {
     let mut store = Store::new(2000, u64::MAX);
     fill(&mut store, "XADD", "q", 20);
     store.run("PEXPIRE q 1000");
@@ -152,7 +152,7 @@ fn pages_go_when_their_value_expires() {
 }
 
 #[test]
-fn a_copy_shares_the_pages_until_the_last_user_goes() {
+fn copies_share_pages_until_the_last_one_is_removed() {
     let mut store = Store::new(2000, u64::MAX);
     fill(&mut store, "RPUSH", "a", 20);
     let written = store.stats().pages_written;
@@ -242,7 +242,7 @@ fn popping_frees_a_full_disk() {
 }
 
 #[test]
-fn a_damaged_page_is_named_and_can_be_trimmed_away() {
+fn a_corrupt_page_is_reported_and_can_be_trimmed_away() {
     let mut store = Store::new(2000, LITTLE_MEMORY);
     // Compaction would compress the page, which the test searches for below.
     store.engine().pause_compaction(true);

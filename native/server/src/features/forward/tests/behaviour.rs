@@ -203,7 +203,7 @@ fn subscribers_scripts_and_monitors_follow_the_leader() {
 }
 
 #[test]
-fn an_invalidation_follows_the_value_that_it_is_about() {
+fn an_invalidation_follows_the_value_that_it_invalidates() {
     let (mut world, [mut writer, mut reader]) = start([0, 1]);
     reader.run(&mut world, "HELLO 3");
     assert_eq!(reader.run(&mut world, "CLIENT TRACKING ON NOLOOP; GET k; SET k 1"), "OK; nil; OK");
@@ -232,7 +232,7 @@ fn an_invalidation_does_not_overtake_a_read_that_the_leader_has_paused() {
 }
 
 #[test]
-fn the_reply_to_a_blocked_read_is_not_cached_for_good() {
+fn the_reply_to_a_blocked_read_is_invalidated() {
     let (mut world, [mut writer, mut reader]) = start([0, 1]);
     reader.run(&mut world, "HELLO 3");
     let commands = "CLIENT TRACKING ON; XREAD BLOCK 0 STREAMS s $";
@@ -282,7 +282,7 @@ fn client_unblock_and_a_hang_up_reach_the_leader() {
 }
 
 #[test]
-fn a_node_that_is_cut_off_gets_no_job_and_tells_its_clients() {
+fn a_partitioned_node_gets_no_job_and_notifies_its_clients() {
     let (mut world, [mut producer, mut worker, mut subscriber, mut idle]) = start([0, 1, 1, 1]);
     assert_eq!(subscriber.run(&mut world, "SUBSCRIBE c"), "[subscribe c 1]");
     assert_eq!(worker.run(&mut world, "BLPOP jobs 0"), "(waiting)");

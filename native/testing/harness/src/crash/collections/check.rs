@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_or_half_done_is_noticed() {
+    fn lost_or_partial_commands_are_detected() {
         let error = |model: &Model| check(&owner(), model).expect_err("must be noticed");
         assert!(error(&after(2)).contains("1 acknowledged commands are lost"));
         let mut half = after(4);

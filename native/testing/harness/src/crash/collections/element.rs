@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn elements_are_told_by_their_bytes() {
+    fn elements_are_parsed_from_their_bytes() {
         for (sequence, position) in [(1, 0), (77, 3), (1 << 40, 99)] {
             let element = Element { sequence, position };
             let mut bytes = element.bytes(4);

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_found_by_their_whole_name() {
+    fn fields_are_matched_by_their_whole_name() {
         let text =
             "merges_x:1\r\nmerges:7\r\n\r\n# Tiers\r\ntier_cold_reads:12\r\nrecovery:new\r\n";
         let figures = TierStats::parse(text);

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_says_what_it_is_made_of() {
+    fn a_value_parses_to_its_origin() {
         for sequence in 1..200 {
             let value = [whole(3, sequence), addition(3, 900), addition(3, 1_000_000)].concat();
             let chunks = vec![sequence, 900, 1_000_000];
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_noticed() {
+    fn corruption_is_detected() {
         let good = [whole(1, 77), addition(1, 78)].concat();
         for at in 0..good.len() {
             let mut bad = good.clone();
