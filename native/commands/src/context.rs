@@ -9,9 +9,9 @@ use ferric_values::Kind;
 use crate::fault::{Fault, Outcome, Rerun};
 use crate::field_expiry::FieldExpiry;
 use crate::limits::Limits;
+use crate::lookup_counters::LookupCounters;
 use crate::notifications::Events;
 use crate::slot;
-use crate::tally::LookupCounters;
 
 /// The arguments of one command, starting with its name.
 pub type Args<'a> = &'a [&'a [u8]];

@@ -10,11 +10,11 @@ pub mod families;
 pub mod fault;
 pub mod field_expiry;
 pub mod limits;
+pub mod lookup_counters;
 pub mod notifications;
 pub mod slot;
 pub mod stored;
 pub mod table;
-pub mod tally;
 
 pub use context::{Args, BlockRequest, Caller, Context};
 pub use fault::{Fault, Outcome, Rerun};

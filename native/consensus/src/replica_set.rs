@@ -5,9 +5,9 @@ mod disk;
 mod failover;
 mod guard;
 mod members;
+mod queries;
 mod read_index;
 mod role;
-mod standing;
 #[cfg(test)]
 mod tests;
 mod witness;

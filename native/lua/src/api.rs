@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 
 use crate::Refused;
 use crate::digest::Digest;
-use crate::raised::{self, Thrown, push_error};
+use crate::errors::{self, Thrown, push_error};
 use crate::reply::{self, error_text};
 use crate::stack::{Kind, Outcome, Stack, native, truncated};
 use crate::watch::Stop;
@@ -71,7 +71,7 @@ pub(crate) fn push_library(stack: Stack<'_>, version: &str) {
 /// # Errors
 /// The number of arguments is not 1.
 fn exactly_one(stack: Stack<'_>, otherwise: &str) -> Result<(), Thrown> {
-    if stack.len() == 1 { Ok(()) } else { Err(raised::reply(stack, otherwise)) }
+    if stack.len() == 1 { Ok(()) } else { Err(errors::reply(stack, otherwise)) }
 }
 
 /// # Errors
@@ -82,7 +82,7 @@ fn in_script(stack: Stack<'_>, name: &str) -> Result<(), Thrown> {
 
 #[cold]
 fn outside(stack: Stack<'_>, name: &str) -> Thrown {
-    raised::reply(stack, &format!("{name} can only be called inside a script invocation"))
+    errors::reply(stack, &format!("{name} can only be called inside a script invocation"))
 }
 
 /// Implements `redis.call` and `redis.pcall`. Only the former raises errors.
@@ -98,7 +98,7 @@ fn command(stack: Stack<'_>, raise: bool) -> Outcome {
             Ok(()) => match host.call(&args, protocol) {
                 Ok(reply) => return reply::push(stack, reply, protocol),
                 Err(Refused::Error(text)) => (text, true),
-                Err(Refused::Stop) => return Err(raised::stop(stack, Stop::Host)),
+                Err(Refused::Stop) => return Err(errors::stop(stack, Stop::Host)),
             },
             Err(text) => ([b"ERR ", text.as_bytes()].concat(), false),
         };
@@ -154,9 +154,9 @@ fn read_args<'w>(
 fn may_run(stack: Stack<'_>) -> Outcome {
     in_script(stack, "redis.acl_check_cmd")?;
     let (mut numbers, mut args) = (Numbers::new(), Args::new());
-    read_args(stack, &mut numbers, &mut args).map_err(|text| raised::reply(stack, text))?;
+    read_args(stack, &mut numbers, &mut args).map_err(|text| errors::reply(stack, text))?;
     let Some(allowed) = stack.runtime.ask(|host| host.may_run(&args)).flatten() else {
-        return Err(raised::reply(stack, "Invalid command passed to redis.acl_check_cmd()"));
+        return Err(errors::reply(stack, "Invalid command passed to redis.acl_check_cmd()"));
     };
     stack.push_boolean(allowed);
     Ok(1)
@@ -168,7 +168,7 @@ fn set_protocol(stack: Stack<'_>) -> Outcome {
     let protocol = match stack.to_number(1) {
         Some(2.0..3.0) => Protocol::Resp2,
         Some(3.0..4.0) => Protocol::Resp3,
-        _ => return Err(raised::reply(stack, "RESP version must be 2 or 3.")),
+        _ => return Err(errors::reply(stack, "RESP version must be 2 or 3.")),
     };
     stack.runtime.protocol.set(protocol);
     Ok(0)
@@ -182,18 +182,18 @@ fn set_replication(stack: Stack<'_>) -> Outcome {
         return Ok(0);
     }
     let text = "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.";
-    Err(raised::reply(stack, text))
+    Err(errors::reply(stack, text))
 }
 
 fn log(stack: Stack<'_>) -> Outcome {
     if stack.len() < 2 {
-        return Err(raised::reply(stack, "redis.log() requires two arguments or more."));
+        return Err(errors::reply(stack, "redis.log() requires two arguments or more."));
     }
     let Some(level) = stack.to_number(1) else {
-        return Err(raised::reply(stack, "First argument must be a number (log level)."));
+        return Err(errors::reply(stack, "First argument must be a number (log level)."));
     };
     if !(0.0..4.0).contains(&level) {
-        return Err(raised::reply(stack, "Invalid debug level."));
+        return Err(errors::reply(stack, "Invalid debug level."));
     }
     let mut line = Vec::new();
     for position in 2..=stack.len() {

@@ -2,7 +2,7 @@
 
 use std::ffi::c_int;
 
-use crate::raised::Thrown;
+use crate::errors::Thrown;
 use crate::stack::{Outcome, Stack, native};
 
 /// Pushes the library.

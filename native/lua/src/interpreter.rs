@@ -10,7 +10,7 @@ use mlua_sys as ffi;
 use crate::Host;
 use crate::api;
 use crate::cjson::{self, Settings};
-use crate::raised::SANDBOX;
+use crate::errors::SANDBOX;
 use crate::reply;
 use crate::stack::{Kind, Stack, truncated};
 use crate::state::{self, GLOBALS, State};

@@ -2,9 +2,9 @@
 
 use std::ffi::c_int;
 
-use crate::growth::Growth;
-use crate::natives::MAX_RESULTS;
-use crate::raised::{self, Thrown};
+use crate::errors::{self, Thrown};
+use crate::output_limits::Growth;
+use crate::overrides::MAX_RESULTS;
 use crate::stack::{Kind, Outcome, Stack, native, truncated};
 
 /// Tables nested deeper than this are written as nil.
@@ -268,7 +268,7 @@ impl<'s> Reader<'s> {
         }
         self.stack.reserve(4)?;
         let why = self.stack.runtime.watch.check_depth(depth);
-        why.map_or(Ok(()), |why| Err(raised::stop(self.stack, why)))
+        why.map_or(Ok(()), |why| Err(errors::stop(self.stack, why)))
     }
 
     fn array(&mut self, len: usize, depth: usize) -> Result<(), Thrown> {

@@ -3,9 +3,9 @@
 
 use std::ffi::c_int;
 
-use crate::growth::Growth;
-use crate::natives::MAX_RESULTS;
-use crate::raised::Thrown;
+use crate::errors::Thrown;
+use crate::output_limits::Growth;
+use crate::overrides::MAX_RESULTS;
 use crate::stack::{Outcome, Stack, native, truncated};
 
 /// Maximum size of an integer, in bytes.

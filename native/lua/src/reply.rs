@@ -4,8 +4,8 @@ use std::ffi::c_int;
 
 use ferric_resp::{Encoder, Protocol};
 
-use crate::growth::Growth;
-use crate::raised::{Thrown, push_error, reply as fail};
+use crate::errors::{Thrown, push_error, reply as fail};
+use crate::output_limits::Growth;
 use crate::stack::{Kind, Stack, truncated};
 
 /// Maximum nesting depth of a Lua value that is converted into a reply.

@@ -5,7 +5,7 @@ use std::{ptr, slice};
 
 use mlua_sys as ffi;
 
-use crate::raised::{self, Thrown};
+use crate::errors::{self, Thrown};
 use crate::runtime::Runtime;
 
 /// The stack of a call, and the runtime of its state.
@@ -426,7 +426,7 @@ pub(crate) unsafe fn enter<'s, T: Copy>(
     memory.suspend();
     let mut outcome = work(stack);
     if memory.is_exceeded() && stack.runtime.stopped.get().is_none() {
-        outcome = Err(raised::no_memory(stack));
+        outcome = Err(errors::no_memory(stack));
     }
     memory.enforce();
     match outcome {

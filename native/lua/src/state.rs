@@ -4,13 +4,13 @@ use std::ffi::{CString, c_int};
 
 use mlua_sys as ffi;
 
+use crate::errors::annotate;
 use crate::memory::allocate;
-use crate::natives::check_deadline;
-use crate::raised::annotate;
+use crate::overrides::check_deadline;
 use crate::runtime::Runtime;
 use crate::stack::{Stack, native};
 use crate::watch::INSTRUCTIONS_PER_CHECK;
-use crate::{MAX_SOURCE, natives};
+use crate::{MAX_SOURCE, overrides};
 
 /// The first of the fixed slots in Lua's registry, which precede the references to stored
 /// functions. It maps each empty read-only proxy to the shared table behind it.
@@ -71,7 +71,7 @@ impl State {
         stack.set_element(ffi::LUA_REGISTRYINDEX, NEXT);
         stack.push_function(native(annotate), 0);
         stack.set_element(ffi::LUA_REGISTRYINDEX, ANNOTATE);
-        natives::install(stack);
+        overrides::install(stack);
         state
     }
 

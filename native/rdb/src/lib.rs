@@ -10,6 +10,7 @@
 //!
 //! The format is documented by its implementation, Redis's `rdb.c`. The names of types are Redis's.
 
+pub mod chunked;
 pub mod decode;
 pub mod encode;
 mod error;
@@ -22,7 +23,6 @@ pub mod lzf;
 pub mod module;
 pub mod packed;
 pub mod payload;
-pub mod pieces;
 mod sink;
 mod skip;
 

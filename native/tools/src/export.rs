@@ -22,7 +22,7 @@ use crate::client::command::encode;
 use crate::client::{Connection, Endpoint, items, pairs, text};
 use crate::import::options::password;
 use crate::progress::Counter;
-use crate::{EXIT_FAILED, EXIT_OK, Outcome, print, show};
+use crate::{EXIT_FAILED, EXIT_OK, Outcome, print, text_report};
 
 const EXIT_UNSUPPORTED: u8 = 1;
 
@@ -213,7 +213,7 @@ impl Write for Metered {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = self.sink.write(bytes)?;
         self.bytes += count as u64;
-        self.progress.show(|| format!("{} written", show::size(self.bytes)));
+        self.progress.show(|| format!("{} written", text_report::size(self.bytes)));
         Ok(count)
     }
 

@@ -20,8 +20,8 @@ mod json;
 mod platform;
 mod progress;
 mod restore;
-mod show;
 mod start;
+mod text_report;
 mod variables;
 mod verify;
 
@@ -107,7 +107,8 @@ fn run(command: &Command) -> Result<u8, OpenError> {
         "check" => {
             let mut report = check(&dir, &mut settings)?;
             companions::verify(&mut report);
-            let text = if command.json { json::check(&report) } else { show::check(&report) };
+            let text =
+                if command.json { json::check(&report) } else { text_report::check(&report) };
             Ok(print(&text, if report.is_intact() { EXIT_OK } else { EXIT_PROBLEM }))
         }
         "salvage" => {
@@ -116,13 +117,14 @@ fn run(command: &Command) -> Result<u8, OpenError> {
             companions::replace_corrupt(&mut report, &command.out).map_err(|error| {
                 OpenError::Config(format!("cannot write to {}: {error}", command.out.display()))
             })?;
-            let text = if command.json { json::salvage(&report) } else { show::salvage(&report) };
+            let text =
+                if command.json { json::salvage(&report) } else { text_report::salvage(&report) };
             Ok(print(&text, if report.is_complete() { EXIT_OK } else { EXIT_PROBLEM }))
         }
         _ => {
             let mut report = stat(&dir, &mut settings)?;
             companions::note_unknown_files(&report.others, &mut report.notes);
-            let text = if command.json { json::stat(&report) } else { show::stat(&report) };
+            let text = if command.json { json::stat(&report) } else { text_report::stat(&report) };
             Ok(print(&text, EXIT_OK))
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use ferric_values::dice::SampleRng;
+use ferric_values::rng::SampleRng;
 
 use crate::arguments::parse_i64_or_fault;
 use crate::fault::{Fault, Outcome};
@@ -54,7 +54,7 @@ pub trait Population<E> {
     fn size(&self) -> usize;
 
     /// Any element, each with the same probability.
-    fn random(&self, dice: &mut SampleRng) -> Option<E>;
+    fn random(&self, rng: &mut SampleRng) -> Option<E>;
 
     /// Visits all elements.
     fn for_each(&self, visit: impl FnMut(E));
@@ -74,7 +74,7 @@ pub trait Population<E> {
 pub fn sample<E: Copy, U: Population<E>>(
     urn: &U,
     count: Count,
-    dice: &mut SampleRng,
+    rng: &mut SampleRng,
     mut visit: impl FnMut(E) -> usize,
 ) -> Outcome {
     let len = urn.size();
@@ -82,7 +82,7 @@ pub fn sample<E: Copy, U: Population<E>>(
         Count::Distinct(count) if count.saturating_mul(3) > len => {
             let (mut wanted, mut left) = (count.min(len), len);
             urn.for_each(|element| {
-                if dice.below(left) < wanted {
+                if rng.below(left) < wanted {
                     wanted -= 1;
                     visit(element);
                 }
@@ -93,21 +93,21 @@ pub fn sample<E: Copy, U: Population<E>>(
         Count::Distinct(count) => {
             let mut drawn = HashSet::with_capacity(count);
             while drawn.len() < count {
-                let Some(element) = urn.random(dice) else { break };
+                let Some(element) = urn.random(rng) else { break };
                 if drawn.insert(U::identity(&element)) {
                     visit(element);
                 }
             }
             Ok(())
         }
-        Count::Repeated(count) => repeat(urn, count, dice, visit),
+        Count::Repeated(count) => repeat(urn, count, rng, visit),
     }
 }
 
 fn repeat<E: Copy, U: Population<E>>(
     urn: &U,
     count: usize,
-    dice: &mut SampleRng,
+    rng: &mut SampleRng,
     mut visit: impl FnMut(E) -> usize,
 ) -> Outcome {
     let mut all = Vec::new();
@@ -117,8 +117,8 @@ fn repeat<E: Copy, U: Population<E>>(
     let mut written = 0;
     for _ in 0..count {
         let element = match all.len() {
-            0 => urn.random(dice),
-            len => all.get(dice.below(len)).copied(),
+            0 => urn.random(rng),
+            len => all.get(rng.below(len)).copied(),
         };
         let Some(element) = element else { break };
         written += visit(element);
@@ -141,8 +141,8 @@ mod tests {
             self.0
         }
 
-        fn random(&self, dice: &mut SampleRng) -> Option<usize> {
-            (self.0 > 0).then(|| dice.below(self.0))
+        fn random(&self, rng: &mut SampleRng) -> Option<usize> {
+            (self.0 > 0).then(|| rng.below(self.0))
         }
 
         fn for_each(&self, visit: impl FnMut(usize)) {
@@ -157,12 +157,12 @@ mod tests {
     #[test]
     fn samples_have_their_size_and_all_have_the_same_chance() {
         for (len, count) in [(10, 1), (10, 3), (10, 7), (10, 10), (10, 50), (100, 20), (0, 5)] {
-            let (mut dice, mut counts) = (SampleRng::new(1), vec![0u32; len]);
+            let (mut rng, mut counts) = (SampleRng::new(1), vec![0u32; len]);
             let rounds = 5000;
             for _ in 0..rounds {
                 let mut seen = HashSet::new();
                 let count = Count::Distinct(count);
-                sample(&Numbers(len), count, &mut dice, |n| {
+                sample(&Numbers(len), count, &mut rng, |n| {
                     counts[n] += 1;
                     usize::from(seen.insert(n))
                 })

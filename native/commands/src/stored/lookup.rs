@@ -7,8 +7,8 @@ use super::{Snapshot, Values, snapshot};
 use crate::context::Context;
 use crate::fault::{Fault, Outcome, Rerun};
 use crate::field_expiry::has_field_expiry;
+use crate::lookup_counters::LookupCounters;
 use crate::notifications::{Class, Events};
-use crate::tally::LookupCounters;
 
 /// Maximum bytes that a command may copy on a normal scheduler.
 pub const MAX_COPY: usize = 256 << 10;

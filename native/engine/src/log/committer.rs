@@ -11,8 +11,8 @@ use ferric_runtime::sync::Mutex;
 use ferric_runtime::{thread, time};
 
 use super::files::Source;
-use super::handover::SyncDelay;
 use super::tail::SealedFrame;
+use super::wakeup::SyncDelay;
 use super::{Files, Log, Mark, Memory};
 use crate::base::clock::Clock;
 use crate::base::io::{File, is_full, lacks_descriptors};

@@ -17,7 +17,6 @@ mod extend;
 pub(crate) mod extent;
 pub(crate) mod files;
 mod follow;
-mod handover;
 mod publish;
 mod recycling;
 pub(crate) mod remote_file;
@@ -31,6 +30,7 @@ pub(crate) mod settings;
 mod space;
 mod tail;
 mod waiters;
+mod wakeup;
 
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -55,7 +55,6 @@ pub(crate) use files::{Files, Listing};
 #[cfg(test)]
 pub(crate) use files::{merged_path, segment_path};
 pub(crate) use follow::Received;
-use handover::Handover;
 pub(crate) use publish::UncommittedFrames;
 use publish::{Advanced, Pending};
 use recycling::BufferPool;
@@ -68,6 +67,7 @@ use tail::SealedFrame;
 pub(crate) use tail::Tail;
 pub use waiters::Waiter;
 use waiters::Waiters;
+use wakeup::Handover;
 
 use crate::Lsn;
 use crate::base::deferred_free::DeferredFree;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::inspect::inspect;
 use super::layout::expect_store;
-use super::meter::Meter;
+use super::progress::Meter;
 use super::{CheckReport, Settings, lock};
 use crate::format::error::OpenError;
 

@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::chains;
 use super::checkpoint::verify_all;
 use super::layout::{Layout, MIN_RECORD_BYTES, SegmentFile};
-use super::meter::Meter;
+use super::progress::Meter;
 use super::report::{CheckReport, Impact};
 use crate::base::io::Io;
 use crate::format::error::OpenError;

@@ -10,7 +10,7 @@ mod checkpoint;
 mod inspect;
 mod layout;
 mod lost;
-mod meter;
+mod progress;
 mod report;
 mod roots;
 mod salvage;
@@ -28,7 +28,7 @@ use crate::keyspace::object::{Codec, NoObjects};
 
 pub use check::check;
 pub use layout::is_auxiliary_file;
-pub use meter::Progress;
+pub use progress::Progress;
 pub use report::{
     ChangedKey, CheckReport, CorruptRange, Impact, KeyLoss, Loss, SalvageReport, StatReport, Totals,
 };

@@ -16,7 +16,7 @@ use super::chains::{self, ChainState};
 use super::inspect::{Inspection, inspect};
 use super::layout::{Layout, expect_store};
 use super::lost::LostRecords;
-use super::meter::Meter;
+use super::progress::Meter;
 use super::report::{ChangedKey, KeyLoss, SalvageReport};
 use super::target::Target;
 use super::{Settings, lock, roots};

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::checkpoint::{Verified, verify_all};
 use super::layout::{Layout, SegmentFile, expect_store};
-use super::meter::Meter;
+use super::progress::Meter;
 use super::{CheckReport, Settings, StatReport};
 use crate::format::error::OpenError;
 use crate::format::record::hint::Hint;

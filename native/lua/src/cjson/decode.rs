@@ -1,9 +1,9 @@
 //! Decodes JSON into Lua values.
 
 use super::{MAX_DEPTH, Settings, expect_one, settings};
-use crate::growth::Growth;
+use crate::errors::{self, Thrown};
 use crate::number;
-use crate::raised::{self, Thrown};
+use crate::output_limits::Growth;
 use crate::stack::{Outcome, Stack};
 
 /// `cjson.decode`.
@@ -96,7 +96,7 @@ impl Decoder<'_> {
         if depth <= self.settings.decode_depth.min(MAX_DEPTH) {
             self.stack.reserve(4)?;
             let why = self.stack.runtime.watch.check_depth(depth as usize);
-            return why.map_or(Ok(()), |why| Err(raised::stop(self.stack, why)));
+            return why.map_or(Ok(()), |why| Err(errors::stop(self.stack, why)));
         }
         let text =
             format!("Found too many nested data structures ({depth}) at character {}", self.at);

@@ -3,9 +3,9 @@
 use std::ffi::c_int;
 
 use super::{MAX_DEPTH, NonFinite, Settings, expect_one, settings};
-use crate::growth::Growth;
+use crate::errors::{self, Thrown};
 use crate::number;
-use crate::raised::{self, Thrown};
+use crate::output_limits::Growth;
 use crate::stack::{Kind, Outcome, Stack, truncated_to_int};
 
 /// `cjson.encode`.
@@ -85,7 +85,7 @@ impl Encoder<'_> {
             return Err(self.stack.fail(text));
         }
         if let Some(why) = self.stack.runtime.watch.check_depth(depth as usize) {
-            return Err(raised::stop(self.stack, why));
+            return Err(errors::stop(self.stack, why));
         }
         self.stack.reserve(4)?;
         match self.array_length()? {

@@ -7,7 +7,7 @@ use std::ffi::c_int;
 
 use mlua_sys as ffi;
 
-use crate::raised::Thrown;
+use crate::errors::Thrown;
 use crate::stack::{Kind, Outcome, Stack, native};
 
 /// Maximum nesting depth, whatever a script sets. It must fit on the C stack.

@@ -10,8 +10,8 @@ use std::ffi::c_int;
 
 use mlua_sys as ffi;
 
-use crate::growth::Growth;
-use crate::raised::{self, Thrown};
+use crate::errors::{self, Thrown};
+use crate::output_limits::Growth;
 use crate::stack::{Kind, Outcome, Stack, enter, native};
 use matcher::{Capture, Error, Matcher};
 use output::Output;
@@ -33,7 +33,7 @@ impl Error {
     fn throw(self, stack: Stack<'_>) -> Thrown {
         match self {
             Error::Pattern(text) => stack.fail(text),
-            Error::Stop(why) => raised::stop(stack, why),
+            Error::Stop(why) => errors::stop(stack, why),
         }
     }
 }
@@ -233,7 +233,7 @@ fn step(
     if progress.matches % MATCHES_PER_CHECK == MATCHES_PER_CHECK - 1
         && let Some(why) = stack.runtime.watch.check()
     {
-        return Err(raised::stop(stack, why));
+        return Err(errors::stop(stack, why));
     }
     let is_done = progress.matches >= progress.max_matches || progress.at > text.len();
     if is_done || anchored && progress.matches > 0 {

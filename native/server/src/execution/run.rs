@@ -2,9 +2,9 @@
 
 use ferric_commands::field_expiry::FieldExpiry;
 use ferric_commands::limits::Limits;
+use ferric_commands::lookup_counters::LookupCounters;
 use ferric_commands::notifications::Events;
 use ferric_commands::table::Flag;
-use ferric_commands::tally::LookupCounters;
 use ferric_commands::{Args, Outcome};
 use ferric_engine::Access;
 use ferric_resp::Encoder;

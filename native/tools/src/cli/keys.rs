@@ -12,7 +12,7 @@ use super::pipe::exchange;
 use crate::Outcome;
 use crate::client::command::encode;
 use crate::client::{Connection, items, text};
-use crate::show::size;
+use crate::text_report::size;
 
 /// Keys in a list of the largest or hottest.
 const MAX_SHOWN_KEYS: usize = 20;

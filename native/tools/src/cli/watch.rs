@@ -9,7 +9,7 @@ use ferric_load::Histogram;
 use super::options::Options;
 use crate::Outcome;
 use crate::client::{Connection, text};
-use crate::show::size;
+use crate::text_report::size;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two round trips.

@@ -8,7 +8,7 @@ use ferric_engine::origin::TIER_MARKER;
 
 use super::archive::{is_copied, not_the_owner};
 use super::finding::Finding;
-use crate::show::size;
+use crate::text_report::size;
 use crate::{health, variables};
 
 const SUBJECT: &str = "cloud tier";

@@ -9,7 +9,7 @@ use ferric_load::Histogram;
 
 use super::finding::{Finding, Read};
 use crate::platform::{Os, Platform, kernel};
-use crate::show::size;
+use crate::text_report::size;
 
 const BLOCK_BYTES: u64 = 4096;
 /// The maximum number of timed syncs, and the maximum duration of the measurement.

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ferric_rdb::pieces::Output;
+use ferric_rdb::chunked::Output;
 use ferric_resp::Value;
 
 use super::group::Group;

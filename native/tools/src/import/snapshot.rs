@@ -3,8 +3,8 @@
 use std::io::BufRead;
 
 use ferric_commands::families::dump::knows_module;
+use ferric_rdb::chunked::{ChunkedWriter, EmptyCheck, Text};
 use ferric_rdb::file::{Foreign, ForeignKind, Item, Key, Reader, program};
-use ferric_rdb::pieces::{ChunkedWriter, EmptyCheck, Text};
 use ferric_rdb::{Shape, decode, payload};
 
 use super::Failure;

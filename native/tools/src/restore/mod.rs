@@ -20,7 +20,7 @@ use lexopt::{Parser, ValueExt};
 
 use crate::arguments::{Arg, next_arg, value_of};
 use crate::progress::Display;
-use crate::{EXIT_FAILED, EXIT_OK, EXIT_PROBLEM, Outcome, print, show};
+use crate::{EXIT_FAILED, EXIT_OK, EXIT_PROBLEM, Outcome, print, text_report};
 
 const HELP: &str = "\
 restore [--to TIME | --frame N | --before-flush] [--verify] ARCHIVE DIR
@@ -210,7 +210,7 @@ fn execute(options: &Options) -> Outcome<u8> {
         text += &format!(
             "{} of it are in the cloud tier: start the server with \
              FERRICSTORE_CLOUD_TIER={location} FERRICSTORE_CLOUD_TIER_LOCAL_LIMIT={limit}\n",
-            show::size(summary.remote_bytes)
+            text_report::size(summary.remote_bytes)
         );
     }
     text += &format!(
@@ -226,7 +226,7 @@ fn execute(options: &Options) -> Outcome<u8> {
     settings.progress = Box::new(|progress| display.show(progress));
     let mut report = tools::check(dir, &mut settings)?;
     crate::companions::verify(&mut report);
-    Ok(print(&show::check(&report), if report.is_intact() { EXIT_OK } else { EXIT_PROBLEM }))
+    Ok(print(&text_report::check(&report), if report.is_intact() { EXIT_OK } else { EXIT_PROBLEM }))
 }
 
 /// Refuses a directory with anything but an unfinished restore. True if it does not exist.

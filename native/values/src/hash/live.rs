@@ -1,7 +1,7 @@
 //! A hash at a point in time, without its expired fields.
 
 use super::{Field, FormView, View};
-use crate::dice::SampleRng;
+use crate::rng::SampleRng;
 
 /// Random draws that may hit expired fields before a full scan is used instead.
 const MAX_DRAWS: usize = 64;
@@ -141,19 +141,19 @@ impl<'a> Live<'a> {
     }
 
     /// A uniformly random field; `None` if there is none.
-    pub fn random(&self, dice: &mut SampleRng) -> Option<(&'a [u8], Field<'a>)> {
+    pub fn random(&self, rng: &mut SampleRng) -> Option<(&'a [u8], Field<'a>)> {
         let FormView::Table(fields) = self.form else {
-            let chosen = dice.below(self.len());
+            let chosen = rng.below(self.len());
             return self.packed().nth(chosen);
         };
         for _ in 0..MAX_DRAWS {
-            let (name, payload) = fields.table().random(dice)?;
+            let (name, payload) = fields.table().random(rng)?;
             let field = fields.field(payload);
             if !field.is_expired(self.now_ms) {
                 return Some((name, field));
             }
         }
-        let (mut left, mut chosen) = (dice.below(self.len()), None);
+        let (mut left, mut chosen) = (rng.below(self.len()), None);
         self.for_each(|name, field| {
             if left == 0 && chosen.is_none() {
                 chosen = Some((name, field));

@@ -86,7 +86,7 @@ fn contents(stored: &Option<(Meta, Vec<u8>)>) -> Model {
         }
     }
     assert_eq!(scanned, model);
-    if let Some((name, field)) = live.random(&mut crate::dice::SampleRng::new(3)) {
+    if let Some((name, field)) = live.random(&mut crate::rng::SampleRng::new(3)) {
         assert_eq!(model.get(name).map(|(value, _)| &value[..]), Some(field.value));
     }
     model
@@ -228,7 +228,7 @@ fn names(hash: &Hash) -> Vec<Vec<u8>> {
 
 #[test]
 fn fields_keep_their_order_through_changes_and_reloads() {
-    let mut random = crate::dice::SampleRng::new(1);
+    let mut random = crate::rng::SampleRng::new(1);
     let (mut hash, mut model) = (Hash::default(), Vec::new());
     for step in 0..20_000 {
         // It grows and shrinks in turn, so that ranks become sparse.

@@ -17,7 +17,7 @@ use ferric_engine::Malformed;
 use smallvec::SmallVec;
 
 use super::image::{name_len, put, read, read_text};
-use super::trial::UndoLog;
+use super::undo::UndoLog;
 use super::{Json, MAX_DEPTH, Members, Weight, member_weight};
 use crate::wire::{Reader, put_bytes, put_number};
 

@@ -12,7 +12,7 @@ mod string;
 #[cfg(test)]
 mod tests;
 pub mod text;
-mod trial;
+mod undo;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -151,7 +151,7 @@ fn member_weight(name: &str, value: &Json) -> Weight {
 pub struct Document {
     root: Json,
     weight: Weight,
-    trial: Option<trial::UndoLog>,
+    trial: Option<undo::UndoLog>,
 }
 
 impl Document {
@@ -183,7 +183,7 @@ impl Object for Document {
     }
 
     fn begin_tentative(&mut self) -> bool {
-        self.trial = Some(trial::UndoLog::default());
+        self.trial = Some(undo::UndoLog::default());
         true
     }
 

@@ -25,7 +25,7 @@ use integers::Integers;
 use packed::Packed;
 
 use super::collection::{Collection, MAX_PACKED, encode_by_parts};
-use super::dice::SampleRng;
+use super::rng::SampleRng;
 use super::table::{Table, scan_list};
 use super::{Kind, wire};
 use crate::numbers::parse_i64;
@@ -190,16 +190,16 @@ impl<'a> View<'a> {
 
     /// A uniformly random member; `None` if there is none. The choice depends only on the members
     /// and the generator, not on whether the set is packed or a table.
-    pub fn random(&self, dice: &mut SampleRng) -> Option<Member<'a>> {
+    pub fn random(&self, rng: &mut SampleRng) -> Option<Member<'a>> {
         match self.form {
-            FormView::Table(table) => table.random(dice).map(|(text, _)| Member::Text(text)),
+            FormView::Table(table) => table.random(rng).map(|(text, _)| Member::Text(text)),
             _ if self.is_empty() => None,
             FormView::Integers(integers) => {
-                Some(Member::Integer(integers.get(dice.below(integers.len()))))
+                Some(Member::Integer(integers.get(rng.below(integers.len()))))
             }
             FormView::Packed(packed) => {
                 // Draw as a table of one chunk does, which uses one number to pick the chunk first.
-                let rank = (dice.bits(), dice.below(packed.len())).1;
+                let rank = (rng.bits(), rng.below(packed.len())).1;
                 let mut members: Vec<_> = packed.members().collect();
                 let rank = rank.min(members.len().checked_sub(1)?);
                 members.sort_by_cached_key(|member| (Table::order(member), *member));

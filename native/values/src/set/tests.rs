@@ -131,9 +131,9 @@ fn every_member_is_drawn_about_equally_often() {
     for make in [|n: usize| n.to_string(), |n: usize| format!("m{n}")] {
         let mut set = Set::default();
         (0..50).for_each(|n| assert!(set.insert(make(n).as_bytes())));
-        let (mut dice, mut counts) = (SampleRng::new(8), std::collections::BTreeMap::new());
+        let (mut rng, mut counts) = (SampleRng::new(8), std::collections::BTreeMap::new());
         for _ in 0..50 * 200 {
-            let member = set.view().random(&mut dice).expect("not empty");
+            let member = set.view().random(&mut rng).expect("not empty");
             *counts.entry(member.with(<[u8]>::to_vec)).or_insert(0u32) += 1;
         }
         let square = |n: &u32| (f64::from(*n) - 200.0).powi(2) / 200.0;

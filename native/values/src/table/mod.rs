@@ -28,7 +28,7 @@ use hash::{Hash, POSITION_BITS};
 
 pub use hash::Keyed;
 
-use super::dice::SampleRng;
+use super::rng::SampleRng;
 
 /// Average weight of a chunk's entries. One chunk holds any set whose image takes a kilobyte,
 /// because random draws from such a set must not depend on whether it is a table.
@@ -222,14 +222,14 @@ impl Table {
     /// Uses rejection sampling: draws a chunk and a rank below a bound until the chunk has that
     /// rank. The bound is four times the average number of entries. A chunk exceeds it with a
     /// probability below 10^-6, even where chunks have few entries.
-    pub fn random(&self, dice: &mut SampleRng) -> Option<(&[u8], &[u8])> {
+    pub fn random(&self, rng: &mut SampleRng) -> Option<(&[u8], &[u8])> {
         if self.is_empty() {
             return None;
         }
         let bound = self.len.min(4 * self.len.div_ceil(self.chunks));
         loop {
-            let chunk = self.chunk(dice.below(self.chunks));
-            let rank = dice.below(bound);
+            let chunk = self.chunk(rng.below(self.chunks));
+            let rank = rng.below(bound);
             if rank < chunk.len() {
                 return Some(chunk.entry(chunk.nth(rank)));
             }

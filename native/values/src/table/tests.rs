@@ -176,10 +176,10 @@ fn scans_visit_about_as_many_as_asked_for_and_take_any_cursor() {
 fn every_entry_is_drawn_about_equally_often() {
     for len in [1, 2, 10, 90, 300] {
         let table = filled(0..len);
-        let (mut dice, mut counts) = (SampleRng::new(len.into()), HashMap::new());
+        let (mut rng, mut counts) = (SampleRng::new(len.into()), HashMap::new());
         let draws = 200 * len;
         for _ in 0..draws {
-            let (key, _) = table.random(&mut dice).expect("not empty");
+            let (key, _) = table.random(&mut rng).expect("not empty");
             *counts.entry(key).or_insert(0u32) += 1;
         }
         let square = |count: u32| (f64::from(count) - 200.0).powi(2) / 200.0;
@@ -200,8 +200,8 @@ fn which_entry_is_drawn_does_not_depend_on_history() {
     (2000..4000).for_each(|number| assert!(winding.remove(&key(number))));
     (0..1000).for_each(|number| assert!(!winding.insert(&key(number), b"payload")));
     let draws = |table: &Table| -> Vec<Vec<u8>> {
-        let mut dice = SampleRng::new(9);
-        (0..200).filter_map(|_| table.random(&mut dice).map(|(key, _)| key.to_vec())).collect()
+        let mut rng = SampleRng::new(9);
+        (0..200).filter_map(|_| table.random(&mut rng).map(|(key, _)| key.to_vec())).collect()
     };
     assert_eq!(draws(&straight), draws(&winding));
 }

@@ -1,8 +1,8 @@
 //! Reading fields.
 
-use ferric_values::dice::SampleRng;
 use ferric_values::hash::{Field, HASHTABLE, Hash, Live};
 use ferric_values::pattern::is_option;
+use ferric_values::rng::SampleRng;
 
 use super::view;
 use crate::context::{Args, Context};
@@ -144,11 +144,11 @@ pub fn hscan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `HRANDFIELD key [count [WITHVALUES]]`
 pub fn hrandfield(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let mut dice = SampleRng::new(ctx.seed);
+    let mut rng = SampleRng::new(ctx.seed);
     let (count, with_values) = match args[2..] {
         [] => {
             return view(ctx, args[1], |live, reply, _| {
-                match live.random(&mut dice) {
+                match live.random(&mut rng) {
                     Some((name, _)) => reply.bulk(name),
                     None => reply.null(),
                 }
@@ -164,7 +164,7 @@ pub fn hrandfield(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         lookup.bound(live.bytes().saturating_mul(len) / live.stored().max(1), MAX_COPY)?;
         let (pairs, resp3) = (with_values, reply.protocol() == ferric_resp::Protocol::Resp3);
         reply.array(if pairs && !resp3 { len.saturating_mul(2) } else { len });
-        sample(&live, count, &mut dice, |(name, field)| {
+        sample(&live, count, &mut rng, |(name, field)| {
             let start = reply.len();
             if pairs && resp3 {
                 reply.array(2);
@@ -199,8 +199,8 @@ impl<'a> Population<(&'a [u8], Field<'a>)> for Live<'a> {
         Live::len(self)
     }
 
-    fn random(&self, dice: &mut SampleRng) -> Option<(&'a [u8], Field<'a>)> {
-        Live::random(self, dice)
+    fn random(&self, rng: &mut SampleRng) -> Option<(&'a [u8], Field<'a>)> {
+        Live::random(self, rng)
     }
 
     fn for_each(&self, mut visit: impl FnMut((&'a [u8], Field<'a>))) {

@@ -1,6 +1,6 @@
 //! SRANDMEMBER and SPOP: members chosen at random.
 
-use ferric_values::dice::SampleRng;
+use ferric_values::rng::SampleRng;
 use ferric_values::set::{Builder, Edit, Member, Set, View};
 use ferric_values::{StoredValue, ValueChange};
 
@@ -24,11 +24,11 @@ pub fn srandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         _ => return Err(SYNTAX),
     };
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
-    let mut dice = SampleRng::new(ctx.seed);
+    let mut rng = SampleRng::new(ctx.seed);
     let Context { access, reply, .. } = ctx;
     lookup.view_as::<Set, _>(access, &key, |held| {
         let Some(count) = count else {
-            match held.and_then(|held| held.view.random(&mut dice)) {
+            match held.and_then(|held| held.view.random(&mut rng)) {
                 Some(member) => member.with(|bytes| reply.bulk(bytes)),
                 None => reply.null(),
             }
@@ -40,7 +40,7 @@ pub fn srandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         };
         check_size(&lookup, view, count.of(view.len()))?;
         reply.array(count.of(view.len()));
-        sample(&view, count, &mut dice, |member| {
+        sample(&view, count, &mut rng, |member| {
             let start = reply.len();
             member.with(|bytes| reply.bulk(bytes));
             reply.len() - start
@@ -66,7 +66,7 @@ pub fn spop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let thresholds = &ctx.limits.thresholds;
-    let mut dice = SampleRng::new(ctx.seed);
+    let mut rng = SampleRng::new(ctx.seed);
     let mut locked = ctx.access.acquire(&key)?;
     let Some(held) = lookup.modify_as::<Set>(&mut locked, &key)? else {
         if count.is_some() {
@@ -86,7 +86,7 @@ pub fn spop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         return Ok(());
     }
     let mut popped = Vec::with_capacity(taken);
-    sample(&view, Count::Distinct(taken), &mut dice, |member| {
+    sample(&view, Count::Distinct(taken), &mut rng, |member| {
         member.with(|bytes| ctx.reply.bulk(bytes));
         popped.push(member);
         0
@@ -122,8 +122,8 @@ impl<'a> Population<Member<'a>> for View<'a> {
         View::len(self)
     }
 
-    fn random(&self, dice: &mut SampleRng) -> Option<Member<'a>> {
-        View::random(self, dice)
+    fn random(&self, rng: &mut SampleRng) -> Option<Member<'a>> {
+        View::random(self, rng)
     }
 
     fn for_each(&self, visit: impl FnMut(Member<'a>)) {

@@ -1,8 +1,8 @@
 //! ZRANDMEMBER.
 
 use ferric_resp::Encoder;
-use ferric_values::dice::SampleRng;
 use ferric_values::pattern::is_option;
+use ferric_values::rng::SampleRng;
 use ferric_values::sorted::{SortedSet, View};
 
 use super::read::{header, put_entry};
@@ -39,8 +39,8 @@ impl Population<usize> for Ranks {
         self.0
     }
 
-    fn random(&self, dice: &mut SampleRng) -> Option<usize> {
-        (self.0 > 0).then(|| dice.below(self.0))
+    fn random(&self, rng: &mut SampleRng) -> Option<usize> {
+        (self.0 > 0).then(|| rng.below(self.0))
     }
 
     fn for_each(&self, visit: impl FnMut(usize)) {
@@ -53,11 +53,11 @@ impl Population<usize> for Ranks {
 }
 
 fn one(ctx: &mut Context<'_, '_>, name: &[u8]) -> Outcome {
-    let (key, lookup, mut dice) = (ctx.key(name), Lookup::new(ctx), SampleRng::new(ctx.seed));
+    let (key, lookup, mut rng) = (ctx.key(name), Lookup::new(ctx), SampleRng::new(ctx.seed));
     let Context { access, reply, .. } = ctx;
     lookup.view_as::<SortedSet, ()>(access, &key, |held| {
         match held {
-            Some(held) => put_one(reply, held.view, dice.below(held.view.len()), false),
+            Some(held) => put_one(reply, held.view, rng.below(held.view.len()), false),
             None => reply.null(),
         }
         Ok(())
@@ -65,7 +65,7 @@ fn one(ctx: &mut Context<'_, '_>, name: &[u8]) -> Outcome {
 }
 
 fn several(ctx: &mut Context<'_, '_>, name: &[u8], count: Count, with_scores: bool) -> Outcome {
-    let (key, lookup, mut dice) = (ctx.key(name), Lookup::new(ctx), SampleRng::new(ctx.seed));
+    let (key, lookup, mut rng) = (ctx.key(name), Lookup::new(ctx), SampleRng::new(ctx.seed));
     let Context { access, reply, .. } = ctx;
     lookup.view_as::<SortedSet, ()>(access, &key, |held| {
         let Some(held) = held else {
@@ -75,7 +75,7 @@ fn several(ctx: &mut Context<'_, '_>, name: &[u8], count: Count, with_scores: bo
         let (view, len) = (held.view, held.view.len());
         lookup.bound(count.of(len), MAX_KEYS)?;
         header(reply, count.of(len), with_scores);
-        sample(&Ranks(len), count, &mut dice, |rank| {
+        sample(&Ranks(len), count, &mut rng, |rank| {
             let before = reply.len();
             put_one(reply, view, rank, with_scores);
             reply.len() - before

@@ -8,7 +8,7 @@ mod block_cache;
 mod client;
 mod collector;
 mod downloads;
-mod former;
+mod former_prefixes;
 mod leases;
 mod mover;
 mod object;

@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 use ferric_runtime::random::random_u64;
 
 use super::client::Session;
-use super::former::FormerPrefixes;
+use super::former_prefixes::FormerPrefixes;
 use super::tier::{CloudTier, Failure};
 use crate::base::io::OpenMode;
 use crate::format::origin::{ARCHIVE_MARKER, TIER_MARKER};

@@ -13,7 +13,7 @@ use ferric_runtime::sync::Mutex;
 
 use super::client::{Client, Session};
 use super::collector::Collector;
-use super::former::FormerPrefixes;
+use super::former_prefixes::FormerPrefixes;
 use super::leases::{Lease, Leases};
 use super::owner::Owner;
 use super::stats::Counters;

@@ -1,6 +1,6 @@
 //! A shard: the part of every key space that one lock protects.
 
-mod damages;
+mod corrupt_values;
 mod names;
 mod reservation;
 mod view;
@@ -16,7 +16,7 @@ use crate::keyspace::chains::{Chains, HeapGauge};
 use crate::keyspace::index::{Index, Slot, SlotPosition};
 use crate::keyspace::live::Live;
 
-pub(crate) use damages::{CorruptValue, CorruptValues};
+pub(crate) use corrupt_values::{CorruptValue, CorruptValues};
 pub(crate) use names::{Name, NameLimit, Names};
 pub(crate) use reservation::Reserved;
 pub(crate) use view::{NO_BATCH, View};

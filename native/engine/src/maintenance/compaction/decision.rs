@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use crossbeam_epoch::{self as epoch, Guard};
 
-use super::found::{Decision, Found};
+use super::scanned_record::{Decision, Found};
 use crate::format::address::ChainLocation;
 use crate::format::meta::End;
 use crate::format::record::{Header, Kind};

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use super::decision::RecordFilter;
-use super::found::{Decision, Found};
 use super::reader::ReadFailure;
+use super::scanned_record::{Decision, Found};
 use super::statistics::SegmentInfo;
 use crate::base::io::File;
 use crate::format::record::hint::{Cursor, Hint, HintHeader, LEN};

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::found::Found;
+use super::scanned_record::Found;
 use crate::base::io::File;
 use crate::format::record::frame::{self, BLOCK, Body, Frame};
 use crate::format::record::{HEADER, Header, View};

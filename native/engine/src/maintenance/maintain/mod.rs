@@ -7,7 +7,7 @@
 mod demote;
 mod gather;
 mod reclaim;
-mod yielding;
+mod release_pins;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -117,7 +117,7 @@ pub(crate) struct Worker {
     reclaim: Reclaim,
     gather: Gather,
     manual: Option<Manual>,
-    awaited_pin: Option<yielding::AwaitedPin>,
+    awaited_pin: Option<release_pins::AwaitedPin>,
     files: Arc<Files>,
     /// Whether the next compaction round may begin at once.
     more_to_compact: bool,

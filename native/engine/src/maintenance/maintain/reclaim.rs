@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use ferric_runtime::random::HashSet;
 use ferric_runtime::{thread, time};
 
-use super::yielding::Yielded;
+use super::release_pins::Yielded;
 use super::{Done, Worker};
 use crate::base::io::is_full;
 use crate::base::platform::trim_memory;

@@ -3,7 +3,6 @@
 
 mod chain;
 mod completeness;
-mod cut;
 mod expired;
 mod frames;
 mod inventory;
@@ -16,6 +15,7 @@ mod sizes;
 mod state;
 #[cfg(test)]
 mod tests;
+mod truncate;
 
 use std::collections::VecDeque;
 use std::io::ErrorKind;
@@ -101,7 +101,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     let is_backup = is_backup.map_err(OpenError::io("read", &files.dir))?;
     let expected_end = completeness::verify_files(&files, options)?;
     if let Some(number) = options.last_frame {
-        cut::truncate_after(&files, number)?;
+        truncate::truncate_after(&files, number)?;
     }
     let found = loop {
         let found = Found::read(&files, options, &manifest)?;

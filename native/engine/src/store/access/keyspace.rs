@@ -1,7 +1,7 @@
 //! Operations on whole key spaces: counting, scanning, random keys, flush and swap.
 
-use super::arrange::Arrangement;
 use super::cursor::Cursor;
+use super::flush_swap::Arrangement;
 use super::transaction::PendingSpace;
 use super::{Access, Entry};
 use crate::format::error::{Contended, ReadError, WriteError};

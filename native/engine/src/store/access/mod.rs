@@ -15,11 +15,11 @@ use crate::store::core::Core;
 use crate::store::observer::Changed;
 use crate::store::pages::LoadedPage;
 
-mod arrange;
+mod apply;
 mod changes;
 mod cursor;
-mod enter;
 mod find;
+mod flush_swap;
 mod follower;
 mod keyspace;
 mod locks;

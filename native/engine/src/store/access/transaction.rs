@@ -11,7 +11,7 @@
 use ferric_runtime::random::HashSet;
 use smallvec::SmallVec;
 
-use super::arrange::Arrangement;
+use super::flush_swap::Arrangement;
 use super::locks::{LockedShards, ascending};
 use super::pending::{Change, Pending, Value};
 use super::tentative::TentativeObject;

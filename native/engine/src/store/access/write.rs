@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 
 use smallvec::SmallVec;
 
-use super::arrange::{Arrangement, Arranging};
 use super::find::{Found, Location};
+use super::flush_swap::{Arrangement, Arranging};
 use super::{Key, Locked};
 use crate::format::address::is_in_log;
 use crate::format::error::WriteError;

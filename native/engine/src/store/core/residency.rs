@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::budget::Budget;
-use super::naming::Naming;
+use super::name_lookup::Naming;
 use crate::keyspace::cache::chunks::Chunks;
 use crate::keyspace::fetch::Fetcher;
 use crate::store::options::Options;

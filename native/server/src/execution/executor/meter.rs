@@ -7,7 +7,7 @@
 
 use std::time::{Duration, Instant};
 
-use ferric_commands::tally::LookupCounters;
+use ferric_commands::lookup_counters::LookupCounters;
 
 use crate::state::statistics::Stats;
 

@@ -18,7 +18,7 @@ use ferric_archive::{Archive, time};
 use ferric_engine::history::{RESTORE_MARKER, TIMELINE_FILE};
 use ferric_engine::io::{Io, LockGuard, OpenMode};
 use ferric_engine::tools::Progress;
-use ferric_engine::{Engine, Options, CloudTier};
+use ferric_engine::{CloudTier, Engine, Options};
 
 use super::files::stored_files;
 use crate::base::machine::budget;

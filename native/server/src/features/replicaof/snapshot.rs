@@ -10,8 +10,8 @@ use std::io::Read;
 use ferric_commands::families::dump::knows_module;
 use ferric_commands::table::named_by;
 use ferric_engine::Access;
+use ferric_rdb::chunked::{ChunkedWriter, Output, Text};
 use ferric_rdb::file::{Foreign, ForeignKind, Item, Key, Reader};
-use ferric_rdb::pieces::{ChunkedWriter, Output, Text};
 use ferric_rdb::{Shape, decode, payload};
 
 use super::End;

@@ -5,7 +5,7 @@ use std::ffi::c_int;
 
 use mlua_sys as ffi;
 
-use crate::raised::{self, Thrown, check_caught};
+use crate::errors::{self, Thrown, check_caught};
 use crate::stack::{Kind, Outcome, Stack, enter, native};
 use crate::state::{self, PROXIES};
 use crate::watch::Stop;
@@ -163,7 +163,7 @@ fn pairs(stack: Stack<'_>) -> Outcome {
 /// Stops a short run if `amount` of uninterruptible work exceeds its allowance.
 fn work(stack: Stack<'_>, amount: f64) -> Guard {
     match stack.runtime.watch.check_work(amount) {
-        Some(why) => Err(raised::stop(stack, why)),
+        Some(why) => Err(errors::stop(stack, why)),
         None => Ok(None),
     }
 }
@@ -358,7 +358,7 @@ unsafe extern "C-unwind" fn load(state: *mut ffi::lua_State) -> c_int {
                 };
                 len += part.len();
                 if len > MAX_SOURCE {
-                    return Err(raised::no_memory(stack));
+                    return Err(errors::no_memory(stack));
                 }
                 let is_end = part.is_empty();
                 stack.set_element(PARTS, count + 1);
@@ -398,7 +398,7 @@ pub(crate) unsafe extern "C-unwind" fn check_deadline(
     unsafe {
         enter(state, |stack| {
             let why: Option<Stop> = stack.runtime.watch.check();
-            why.map_or(Ok(()), |why| Err(raised::stop(stack, why)))
+            why.map_or(Ok(()), |why| Err(errors::stop(stack, why)))
         });
     }
 }

@@ -35,11 +35,11 @@ mod tests {
 
     #[test]
     fn every_number_below_the_bound_comes_about_equally_often() {
-        let mut dice = SampleRng::new(7);
+        let mut rng = SampleRng::new(7);
         let mut counts = [0u32; 5];
-        (0..50_000).for_each(|_| counts[dice.below(5)] += 1);
+        (0..50_000).for_each(|_| counts[rng.below(5)] += 1);
         assert!(counts.iter().all(|&count| (9_500..10_500).contains(&count)), "{counts:?}");
-        assert_eq!((dice.below(0), dice.below(1)), (0, 0));
+        assert_eq!((rng.below(0), rng.below(1)), (0, 0));
     }
 
     #[test]

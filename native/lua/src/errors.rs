@@ -4,7 +4,7 @@ use std::ffi::{CStr, c_int};
 
 use mlua_sys as ffi;
 
-use crate::natives::is_proxy;
+use crate::overrides::is_proxy;
 use crate::stack::{Kind, Stack};
 use crate::watch::{NO_MEMORY, Stop};
 

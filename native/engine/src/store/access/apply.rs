@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use ferric_runtime::thread;
 
-use super::arrange::{Arrangement, Arranging};
 use super::find::{Found, Location};
+use super::flush_swap::{Arrangement, Arranging};
 use super::{Access, Key, Locked};
 use crate::format::error::ReadError;
 use crate::format::meta::Meta;

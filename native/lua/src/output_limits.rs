@@ -2,7 +2,7 @@
 //! short template, can expand beyond any amount of memory, so the time and memory limits are
 //! checked while the output grows.
 
-use crate::raised::{self, Thrown};
+use crate::errors::{self, Thrown};
 use crate::stack::Stack;
 
 /// The limits are checked after this many bytes, or after `VALUES_PER_CHECK` values.
@@ -41,10 +41,10 @@ impl<'s> Growth<'s> {
         (self.next, self.values) = (len + BYTES_PER_CHECK, 0);
         let runtime = self.stack.runtime;
         if let Some(why) = runtime.watch.check() {
-            return Err(raised::stop(self.stack, why));
+            return Err(errors::stop(self.stack, why));
         }
         if runtime.watch.is_too_long(len) || runtime.memory.is_exceeded() {
-            return Err(raised::no_memory(self.stack));
+            return Err(errors::no_memory(self.stack));
         }
         Ok(())
     }
