@@ -52,7 +52,7 @@ fn read(stream: &mut impl Read) -> Result<Vec<u8>> {
 
 fn check(len: usize) -> Result<usize> {
     if len > MAX_BODY {
-        return Err(Error::other(format!("a request between nodes has {len} bytes")));
+        return Err(Error::other(format!("a message between nodes is too large: {len} bytes")));
     }
     Ok(len)
 }

@@ -42,7 +42,7 @@ pub(crate) fn send(
     });
     match &sent {
         Ok(Sent { total, transferred }) => {
-            log::info!("sent a snapshot to {name}: {total} bytes, {transferred} of them new to it");
+            log::info!("sent a snapshot to {name}: {total} bytes, {transferred} transferred");
         }
         Err(Error::BackingOff) => {}
         Err(error) => {
@@ -77,7 +77,7 @@ pub(crate) fn clean_up_periodically(shared: &Weak<Shared>) {
         let Some(shared) = shared.upgrade() else { return };
         let is_full = shared.status.lock().disk == Disk::Full;
         if let Err(error) = shared.snapshots.clean_up(&shared, is_full, now_ms()) {
-            shared.warnings.warn(&format!("cannot remove the remains of a snapshot: {error}"));
+            shared.warnings.warn(&format!("cannot remove leftover snapshot files: {error}"));
         }
     }
 }

@@ -7,7 +7,7 @@ use ferric_values::ValueError;
 use ferric_values::page::PageFault;
 
 /// The reply to a command whose key cannot be read from disk.
-const DAMAGED: &str = "ERR the key's record on disk is damaged; FERRICSTORE.DAMAGED says where";
+const DAMAGED: &str = "ERR the key's record on disk is damaged; see FERRICSTORE.DAMAGED";
 
 /// The reply to a command whose value cannot be downloaded. A transaction or script that contains
 /// the command is discarded whole, so that it can be sent again.
@@ -125,7 +125,7 @@ impl From<PageFault> for Fault {
             PageError::Unavailable => UNAVAILABLE,
             PageError::Closed => Fault::Failed,
             PageError::Damaged => {
-                format!("ERR the page with {part} is damaged or lost; trim them to go on").into()
+                format!("ERR the page with {part} is damaged or lost; trim them to continue").into()
             }
         }
     }
@@ -146,7 +146,9 @@ impl From<WriteError> for Fault {
             WriteError::Following => {
                 Fault::error("READONLY You can't write against a read only replica.")
             }
-            WriteError::NoObject => Fault::error("ERR the key's value is not kept as expected"),
+            WriteError::NoObject => {
+                Fault::error("ERR the key's value has an unexpected representation")
+            }
             WriteError::Failed | WriteError::Closed => Fault::Failed,
             WriteError::TooLarge => {
                 Fault::error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")

@@ -76,7 +76,7 @@ pub enum MemberError {
     Io(#[from] io::Error),
     /// Neither block is intact. This node may have voted, and does not know for whom.
     #[error(
-        "{NAME} is damaged, so this node cannot rejoin. If a majority of the cluster is healthy, \
+        "{NAME} is corrupt, so this node cannot rejoin. If a majority of the cluster is healthy, \
          move the data directory away, start the node, and run `cluster replace` with its name"
     )]
     Corrupt,

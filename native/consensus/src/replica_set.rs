@@ -479,7 +479,7 @@ impl ReplicaSet {
                 ..RaftMessage::default()
             };
             let done = self.raft.step(message);
-            debug_assert!(done.is_ok(), "a leader that hands nothing over takes entries");
+            debug_assert!(done.is_ok(), "a leader accepts entries except during a transfer");
             // `raft` turns a change that it refuses into an ordinary entry.
             let taken = self.raft.raft.raft_log.unstable.entries.last();
             debug_assert_eq!(taken.map(|entry| entry.entry_type), Some(kind));

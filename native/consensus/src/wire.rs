@@ -145,7 +145,7 @@ pub fn push(out: &mut Vec<u8>, message: &Message) {
     let at = out.len();
     let raft = &message.raft;
     let kind = KINDS.iter().position(|kind| *kind == raft.msg_type);
-    debug_assert!(kind.is_some(), "{:?} is not for others", raft.msg_type);
+    debug_assert!(kind.is_some(), "{:?} is a local message type", raft.msg_type);
     let flag = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
     let flags = flag(raft.reject, REJECT)
         | flag(message.lossy, LOSSY)

@@ -34,7 +34,7 @@ impl Replies {
             let Some(end) = bytes.iter().position(|byte| *byte == b'\n') else {
                 self.line.extend_from_slice(bytes);
                 return if self.line.len() > MAX_LINE_BYTES {
-                    Err(Error::other("the reply is no RESP"))
+                    Err(Error::other("the reply is not valid RESP"))
                 } else {
                     Ok(())
                 };

@@ -72,7 +72,7 @@ fn guarded<F>(_: F) -> ffi::lua_CFunction
 where
     F: for<'s> Fn(Stack<'s>) -> Guard + Copy + 'static,
 {
-    const { assert!(size_of::<F>() == 0, "it must have captured nothing") };
+    const { assert!(size_of::<F>() == 0, "the closure must not capture anything") };
     behind::<F>
 }
 

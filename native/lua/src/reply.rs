@@ -99,7 +99,7 @@ impl<'r> Reader<'r> {
     fn aggregate(&mut self, kind: u8, len: usize, depth: usize) -> Result<(), Thrown> {
         let stack = self.stack;
         if depth > MAX_REPLY_DEPTH {
-            return Err(fail(stack, "the reply is nested too deep for a script"));
+            return Err(fail(stack, "the reply is nested too deeply for a script"));
         }
         stack.reserve(6)?;
         if matches!(kind, b'*' | b'>') {

@@ -444,7 +444,7 @@ pub(crate) fn native<F>(_: F) -> ffi::lua_CFunction
 where
     F: for<'s> Fn(Stack<'s>) -> Outcome + Copy + 'static,
 {
-    const { assert!(size_of::<F>() == 0, "it must have captured nothing") };
+    const { assert!(size_of::<F>() == 0, "the closure must not capture anything") };
     called::<F>
 }
 

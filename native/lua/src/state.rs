@@ -132,7 +132,7 @@ impl Drop for State {
 /// Handles an error outside of a protected call, which must never happen. Lua would otherwise exit
 /// the process.
 unsafe extern "C-unwind" fn panic(_: *mut ffi::lua_State) -> c_int {
-    panic!("an error of Lua outside of any script")
+    panic!("Lua error outside of a script")
 }
 
 /// Compiles `text` and pushes the function. On failure, pushes the error and returns false.

@@ -380,9 +380,9 @@ impl EventLoop {
                 }
                 _ => {
                     connection.client.log_disconnect(if connection.is_authenticated() {
-                        "it reads no replies, and its input exceeds client-query-buffer-limit"
+                        "it is not reading replies, and its input exceeds client-query-buffer-limit"
                     } else {
-                        "it reads no replies, and has not authenticated"
+                        "it is not reading replies, and has not authenticated"
                     });
                     self.close(place);
                 }

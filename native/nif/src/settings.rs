@@ -34,7 +34,8 @@ fn load_settings(env: Env<'_>, variables: Vec<(String, String)>) -> Result<Loade
         Ok((atom(env, &setting.name.replace('-', "_"))?, encode(env, value)?))
     });
     let pairs = pairs.collect::<Result<Vec<_>, String>>()?;
-    let values = Term::map_from_pairs(env, &pairs).map_err(|_| "two settings have one name")?;
+    let values =
+        Term::map_from_pairs(env, &pairs).map_err(|_| "two settings have the same name")?;
     let announced = settings.announcement().to_string();
     let cluster = settings.cluster.map(|cluster| Cluster {
         name: cluster.own.name,

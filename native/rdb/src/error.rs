@@ -6,7 +6,7 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The input ends before the value does.
-    #[error("it ends too early")]
+    #[error("it is truncated")]
     Truncated,
     /// The bytes are not valid in Redis's format.
     #[error("{0}")]
@@ -15,7 +15,7 @@ pub enum Error {
     #[error("{0} cannot be read")]
     Unsupported(String),
     /// The format version is not supported.
-    #[error("version {version} of the format{} is not understood", written(.writer))]
+    #[error("RDB version {version}{} is not supported", written(.writer))]
     Version {
         /// The version.
         version: u32,

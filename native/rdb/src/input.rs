@@ -66,7 +66,7 @@ impl<R: Read> Input<R> {
     pub(crate) fn count(&mut self) -> Result<u64, Error> {
         match self.length()? {
             Length::Plain(count) => Ok(count),
-            Length::Special(_) => Err(Error::Malformed("a string is where a number belongs")),
+            Length::Special(_) => Err(Error::Malformed("expected a number, found a string")),
         }
     }
 
@@ -82,7 +82,7 @@ impl<R: Read> Input<R> {
                 *out = self.compressed()?;
                 return Ok(());
             }
-            Length::Special(_) => return Err(Error::Malformed("a string has an unknown form")),
+            Length::Special(_) => return Err(Error::Malformed("a string has an unknown encoding")),
         };
         out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
         Ok(())

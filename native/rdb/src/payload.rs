@@ -42,7 +42,7 @@ impl Value<'_> {
         if rest.is_empty() {
             Ok(())
         } else {
-            Err(Error::Malformed("there is something behind the value").into())
+            Err(Error::Malformed("trailing bytes after the value").into())
         }
     }
 }

@@ -94,7 +94,7 @@ impl<'i, R: BufRead> Skipper<'i, R> {
     fn count(&mut self) -> Skipped<u64> {
         match self.length()? {
             (count, false) => Ok(count),
-            _ => Err(Error::Malformed("a string is where a number belongs").into()),
+            _ => Err(Error::Malformed("expected a number, found a string").into()),
         }
     }
 
@@ -111,7 +111,7 @@ impl<'i, R: BufRead> Skipper<'i, R> {
                 self.count()?;
                 len
             }
-            _ => return Err(Error::Malformed("a string has an unknown form").into()),
+            _ => return Err(Error::Malformed("a string has an unknown encoding").into()),
         };
         if len > MAX_STRING {
             return Err(Error::Malformed("a string is longer than 512 MiB").into());

@@ -110,7 +110,7 @@ impl ChunkHeader {
         (header.spaces, header.writer) = (uploader as u16, uploader >> SPACES_BITS);
         (header.len, header.crc) = (input.number()?, input.number()?);
         if header.from.frame != first || header.to.frame <= first {
-            return Err(Error::damaged(name, "it holds other frames than its name says"));
+            return Err(Error::damaged(name, "its frames do not match its name"));
         }
         Ok(header)
     }

@@ -48,7 +48,7 @@ impl<'a> Decoder<'a> {
     pub(super) fn new(name: &'a str, magic: &[u8; 8], bytes: &'a [u8]) -> Result<Decoder<'a>> {
         let Some((fields, crc)) = bytes.split_last_chunk().filter(|_| bytes.starts_with(magic))
         else {
-            return Err(Error::damaged(name, "it does not begin as it should"));
+            return Err(Error::damaged(name, "it has the wrong magic number"));
         };
         if crc32c::crc32c(fields) != u32::from_le_bytes(*crc) {
             return Err(Error::damaged(name, "checksum mismatch"));

@@ -70,7 +70,7 @@ impl Folder {
         let span = |_| Ok(Span { timeline: Timeline(input.number()?), end: input.number()? });
         let spans: Vec<Span> = (0..count).map(span).collect::<Result<_>>()?;
         if position.frame != id.frame || spans.last().is_none_or(|it| it.end != id.frame) {
-            return Err(Error::damaged(&name, "it describes another snapshot than its name"));
+            return Err(Error::damaged(&name, "its snapshot does not match its name"));
         }
         Ok(Link { position, base, spans })
     }

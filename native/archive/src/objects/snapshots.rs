@@ -35,7 +35,7 @@ impl Folder {
         let name = self.manifest_name(id);
         let manifest = Manifest::decode(&name, &self.get(&name)?)?;
         if manifest.id != id {
-            return Err(Error::damaged(&name, "it describes another snapshot than its name"));
+            return Err(Error::damaged(&name, "its snapshot does not match its name"));
         }
         Ok(manifest)
     }

@@ -120,7 +120,7 @@ impl Overview {
             .collect();
         if notes.len() > MAX_NAMED {
             let more = notes.split_off(MAX_NAMED).len();
-            notes.push(format!("so have {more} older timelines; see --list"));
+            notes.push(format!("{more} older timelines have such writes too; see --list"));
         }
         notes
     }

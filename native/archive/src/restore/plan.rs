@@ -216,7 +216,7 @@ fn before_flush(overview: &Overview) -> Result<Plan> {
     let last_window = history.windows.last();
     if history.awaits_snapshot || last_window.is_some_and(|it| it.first_frame > flush.frame) {
         return refuse(format!(
-            "a gap follows {what}, and a later flush may lie in it; see --list. `--timeline {} \
+            "a gap follows {what}, and a later flush may be in it; see --list. `--timeline {} \
              --frame {}` restores the state before {what}",
             history.timeline,
             flush.frame - 1

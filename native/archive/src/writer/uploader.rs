@@ -339,7 +339,7 @@ impl Session {
     fn report_gap(&mut self, shared: &Shared, run: u64, reason: &str) {
         let first = self.end.map_or("up".into(), |end| end.position.frame.to_string());
         log::error!(
-            "archive: frames {first} to {} are left out, because {reason}. Their time cannot be \
+            "archive: frames {first} to {} are left out, because {reason}. That period cannot be \
              restored; archiving resumes with a snapshot",
             run - 1
         );

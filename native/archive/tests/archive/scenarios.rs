@@ -42,7 +42,7 @@ fn a_flush_before_a_gap_is_not_taken_for_the_last_one() {
     assert_eq!(world.restore(Target::BeforeFlush), Ok(before));
     world.run_unarchived(1, (2, 10));
     world.run(3);
-    assert!(world.refusal(Target::BeforeFlush).contains("a later flush may lie in it"));
+    assert!(world.refusal(Target::BeforeFlush).contains("a later flush may be in it"));
 }
 
 #[test]

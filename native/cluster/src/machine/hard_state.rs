@@ -102,7 +102,7 @@ impl<E: Environment> Machine<E> {
         self.member.write(Member { hard_state, ..self.member.member().clone() })?;
         let term = hard_state.term;
         if hard_state.vote == self.member.member().node {
-            log::info!("standing for election in term {term}");
+            log::info!("campaigning for leadership in term {term}");
         } else if let Some(known) = self.known_by_id(hard_state.vote) {
             log::info!("voted for {} in term {term}", known.hello.name);
         }
@@ -143,7 +143,7 @@ impl<E: Environment> Machine<E> {
     pub fn suspend(&mut self, reason: &dyn Display) {
         let reason = reason.to_string();
         if self.suspension.as_ref().is_none_or(|before| before.reason != reason) {
-            log::error!("this node is out of the cluster until its disk works again: {reason}");
+            log::error!("this node is suspended until its disk works again: {reason}");
         }
         self.pause(reason);
     }

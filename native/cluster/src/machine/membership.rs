@@ -125,7 +125,7 @@ impl<E: Environment> Machine<E> {
                 open.proposal = None;
                 self.published
                     .warnings
-                    .warn("cannot change the membership: the log takes no writes");
+                    .warn("cannot change the membership: the log accepts no writes");
             }
             None if open.set.can_change(&Change::Finish).is_ok() => self.propose(Change::Finish),
             None => {}

@@ -59,7 +59,7 @@ impl<E: Environment> Machine<E> {
             return self.suspend(&error);
         }
         if self.suspension.take().is_some() {
-            log::info!("this node takes part in the cluster again");
+            log::info!("this node is no longer suspended");
         }
         let now = self.env.now_ms();
         self.watch_store();

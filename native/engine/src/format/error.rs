@@ -174,7 +174,7 @@ pub enum ReceiveError {
     #[error("the store is not a follower")]
     NotFollowing,
     /// The store's data is inconsistent with the frames: it needs a snapshot from another store.
-    #[error("the store is damaged: {0}")]
+    #[error("the store is corrupt: {0}")]
     Damaged(String),
 }
 

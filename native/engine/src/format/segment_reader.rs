@@ -291,7 +291,7 @@ impl<'f> Reader<'f> {
     fn spend(&mut self, offset: u64, bytes: u64) -> Result<(), Defect> {
         match self.work.checked_sub(bytes) {
             Some(left) => self.work = left,
-            None => return Err(Defect::at(offset, "too damaged to be searched further")),
+            None => return Err(Defect::at(offset, "too corrupt to search further")),
         }
         Ok(())
     }
@@ -373,7 +373,7 @@ impl<'f> Reader<'f> {
     ) -> Walked {
         let mut walked = Walked::default();
         if !self.is_zero(HEADER_LEN..BLOCK) {
-            visit.harmless(HEADER_LEN..BLOCK, "what follows the segment header is not zero");
+            visit.harmless(HEADER_LEN..BLOCK, "the padding after the segment header is not zero");
         }
         let mut at = self.walk_to(BLOCK, end, chain, visit, &mut walked);
         if let Some(end) = end {
@@ -458,7 +458,7 @@ impl<'f> Reader<'f> {
         chain.take(frame);
         let to = frame.end() - self.start;
         if !self.is_zero(at + frame.len..to) {
-            visit.harmless(at + frame.len..to, "what follows the frame's records is not zero");
+            visit.harmless(at + frame.len..to, "the padding after the frame's records is not zero");
         }
         match walked.runs.last_mut() {
             Some(run) if run.whole && run.range.end == at => run.range.end = to,

@@ -48,7 +48,8 @@ impl Log {
     /// The location of a received frame, which must be the next one. Begins a new segment where the
     /// leader did.
     fn locate_frame(&self, frame: &Frame) -> Result<SealedFrame, ReceiveError> {
-        let misplaced = || ReceiveError::Invalid("it is not where the log ends".into());
+        let misplaced =
+            || ReceiveError::Invalid("the frame does not start at the end of the log".into());
         let mut tail = self.hold();
         let shift = self.segments.size().trailing_zeros();
         let number = frame.address >> shift;
@@ -144,10 +145,7 @@ impl Committer {
         let (frame, records) = frame::read(bytes, self.files.log_id, address).map_err(invalid)?;
         if frame.number != self.number + 1 || !frame.may_follow(self.term) {
             let (number, term) = (frame.number, frame.term);
-            return Err(invalid(&format!(
-                "frame {number} of incarnation {term} after {}",
-                self.number
-            )));
+            return Err(invalid(&format!("frame {number} of term {term} after {}", self.number)));
         }
         // The frame has been verified, so all its bytes are present.
         let whole = &bytes[..frame.len as usize];

@@ -213,7 +213,7 @@ impl Inspector {
         self.report.totals.remote_segments += 1;
         let hint = remote.hint().filter(|_| remote.is_stub_intact().unwrap_or(false));
         let Some(hint) = hint else {
-            let what = "the stub of this remote segment is damaged";
+            let what = "the stub of this remote segment is corrupt";
             self.keys = None;
             return self.report.damage(&segment.path, (0, 0), what, Impact::Harmless);
         };
@@ -256,7 +256,7 @@ impl Inspector {
                 Some(hint)
             }
             None => {
-                let what = "the hint block is damaged, or was truncated by a crash";
+                let what = "the hint block is corrupt, or was truncated by a crash";
                 self.report.damage(&segment.path, (at, len), what, Impact::Harmless);
                 None
             }

@@ -16,7 +16,7 @@ use crate::listener::{ACCEPT_RETRY, Listener};
 use crate::relay::{Forwarded, Relay};
 use crate::stream::Stream;
 
-const NO_LEADER: &str = "-CLUSTERDOWN No node leads at the moment\r\n";
+const NO_LEADER: &str = "-CLUSTERDOWN The cluster has no leader\r\n";
 
 impl EventLoop {
     pub(super) fn listen(&mut self, listener: Listener) {

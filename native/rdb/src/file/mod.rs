@@ -138,7 +138,7 @@ impl<R: BufRead> Reader<R> {
         let mut input = Tap::new(input);
         let head: [u8; HEADER_BYTES] = Input(&mut input).array()?;
         let digits = head.strip_prefix(MAGIC).or_else(|| head.strip_prefix(VALKEY_MAGIC));
-        let digits = digits.ok_or(Error::Malformed("it does not begin as a file of Redis does"))?;
+        let digits = digits.ok_or(Error::Malformed("it has no RDB file header"))?;
         let version = str::from_utf8(digits).ok().and_then(|digits| digits.parse::<u16>().ok());
         let version = version.ok_or(Error::Malformed("its version is not a number"))?;
         let mut reader = Reader { input, version, next_value: None, templates: BTreeMap::new() };
@@ -185,7 +185,7 @@ impl<R: BufRead> Reader<R> {
     /// # Errors
     /// The file is malformed, or has an item that cannot even be skipped.
     pub fn next_item(&mut self) -> Result<Option<Item>, Error> {
-        debug_assert!(self.next_value.is_none(), "the value of the key before has not been read");
+        debug_assert!(self.next_value.is_none(), "the previous key's value has not been read");
         let mut expiry_ms = None;
         loop {
             let mut input = Input(&mut self.input);
@@ -287,9 +287,9 @@ impl<R: BufRead> Reader<R> {
         let kind = match value_type {
             MODULE_2 => None,
             ARRAY if self.version >= 14 && !VALKEY.contains(&self.version) => Some("arrays"),
-            CRON => Some("scripts that KeyDB runs at a time"),
+            CRON => Some("KeyDB cron scripts"),
             MODULE_PRE_GA => {
-                let what = "a value of a module, written by a candidate of Redis 4.0,";
+                let what = "a module value from a Redis 4.0 release candidate";
                 return Err(Error::Unsupported(what.into()));
             }
             _ => {

@@ -79,10 +79,10 @@ fn valkey_gives_type_22_its_own_meaning() {
 fn the_error_for_a_newer_file_names_its_writer() {
     let remarks = [&b"\xfa"[..], &text(b"redis-ver"), &text(b"9.9.1"), b"\xfa\x01a\x01b"].concat();
     let error = Reader::new(&file(b"REDIS0099", &[&remarks])[..]).expect_err("unknown");
-    let text = "version 99 of the format, written by Redis 9.9.1, is not understood";
+    let text = "RDB version 99, written by Redis 9.9.1, is not supported";
     assert_eq!(error.to_string(), text);
     let error = Reader::new(&b"REDIS0099"[..]).expect_err("unknown");
-    assert_eq!(error.to_string(), "version 99 of the format is not understood");
+    assert_eq!(error.to_string(), "RDB version 99 is not supported");
 }
 
 #[test]

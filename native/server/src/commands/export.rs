@@ -80,7 +80,8 @@ fn sync(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     if reads_eof_mark {
         // The EOF mark must be unpredictable to clients that write values.
         let mut random = [0; 20];
-        getrandom::fill(&mut random).map_err(|error| format!("ERR no random numbers: {error}"))?;
+        getrandom::fill(&mut random)
+            .map_err(|error| format!("ERR cannot generate random numbers: {error}"))?;
         tail = random.map(|byte| format!("{byte:02x}")).concat();
         head = format!("{head}$EOF:{tail}\r\n");
         destination = Destination::Client;

@@ -22,7 +22,7 @@ pub(super) fn examine(settings: &Settings, data: &Path) -> Vec<Finding> {
     let location = match settings.cloud_tier() {
         Ok(Some(location)) if limit > 0 || was_used => location,
         Ok(None) if was_used => {
-            let finding = Finding::new(SUBJECT, "this store has used one, and no bucket is set");
+            let finding = Finding::new(SUBJECT, "this store has used a tier, but no bucket is set");
             return vec![finding.advise("If it has remote segments, set FERRICSTORE_CLOUD_TIER.")];
         }
         _ => return Vec::new(),

@@ -198,7 +198,7 @@ fn failure(status: &Status) -> String {
             error.replace("FERRICSTORE.FOLLOW RESUME RESYNC", "this again with --replace")
         }
         (error, name) => {
-            format!("{error}; to go on without it, run this again with --skip '{name}'")
+            format!("{error}; to continue without it, run this again with --skip '{name}'")
         }
     }
 }

@@ -43,7 +43,7 @@ that is sent in pieces. The summary names everything else that was not imported.
 Live migration:
     --follow URL     have the server follow a running Redis or Valkey server, at
                      redis[s]://[[USER]:PASSWORD@]HOST[:PORT] as the server reaches it. Shows the
-                     progress until REPLICAOF NO ONE. The migration goes on if this command ends
+                     progress until REPLICAOF NO ONE. The migration continues if this command ends
     --until-synced   end as soon as the server has caught up
     --replace        delete the server's own data first. Without it, the server must be empty
     --skip NAME      leave out this type or command if it cannot be applied; may be repeated

@@ -37,7 +37,7 @@ it restores the latest state of the archive's owner. A server may be archiving m
     --before-flush   the state just before the last FLUSHALL or FLUSHDB that deleted keys
     --timeline ID    use this timeline instead of the owner's
     --local-limit SIZE
-                     keep about so much in DIR, and put the rest into the cloud tier
+                     keep about SIZE in DIR, and put the rest into the cloud tier
     --bucket URL     that cloud tier; by default FERRICSTORE_CLOUD_TIER, or else ARCHIVE
     --list           show the timelines, their times, gaps, flushes and last verification
     --verify         download and check every object; with DIR, check the restored store

@@ -277,10 +277,10 @@ fn damaged_files_are_refused() {
     let intact = std::fs::read(&file).expect("the file");
     let damaged = redis.folder().join("damaged.rdb");
     for (bytes, text) in [
-        (intact[..intact.len() - 20].to_vec(), "it ends too early"),
+        (intact[..intact.len() - 20].to_vec(), "it is truncated"),
         ([&intact[..intact.len() - 1], b"x"].concat(), "the checksum does not match"),
         ([b"REDIS0099", &intact[9..]].concat(), "written by Redis 7.0"),
-        (b"VALKEY".to_vec(), "it ends too early"),
+        (b"VALKEY".to_vec(), "it is truncated"),
         (b"MYSQL".to_vec(), "is not a snapshot"),
         (Vec::new(), "is empty"),
     ] {

@@ -59,7 +59,7 @@ pub enum FeedError {
     #[error("the log has diverged")]
     Diverged,
     /// [`Position::next_frame`] is corrupt.
-    #[error("the log is damaged at address {0}")]
+    #[error("the log is corrupt at address {0}")]
     Corrupt(Lsn),
     /// A disk read failed, or the log failed to commit.
     #[error("{0}")]

@@ -103,7 +103,7 @@ pub(crate) fn decompress(stored: &[u8], cap: usize) -> Result<Vec<u8>, &'static 
     let value = match prefix[4] {
         LZ4 if len / LZ4_MAX_RATIO > packed.len() => return Err("compressed value is too short"),
         LZ4 => {
-            lz4_flex::block::decompress(packed, len).map_err(|_| "compressed value is damaged")?
+            lz4_flex::block::decompress(packed, len).map_err(|_| "compressed value is corrupt")?
         }
         ZSTD => unpack_zstd(packed, len)?,
         _ => return Err("compressed value has an unknown codec"),
@@ -117,7 +117,7 @@ fn unpack_zstd(packed: &[u8], len: usize) -> Result<Vec<u8>, &'static str> {
     let mut value = Vec::new();
     // Read one extra byte to detect a value that is too long.
     let outcome = decoder.single_frame().take(len as u64 + 1).read_to_end(&mut value);
-    outcome.map(|_| value).map_err(|_| "compressed value is damaged")
+    outcome.map(|_| value).map_err(|_| "compressed value is corrupt")
 }
 
 #[cfg(test)]

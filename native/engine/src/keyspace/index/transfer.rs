@@ -82,13 +82,13 @@ pub(crate) enum LoadError {
         depth: u32,
     },
     /// An entry is not live, or does not belong to its table.
-    #[error("a slot that does not belong in its table")]
+    #[error("an index slot does not belong in its table")]
     Foreign,
     /// The last tables are missing.
-    #[error("tables end at {0:#x}")]
+    #[error("the index tables end early, at hash {0:#x}")]
     Incomplete(u64),
     /// The directory would be far too large for the number of tables.
-    #[error("a directory of {entries} entries for {tables} tables")]
+    #[error("an index directory of {entries} entries is too large for {tables} tables")]
     OversizedDirectory {
         /// Entries of the directory.
         entries: u64,

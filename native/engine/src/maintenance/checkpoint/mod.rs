@@ -24,7 +24,7 @@ pub(crate) use format::{Block, FIRST_VERSION, Footer, SectionReader, read_footer
 use format::{FooterMeta, Writer};
 
 /// Why a checkpoint is not taken.
-const STILL_IN_USE: &str = "a segment that is to be removed is still in use";
+const STILL_IN_USE: &str = "a segment selected for removal is still in use";
 
 /// Takes checkpoints and publishes them.
 pub(crate) struct Checkpointer {

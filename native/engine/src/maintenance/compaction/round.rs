@@ -225,7 +225,7 @@ impl<'m> Round<'m> {
     ) -> Result<(), Failure> {
         match (record.header.kind, record.verdict) {
             (_, Decision::Stay) => {
-                let (offset, what) = (record.address - input.start, "a value's base is damaged");
+                let (offset, what) = (record.address - input.start, "a value's base is corrupt");
                 Err(Failure::Read(input.number, ReadFailure::Corruption { offset, what }))
             }
             (Kind::Spaces, _) => {

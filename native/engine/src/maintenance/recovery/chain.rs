@@ -71,7 +71,7 @@ impl Chain {
         if let Some(adjacent) = adjacent
             && self.end != segment.header.previous_end
         {
-            return Err(adjacent.corrupt(self.end, "a frame is missing or damaged"));
+            return Err(adjacent.corrupt(self.end, "a frame is missing or corrupt"));
         }
         if previous.is_some() && adjacent.is_none() {
             // Compaction has removed the segments in between, so the next frame number is unknown.
@@ -137,7 +137,7 @@ impl Chain {
                 && frame.number > self.number.unwrap_or(0)
                 && frame.durable_before > self.end
             {
-                return Err(last.corrupt(self.end, "a frame is damaged in the middle of the log"));
+                return Err(last.corrupt(self.end, "a frame is corrupt in the middle of the log"));
             }
             address += BLOCK;
         }

@@ -249,7 +249,7 @@ fn follows(
     let end = last.and_then(|last| last.summary).map(|summary| summary.end);
     match (last, end) {
         (Some(last), Some(end)) if !may_be_gap && end != segment.header.previous_end => {
-            Err(last.corrupt(end, "a frame is missing or damaged"))
+            Err(last.corrupt(end, "a frame is missing or corrupt"))
         }
         _ => Ok(()),
     }

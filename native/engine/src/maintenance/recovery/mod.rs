@@ -329,7 +329,7 @@ fn read_end(
         let missing = |segment: &&SegmentFile| {
             segment.corrupt(
                 chain.end,
-                "a frame is missing or damaged before the end of the checkpoint",
+                "a frame is missing or corrupt before the end of the checkpoint",
             )
         };
         let no_file = || OpenError::Corrupt {

@@ -98,7 +98,7 @@ impl Rebuild<'_> {
                 chain.frames(segment, mapping.as_slice(), |_, _| {});
             }
             if expected.is_some_and(|end| end != chain.end) {
-                return Err(segment.corrupt(chain.end, "a frame is missing or damaged"));
+                return Err(segment.corrupt(chain.end, "a frame is missing or corrupt"));
             }
         }
         Ok((chain, None))
@@ -159,7 +159,7 @@ impl Rebuild<'_> {
         });
         match listed {
             Some(end) if end != frames.end => {
-                Err(segment.corrupt(frames.end, "a frame is missing or damaged"))
+                Err(segment.corrupt(frames.end, "a frame is missing or corrupt"))
             }
             _ => Ok(()),
         }

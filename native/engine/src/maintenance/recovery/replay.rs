@@ -154,7 +154,7 @@ fn verify_before(
     let before = &bytes[..bytes.len().min((begin - segment.start) as usize)];
     let frames = each_record(before, chain.log_id, segment.start, |_, _| {});
     if frames.end != begin {
-        return Err(segment.corrupt(frames.end, "a frame is missing or damaged"));
+        return Err(segment.corrupt(frames.end, "a frame is missing or corrupt"));
     }
     if frames.last != 0 && frames.last != chain.last().0 {
         return Err(segment.corrupt(segment.start, "the frames do not match the checkpoint"));

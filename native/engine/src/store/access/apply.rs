@@ -150,14 +150,14 @@ impl Access<'_> {
     /// Applies a new arrangement of the key spaces.
     fn enter_table(&mut self, address: u64, value: &[u8]) -> Result<(), InconsistentChain> {
         let table = SpaceTable::decode(value);
-        let table = table.ok_or_else(|| InconsistentChain("a table of key spaces".into()))?;
+        let table = table.ok_or_else(|| InconsistentChain("invalid key space table".into()))?;
         let numbers = self.every_shard();
         let shards = self.without_timeout(|access| access.take_locks(&numbers));
         let Ok(shards) = shards else { return Err(InconsistentChain("locks".into())) };
         let mut locked = Locked { access: self, shards };
         let before: Vec<u32> = locked.shards[0].1.spaces.iter().map(|space| space.id).collect();
         let (plan, ids) = Arrangement::leading_to(&before, &table)
-            .ok_or_else(|| InconsistentChain("the number of key spaces".into()))?;
+            .ok_or_else(|| InconsistentChain("too many key spaces".into()))?;
         let arranging = Arranging::entered(&plan, ids, table);
         locked.shards.iter().for_each(|(_, shard)| shard.view.begin_batch(0));
         locked.announce(&arranging);

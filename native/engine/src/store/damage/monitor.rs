@@ -320,7 +320,7 @@ impl std::fmt::Display for super::DamagedKey {
         }
         match self.space {
             Some(space) => write!(out, " in database {space} cannot be read"),
-            None => write!(out, " of the server itself cannot be read"),
+            None => write!(out, " in internal storage cannot be read"),
         }
     }
 }

@@ -22,7 +22,7 @@ fn a_message_has_file_offset_and_truncated_key() {
     assert_eq!(
         key.to_string(),
         format!(
-            "{begin}the value of a key without a readable name of the server itself cannot be read"
+            "{begin}the value of a key without a readable name in internal storage cannot be read"
         )
     );
 }

@@ -74,7 +74,7 @@ pub(crate) fn follow_one(core: &Core, start: Start) -> Result<Records, String> {
     match outcomes.into_iter().next() {
         Some(Ok(followed)) => Ok(followed.records),
         Some(Err(broken)) => Err(format!("{} at address {:#x}", broken.what, broken.address)),
-        None => Err("nothing was followed".into()),
+        None => Err("the chain could not be resolved".into()),
     }
 }
 

@@ -159,9 +159,7 @@ fn doctor(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         ));
     }
     if findings.is_empty() {
-        findings.push(format!(
-            "Nothing is wrong: {used} bytes are in use, and all is found in memory."
-        ));
+        findings.push(format!("No memory problems found: {used} bytes are in use."));
     }
     ctx.reply.verbatim("txt", (findings.join("\n") + "\n").as_bytes());
     Ok(())

@@ -196,7 +196,7 @@ fn sentinel(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             named?;
             let usable = topology.nodes().filter(|node| node.is_up).count();
             if usable < quorum(&topology) {
-                return Err(format!("NOQUORUM {usable} usable Sentinels are no majority").into());
+                return Err(format!("NOQUORUM {usable} usable Sentinels are not a majority").into());
             }
             reply.simple(&format!("OK {usable} usable Sentinels are a majority"));
         }

@@ -11,7 +11,7 @@ use crate::node::server::Server;
 use crate::state::feed::Fetch;
 use crate::state::feed::archive::{Download, Slot};
 
-const UNCHECKED: Fault = Fault::error("TRYAGAIN cannot read the archive: it has not answered yet");
+const UNCHECKED: Fault = Fault::error("TRYAGAIN cannot read the archive: it has not responded yet");
 
 /// Prepares the download of the chunk with this frame, if there is an archive.
 fn download(server: &Server, frame: u64) -> Option<Download> {

@@ -68,8 +68,7 @@ fn eventually(fixture: &mut Fixture, done: impl Fn(&mut Fixture) -> bool) {
     wait_until!(done(fixture), fixture.run("FERRICSTORE.DAMAGED"));
 }
 
-const DAMAGED: &str =
-    "-ERR the key's record on disk is damaged; FERRICSTORE.DAMAGED says where\r\n";
+const DAMAGED: &str = "-ERR the key's record on disk is damaged; see FERRICSTORE.DAMAGED\r\n";
 
 #[test]
 fn only_commands_that_read_a_damaged_key_fail() {

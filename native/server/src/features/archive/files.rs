@@ -93,7 +93,8 @@ pub(super) fn stored_files(engine: &Engine) -> Result<Vec<(&'static str, Vec<u8>
         }
     };
     if let Some(catalog) = read(catalog::KEY)? {
-        return catalog::files_of(&catalog).ok_or_else(|| "the cluster's users are damaged".into());
+        return catalog::files_of(&catalog)
+            .ok_or_else(|| "the cluster's users and settings are corrupt".into());
     }
     let mut files = Vec::new();
     for (name, key) in COPIES {

@@ -57,7 +57,7 @@ impl Server {
         let Some(Archiving { archiver, shutdown_timeout, .. }) = self.archiving() else { return };
         // A node that is not finalized also closes its store at every leader change.
         if !archiver.flush(*shutdown_timeout) && archiver.status().phase != Phase::Waiting {
-            let why = archiver.status().error.unwrap_or_else(|| "the time is up".into());
+            let why = archiver.status().error.unwrap_or_else(|| "timed out".into());
             log::warn!("stopping before the archive is complete: {why}");
         }
         archiver.release(RELEASE_TIMEOUT);

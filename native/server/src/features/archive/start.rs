@@ -106,7 +106,7 @@ impl Archiving {
                  read: {why}"
             )),
             Ok(true) if engine.replication.is_some() => Err(format!(
-                "this node has no data, but the archive {location} has another store than its \
+                "this node has no data, but the archive {location} holds another store, not its \
                  cluster's. To restore that, empty the data directories of all nodes, and run \
                  `ferricstore restore {location} {dir}` on one. To start a new cluster, give it an \
                  archive of its own"

@@ -83,7 +83,7 @@ impl Source {
         let mut outcome = Ok(());
         let walked = self.store.for_each(db, self.now_ms, &mut |key, entry, pages| {
             outcome = match self.cancelled.load(Relaxed) {
-                true => Err(Error::failed("the client has gone")),
+                true => Err(Error::failed("the client has disconnected")),
                 false => {
                     walk.add(db, key, entry, pages).map_err(|fault| unreadable(db, key, &fault))
                 }

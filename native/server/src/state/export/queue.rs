@@ -91,7 +91,7 @@ impl Write for ClientSink {
         }
         drop(queue);
         if shared.cancelled.load(Relaxed) {
-            return Err(io::Error::other("the client has gone"));
+            return Err(io::Error::other("the client has disconnected"));
         }
         let chunk = &bytes[..bytes.len().min(MAX_CHUNK_BYTES)];
         shared.push(Event::Chunk(chunk.to_vec()));

@@ -15,7 +15,7 @@ pub(crate) const KEY: &[u8] = b"feed consumers";
 const MAX_QUICK_BYTES: usize = 64 << 10;
 
 pub(crate) const UNREADABLE: Fault = Fault::error(
-    "ERR the list of consumers is damaged; FERRICSTORE.CONSUMER DEL with any name clears it",
+    "ERR the list of consumers is corrupt; FERRICSTORE.CONSUMER DEL with any name clears it",
 );
 
 pub(crate) struct Consumer {

@@ -61,7 +61,7 @@ fn a_corrupt_record_is_neither_returned_nor_skipped() {
     store.disk.corrupt(segment, 2 * 4096 + 64 + 33, 1).expect("it exists");
     let mut store = open(store.disk.clone());
     assert_eq!(show(&store.page(&mut cursor, "")), "set 0 a string nil 1, |");
-    assert!(error_of(&mut store, &cursor).contains("damaged"));
+    assert!(error_of(&mut store, &cursor).contains("corrupt"));
 }
 
 #[test]

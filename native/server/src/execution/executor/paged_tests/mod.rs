@@ -260,7 +260,8 @@ fn a_corrupt_page_is_reported_and_can_be_trimmed_away() {
     }
     let damaged = std::sync::Arc::new(disk.snapshot());
     let mut store = store.reopened();
-    let refusal = "-ERR the page with elements 0 to 1 is damaged or lost; trim them to go on\r\n";
+    let refusal =
+        "-ERR the page with elements 0 to 1 is damaged or lost; trim them to continue\r\n";
     assert_eq!(store.run("LPOP q"), refusal);
     assert_eq!(store.run("LINDEX q 2"), bulk(&element(1)));
     assert_eq!(store.run("LTRIM q 2 -1"), "+OK\r\n");
