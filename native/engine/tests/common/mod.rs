@@ -13,6 +13,7 @@ pub mod watch;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 
+use ferric_runtime::sim::Simulation;
 use ferric_runtime::thread;
 use ferric_test_support::{Receive, wait_until};
 pub use ferric_test_support::{TempDir, eventually, first_seed, rounds};
@@ -25,6 +26,16 @@ use ferric_engine::{
 
 /// The time at which the tests read and write unless they say otherwise, Unix milliseconds.
 pub const NOW: u64 = 1_000_000;
+
+/// Runs the rest of a test on a virtual clock, with its threads scheduled by the test seed. Waits
+/// then cost no time, and do not depend on the machine. `FERRIC_TEST_THREADS=real` turns this off, to
+/// look for races, and so does a real disk.
+pub fn simulated() -> Option<Simulation> {
+    let is =
+        |name: &str, values: &[&str]| values.contains(&&*std::env::var(name).unwrap_or_default());
+    let is_simulated = !is("FERRIC_TEST_THREADS", &["real"]) && is("FERRIC_TEST_IO", &["", "sim"]);
+    is_simulated.then(|| Simulation::start(first_seed()))
+}
 
 /// Spreads keys over shards.
 pub fn route(key: &[u8], shards: u16) -> u16 {

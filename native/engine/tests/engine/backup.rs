@@ -20,7 +20,7 @@ use crate::common::gate::Gate;
 use crate::common::model::{Model, execute, random_step, value};
 use crate::common::rng::Rng;
 use crate::common::{
-    TempDir, dump, first_seed, get, options, put, quiet, rounds, wait, wait_for_space,
+    TempDir, dump, first_seed, get, options, put, quiet, rounds, simulated, wait, wait_for_space,
 };
 
 fn backup(engine: &Engine, path: &Path) -> Result<BackupSummary, String> {
@@ -89,6 +89,7 @@ impl History {
 
 #[test]
 fn a_backup_under_load_is_the_state_at_one_moment_after_its_begin() {
+    let _simulation = simulated();
     for seed in first_seed()..first_seed() + rounds(3) {
         let io = SimIo::new();
         let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
@@ -117,6 +118,7 @@ fn a_backup_under_load_is_the_state_at_one_moment_after_its_begin() {
 
 #[test]
 fn an_empty_store_has_a_backup_too() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
     io.create_dir(Path::new("/empty")).expect("directory");
@@ -128,6 +130,7 @@ fn an_empty_store_has_a_backup_too() {
 
 #[test]
 fn invalid_backup_requests_are_refused() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
     for path in ["relative", "/no/parent", "/store", "/store/inside", "/"] {
@@ -142,6 +145,7 @@ fn invalid_backup_requests_are_refused() {
 
 #[test]
 fn one_backup_at_a_time_and_closing_ends_it() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     wait(&engine, put(&engine, b"k", b"v").expect("write"));
@@ -190,6 +194,7 @@ fn filled(io: &SimIo, seed: u64) -> (Arc<Engine>, Model) {
 
 #[test]
 fn a_power_cut_leaves_the_whole_backup_or_none() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let (engine, model) = filled(&io, first_seed());
     let images: Arc<Mutex<Vec<SimIo>>> = Arc::default();
@@ -218,6 +223,7 @@ fn a_power_cut_leaves_the_whole_backup_or_none() {
 
 #[test]
 fn a_backup_that_fails_leaves_nothing_and_the_store_as_it_was() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let (engine, model) = filled(&io, first_seed());
     engine.close().expect("close");
@@ -317,6 +323,7 @@ fn a_backup_larger_than_memory_is_served_and_written_to_apart_from_its_store() {
 
 #[test]
 fn companion_files_are_copied_by_backup_and_salvage() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
     wait(&engine, put(&engine, b"key", b"value").expect("write"));

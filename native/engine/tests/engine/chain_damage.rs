@@ -6,15 +6,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 
-use crate::common::chains::{Change, Lists as Model, Step, execute, get, name};
-use crate::common::disk::{RecordLocation, bytes, overwrite, records};
-use crate::common::list::Lists;
-use crate::common::{NOW, quiet, wait};
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::tools::{ChangedKey, CheckReport, KeyLoss, Settings, check, salvage, stat};
 use ferric_engine::{Engine, ManualClock, Options, ReadError};
 use ferric_test_support::{Receive, eventually, wait_until};
+
+use crate::common::chains::{Change, Lists as Model, Step, execute, get, name};
+use crate::common::disk::{RecordLocation, bytes, overwrite, records};
+use crate::common::list::Lists;
+use crate::common::{NOW, quiet, simulated, wait};
 
 const PUT: u8 = 1;
 const DELTA: u8 = 3;
@@ -105,6 +106,7 @@ fn expect_damaged(engine: &Engine, model: &Model, damaged: u64, when: &str) {
 
 #[test]
 fn a_flipped_bit_in_any_record_of_a_value_is_reported_and_never_served() {
+    let _simulation = simulated();
     let (io, model) = sample();
     let places = [(0, PUT), (0, DELTA), (1, BASE), (1, BASE_PART), (1, DELTA)];
     for (key, kind) in places {
@@ -138,6 +140,7 @@ fn a_flipped_bit_in_any_record_of_a_value_is_reported_and_never_served() {
 
 #[test]
 fn a_damaged_value_can_be_deleted_and_written_again() {
+    let _simulation = simulated();
     let (io, mut model) = sample();
     let record = of_kind(&io, 1, BASE_PART);
     overwrite(&io, &record.file, record.offset + 100, &[1, 2, 3]);
@@ -152,6 +155,7 @@ fn a_damaged_value_can_be_deleted_and_written_again() {
 /// Whichever record was corrupt, the whole chain is followed again.
 #[test]
 fn a_value_recovers_when_its_records_become_readable() {
+    let _simulation = simulated();
     let (io, model) = sample();
     for (key, kind) in [(0, PUT), (0, DELTA), (1, BASE), (1, BASE_PART), (1, DELTA)] {
         let (copy, clock) = (io.snapshot(), Arc::new(ManualClock::new(NOW)));
@@ -183,6 +187,7 @@ fn a_value_recovers_when_its_records_become_readable() {
 /// While a record that links to the rest of a value is unreadable, the rest is kept.
 #[test]
 fn compaction_waits_for_records_that_may_become_readable() {
+    let _simulation = simulated();
     let (io, mut model) = sample();
     model.0.remove(&3);
     for (key, kind) in [(0, DELTA), (1, DELTA), (1, BASE)] {
@@ -222,6 +227,7 @@ fn compaction_waits_for_records_that_may_become_readable() {
 
 #[test]
 fn tools_handle_multi_record_values() {
+    let _simulation = simulated();
     let (io, model) = sample();
     let report = check_it(&io);
     assert_eq!((report.corruptions, report.live_keys), (Vec::new(), Some(3 + 4)));
@@ -245,6 +251,7 @@ fn tools_handle_multi_record_values() {
 
 #[test]
 fn salvage_keeps_a_value_as_it_was_before_the_corrupt_change() {
+    let _simulation = simulated();
     let (io, mut model) = sample();
     // Not the newest delta: without that one, the previous value would be a complete chain.
     let deltas = records(&io).into_iter().filter(|it| it.kind == DELTA && it.key == name(0));
@@ -273,6 +280,7 @@ fn salvage_keeps_a_value_as_it_was_before_the_corrupt_change() {
 
 #[test]
 fn a_backup_has_values_of_several_records() {
+    let _simulation = simulated();
     let (io, mut model) = sample();
     let engine = open(&io);
     merge(&engine).expect("merge");
@@ -294,6 +302,7 @@ fn a_backup_has_values_of_several_records() {
 
 #[test]
 fn multi_record_values_are_reindexed_with_little_memory() {
+    let _simulation = simulated();
     let (io, mut model) = (SimIo::new(), Model::default());
     let engine = open(&io);
     for round in 0..40 {
@@ -328,6 +337,7 @@ fn multi_record_values_are_reindexed_with_little_memory() {
 
 #[test]
 fn an_expired_value_does_not_return_after_its_base_is_compacted() {
+    let _simulation = simulated();
     let (io, mut model) = (SimIo::new(), Model::default());
     let clock = Arc::new(ManualClock::new(NOW));
     let options = || Options { clock: Arc::clone(&clock) as _, ..options(&io) };

@@ -6,14 +6,15 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ferric_engine::io::sim::{Fault, SimIo};
+use ferric_engine::{Engine, Options};
+
 use crate::common::chains::{Change, Lists as Model, SHARED, Step, execute, random_step};
 use crate::common::rng::Rng;
 use crate::common::watch::{
     CrashChecker, SMALL_BUDGET, assert_no_failures, checkpoint, merge, open, with_lists,
 };
-use crate::common::{first_seed, options, quiet, rounds, wait};
-use ferric_engine::io::sim::{Fault, SimIo};
-use ferric_engine::{Engine, Options};
+use crate::common::{first_seed, options, quiet, rounds, simulated, wait};
 
 fn settings(io: &SimIo, rng: &mut Rng) -> Options {
     let io = Arc::new(io.clone());
@@ -70,6 +71,7 @@ fn run(seed: u64, steps: u64) -> Arc<CrashChecker> {
 
 #[test]
 fn acknowledged_writes_survive_a_crash_at_every_call() {
+    let _simulation = simulated();
     let (mut images, mut base_rewrites, mut loads) = (0, 0, 0);
     let first = first_seed();
     // How much a seed covers also depends on the engine's threads.
@@ -137,6 +139,7 @@ fn fail_nth_call(seed: u64, n: u64, fault: Fault) -> Result<bool, String> {
 
 #[test]
 fn every_call_fails_in_turn() {
+    let _simulation = simulated();
     for fault in [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault::FailedSync] {
         let one = |n: &u64| {
             let more = fail_nth_call(3, *n, fault);
@@ -177,6 +180,7 @@ fn with_garbage(io: &SimIo, count: u64, changes: usize) -> (Arc<Engine>, Model) 
 
 #[test]
 fn a_change_after_compaction_survives_a_crash_before_the_checkpoint() {
+    let _simulation = simulated();
     let mut failed = 0;
     for n in 1.. {
         let io = SimIo::new();
@@ -203,6 +207,7 @@ fn a_change_after_compaction_survives_a_crash_before_the_checkpoint() {
 
 #[test]
 fn compaction_reclaims_the_space_of_deltas() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let (engine, model) = with_garbage(&io, 6, 50);
     assert!(engine.stats().segments > 20);
@@ -224,6 +229,7 @@ fn compaction_reclaims_the_space_of_deltas() {
 /// A requested compaction must not fail when the log temporarily has no space for a base.
 #[test]
 fn compaction_waits_for_space_in_the_log() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let (engine, model) = with_garbage(&io, 6, 50);
     engine.close().expect("close");

@@ -15,7 +15,9 @@ use ferric_test_support::{Deadline, Receive};
 
 use crate::common::model::{Model, Step, execute, random_step, value};
 use crate::common::rng::Rng;
-use crate::common::{disk, dump, first_seed, get, key, options, put, quiet, rounds, wait, write};
+use crate::common::{
+    disk, dump, first_seed, get, key, options, put, quiet, rounds, simulated, wait, write,
+};
 
 fn open(io: &SimIo) -> Arc<Engine> {
     Engine::open(quiet(Arc::new(io.clone()))).expect("open")
@@ -57,6 +59,7 @@ fn list() -> &'static Path {
 
 #[test]
 fn a_store_that_was_closed_reads_no_record() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     assert_eq!(engine.stats().recovery, "new");
@@ -74,6 +77,7 @@ fn a_store_that_was_closed_reads_no_record() {
 
 #[test]
 fn a_store_that_was_closed_reads_no_record_that_was_written_during_its_last_checkpoint() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     put_durably(&engine, b"before", b"1");
@@ -91,6 +95,7 @@ fn a_store_that_was_closed_reads_no_record_that_was_written_during_its_last_chec
 
 #[test]
 fn after_a_crash_only_the_end_of_the_log_is_read() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     fill(&engine, 0, 1_000);
@@ -114,6 +119,7 @@ fn after_a_crash_only_the_end_of_the_log_is_read() {
 
 #[test]
 fn only_the_last_two_checkpoints_are_kept() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     for round in 0..5 {
@@ -127,6 +133,7 @@ fn only_the_last_two_checkpoints_are_kept() {
 
 #[test]
 fn another_number_of_shards_means_a_rebuild() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     fill(&engine, 0, 500);
@@ -197,6 +204,7 @@ fn flip(io: &SimIo, path: &Path, offset: usize) {
 
 #[test]
 fn lost_checkpoints_cost_time_only() {
+    let _simulation = simulated();
     let sample = Sample::new();
     let files = checkpoints(&sample.io);
     sample.opens("intact", &["checkpoint"], |_| {});
@@ -214,6 +222,7 @@ fn lost_checkpoints_cost_time_only() {
 
 #[test]
 fn a_flipped_bit_of_a_checkpoint_is_noticed() {
+    let _simulation = simulated();
     let sample = Sample::new();
     let files = checkpoints(&sample.io);
     let mut rng = Rng(first_seed());
@@ -233,6 +242,7 @@ fn a_flipped_bit_of_a_checkpoint_is_noticed() {
 
 #[test]
 fn a_flipped_bit_of_the_list_is_reported() {
+    let _simulation = simulated();
     let sample = Sample::new();
     let len = disk::bytes(&sample.io, list()).len();
     for offset in 0..len {
@@ -261,6 +271,7 @@ fn hints(io: &SimIo) -> Vec<(PathBuf, usize, usize)> {
 
 #[test]
 fn corrupt_hints_are_not_used() {
+    let _simulation = simulated();
     let sample = Sample::new();
     let files = checkpoints(&sample.io);
     let without_checkpoints = |io: &SimIo| {
@@ -299,6 +310,7 @@ fn corrupt_hints_are_not_used() {
 /// With hints, a rebuild does not read the records.
 #[test]
 fn a_rebuild_reads_hints_instead_of_records() {
+    let _simulation = simulated();
     let sample = Sample::new();
     let io = sample.io.snapshot();
     checkpoints(&io).iter().for_each(|file| io.remove(file).expect("remove"));
@@ -319,6 +331,7 @@ fn a_rebuild_reads_hints_instead_of_records() {
 
 #[test]
 fn a_segment_that_is_listed_and_missing_is_reported() {
+    let _simulation = simulated();
     let sample = Sample::new();
     for segment in disk::segments(&sample.io) {
         let io = sample.io.snapshot();
@@ -332,6 +345,7 @@ fn a_segment_that_is_listed_and_missing_is_reported() {
 
 #[test]
 fn corruption_before_the_tail_is_found_on_read() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     let keys: Vec<String> = (0..40).map(|number| format!("k{number}")).collect();
@@ -365,6 +379,7 @@ fn corruption_before_the_tail_is_found_on_read() {
 
 #[test]
 fn a_rebuild_needs_no_more_memory_than_it_is_given() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     fill(&engine, 0, 6_000);
@@ -386,6 +401,7 @@ fn a_rebuild_needs_no_more_memory_than_it_is_given() {
 
 #[test]
 fn a_store_with_fewer_key_spaces_can_be_opened_if_none_was_logged() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     put_durably(&engine, b"k", b"v");
@@ -405,6 +421,7 @@ fn a_store_with_fewer_key_spaces_can_be_opened_if_none_was_logged() {
 /// checkpoint succeeds.
 #[test]
 fn every_call_of_a_checkpoint_fails_in_turn() {
+    let _simulation = simulated();
     let mut fired = 0;
     for fault in [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault::FailedSync] {
         for persistent in [false, true] {
@@ -460,6 +477,7 @@ fn fail_in_checkpoint(fault: Fault, persistent: bool, n: u64) -> bool {
 /// written to, given a checkpoint, and closed.
 #[test]
 fn power_cuts_while_a_checkpoint_is_taken() {
+    let _simulation = simulated();
     let (mut images, mut nested) = (0, 0);
     for seed in first_seed()..first_seed() + rounds(3) {
         let io = SimIo::new();
@@ -525,6 +543,7 @@ fn second_crash(image: &SimIo, model: &Model, thorough: bool) -> usize {
 /// Checkpoints are fuzzy: writers, deleters and growing tables do not stop for them.
 #[test]
 fn checkpoints_taken_while_writing_lose_nothing() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let mut settings = options(Arc::new(io.clone()));
     settings.checkpoint_bytes = 0;
@@ -584,6 +603,7 @@ fn churn(engine: &Engine, writer: u64, stop: &AtomicBool) -> BTreeMap<Vec<u8>, V
 /// Checkpoints are triggered in the background by the number of bytes logged.
 #[test]
 fn a_checkpoint_is_taken_when_enough_was_logged() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let mut options = options(Arc::new(io.clone()));
     options.checkpoint_bytes = 100_000;
@@ -603,6 +623,7 @@ fn a_checkpoint_is_taken_when_enough_was_logged() {
 
 #[test]
 fn a_segment_in_memory_gets_its_hint_without_being_read() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     fill(&engine, 0, 900);

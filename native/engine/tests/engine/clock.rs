@@ -8,7 +8,7 @@ use ferric_engine::{Access, Engine, ManualClock, Meta, Options};
 use ferric_test_support::Receive;
 
 use crate::common::gate::Gate;
-use crate::common::{NOW, key, put, quiet, run, wait};
+use crate::common::{NOW, key, put, quiet, run, simulated, wait};
 
 const YEAR_MS: u64 = 365 * 86_400_000;
 
@@ -54,6 +54,7 @@ fn checkpoint(engine: &Engine) {
 
 #[test]
 fn an_expired_key_stays_gone_when_the_clock_is_behind() {
+    let _simulation = simulated();
     for by_sweeper in [false, true] {
         for checkpoint_at in ["never", "before", "after"] {
             let (io, clock) = (SimIo::new(), Arc::new(ManualClock::new(NOW)));
@@ -84,6 +85,7 @@ fn an_expired_key_stays_gone_when_the_clock_is_behind() {
 
 #[test]
 fn a_reply_that_shows_an_expiry_waits_until_that_is_durable() {
+    let _simulation = simulated();
     for by_sweeper in [false, true] {
         let (io, clock) = (SimIo::new(), Arc::new(ManualClock::new(NOW)));
         let gate = Gate::before(&io);
@@ -103,6 +105,7 @@ fn a_reply_that_shows_an_expiry_waits_until_that_is_durable() {
 
 #[test]
 fn a_clock_that_was_far_ahead_costs_no_key_written_afterwards() {
+    let _simulation = simulated();
     let (io, clock) = (SimIo::new(), Arc::new(ManualClock::new(NOW)));
     let engine = open(&io, &clock, 3);
     put_until(&engine, "before", NOW + 60_000);
@@ -122,6 +125,7 @@ fn a_clock_that_was_far_ahead_costs_no_key_written_afterwards() {
 
 #[test]
 fn an_expired_key_stays_gone_through_compaction_and_a_rebuild() {
+    let _simulation = simulated();
     let (io, clock) = (SimIo::new(), Arc::new(ManualClock::new(NOW)));
     let engine = open(&io, &clock, 3);
     let fill = |name: &str| {

@@ -14,7 +14,7 @@ use ferric_runtime::thread;
 use ferric_test_support::{Receive, wait_until};
 
 use crate::common::model::value;
-use crate::common::{dump, options, put, quiet, wait};
+use crate::common::{dump, options, put, quiet, simulated, wait};
 
 const KEYS: u64 = 300;
 
@@ -85,6 +85,7 @@ const WORK: [(&str, Work); 3] = [
 
 #[test]
 fn closing_during_background_work_loses_nothing() {
+    let _simulation = simulated();
     for (what, work) in WORK {
         for fault in [None, Some(Fault::Eio)] {
             for nth in [1, 2, 3, 5, 8, 13] {
@@ -110,6 +111,7 @@ fn closing_during_background_work_loses_nothing() {
 /// With slow writes, closing must skip the work that is optional.
 #[test]
 fn a_store_with_many_segments_to_seal_does_not_seal_them_all_before_it_closes() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let options = || quiet(Arc::new(io.clone()));
     let engine = Engine::open(options()).expect("open");
@@ -139,6 +141,7 @@ fn a_store_with_many_segments_to_seal_does_not_seal_them_all_before_it_closes() 
 /// files.
 #[test]
 fn a_store_that_has_just_been_opened_closes_at_once() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
     let expected = fill(&engine);

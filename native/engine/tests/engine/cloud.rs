@@ -23,7 +23,7 @@ use ferric_test_support::Receive;
 use crate::common::chains::{self, Step};
 use crate::common::list::Lists;
 use crate::common::rng::Rng;
-use crate::common::{NOW, eventually, key, options, run, wait, wait_for_space, write};
+use crate::common::{NOW, eventually, key, options, run, simulated, wait, wait_for_space, write};
 
 /// A limit that no store can meet, so that every sealed segment is uploaded.
 const TINY: u64 = 1;
@@ -187,6 +187,7 @@ fn flush(engine: &Engine) {
 
 #[test]
 fn a_load_far_larger_than_the_disk_is_slowed_and_not_refused() {
+    let _simulation = simulated();
     let (node, mut model) = (Node::new(1), Model::new());
     node.io.disk_full_after(2 << 20);
     let engine = node.open(2 << 20);
@@ -200,6 +201,7 @@ fn a_load_far_larger_than_the_disk_is_slowed_and_not_refused() {
 
 #[test]
 fn the_limit_holds_on_a_large_disk_and_the_disk_cache_saves_requests() {
+    let _simulation = simulated();
     let (node, mut model) = (Node::new(1), Model::new());
     let engine = node.open(4 << 20);
     for first in (0..2000).step_by(100) {
@@ -218,6 +220,7 @@ fn the_limit_holds_on_a_large_disk_and_the_disk_cache_saves_requests() {
 
 #[test]
 fn an_outage_affects_only_remote_values_also_over_a_crash_and_a_rebuild() {
+    let _simulation = simulated();
     let (node, mut model) = Node::with_remote(2, 100);
     node.bucket.set_outage(true);
     let engine = node.open(TINY);
@@ -241,6 +244,7 @@ fn an_outage_affects_only_remote_values_also_over_a_crash_and_a_rebuild() {
 
 #[test]
 fn the_servers_own_records_are_readable_during_an_outage() {
+    let _simulation = simulated();
     let node = Node::new(3);
     let engine = node.open(0);
     let space = engine.reserved_space();
@@ -260,6 +264,7 @@ fn the_servers_own_records_are_readable_during_an_outage() {
 
 #[test]
 fn large_collections_are_offloaded_and_survive_an_outage() {
+    let _simulation = simulated();
     let node = Node::new(4);
     let open = || {
         // Enough for a value of several parts to become one record.
@@ -348,6 +353,7 @@ impl Bucket for Hanging {
 
 #[test]
 fn a_bucket_that_hangs_delays_neither_local_reads_nor_closing() {
+    let _simulation = simulated();
     let (node, model) = Node::with_remote(5, 300);
     let gate = Arc::new(RwLock::new(()));
     let _closed = gate.write();
@@ -375,6 +381,7 @@ fn a_bucket_that_hangs_delays_neither_local_reads_nor_closing() {
 
 #[test]
 fn a_slow_upload_does_not_hold_up_the_next_one() {
+    let _simulation = simulated();
     let (node, model) = Node::with_remote(13, 100);
     let engine = node.open(0);
     node.await_objects(|| 0);
@@ -394,12 +401,14 @@ fn a_slow_upload_does_not_hold_up_the_next_one() {
 
 #[test]
 fn the_log_that_is_kept_for_other_nodes_fits_the_limit() {
+    let _simulation = simulated();
     assert_eq!(Node::new(16).open(4 << 20).keepable_log(), 2 << 20);
     assert_eq!(Node::new(16).open(0).keepable_log(), u64::MAX);
 }
 
 #[test]
 fn the_merge_rate_does_not_apply_above_the_limit() {
+    let _simulation = simulated();
     let (node, mut model) = (Node::new(14), Model::new());
     let engine = Engine::open(Options { merge_rate: 1, ..node.options(TINY) }).expect("open");
     fill(&engine, &mut model, 0..40, 0);
@@ -409,6 +418,7 @@ fn the_merge_rate_does_not_apply_above_the_limit() {
 
 #[test]
 fn a_large_index_is_not_checkpointed_after_each_round_above_the_limit() {
+    let _simulation = simulated();
     let node = Node::new(15);
     let open = |limit| Engine::open(Options { max_memory: 8 << 20, ..node.options(limit) });
     let engine = open(0).expect("open");
@@ -431,6 +441,7 @@ fn a_large_index_is_not_checkpointed_after_each_round_above_the_limit() {
 
 #[test]
 fn a_full_disk_during_an_outage_refuses_writes_until_the_bucket_is_back() {
+    let _simulation = simulated();
     let (node, mut model) = (Node::new(6), Model::new());
     node.io.disk_full_after(2 << 20);
     node.bucket.set_outage(true);
@@ -452,6 +463,7 @@ fn a_full_disk_during_an_outage_refuses_writes_until_the_bucket_is_back() {
 
 #[test]
 fn a_flush_empties_the_bucket_without_a_download() {
+    let _simulation = simulated();
     let (node, _) = Node::with_remote(7, 100);
     let engine = node.open(TINY);
     let before = node.bucket.stats().bytes_downloaded;
@@ -462,6 +474,7 @@ fn a_flush_empties_the_bucket_without_a_download() {
 
 #[test]
 fn only_mostly_dead_remote_segments_are_compacted_and_scrubs_download_nothing() {
+    let _simulation = simulated();
     let (node, mut model) = Node::with_remote(8, 200);
     let engine = node.open(TINY);
     let (objects, before) = (node.objects(), node.bucket.stats().bytes_downloaded);
@@ -488,6 +501,7 @@ fn only_mostly_dead_remote_segments_are_compacted_and_scrubs_download_nothing() 
 
 #[test]
 fn without_a_limit_the_data_comes_back_and_the_bucket_is_no_longer_needed() {
+    let _simulation = simulated();
     let (node, model) = Node::with_remote(9, 100);
     let plain = || Engine::open(Options { cloud: None, ..node.options(0) });
     let refusal = plain().err();
@@ -501,6 +515,7 @@ fn without_a_limit_the_data_comes_back_and_the_bucket_is_no_longer_needed() {
 
 #[test]
 fn a_wrong_bucket_is_an_outage_and_is_not_written_to() {
+    let _simulation = simulated();
     let (node, _) = Node::with_remote(10, 40);
     let wrong = Node::of(node.io.snapshot(), SimulatedBucket::new(0));
     let engine = wrong.open(TINY);
@@ -511,6 +526,7 @@ fn a_wrong_bucket_is_an_outage_and_is_not_written_to() {
 
 #[test]
 fn a_missing_or_corrupt_object_affects_only_its_keys() {
+    let _simulation = simulated();
     let (node, model) = Node::with_remote(11, 60);
     let objects = node.objects();
     node.bucket.delete(&objects[0]).expect("deleted");
@@ -529,6 +545,7 @@ fn a_missing_or_corrupt_object_affects_only_its_keys() {
 
 #[test]
 fn a_corrupt_stub_is_rebuilt_from_its_object() {
+    let _simulation = simulated();
     let (node, model) = Node::with_remote(12, 40);
     let is_stub = |path: &&std::path::PathBuf| path.to_string_lossy().contains("merged-");
     let stub = node.io.file_names().iter().find(is_stub).expect("a stub").clone();

@@ -9,7 +9,7 @@ use ferric_test_support::Deadline;
 
 use crate::common::disk::{bytes, segments};
 use crate::common::model::value;
-use crate::common::{NOW, eventually, get, key, put, quiet, run, wait};
+use crate::common::{NOW, eventually, get, key, put, quiet, run, simulated, wait};
 
 const WRITERS: u64 = 4;
 const EACH: u64 = 150;
@@ -30,6 +30,7 @@ fn put_quietly(engine: &Engine, name: &[u8], value: &[u8]) -> u64 {
 
 #[test]
 fn writes_synced_by_their_writer_survive_a_power_cut() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     thread::scope(|scope| {
@@ -73,6 +74,7 @@ fn commit_all(engine: &Engine, position: u64) {
 
 #[test]
 fn a_failed_sync_by_a_writer_fails_the_log() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     commit_all(&engine, put_quietly(&engine, b"a", b"1"));
@@ -90,6 +92,7 @@ fn a_failed_sync_by_a_writer_fails_the_log() {
 
 #[test]
 fn a_frame_that_a_writer_found_no_space_for_is_written_without_further_writes() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     commit_all(&engine, put_quietly(&engine, b"a", b"1"));

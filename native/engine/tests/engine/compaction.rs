@@ -18,7 +18,9 @@ use ferric_test_support::Receive;
 
 use crate::common::model::{Model, Step, execute, execute_at, random_step, value};
 use crate::common::rng::Rng;
-use crate::common::{NOW, eventually, first_seed, get, key, put, quiet, rounds, wait, write};
+use crate::common::{
+    NOW, eventually, first_seed, get, key, put, quiet, rounds, simulated, wait, write,
+};
 
 fn options_on(io: &SimIo) -> Options {
     let mut options = quiet(Arc::new(io.clone()));
@@ -91,6 +93,7 @@ fn close(engine: &Engine) {
 
 #[test]
 fn a_deleted_key_does_not_return_after_compaction() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     put(&engine, b"gone", b"1").expect("put");
@@ -110,6 +113,7 @@ fn a_deleted_key_does_not_return_after_compaction() {
 
 #[test]
 fn an_index_offset_is_not_stale_after_compaction() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let mut engine = open(&io);
     let name = |n: u64| format!("key{n}").into_bytes();
@@ -150,6 +154,7 @@ fn an_index_offset_is_not_stale_after_compaction() {
 /// Compaction drops the expired version; the older one must not reappear.
 #[test]
 fn an_expired_key_does_not_return_after_compaction_and_a_rebuild() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let clock = Arc::new(ManualClock::new(NOW));
     let mut options = options_on(&io);
@@ -183,6 +188,7 @@ fn an_expired_key_does_not_return_after_compaction_and_a_rebuild() {
 
 #[test]
 fn a_long_run_of_overwrites_takes_bounded_space() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let mut options = options_on(&io);
     (options.maintenance, options.checkpoint_bytes) = (true, 1 << 20);
@@ -213,6 +219,7 @@ fn a_long_run_of_overwrites_takes_bounded_space() {
 
 #[test]
 fn compaction_is_automatic_and_can_be_paused() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let mut options = options_on(&io);
     options.maintenance = true;
@@ -235,6 +242,7 @@ fn compaction_is_automatic_and_can_be_paused() {
 
 #[test]
 fn closing_does_not_wait_for_a_slow_compaction() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let mut options = options_on(&io);
     options.merge_rate = 1;
@@ -312,6 +320,7 @@ impl Work {
 /// write is present, with or without the checkpoints.
 #[test]
 fn acknowledged_writes_survive_a_crash_during_compaction() {
+    let _simulation = simulated();
     let (mut images, seeds) = (0, first_seed()..first_seed() + rounds(3));
     for seed in seeds {
         let io = SimIo::new();
@@ -365,6 +374,7 @@ fn acknowledged_writes_survive_a_crash_during_compaction() {
 /// the log if the call is the log's. Nothing is lost, even if the power then fails.
 #[test]
 fn every_call_of_a_compaction_fails_in_turn() {
+    let _simulation = simulated();
     for (fault, persistent) in
         [(Fault::Eio, false), (Fault::Eio, true), (Fault::Enospc, true), (Fault::FailedSync, false)]
     {
@@ -423,6 +433,7 @@ fn every_call_of_a_compaction_fails_in_turn() {
 /// The store behaves as a map, whenever it is compacted and however its index is recovered.
 #[test]
 fn the_store_is_a_map_while_segments_are_compacted() {
+    let _simulation = simulated();
     for seed in first_seed()..first_seed() + rounds(12) {
         let io = SimIo::new();
         let clock = Arc::new(ManualClock::new(NOW));
@@ -476,6 +487,7 @@ fn the_store_is_a_map_while_segments_are_compacted() {
 
 #[test]
 fn an_idle_store_frees_the_memory_of_a_little_garbage() {
+    let _simulation = simulated();
     let clock = Arc::new(ManualClock::new(NOW));
     let mut options = options_on(&SimIo::new());
     (options.maintenance, options.segment_size, options.clock) = (true, 8 << 20, clock.clone());

@@ -7,15 +7,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use crate::common::await_state;
-use crate::common::disk::{RecordLocation, bytes, overwrite, records};
-use crate::common::model::value;
-use crate::common::{NOW, get, key, options, put, run};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{
     Access, DamagedKey, Durability, Engine, ManualClock, Meta, Notice, Options, Order, ReadError,
 };
 use ferric_test_support::Receive;
+
+use crate::common::disk::{RecordLocation, bytes, overwrite, records};
+use crate::common::model::value;
+use crate::common::{NOW, await_state, get, key, options, put, run, simulated};
 
 const KEYS: u64 = 400;
 const ASYNC: Durability = Durability::Async { interval: Duration::from_secs(60) };
@@ -100,6 +100,7 @@ fn logged_errors(engine: &Engine) -> Vec<String> {
 
 #[test]
 fn a_damaged_key_is_reported_and_other_keys_keep_working() {
+    let _simulation = simulated();
     let io = filled();
     let record = flip(&io, b"k7");
     let engine = open(&io, SMALL_BUDGET);
@@ -157,6 +158,7 @@ fn merge(engine: &Engine) -> Result<(), String> {
 /// This also works before the key's name has been identified.
 #[test]
 fn a_damaged_key_is_repaired_by_writing_or_deleting_it() {
+    let _simulation = simulated();
     let io = filled();
     for n in [7, 8, 9] {
         flip(&io, &name(n));
@@ -213,6 +215,7 @@ fn a_damaged_key_is_repaired_by_writing_or_deleting_it() {
 /// Preloading the segments finds the corruption without any read by a client.
 #[test]
 fn corruption_is_found_when_all_data_fits_in_memory() {
+    let _simulation = simulated();
     let io = filled();
     flip(&io, b"k7");
     flip(&io, b"k250");
@@ -226,6 +229,7 @@ fn corruption_is_found_when_all_data_fits_in_memory() {
 
 #[test]
 fn a_key_that_becomes_readable_is_no_longer_damaged() {
+    let _simulation = simulated();
     let io = filled();
     flip(&io, b"k7");
     let clock = Arc::new(ManualClock::new(NOW));
@@ -267,6 +271,7 @@ fn corrupt_segment(io: &SimIo, key: &[u8], hint: bool) -> PathBuf {
 
 #[test]
 fn a_fully_corrupt_segment_affects_only_its_keys() {
+    let _simulation = simulated();
     for (hint, max_memory) in [(false, SMALL_BUDGET), (false, u64::MAX), (true, SMALL_BUDGET)] {
         let io = filled();
         let lost: Vec<u64> = {
@@ -309,6 +314,7 @@ fn a_fully_corrupt_segment_affects_only_its_keys() {
 
 #[test]
 fn damaged_keys_expire_and_can_be_evicted() {
+    let _simulation = simulated();
     let (io, clock) = (SimIo::new(), Arc::new(ManualClock::new(NOW)));
     let options = || Options {
         max_memory: SMALL_BUDGET,

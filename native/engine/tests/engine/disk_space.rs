@@ -14,7 +14,7 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::{Access, Clock, Engine, Key, ManualClock, Meta, Op, Options, WriteError};
 use ferric_runtime::channel::recv;
-use ferric_test_support::{Deadline, Receive};
+use ferric_test_support::{Deadline, Receive, wait_until};
 
 use crate::common::chains::{self, Change, Lists, Step};
 use crate::common::gate::Gate;
@@ -22,7 +22,8 @@ use crate::common::model::value;
 use crate::common::rng::Rng;
 use crate::common::watch::with_lists;
 use crate::common::{
-    NOW, eventually, first_seed, key, options, put, quiet, rounds, run, scan, wait, wait_for_space,
+    NOW, eventually, first_seed, key, options, put, quiet, rounds, run, scan, simulated, wait,
+    wait_for_space,
 };
 
 const SEGMENT: u64 = 128 << 10;
@@ -314,7 +315,8 @@ impl Store {
 
     fn await_expiry(&self) {
         let keys = (self.model.len() + self.lists.0.len()) as u64;
-        eventually("expired keys go", || self.engine.stats().keys == keys);
+        let state = || (keys, self.engine.is_clock_steady(), self.engine.stats());
+        wait_until!(self.engine.stats().keys == keys, state());
     }
 
     /// Cuts the power during background work, then reopens and checks the store.
@@ -325,7 +327,12 @@ impl Store {
         drop(self.engine.close());
         image.disk_full_after(self.capacity);
         (self.engine, self.io) = (open(&image, &self.clock, SEGMENT), image);
-        self.await_expiry();
+        if !self.engine.is_clock_steady() {
+            println!("UNSTEADY");
+        }
+        // A log whose last segment is empty may not show its time. The store then expires nothing
+        // until the clock has run for a while, which this one does only when it is told to.
+        self.pass_time(if self.engine.is_clock_steady() { 0 } else { 20_000 });
         self.check();
     }
 
@@ -424,6 +431,7 @@ const LENS: [(u64, u64); 3] = [(60, 300), (2_000, 12_000), (0, 4_000)];
 
 #[test]
 fn writes_continue_below_85_percent_and_deleting_frees_a_full_disk() {
+    let _simulation = simulated();
     for seed in first_seed()..first_seed() + rounds(4) {
         println!("seed {seed}");
         let mut store = Store::new(seed, CAPACITY, LENS[seed as usize % LENS.len()]);
@@ -443,6 +451,7 @@ fn writes_continue_below_85_percent_and_deleting_frees_a_full_disk() {
 
 #[test]
 fn deleting_works_after_another_program_has_filled_the_disk_and_after_a_restart() {
+    let _simulation = simulated();
     for seed in first_seed()..first_seed() + rounds(3) {
         println!("seed {seed}");
         let mut store = Store::new(seed, SMALL, LENS[seed as usize % LENS.len()]);
@@ -458,6 +467,7 @@ fn deleting_works_after_another_program_has_filled_the_disk_and_after_a_restart(
 
 #[test]
 fn writes_that_are_admitted_before_the_disk_fills_leave_the_reserve() {
+    let _simulation = simulated();
     // Many short writes, and one that is longer than the whole reserve.
     for len in [4_000, 6 * SEGMENT] {
         let mut store = Store::new(1, CAPACITY, LENS[1]);
@@ -483,6 +493,7 @@ fn writes_that_are_admitted_before_the_disk_fills_leave_the_reserve() {
 
 #[test]
 fn hints_that_are_due_when_the_disk_fills_leave_the_reserve() {
+    let _simulation = simulated();
     let mut store = Store::new(1, CAPACITY, (20, 40));
     store.grow_to(SMALL / 4);
     store.await_reserve();
@@ -501,6 +512,7 @@ fn hints_that_are_due_when_the_disk_fills_leave_the_reserve() {
 
 #[test]
 fn a_measurement_counts_a_segment_that_is_being_made_once() {
+    let _simulation = simulated();
     let io = SimIo::new();
     io.disk_full_after(CAPACITY);
     let options = Options { segment_size: SEGMENT, ..quiet(Arc::new(io.clone())) };
@@ -521,6 +533,7 @@ fn a_measurement_counts_a_segment_that_is_being_made_once() {
 
 #[test]
 fn live_bytes_do_not_depend_on_size_classes() {
+    let _simulation = simulated();
     // Records at both ends of the class from 1 to 2 KiB.
     for len in [1_000, 1_980] {
         let mut store = Store::new(1, 1 << 40, (len, len));
@@ -543,6 +556,7 @@ fn live_bytes_do_not_depend_on_size_classes() {
 
 #[test]
 fn deleting_leads_out_of_a_full_disk_whose_checkpoint_exceeds_the_reserve() {
+    let _simulation = simulated();
     for is_filled_by_others in [false, true] {
         let mut store = Store::new(1, 2 * SMALL, (0, 8));
         store.grow_to(SMALL);
@@ -568,6 +582,7 @@ fn deleting_leads_out_of_a_full_disk_whose_checkpoint_exceeds_the_reserve() {
 
 #[test]
 fn scattered_deletions_of_tiny_values_lead_out_of_a_full_disk() {
+    let _simulation = simulated();
     let mut store = Store::new(1, SMALL, (20, 40));
     store.fill(0);
     store.delete_down_to(55);
@@ -576,6 +591,7 @@ fn scattered_deletions_of_tiny_values_lead_out_of_a_full_disk() {
 
 #[test]
 fn a_flush_makes_a_full_disk_writable_at_once() {
+    let _simulation = simulated();
     let mut store = Store::new(1, SMALL, LENS[2]);
     store.fill(0);
     assert_eq!(
@@ -591,6 +607,7 @@ fn a_flush_makes_a_full_disk_writable_at_once() {
 
 #[test]
 fn expired_data_is_reclaimed_on_a_full_disk() {
+    let _simulation = simulated();
     let mut store = Store::new(1, SMALL, LENS[0]);
     store.fill(NOW + 5_000);
     store.pass_time(10_000);
@@ -601,6 +618,7 @@ fn expired_data_is_reclaimed_on_a_full_disk() {
 
 #[test]
 fn a_quota_is_budgeted_like_a_disk() {
+    let _simulation = simulated();
     let mut store = Store::new(1, 1 << 40, LENS[1]);
     store.io.set_quota(2 * SMALL);
     store.capacity = 2 * SMALL;
@@ -619,6 +637,7 @@ fn a_quota_is_budgeted_like_a_disk() {
 
 #[test]
 fn waiting_for_a_frame_without_disk_space_times_out() {
+    let _simulation = simulated();
     let mut store = Store::new(1, SMALL, LENS[0]);
     store.io.copy_on_write();
     store.add(0).expect("there is space");
@@ -650,6 +669,7 @@ fn waiting_for_a_frame_without_disk_space_times_out() {
 
 #[test]
 fn a_large_value_that_fills_the_disk_can_be_trimmed() {
+    let _simulation = simulated();
     // The smallest segments that a server chooses. Shorter ones cannot hold a part of a large
     // value, so each rewrite would grow it by half.
     let store = Store::with_segments(1 << 20, 1, 24 << 20, LENS[0]);
@@ -676,6 +696,7 @@ fn a_large_value_that_fills_the_disk_can_be_trimmed() {
 
 #[test]
 fn deleting_collections_that_were_written_in_turn_leads_out_of_a_full_disk() {
+    let _simulation = simulated();
     // Lists that fit into one record, and lists of several parts.
     for (list_count, percent, fifths) in [(500, 70, 1), (10, 30, 3)] {
         let mut store = Store { list_count, ..Store::new(1, 2 * SMALL, LENS[0]) };
@@ -691,6 +712,7 @@ fn deleting_collections_that_were_written_in_turn_leads_out_of_a_full_disk() {
 
 #[test]
 fn trimming_many_small_collections_leads_out_of_a_full_disk() {
+    let _simulation = simulated();
     let mut store = Store { list_count: 300, ..Store::new(1, SMALL, LENS[0]) };
     store.fill_lists();
     for key in FIRST_LIST..FIRST_LIST + store.list_count {
@@ -708,6 +730,7 @@ fn trimming_many_small_collections_leads_out_of_a_full_disk() {
 
 #[test]
 fn manual_compaction_ends_under_writes_and_releases_space_as_it_goes() {
+    let _simulation = simulated();
     let mut store = Store::new(1, 1 << 40, (4_000, 4_000));
     store.engine.close().expect("close");
     let quiet = Options { merge_rate: 0, ..quiet(Arc::new(store.io.clone())) };
@@ -740,6 +763,7 @@ fn manual_compaction_ends_under_writes_and_releases_space_as_it_goes() {
 
 #[test]
 fn a_new_store_on_a_small_disk_has_small_segments() {
+    let _simulation = simulated();
     let io = SimIo::new();
     io.disk_full_after(500 << 20);
     let engine = Engine::open(Options::new("/store", Arc::new(io.clone()))).expect("open");
@@ -749,6 +773,7 @@ fn a_new_store_on_a_small_disk_has_small_segments() {
 
 #[test]
 fn a_flush_frees_space_after_another_program_has_taken_the_reserve_again_and_again() {
+    let _simulation = simulated();
     let mut store = Store::new(1, SMALL, LENS[1]);
     store.grow_to(SMALL / 2);
     store.await_reserve();

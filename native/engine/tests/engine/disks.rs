@@ -6,14 +6,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 
-use crate::common::TempDir;
-use crate::common::disk::{BLOCK, segments};
-use crate::common::model::value;
-use crate::common::{NOW, dump, get, key, options, put, quiet, wait, wait_for_space, write};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Backend, Io, open_backend};
 use ferric_engine::{Engine, OpenError, Options, ReadError, WriteError};
 use ferric_test_support::{Receive, eventually};
+
+use crate::common::disk::{BLOCK, segments};
+use crate::common::model::value;
+use crate::common::{
+    NOW, TempDir, dump, get, key, options, put, quiet, simulated, wait, wait_for_space, write,
+};
 
 type Outcome = Result<(), String>;
 
@@ -70,6 +72,7 @@ fn killed() -> SimIo {
 
 #[test]
 fn a_lost_block_is_named_when_a_store_is_opened_unless_nothing_is_in_it() {
+    let _simulation = simulated();
     let disk = killed();
     let (mut refused, mut opened) = (0, 0);
     let all: Vec<(PathBuf, usize)> = segments(&disk)
@@ -103,6 +106,7 @@ fn a_lost_block_is_named_when_a_store_is_opened_unless_nothing_is_in_it() {
 
 #[test]
 fn an_open_store_keeps_working_despite_a_lost_block() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
     fill(&engine, 0, 100);
@@ -144,6 +148,7 @@ fn an_open_store_keeps_working_despite_a_lost_block() {
 
 #[test]
 fn a_quota_pauses_writing_as_a_full_disk_does() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
     fill(&engine, 0, 20);
@@ -173,6 +178,7 @@ fn a_quota_pauses_writing_as_a_full_disk_does() {
 
 #[test]
 fn a_value_that_does_not_fit_is_refused_and_others_are_not() {
+    let _simulation = simulated();
     let io = SimIo::new();
     io.disk_full_after(600_000);
     let engine = Engine::open(options(Arc::new(io.clone()))).expect("open");
@@ -184,6 +190,7 @@ fn a_value_that_does_not_fit_is_refused_and_others_are_not() {
 
 #[test]
 fn a_store_works_without_file_mappings() {
+    let _simulation = simulated();
     let mut io = SimIo::new();
     for round in 0..3 {
         io.refuse_mappings();
@@ -203,6 +210,7 @@ fn a_store_works_without_file_mappings() {
 
 #[test]
 fn a_store_has_more_segments_than_descriptors() {
+    let _simulation = simulated();
     const DESCRIPTORS: u64 = 12;
     const KEYS: u64 = 4_000;
     let io = SimIo::new();
@@ -271,6 +279,7 @@ fn files_stay_open_for_an_eighth_of_the_descriptors_at_most() {
 
 #[test]
 fn a_large_value_waits_for_the_file_of_the_segment_it_would_widen() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(Options { spare_segments: false, ..options(Arc::new(io.clone())) });
     let engine = engine.expect("open");
@@ -303,6 +312,7 @@ fn a_large_value_waits_for_the_file_of_the_segment_it_would_widen() {
 
 #[test]
 fn a_large_values_space_is_freed_without_further_writes() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let options = || Options { checkpoint_bytes: 1 << 20, ..options(Arc::new(io.clone())) };
     let engine = Engine::open(options()).expect("open");

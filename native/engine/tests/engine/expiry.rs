@@ -8,7 +8,7 @@ use ferric_engine::{Engine, ManualClock, Meta};
 use ferric_runtime::thread;
 use ferric_test_support::Deadline;
 
-use crate::common::{NOW, key, options};
+use crate::common::{NOW, key, options, simulated};
 
 fn put(engine: &Engine, n: u32, expiry_ms: u64) {
     let deadline = Deadline::start();
@@ -36,6 +36,7 @@ fn open(clock: &Arc<ManualClock>) -> Arc<Engine> {
 
 #[test]
 fn many_keys_expire_together_while_others_are_read() {
+    let _simulation = simulated();
     const KEYS: u32 = 300_000;
     let clock = Arc::new(ManualClock::new(NOW));
     let engine = open(&clock);
@@ -66,6 +67,7 @@ fn many_keys_expire_together_while_others_are_read() {
 
 #[test]
 fn keys_are_swept_after_their_second_unless_sweeping_is_off() {
+    let _simulation = simulated();
     let clock = Arc::new(ManualClock::new(NOW));
     let engine = open(&clock);
     (0..100).for_each(|n| put(&engine, n, NOW + 1_000 * u64::from(n + 1)));

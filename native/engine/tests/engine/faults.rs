@@ -9,7 +9,7 @@ use ferric_test_support::{Receive, wait_until};
 
 use crate::common::model::{Model, SPACES, Step, execute, execute_at, random_step, value};
 use crate::common::rng::Rng;
-use crate::common::{NOW, first_seed, get, put, quiet, rounds, wait};
+use crate::common::{NOW, first_seed, get, put, quiet, rounds, simulated, wait};
 
 const FAULTS: [Fault; 4] = [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault::FailedSync];
 /// More calls than any workload here makes.
@@ -200,11 +200,13 @@ fn fail_each_call(persistent: bool) {
 
 #[test]
 fn every_call_fails_in_turn() {
+    let _simulation = simulated();
     fail_each_call(false);
 }
 
 #[test]
 fn every_call_fails_in_turn_and_all_after_it() {
+    let _simulation = simulated();
     fail_each_call(true);
 }
 
@@ -218,6 +220,7 @@ fn populated() -> (SimIo, Model) {
 
 #[test]
 fn opening_fails_cleanly_at_every_call() {
+    let _simulation = simulated();
     for fresh in [true, false] {
         let (disk, model) = populated();
         for fault in [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault::FailedSync] {
@@ -283,6 +286,7 @@ fn wait_unless_full(engine: &Engine, lsn: u64) -> bool {
 
 #[test]
 fn a_full_disk_pauses_writing_and_loses_nothing() {
+    let _simulation = simulated();
     for capacity in [70_000u64, 150_000, 200_001, 290_000] {
         let io = SimIo::new();
         let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
@@ -321,6 +325,7 @@ fn a_full_disk_pauses_writing_and_loses_nothing() {
 
 #[test]
 fn a_store_that_is_closed_on_a_full_disk_keeps_what_was_acknowledged() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     io.disk_full_after(200_000);
@@ -339,6 +344,7 @@ fn a_store_that_is_closed_on_a_full_disk_keeps_what_was_acknowledged() {
 
 #[test]
 fn every_waiter_is_notified_of_a_failure_once() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     let gate = crate::common::gate::Gate::before(&io);

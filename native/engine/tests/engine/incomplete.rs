@@ -11,7 +11,7 @@ use ferric_engine::{Engine, OpenError, Options, WriteError};
 use ferric_test_support::{Receive, wait_for};
 
 use crate::common::disk::{bytes, frames, overwrite, replace, segments};
-use crate::common::{TempDir, options, put, quiet, wait};
+use crate::common::{TempDir, options, put, quiet, simulated, wait};
 
 const BACKUP: &str = "/backup";
 
@@ -53,6 +53,7 @@ fn assert_refused(io: &SimIo, dir: &str, what: &str) {
 
 #[test]
 fn a_backup_that_lacks_a_file_or_its_end_is_refused() {
+    let _simulation = simulated();
     let whole = with_backup();
     assert!(check_in(&whole, BACKUP).is_intact());
     assert_eq!(open_in(&whole.snapshot(), BACKUP).expect("it opens").stats().keys, 40);
@@ -73,6 +74,7 @@ fn a_backup_that_lacks_a_file_or_its_end_is_refused() {
 
 #[test]
 fn a_companion_may_be_edited_but_not_cut_short() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open_in(&io, "/store").expect("open");
     let file = io.open(Path::new("/settings"), OpenMode::Create).expect("created");
@@ -89,6 +91,7 @@ fn a_companion_may_be_edited_but_not_cut_short() {
 
 #[test]
 fn a_missing_newest_segment_is_noticed_after_a_crash() {
+    let _simulation = simulated();
     let disk = SimIo::new();
     let engine = open_in(&disk, "/store").expect("open");
     fill(&engine);
@@ -99,6 +102,7 @@ fn a_missing_newest_segment_is_noticed_after_a_crash() {
 
 #[test]
 fn the_completeness_of_an_earlier_releases_store_is_unknown() {
+    let _simulation = simulated();
     let disk = SimIo::new();
     let engine = open_in(&disk, "/store").expect("open");
     fill(&engine);

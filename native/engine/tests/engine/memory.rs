@@ -7,7 +7,7 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Access, Engine, ManualClock, Meta, Options, WriteError};
 use ferric_test_support::Receive;
 
-use crate::common::{NOW, get, get_at, key, quiet, run, wait, wait_for_space, write};
+use crate::common::{NOW, get, get_at, key, quiet, run, simulated, wait, wait_for_space, write};
 
 /// Bytes that an eight-byte key costs besides its value: header, key and index entry.
 const OVERHEAD: u64 = 32 + 8 + 21;
@@ -40,6 +40,7 @@ fn assert_size(engine: &Engine, keys: u64, len: u64) {
 
 #[test]
 fn the_size_of_the_data_is_right_for_any_length_of_values() {
+    let _simulation = simulated();
     let engine = Engine::open(quiet(Arc::new(SimIo::new()))).expect("it opens");
     // Both ends of a size class, then another class; each overwrites the one before.
     for len in [2_100, 4_000, 4_096, 8] {
@@ -52,6 +53,7 @@ fn the_size_of_the_data_is_right_for_any_length_of_values() {
 
 #[test]
 fn the_size_of_the_data_is_right_on_disk_compressed_and_after_reopening() {
+    let _simulation = simulated();
     let (io, clock) = (SimIo::new(), Arc::new(ManualClock::new(NOW)));
     let open = |shards| {
         let clock = Arc::clone(&clock) as _;
@@ -83,6 +85,7 @@ fn the_size_of_the_data_is_right_on_disk_compressed_and_after_reopening() {
 
 #[test]
 fn the_index_shrinks_when_keys_expire() {
+    let _simulation = simulated();
     let clock = Arc::new(ManualClock::new(NOW));
     let options = Options { clock: Arc::clone(&clock) as _, ..quiet(Arc::new(SimIo::new())) };
     let engine = Engine::open(options).expect("it opens");
@@ -97,6 +100,7 @@ fn the_index_shrinks_when_keys_expire() {
 
 #[test]
 fn a_store_keeps_to_a_budget_that_is_smaller_than_its_segments() {
+    let _simulation = simulated();
     const BUDGET: u64 = 6 << 20;
     let io = SimIo::new();
     let open = |max_memory| {
@@ -116,6 +120,7 @@ fn a_store_keeps_to_a_budget_that_is_smaller_than_its_segments() {
 
 #[test]
 fn a_flushed_keyspace_is_released_after_its_records_leave_the_cache() {
+    let _simulation = simulated();
     let options = Options { max_memory: 4 << 20, ..quiet(Arc::new(SimIo::new())) };
     let engine = Engine::open(options).expect("it opens");
     let value = [7; 4_000];
@@ -134,6 +139,7 @@ fn a_flushed_keyspace_is_released_after_its_records_leave_the_cache() {
 
 #[test]
 fn new_keys_are_refused_while_the_index_is_at_its_limit() {
+    let _simulation = simulated();
     use ferric_engine::WriteError;
 
     use crate::common::{put, quiet, write};

@@ -18,7 +18,7 @@ use ferric_test_support::{Receive, wait_until};
 
 use crate::common::disk::{bytes, records, segments};
 use crate::common::model::value;
-use crate::common::{NOW, get, key, put, quiet, run, wait, wait_for_space, write};
+use crate::common::{NOW, get, key, put, quiet, run, simulated, wait, wait_for_space, write};
 
 /// Memory for the segment that is being written, and little more.
 const BUDGET: u64 = (4 << 20) + (64 << 10) + (256 << 10);
@@ -131,12 +131,14 @@ fn assert_names_suffice(
 
 #[test]
 fn names_are_read_without_values_with_and_without_hints() {
+    let _simulation = simulated();
     assert_names_suffice(&with_hints(options(&SimIo::new())), 0..KEYS, 0);
     assert_names_suffice(&filled(options(&SimIo::new())), 0..KEYS, KEYS);
 }
 
 #[test]
 fn names_are_read_without_values_from_compacted_segments() {
+    let _simulation = simulated();
     for compression in [Compression::None, Compression::Lz4, Compression::Zstd] {
         let io = SimIo::new();
         let engine = filled(Options { compression, ..options(&io) });
@@ -156,6 +158,7 @@ fn names_are_read_without_values_from_compacted_segments() {
 
 #[test]
 fn a_scan_leaves_the_read_cache_alone() {
+    let _simulation = simulated();
     let engine = with_hints(options(&SimIo::new()));
     get(&engine, b"k0");
     assert_eq!(names(&engine).len() as u64, KEYS);
@@ -166,6 +169,7 @@ fn a_scan_leaves_the_read_cache_alone() {
 
 #[test]
 fn a_long_hint_is_loaded_once_it_is_in_demand() {
+    let _simulation = simulated();
     let long = |n: u64| format!("{n:01000}").into_bytes();
     let large = Options { segment_size: 1 << 20, max_memory: u64::MAX, ..options(&SimIo::new()) };
     let engine = Engine::open(large).expect("open");
@@ -186,6 +190,7 @@ fn a_long_hint_is_loaded_once_it_is_in_demand() {
 
 #[test]
 fn a_corrupt_hint_is_ignored() {
+    let _simulation = simulated();
     for is_loaded in [false, true] {
         let io = SimIo::new();
         let engine = with_hints(options(&io));
@@ -203,6 +208,7 @@ fn a_corrupt_hint_is_ignored() {
 
 #[test]
 fn a_record_that_does_not_match_its_index_entry_is_corrupt() {
+    let _simulation = simulated();
     // Its key space, its expiry and its key.
     for at in [12, 26, 33] {
         let io = SimIo::new();
@@ -218,6 +224,7 @@ fn a_record_that_does_not_match_its_index_entry_is_corrupt() {
 
 #[test]
 fn a_batch_gets_more_names_than_are_usually_kept() {
+    let _simulation = simulated();
     let engine = Engine::open(options(&SimIo::new())).expect("open");
     let all: Vec<Vec<u8>> = (0..10_000).map(name).collect();
     all.iter().for_each(|name| store(&engine, name, Meta::default(), &[0; 100]));
@@ -252,6 +259,7 @@ impl Observer for Batches {
 
 #[test]
 fn expired_keys_are_reported_in_bulk_without_their_values() {
+    let _simulation = simulated();
     const COUNT: usize = 10_000;
     let (batches, clock) = (Arc::new(Batches::default()), Arc::new(ManualClock::new(NOW)));
     let (observer, shared) = (Arc::clone(&batches) as _, Arc::clone(&clock) as _);
@@ -267,6 +275,7 @@ fn expired_keys_are_reported_in_bulk_without_their_values() {
 
 #[test]
 fn a_transaction_that_waits_for_the_disk_stays_isolated() {
+    let _simulation = simulated();
     let clock = Arc::new(ManualClock::new(NOW));
     let engine = filled(Options { clock: Arc::clone(&clock) as _, ..options(&SimIo::new()) });
     put(&engine, b"warm", b"before").expect("put");

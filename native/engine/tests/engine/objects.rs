@@ -12,7 +12,7 @@ use ferric_test_support::Deadline;
 
 use crate::common::gate::Gate;
 use crate::common::list::{KIND, List, Lists, PACKED, delta, strings};
-use crate::common::{NOW, await_state, key, quiet, run, wait, wait_for_space};
+use crate::common::{NOW, await_state, key, quiet, run, simulated, wait, wait_for_space};
 
 /// Memory for one segment being written, and a few objects.
 const BUDGET: u64 = (4 << 20) + (512 << 10);
@@ -121,6 +121,7 @@ fn evicted(engine: &Engine, count: u64) -> BTreeMap<u64, Strings> {
 
 #[test]
 fn concurrent_readers_share_an_object_and_exclude_writers() {
+    let _simulation = simulated();
     let engine = open(&SimIo::new());
     let strings = list(1, 40, 500);
     put(&engine, b"list", &strings);
@@ -148,6 +149,7 @@ fn concurrent_readers_share_an_object_and_exclude_writers() {
 
 #[test]
 fn changes_are_seen_at_once_and_survive_eviction() {
+    let _simulation = simulated();
     let engine = open_small(&SimIo::new());
     let mut model = evicted(&engine, 100);
     for _ in 0..3 {
@@ -165,6 +167,7 @@ fn changes_are_seen_at_once_and_survive_eviction() {
 
 #[test]
 fn memory_stays_within_the_budget() {
+    let _simulation = simulated();
     let engine = open_small(&SimIo::new());
     evicted(&engine, 200);
     for n in 0..200 {
@@ -176,6 +179,7 @@ fn memory_stays_within_the_budget() {
 
 #[test]
 fn cold_objects_are_deleted_overwritten_expired_flushed_and_swapped() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let clock = Arc::new(ManualClock::new(NOW));
     let options = Options { clock: Arc::clone(&clock) as _, max_memory: BUDGET, ..options(&io) };
@@ -251,6 +255,7 @@ fn cold_objects_are_deleted_overwritten_expired_flushed_and_swapped() {
 
 #[test]
 fn a_large_object_is_written_in_parts_while_it_changes() {
+    let _simulation = simulated();
     let clock = Arc::new(ferric_engine::ManualClock::new(NOW));
     let options = Options { max_memory: BUDGET, clock: clock.clone(), ..options(&SimIo::new()) };
     let engine = Engine::open(options).expect("open");
@@ -277,6 +282,7 @@ fn a_large_object_is_written_in_parts_while_it_changes() {
 
 #[test]
 fn a_patch_needs_an_object() {
+    let _simulation = simulated();
     let engine = open(&SimIo::new());
     let short = list(0, 2, 10);
     assert!(List::of(&short).image().len() < PACKED);
@@ -308,6 +314,7 @@ fn a_patch_needs_an_object() {
 /// A read that sees a change must wait until the change is durable.
 #[test]
 fn a_read_depends_on_the_newest_change() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     put(&engine, b"k", &list(0, 40, 100));
@@ -341,6 +348,7 @@ fn a_read_depends_on_the_newest_change() {
 /// A write that the log refuses has no effect.
 #[test]
 fn a_refused_patch_changes_nothing() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(Options { max_undurable: 256 << 10, ..options(&io) }).expect("open");
     let strings = list(0, 40, 100);
@@ -370,6 +378,7 @@ fn a_refused_patch_changes_nothing() {
 
 #[test]
 fn a_full_disk_leaves_objects_as_they_are() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open_small(&io);
     let model = evicted(&engine, 60);
@@ -393,6 +402,7 @@ fn a_full_disk_leaves_objects_as_they_are() {
 
 #[test]
 fn readers_and_writers_together_see_whole_changes() {
+    let _simulation = simulated();
     const PAIRS: u64 = 12;
     let engine = open_small(&SimIo::new());
     for n in 0..2 * PAIRS {
@@ -467,6 +477,7 @@ fn get_both(engine: &Engine, pair: u64) -> (Strings, Strings) {
 /// Chains take memory even when their objects are evicted.
 #[test]
 fn chains_without_objects_are_dropped_when_over_budget() {
+    let _simulation = simulated();
     const COUNT: u64 = 3_000;
     let engine = open_small(&SimIo::new());
     let mut model = BTreeMap::new();
@@ -490,6 +501,7 @@ fn chains_without_objects_are_dropped_when_over_budget() {
 /// length, and all of them survive a crash.
 #[test]
 fn changes_that_follow_each_other_share_records() {
+    let _simulation = simulated();
     const COUNT: usize = 600;
     let io = SimIo::new();
     let engine = open(&io);
@@ -532,6 +544,7 @@ fn changes_that_follow_each_other_share_records() {
 /// longer.
 #[test]
 fn a_value_that_grows_at_the_end_of_the_log_keeps_its_record() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     let before = engine.stats();
@@ -559,6 +572,7 @@ fn a_value_that_grows_at_the_end_of_the_log_keeps_its_record() {
 
 #[test]
 fn a_value_that_only_grows_is_not_written_again_and_again() {
+    let _simulation = simulated();
     let engine = open(&SimIo::new());
     let (bytes, mut strings) = (name(1), list(1, 200, 500));
     put(&engine, &bytes, &strings);
@@ -578,6 +592,7 @@ fn a_value_that_only_grows_is_not_written_again_and_again() {
 /// An object's records need not be in memory while the object is.
 #[test]
 fn segments_that_only_objects_need_are_not_kept_in_memory() {
+    let _simulation = simulated();
     const COUNT: u64 = 100;
     let engine = open(&SimIo::new());
     for n in 0..COUNT {
@@ -600,6 +615,7 @@ fn segments_that_only_objects_need_are_not_kept_in_memory() {
 /// The active segment takes little memory if it holds only the records of objects.
 #[test]
 fn the_durable_part_of_the_open_segment_is_released() {
+    let _simulation = simulated();
     const SEGMENT: u64 = 4 << 20;
     let io = SimIo::new();
     let engine = Engine::open(Options { segment_size: SEGMENT, ..options(&io) }).expect("open");
@@ -629,6 +645,7 @@ fn the_durable_part_of_the_open_segment_is_released() {
 /// Setting an expiry repeatedly must not build a chain that is slow to read.
 #[test]
 fn changes_without_the_object_are_bounded() {
+    let _simulation = simulated();
     let engine = open_small(&SimIo::new());
     let model = evicted(&engine, 60);
     let cold = |n: &u64| {

@@ -3,12 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::common::chains::Lists;
-use crate::common::watch::with_lists;
-use crate::common::{NOW, get, key, put, quiet, wait};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::{Engine, Meta, Order};
+
+use crate::common::chains::Lists;
+use crate::common::watch::with_lists;
+use crate::common::{NOW, get, key, put, quiet, simulated, wait};
 
 /// The files of a store with a checkpoint of version 1, each as the lengths of its name and its
 /// bytes (4 bytes each), then both; compressed. Written with the options that [`quiet`] gives.
@@ -40,6 +41,7 @@ fn unpack(store: &[u8]) -> Arc<SimIo> {
 
 #[test]
 fn a_version_1_checkpoint_with_expiries_falls_back_to_the_records() {
+    let _simulation = simulated();
     let io = unpack(CHECKPOINT_1);
     for opened in ["as it was", "again"] {
         let engine = Engine::open(quiet(Arc::clone(&io) as _)).expect(opened);
@@ -70,6 +72,7 @@ fn a_version_1_checkpoint_with_expiries_falls_back_to_the_records() {
 
 #[test]
 fn a_store_of_format_3_opens_intact_and_accepts_writes() {
+    let _simulation = simulated();
     let mut io = unpack(FORMAT_3);
     for opened in 0..3u8 {
         let engine = Engine::open(with_lists(quiet(Arc::clone(&io) as _))).expect("open");

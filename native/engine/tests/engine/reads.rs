@@ -5,12 +5,13 @@
 
 use std::sync::Arc;
 
-use crate::common::gate::Gate;
-use crate::common::model::{Model, Step, execute_at};
-use crate::common::{NOW, get_at, key, put, quiet, wait, write};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Access, Engine, ManualClock};
 use ferric_test_support::wait_until;
+
+use crate::common::gate::Gate;
+use crate::common::model::{Model, Step, execute_at};
+use crate::common::{NOW, get_at, key, put, quiet, simulated, wait, write};
 
 struct Held {
     io: SimIo,
@@ -66,6 +67,7 @@ impl Held {
 
 #[test]
 fn the_written_position_includes_writes_in_flight() {
+    let _simulation = simulated();
     let held = in_flight(&[], &put_step(b"k", b"1", 0));
     assert!(held.engine.written() > held.engine.durable());
     held.finish();
@@ -73,6 +75,7 @@ fn the_written_position_includes_writes_in_flight() {
 
 #[test]
 fn a_scan_depends_on_what_is_in_flight() {
+    let _simulation = simulated();
     let held = in_flight(&[], &put_step(b"k", b"1", 0));
     let mut keys = 0;
     let depends = held.depends(|access| {
@@ -85,6 +88,7 @@ fn a_scan_depends_on_what_is_in_flight() {
 
 #[test]
 fn a_count_depends_on_what_is_in_flight() {
+    let _simulation = simulated();
     let held = in_flight(&[], &put_step(b"k", b"1", 0));
     assert!(held.depends(|access| assert_eq!(access.len(0), 1)) > 0);
     assert!(held.depends(|access| assert_eq!(access.expires(0), 0)) > 0);
@@ -93,6 +97,7 @@ fn a_count_depends_on_what_is_in_flight() {
 
 #[test]
 fn a_random_key_depends_on_what_is_in_flight() {
+    let _simulation = simulated();
     let held = in_flight(&[], &put_step(b"k", b"1", 0));
     assert!(held.depends(|access| assert_eq!(access.random(0, 7), Ok(Some(b"k".to_vec())))) > 0);
     held.finish();
@@ -100,6 +105,7 @@ fn a_random_key_depends_on_what_is_in_flight() {
 
 #[test]
 fn a_flush_that_finds_nothing_depends_on_the_deletion_in_flight() {
+    let _simulation = simulated();
     let held = in_flight(&[(b"k", b"1")], &delete_step(b"k"));
     assert!(held.depends(|access| access.flush(&[0]).expect("flush")) > 0);
     assert_eq!(held.after_power_cut().0[0].len(), 1, "or the key is back");
@@ -108,6 +114,7 @@ fn a_flush_that_finds_nothing_depends_on_the_deletion_in_flight() {
 
 #[test]
 fn deleting_what_is_being_deleted_depends_on_that_deletion() {
+    let _simulation = simulated();
     let held = in_flight(&[(b"k", b"1")], &delete_step(b"k"));
     let lsn = write(&held.engine, 0, &[(b"k", None)]).expect("delete");
     assert!(lsn > 0);
@@ -117,6 +124,7 @@ fn deleting_what_is_being_deleted_depends_on_that_deletion() {
 
 #[test]
 fn a_missing_key_depends_on_its_deletion_in_flight() {
+    let _simulation = simulated();
     let held = in_flight(&[(b"k", b"1")], &delete_step(b"k"));
     let (value, depends) = get_at(&held.engine, 0, b"k");
     assert!(value.is_none() && depends > 0);
@@ -125,6 +133,7 @@ fn a_missing_key_depends_on_its_deletion_in_flight() {
 
 #[test]
 fn a_missing_key_depends_on_the_flush_in_flight() {
+    let _simulation = simulated();
     let held = in_flight(&[(b"k", b"1")], &Step::Flush(vec![0]));
     let (value, depends) = get_at(&held.engine, 0, b"k");
     assert!(value.is_none() && depends > 0);
@@ -134,6 +143,7 @@ fn a_missing_key_depends_on_the_flush_in_flight() {
 
 #[test]
 fn an_expired_key_depends_on_the_write_that_made_it_expire() {
+    let _simulation = simulated();
     let held = in_flight(&[(b"k", b"lasting")], &put_step(b"k", b"brief", NOW + 10));
     // The first read removes the key, the second finds none.
     for _ in 0..2 {
@@ -148,6 +158,7 @@ fn an_expired_key_depends_on_the_write_that_made_it_expire() {
 
 #[test]
 fn a_key_that_the_sweeper_removed_still_depends_on_its_last_write() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let clock = Arc::new(ManualClock::new(NOW));
     let mut options = quiet(Arc::new(io.clone()));
@@ -172,6 +183,7 @@ fn a_key_that_the_sweeper_removed_still_depends_on_its_last_write() {
 
 #[test]
 fn a_pinned_value_outlives_its_record() {
+    let _simulation = simulated();
     let engine = Engine::open(quiet(Arc::new(SimIo::new()))).expect("open");
     let set = |byte| assert!(wait(&engine, put(&engine, b"key", &[byte; 40_000]).expect("put")));
     set(1);

@@ -9,7 +9,7 @@ use ferric_engine::{Clock, Engine, OpenError};
 use ferric_runtime::sync::Mutex;
 
 use crate::common::model::value;
-use crate::common::{NOW, disk, dump, get, put, quiet, wait, write};
+use crate::common::{NOW, disk, dump, get, put, quiet, simulated, wait, write};
 
 fn open(io: &SimIo) -> Arc<Engine> {
     Engine::open(quiet(Arc::new(io.clone()))).expect("open")
@@ -60,12 +60,14 @@ fn tear_twice(len: usize, second_b: &[u8]) {
 
 #[test]
 fn a_torn_group_stays_lost() {
+    let _simulation = simulated();
     // The second record begins with a sector of its own: 64 + (32 + 1 + 3487) = 7 * 512.
     tear_twice(3_487, b"2");
 }
 
 #[test]
 fn a_torn_group_does_not_complete_the_next() {
+    let _simulation = simulated();
     // The second record begins with a block of its own: 64 + (32 + 1 + 3999) = 4096.
     tear_twice(3_999, b"3");
 }
@@ -74,6 +76,7 @@ fn a_torn_group_does_not_complete_the_next() {
 /// that segment, and then the power fails.
 #[test]
 fn a_segment_whose_name_was_not_synced_is_not_lost_with_it() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     // Fail the first change to the disk after the rename, which is the directory sync.
@@ -98,6 +101,7 @@ fn a_segment_whose_name_was_not_synced_is_not_lost_with_it() {
 /// continues after it, and then the power fails.
 #[test]
 fn a_group_found_after_a_failed_sync_is_written_again() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     let lsn = put(&engine, b"k", b"1").expect("put");
@@ -120,6 +124,7 @@ fn a_group_found_after_a_failed_sync_is_written_again() {
 
 #[test]
 fn repeated_opening_and_closing_takes_little_space() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     let lsn = put(&engine, b"k", &value(1, 100_000)).expect("put");
@@ -136,6 +141,7 @@ fn repeated_opening_and_closing_takes_little_space() {
 
 #[test]
 fn an_empty_store_stays_empty() {
+    let _simulation = simulated();
     let io = SimIo::new();
     for _ in 0..3 {
         let engine = open(&io);
@@ -149,6 +155,7 @@ fn an_empty_store_stays_empty() {
 /// No waiter is left waiting after the close, wherever the log has ended.
 #[test]
 fn everything_is_durable_once_closed() {
+    let _simulation = simulated();
     for len in (0..64).map(|n| 56_000 + n * 128) {
         let engine = open(&SimIo::new());
         put(&engine, b"k", &value(1, len)).expect("put");
@@ -175,6 +182,7 @@ impl Clock for CancellingClock {
 /// Opening is cancelled before the next segment at any stage, and the store is intact afterwards.
 #[test]
 fn an_opening_can_be_cancelled_anywhere() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     for number in 0..300u64 {

@@ -19,7 +19,7 @@ use crate::common::chains::{self, Lists};
 use crate::common::model::{self, Model};
 use crate::common::rng::Rng;
 use crate::common::watch::{checkpoint, merge, with_lists};
-use crate::common::{first_seed, get, put, quiet, rounds, wait};
+use crate::common::{first_seed, get, put, quiet, rounds, simulated, wait};
 
 mod clocks;
 mod expiry;
@@ -237,6 +237,7 @@ impl Pair {
 
 #[test]
 fn a_follower_matches_its_leader() {
+    let _simulation = simulated();
     for seed in first_seed()..first_seed() + rounds(6) {
         let (mut pair, mut rng) = (Pair::new(), Rng(seed));
         let mut expected = Model::default();
@@ -270,6 +271,7 @@ fn a_follower_matches_its_leader() {
 
 #[test]
 fn a_follower_has_the_large_values_of_its_leader() {
+    let _simulation = simulated();
     for seed in first_seed()..first_seed() + rounds(6) {
         let (mut pair, mut rng) = (Pair::new(), Rng(seed));
         let mut expected = Lists::default();
@@ -303,6 +305,7 @@ fn a_follower_has_the_large_values_of_its_leader() {
 
 #[test]
 fn a_former_leader_truncates_unreplicated_frames() {
+    let _simulation = simulated();
     let mut pair = Pair::new();
     let lsn = put(&pair.leader.engine, b"agreed", b"1").expect("put");
     pair.replicate(lsn, 9);
@@ -330,6 +333,7 @@ fn a_former_leader_truncates_unreplicated_frames() {
 /// By the next compaction, the leader's list of retained segments is on disk only.
 #[test]
 fn a_leader_with_little_memory_compacts_repeatedly() {
+    let _simulation = simulated();
     let mut pair = Pair::new();
     pair.leader =
         Node::with_memory(5 << 20, SimIo::new(), Some(pair.leader.engine.identity()), None);
@@ -347,6 +351,7 @@ fn a_leader_with_little_memory_compacts_repeatedly() {
 /// Adjacent records that are requested together take one read.
 #[test]
 fn a_follower_batches_reads_of_replaced_records() {
+    let _simulation = simulated();
     let mut pair = Pair::new();
     pair.follower =
         Node::with_memory(5 << 20, SimIo::new(), Some(pair.leader.engine.identity()), None);
@@ -369,6 +374,7 @@ fn a_follower_batches_reads_of_replaced_records() {
 
 #[test]
 fn a_follower_takes_no_writes_and_only_the_next_frames() {
+    let _simulation = simulated();
     let mut pair = Pair::new();
     assert_eq!(put(&pair.follower.engine, b"k", b"v"), Err(WriteError::Following));
     for n in 0..3u8 {
@@ -395,6 +401,7 @@ fn a_follower_takes_no_writes_and_only_the_next_frames() {
 
 #[test]
 fn frames_that_others_may_lack_are_uncommitted_after_a_start() {
+    let _simulation = simulated();
     let mut pair = Pair::new();
     let lsn = put(&pair.leader.engine, b"agreed", b"1").expect("put");
     pair.replicate(lsn, 9);
@@ -423,6 +430,7 @@ fn frames_that_others_may_lack_are_uncommitted_after_a_start() {
 
 #[test]
 fn a_log_that_drops_a_segment_continues_in_the_previous_one() {
+    let _simulation = simulated();
     let mut pair = Pair::new();
     let large = vec![1; 40_000];
     let lsn = put(&pair.leader.engine, b"agreed", &large).expect("put");
@@ -445,6 +453,7 @@ fn a_log_that_drops_a_segment_continues_in_the_previous_one() {
 
 #[test]
 fn an_empty_log_has_no_term_however_often_it_is_opened() {
+    let _simulation = simulated();
     let io = SimIo::new();
     for _ in 0..3 {
         let node = Node::open(io.clone(), None, None);
@@ -455,6 +464,7 @@ fn an_empty_log_has_no_term_however_often_it_is_opened() {
 
 #[test]
 fn a_follower_holds_expiry_for_as_long_as_its_leader() {
+    let _simulation = simulated();
     let mut pair = Pair::new();
     let write = |pair: &mut Pair| {
         let lsn = put(&pair.leader.engine, b"key", b"value").expect("put");
@@ -475,6 +485,7 @@ fn a_follower_holds_expiry_for_as_long_as_its_leader() {
 
 #[test]
 fn the_record_of_a_source_holds_expiry_on_a_new_leader_and_after_a_restart() {
+    let _simulation = simulated();
     let write = |pair: &mut Pair, is_present: bool| {
         let engine = Arc::clone(&pair.leader.engine);
         let mut access = engine.enter(0);
@@ -498,6 +509,7 @@ fn the_record_of_a_source_holds_expiry_on_a_new_leader_and_after_a_restart() {
 /// After a failed sync, the page cache shows the bytes and considers them written.
 #[test]
 fn frames_whose_sync_has_failed_are_written_again() {
+    let _simulation = simulated();
     let mut pair = Pair::new();
     pair.ship(9);
     (0..3u8).for_each(|n| pair.leader.write_alone(b"key", &[n]));
@@ -518,6 +530,7 @@ fn frames_whose_sync_has_failed_are_written_again() {
 
 #[test]
 fn a_follower_keeps_its_reserve_and_resumes_when_there_is_space() {
+    let _simulation = simulated();
     const CAPACITY: u64 = 2 << 20;
     let mut pair = Pair::new();
     let (io, identity) = (SimIo::new(), pair.leader.engine.identity());
@@ -544,6 +557,7 @@ fn a_follower_keeps_its_reserve_and_resumes_when_there_is_space() {
 
 #[test]
 fn a_backup_has_no_uncommitted_frames() {
+    let _simulation = simulated();
     let leader = Node::open(SimIo::new(), None, None);
     leader.engine.lead(1).expect("an empty log");
     // Each key with the log position after it. One round fills more than two segments.
@@ -580,6 +594,7 @@ fn a_backup_has_no_uncommitted_frames() {
 
 #[test]
 fn a_corrupt_frame_is_not_read_for_a_follower() {
+    let _simulation = simulated();
     let mut pair = Pair::new();
     for n in 0..40u8 {
         let lsn = put(&pair.leader.engine, &[n], &[n; 10_000]).expect("put");
@@ -614,6 +629,7 @@ fn stored_format(io: &SimIo) -> u8 {
 
 #[test]
 fn a_cluster_keeps_format_4_until_it_is_finalized() {
+    let _simulation = simulated();
     use ferric_engine::Format;
     let mut pair = Pair::new();
     let mut sent = 0;
@@ -639,6 +655,7 @@ fn a_cluster_keeps_format_4_until_it_is_finalized() {
 
 #[test]
 fn a_single_server_raises_the_format_and_its_store_keeps_it_in_a_cluster() {
+    let _simulation = simulated();
     let node = Node::open(SimIo::new(), None, None);
     node.engine.close().expect("closed");
     assert_eq!(stored_format(&node.io), 4);

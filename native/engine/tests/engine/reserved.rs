@@ -6,6 +6,8 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Change, Changed, Engine, Meta, Observer, Options, Order};
 use ferric_runtime::sync::Mutex;
 
+use crate::common::simulated;
+
 const NOW: u64 = 1_000_000;
 
 /// Records the keyspaces of the changes that it observes.
@@ -47,6 +49,7 @@ fn has(engine: &Engine, space: u16, key: &[u8]) -> bool {
 
 #[test]
 fn the_reserved_space_stays_whatever_happens_to_the_others() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io, 2);
     put(&engine, engine.reserved_space(), b"kept");
@@ -70,6 +73,7 @@ fn the_reserved_space_stays_whatever_happens_to_the_others() {
 
 #[test]
 fn reserved_keys_are_neither_observed_nor_evicted() {
+    let _simulation = simulated();
     let listener = Arc::<Listener>::default();
     let mut options = Options::new("/store", Arc::new(SimIo::new()));
     (options.spaces, options.observer) = (2, listener.clone());

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use crate::common::disk::{RecordLocation, bytes, records};
-use crate::common::model::value;
-use crate::common::{eventually, get, options, put, wait};
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{BackupSummary, Durability, Engine, Options, Verifier, VerifyError};
 use ferric_test_support::Receive;
+
+use crate::common::disk::{RecordLocation, bytes, records};
+use crate::common::model::value;
+use crate::common::{eventually, get, options, put, simulated, wait};
 
 const KEYS: u64 = 300;
 const SEGMENT: usize = 64 << 10;
@@ -76,6 +77,7 @@ fn named(io: &SimIo, prefix: &str) -> Vec<PathBuf> {
 
 #[test]
 fn an_intact_store_passes_while_it_is_written_and_compacted() {
+    let _simulation = simulated();
     let (_, engine) = filled(u64::MAX);
     for round in 0..6 {
         let ticket = engine.scrub_now();
@@ -94,6 +96,7 @@ fn an_intact_store_passes_while_it_is_written_and_compacted() {
 
 #[test]
 fn a_scheduled_pass_names_a_damaged_key_that_nobody_has_read() {
+    let _simulation = simulated();
     let (io, engine) = filled(SMALL_BUDGET);
     engine.close().expect("close");
     let record = flip(&io, b"k7");
@@ -109,6 +112,7 @@ fn a_scheduled_pass_names_a_damaged_key_that_nobody_has_read() {
 
 #[test]
 fn a_value_that_is_intact_in_memory_is_written_again() {
+    let _simulation = simulated();
     let (io, engine) = filled(u64::MAX);
     eventually("all is in memory", || engine.stats().cold_segments == 0);
     flip(&io, b"k7");
@@ -119,6 +123,7 @@ fn a_value_that_is_intact_in_memory_is_written_again() {
 
 #[test]
 fn a_finding_outlasts_a_restart() {
+    let _simulation = simulated();
     let (io, engine) = filled(SMALL_BUDGET);
     let record = flip(&io, b"k7");
     assert_eq!(scrub(&engine), [record.file.as_path()]);
@@ -133,6 +138,7 @@ fn a_finding_outlasts_a_restart() {
 
 #[test]
 fn overwriting_the_key_and_compacting_ends_the_corruption() {
+    let _simulation = simulated();
     let (io, engine) = filled(SMALL_BUDGET);
     let record = flip(&io, b"k7");
     assert_eq!(scrub(&engine), [record.file]);
@@ -142,6 +148,7 @@ fn overwriting_the_key_and_compacting_ends_the_corruption() {
 
 #[test]
 fn a_failed_read_makes_the_store_corrupt_without_a_pass() {
+    let _simulation = simulated();
     let (io, engine) = filled(SMALL_BUDGET);
     let record = flip(&io, b"k7");
     let read = |access: &mut ferric_engine::Access<'_>| {
@@ -155,6 +162,7 @@ fn a_failed_read_makes_the_store_corrupt_without_a_pass() {
 
 #[test]
 fn every_kind_of_place_is_verified() {
+    let _simulation = simulated();
     type Fault = fn(&SimIo, &Engine) -> PathBuf;
     fn at(io: &SimIo, path: &str, offset: u64) -> PathBuf {
         io.corrupt(Path::new(path), offset, 1).expect("it is there");
@@ -192,6 +200,7 @@ fn every_kind_of_place_is_verified() {
 
 #[test]
 fn a_corrupt_hint_checkpoint_or_list_is_written_again() {
+    let _simulation = simulated();
     for prefix in ["/store/segment-", "/store/checkpoint-", "/store/SEGMENTS"] {
         let (io, engine) = filled(u64::MAX);
         let file = named(&io, prefix).remove(0);
@@ -211,6 +220,7 @@ fn a_corrupt_hint_checkpoint_or_list_is_written_again() {
 
 #[test]
 fn a_backup_is_verified_file_by_file_and_its_corruption_is_the_stores() {
+    let _simulation = simulated();
     let (io, engine) = filled(u64::MAX);
     put(&engine, b"last", &value(1, 1_000)).expect("put");
     let position = backup(&engine).position;

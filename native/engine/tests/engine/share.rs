@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::common::chains::{Change, Lists as Model, Step, execute, name};
-use crate::common::watch::{checkpoint, merge, open, with_lists};
-use crate::common::{quiet, wait};
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::tools::{Settings, check, salvage};
 use ferric_engine::{Engine, Options, Source};
+
+use crate::common::chains::{Change, Lists as Model, Step, execute, name};
+use crate::common::watch::{checkpoint, merge, open, with_lists};
+use crate::common::{quiet, simulated, wait};
 
 const BIG: u64 = 0;
 const OTHER: u64 = 1;
@@ -81,6 +82,7 @@ impl Store {
 
 #[test]
 fn a_value_moves_from_key_to_key_and_back() {
+    let _simulation = simulated();
     let mut store = Store::new();
     for round in 0..3 {
         store.give(BIG, OTHER, Source::Deleted);
@@ -97,6 +99,7 @@ fn a_value_moves_from_key_to_key_and_back() {
 
 #[test]
 fn a_copy_and_its_original_change_independently() {
+    let _simulation = simulated();
     let mut store = Store::new();
     store.give(BIG, OTHER, Source::Kept);
     // The newest record of the original is part of both: it must not get the next change.
@@ -114,6 +117,7 @@ fn a_copy_and_its_original_change_independently() {
 /// the first key.
 #[test]
 fn compaction_rewrites_a_shared_value_before_dropping_its_records() {
+    let _simulation = simulated();
     let mut store = Store::new();
     checkpoint(&store.engine).expect("checkpoint");
     store.give(BIG, OTHER, Source::Deleted);
@@ -132,6 +136,7 @@ fn compaction_rewrites_a_shared_value_before_dropping_its_records() {
 
 #[test]
 fn a_salvaged_store_has_the_value() {
+    let _simulation = simulated();
     let mut store = Store::new();
     store.give(BIG, OTHER, Source::Deleted);
     store.change(OTHER, 7);
@@ -147,6 +152,7 @@ fn a_salvaged_store_has_the_value() {
 
 #[test]
 fn short_values_are_written_again() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io, 1).expect("open");
     let key = name(BIG);

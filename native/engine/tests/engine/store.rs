@@ -10,10 +10,13 @@ use ferric_runtime::thread;
 
 use crate::common::backend::disk;
 use crate::common::gate::Gate;
-use crate::common::{dump, eventually, get, get_at, key, open, options, put, quiet, wait, write};
+use crate::common::{
+    dump, eventually, get, get_at, key, open, options, put, quiet, simulated, wait, write,
+};
 
 #[test]
 fn writes_survive_reopening() {
+    let _simulation = simulated();
     let io = disk();
     let engine = open(io.clone()).expect("open");
     let mut lsn = 0;
@@ -38,6 +41,7 @@ fn writes_survive_reopening() {
 
 #[test]
 fn a_read_of_undurable_data_returns_its_position() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(Arc::new(io.clone())).expect("open");
     let gate = Gate::before(&io);
@@ -60,6 +64,7 @@ fn a_read_of_undurable_data_returns_its_position() {
 
 #[test]
 fn values_of_any_size_survive() {
+    let _simulation = simulated();
     let io = disk();
     let engine = open(io.clone()).expect("open");
     let sizes = [0usize, 1, 7, 8, 4_000, 4_096, 65_000, 65_536, 70_000, 300_000, 1_000_000];
@@ -85,6 +90,7 @@ fn values_of_any_size_survive() {
 
 #[test]
 fn a_batch_with_one_key_twice_ends_with_the_last() {
+    let _simulation = simulated();
     let engine = open(disk()).expect("open");
     write(&engine, 0, &[(b"a", Some(b"1")), (b"a", Some(b"2"))]).expect("write");
     assert_eq!(get(&engine, b"a").as_deref(), Some(&b"2"[..]));
@@ -98,6 +104,7 @@ fn a_batch_with_one_key_twice_ends_with_the_last() {
 
 #[test]
 fn flush_and_swap_survive_reopening() {
+    let _simulation = simulated();
     let io = disk();
     let engine = open(io.clone()).expect("open");
     for space in 0..3 {
@@ -126,6 +133,7 @@ fn flush_and_swap_survive_reopening() {
 
 #[test]
 fn expired_keys_are_missing_and_swept() {
+    let _simulation = simulated();
     let io = disk();
     let clock = Arc::new(ferric_engine::ManualClock::new(1_000_000));
     let mut options = options(io);
@@ -171,6 +179,7 @@ fn expired_keys_are_missing_and_swept() {
 
 #[test]
 fn a_directory_in_use_is_refused() {
+    let _simulation = simulated();
     let io = disk();
     let engine = open(io.clone()).expect("open");
     assert!(matches!(open(io.clone()), Err(OpenError::Locked(_))));
@@ -180,6 +189,7 @@ fn a_directory_in_use_is_refused() {
 
 #[test]
 fn async_mode_syncs_by_itself() {
+    let _simulation = simulated();
     let io = disk();
     let mut options = options(io.clone());
     options.durability = Durability::Async { interval: std::time::Duration::from_millis(20) };
@@ -194,6 +204,7 @@ fn async_mode_syncs_by_itself() {
 
 #[test]
 fn concurrent_writers_lose_nothing() {
+    let _simulation = simulated();
     let io = disk();
     let engine = open(io.clone()).expect("open");
     let threads: Vec<_> = (0..4u32)
@@ -235,6 +246,7 @@ fn concurrent_writers_lose_nothing() {
 
 #[test]
 fn a_value_larger_than_a_segment_may_come_first() {
+    let _simulation = simulated();
     let io = disk();
     let large = vec![7u8; 100_000];
     for name in [&b"a"[..], b"b", b"c"] {
@@ -250,6 +262,7 @@ fn a_value_larger_than_a_segment_may_come_first() {
 
 #[test]
 fn keys_of_a_space_that_is_not_there_any_more_are_refused() {
+    let _simulation = simulated();
     let io = disk();
     let with_spaces = |spaces| {
         let mut options = options(io.clone());
@@ -275,6 +288,7 @@ fn keys_of_a_space_that_is_not_there_any_more_are_refused() {
 
 #[test]
 fn sparse_values_round_trip() {
+    let _simulation = simulated();
     let io = disk();
     let engine = open(io.clone()).expect("a new store");
     let mut values = BTreeMap::new();
@@ -295,6 +309,7 @@ fn sparse_values_round_trip() {
 
 #[test]
 fn a_reused_buffer_brings_no_old_data_to_the_disk() {
+    let _simulation = simulated();
     const OLD: u8 = 0xA7;
     let io = disk();
     let options = Options { segment_size: 1 << 20, ..quiet(io.clone()) };

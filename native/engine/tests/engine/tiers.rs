@@ -16,7 +16,8 @@ use ferric_test_support::Receive;
 use crate::common::model::{Model, execute, random_step, value};
 use crate::common::rng::Rng;
 use crate::common::{
-    NOW, await_state, dump, first_seed, get, key, put, quiet, rounds, run, wait, wait_for_space,
+    NOW, await_state, dump, first_seed, get, key, put, quiet, rounds, run, simulated, wait,
+    wait_for_space,
 };
 
 /// Memory for one segment of 64 KiB being written, and little more.
@@ -66,6 +67,7 @@ impl Observer for ExpiredKeys {
 
 #[test]
 fn expired_cold_keys_are_reported_by_name() {
+    let _simulation = simulated();
     const KEYS: u64 = 1_000;
     let (observer, clock) = (Arc::new(ExpiredKeys::default()), Arc::new(ManualClock::new(NOW)));
     let options = Options {
@@ -96,6 +98,7 @@ fn expired_cold_keys_are_reported_by_name() {
 
 #[test]
 fn evicted_records_are_read_from_disk() {
+    let _simulation = simulated();
     let engine = filled(&SimIo::new());
     for n in (0..2_000).rev() {
         assert_eq!(get(&engine, name(n).as_bytes()), Some(value(n, 1_000)), "{n}");
@@ -107,6 +110,7 @@ fn evicted_records_are_read_from_disk() {
 
 #[test]
 fn a_cold_key_is_reported_as_cold_and_not_missing() {
+    let _simulation = simulated();
     let engine = filled(&SimIo::new());
     let mut access = engine.enter(NOW);
     let key = key(&engine, &access, 0, b"k0");
@@ -117,6 +121,7 @@ fn a_cold_key_is_reported_as_cold_and_not_missing() {
 
 #[test]
 fn repeated_reads_hit_the_read_cache() {
+    let _simulation = simulated();
     let engine = filled(&SimIo::new());
     for n in 0..20 {
         get(&engine, name(n).as_bytes());
@@ -135,6 +140,7 @@ fn repeated_reads_hit_the_read_cache() {
 
 #[test]
 fn memory_stays_within_the_budget() {
+    let _simulation = simulated();
     let engine = filled(&SimIo::new());
     for n in 0..2_000 {
         get(&engine, name(n).as_bytes());
@@ -147,6 +153,7 @@ fn memory_stays_within_the_budget() {
 
 #[test]
 fn a_scan_finds_cold_keys() {
+    let _simulation = simulated();
     let engine = filled(&SimIo::new());
     let all = dump(&engine, 0);
     assert_eq!(all.len(), 2_000);
@@ -162,6 +169,7 @@ fn a_scan_finds_cold_keys() {
 
 #[test]
 fn cold_keys_are_overwritten_deleted_and_counted() {
+    let _simulation = simulated();
     let engine = filled(&SimIo::new());
     for n in 0..100 {
         put(&engine, name(n).as_bytes(), b"new").expect("put");
@@ -175,6 +183,7 @@ fn cold_keys_are_overwritten_deleted_and_counted() {
 
 #[test]
 fn a_corrupt_record_is_reported_and_never_served() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = filled(&io);
     let path = std::path::Path::new("/store/segment-000000000003");
@@ -208,6 +217,7 @@ fn a_corrupt_record_is_reported_and_never_served() {
 /// Segments leave memory without the locks of the shards whose keys are in them.
 #[test]
 fn segments_may_be_evicted_while_their_keys_are_looked_up() {
+    let _simulation = simulated();
     let engine = Engine::open(small(&SimIo::new())).expect("open");
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -240,6 +250,7 @@ fn segments_may_be_evicted_while_their_keys_are_looked_up() {
 /// Includes the last record of each merged segment, with which the file ends.
 #[test]
 fn compacted_and_compressed_records_are_read_from_disk() {
+    let _simulation = simulated();
     for compression in [Compression::None, Compression::Lz4, Compression::Zstd] {
         let io = SimIo::new();
         let options = || Options { compression, merge_rate: 0, ..small(&io) };
@@ -276,6 +287,7 @@ fn compacted_and_compressed_records_are_read_from_disk() {
 
 #[test]
 fn random_work_with_little_memory_equals_a_map() {
+    let _simulation = simulated();
     for seed in first_seed()..first_seed() + rounds(6) {
         let io = SimIo::new();
         let (mut rng, mut model) = (Rng(seed), Model::default());

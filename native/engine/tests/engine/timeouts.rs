@@ -9,10 +9,11 @@ use ferric_runtime::{thread, time};
 use ferric_test_support::{Receive, wait_until};
 
 use crate::common::backend::disk;
-use crate::common::{NOW, key, open, put, quiet, wait, wait_for_space};
+use crate::common::{NOW, key, open, put, quiet, simulated, wait, wait_for_space};
 
 #[test]
 fn a_locked_shard_fails_callers_with_a_timeout_and_blocks_others() {
+    let _simulation = simulated();
     let engine = open(disk()).expect("open");
     let (held, release) = std::sync::mpsc::channel();
     let (let_go, hold) = std::sync::mpsc::channel::<()>();
@@ -52,6 +53,7 @@ fn a_locked_shard_fails_callers_with_a_timeout_and_blocks_others() {
 
 #[test]
 fn a_kept_lock_is_released_on_request_or_for_another_shard() {
+    let _simulation = simulated();
     let engine = open(disk()).expect("open");
     let mut access = engine.enter(NOW);
     let one = key(&engine, &access, 0, b"k");
@@ -91,6 +93,7 @@ fn a_kept_lock_is_released_on_request_or_for_another_shard() {
 /// of their commands would fetch separately.
 #[test]
 fn lookup_on_a_locked_shard_waits_until_its_timeout() {
+    let _simulation = simulated();
     let max_memory = (4 << 20) + (64 << 10) + (256 << 10);
     let options = Options { max_memory, ..quiet(Arc::new(SimIo::new())) };
     let engine = Engine::open(options).expect("open");
@@ -142,6 +145,7 @@ fn lookup_on_a_locked_shard_waits_until_its_timeout() {
 /// other read cache tests, since the reader holds up all stores of its process.
 #[test]
 fn a_stalled_reader_does_not_block_other_reads() {
+    let _simulation = simulated();
     let max_memory = (4 << 20) + (64 << 10) + (256 << 10);
     let options = Options { max_memory, ..quiet(Arc::new(SimIo::new())) };
     let engine = Engine::open(options).expect("open");

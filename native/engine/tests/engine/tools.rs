@@ -15,7 +15,7 @@ use ferric_test_support::Receive;
 use crate::common::disk::{BLOCK, bytes, frames, overwrite, replace, segments};
 use crate::common::model::{Step, execute_at, value};
 use crate::common::rng::Rng;
-use crate::common::{NOW, dump, first_seed, open, quiet, rounds, wait, write};
+use crate::common::{NOW, dump, first_seed, open, quiet, rounds, simulated, wait, write};
 
 type Content = BTreeMap<Vec<u8>, Vec<u8>>;
 /// All values that each key ever had.
@@ -85,6 +85,7 @@ fn covers(report: &CheckReport, file: &Path, range: std::ops::Range<u64>) -> boo
 
 #[test]
 fn an_intact_store_is_intact_and_is_not_changed() {
+    let _simulation = simulated();
     for close in [true, false] {
         let (io, _, content) = sample(1, close);
         let before: Vec<_> =
@@ -115,6 +116,7 @@ fn an_intact_store_is_intact_and_is_not_changed() {
 
 #[test]
 fn a_store_in_use_is_refused_but_can_be_described() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(Arc::new(io.clone())).expect("open");
     wait(&engine, write(&engine, 0, &[(b"k", Some(b"v"))]).expect("write"));
@@ -127,6 +129,7 @@ fn a_store_in_use_is_refused_but_can_be_described() {
 
 #[test]
 fn a_missing_store_is_reported_and_nothing_is_created() {
+    let _simulation = simulated();
     let io = SimIo::new();
     io.create_dir(&store()).expect("directory");
     assert!(matches!(check(&store(), &mut settings(&io)), Err(OpenError::Config(_))));
@@ -139,6 +142,7 @@ fn a_missing_store_is_reported_and_nothing_is_created() {
 /// A flipped bit in any frame but the last is located, and affects at most one key.
 #[test]
 fn a_flipped_bit_in_any_frame_is_found_and_costs_one_key_at_most() {
+    let _simulation = simulated();
     let mut rng = Rng(first_seed());
     let (io, ever, content) = sample(2, true);
     let all = frames(&io);
@@ -171,6 +175,7 @@ fn a_flipped_bit_in_any_frame_is_found_and_costs_one_key_at_most() {
 
 #[test]
 fn a_flipped_bit_elsewhere_is_found_where_it_is() {
+    let _simulation = simulated();
     let (io, _, content) = sample(3, true);
     let mut places: Vec<(PathBuf, u64)> = (0..48).map(|at| (store().join("STORE"), at)).collect();
     for file in segments(&io) {
@@ -197,6 +202,7 @@ fn a_flipped_bit_elsewhere_is_found_where_it_is() {
 /// Checkpoints and hints can be rebuilt on opening, but the segment list cannot.
 #[test]
 fn a_flipped_bit_in_derived_data_is_found() {
+    let _simulation = simulated();
     let (io, _, content) = sample(11, true);
     let mut rng = Rng(first_seed());
     for file in io.file_names() {
@@ -269,6 +275,7 @@ fn merged_segments(io: &SimIo) -> Vec<PathBuf> {
 
 #[test]
 fn merged_segments_are_checked_and_salvaged() {
+    let _simulation = simulated();
     let (io, ever, content) = merged_sample(first_seed());
     let report = check_it(&io);
     assert_eq!(report.corruptions, []);
@@ -311,6 +318,7 @@ fn merged_segments_are_checked_and_salvaged() {
 /// Without the list it is unknown which segments belong to the store, so all are used.
 #[test]
 fn a_store_that_has_lost_its_list_is_salvaged() {
+    let _simulation = simulated();
     let (io, ever, content) = merged_sample(first_seed() + 1);
     io.remove(Path::new("/store/SEGMENTS")).expect("remove");
     let report = check_it(&io);
@@ -324,6 +332,7 @@ fn a_store_that_has_lost_its_list_is_salvaged() {
 
 #[test]
 fn a_missing_merged_segment_is_reported() {
+    let _simulation = simulated();
     let (io, _, content) = merged_sample(first_seed() + 2);
     let file = merged_segments(&io).remove(0);
     io.remove(&file).expect("remove");
@@ -337,6 +346,7 @@ fn a_missing_merged_segment_is_reported() {
 
 #[test]
 fn a_missing_list_or_checkpoint_is_reported() {
+    let _simulation = simulated();
     let (io, _, content) = sample(12, true);
     let is_checkpoint = |file: &PathBuf| file.to_string_lossy().contains("checkpoint-");
     let newest = io.file_names().into_iter().rfind(is_checkpoint).expect("one");
@@ -353,6 +363,7 @@ fn a_missing_list_or_checkpoint_is_reported() {
 
 #[test]
 fn padding_of_a_frame_is_checked_and_harmless() {
+    let _simulation = simulated();
     let (io, ..) = sample(4, true);
     let all = frames(&io);
     let place = all.iter().find(|frame| frame.len % BLOCK != 0).expect("a frame with padding");
@@ -365,6 +376,7 @@ fn padding_of_a_frame_is_checked_and_harmless() {
 
 #[test]
 fn a_torn_tail_is_not_corruption() {
+    let _simulation = simulated();
     let (io, ..) = sample(5, false);
     let last = frames(&io).pop().expect("a frame");
     io.corrupt(&last.file, last.offset as u64 + 20, 4).expect("corrupt");
@@ -376,6 +388,7 @@ fn a_torn_tail_is_not_corruption() {
 
 #[test]
 fn missing_or_swapped_files_are_reported_and_the_rest_is_salvaged() {
+    let _simulation = simulated();
     let (io, ever, content) = sample(6, true);
     let files = segments(&io);
     assert!(files.len() >= 3);
@@ -422,6 +435,7 @@ fn missing_or_swapped_files_are_reported_and_the_rest_is_salvaged() {
 /// store that the engine refuses is reported as intact.
 #[test]
 fn random_corruption_causes_no_panic_or_invented_value() {
+    let _simulation = simulated();
     let (io, ever, _) = sample(7, true);
     for seed in first_seed()..first_seed() + rounds(60) {
         let image = io.snapshot();
@@ -459,6 +473,7 @@ fn random_corruption_causes_no_panic_or_invented_value() {
 /// Headers with valid checksums and absurd fields.
 #[test]
 fn hostile_headers_take_neither_memory_nor_time() {
+    let _simulation = simulated();
     let (io, ..) = sample(8, true);
     let file = segments(&io)[0].clone();
     let frame = frames(&io)[2].clone();
@@ -495,6 +510,7 @@ fn crc32c(bytes: &[u8]) -> u32 {
 
 #[test]
 fn unreadable_sectors_are_reported_and_lose_only_their_contents() {
+    let _simulation = simulated();
     let (io, ever, content) = sample(9, true);
     let mut unreadable = 0;
     let total_calls = {
@@ -527,6 +543,7 @@ fn unreadable_sectors_are_reported_and_lose_only_their_contents() {
 
 #[test]
 fn key_spaces_expiries_and_flushes_are_kept() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     let put = |space: u16, key: &str, expiry_ms: u64| {
@@ -561,6 +578,7 @@ fn key_spaces_expiries_and_flushes_are_kept() {
 /// If the keyspace table is lost, the keyspace numbers are a guess, and the report says so.
 #[test]
 fn a_lost_keyspace_table_is_reported() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     let put = |key: &str| {
@@ -606,6 +624,7 @@ fn a_lost_keyspace_table_is_reported() {
 
 #[test]
 fn little_memory_means_more_passes_and_the_same_result() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     let mut content = Content::new();
@@ -635,6 +654,7 @@ fn little_memory_means_more_passes_and_the_same_result() {
 
 #[test]
 fn a_salvage_that_fails_leaves_nothing_and_one_that_crashes_no_store() {
+    let _simulation = simulated();
     let (io, ..) = sample(10, true);
     assert!(salvage(&store(), &store(), &mut settings(&io)).is_err(), "not empty");
     let image = io.snapshot();

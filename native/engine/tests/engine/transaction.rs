@@ -17,7 +17,7 @@ use crate::common::rng::Rng;
 use crate::common::watch::{
     CrashChecker, SMALL_BUDGET, assert_no_failures, checkpoint, merge, with_lists,
 };
-use crate::common::{NOW, get, key, put, quiet, rounds, run, wait, wait_for_space};
+use crate::common::{NOW, get, key, put, quiet, rounds, run, simulated, wait, wait_for_space};
 
 fn open(io: &SimIo) -> Arc<Engine> {
     let codec = Arc::new(Lists);
@@ -37,6 +37,7 @@ fn get_in(engine: &Engine, access: &mut Access<'_>, bytes: &[u8]) -> Option<Vec<
 
 #[test]
 fn buffered_writes_are_readable_and_then_written() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine = open(&io);
     put(&engine, b"old", b"1").expect("room");
@@ -62,6 +63,7 @@ fn buffered_writes_are_readable_and_then_written() {
 
 #[test]
 fn each_of_many_keys_has_the_value_it_got_last() {
+    let _simulation = simulated();
     let engine = open(&SimIo::new());
     let name = |number: u32| format!("key {number}").into_bytes();
     let mut access = engine.enter(NOW);
@@ -90,6 +92,7 @@ fn each_of_many_keys_has_the_value_it_got_last() {
 
 #[test]
 fn nothing_has_happened_after_a_roll_back() {
+    let _simulation = simulated();
     let engine = open(&SimIo::new());
     put(&engine, b"key", b"1").expect("room");
     let mut access = engine.enter(NOW);
@@ -103,6 +106,7 @@ fn nothing_has_happened_after_a_roll_back() {
 
 #[test]
 fn a_key_that_is_not_locked_makes_the_transaction_too_narrow() {
+    let _simulation = simulated();
     let io = SimIo::new();
     let engine =
         Engine::open(Options { shards: 4, ..crate::common::options(Arc::new(io)) }).expect("open");
@@ -119,6 +123,7 @@ fn a_key_that_is_not_locked_makes_the_transaction_too_narrow() {
 
 #[test]
 fn an_object_is_patched_several_times_in_one_batch() {
+    let _simulation = simulated();
     const META: Meta = Meta { expiry_ms: 0, contents_expiry_ms: 0, kind: KIND, flags: 0 };
     let io = SimIo::new();
     let engine = open(&io);
@@ -173,6 +178,7 @@ fn get_list(engine: &Engine) -> Vec<Vec<u8>> {
 /// whole.
 #[test]
 fn groups_of_random_steps_are_done_as_a_whole() {
+    let _simulation = simulated();
     for seed in crate::common::first_seed()..crate::common::first_seed() + rounds(8) {
         let (io, mut rng, mut model) = (SimIo::new(), Rng(seed), Model::default());
         let mut engine = open(&io);
@@ -291,6 +297,7 @@ fn run_groups_with_crashes(seed: u64, groups: u64) -> (u64, Arc<CrashChecker>) {
 
 #[test]
 fn all_of_a_group_on_objects_survives_a_crash_or_nothing() {
+    let _simulation = simulated();
     let (mut again, mut images) = (0, 0);
     for seed in crate::common::first_seed()..crate::common::first_seed() + rounds(4) {
         let (more, watch) = run_groups_with_crashes(seed, 40);
@@ -328,6 +335,7 @@ impl Observer for Listener {
 
 #[test]
 fn an_observer_is_notified_when_changes_take_effect() {
+    let _simulation = simulated();
     let listener = Arc::new(Listener::default());
     let options = Options { observer: listener.clone(), ..quiet(Arc::new(SimIo::new())) };
     let engine = Engine::open(options).expect("open");

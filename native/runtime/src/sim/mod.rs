@@ -27,14 +27,41 @@ const STACK_BYTES: usize = 16 << 20;
 /// Bounds the clearing of old garbage, which a leaked guard would prevent.
 const MAX_FLUSHES: usize = 10_000;
 
-/// Runs `test` and the threads that it starts in a simulation. Threads that are still running when
-/// it returns get a moment of virtual time to end, and are then never scheduled again.
+/// A simulation of the calling thread and the threads that it starts. When it is dropped, those get
+/// a moment of virtual time to end, and are then never scheduled again.
+#[must_use = "the simulation ends when this is dropped"]
+pub struct Simulation(Task);
+
+impl Simulation {
+    /// Begins to simulate the calling thread, which panics if all threads come to wait forever.
+    pub fn start(seed: u64) -> Simulation {
+        clear_garbage();
+        let task = Task::first(seed);
+        task.enter();
+        Simulation(task)
+    }
+}
+
+impl Drop for Simulation {
+    fn drop(&mut self) {
+        self.0.finish();
+    }
+}
+
+/// Runs `test` in a [`Simulation`] on a new thread, so that no thread-local state of an earlier run
+/// affects it.
 ///
 /// # Panics
 /// If `test` does, or if all threads wait forever.
 pub fn run<T: Send>(seed: u64, test: impl FnOnce() -> T + Send) -> T {
-    clear_garbage();
-    Task::first(seed).run_first(thread::Builder::new().stack_size(STACK_BYTES), test)
+    let simulate = || {
+        let _simulation = Simulation::start(seed);
+        test()
+    };
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, simulate);
+        thread.expect("failed to start a thread").join().unwrap_or_else(|it| resume_unwind(it))
+    })
 }
 
 /// Whether the calling thread belongs to a simulation.

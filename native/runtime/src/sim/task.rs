@@ -66,18 +66,19 @@ impl Task {
         self.scheduler.lock().threads.remove(&self.id);
     }
 
-    pub(super) fn run_first<T: Send>(
-        &self,
-        builder: Builder,
-        test: impl FnOnce() -> T + Send,
-    ) -> T {
-        let outcome = self.run_on_new_thread(builder, || {
-            let outcome = test();
-            let is_alone = || (self.scheduler.lock().threads.len() == 1).then_some(());
+    /// Makes the calling thread this task.
+    pub(super) fn enter(&self) {
+        CURRENT.set(Some(self.clone()));
+        fastrand::seed(self.scheduler.lock().rng.u64(..));
+    }
+
+    /// Ends the simulation, whose first thread this is.
+    pub(super) fn finish(&self) {
+        let is_alone = || (self.scheduler.lock().threads.len() == 1).then_some(());
+        if !thread::panicking() {
             self.poll_until("the other threads", Some(self.now() + SHUTDOWN_TIMEOUT), is_alone);
-            outcome
-        });
-        outcome.unwrap_or_else(|panic| resume_unwind(panic))
+        }
+        CURRENT.set(None);
     }
 
     /// Waits for the first turn, runs `body`, and passes the turn on.
@@ -101,8 +102,7 @@ impl Task {
         body: impl FnOnce() -> T + Send,
     ) -> thread::Result<T> {
         let seeded = || {
-            CURRENT.set(Some(self.clone()));
-            fastrand::seed(self.scheduler.lock().rng.u64(..));
+            self.enter();
             body()
         };
         thread::scope(|scope| match builder.spawn_scoped(scope, seeded) {

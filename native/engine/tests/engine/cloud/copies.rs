@@ -7,6 +7,7 @@ use ferric_engine::{BackupDone, BackupSummary, ReadOnlyStore, Verifier, tools};
 use ferric_test_support::{Receive, eventually};
 
 use super::*;
+use crate::common::simulated;
 
 fn backup(start: impl FnOnce(BackupDone)) -> Result<BackupSummary, String> {
     let (sender, receiver) = channel();
@@ -39,6 +40,7 @@ fn open_snapshot(snapshot: &Snapshot) -> Arc<Engine> {
 
 #[test]
 fn a_backup_is_complete_or_fails() {
+    let _simulation = simulated();
     let (node, model) = Node::with_remote(20, 60);
     let engine = node.open(TINY);
     backup(|done| engine.backup(Path::new("/backup"), Vec::new(), done)).expect("a backup");
@@ -51,6 +53,7 @@ fn a_backup_is_complete_or_fails() {
 
 #[test]
 fn a_snapshot_keeps_its_objects_and_can_be_received_into_another_tier() {
+    let _simulation = simulated();
     let (node, model) = Node::with_remote(21, 60);
     let engine = node.open(TINY);
     let (from, objects) = (Path::new("/snapshot"), node.objects());
@@ -87,6 +90,7 @@ fn a_snapshot_keeps_its_objects_and_can_be_received_into_another_tier() {
 
 #[test]
 fn tools_download_only_when_they_are_given_the_bucket() {
+    let _simulation = simulated();
     let (node, model) = Node::with_remote(23, 60);
     let (dir, out) = (Path::new("/store"), Path::new("/salvaged"));
     let settings = |with_bucket: bool| tools::Settings {
@@ -115,6 +119,7 @@ fn tools_download_only_when_they_are_given_the_bucket() {
 
 #[test]
 fn a_copy_of_the_directory_that_is_flushed_costs_the_original_nothing() {
+    let _simulation = simulated();
     let (node, model) = Node::with_remote(24, 60);
     let original = node.open(TINY);
     eventually("it has claimed", || cloud(&original).state == "ok");
@@ -146,6 +151,7 @@ fn a_copy_of_the_directory_that_is_flushed_costs_the_original_nothing() {
 
 #[test]
 fn an_old_copy_deletes_nothing_of_an_original_that_is_stopped() {
+    let _simulation = simulated();
     let (node, mut model) = Node::with_remote(27, 60);
     let original = node.open(TINY);
     eventually("it has claimed", || cloud(&original).state == "ok");
@@ -176,6 +182,7 @@ fn an_old_copy_deletes_nothing_of_an_original_that_is_stopped() {
 
 #[test]
 fn the_prefix_is_reported_before_the_bucket_has_answered() {
+    let _simulation = simulated();
     let (node, _) = Node::with_remote(28, 20);
     node.bucket.set_outage(true);
     let location = cloud(&node.open(TINY)).location;
@@ -194,6 +201,7 @@ fn lost_keys(engine: &Engine, model: &Model) -> Vec<Vec<u8>> {
 
 #[test]
 fn a_lost_object_costs_only_its_keys_which_are_listed_without_being_read() {
+    let _simulation = simulated();
     let (node, model) = Node::with_remote(29, 120);
     let holds_key = |it: &String| {
         let object = node.bucket.get(it).expect("it exists");
@@ -217,6 +225,7 @@ fn a_lost_object_costs_only_its_keys_which_are_listed_without_being_read() {
 
 #[test]
 fn a_copy_of_a_stopped_store_deletes_its_objects_only_after_taking_over() {
+    let _simulation = simulated();
     let (node, model) = Node::with_remote(31, 60);
     let (other, objects) =
         (Node::of(node.io.copy_of_files(), node.bucket.new_client()), node.objects());
@@ -245,6 +254,7 @@ fn a_copy_of_a_stopped_store_deletes_its_objects_only_after_taking_over() {
 
 #[test]
 fn a_copy_that_lacks_its_marker_leaves_the_prefix_to_the_original() {
+    let _simulation = simulated();
     let (node, model) = Node::with_remote(32, 60);
     let other = Node::of(node.io.copy_of_files(), node.bucket.new_client());
     other.io.remove(&Path::new("/store").join(TIER_MARKER)).expect("it was copied");
@@ -259,6 +269,7 @@ fn a_copy_that_lacks_its_marker_leaves_the_prefix_to_the_original() {
 
 #[test]
 fn objects_from_before_a_start_are_kept_for_the_undo_period_which_restarts_do_not_extend() {
+    let _simulation = simulated();
     let (node, model) = Node::with_remote(32, 60);
     let (twin, objects) =
         (Node::of(node.io.volume_snapshot(), node.bucket.new_client()), node.objects());
@@ -288,6 +299,7 @@ fn objects_from_before_a_start_are_kept_for_the_undo_period_which_restarts_do_no
 
 #[test]
 fn an_archive_snapshot_releases_offloaded_segments() {
+    let _simulation = simulated();
     let (node, model) = Node::with_remote(25, 60);
     let options = node.options(0);
     let tier = CloudTier::of(&options.cloud).expect("a tier");
@@ -303,6 +315,7 @@ fn an_archive_snapshot_releases_offloaded_segments() {
 
 #[test]
 fn exports_and_archive_snapshots_read_remote_segments() {
+    let _simulation = simulated();
     let (node, model) = Node::with_remote(26, 60);
     let engine = node.open(TINY);
     let copy = engine.temporary_copy(Path::new("/copy")).expect("copied");

@@ -6,7 +6,7 @@ use ferric_bucket::Faults;
 use ferric_runtime::sync::Mutex;
 
 use super::*;
-use crate::common::{first_seed, rounds};
+use crate::common::{first_seed, rounds, simulated};
 
 const KEYS: u64 = 120;
 const FAULTS: Faults = Faults { lost_request: 0.05, lost_reply: 0.1, late_write: 0.1 };
@@ -24,6 +24,7 @@ fn copy_of(bucket: &SimulatedBucket) -> SimulatedBucket {
 
 #[test]
 fn a_crash_at_any_step_of_upload_and_download_loses_nothing() {
+    let _simulation = simulated();
     let (node, mut model) = (Node::new(30), Model::new());
     let options = CloudOptions { delete_delay: Duration::ZERO, ..node.cloud(0) };
     let tier = CloudTier::new(options);
@@ -166,6 +167,7 @@ fn simulate(seed: u64) {
 
 #[test]
 fn seeded_faults_and_two_owners() {
+    let _simulation = simulated();
     for seed in (first_seed()..).take(rounds(2) as usize) {
         println!("seed {seed}");
         simulate(seed);

@@ -13,7 +13,7 @@ use ferric_test_support::{Deadline, from_env};
 use super::{FrameEvents, Node, Pair, SHARDS};
 use crate::common::rng::Rng;
 use crate::common::watch::{checkpoint, merge};
-use crate::common::{first_seed, key, quiet, run};
+use crate::common::{first_seed, key, quiet, run, simulated};
 
 const START_MS: u64 = 1_700_000_000_000;
 const KEYS: u64 = 12;
@@ -212,6 +212,7 @@ impl World {
 
 #[test]
 fn invariants_hold_with_clock_faults() {
+    let _simulation = simulated();
     let first = first_seed();
     for seed in first..first + from_env("FERRIC_TEST_CLOCKS").unwrap_or(40) {
         println!("seed {seed}");

@@ -11,7 +11,7 @@ use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 
 use super::{FrameEvents, Node, Pair, SHARDS};
-use crate::common::{key, quiet, run};
+use crate::common::{key, quiet, run, simulated};
 
 /// A whole second, so that all frames of a test have the same time.
 const START_MS: u64 = 1_700_000_000_000;
@@ -58,6 +58,7 @@ fn open(io: SimIo, identity: Option<Identity>, clock: &Arc<ManualClock>) -> (Nod
 
 #[test]
 fn a_new_leader_reports_exactly_the_keys_that_the_previous_one_has_not() {
+    let _simulation = simulated();
     let clock = Arc::new(ManualClock::new(START_MS));
     let (leader, first) = open(SimIo::new(), None, &clock);
     let (follower, second) = open(SimIo::new(), Some(leader.engine.identity()), &clock);

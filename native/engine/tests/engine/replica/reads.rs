@@ -7,7 +7,7 @@ use ferric_runtime::thread;
 use ferric_test_support::wait_until;
 
 use super::{Node, Pair, SHARDS};
-use crate::common::{NOW, get, key, put, route, run, write};
+use crate::common::{NOW, get, key, put, route, run, simulated, write};
 
 /// The value, or `None` if only the leader may answer.
 fn read_at(engine: &Engine, now: u64, name: &[u8]) -> Option<Option<Vec<u8>>> {
@@ -49,6 +49,7 @@ impl Pair {
 
 #[test]
 fn an_uncommitted_frame_is_not_shown_even_after_a_restart() {
+    let _simulation = simulated();
     let mut pair = Pair::with(&[b"changed", b"deleted", b"other"]);
     let (number, bytes) = pair.next_frame(&[(b"changed", Some(b"new")), (b"deleted", None)]);
     pair.follower.engine.receive(&bytes).expect("the next frame");
@@ -64,6 +65,7 @@ fn an_uncommitted_frame_is_not_shown_even_after_a_restart() {
 
 #[test]
 fn a_committed_frame_is_not_shown_until_all_of_it_has_been_applied() {
+    let _simulation = simulated();
     let (first, second) = (&b"a"[..], &b"b"[..]);
     assert_ne!(route(first, SHARDS), route(second, SHARDS));
     let mut pair = Pair::with(&[first, second]);
@@ -91,6 +93,7 @@ fn a_committed_frame_is_not_shown_until_all_of_it_has_been_applied() {
 
 #[test]
 fn a_follower_leaves_expiry_to_the_leader() {
+    let _simulation = simulated();
     let mut pair = Pair::new();
     for (name, expiry_ms) in [(&b"soon"[..], NOW + 500), (b"later", NOW + 5000)] {
         let engine = &pair.leader.engine;
@@ -117,6 +120,7 @@ fn barrier(engine: &Engine) -> Option<Receiver<bool>> {
 
 #[test]
 fn barriers_share_a_round_and_are_passed_when_its_frame_is_applied() {
+    let _simulation = simulated();
     let mut pair = Pair::with(&[b"key"]);
     let (number, bytes) = pair.next_frame(&[(b"key", Some(b"new"))]);
     let engine = &pair.follower.engine;
@@ -135,6 +139,7 @@ fn barriers_share_a_round_and_are_passed_when_its_frame_is_applied() {
 
 #[test]
 fn a_follower_that_lags_refuses_barriers_until_it_has_caught_up() {
+    let _simulation = simulated();
     let mut pair = Pair::with(&[b"key"]);
     let (number, bytes) = pair.next_frame(&[(b"key", Some(b"new"))]);
     let engine = &pair.follower.engine;
