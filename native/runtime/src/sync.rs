@@ -191,6 +191,29 @@ impl Condvar {
         self.wait_for_deadline(guard, time::now().checked_add(timeout))
     }
 
+    pub fn wait_while<T>(
+        &self,
+        guard: &mut MutexGuard<'_, T>,
+        mut condition: impl FnMut(&mut T) -> bool,
+    ) {
+        while condition(guard) {
+            self.wait(guard);
+        }
+    }
+
+    pub fn wait_while_for<T>(
+        &self,
+        guard: &mut MutexGuard<'_, T>,
+        mut condition: impl FnMut(&mut T) -> bool,
+        timeout: Duration,
+    ) -> WaitResult {
+        let (deadline, mut result) = (time::now().checked_add(timeout), WaitResult(false));
+        while !result.timed_out() && condition(guard) {
+            result = self.wait_for_deadline(guard, deadline);
+        }
+        result
+    }
+
     fn event(&self) -> Event {
         Event::Notification(std::ptr::from_ref(self).addr())
     }
