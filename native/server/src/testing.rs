@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Durability, ManualClock, Missing, Options};
+use ferric_runtime::channel::recv;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 use ferric_test_support::Receive;
 
 use crate::base::options::ServerOptions;
@@ -146,7 +149,7 @@ impl Fixture {
     /// command has returned.
     pub fn stop_disk(&self) -> mpsc::Sender<()> {
         let (stopper, stopped) = mpsc::channel();
-        self.disk.on_call(Box::new(move |_, _| _ = stopped.recv()));
+        self.disk.on_call(Box::new(move |_, _| _ = recv(&stopped)));
         stopper
     }
 
@@ -171,7 +174,7 @@ fn asynchronous_options() -> ServerOptions {
 /// Waits until the wall clock, which commands read, is past this Unix time in milliseconds.
 pub fn wait_until_past(unix_ms: u64) {
     while crate::base::clock::wall_clock_us() / 1000 <= unix_ms {
-        std::thread::sleep(Duration::from_millis(1));
+        thread::sleep(Duration::from_millis(1));
     }
 }
 
@@ -192,12 +195,12 @@ pub fn encode(args: &[&[u8]]) -> Vec<u8> {
 
 /// Everything that this process logs, from any thread. Tests share it, so each one looks for text
 /// that only it causes.
-pub struct CapturedLog(parking_lot::Mutex<Vec<String>>);
+pub struct CapturedLog(Mutex<Vec<String>>);
 
 impl CapturedLog {
     /// Installs the logger, unless another test has done so.
     pub fn start() -> &'static CapturedLog {
-        static LOG: CapturedLog = CapturedLog(parking_lot::Mutex::new(Vec::new()));
+        static LOG: CapturedLog = CapturedLog(Mutex::new(Vec::new()));
         let _ = log::set_logger(&LOG);
         log::set_max_level(log::LevelFilter::Debug);
         &LOG

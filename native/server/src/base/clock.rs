@@ -1,8 +1,7 @@
 //! The wall clock and the monotonic clock.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use ferric_engine::{Clock, SystemClock};
+use ferric_runtime::time;
 
 /// Monotonic milliseconds, for idle times, timeouts, pauses and rates. Setting the system clock
 /// does not affect them. Only times that are stored or shown as dates use the wall clock.
@@ -13,6 +12,5 @@ pub fn steady_ms() -> u64 {
 
 /// The wall clock, in microseconds since 1970.
 pub(crate) fn wall_clock_us() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
+    u64::try_from(time::unix().as_micros()).unwrap_or(u64::MAX)
 }

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 /// The result of a job, with an error message on failure.
 pub type Outcome = Result<(), String>;

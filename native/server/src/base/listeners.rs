@@ -1,11 +1,11 @@
 //! The TLS parameters, which the listeners own. CONFIG SET sends them a change request and waits
 //! for their answer.
 
-use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::job::{Done, Outcome};
 

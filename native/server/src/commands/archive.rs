@@ -2,6 +2,7 @@
 
 use ferric_archive::Archiver;
 use ferric_commands::families::help;
+use ferric_runtime::thread;
 
 use crate::base::job::Done;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
@@ -52,7 +53,7 @@ fn take_over(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     ctx.caller.job(|_, done| {
         let take_tier: Done = Box::new(move |outcome| match tier.filter(|_| outcome.is_ok()) {
             Some(tier) => {
-                let thread = std::thread::Builder::new().name("ferric-takeover".into());
+                let thread = thread::Builder::named("ferric-takeover");
                 // Without a thread, dropping `done` fails the command.
                 drop(thread.spawn(move || done(tier.take_over())));
             }

@@ -4,9 +4,10 @@
 #[cfg(test)]
 mod tests;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ferric_commands::table::{CommandEntry, Trait};
+use ferric_runtime::time;
 
 use crate::execution::cold::{self, Keyspace};
 use crate::execution::run::{ExecutionEnv, run};
@@ -36,7 +37,7 @@ pub(crate) fn nested(
         server.track(session.client(), (entry, args), transaction);
     }
     let (mark, position) = (ctx.reply.len(), session.monitor_position());
-    let started = Instant::now();
+    let started = time::now();
     let (events, lookups) = (ctx.events.len(), ctx.tally.mark());
     let mut attempts = 0;
     let outcome = loop {
@@ -86,7 +87,7 @@ pub(crate) fn nested(
     }
     // A blocked command was counted when it blocked.
     let calls = u64::from(!session.acts_for_waiter());
-    let (failed, run) = (u64::from(text.is_some()), started.elapsed());
+    let (failed, run) = (u64::from(text.is_some()), time::since(started));
     server.stats().executed(entry.index, calls, failed, run);
     report(ctx, entry, args, run, position);
     Ok(())

@@ -47,7 +47,7 @@ impl Server {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::HashMap;
+    use ferric_runtime::random::HashMap;
 
     use crate::testing::Fixture;
 
@@ -69,7 +69,7 @@ mod tests {
         let seed = ferric_test_support::first_seed();
         let (mut fixture, mut random) = (Fixture::new(), fastrand::Rng::with_seed(seed));
         let large = "x".repeat(5_000);
-        let (mut known, mut kept) = (HashMap::new(), 0);
+        let (mut known, mut kept) = (HashMap::<_, _>::default(), 0);
         for step in 0..4_000 {
             let (db, key, other) = (random.u16(..2), random.u8(..4), random.u8(..4));
             fixture.run(&format!("SELECT {db}"));

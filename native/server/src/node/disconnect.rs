@@ -1,7 +1,8 @@
 //! Selects and closes connections for CLIENT KILL, and after changes to users.
 
-use std::collections::HashSet;
 use std::sync::Arc;
+
+use ferric_runtime::random::HashSet;
 
 use crate::base::control::Control;
 use crate::node::context::Context;
@@ -15,7 +16,7 @@ impl Server {
     pub(crate) fn revoked_subscribers(&self, account: &Account) -> HashSet<u64> {
         let user = account.user();
         if user.selectors().any(|selector| selector.allows_all_channels()) {
-            return HashSet::new();
+            return HashSet::default();
         }
         let is_denied = |topic, name: &[u8]| !user.allows_channel(name, topic == Topic::Pattern);
         self.pubsub().subscribers_of(is_denied)

@@ -13,8 +13,9 @@ use std::sync::{Arc, Weak};
 use ferric_commands::slot;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Engine, Lsn, Missing, OpenError, Options};
+use ferric_runtime::random::random_u64;
+use ferric_runtime::sync::{Mutex, RwLock};
 use ferric_values::registry::ValueCodec;
-use parking_lot::{Mutex, RwLock};
 
 use crate::base::clock::steady_ms;
 use crate::base::codec::value_codec;
@@ -44,7 +45,7 @@ pub(crate) struct Opening {
 
 impl Opening {
     pub(crate) fn new(generation: u64, is_placeholder: bool) -> Opening {
-        let leadership = getrandom::u64().unwrap_or_else(|_| fastrand::u64(..)).max(1);
+        let leadership = random_u64().max(1);
         Opening { generation, leadership, is_placeholder, ..Opening::default() }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag, Trait};
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::clock::wall_clock_us;
 use crate::base::redaction::secrets;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::time;
 
 /// The runs of one kind of job.
 #[derive(Clone, Default)]
@@ -41,7 +42,7 @@ impl JobStatus {
     }
 
     fn begin(&self, runs: &mut Runs) -> Finish {
-        let (status, began) = (self.clone(), Instant::now());
+        let (status, began) = (self.clone(), time::now());
         runs.started += 1;
         runs.unfinished += 1;
         runs.since.get_or_insert(began);
@@ -49,7 +50,7 @@ impl JobStatus {
             let mut runs = status.0.lock();
             runs.unfinished -= 1;
             runs.since = runs.since.filter(|_| runs.unfinished > 0);
-            (runs.last, runs.has_failed) = (Some(began.elapsed()), outcome.is_err());
+            (runs.last, runs.has_failed) = (Some(time::since(began)), outcome.is_err());
         })
     }
 }
@@ -66,7 +67,7 @@ impl Runs {
 
     /// Seconds that the present run has taken so far; -1 without one.
     pub(crate) fn current_seconds(&self) -> i64 {
-        seconds(self.since.map(|since| since.elapsed()))
+        seconds(self.since.map(time::since))
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ferric_engine::Lsn;
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::state::tracking::{Sending, Tracking};
 

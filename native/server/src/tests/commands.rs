@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use ferric_commands::table::{self, Flag};
 use ferric_resp::Value;
+use ferric_runtime::sync::Mutex;
 use ferric_test_support::wait_until;
-use parking_lot::Mutex;
 use proptest::prelude::*;
 
 use crate::base::control::Control;

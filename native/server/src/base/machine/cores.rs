@@ -3,6 +3,8 @@
 //!
 //! A bound scheduler waits when another process occupies its core, even if another core is free.
 
+use ferric_runtime::thread;
+
 use super::control_groups::{Controller, Read, of_this_process};
 use crate::base::platform::{Os, Platform};
 
@@ -15,7 +17,7 @@ const CPU: Controller =
 
 /// Whether a server that starts now has, as far as is known, the cores to itself.
 pub fn are_for_one_server() -> bool {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let cores = thread::parallelism();
     cores > MAX_SHARED_CORES && !is_limited(&Os::read_system_file) && Os::may_bind_schedulers()
 }
 

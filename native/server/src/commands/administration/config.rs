@@ -2,6 +2,7 @@
 
 use ferric_commands::families::help;
 use ferric_commands::stored::MAX_KEYS;
+use ferric_runtime::random::HashSet;
 use ferric_values::pattern::{self, is_option};
 
 use crate::base::clock::steady_ms;
@@ -45,7 +46,7 @@ fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             found.extend(named.into_iter().map(|(_, value)| (wanted, value)));
         }
     }
-    let mut seen = std::collections::HashSet::new();
+    let mut seen = HashSet::default();
     found.retain(|(name, _)| seen.insert(name.to_ascii_lowercase()));
     ctx.reply.map(found.len());
     for (name, value) in found {

@@ -5,6 +5,7 @@ use std::fmt::Write;
 
 use ferric_commands::table;
 use ferric_engine::Stats;
+use ferric_runtime::time;
 
 use super::memory_use::MemoryUse;
 use super::module::{MODULES, Module};
@@ -113,7 +114,7 @@ fn human(bytes: u64) -> String {
 
 fn server(text: &mut Text, ctx: &mut Context<'_, '_>) {
     let server = ctx.caller.server;
-    let uptime = server.started().elapsed().as_secs();
+    let uptime = time::since(server.started()).as_secs();
     let executable = std::env::current_exe().unwrap_or_default();
     text.field("redis_version", ctx.caller.server.config().redis_version());
     text.field("ferricstore_version", server.version());

@@ -8,11 +8,9 @@ mod exchange;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
 use std::str::from_utf8;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::thread;
 use std::time::Duration;
 
 use ferric_commands::arguments::parse_i64_or_fault;
@@ -20,6 +18,8 @@ use ferric_commands::families::dump::payload_of;
 use ferric_commands::notifications::Class;
 use ferric_commands::stored::MAX_KEYS;
 use ferric_engine::{Key, Op};
+use ferric_runtime::random::HashSet;
+use ferric_runtime::thread;
 use ferric_values::pattern::is_option;
 
 use crate::base::job::{Done, Job};
@@ -125,7 +125,7 @@ fn send(ctx: &mut Context<'_, '_>, options: &Options<'_>, before: Option<&Migrat
     request.add(&[b"SELECT", options.db.to_string().as_bytes()]);
     let preamble = 1 + usize::from(!options.login.is_empty());
     let arrived: HashSet<&[u8]> = before.into_iter().flat_map(Migration::arrived).collect();
-    let (db, mut sent, mut seen) = (ctx.db, Vec::new(), HashSet::new());
+    let (db, mut sent, mut seen) = (ctx.db, Vec::new(), HashSet::default());
     let mut watch = Watch::new(ctx.caller.server.watches(), false);
     for name in options.keys.iter().copied().filter(|name| seen.insert(*name)) {
         // Watch before reading, so that no change is missed.
@@ -232,7 +232,7 @@ fn start(
         drop((request, connection));
         done(Ok(()));
     };
-    let spawned = thread::Builder::new().name("ferric-migrate".to_owned()).spawn(work);
+    let spawned = thread::Builder::named("ferric-migrate").spawn(work);
     spawned.map_err(|error| format!("ERR cannot start a thread for MIGRATE: {error}"))?;
     Ok(job)
 }

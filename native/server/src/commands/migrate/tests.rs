@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc;
 
+use ferric_runtime::thread;
 use ferric_test_support::Receive;
 
 use crate::base::progress::Next;
@@ -58,7 +59,7 @@ fn with_target(connections: usize, test: impl FnOnce(&mut Fixture, &Server, u16)
     let (mut source, target) = (Fixture::asynchronous(), Fixture::asynchronous());
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = listener.local_addr().expect("bound").port();
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         scope.spawn(|| serve(&listener, &target.server, connections));
         let _unserved = Unserved(port, connections);
         test(&mut source, &target.server, port);

@@ -1,5 +1,6 @@
 //! FUNCTION and FCALL.
 
+use ferric_runtime::time;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::{is_option, matches_ignoring_case};
 
@@ -146,7 +147,7 @@ fn stats(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
             ctx.reply.array(running.command.len());
             running.command.iter().for_each(|arg| ctx.reply.bulk(arg));
             ctx.reply.bulk_str("duration_ms");
-            ctx.reply.integer(running.started.elapsed().as_millis() as i64);
+            ctx.reply.integer(time::since(running.started).as_millis() as i64);
         }
     }
     ctx.reply.bulk_str("engines");

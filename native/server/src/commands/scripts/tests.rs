@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use ferric_engine::io::sim::SimIo;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 use ferric_test_support::{Deadline, wait_until};
-use parking_lot::Mutex;
 
 use crate::base::control::Control;
 use crate::base::options::ServerOptions;
@@ -85,7 +86,7 @@ fn a_killed_script_has_no_effect() {
     let mut other = server.connect(local_peer(7)).expect("accepted");
     let script =
         b"redis.call('SET', 'a', 1) while true do pcall(function() while true do end end) end";
-    let (reply, killed) = std::thread::scope(|scope| {
+    let (reply, killed) = thread::scope(|scope| {
         let endless = scope.spawn(|| {
             let mut out = Vec::new();
             server.execute(&mut other, &encode(&[b"EVAL", script, b"1", b"a"]), &mut out, true);
@@ -123,7 +124,7 @@ fn an_exec_that_a_busy_script_refuses_ends_its_transaction() {
         }
         String::from_utf8_lossy(&out).into_owned()
     };
-    let replies = std::thread::scope(|scope| {
+    let replies = thread::scope(|scope| {
         let eval = encode(&[b"EVAL", script, b"1", b"a"]);
         scope.spawn(move || server.execute(&mut other, &eval, &mut Vec::new(), true).next);
         wait_until!(run(b"DEL a\r\n").starts_with("-BUSY"));

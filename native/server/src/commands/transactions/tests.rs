@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ferric_engine::io::sim::SimIo;
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::options::ServerOptions;
 use crate::node::server::Server;

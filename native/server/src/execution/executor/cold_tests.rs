@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ferric_engine::WriteError;
+use ferric_runtime::thread;
 use ferric_test_support::{Deadline, wait_until};
 
 use super::*;
@@ -55,7 +56,7 @@ pub(super) fn finish(fixture: &mut Fixture, input: &[u8]) -> (Vec<u8>, usize) {
                 fixture.fetch(progress.missing);
             }
             Next::Again | Next::Long => {}
-            Next::Busy => std::thread::sleep(Duration::from_millis(1)),
+            Next::Busy => thread::sleep(Duration::from_millis(1)),
             Next::Waiting | Next::Control(_) => panic!("{:?}", progress.next),
         }
         assert!(stops < 1_000, "it never ends");

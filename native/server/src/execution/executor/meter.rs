@@ -8,6 +8,7 @@
 use std::time::{Duration, Instant};
 
 use ferric_commands::lookup_counters::LookupCounters;
+use ferric_runtime::time;
 
 use crate::state::statistics::Stats;
 
@@ -31,7 +32,7 @@ pub(super) struct Meter<'c> {
 
 impl<'c> Meter<'c> {
     pub(super) fn new(stats: &'c Stats, slice: Duration, exact: bool) -> Meter<'c> {
-        let started = Instant::now();
+        let started = time::now();
         Meter {
             tally: LookupCounters::default(),
             stats,
@@ -92,7 +93,7 @@ impl<'c> Meter<'c> {
         if self.calls == 0 {
             return;
         }
-        let now = Instant::now();
+        let now = time::now();
         let (hits, misses) = self.tally.take();
         self.stats.lookups(hits, misses);
         self.stats.executed(self.index, self.calls, self.failed, now - self.read);

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use ferric_engine::replica::{FrameInfo, Identity, Replication};
 use ferric_engine::{Clock, ManualClock};
+use ferric_runtime::sync::Mutex;
 use ferric_test_support::Deadline;
-use parking_lot::Mutex;
 
 use crate::base::clock::wall_clock_us;
 use crate::base::options::ServerOptions;

@@ -3,6 +3,7 @@ use std::time::Duration;
 use ferric_commands::table::Command;
 use ferric_engine::Durability;
 use ferric_engine::io::sim::Fault as DiskFault;
+use ferric_runtime::thread;
 use ferric_test_support::{Deadline, Receive, wait_until};
 
 use super::batch::Batch;
@@ -255,7 +256,7 @@ fn background(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         b"ok" => Ok(()),
         why => Err(String::from_utf8_lossy(why).into_owned()),
     };
-    ctx.caller.job(|_, done| drop(std::thread::spawn(move || done(outcome))))?;
+    ctx.caller.job(|_, done| drop(thread::spawn(move || done(outcome))))?;
     ctx.reply.ok();
     Ok(())
 }

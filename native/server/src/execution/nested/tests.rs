@@ -4,12 +4,13 @@
 
 mod examples;
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ferric_commands::table::{CommandEntry, Flag, entries, named_by};
 use ferric_engine::{Durability, ManualClock};
+use ferric_runtime::random::HashSet;
 
 use crate::base::options::ServerOptions;
 use crate::base::progress::Next;
@@ -192,7 +193,7 @@ fn writes_do_the_same_alone_in_a_transaction_and_in_a_script() {
     let examples: Vec<String> = EXAMPLES.iter().map(|example| store.fill(example)).collect();
     let growth = growth();
     let large: Vec<&str> = DATA.iter().copied().chain(growth.iter().map(String::as_str)).collect();
-    let mut succeeded = HashSet::new();
+    let mut succeeded = HashSet::default();
     for example in &examples {
         let reply = store.compare(&Setup { data: DATA, together: false, protocol: 3 }, example);
         if !reply.starts_with('-') {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ferric_runtime::thread;
 use ferric_test_support::{Receive, wait_until};
 
 use crate::base::clock::wall_clock_us;
@@ -109,7 +110,7 @@ fn concurrent_attempts_run_once() {
         };
         (0..200).map(&mut run).collect::<Vec<_>>()
     };
-    let replies: Vec<_> = std::thread::scope(|scope| {
+    let replies: Vec<_> = thread::scope(|scope| {
         let threads = [(); 4].map(|()| scope.spawn(attempts));
         threads.map(|thread| thread.join().expect("no panic")).into()
     });

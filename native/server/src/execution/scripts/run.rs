@@ -1,9 +1,9 @@
 //! Running a script, or a function, as a transaction.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
 
 use ferric_lua::{End, Failure, Run, Stop};
+use ferric_runtime::time;
 
 use super::host::Commands;
 use crate::execution::cold;
@@ -113,7 +113,7 @@ fn run_once(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault
     };
     let Worker { interpreter, replies: [reply, inner], .. } = &mut worker;
     let running = long.then(|| scripts.running.begin(interpreter.watch(), call));
-    let (db, now_us, started) = (ctx.caller.session.db(), ctx.now_us, long.then(Instant::now));
+    let (db, now_us, started) = (ctx.caller.session.db(), ctx.now_us, long.then(time::now));
     ctx.now_us = ctx.caller.session.first_run_at(now_us);
     reply.set_protocol(ctx.reply.protocol());
     let mut commands = Commands::new(ctx, call.keys, (code.flags(), call.read_only), inner);
@@ -125,7 +125,7 @@ fn run_once(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault
     drop(running);
     scripts.pool.put(worker);
     if let Some(started) = started {
-        code.hints().long.store(started.elapsed() > short.time, Relaxed);
+        code.hints().long.store(time::since(started) > short.time, Relaxed);
     }
     if matches!(end, End::Done | End::Failed(_)) {
         super::host::write_log(log);

@@ -11,14 +11,16 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use ferric_archive::Archive;
 use ferric_archive::restore::{Request, Restored, Target, download, is_store, remove_store};
-use ferric_archive::{Archive, time};
 use ferric_engine::history::{RESTORE_MARKER, TIMELINE_FILE};
 use ferric_engine::io::{Io, LockGuard, OpenMode};
 use ferric_engine::tools::Progress;
 use ferric_engine::{CloudTier, Engine, Options};
+use ferric_runtime::channel::recv;
+use ferric_runtime::time;
 
 use super::files::stored_files;
 use crate::base::machine::budget;
@@ -52,7 +54,8 @@ pub struct Summary {
 impl Display for Summary {
     fn fmt(&self, out: &mut Formatter<'_>) -> std::fmt::Result {
         let Restored { timeline, frame, time_ms, notes, .. } = &self.restored;
-        let (keys, dir, time) = (self.keys, self.dir.display(), time::show(*time_ms));
+        let (keys, dir, time) =
+            (self.keys, self.dir.display(), ferric_archive::time::show(*time_ms));
         write!(out, "restored {keys} keys to {dir}: frame {frame} of {time}, timeline {timeline}")?;
         notes.iter().try_for_each(|note| write!(out, "\n{note}"))
     }
@@ -148,7 +151,7 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
     let files = stored_files(&engine);
     let (sender, checkpointed) = mpsc::channel();
     engine.checkpoint(Box::new(move |outcome| drop(sender.send(outcome))));
-    let checkpointed = checkpointed.recv()?;
+    let checkpointed = recv(&checkpointed)?;
     engine.close()?;
     if recovered < restored.frame {
         return Err(format!("frame {} does not continue the snapshot", recovered + 1).into());
@@ -174,10 +177,10 @@ pub(super) fn at_start(
     engine: &Options,
     succeeds: u64,
 ) -> Outcome<Summary> {
-    let mut logged = Instant::now();
+    let mut logged = time::now();
     let mut progress = |Progress { stage, done, total }| {
-        if logged.elapsed() >= LOG_INTERVAL {
-            logged = Instant::now();
+        if time::since(logged) >= LOG_INTERVAL {
+            logged = time::now();
             log::info!("restoring the {stage}: {} %", done.saturating_mul(100) / total.max(1));
         }
         match engine.cancelled.load(Ordering::Relaxed) {

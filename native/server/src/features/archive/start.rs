@@ -2,12 +2,13 @@
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ferric_archive::Error;
 use ferric_archive::restore::{Target, is_store};
 use ferric_bucket::Location;
 use ferric_engine::Options;
+use ferric_runtime::{thread, time};
 
 use super::restore;
 use crate::state::archive::Archiving;
@@ -52,9 +53,9 @@ fn poll<T>(
     timeout: Duration,
     mut attempt: impl FnMut() -> Result<Option<T>, Error>,
 ) -> Result<Option<T>, String> {
-    let (deadline, mut has_warned) = (Instant::now() + timeout, false);
+    let (deadline, mut has_warned) = (time::now() + timeout, false);
     loop {
-        let is_last = Instant::now() >= deadline;
+        let is_last = time::now() >= deadline;
         match attempt() {
             Err(Error::Bucket(error @ ferric_bucket::Error::Unavailable(_))) if !is_last => {
                 if !std::mem::replace(&mut has_warned, true) {
@@ -67,7 +68,7 @@ fn poll<T>(
         if engine.cancelled.load(Ordering::Relaxed) {
             return Err("the server is stopping".into());
         }
-        std::thread::sleep(POLL_INTERVAL);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -11,8 +11,8 @@ use ferric_engine::io::{Io, OpenMode};
 use ferric_rdb::file::{ForeignKind, Item, Reader};
 use ferric_rdb::payload;
 use ferric_resp::Value;
+use ferric_runtime::sync::Mutex;
 use ferric_test_support::{Receive, wait_until};
-use parking_lot::Mutex;
 
 use super::{Flavor, OutputFile, Request, Target, export_directory};
 use crate::base::control::Control;

@@ -9,6 +9,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ferric_engine::Engine;
+use ferric_runtime::channel::recv_timeout;
+use ferric_runtime::thread;
 
 use super::slots::Slot;
 use super::walk::Source;
@@ -61,7 +63,7 @@ impl Transfer {
             }
             shared.push(Event::End(outcome));
         };
-        let started = std::thread::Builder::new().name("ferric-export".into()).spawn(run);
+        let started = thread::Builder::named("ferric-export").spawn(run);
         started.map_err(|error| Error::Failed(format!("cannot start a thread: {error}")))?;
         Ok(transfer)
     }
@@ -124,7 +126,7 @@ fn write(
 fn catch_up(engine: &Engine) -> Result<(), Error> {
     let (sender, passed) = mpsc::channel();
     engine.read_barrier(Some(Box::new(move |outcome| _ = sender.send(outcome))));
-    match passed.recv_timeout(BARRIER_TIMEOUT) {
+    match recv_timeout(&passed, BARRIER_TIMEOUT) {
         Ok(Ok(_)) => Ok(()),
         _ => Err(Error::failed(
             "this node is not up to date with a leader; export from another node, or stop this one \

@@ -3,11 +3,12 @@
 mod parts;
 mod streams;
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use ferric_engine::Lsn;
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 
 use super::{Endpoint, HEARTBEAT_MS, SUSPECT_MS};
 use crate::node::opening::Current;
@@ -90,7 +91,7 @@ impl Inbound {
             frames: Frames::default(),
             events: Events(Arc::new((Mutex::default(), wake))),
             spawn,
-            streams: HashMap::new(),
+            streams: HashMap::default(),
             large_replies: LargeReplies::default(),
             ready: VecDeque::new(),
             held: Vec::new(),

@@ -1,9 +1,9 @@
 //! The entry node's end of a link: replies go to their clients, notifications to its registries.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use ferric_commands::notifications::Post;
+use ferric_runtime::random::HashMap;
 
 use super::{Endpoint, HEARTBEAT_MS, SUSPECT_MS};
 use crate::node::catalog::Catalog;
@@ -42,7 +42,7 @@ impl Outbound {
             server: server.current(),
             frames: Frames::default(),
             changed: Vec::new(),
-            parts: HashMap::new(),
+            parts: HashMap::default(),
             now_ms,
             received_ms: now_ms,
             heartbeat_ms: now_ms,

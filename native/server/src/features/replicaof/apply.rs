@@ -9,6 +9,8 @@ use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 use ferric_commands::table::{CommandEntry, keys_of};
+use ferric_runtime::channel::recv_timeout;
+use ferric_runtime::thread;
 
 use super::prefetch::{self, Reads};
 use super::{End, Hooks};
@@ -264,7 +266,7 @@ impl<'h> Applier<'h> {
             self.store.show(&self.position);
         }
         connection.ok_or_else(|| End::Broken(why.into()))?;
-        std::thread::sleep(10 * RETRY_INTERVAL);
+        thread::sleep(10 * RETRY_INTERVAL);
         Ok(())
     }
 
@@ -295,10 +297,10 @@ impl<'h> Applier<'h> {
                 Next::Cold => server.engine().fetch(progress.missing, Box::new(wake)),
                 Next::Busy => drop(server.engine().wait_for_space(Box::new(move |_| wake()))),
                 // A script, CLIENT PAUSE or a change of leader blocks the batch.
-                _ => std::thread::sleep(RETRY_INTERVAL),
+                _ => thread::sleep(RETRY_INTERVAL),
             }
             drop(server);
-            let _ = receiver.recv_timeout(50 * RETRY_INTERVAL);
+            let _ = recv_timeout(&receiver, 50 * RETRY_INTERVAL);
         }
     }
 

@@ -8,7 +8,8 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use ferric_config::text;
-use parking_lot::{Condvar, Mutex};
+use ferric_runtime::sync::{Condvar, Mutex};
+use ferric_runtime::thread;
 
 use super::apply::{Applier, Store};
 use super::{End, Halves};
@@ -114,8 +115,8 @@ impl Connection {
                 self.0.cancel();
             }
         }
-        let thread = |name: &str| std::thread::Builder::new().name(name.into());
-        let Err(end) = std::thread::scope(|scope| {
+        let thread = |name: &str| thread::Builder::named(name);
+        let Err(end) = thread::scope(|scope| {
             let _cancel = Cancel(self);
             thread("ferric-receive").spawn_scoped(scope, || self.receive(reader, store))?;
             thread("ferric-ack").spawn_scoped(scope, || self.send_acks(store))?;

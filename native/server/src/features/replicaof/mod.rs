@@ -27,6 +27,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ferric_runtime::thread;
+
 use crate::node::context::Fault;
 use crate::node::opening::Current;
 use crate::node::server::Server;
@@ -97,7 +99,7 @@ impl Server {
     pub fn run_migrations(self: &Arc<Server>, hooks: Hooks) -> io::Result<()> {
         load(self);
         let current = self.current();
-        let thread = std::thread::Builder::new().name("ferric-source".into());
+        let thread = thread::Builder::named("ferric-source");
         thread.spawn(move || supervise(&current, &hooks)).map(drop)
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ferric_commands::slot;
 use ferric_commands::table::CommandEntry;
 use ferric_engine::{Access, Hint};
+use ferric_runtime::channel::recv_timeout;
 use smallvec::SmallVec;
 
 use crate::base::clock::wall_clock_us;
@@ -52,7 +53,7 @@ impl Reads {
     }
 
     pub(super) fn wait(self) {
-        let _ = self.0.recv_timeout(TIMEOUT);
+        let _ = recv_timeout(&self.0, TIMEOUT);
     }
 }
 

@@ -4,7 +4,7 @@
 //! and deletes the remaining keys at the end. Readers then never miss a key that the source still
 //! has, and a source that fails halfway does not destroy the only copy.
 
-use std::hash::{BuildHasher, RandomState};
+use std::hash::BuildHasher;
 use std::io::Read;
 
 use ferric_commands::families::dump::knows_module;
@@ -13,6 +13,7 @@ use ferric_engine::Access;
 use ferric_rdb::chunked::{ChunkedWriter, Output, Text};
 use ferric_rdb::file::{Foreign, ForeignKind, Item, Key, Reader};
 use ferric_rdb::{Shape, decode, payload};
+use ferric_runtime::random::HashKeys;
 
 use super::End;
 use super::apply::{Applier, Batch};
@@ -140,7 +141,7 @@ fn header(input: &mut Input<'_>) -> Result<(u64, Vec<u8>), End> {
 /// Hashes of a snapshot's keys: eight bytes each, half of what the index takes for a key.
 #[derive(Default)]
 struct Names {
-    hasher: RandomState,
+    hasher: HashKeys,
     hashes: Vec<u64>,
 }
 

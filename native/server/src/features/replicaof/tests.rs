@@ -10,6 +10,7 @@ use ferric_engine::io::sim::SimIo;
 use ferric_rdb::encode::Writer;
 use ferric_rdb::payload;
 use ferric_resp::{Decoder, Limits, Step};
+use ferric_runtime::channel::{recv, recv_timeout};
 use ferric_test_support::{TIMEOUT, wait_for, wait_until};
 
 use super::Hooks;
@@ -292,7 +293,7 @@ fn only_what_is_on_disk_is_acknowledged() {
     let (rig, mut source) = Rig::following(&[]);
     let durable = source.commit("INCR n");
     let (stopper, stopped) = mpsc::channel::<()>();
-    rig.disk.on_call(Box::new(move |_, _| _ = stopped.recv()));
+    rig.disk.on_call(Box::new(move |_, _| _ = recv(&stopped)));
     let offset = source.send("INCR n, REPLCONF GETACK *");
     rig.until(|it| it.offset == offset);
     // The second of these was sent after the command had been applied.
@@ -499,7 +500,7 @@ fn a_restored_backup_follows_again_only_after_resume() {
     let (sender, done) = mpsc::channel();
     let notify = Box::new(move |outcome: Result<_, _>| _ = sender.send(outcome.is_ok()));
     rig.server.engine().backup("/backup".as_ref(), Vec::new(), notify);
-    assert_eq!(done.recv_timeout(TIMEOUT), Ok(true));
+    assert_eq!(recv_timeout(&done, TIMEOUT), Ok(true));
     rig.server.engine().close().expect("it closes");
     let rig = Rig::open_at("/backup", rig.disk, rig.listener);
     assert!(rig.until_stopped().error.contains("restored"));

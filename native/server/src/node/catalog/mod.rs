@@ -23,8 +23,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use ferric_commands::slot;
 use ferric_engine::{Access, Key, Locked, Op, ReadError};
+use ferric_runtime::sync::{Mutex, RwLock, RwLockReadGuard};
 use ferric_values::string;
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use crate::base::clock::steady_ms;
 use crate::node::context::{Fault, Rerun};

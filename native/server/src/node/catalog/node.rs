@@ -6,6 +6,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ferric_engine::{Access, Attachment};
+use ferric_runtime::channel::recv_timeout;
+use ferric_runtime::thread;
 
 use super::contents::{Catalog, Items};
 use super::startup::{RESTORED, Record};
@@ -40,7 +42,7 @@ impl Server {
     pub fn follow_catalog(self: &Arc<Server>) {
         self.open_catalog();
         let server = self.current();
-        let thread = std::thread::Builder::new().name("ferric-catalog".into());
+        let thread = thread::Builder::named("ferric-catalog");
         if let Err(error) = thread.spawn(move || poll(&server)) {
             log::error!("cannot start the thread that follows users and settings: {error}");
         }
@@ -169,7 +171,7 @@ impl Server {
         let (sender, receiver) = mpsc::channel();
         let is_committed =
             match engine.wait_durable(position, Box::new(move |it| _ = sender.send(it))) {
-                None => matches!(receiver.recv_timeout(COMMIT_TIMEOUT), Ok(Ok(_))),
+                None => matches!(recv_timeout(&receiver, COMMIT_TIMEOUT), Ok(Ok(_))),
                 Some(_) => engine.wait_failure().is_none(),
             };
         if is_committed { Ok(()) } else { Err("a majority of nodes did not store them".into()) }
@@ -233,7 +235,7 @@ pub(crate) fn files_of(stored: &[u8]) -> Option<Vec<Attachment>> {
 fn poll(server: &Current) {
     let mut last = Ok(());
     loop {
-        std::thread::sleep(POLL_INTERVAL);
+        thread::sleep(POLL_INTERVAL);
         let Some(server) = server.get() else { return };
         if !server.is_open() || server.follows_pushed_catalog() {
             continue;

@@ -9,7 +9,7 @@ pub(crate) mod topology;
 use std::sync::Arc;
 
 use ferric_config::{Announcement, Kind, Value};
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 

@@ -1,9 +1,10 @@
 //! Decides whether a call may run data commands, and drains a leader without failing any.
 
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ferric_engine::ExpiryHold;
+use ferric_runtime::{thread, time};
 
 use super::router::Router;
 use crate::base::clock::steady_ms;
@@ -102,10 +103,10 @@ impl Server {
             return Ok(drain);
         }
         self.mesh().wake_inbound();
-        let deadline = Instant::now() + timeout;
+        let deadline = time::now() + timeout;
         let wait_until = |is_done: &dyn Fn() -> bool| {
-            while !is_done() && Instant::now() < deadline {
-                std::thread::sleep(POLL_INTERVAL);
+            while !is_done() && time::now() < deadline {
+                thread::sleep(POLL_INTERVAL);
             }
             is_done()
         };
@@ -113,7 +114,7 @@ impl Server {
             return Err(Busy);
         }
         let engine = self.engine();
-        drain.expiry = Some(engine.finish_expiry(deadline.min(Instant::now() + MAX_SWEEP)));
+        drain.expiry = Some(engine.finish_expiry(deadline.min(time::now() + MAX_SWEEP)));
         let last = engine.hold_reply(engine.written());
         engine.sync_soon();
         wait_until(&|| engine.is_durable(last) || engine.wait_failure().is_some());

@@ -3,12 +3,13 @@
 //! This does not depend on the node's store, so clients are served while the store is reopened,
 //! repaired or replaced.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use arc_swap::ArcSwapOption;
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 
 use super::slot::Slot;
 use crate::node::catalog::Catalog;

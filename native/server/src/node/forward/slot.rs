@@ -1,6 +1,6 @@
 //! Passes replies from a link's thread to one client.
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::job::Waker;
 use crate::state::forward::wire::Stage;

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::options::ServerOptions;
 use crate::node::gate::Gate;
@@ -34,7 +34,8 @@ fn requiring_one_replica() -> Fixture {
 }
 
 fn leading(idle_ms: &[u64]) -> (Fixture, Arc<Leader>) {
-    let (fixture, leader) = (requiring_one_replica(), Arc::new(Leader(idle_ms.to_vec().into())));
+    let (fixture, leader) =
+        (requiring_one_replica(), Arc::new(Leader(Mutex::new(idle_ms.to_vec()))));
     fixture.server.set_gate(Arc::clone(&leader) as _);
     (fixture, leader)
 }
@@ -135,7 +136,7 @@ fn a_restored_cluster_refuses_writes_until_it_has_a_second_voter() {
         }
     }
 
-    let (mut fixture, gate) = (Fixture::new(), Arc::new(Restored(true.into())));
+    let (mut fixture, gate) = (Fixture::new(), Arc::new(Restored(Mutex::new(true))));
     fixture.server.set_gate(Arc::clone(&gate) as _);
     assert_eq!(fixture.run("SET key 1"), REFUSED);
     assert!(eval(&mut fixture, "return redis.call('SET', KEYS[1], 1)").contains("NOREPLICAS"));

@@ -7,11 +7,12 @@
 //! the limit is a reserve, of which each user gets at most a tenth. Only those ids are tracked.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap};
+use std::collections::BinaryHeap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::clock::steady_ms;
 use crate::node::context::{Context, Fault, Outcome};

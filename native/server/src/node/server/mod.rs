@@ -3,7 +3,6 @@
 mod connect;
 pub(crate) mod permit;
 
-use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -12,6 +11,8 @@ use std::time::{Duration, Instant};
 
 use ferric_commands::field_expiry::FieldExpiry;
 use ferric_engine::{Engine, OpenError};
+use ferric_runtime::random::{HashKeys, random_u64};
+use ferric_runtime::time;
 
 use crate::base::clock::wall_clock_us;
 use crate::base::listeners::Listeners;
@@ -98,7 +99,7 @@ pub(crate) struct Node {
     rewrites: JobStatus,
     started: Instant,
     started_us: u64,
-    random: RandomState,
+    random: HashKeys,
 }
 
 impl Node {
@@ -122,7 +123,7 @@ impl Node {
             pause,
             ..
         } = KeyspaceObserver::clone(&observer);
-        let random = RandomState::new();
+        let random = HashKeys::default();
         Node {
             handlers,
             observer,
@@ -150,12 +151,12 @@ impl Node {
             pause,
             migration: Arc::default(),
             gates,
-            run_id: random_hex(&random),
+            run_id: random_hex(),
             memory_peak: AtomicU64::new(0),
             export_slots: Default::default(),
             saves: JobStatus::default(),
             rewrites: JobStatus::default(),
-            started: Instant::now(),
+            started: time::now(),
             started_us: wall_clock_us(),
             random,
         }
@@ -412,7 +413,7 @@ impl Server {
     }
 }
 
-fn random_hex(random: &RandomState) -> String {
-    let digits: String = (0u8..3).map(|part| format!("{:016x}", random.hash_one(part))).collect();
+fn random_hex() -> String {
+    let digits: String = (0..3).map(|_| format!("{:016x}", random_u64())).collect();
     digits[..40].to_owned()
 }

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ferric_runtime::time;
+
 use super::Session;
 use crate::base::control::Control;
 use crate::base::job::{Job, Waker};
@@ -78,7 +80,7 @@ impl Session {
 
     /// Records that the running command has stopped and will be run again.
     pub(crate) fn note_stop(&mut self) {
-        self.running.stopped.get_or_insert_with(Instant::now);
+        self.running.stopped.get_or_insert_with(time::now);
     }
 
     /// When the running command first stopped, if it has.
@@ -103,10 +105,10 @@ impl Session {
     /// when it is run again. Returns true if it was sleeping.
     pub fn toggle_pause(&mut self) -> bool {
         let Some(since) = self.running.asleep.take() else {
-            self.running.asleep = Some(Instant::now());
+            self.running.asleep = Some(time::now());
             return false;
         };
-        self.running.slept += since.elapsed();
+        self.running.slept += time::since(since);
         true
     }
 

@@ -3,10 +3,10 @@
 //! Each address is allowed a few failed logins. After that, its next password, right or wrong, is
 //! checked only after a delay that grows with each failure. Only that client's process waits.
 
-use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 
 use crate::state::clients::{Peer, Transport};
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 /// Default of `acllog-max-len`.
 const DEFAULT_LEN: usize = 128;

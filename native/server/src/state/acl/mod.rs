@@ -28,7 +28,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use ferric_commands::table::CommandEntry;
 use ferric_commands::{Args, Fault, Rerun};
 use ferric_engine::io::Io;
-use parking_lot::{Mutex, RwLock};
+use ferric_runtime::sync::{Mutex, RwLock};
 
 use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::base::options::ServerOptions;

@@ -9,7 +9,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -19,8 +19,9 @@ use ferric_commands::context::TimeoutReply;
 use ferric_commands::table::CommandEntry;
 use ferric_engine::Lsn;
 use ferric_resp::Protocol;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 use ferric_values::Kind;
-use parking_lot::Mutex;
 
 use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::base::job::Waker;

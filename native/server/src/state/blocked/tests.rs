@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ferric_engine::Lsn;
+use ferric_runtime::sync::Mutex;
 use ferric_test_support::eventually;
-use parking_lot::Mutex;
 
 use crate::base::control::Control;
 use crate::base::progress::Next;

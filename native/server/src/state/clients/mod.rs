@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU16, AtomicU64, A
 
 use arc_swap::ArcSwap;
 use ferric_commands::{Args, table};
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::clock::steady_ms;
 use crate::state::acl::account::Account;

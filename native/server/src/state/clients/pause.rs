@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ferric_engine::{Engine, ExpiryHold};
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use super::Client;
 use crate::base::job::Waker;

@@ -19,8 +19,8 @@ use ferric_commands::limits::Limits;
 use ferric_commands::notifications::EventFilter;
 use ferric_config::{Access, Setting, table};
 use ferric_engine::Durability;
+use ferric_runtime::sync::RwLock;
 use ferric_values::thresholds::Thresholds;
-use parking_lot::RwLock;
 
 use crate::base::options::ServerOptions;
 use crate::state::acl::Acl;

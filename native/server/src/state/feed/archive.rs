@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use ferric_engine::feed::Archived;
 use ferric_engine::history::Timeline;
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 
 use crate::base::clock::steady_ms;
 use crate::base::job::Done;
@@ -74,7 +75,7 @@ impl Fetcher {
             return;
         }
         let fetcher = Arc::clone(self);
-        match std::thread::Builder::new().name("ferric-feed".into()).spawn(move || fetcher.run()) {
+        match thread::Builder::named("ferric-feed").spawn(move || fetcher.run()) {
             Ok(_) => state.threads += 1,
             Err(error) => {
                 let request = state.queue.pop_back();

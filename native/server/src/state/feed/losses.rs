@@ -1,8 +1,7 @@
 //! Logs and counts consumers that have fallen too far behind.
 
-use std::collections::HashSet;
-
-use parking_lot::Mutex;
+use ferric_runtime::random::HashSet;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::clock::steady_ms;
 

@@ -14,7 +14,7 @@ mod sleepers;
 use std::sync::Arc;
 
 use ferric_resp::Encoder;
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 pub(crate) use archive::Fetch;
 

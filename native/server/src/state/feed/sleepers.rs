@@ -3,11 +3,11 @@
 //! They are ordinary blocked clients without a key. All of them share one waiter in the engine,
 //! which exists only while one of them has yet to be woken.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use ferric_engine::Lsn;
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 
 use crate::state::blocked::{Waiter, WakeReason};
 

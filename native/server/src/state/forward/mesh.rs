@@ -3,13 +3,13 @@
 //! Clients subscribe on their own node, which sends its subscriber counts to all other nodes. A new
 //! leader therefore already knows which nodes to notify, and sends each message once per node.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use ferric_commands::notifications::Post;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::{Mutex, RwLock};
 use ferric_values::pattern;
-use parking_lot::{Mutex, RwLock};
 
 use super::outbox::Outbox;
 use super::wire::Message;

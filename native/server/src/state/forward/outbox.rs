@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use ferric_runtime::sync::{Mutex, MutexGuard};
 
 use super::Wake;
 use super::wire::{KEPT_BYTES, Message};

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use ferric_engine::Lsn;
 use ferric_resp::{Encoder, Protocol};
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 use smallvec::SmallVec;
 
 use crate::state::clients::output_limits::OutputLimit;

@@ -9,14 +9,15 @@ mod subscriptions;
 mod tests;
 
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ferric_commands::notifications::Post;
 use ferric_resp::{Encoder, Protocol};
+use ferric_runtime::random::{HashMap, HashSet};
+use ferric_runtime::sync::{Mutex, RwLock};
 use ferric_values::pattern;
-use parking_lot::{Mutex, RwLock};
 
 use crate::state::clients::Client;
 use crate::state::clients::output_limits::OutputLimit;
@@ -261,7 +262,7 @@ impl PubSub {
 
     /// The ids of the clients that are subscribed to names of the wanted kind.
     pub(crate) fn subscribers_of(&self, wanted: impl Fn(Topic, &[u8]) -> bool) -> HashSet<u64> {
-        let mut ids = HashSet::new();
+        let mut ids = HashSet::default();
         let mut add = |topic, names: &Subscribers| {
             let matching = names.iter().filter(|(name, _)| wanted(topic, name));
             matching.for_each(|(_, clients)| ids.extend(clients.keys()));

@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use ferric_runtime::sync::{Condvar, Mutex};
+use ferric_runtime::time;
 
 const MAX_MEMORY: usize = 8 << 20;
 /// Short reads are joined up to this size, which bounds the number of parts.
@@ -53,7 +54,7 @@ struct Queue {
 
 impl Spool {
     pub(crate) fn new() -> Spool {
-        let (parts, last_arrival) = (VecDeque::new(), Instant::now());
+        let (parts, last_arrival) = (VecDeque::new(), time::now());
         let queue = Queue { parts, memory: 0, disk: 0, current: None, last_arrival, end: None };
         Spool { queue: Mutex::new(queue), changed: Condvar::new() }
     }
@@ -69,13 +70,13 @@ impl Spool {
         let queue = self.queue.lock();
         let (len, arrived) = queue.current.unzip();
         let oldest = arrived.or(queue.parts.front().map(|part| part.arrived));
-        let age_ms = oldest.map_or(0, |arrived| arrived.elapsed().as_millis() as u64);
+        let age_ms = oldest.map_or(0, |arrived| time::since(arrived).as_millis() as u64);
         (queue.disk + (queue.memory + len.unwrap_or(0)) as u64, age_ms)
     }
 
     /// The time since bytes last arrived.
     pub(crate) fn idle(&self) -> Duration {
-        self.queue.lock().last_arrival.elapsed()
+        time::since(self.queue.lock().last_arrival)
     }
 
     fn take(&self) -> io::Result<Vec<u8>> {
@@ -123,7 +124,7 @@ impl<'s> Writer<'s> {
     /// as they leave to the store, according to `usable_bytes`. Returns false if the spool has
     /// ended.
     pub(crate) fn push(&mut self, bytes: &[u8], usable_bytes: impl Fn() -> u64) -> bool {
-        let arrived = Instant::now();
+        let arrived = time::now();
         let mut queue = self.spool.queue.lock();
         queue.last_arrival = arrived;
         while queue.end.is_none() {

@@ -1,12 +1,13 @@
 //! The script cache, keyed by SHA-1. The cost of adding a script does not depend on the cache's
 //! size.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use arc_swap::ArcSwapOption;
 use ferric_lua::{Digest, DigestBuildHasher};
+use ferric_runtime::random::HashMap;
 
 use super::{MAX_BYTES, Script};
 

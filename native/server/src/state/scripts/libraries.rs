@@ -1,10 +1,11 @@
 //! The set of function libraries, and changes to it.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ferric_lua::Registered;
 use ferric_rdb::functions;
+use ferric_runtime::random::{HashMap, HashSet};
 
 use super::MAX_BYTES;
 use super::shebang::Flags;
@@ -113,7 +114,7 @@ impl Libraries {
             }
             LibraryChange::Remove(_) | LibraryChange::Clear => return Ok(()),
         };
-        let (mut names, mut functions) = (BTreeSet::new(), HashSet::new());
+        let (mut names, mut functions) = (BTreeSet::new(), HashSet::default());
         let mut bytes = if clear { 0 } else { self.bytes };
         for library in libraries {
             names.insert(library.name.as_slice());

@@ -25,7 +25,7 @@ use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
 use ferric_engine::Lsn;
 use ferric_lua::Digest;
-use parking_lot::RwLock;
+use ferric_runtime::sync::RwLock;
 
 use crate::state::forward::mesh::Mesh;
 use known::{Recent, ScriptCache};

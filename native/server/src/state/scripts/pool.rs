@@ -1,13 +1,13 @@
 //! The pool of idle Lua interpreters.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_lua::{Allowance, Chunk, Digest, DigestBuildHasher, Interpreter, Registered};
 use ferric_resp::{Encoder, Protocol};
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 
 use super::Script;
 use super::libraries::Library;
@@ -127,7 +127,7 @@ impl Pool {
             interpreter,
             chunks: HashMap::default(),
             replies: [Encoder::new(Protocol::Resp2), Encoder::new(Protocol::Resp2)],
-            libraries: HashMap::new(),
+            libraries: HashMap::default(),
             generation,
         })
     }

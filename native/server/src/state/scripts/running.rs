@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ferric_lua::Watch;
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::time;
 
 use super::call::{Call, Code};
 
@@ -71,7 +72,7 @@ pub(crate) struct Running(Mutex<Vec<Entry>>);
 impl Running {
     /// Registers a running script, until the guard is dropped.
     pub(crate) fn begin(&self, watch: &Arc<Watch>, call: &Call<'_>) -> Guard<'_> {
-        let (watch, started) = (Arc::clone(watch), Instant::now());
+        let (watch, started) = (Arc::clone(watch), time::now());
         let (kind, function) = match call.code {
             Code::Script(_) => (Kind::Script, None),
             Code::Function(_) => (Kind::Function, Some(describe(call, started))),
@@ -101,7 +102,7 @@ impl Running {
     pub(super) fn busy(&self, threshold: Duration) -> Option<Kind> {
         let entries = self.0.lock();
         let first = entries.first()?;
-        (first.started.elapsed() >= threshold).then_some(first.kind)
+        (time::since(first.started) >= threshold).then_some(first.kind)
     }
 }
 

@@ -4,13 +4,13 @@
 //! counts are a Misra-Gries summary: memory is bounded, and a key that has more than one in
 //! [`MAX_KEYS`] of the samples is always among them.
 
-use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, keys_of};
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 
 /// One in this many commands is sampled.
 const SAMPLE_RATIO: u8 = 8;

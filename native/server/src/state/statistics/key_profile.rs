@@ -3,7 +3,7 @@
 //! Without a session, a batch of commands costs one atomic load. Each metric is a weighted
 //! Misra-Gries summary: exact up to [`MAX_KEYS`] keys, and a lower bound beyond.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use std::time::Duration;
 use ferric_commands::Args;
 use ferric_commands::slot::slot_of;
 use ferric_commands::table::{CommandEntry, keys_of};
-use parking_lot::{Mutex, MutexGuard};
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::{Mutex, MutexGuard};
 
 use crate::base::platform::{Os, Platform};
 

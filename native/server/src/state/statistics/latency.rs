@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 /// Maximum samples that are kept of an event, as in Redis.
 const MAX_SAMPLES: usize = 160;

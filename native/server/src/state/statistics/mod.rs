@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use ferric_commands::table;
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 /// Number of latency buckets: four to an octave from 1 µs to 2²² µs (4 s), one below, one above.
 pub const BUCKETS: usize = 22 * 4 + 2;

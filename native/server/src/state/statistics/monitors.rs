@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag};
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use super::observation::Observation;
 use crate::base::redaction;

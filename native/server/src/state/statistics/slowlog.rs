@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::base::redaction;
 use crate::state::clients::Client;

@@ -13,12 +13,13 @@ pub(crate) mod mode;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, RandomState};
+use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use ferric_runtime::random::HashKeys;
+use ferric_runtime::sync::{Mutex, RwLock};
 use indexmap::IndexMap;
-use parking_lot::{Mutex, RwLock};
 
 use crate::base::clock::steady_ms;
 use crate::state::clients::output_limits::OutputLimit;
@@ -34,7 +35,7 @@ pub use mode::{Mode, Options};
 const PARTS: usize = 16;
 
 /// Clients by key.
-type Part = IndexMap<Box<[u8]>, BTreeSet<u64>, RandomState>;
+type Part = IndexMap<Box<[u8]>, BTreeSet<u64>, HashKeys>;
 
 /// Clients by prefix, and then by ID.
 type Prefixes = BTreeMap<Box<[u8]>, BTreeMap<u64, Arc<Client>>>;
@@ -46,7 +47,7 @@ pub struct Tracking {
     /// The number of tracking clients; at 0, changes cost nothing.
     active: AtomicUsize,
     parts: [Mutex<Part>; PARTS],
-    random: RandomState,
+    random: HashKeys,
     keys: AtomicUsize,
     items: AtomicUsize,
     /// Clients that are notified of all keys with a prefix, whether or not they have read them.

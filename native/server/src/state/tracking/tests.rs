@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use ferric_resp::Value;
+use ferric_runtime::thread;
 
 use crate::node::server::Server;
 use crate::node::session::Session;
@@ -230,7 +231,7 @@ fn no_cache_keeps_a_value_older_than_an_acknowledged_write() {
     let (written, writing) = (&written, &AtomicUsize::new(KEYS));
     // All of them track before the first write.
     let readers = ["", " BCAST", " NOLOOP"].map(|options| tracker(&fixture, options));
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         for (key, newest) in written.iter().enumerate() {
             let mut session = server.connect(local_peer(1)).expect("accepted");
             scope.spawn(move || {

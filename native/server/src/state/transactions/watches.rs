@@ -1,11 +1,11 @@
 //! WATCH: the registry of watched keys.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use ferric_commands::Args;
-use parking_lot::Mutex;
+use ferric_runtime::random::HashMap;
+use ferric_runtime::sync::Mutex;
 
 /// The registry's state for a client that watches keys.
 struct Watcher {

@@ -1,5 +1,7 @@
 //! Events, options, permissions and blocking.
 
+use ferric_runtime::thread;
+
 use super::*;
 use crate::testing::{local_peer, outlive_ttl};
 
@@ -193,8 +195,8 @@ fn an_event_loop_never_reads_the_disk() {
         manual(options);
         options.max_memory = 1;
     });
-    let thread = std::thread::current().id();
-    store.disk.on_call(Box::new(move |_, _| assert_ne!(std::thread::current().id(), thread)));
+    let thread = thread::current().id();
+    store.disk.on_call(Box::new(move |_, _| assert_ne!(thread::current().id(), thread)));
     let call = command(&format!("FERRICSTORE.CHANGES {cursor} COUNT 1"));
     let mut session = store.server.connect(local_peer(2)).expect("accepted");
     assert_eq!(store.server.execute(&mut session, &call, &mut Vec::new(), false).next, Next::Long);

@@ -7,7 +7,6 @@ mod replicas;
 mod retention;
 mod seeded;
 
-use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -15,6 +14,7 @@ use std::time::Duration;
 use ferric_engine::Options;
 use ferric_engine::io::sim::SimIo;
 use ferric_resp::Value;
+use ferric_runtime::random::HashMap;
 use ferric_test_support::Receive;
 
 use crate::base::control::Control;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use ferric_engine::replica::{FrameInfo, Identity, Replication};
+use ferric_runtime::channel::recv_timeout;
+use ferric_runtime::sync::Mutex;
 use ferric_test_support::Deadline;
-use parking_lot::Mutex;
 
 use super::*;
 
@@ -116,7 +117,7 @@ impl Group {
             loop {
                 deadline.check("compaction has ended");
                 self.commit();
-                if let Ok(outcome) = done.recv_timeout(Duration::from_millis(1)) {
+                if let Ok(outcome) = recv_timeout(&done, Duration::from_millis(1)) {
                     break outcome.expect("it succeeds");
                 }
             }

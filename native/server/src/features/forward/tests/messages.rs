@@ -3,6 +3,7 @@
 
 use std::sync::mpsc;
 
+use ferric_runtime::channel::recv;
 use ferric_test_support::wait_for;
 
 use super::client::Client;
@@ -11,7 +12,7 @@ use super::world::{TIMEOUT_MS, World};
 /// The leader commits nothing until the result is dropped.
 fn stop_commits(world: &World) -> mpsc::Sender<()> {
     let (stopper, stopped) = mpsc::channel();
-    world.disk.on_call(Box::new(move |_, _| _ = stopped.recv()));
+    world.disk.on_call(Box::new(move |_, _| _ = recv(&stopped)));
     stopper
 }
 

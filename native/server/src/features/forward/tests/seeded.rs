@@ -5,9 +5,10 @@
 //! of all writes. `FERRIC_TEST_SEED` is the first seed, and `FERRIC_TEST_ROUNDS` multiplies their
 //! number.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
 use fastrand::Rng;
+use ferric_runtime::random::HashMap;
 use ferric_test_support::seeds;
 
 use super::client::Client;
@@ -188,7 +189,7 @@ impl Run {
     fn check(&mut self) {
         let (log, done, jobs) = (self.list("log"), self.list("done"), self.list("jobs"));
         for list in [log.clone(), [&done[..], &jobs].concat()] {
-            let mut latest = HashMap::new();
+            let mut latest = HashMap::<_, _>::default();
             for id in list {
                 let operation = &self.history[id];
                 assert_ne!(operation.outcome, Outcome::Refused, "{id} was refused, but has run");
@@ -196,7 +197,7 @@ impl Run {
                 assert!(before.is_none_or(|before| before < id), "{id} ran after {before:?}");
             }
         }
-        let mut seen = HashMap::new();
+        let mut seen = HashMap::<_, _>::default();
         for (id, operation) in self.history.iter().enumerate() {
             let Outcome::Done(value, begun) = operation.outcome else { continue };
             match operation.kind {
