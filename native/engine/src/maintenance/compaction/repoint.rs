@@ -65,9 +65,7 @@ fn repoint(core: &Core, shard: &mut Shard, moved: &Move, guard: &Guard) -> Optio
         core.residency.chunks().set_origin(old.address(), moved.to, guard);
         return None;
     }
-    let now_s = core.time.now_s();
-    let accessed = now_s.wrapping_sub(old.idle_s(now_s));
-    let new = Slot::new(moved.hash, moved.to, moved.len, old.end(), accessed);
+    let new = Slot::new(moved.hash, moved.to, moved.len, old.end(), old.stamp());
     live.moved((moved.from, old), (moved.to, new));
     space.index.set(place, new);
     None

@@ -20,7 +20,7 @@ use crate::format::record::frame::{self, BLOCK};
 use crate::format::record::summary::Summary;
 use crate::format::record::{Kind, MAX_VALUE, compressed};
 use crate::format::spaces::SpaceTable;
-use crate::keyspace::index::Slot;
+use crate::keyspace::index::{ACCESS_SPAN, Slot};
 use crate::keyspace::live::Share;
 use crate::keyspace::missing::Missing;
 use crate::keyspace::shard::Space;
@@ -451,6 +451,30 @@ fn value_is_not_shared_while_its_segments_are_compacted() {
     assert!(!share());
     drop(leaving);
     assert!(share());
+}
+
+#[test]
+fn compaction_keeps_the_access_stamp() {
+    let mut store = Store::new();
+    store.put(b"k", b"old");
+    store.put(b"k", b"new");
+    store.seal();
+    // A frequency can have any bits, including those of an access time in the future.
+    let stamp = (store.core.time.now_s() + 100) % ACCESS_SPAN;
+    let core = Arc::clone(&store.core);
+    let shard = &core.keyspace.shards()[usize::from(route(b"k", 3))];
+    let position = |space: &Space| space.index.find(core.hash(b"k"), |_| true).expect("the key");
+    let before = {
+        let shard = shard.write();
+        let space = &shard.spaces[0];
+        space.index.touch(position(space), stamp);
+        space.index.slot(position(space))
+    };
+    store.round(Effort::Everything).expect("a round");
+    let shard = shard.read();
+    let after = shard.spaces[0].index.slot(position(&shard.spaces[0]));
+    assert_ne!(after.address(), before.address());
+    assert_eq!(after.stamp(), stamp);
 }
 
 #[test]

@@ -138,7 +138,7 @@ impl Core {
                 end = if rewritten.is_ok() { Eviction::Plain } else { Eviction::Stays };
             }
             let discarded = match end {
-                Eviction::Plain => self.flatten(shard, space, handle),
+                Eviction::Plain => Self::flatten(shard, space, handle),
                 Eviction::BaseRewrite | Eviction::Stays => {
                     let chains = &mut shard.spaces[space].chains;
                     chains.get_mut(handle).into_iter().for_each(|chain| chain.was_evicted = true);
@@ -155,7 +155,7 @@ impl Core {
         let Some((space, handle)) = locate_chain(shard, value) else { return };
         let end = shard.spaces[space].chains.get(handle).map(|chain| chain.end(false, true));
         let discarded = match end {
-            Some(Eviction::Plain) if !shard.is_reserved() => self.flatten(shard, space, handle),
+            Some(Eviction::Plain) if !shard.is_reserved() => Self::flatten(shard, space, handle),
             _ => None,
         };
         if let Some(discarded) = discarded {
@@ -198,7 +198,7 @@ impl Core {
     }
 
     /// Replaces a chain that is a single `Put` by an ordinary entry; returns the object.
-    fn flatten(&self, shard: &mut Shard, space: usize, handle: u32) -> Option<Discarded> {
+    fn flatten(shard: &mut Shard, space: usize, handle: u32) -> Option<Discarded> {
         let Shard { spaces, live, .. } = shard;
         let space = &mut spaces[space];
         let chain = space.chains.get(handle)?;
@@ -211,9 +211,7 @@ impl Core {
         let is_it = |slot: Slot| space.chains.of_slot(slot).is_some_and(|(it, _)| it == handle);
         let place = space.index.find(hash, is_it)?;
         let old = space.index.slot(place);
-        let now_s = self.time.now_s();
-        let used_s = now_s.wrapping_sub(old.idle_s(now_s));
-        let slot = Slot::new(hash, put.address(), put.size_bound() / 2, end, used_s);
+        let slot = Slot::new(hash, put.address(), put.size_bound() / 2, end, old.stamp());
         live.add(put.address(), slot, len);
         let discarded = space.chains.take(handle, live);
         space.index.set(place, slot);

@@ -13,6 +13,7 @@ use crate::format::address::{ChainLocation, MERGED, Region, region};
 use crate::format::error::{ReadError, WriteError};
 use crate::format::meta::Meta;
 use crate::format::record::delta::Member;
+use crate::keyspace::index::ACCESS_SPAN;
 use crate::keyspace::live::Share;
 use crate::keyspace::object::Object;
 use crate::store::access::{Access, Entry, Key, Op};
@@ -381,6 +382,34 @@ fn accounts(core: &Core) -> Result<(), String> {
         bytes if bytes == heap => Ok(()),
         bytes => Err(format!("{bytes} bytes of objects instead of {heap}")),
     }
+}
+
+#[test]
+fn evicting_an_object_keeps_the_access_stamp() {
+    let mut store = Store::new(1, 64 << 20);
+    (0..100).for_each(|_| store.put());
+    (0..100).for_each(|_| store.patch());
+    let core = store.core();
+    // A frequency can have any bits, including those of an access time in the future.
+    let stamp = (core.time.now_s() + 100) % ACCESS_SPAN;
+    let count_chains = |must_stamp: bool| {
+        let mut chains = 0;
+        for (space, name) in store.model.keys() {
+            let shard = core.keyspace.shards()[usize::from(route(name, 2))].write();
+            let space = &shard.spaces[usize::from(*space)];
+            let position = space.index.find(core.hash(name), |_| true).expect("the key");
+            if must_stamp {
+                space.index.touch(position, stamp);
+            }
+            let slot = space.index.slot(position);
+            assert_eq!(slot.stamp(), stamp);
+            chains += usize::from(space.chains.of_slot(slot).is_some());
+        }
+        chains
+    };
+    let before = count_chains(true);
+    core.trim_objects(u64::MAX);
+    assert!(count_chains(false) < before);
 }
 
 #[test]
