@@ -79,7 +79,7 @@ impl Log<'_> {
             (b"multi", None) => self.transaction = Some(Vec::new()),
             (b"multi", Some(_)) => return Err(MALFORMED.into()),
             (b"exec", _) => return self.release(),
-            (b"discard", Some(_)) => self.transaction = None,
+            (b"discard", Some(_)) => (self.transaction, self.held) = (None, 0),
             (_, Some(held)) => {
                 self.held +=
                     words.iter().map(|word| word.len() + size_of::<Vec<u8>>()).sum::<usize>();
@@ -210,4 +210,23 @@ fn action_for(entry: &'static CommandEntry, words: &Args, mapped: bool) -> Actio
 
 fn writes(entry: &CommandEntry) -> bool {
     entry.has(Flag::Write) || entry.subcommands().iter().any(|entry| entry.has(Flag::Write))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::import::options;
+
+    #[test]
+    fn discard_resets_the_count_of_held_bytes() {
+        let args = ["--check".into(), "commands.aof".into()];
+        let options = options::parse(&args).expect("valid").expect("not help");
+        let target = &mut Target::new(&options).expect("a check needs no server");
+        let report = &mut Report::new(&options);
+        let mut log = Log { target, report, is_log: false, transaction: None, held: 0 };
+        for (command, is_holding) in [("MULTI", false), ("SET k v", true), ("DISCARD", false)] {
+            log.command(command.split(' ').map(Vec::from).collect()).expect("accepted");
+            assert_eq!(log.held > 0, is_holding, "{command}");
+        }
+    }
 }
