@@ -58,7 +58,29 @@ impl Batch<'_> {
             (&[][..], &within[..])
         };
         for line in before.iter().chain(&own).chain(after) {
-            self.server.observation().monitors.show(line, limit, self.now_us / 1000);
+            self.server.observation().monitors.show(line, limit, steady_ms());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::base::clock::{steady_ms, wall_clock_us};
+    use crate::testing::{Fixture, encode, local_peer};
+
+    #[test]
+    fn soft_output_limit_of_a_monitor_ignores_the_wall_clock() {
+        let mut fixture = Fixture::asynchronous();
+        let set = encode(&[b"CONFIG", b"SET", b"client-output-buffer-limit", b"pubsub 0 1 60"]);
+        assert_eq!(fixture.feed(&set).0, b"+OK\r\n");
+        let (server, out) = (&fixture.server, &mut Vec::new());
+        let mut monitor = server.connect(local_peer(1)).expect("accepted");
+        server.execute(&mut monitor, &encode(&[b"MONITOR"]), out, true);
+        let hour_ahead_us = wall_clock_us() + 3_600_000_000;
+        server.execute_at(&mut fixture.session, &encode(&[b"PING"]), out, true, hour_ahead_us);
+        let (mailbox, limit) =
+            (monitor.client().mailbox(), server.config().output_limits().pubsub());
+        assert!(!mailbox.is_overdue(limit, steady_ms()));
+        assert!(mailbox.is_overdue(limit, steady_ms() + 61_000));
     }
 }

@@ -55,7 +55,7 @@ struct State {
     held: HeldQueue<Arc<[u8]>>,
     /// The client's process has been notified of the messages.
     is_notified: bool,
-    /// When the size rose above the soft limit, in Unix milliseconds.
+    /// When the size rose above the soft limit, in milliseconds of the steady clock.
     over_since_ms: Option<u64>,
     /// The client is being disconnected.
     closed: bool,
