@@ -47,7 +47,8 @@ impl Estimates<'_> {
             return Some(max);
         }
         let right = last.weight as f64 / 2.0;
-        if right > 0.5 && total - index <= right {
+        // A last centroid of weight 2 leaves no range to interpolate in.
+        if right > 1.0 && total - index <= right {
             return Some(max - (total - index - 1.0) / (right - 1.0) * (max - last.mean));
         }
         Some(between(nodes, index, left).unwrap_or(max))

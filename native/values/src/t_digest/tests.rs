@@ -94,6 +94,13 @@ fn merging_adds_up() {
     assert!(overflown && huge.count() <= i64::MAX as u64);
 }
 
+#[test]
+fn quantile_is_the_maximum_within_a_last_centroid_of_weight_two() {
+    let nodes = vec![Node { mean: 1.5, weight: 2 }, Node { mean: 3.5, weight: 2 }];
+    let digest = TDigest::of_nodes(100, (1.0, 4.0), 1, nodes).expect("valid");
+    assert_eq!(digest.estimates().quantile(0.75), Some(4.0));
+}
+
 proptest! {
     #[test]
     fn images_and_deltas(compression in 1u64..300, numbers in prop::collection::vec(-1e9f64..1e9, 0..3000), budget in 1usize..5000, q in 0.0..1.0f64) {
