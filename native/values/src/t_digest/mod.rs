@@ -326,6 +326,9 @@ fn read_nodes(reader: &mut Reader<'_>, count: usize) -> Result<(Vec<Node>, u64),
     let (mut nodes, mut sum) = (Vec::new(), 0u64);
     for _ in 0..count {
         let node = Node { mean: read_finite(reader)?, weight: reader.number()? };
+        if node.weight == 0 {
+            return Err(Malformed);
+        }
         sum =
             sum.checked_add(node.weight).filter(|sum| *sum <= i64::MAX as u64).ok_or(Malformed)?;
         nodes.push(node);
@@ -374,6 +377,7 @@ impl Collection for TDigest {
         digest.compressions = reader.number()?;
         (digest.min, digest.max) = (read_finite(&mut reader)?, read_finite(&mut reader)?);
         let (merged, buffered) = (reader.size()?, reader.size()?);
+        // The order is not checked: with huge weights, rounding can move a mean past the next one.
         let (merged, merged_weight) = read_nodes(&mut reader, merged)?;
         let (buffer, buffer_weight) = read_nodes(&mut reader, buffered)?;
         let count = merged_weight.checked_add(buffer_weight).ok_or(Malformed)?;

@@ -101,6 +101,22 @@ fn quantile_is_the_maximum_within_a_last_centroid_of_weight_two() {
     assert_eq!(digest.estimates().quantile(0.75), Some(4.0));
 }
 
+fn reloaded(digest: &TDigest) -> Result<TDigest, Malformed> {
+    let mut image = Vec::new();
+    assert!(!digest.freeze().write(&mut image, usize::MAX));
+    TDigest::decode(&image)
+}
+
+#[test]
+fn decode_rejects_zero_weights_but_accepts_unordered_centroids() {
+    let with_centroids = |nodes: [(f64, u64); 2]| TDigest {
+        merged: Arc::new(nodes.map(|(mean, weight)| Node { mean, weight }).to_vec()),
+        ..digest(100, &[])
+    };
+    assert!(reloaded(&with_centroids([(1.0, 1), (2.0, 0)])).is_err());
+    assert!(reloaded(&with_centroids([(2.0, 1), (1.0, 1)])).is_ok());
+}
+
 proptest! {
     #[test]
     fn images_and_deltas(compression in 1u64..300, numbers in prop::collection::vec(-1e9f64..1e9, 0..3000), budget in 1usize..5000, q in 0.0..1.0f64) {
