@@ -205,7 +205,14 @@ impl TDigest {
             if size <= q0 * (1.0 - q0) && size <= q2 * (1.0 - q2) {
                 current.weight += node.weight;
                 let distance = node.mean - current.mean;
-                current.mean += distance * node.weight as f64 / current.weight as f64;
+                let mean = current.mean + distance * node.weight as f64 / current.weight as f64;
+                current.mean = if mean.is_finite() {
+                    mean
+                } else {
+                    // Redis Stack's formula has overflowed, and an image needs finite means.
+                    let share = node.weight as f64 / current.weight as f64;
+                    (current.mean * (1.0 - share) + node.mean * share).clamp(f64::MIN, f64::MAX)
+                };
             } else {
                 before += current.weight as f64;
                 joined.push(*node);

@@ -117,6 +117,15 @@ fn decode_rejects_zero_weights_but_accepts_unordered_centroids() {
     assert!(reloaded(&with_centroids([(2.0, 1), (1.0, 1)])).is_ok());
 }
 
+#[test]
+fn digest_of_extreme_numbers_can_be_reloaded() {
+    for low in 500..520 {
+        let mut digest = digest(10, &[vec![f64::MIN; low], vec![f64::MAX; 500]].concat());
+        digest.compress();
+        assert_eq!(reloaded(&digest).expect("finite means"), digest);
+    }
+}
+
 proptest! {
     #[test]
     fn images_and_deltas(compression in 1u64..300, numbers in prop::collection::vec(-1e9f64..1e9, 0..3000), budget in 1usize..5000, q in 0.0..1.0f64) {
