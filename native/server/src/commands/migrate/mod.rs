@@ -39,6 +39,8 @@ const MAX_REQUEST_BYTES: usize = 1 << 30;
 const MAX_ROUNDS: u32 = 16;
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
+const TOO_MANY_CONNECTIONS: Fault =
+    Fault::error("ERR too many concurrent MIGRATE connections, try again later");
 
 /// The parsed arguments of MIGRATE.
 struct Options<'a> {
@@ -219,8 +221,7 @@ fn start(
     request: Request,
     answers: &Arc<OnceLock<Answers>>,
 ) -> Result<Job, Fault> {
-    let connection =
-        Connection::begin().ok_or(Fault::error("ERR too many keys are being migrated"))?;
+    let connection = Connection::begin(&CONNECTIONS)?;
     let (job, done): (Job, Done) = Job::new();
     let host = from_utf8(options.host).unwrap_or_default().to_owned();
     // An invalid port becomes 0, to which connecting fails.
@@ -238,20 +239,21 @@ fn start(
 }
 
 /// Counts one connection against `MAX_CONNECTIONS`, until dropped.
-struct Connection;
+struct Connection(&'static AtomicUsize);
 
 static CONNECTIONS: AtomicUsize = AtomicUsize::new(0);
 
 impl Connection {
-    fn begin() -> Option<Connection> {
+    fn begin(open: &'static AtomicUsize) -> Result<Connection, Fault> {
         let more = |count| (count < MAX_CONNECTIONS).then_some(count + 1);
-        CONNECTIONS.fetch_update(Ordering::AcqRel, Ordering::Acquire, more).ok()?;
-        Some(Connection)
+        open.fetch_update(Ordering::AcqRel, Ordering::Acquire, more)
+            .map_err(|_| TOO_MANY_CONNECTIONS)?;
+        Ok(Connection(open))
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        CONNECTIONS.fetch_sub(1, Ordering::AcqRel);
+        self.0.fetch_sub(1, Ordering::AcqRel);
     }
 }

@@ -2,11 +2,13 @@
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::AtomicUsize;
 use std::sync::mpsc;
 
 use ferric_runtime::thread;
 use ferric_test_support::Receive;
 
+use super::{Connection, Fault, MAX_CONNECTIONS};
 use crate::base::progress::Next;
 use crate::node::server::Server;
 use crate::testing::{Fixture, encode, local_peer};
@@ -182,4 +184,17 @@ fn a_password_is_not_taken_for_an_option() {
     assert_eq!(keys(" 0 5000 AUTH KEYS KEYS a b"), "*2\r\n$1\r\na\r\n$1\r\nb\r\n");
     assert_eq!(keys(" 0 5000 COPY AUTH2 me KEYS keys a"), "*1\r\n$1\r\na\r\n");
     assert_eq!(keys("a 0 5000 AUTH KEYS"), "*1\r\n$1\r\na\r\n");
+}
+
+#[test]
+fn connection_over_the_limit_is_refused_with_the_cause() {
+    static OPEN: AtomicUsize = AtomicUsize::new(MAX_CONNECTIONS - 1);
+    let last = Connection::begin(&OPEN).expect("below the limit");
+    let refusal = Connection::begin(&OPEN).err();
+    assert_eq!(
+        refusal,
+        Some(Fault::error("ERR too many concurrent MIGRATE connections, try again later"))
+    );
+    drop(last);
+    assert!(Connection::begin(&OPEN).is_ok());
 }
