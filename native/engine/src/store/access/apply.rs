@@ -27,10 +27,19 @@ use crate::store::retained_segments;
 const LOOKAHEAD: usize = 256;
 const CLOUD_PAUSE: Duration = Duration::from_millis(100);
 
-/// A value's record chain cannot be followed: the store lacks data that it should have.
+/// Why a record cannot be applied.
 #[derive(Debug, thiserror::Error)]
-#[error("a value's record chain is broken: {0}")]
-pub(crate) struct InconsistentChain(String);
+pub(crate) enum ApplyError {
+    /// The store lacks data that it should have.
+    #[error("a value's record chain is broken: {0}")]
+    BrokenChain(String),
+    #[error("a key space table is invalid")]
+    InvalidSpaceTable,
+    #[error("a key space table has too many key spaces")]
+    TooManySpaces,
+    #[error("cannot lock the shards to apply a key space table")]
+    ShardsNotLocked,
+}
 
 /// The outcome of applying a record.
 enum ApplyOutcome {
@@ -45,13 +54,13 @@ impl Access<'_> {
     /// serial reads would make a follower far slower than its leader.
     ///
     /// # Errors
-    /// See [`InconsistentChain`].
+    /// See [`ApplyError`].
     pub(crate) fn enter_record<'r>(
         &mut self,
         (address, record): (u64, &View<'_>),
         key: Key<'_>,
         following: &(impl Iterator<Item = (u64, View<'r>)> + Clone),
-    ) -> Result<(), InconsistentChain> {
+    ) -> Result<(), ApplyError> {
         match record.header.kind {
             Kind::Spaces => return self.enter_table(address, record.value),
             // A part has no effect on its key until a base refers to it.
@@ -88,7 +97,7 @@ impl Access<'_> {
                     drop(locked);
                     self.await_cloud();
                 }
-                Err(error) => return Err(InconsistentChain(error.to_string())),
+                Err(error) => return Err(ApplyError::BrokenChain(error.to_string())),
             }
         }
         self.enter_followed(address, record)
@@ -118,11 +127,11 @@ impl Access<'_> {
     }
 
     /// Applies a value by following its chain from the record at `address`.
-    fn enter_followed(&mut self, address: u64, record: &View<'_>) -> Result<(), InconsistentChain> {
+    fn enter_followed(&mut self, address: u64, record: &View<'_>) -> Result<(), ApplyError> {
         let (header, bytes) = (&record.header, record.key);
         let newest = Member::new(address, header.total_len());
         let records = follow_one(self.core, Start { newest, space: header.space });
-        let records = records.map_err(InconsistentChain)?;
+        let records = records.map_err(ApplyError::BrokenChain)?;
         let shard = self.core.shard_of(bytes);
         let any = self.key(0, shard, bytes);
         loop {
@@ -142,22 +151,22 @@ impl Access<'_> {
                     drop(locked);
                     self.await_cloud();
                 }
-                Err(error) => return Err(InconsistentChain(error.to_string())),
+                Err(error) => return Err(ApplyError::BrokenChain(error.to_string())),
             }
         }
     }
 
     /// Applies a new arrangement of the key spaces.
-    fn enter_table(&mut self, address: u64, value: &[u8]) -> Result<(), InconsistentChain> {
+    fn enter_table(&mut self, address: u64, value: &[u8]) -> Result<(), ApplyError> {
         let table = SpaceTable::decode(value);
-        let table = table.ok_or_else(|| InconsistentChain("invalid key space table".into()))?;
+        let table = table.ok_or(ApplyError::InvalidSpaceTable)?;
         let numbers = self.every_shard();
         let shards = self.without_timeout(|access| access.take_locks(&numbers));
-        let Ok(shards) = shards else { return Err(InconsistentChain("locks".into())) };
+        let Ok(shards) = shards else { return Err(ApplyError::ShardsNotLocked) };
         let mut locked = Locked { access: self, shards };
         let before: Vec<u32> = locked.shards[0].1.spaces.iter().map(|space| space.id).collect();
-        let (plan, ids) = Arrangement::leading_to(&before, &table)
-            .ok_or_else(|| InconsistentChain("too many key spaces".into()))?;
+        let (plan, ids) =
+            Arrangement::leading_to(&before, &table).ok_or(ApplyError::TooManySpaces)?;
         let arranging = Arranging::entered(&plan, ids, table);
         locked.shards.iter().for_each(|(_, shard)| shard.view.begin_batch(0));
         locked.announce(&arranging);
@@ -289,5 +298,21 @@ impl Locked<'_, '_> {
         let deltas = changes(rest).flatten();
         self.make(key, place, (handle, member.address()), meta, deltas);
         ApplyOutcome::Done
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use crate::base::io::sim::SimIo;
+    use crate::engine::Engine;
+    use crate::store::options::Options;
+
+    #[test]
+    fn invalid_space_table_is_not_reported_as_a_broken_chain() {
+        let engine = Engine::open(Options::new("/store", Arc::new(SimIo::new()))).expect("open");
+        let error = engine.enter(0).enter_table(8, b"x").expect_err("a truncated table");
+        assert_eq!(error.to_string(), "a key space table is invalid");
     }
 }
