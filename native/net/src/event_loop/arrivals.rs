@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use ferric_server::clients::Peer;
-use ferric_server::gate::Place as Served;
+use ferric_server::gate::ServedBy;
 use mio::unix::SourceFd;
 use mio::{Interest, Token};
 
@@ -47,8 +47,8 @@ impl EventLoop {
         if let Err(reply) = self.server.check_service(&peer) {
             return stream.refuse(&reply);
         }
-        match self.server.place() {
-            Served::Here => match self.server.connect(peer) {
+        match self.server.served_by() {
+            ServedBy::ThisNode => match self.server.connect(peer) {
                 Err(reply) => stream.refuse(&reply),
                 Ok(session) => {
                     let connection = Box::new(Connection::new(stream, session));
@@ -58,14 +58,14 @@ impl EventLoop {
                 }
             },
             // A leader of an older release would see only this node's address.
-            Served::There(leader) => match self.server.check_protected_mode(&peer) {
+            ServedBy::OtherNode(leader) => match self.server.check_protected_mode(&peer) {
                 Err(reply) => stream.refuse(&reply),
                 Ok(()) => {
                     let introduction = self.server.introduction(&peer);
                     self.forward(Forwarded { stream, leader, introduction });
                 }
             },
-            Served::Nowhere => stream.refuse(NO_LEADER),
+            ServedBy::NoNode => stream.refuse(NO_LEADER),
         }
     }
 
@@ -74,12 +74,12 @@ impl EventLoop {
             return relay.push(client);
         }
         let server = self.current.clone();
-        let leader = move || match server.get()?.place() {
-            Served::There(address) => Some(address),
+        let leader = move || match server.get()?.served_by() {
+            ServedBy::OtherNode(address) => Some(address),
             // This node is the leader now. The empty address makes the relay drop its clients,
             // which must reconnect.
-            Served::Here => Some(String::new()),
-            Served::Nowhere => None,
+            ServedBy::ThisNode => Some(String::new()),
+            ServedBy::NoNode => None,
         };
         match Relay::start(Box::new(leader)) {
             Ok(relay) => self.relay.insert(relay).push(client),

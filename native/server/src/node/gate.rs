@@ -86,13 +86,13 @@ impl Replica {
 
 /// Where a client is served.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum ServedBy {
     /// By this node.
-    Here,
+    ThisNode,
     /// By the node at this address.
-    There(String),
+    OtherNode(String),
     /// By no node at the moment.
-    Nowhere,
+    NoNode,
 }
 
 /// Set once for a node of a cluster.
@@ -145,12 +145,12 @@ impl Server {
     }
 
     /// Where a client that arrives now is served.
-    pub fn place(&self) -> Place {
+    pub fn served_by(&self) -> ServedBy {
         match self.gates().0.get() {
             Some(gate) if !gate.serves() && !self.forwards() => {
-                gate.leader().map_or(Place::Nowhere, Place::There)
+                gate.leader().map_or(ServedBy::NoNode, ServedBy::OtherNode)
             }
-            _ => Place::Here,
+            _ => ServedBy::ThisNode,
         }
     }
 
