@@ -9,7 +9,7 @@ use ferric_server::clients::Client;
 use ferric_server::{MailEvent, Next, PinnedReply, Server, Session};
 
 use crate::byte_queue::ByteQueue;
-use crate::inbox::{Address, LoopEvent, Place};
+use crate::inbox::{Address, ConnectionKey, LoopEvent};
 use crate::stream::Stream;
 
 /// The execution state of a client. Its output is sent in any state.
@@ -37,7 +37,7 @@ pub(crate) enum State {
 }
 
 pub(crate) struct Connection {
-    pub place: Place,
+    pub key: ConnectionKey,
     /// Lets other threads send events for this client.
     pub address: Arc<Address>,
     pub stream: Stream,
@@ -79,7 +79,7 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) fn new(stream: Stream, session: Session) -> Connection {
         let mut connection = Connection {
-            place: Place { slot: 0, id: session.id() },
+            key: ConnectionKey { slot: 0, id: session.id() },
             address: Address::unknown(),
             stream,
             session: None,

@@ -21,7 +21,7 @@ use slab::Slab;
 
 use crate::balance::{FREE_PERCENT, Move, plan_move};
 use crate::connection::{Connection, State};
-use crate::inbox::{Inbox, LoopEvent, Place, Returned, loads};
+use crate::inbox::{ConnectionKey, Inbox, LoopEvent, Returned, loads};
 use crate::listener::Listener;
 use crate::load::{Load, LoadMeter};
 use crate::network::{Host, Options};
@@ -57,9 +57,9 @@ pub(crate) struct EventLoop {
     buffers: ReadBuffers,
     replies: Vec<u8>,
     /// The run queue: clients that have more to do after others have had their turn.
-    run_queue: VecDeque<Place>,
+    run_queue: VecDeque<ConnectionKey>,
     /// Clients whose replies wait until the log is durable up to the given position.
-    held: Vec<(Lsn, Place)>,
+    held: Vec<(Lsn, ConnectionKey)>,
     /// Execution time of the held clients' commands since a sync was last requested.
     held_work: Duration,
     /// The log position for which a durability notification is registered, or 0 if none is.
@@ -184,18 +184,18 @@ impl EventLoop {
         self.fire_timers();
         self.retry_accept(inboxes);
         for _ in 0..self.run_queue.len() {
-            let Some(place) = self.run_queue.pop_front() else { break };
-            if let Some(connection) = self.get(place) {
+            let Some(key) = self.run_queue.pop_front() else { break };
+            if let Some(connection) = self.get(key) {
                 connection.scheduled = false;
-                self.advance(place);
+                self.advance(key);
             }
         }
     }
 
     /// Adds a client to the run queue.
-    fn schedule(&mut self, place: Place) {
-        if self.get(place).is_some_and(|it| !std::mem::replace(&mut it.scheduled, true)) {
-            self.run_queue.push_back(place);
+    fn schedule(&mut self, key: ConnectionKey) {
+        if self.get(key).is_some_and(|it| !std::mem::replace(&mut it.scheduled, true)) {
+            self.run_queue.push_back(key);
         }
     }
 
@@ -219,14 +219,15 @@ impl EventLoop {
             }
         };
         let idle = self.connections.iter().filter(|(_, connection)| connection.is_idle());
-        let idle: Vec<Place> = idle.map(|(_, connection)| connection.place).take(count).collect();
-        for place in idle {
-            inboxes[other].push(LoopEvent::Connected(Box::new(self.remove(place))));
+        let idle: Vec<ConnectionKey> =
+            idle.map(|(_, connection)| connection.key).take(count).collect();
+        for key in idle {
+            inboxes[other].push(LoopEvent::Connected(Box::new(self.remove(key))));
         }
     }
 
-    fn remove(&mut self, place: Place) -> Connection {
-        let connection = self.connections.remove(place.slot);
+    fn remove(&mut self, key: ConnectionKey) -> Connection {
+        let connection = self.connections.remove(key.slot);
         // Errors are harmless, because closing the socket deregisters it too.
         let _ = self.poll.registry().deregister(&mut SourceFd(&connection.stream.fd()));
         connection
@@ -242,8 +243,8 @@ impl EventLoop {
         self.timers.next().into_iter().chain(again).chain(stop).min()
     }
 
-    fn get(&mut self, place: Place) -> Option<&mut Connection> {
-        find(&mut self.connections, place)
+    fn get(&mut self, key: ConnectionKey) -> Option<&mut Connection> {
+        find(&mut self.connections, key)
     }
 
     fn handle_event(&mut self, event: LoopEvent, inboxes: &[Arc<Inbox>]) {
@@ -251,35 +252,35 @@ impl EventLoop {
             LoopEvent::Listen(listener) => self.listen(listener),
             LoopEvent::Secured(client) => self.admit(client.0, client.1, inboxes),
             LoopEvent::Connected(connection) => self.connect(*connection),
-            LoopEvent::Mail(place) => {
-                if let Some(connection) = self.get(place) {
+            LoopEvent::Mail(key) => {
+                if let Some(connection) = self.get(key) {
                     connection.mail = true;
                     if matches!(connection.state, State::Open | State::Blocked(_)) {
                         connection.state = State::Runnable;
-                        self.schedule(place);
+                        self.schedule(key);
                     }
                 }
             }
-            LoopEvent::Woken(place) => self.wake(place),
-            LoopEvent::Dismissed(place) => self.close(place),
-            LoopEvent::Returned(place, returned) => {
+            LoopEvent::Woken(key) => self.wake(key),
+            LoopEvent::Dismissed(key) => self.close(key),
+            LoopEvent::Returned(key, returned) => {
                 let Returned { server, session, mut replies, progress } = *returned;
                 // The store may have been reopened since the round began.
                 self.follow_store();
                 let progress = progress.map(|progress| self.server.take_over(&server, progress));
-                let Some(connection) = self.get(place) else { return };
+                let Some(connection) = self.get(key) else { return };
                 connection.session = Some(session);
                 let is_gone = connection.gone;
                 match progress {
                     Some(Some(progress)) if !is_gone => {
-                        self.handle_progress(place, progress, &mut replies)
+                        self.handle_progress(key, progress, &mut replies)
                     }
-                    Some(None) if !is_gone => self.fail(place),
+                    Some(None) if !is_gone => self.fail(key),
                     progress => {
                         // The client's writes must still be synced, although no reply waits for
                         // them.
-                        self.held.extend(progress.flatten().map(|progress| (progress.wait, place)));
-                        self.close(place);
+                        self.held.extend(progress.flatten().map(|progress| (progress.wait, key)));
+                        self.close(key);
                     }
                 }
                 pool::recycle(replies);
@@ -291,37 +292,37 @@ impl EventLoop {
 
     /// Closes a connection. If a worker has its session, the cleanup finishes when the session is
     /// returned.
-    fn close(&mut self, place: Place) {
+    fn close(&mut self, key: ConnectionKey) {
         let is_over = self.stop.is_some_and(|end| end <= Instant::now());
-        let Some(connection) = self.get(place) else { return };
+        let Some(connection) = self.get(key) else { return };
         if connection.session.is_none() && !is_over {
             connection.gone = true;
             connection.client.abandon();
             connection.stream.shut_down(std::net::Shutdown::Both);
             return;
         }
-        self.remove(place);
+        self.remove(key);
     }
 
     fn stop(&mut self, end: Instant) {
         self.stop = Some(end);
         self.listeners.clear();
-        let places: Vec<Place> = self.connections.iter().map(|(_, c)| c.place).collect();
-        for place in places {
-            if let Some(connection) = self.get(place) {
+        let keys: Vec<ConnectionKey> = self.connections.iter().map(|(_, c)| c.key).collect();
+        for key in keys {
+            if let Some(connection) = self.get(key) {
                 connection.ending = true;
                 if matches!(connection.state, State::Open | State::Blocked(_) | State::ShuttingDown)
                 {
-                    self.finish(place);
+                    self.finish(key);
                 }
             }
         }
     }
 
-    fn execute(&mut self, place: Place, bytes: &[u8]) {
+    fn execute(&mut self, key: ConnectionKey, bytes: &[u8]) {
         let server = Arc::clone(&self.server);
         let mut replies = std::mem::take(&mut self.replies);
-        let Some(connection) = self.get(place) else { return };
+        let Some(connection) = self.get(key) else { return };
         let Some(session) = &mut connection.session else { return };
         (connection.mail, connection.woken, connection.deadlock_at) = (false, false, None);
         connection.executed += bytes.len();
@@ -332,9 +333,9 @@ impl EventLoop {
                     connection.fill_in(&mut replies, &lent, is_due);
                 }
                 self.load.add(progress.exclusive);
-                self.handle_progress(place, progress, &mut replies);
+                self.handle_progress(key, progress, &mut replies);
             }
-            None => self.close(place),
+            None => self.close(key),
         }
         replies.clear();
         if replies.capacity() <= MAX_KEPT_REPLY_BYTES {
@@ -346,25 +347,25 @@ impl EventLoop {
 
     /// Sets a timer for the connection's deadline. Usually an earlier timer exists already, and
     /// sets the next one when it fires, so there are hardly more timers than connections.
-    fn set_timer(&mut self, place: Place) {
-        let Some(connection) = find(&mut self.connections, place) else { return };
+    fn set_timer(&mut self, key: ConnectionKey) {
+        let Some(connection) = find(&mut self.connections, key) else { return };
         if let Some(end) = connection.deadline()
             && connection.timer.is_none_or(|timer| end < timer)
         {
             connection.timer = Some(end);
-            self.timers.add(end, place);
+            self.timers.add(end, key);
         }
     }
 
     fn fire_timers(&mut self) {
         let now = Instant::now();
-        while let Some((at, place)) = self.timers.take(now) {
-            let Some(connection) = self.get(place) else { continue };
+        while let Some((at, key)) = self.timers.take(now) {
+            let Some(connection) = self.get(key) else { continue };
             if connection.timer == Some(at) {
                 connection.timer = None;
             }
             if connection.deadline().is_none_or(|end| end > now) {
-                self.set_timer(place);
+                self.set_timer(key);
                 continue;
             }
             match (connection.state, &connection.session) {
@@ -376,7 +377,7 @@ impl EventLoop {
                 }
                 (State::Asleep(_), _) => {
                     connection.state = State::Runnable;
-                    self.schedule(place);
+                    self.schedule(key);
                 }
                 _ => {
                     connection.client.log_disconnect(if connection.is_authenticated() {
@@ -384,19 +385,19 @@ impl EventLoop {
                     } else {
                         "it is not reading replies, and has not authenticated"
                     });
-                    self.close(place);
+                    self.close(key);
                 }
             }
         }
         if self.stop.is_some_and(|end| end <= now) {
-            let places: Vec<Place> = self.connections.iter().map(|(_, c)| c.place).collect();
-            places.into_iter().for_each(|place| self.close(place));
+            let keys: Vec<ConnectionKey> = self.connections.iter().map(|(_, c)| c.key).collect();
+            keys.into_iter().for_each(|key| self.close(key));
         }
     }
 }
 
-fn find(connections: &mut Slab<Connection>, place: Place) -> Option<&mut Connection> {
-    connections.get_mut(place.slot).filter(|connection| connection.place == place)
+fn find(connections: &mut Slab<Connection>, key: ConnectionKey) -> Option<&mut Connection> {
+    connections.get_mut(key.slot).filter(|connection| connection.key == key)
 }
 
 /// Runs commands. Returns `None` after a panic, which leaves the session unusable.

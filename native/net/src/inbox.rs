@@ -18,7 +18,7 @@ use crate::stream::Stream;
 /// Identifies a connection within its event loop. The client id detects that a slot has been
 /// reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct ConnectionKey {
     pub slot: usize,
     pub id: u64,
 }
@@ -32,13 +32,13 @@ pub(crate) enum LoopEvent {
     /// A client to serve, either new or moved from another thread.
     Connected(Box<Connection>),
     /// There are messages for a client.
-    Mail(Place),
+    Mail(ConnectionKey),
     /// The event that a client's command waits for may have happened.
-    Woken(Place),
+    Woken(ConnectionKey),
     /// A client must be disconnected, whatever its state.
-    Dismissed(Place),
+    Dismissed(ConnectionKey),
     /// A worker has finished a long command.
-    Returned(Place, Box<Returned>),
+    Returned(ConnectionKey, Box<Returned>),
     /// More of the log is durable, it has failed, or the store has been reopened.
     Synced,
     /// The server is stopping. Clients are closed as soon as their command is done, and at this
@@ -122,21 +122,21 @@ pub(crate) fn loads(inboxes: &[Arc<Inbox>], now: Instant) -> Vec<Option<Load>> {
 }
 
 /// A client's current event loop and slot, which other threads need to send events for it.
-pub(crate) struct Address(Mutex<Option<(Arc<Inbox>, Place)>>);
+pub(crate) struct Address(Mutex<Option<(Arc<Inbox>, ConnectionKey)>>);
 
 impl Address {
     pub(crate) fn unknown() -> Arc<Address> {
         Arc::new(Address(Mutex::new(None)))
     }
 
-    pub(crate) fn set(&self, inbox: &Arc<Inbox>, place: Place) {
-        *self.0.lock() = Some((Arc::clone(inbox), place));
+    pub(crate) fn set(&self, inbox: &Arc<Inbox>, key: ConnectionKey) {
+        *self.0.lock() = Some((Arc::clone(inbox), key));
     }
 
     /// Sends an event for the client.
-    pub(crate) fn push(&self, events: impl FnOnce(Place) -> LoopEvent) {
-        if let Some((inbox, place)) = &*self.0.lock() {
-            inbox.push(events(*place));
+    pub(crate) fn push(&self, events: impl FnOnce(ConnectionKey) -> LoopEvent) {
+        if let Some((inbox, key)) = &*self.0.lock() {
+            inbox.push(events(*key));
         }
     }
 }

@@ -4,15 +4,15 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::{Duration, Instant};
 
-use crate::inbox::Place;
+use crate::inbox::ConnectionKey;
 
 /// A min-heap of deadlines. Timers cannot be cancelled, so obsolete ones still fire.
 #[derive(Default)]
 pub(crate) struct Timers(BinaryHeap<Reverse<(Instant, usize, u64)>>);
 
 impl Timers {
-    pub(crate) fn add(&mut self, at: Instant, place: Place) {
-        self.0.push(Reverse((at, place.slot, place.id)));
+    pub(crate) fn add(&mut self, at: Instant, key: ConnectionKey) {
+        self.0.push(Reverse((at, key.slot, key.id)));
     }
 
     /// The time until the next timer, if there is one.
@@ -21,11 +21,11 @@ impl Timers {
     }
 
     /// Removes and returns a timer that is due.
-    pub(crate) fn take(&mut self, now: Instant) -> Option<(Instant, Place)> {
+    pub(crate) fn take(&mut self, now: Instant) -> Option<(Instant, ConnectionKey)> {
         let Reverse((at, ..)) = self.0.peek()?;
         if *at > now {
             return None;
         }
-        self.0.pop().map(|Reverse((at, slot, id))| (at, Place { slot, id }))
+        self.0.pop().map(|Reverse((at, slot, id))| (at, ConnectionKey { slot, id }))
     }
 }

@@ -11,7 +11,7 @@ use mio::{Interest, Token};
 use super::{EventLoop, FIRST_LISTENER, MAX_LISTENERS};
 use crate::balance::pick_thread;
 use crate::connection::{Connection, State};
-use crate::inbox::{Inbox, LoopEvent, Place, loads};
+use crate::inbox::{ConnectionKey, Inbox, LoopEvent, loads};
 use crate::listener::{ACCEPT_RETRY, Listener};
 use crate::relay::{Forwarded, Relay};
 use crate::stream::Stream;
@@ -101,8 +101,8 @@ impl EventLoop {
         }
         let entry = self.connections.vacant_entry();
         let slot = entry.key();
-        let place = Place { slot, id: connection.place.id };
-        connection.place = place;
+        let key = ConnectionKey { slot, id: connection.key.id };
+        connection.key = key;
         let file = connection.stream.fd();
         if self
             .poll
@@ -113,11 +113,11 @@ impl EventLoop {
             // Registration failed for lack of memory. Dropping the connection closes it.
             return;
         }
-        connection.address.set(&self.inbox, place);
+        connection.address.set(&self.inbox, key);
         // Check for input, and for messages that arrived before the address was set.
         (connection.mail, connection.stream.readable) = (true, true);
         (connection.state, connection.timer, connection.scheduled) = (State::Runnable, None, false);
         entry.insert(connection);
-        self.schedule(place);
+        self.schedule(key);
     }
 }

@@ -8,76 +8,76 @@ use mio::event::Event;
 use super::{EventLoop, find};
 use crate::byte_queue::ByteQueue;
 use crate::connection::{Connection, State};
-use crate::inbox::Place;
+use crate::inbox::ConnectionKey;
 use crate::relay::INTRODUCED;
 
 impl EventLoop {
     pub(super) fn note_event(&mut self, event: &Event) {
         let Some(connection) = self.connections.get_mut(event.token().0) else { return };
-        let place = connection.place;
+        let key = connection.key;
         connection.stream.note(event);
         // If the client is ready for commands, those that arrived before the reset are still
         // executed.
         if event.is_error() && !matches!(connection.state, State::Open | State::Runnable) {
-            return self.close(place);
+            return self.close(key);
         }
         if connection.awaits_writable && (event.is_writable() || event.is_error()) {
-            self.flush(place);
+            self.flush(key);
         }
-        self.note_hang_up(place);
-        self.advance(place);
+        self.note_hang_up(key);
+        self.advance(key);
     }
 
     /// Ensures that a client that has hung up while waiting does not consume a job from a queue.
-    pub(super) fn note_hang_up(&mut self, place: Place) {
-        let Some(connection) = self.get(place).filter(|it| it.stream.hung_up) else { return };
+    pub(super) fn note_hang_up(&mut self, key: ConnectionKey) {
+        let Some(connection) = self.get(key).filter(|it| it.stream.hung_up) else { return };
         let waits = matches!(connection.state, State::OnWorker | State::Waiting | State::Asleep(_));
         if waits || connection.client.is_blocked() {
             connection.client.abandon();
         }
         if matches!(connection.state, State::Blocked(_)) {
-            self.finish(place);
+            self.finish(key);
         }
     }
 
     /// Gives a client its turn: one read, or one call of the executor.
-    pub(super) fn advance(&mut self, place: Place) {
-        let Some(connection) = find(&mut self.connections, place) else { return };
+    pub(super) fn advance(&mut self, key: ConnectionKey) {
+        let Some(connection) = find(&mut self.connections, key) else { return };
         match connection.state {
             State::Open | State::Runnable if connection.is_stalled(&self.server) => {
-                self.read_ahead(place);
+                self.read_ahead(key);
             }
-            State::Open => self.read(place),
-            State::Runnable => self.execute(place, b""),
-            State::Closing => self.read_ahead(place),
+            State::Open => self.read(key),
+            State::Runnable => self.execute(key, b""),
+            State::Closing => self.read_ahead(key),
             // The end of the stream is only seen after the input that precedes it has been read.
-            _ if connection.client.is_blocked() => self.read_ahead(place),
+            _ if connection.client.is_blocked() => self.read_ahead(key),
             // The wait ends without further input. Meanwhile the socket applies backpressure.
             _ => {}
         }
     }
 
     /// Executes the next chunk of input.
-    fn read(&mut self, place: Place) {
-        let Some(connection) = find(&mut self.connections, place) else { return };
+    fn read(&mut self, key: ConnectionKey) {
+        let Some(connection) = find(&mut self.connections, key) else { return };
         if let Some(chunk) = connection.backlog.pop() {
             connection.note_buffers(&self.server);
-            return self.execute(place, &chunk);
+            return self.execute(key, &chunk);
         }
         if connection.stream.ended {
-            return self.finish(place);
+            return self.finish(key);
         }
         if !connection.stream.readable {
             return;
         }
         let mut buffers = std::mem::take(&mut self.buffers);
         match connection.stream.read(&mut buffers) {
-            Err(_) => self.close(place),
-            Ok([]) => self.schedule_if_ready(place),
+            Err(_) => self.close(key),
+            Ok([]) => self.schedule_if_ready(key),
             Ok(input) => match skip_introduction(&self.server, connection, input) {
-                Some(commands) => self.execute(place, commands),
+                Some(commands) => self.execute(key, commands),
                 None => {
-                    self.remove(place);
+                    self.remove(key);
                 }
             },
         }
@@ -86,8 +86,8 @@ impl EventLoop {
 
     /// Reads input that cannot be executed yet. Many clients send a whole pipeline before they
     /// read the first reply, and would wait for us while we wait for them.
-    fn read_ahead(&mut self, place: Place) {
-        let Some(connection) = find(&mut self.connections, place) else { return };
+    fn read_ahead(&mut self, key: ConnectionKey) {
+        let Some(connection) = find(&mut self.connections, key) else { return };
         if !connection.stream.readable {
             return;
         }
@@ -97,15 +97,15 @@ impl EventLoop {
             if is_full && connection.client.is_blocked() {
                 let reason = "it is blocked, and its input exceeds client-query-buffer-limit";
                 connection.client.log_disconnect(reason);
-                return self.close(place);
+                return self.close(key);
             }
             if !connection.output.is_empty() && connection.deadlock_at.is_none() {
                 connection.deadlock_at = Instant::now().checked_add(self.options.send_timeout);
             }
-            return self.set_timer(place);
+            return self.set_timer(key);
         }
         let Ok(input) = connection.stream.read(&mut self.buffers) else {
-            return self.close(place);
+            return self.close(key);
         };
         if is_closing {
             connection.backlog = ByteQueue::default();
@@ -116,14 +116,14 @@ impl EventLoop {
         connection.client.note_activity();
         connection.note_buffers(&self.server);
         if connection.stream.readable {
-            self.schedule(place);
+            self.schedule(key);
         }
-        self.note_hang_up(place);
+        self.note_hang_up(key);
     }
 
     /// Schedules the client again if it has work to do.
-    pub(super) fn schedule_if_ready(&mut self, place: Place) {
-        let Some(connection) = self.get(place) else { return };
+    pub(super) fn schedule_if_ready(&mut self, key: ConnectionKey) {
+        let Some(connection) = self.get(key) else { return };
         let Connection { stream, backlog, client, .. } = connection;
         let is_ready = match connection.state {
             State::Runnable => true,
@@ -132,7 +132,7 @@ impl EventLoop {
             _ => stream.readable && client.is_blocked(),
         };
         if is_ready {
-            self.schedule(place);
+            self.schedule(key);
         }
     }
 }

@@ -8,15 +8,15 @@ use ferric_server::{Control, Next};
 
 use super::{EventLoop, find, unless_panicked};
 use crate::connection::State;
-use crate::inbox::{LoopEvent, Place, Returned};
+use crate::inbox::{ConnectionKey, LoopEvent, Returned};
 
 impl EventLoop {
     /// Registers a wake-up for the event that the command waits for.
-    pub(super) fn register_wakeup(&mut self, place: Place, next: &Next, missing: Missing) {
+    pub(super) fn register_wakeup(&mut self, key: ConnectionKey, next: &Next, missing: Missing) {
         let inbox = Arc::clone(&self.inbox);
-        let wake = move || inbox.push(LoopEvent::Woken(place));
+        let wake = move || inbox.push(LoopEvent::Woken(key));
         let engine = self.server.engine();
-        let session = self.connections.get(place.slot).and_then(|c| c.session.as_ref());
+        let session = self.connections.get(key.slot).and_then(|c| c.session.as_ref());
         let Some(session) = session else { return };
         let at_once = match next {
             Next::Busy => engine.wait_for_space(Box::new(move |_| wake())).is_some(),
@@ -29,17 +29,17 @@ impl EventLoop {
             _ => false,
         };
         if at_once {
-            self.inbox.push(LoopEvent::Woken(place));
+            self.inbox.push(LoopEvent::Woken(key));
         }
     }
 
     /// Resumes a client, because the event that its command waits for may have happened.
-    pub(super) fn wake(&mut self, place: Place) {
-        let Some(connection) = self.get(place) else { return };
+    pub(super) fn wake(&mut self, key: ConnectionKey) {
+        let Some(connection) = self.get(key) else { return };
         match connection.state {
             State::Waiting | State::Blocked(_) => {
                 connection.state = State::Runnable;
-                self.schedule(place);
+                self.schedule(key);
             }
             // The wake-up arrived while the replies to earlier commands are held.
             _ => connection.woken = true,
@@ -47,11 +47,11 @@ impl EventLoop {
     }
 
     /// Takes the connection's next step once its replies have been released.
-    pub(super) fn proceed(&mut self, place: Place) {
-        let Some(connection) = find(&mut self.connections, place) else { return };
+    pub(super) fn proceed(&mut self, key: ConnectionKey) {
+        let Some(connection) = find(&mut self.connections, key) else { return };
         let next = std::mem::replace(&mut connection.next, Next::Read);
         if connection.ending && matches!(next, Next::Read | Next::Control(Control::Block(_))) {
-            return self.finish(place);
+            return self.finish(key);
         }
         let after = |ms| Instant::now().checked_add(Duration::from_millis(ms));
         connection.state = match next {
@@ -60,10 +60,10 @@ impl EventLoop {
             Next::Again => State::Runnable,
             // The command is classified as long again after the client has read some replies.
             Next::Long if connection.is_stalled(&self.server) => State::Runnable,
-            Next::Long => return self.run_on_worker(place),
+            Next::Long => return self.run_on_worker(key),
             Next::Busy | Next::Cold | Next::Waiting if connection.woken => State::Runnable,
             Next::Busy | Next::Cold | Next::Waiting => State::Waiting,
-            Next::Control(Control::Close) => return self.finish(place),
+            Next::Control(Control::Close) => return self.finish(key),
             Next::Control(Control::Block(_)) if connection.woken || connection.mail => {
                 State::Runnable
             }
@@ -74,17 +74,17 @@ impl EventLoop {
                 State::ShuttingDown
             }
         };
-        self.note_hang_up(place);
-        self.set_timer(place);
-        self.schedule_if_ready(place);
+        self.note_hang_up(key);
+        self.set_timer(key);
+        self.schedule_if_ready(key);
     }
 
     /// Passes the next command to a worker.
-    pub(super) fn run_on_worker(&mut self, place: Place) {
-        let Some(connection) = self.get(place) else { return };
+    pub(super) fn run_on_worker(&mut self, key: ConnectionKey) {
+        let Some(connection) = self.get(key) else { return };
         connection.state = State::OnWorker;
         let Some(mut session) = connection.session.take() else { return };
-        self.note_hang_up(place);
+        self.note_hang_up(key);
         let (server, host) = (Arc::clone(&self.server), Arc::clone(&self.host));
         let inbox = Arc::clone(&self.inbox);
         self.workers.run(move || {
@@ -93,7 +93,7 @@ impl EventLoop {
                 unless_panicked(|| server.execute(&mut session, b"", &mut replies, true));
             host.after_commands();
             inbox.push(LoopEvent::Returned(
-                place,
+                key,
                 Box::new(Returned { server, session, replies, progress }),
             ));
         });

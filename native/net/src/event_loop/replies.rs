@@ -10,7 +10,7 @@ use mio::{Interest, Token};
 
 use super::{EventLoop, find};
 use crate::connection::State;
-use crate::inbox::{LoopEvent, Place};
+use crate::inbox::{ConnectionKey, LoopEvent};
 
 /// The number of syncs left to the log's own thread after a sync on this thread delayed a client
 /// that needed none.
@@ -28,55 +28,55 @@ impl EventLoop {
     /// waits.
     pub(super) fn handle_progress(
         &mut self,
-        place: Place,
+        key: ConnectionKey,
         progress: Progress,
         replies: &mut Vec<u8>,
     ) {
         let Progress { wait, next, missing, took, .. } = progress;
-        self.register_wakeup(place, &next, missing);
+        self.register_wakeup(key, &next, missing);
         let durable = wait == 0 || self.server.engine().is_durable(wait);
         if durable && self.has_synced && !replies.is_empty() {
             // This reply could have been sent while this thread waited for the disk.
             self.delegated_syncs = DELEGATED_SYNCS;
         }
-        let Some(connection) = self.get(place) else { return };
+        let Some(connection) = self.get(key) else { return };
         connection.next = next;
         if connection.stream.hung_up && connection.client.is_blocked() {
             connection.client.abandon();
         }
         if durable {
-            return self.send(place, replies);
+            return self.send(key, replies);
         }
         connection.held = std::mem::take(replies);
         connection.state = State::Held;
-        self.held.push((wait, place));
+        self.held.push((wait, key));
         self.held_work += took;
-        self.schedule_if_ready(place);
+        self.schedule_if_ready(key);
     }
 
     /// Sends replies that no longer wait for the log, then takes the client's next step.
-    fn send(&mut self, place: Place, replies: &mut Vec<u8>) {
-        let Some(connection) = self.get(place) else { return };
+    fn send(&mut self, key: ConnectionKey, replies: &mut Vec<u8>) {
+        let Some(connection) = self.get(key) else { return };
         if connection.send(replies).is_err() {
-            return self.close(place);
+            return self.close(key);
         }
-        self.note_output(place);
-        self.proceed(place);
+        self.note_output(key);
+        self.proceed(key);
     }
 
     /// Sends more of what the socket had no space for.
-    pub(super) fn flush(&mut self, place: Place) {
-        let Some(connection) = self.get(place) else { return };
+    pub(super) fn flush(&mut self, key: ConnectionKey) {
+        let Some(connection) = self.get(key) else { return };
         let is_broken = connection.flush().is_err();
         if is_broken || (connection.state == State::Closing && !connection.has_output()) {
-            return self.close(place);
+            return self.close(key);
         }
-        self.note_output(place);
+        self.note_output(key);
     }
 
     /// Accounts for queued output, and watches the socket for writability while there is any.
-    fn note_output(&mut self, place: Place) {
-        let Some(connection) = find(&mut self.connections, place) else { return };
+    fn note_output(&mut self, key: ConnectionKey) {
+        let Some(connection) = find(&mut self.connections, key) else { return };
         let has_output = connection.has_output();
         if has_output || connection.awaits_writable {
             connection.note_buffers(&self.server);
@@ -84,23 +84,23 @@ impl EventLoop {
         if has_output != std::mem::replace(&mut connection.awaits_writable, has_output) {
             let interest = if has_output { BOTH } else { Interest::READABLE };
             let mut source = SourceFd(&connection.stream.fd());
-            if self.poll.registry().reregister(&mut source, Token(place.slot), interest).is_err() {
-                self.close(place);
+            if self.poll.registry().reregister(&mut source, Token(key.slot), interest).is_err() {
+                self.close(key);
             }
         }
     }
 
     /// Executes nothing more for a client, and closes its connection when its output is sent.
-    pub(super) fn finish(&mut self, place: Place) {
-        let Some(connection) = self.get(place) else { return };
+    pub(super) fn finish(&mut self, key: ConnectionKey) {
+        let Some(connection) = self.get(key) else { return };
         if !connection.has_output() {
-            return self.close(place);
+            return self.close(key);
         }
         connection.state = State::Closing;
         connection.client.abandon();
         connection.client.note_draining();
-        self.note_output(place);
-        self.schedule_if_ready(place);
+        self.note_output(key);
+        self.schedule_if_ready(key);
     }
 
     /// Starts a sync in mid-round if enough work is held. Call after each client, with the number
@@ -136,10 +136,10 @@ impl EventLoop {
             .into_iter()
             .partition(|(position, _)| engine.is_durable(*position));
         self.held = waiting;
-        for (_, place) in due {
-            if let Some(connection) = self.get(place).filter(|it| it.state == State::Held) {
+        for (_, key) in due {
+            if let Some(connection) = self.get(key).filter(|it| it.state == State::Held) {
                 let mut replies = std::mem::take(&mut connection.held);
-                self.send(place, &mut replies);
+                self.send(key, &mut replies);
                 pool::recycle(replies);
             }
         }
@@ -162,18 +162,18 @@ impl EventLoop {
     }
 
     fn fail_held(&mut self) {
-        std::mem::take(&mut self.held).into_iter().for_each(|(_, place)| self.fail(place));
+        std::mem::take(&mut self.held).into_iter().for_each(|(_, key)| self.fail(key));
     }
 
     /// Handles a client whose held replies the log will never confirm. Reads are retried on the
     /// next leader. Otherwise the connection is closed.
-    pub(super) fn fail(&mut self, place: Place) {
-        let Some(connection) = find(&mut self.connections, place) else { return };
+    pub(super) fn fail(&mut self, key: ConnectionKey) {
+        let Some(connection) = find(&mut self.connections, key) else { return };
         if !connection.session.as_mut().is_some_and(|session| self.server.retry_reads(session)) {
-            return self.close(place);
+            return self.close(key);
         }
         (connection.held, connection.state) = (Vec::new(), State::Runnable);
-        self.schedule(place);
+        self.schedule(key);
     }
 
     /// Switches to the latest opening of the store, in which earlier log positions are meaningless.
