@@ -53,7 +53,7 @@ pub trait Caller {
 /// A command's request to block until a key changes.
 pub struct BlockRequest<'a> {
     /// The command to run when a key has changed.
-    pub words: Args<'a>,
+    pub args: Args<'a>,
     /// The keys to wait for.
     pub keys: Args<'a>,
     /// The kind of value to wait for.
@@ -72,9 +72,9 @@ pub struct BlockRequest<'a> {
 
 impl<'a> BlockRequest<'a> {
     /// A request to wait until any of `keys` holds a value of `kind`.
-    pub fn new(words: Args<'a>, keys: Args<'a>, kind: Kind, timeout_ms: u64) -> BlockRequest<'a> {
+    pub fn new(args: Args<'a>, keys: Args<'a>, kind: Kind, timeout_ms: u64) -> BlockRequest<'a> {
         let (of_group, expires_in_ms, timeout_reply) = (false, None, TimeoutReply::Nil);
-        BlockRequest { words, keys, kind, timeout_ms, of_group, expires_in_ms, timeout_reply }
+        BlockRequest { args, keys, kind, timeout_ms, of_group, expires_in_ms, timeout_reply }
     }
 }
 

@@ -88,6 +88,6 @@ fn parse_timeout(now_ms: u64, word: &[u8]) -> Result<u64, Fault> {
 }
 
 /// A block request without keys, so that no key change ends the wait.
-fn request(words: Args<'_>, timeout_ms: u64, timeout_reply: TimeoutReply) -> BlockRequest<'_> {
-    BlockRequest { timeout_reply, ..BlockRequest::new(words, &[], Kind::String, timeout_ms) }
+fn request(args: Args<'_>, timeout_ms: u64, timeout_reply: TimeoutReply) -> BlockRequest<'_> {
+    BlockRequest { timeout_reply, ..BlockRequest::new(args, &[], Kind::String, timeout_ms) }
 }

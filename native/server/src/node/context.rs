@@ -59,7 +59,7 @@ impl Caller for Invocation<'_> {
         let Some(call) = self.session.running.once.call.take() else {
             return self.session.wait(self.entry, request);
         };
-        self.session.wait(call.entry, BlockRequest { words: &call.words(), ..request })
+        self.session.wait(call.entry, BlockRequest { args: &call.args(), ..request })
     }
 
     fn is_replaying(&self) -> bool {

@@ -66,8 +66,8 @@ fn put_entries(ctx: &mut Context<'_, '_>, entries: Vec<Arc<SlowLogEntry>>) -> Ou
         for number in [entry.id, entry.at_us / 1_000_000, entry.micros] {
             ctx.reply.integer(i64::try_from(number).unwrap_or(i64::MAX));
         }
-        ctx.reply.array(entry.words.len());
-        entry.words.iter().for_each(|arg| ctx.reply.bulk(arg));
+        ctx.reply.array(entry.args.len());
+        entry.args.iter().for_each(|arg| ctx.reply.bulk(arg));
         ctx.reply.bulk_str(&entry.address);
         ctx.reply.bulk_str(&entry.name);
     }

@@ -42,7 +42,7 @@ impl Batch<'_> {
     #[cold]
     pub(super) fn missing_of_resumed(&mut self) -> Missing {
         match self.session.resuming() {
-            Some(waiter) => self.missing_of_command(&waiter.command.words()),
+            Some(waiter) => self.missing_of_command(&waiter.command.args()),
             None => Missing::default(),
         }
     }

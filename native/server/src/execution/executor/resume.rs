@@ -80,9 +80,9 @@ impl Batch<'_> {
         (self.needs_lease, self.session.forward.generation) = (true, self.server.generation());
         self.unrepeatable += 1;
         let mark = self.reply.len();
-        let (entry, words) = (waiter.command.entry, waiter.command.words());
-        let ran = match self.server.permit(self.session, entry, &words, CallOrigin::Top) {
-            Ok(()) => self.execute(entry, &words),
+        let (entry, args) = (waiter.command.entry, waiter.command.args());
+        let ran = match self.server.permit(self.session, entry, &args, CallOrigin::Top) {
+            Ok(()) => self.execute(entry, &args),
             // The user's rules have changed since the command blocked.
             Err(text) => {
                 self.refuse(Refusal { index: Some(entry.index), text });
@@ -116,7 +116,7 @@ impl Batch<'_> {
                 self.reply.integer(self.server.replicas_with(position));
             }
             TimeoutReply::NoChanges => {
-                feed::reply_without_events(&mut self.reply, waiter.command.words()[1])
+                feed::reply_without_events(&mut self.reply, waiter.command.args()[1])
             }
             TimeoutReply::Nil => self.reply.null_array(),
         }

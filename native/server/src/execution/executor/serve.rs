@@ -135,9 +135,9 @@ impl Batch<'_> {
             Session::on_behalf_of((server.clients(), server.blocked()), waiter, name)
         };
         let mut reply = Encoder::with_buffer(Vec::new(), waiter.protocol);
-        let (entry, words) = (waiter.command.entry, waiter.command.words());
+        let (entry, args) = (waiter.command.entry, waiter.command.args());
         // The user's rules may have changed since the command blocked.
-        if let Err(text) = self.server.permit(&session, entry, &words, CallOrigin::Top) {
+        if let Err(text) = self.server.permit(&session, entry, &args, CallOrigin::Top) {
             reply.error_bytes(&text);
             return Ok(reply.into_inner());
         }
@@ -153,7 +153,7 @@ impl Batch<'_> {
         };
         let (server, functions) = (self.server, self.functions);
         let mut invocation = Invocation { server, session: &mut session, entry, functions };
-        if let Err(fault) = nested(&mut env.of(&mut invocation), entry, &words) {
+        if let Err(fault) = nested(&mut env.of(&mut invocation), entry, &args) {
             self.events.truncate(noted);
             return Err(fault);
         }

@@ -48,7 +48,7 @@ impl Server {
         session.forward.reads = None;
         if !leads && let Some(waiter) = session.resuming() {
             let mut command = Vec::new();
-            encode(&mut command, &waiter.command.words());
+            encode(&mut command, &waiter.command.args());
             session.resume(None);
             session.return_to_input(command, waiter.silent, Wait::of(&waiter));
         }

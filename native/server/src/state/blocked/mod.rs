@@ -279,7 +279,7 @@ impl Blocked {
             client,
             db,
             protocol,
-            command: Queued::new(entry, request.words),
+            command: Queued::new(entry, request.args),
             seed,
             kind: request.kind,
             deadline_ms,

@@ -169,9 +169,9 @@ mod tests {
     fn monitors_see_a_transaction_once_it_is_run() {
         let lines =
             shown(&mut Fixture::new(), &["multi", "set a b", "exec", "multi", "get a", "discard"]);
-        let words: Vec<&str> =
+        let args: Vec<&str> =
             lines.iter().map(|line| line.split('"').nth(1).expect("a word")).collect();
-        assert_eq!(words, ["multi", "set", "exec", "multi", "discard"]);
+        assert_eq!(args, ["multi", "set", "exec", "multi", "discard"]);
     }
 
     #[test]
@@ -213,15 +213,14 @@ mod tests {
         fixture.run(&format!("GET {}", "k".repeat(130)));
         fixture.run("CONFIG SET slowlog-log-slower-than -1");
         let newest = fixture.server.observation().slowlog.newest(9);
-        let words = |at: usize| {
-            let words: Vec<_> =
-                newest[at].words.iter().map(|w| String::from_utf8_lossy(w)).collect();
-            words.join(" ")
+        let args = |at: usize| {
+            let args: Vec<_> = newest[at].args.iter().map(|w| String::from_utf8_lossy(w)).collect();
+            args.join(" ")
         };
         assert_eq!(newest.iter().map(|slow| slow.id).collect::<Vec<_>>(), [3, 2, 1]);
-        assert_eq!(words(0), format!("GET {}... (2 more bytes)", "k".repeat(128)));
-        assert_eq!(words(1), format!("SADD s {}... (11 more arguments)", "x ".repeat(29)));
-        assert_eq!(words(2), "CONFIG SET requirepass (redacted)");
+        assert_eq!(args(0), format!("GET {}... (2 more bytes)", "k".repeat(128)));
+        assert_eq!(args(1), format!("SADD s {}... (11 more arguments)", "x ".repeat(29)));
+        assert_eq!(args(2), "CONFIG SET requirepass (redacted)");
         assert_eq!(newest[0].address, "127.0.0.1:5555");
     }
 }

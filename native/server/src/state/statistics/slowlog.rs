@@ -26,7 +26,7 @@ pub struct SlowLogEntry {
     /// The name of the command, as in the command table.
     pub command: String,
     /// The command's arguments, truncated.
-    pub words: Vec<Box<[u8]>>,
+    pub args: Vec<Box<[u8]>>,
     /// The client's address.
     pub address: String,
     /// The client's name.
@@ -55,7 +55,7 @@ impl SlowLog {
         at_us: u64,
         limit: usize,
     ) {
-        let (command, words) = (entry.full_name.clone(), shortened(entry, args));
+        let (command, args) = (entry.full_name.clone(), shortened(entry, args));
         let (address, name) = (client.address(), client.identity.lock().name.clone());
         let mut kept = self.kept.lock();
         let id = kept.next_id;
@@ -65,7 +65,7 @@ impl SlowLog {
             at_us,
             micros,
             command,
-            words,
+            args,
             address,
             name,
         }));
@@ -99,10 +99,10 @@ fn shortened(entry: &CommandEntry, args: Args<'_>) -> Vec<Box<[u8]>> {
         }
         arg => (*arg).into(),
     };
-    let mut words: Vec<Box<[u8]>> = args.iter().take(shown).enumerate().map(arg).collect();
+    let mut kept: Vec<Box<[u8]>> = args.iter().take(shown).enumerate().map(arg).collect();
     if shown < args.len() {
         let rest = format!("... ({} more arguments)", args.len() - shown);
-        words.push(rest.into_bytes().into());
+        kept.push(rest.into_bytes().into());
     }
-    words
+    kept
 }

@@ -46,19 +46,19 @@ impl Queued {
         Queued { entry, text, ends: args.iter().scan(0, end).collect() }
     }
 
-    pub(crate) fn words(&self) -> QueuedArgs<'_> {
+    pub(crate) fn args(&self) -> QueuedArgs<'_> {
         split_arguments(&self.text, 0, &self.ends)
     }
 }
 
 /// Splits a text into arguments at `ends`. The first one begins at `start`.
 fn split_arguments<'t>(text: &'t [u8], mut start: usize, ends: &[usize]) -> QueuedArgs<'t> {
-    let mut words = QueuedArgs::with_capacity(ends.len());
+    let mut args = QueuedArgs::with_capacity(ends.len());
     for &end in ends {
-        words.push(&text[start..end]);
+        args.push(&text[start..end]);
         start = end;
     }
-    words
+    args
 }
 
 impl Multi {
@@ -112,9 +112,9 @@ impl Multi {
         let (mut first, mut start) = (0, 0);
         self.commands.iter().map(move |&(entry, end)| {
             let ends = &self.ends[first..end];
-            let words = split_arguments(&self.text, start, ends);
+            let args = split_arguments(&self.text, start, ends);
             (first, start) = (end, ends.last().copied().unwrap_or(start));
-            (entry, words)
+            (entry, args)
         })
     }
 

@@ -345,7 +345,7 @@ impl Inbound {
             Next::Control(Control::Block(ms)) => {
                 let mut command = Vec::new();
                 let waiter = session.blocked();
-                waiter.inspect(|waiter| encode(&mut command, &waiter.command.words()));
+                waiter.inspect(|waiter| encode(&mut command, &waiter.command.args()));
                 blocked = Some((command, waiter.map(|waiter| Wait::of(waiter))));
                 (stream.state, timeout_ms) = (State::Blocked, ms);
                 session.on_unblocked(Box::new(wake)).is_some()
