@@ -66,54 +66,54 @@ pub(crate) struct Goal<'g> {
 /// The inputs of the next round; empty if nothing is worth it. Segments in `excluded` are
 /// excluded.
 pub(super) fn choose(
-    survey: &SegmentStats,
+    stats: &SegmentStats,
     goal: &Goal<'_>,
     excluded: &HashSet<u64>,
 ) -> Vec<SegmentInfo> {
-    let is_usable = |known: &SegmentInfo| is_usable(survey, goal, excluded, known);
-    let usable: Vec<SegmentInfo> = survey.known.iter().copied().filter(is_usable).collect();
-    let round = |candidates| limited(survey, goal.copy.0, candidates);
+    let is_usable = |known: &SegmentInfo| is_usable(stats, goal, excluded, known);
+    let usable: Vec<SegmentInfo> = stats.known.iter().copied().filter(is_usable).collect();
+    let round = |candidates| limited(stats, goal.copy.0, candidates);
     let (chosen, is_blocked) = match goal.effort {
         Effort::Tight { min_garbage, is_blocked, .. } => {
-            (by_garbage(survey, &usable, min_garbage, is_blocked), is_blocked)
+            (by_garbage(stats, &usable, min_garbage, is_blocked), is_blocked)
         }
-        Effort::Demote(bytes) => return round(coldest_of_log(survey, &usable, bytes)),
-        effort => (by_benefit(survey, &usable, effort), false),
+        Effort::Demote(bytes) => return round(coldest_of_log(stats, &usable, bytes)),
+        effort => (by_benefit(stats, &usable, effort), false),
     };
     if !chosen.is_empty() {
         return round(chosen);
     }
-    let youngest = too_many_pinned(&usable).or_else(|| worth_unpinning(survey, is_blocked));
+    let youngest = too_many_pinned(&usable).or_else(|| worth_unpinning(stats, is_blocked));
     let pinning = youngest.map(|youngest| oldest(&usable, youngest)).unwrap_or_default();
     if !pinning.is_empty() {
         return round(pinning);
     }
     // A single fragment would only be copied to another one.
-    Some(round(fragments(survey, &usable))).filter(|inputs| inputs.len() > 1).unwrap_or_default()
+    Some(round(fragments(stats, &usable))).filter(|inputs| inputs.len() > 1).unwrap_or_default()
 }
 
 /// Whether a segment may be an input, whatever that would gain.
 pub(super) fn is_usable(
-    survey: &SegmentStats,
+    stats: &SegmentStats,
     goal: &Goal<'_>,
     excluded: &HashSet<u64>,
     known: &SegmentInfo,
 ) -> bool {
     !excluded.contains(&known.number)
         && goal.only.is_none_or(|only| only.contains(&known.number))
-        && Estimate::of(survey, known).copy <= goal.copy.1
+        && Estimate::of(stats, known).copy <= goal.copy.1
         && !matches!(goal.effort, Effort::Tight { horizon, .. }
             if known.region == Region::Log && known.has_chains() && known.start >= horizon)
 }
 
 /// The segments with the most garbage first: that frees space soonest.
 fn by_garbage(
-    survey: &SegmentStats,
+    stats: &SegmentStats,
     usable: &[SegmentInfo],
     min_garbage: u64,
     is_blocked: bool,
 ) -> Vec<SegmentInfo> {
-    let scored = usable.iter().map(|known| (Estimate::of(survey, known), *known));
+    let scored = usable.iter().map(|known| (Estimate::of(stats, known), *known));
     let mut scored: Vec<(Estimate, SegmentInfo)> = scored
         .filter(|(estimate, known)| {
             // New bases can be far larger than the segment, so they are not written for a small
@@ -142,20 +142,20 @@ fn by_garbage(
 
 /// The youngest tombstone that has to stay, if writes are waiting and such tombstones take a good
 /// part of a segment and a hundredth of the store.
-fn worth_unpinning(survey: &SegmentStats, is_blocked: bool) -> Option<u64> {
+fn worth_unpinning(stats: &SegmentStats, is_blocked: bool) -> Option<u64> {
     let (mut size, mut pinned, mut youngest) = (0, 0, None);
-    for known in survey.known.iter().filter(|_| is_blocked) {
-        let estimate = Estimate::of(survey, known);
+    for known in stats.known.iter().filter(|_| is_blocked) {
+        let estimate = Estimate::of(stats, known);
         (size, pinned) = (size + estimate.size, pinned + estimate.pinned);
         youngest = youngest.max((estimate.pinned > 0).then_some(known.summary.max_sequence));
     }
-    youngest.filter(|_| pinned >= (size / 100).max(survey.segment_size / 4))
+    youngest.filter(|_| pinned >= (size / 100).max(stats.segment_size / 4))
 }
 
 /// The segments that free the most space for the least copying, weighted by age, since old data
 /// tends to stay unchanged: cost-benefit, M. Rosenblum, J. Ousterhout, "The Design and
 /// Implementation of a Log-Structured File System", ACM TOCS 10(1), 1992, §3.5.
-fn by_benefit(survey: &SegmentStats, usable: &[SegmentInfo], effort: Effort) -> Vec<SegmentInfo> {
+fn by_benefit(stats: &SegmentStats, usable: &[SegmentInfo], effort: Effort) -> Vec<SegmentInfo> {
     let min_dead = |known: &SegmentInfo| match effort {
         Effort::Everything => 0,
         // The records of chains take no memory.
@@ -167,7 +167,7 @@ fn by_benefit(survey: &SegmentStats, usable: &[SegmentInfo], effort: Effort) -> 
     let newest = usable.iter().map(|known| known.summary.max_sequence).max().unwrap_or(0);
     let mut scored: Vec<(f64, SegmentInfo)> = usable
         .iter()
-        .filter(|known| is_gainful(survey, known))
+        .filter(|known| is_gainful(stats, known))
         .map(|known| (utilisation(known), known))
         .filter(|(used, known)| (1.0 - used) * 100.0 >= min_dead(known) as f64)
         .map(|(used, known)| {
@@ -183,9 +183,9 @@ fn by_benefit(survey: &SegmentStats, usable: &[SegmentInfo], effort: Effort) -> 
 
 /// Whether compacting the segment makes it smaller. A merged segment whose garbage is tombstones
 /// that have to stay would be copied again and again.
-fn is_gainful(survey: &SegmentStats, known: &SegmentInfo) -> bool {
+fn is_gainful(stats: &SegmentStats, known: &SegmentInfo) -> bool {
     let SegmentInfo { region, summary, .. } = known;
-    let droppable = || survey.pinned_from(&[*known]) >= summary.max_sequence;
+    let droppable = || stats.pinned_from(&[*known]) >= summary.max_sequence;
     match region {
         // A log segment is copied only once, and its frames are padded.
         Region::Log => {
@@ -206,13 +206,13 @@ fn utilisation(known: &SegmentInfo) -> f64 {
 }
 
 /// Takes inputs up to the limits of a round, but at least one.
-fn limited(survey: &SegmentStats, target: u64, candidates: Vec<SegmentInfo>) -> Vec<SegmentInfo> {
-    let size = survey.segment_size;
+fn limited(stats: &SegmentStats, target: u64, candidates: Vec<SegmentInfo>) -> Vec<SegmentInfo> {
+    let size = stats.segment_size;
     let (mut copied, mut written, mut read) = (0, 0, 0);
     let fits = |known: &SegmentInfo| {
         copied += known.live.bytes;
         // A round that runs out of space halfway has used some and freed none.
-        written += Estimate::of(survey, known).worst_copy;
+        written += Estimate::of(stats, known).worst_copy;
         read += known.size();
         written <= target && copied <= MAX_COPIED * size && read <= MAX_READ * size
     };
@@ -246,9 +246,9 @@ fn oldest(usable: &[SegmentInfo], youngest: u64) -> Vec<SegmentInfo> {
 }
 
 /// Merged segments that hold little, if there are many: each costs a file.
-fn fragments(survey: &SegmentStats, usable: &[SegmentInfo]) -> Vec<SegmentInfo> {
+fn fragments(stats: &SegmentStats, usable: &[SegmentInfo]) -> Vec<SegmentInfo> {
     let small = |known: &&SegmentInfo| {
-        known.region == Region::Merged && known.size() < survey.segment_size / 4
+        known.region == Region::Merged && known.size() < stats.segment_size / 4
     };
     let fragments: Vec<SegmentInfo> = usable.iter().filter(small).copied().collect();
     if fragments.len() < MIN_FRAGMENTS { Vec::new() } else { fragments }

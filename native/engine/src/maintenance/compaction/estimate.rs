@@ -22,9 +22,9 @@ pub(super) struct Estimate {
 }
 
 impl Estimate {
-    pub(super) fn of(survey: &SegmentStats, known: &SegmentInfo) -> Estimate {
+    pub(super) fn of(stats: &SegmentStats, known: &SegmentInfo) -> Estimate {
         let SegmentInfo { summary, live, .. } = known;
-        let counted = survey.record_bytes.get(&known.number).copied();
+        let counted = stats.record_bytes.get(&known.number).copied();
         let records = counted.unwrap_or_else(|| Estimate::max_record_bytes(known));
         let part = |part: u64, whole: u64| (records as f64 * part as f64 / whole as f64) as u64;
         // Values in the read cache count with their uncompressed size, so the live bytes can exceed
@@ -33,7 +33,7 @@ impl Estimate {
             true => part(live.bytes, summary.bytes),
             false => part(live.records, summary.records).min(records),
         };
-        let is_droppable = survey.pinned_from(&[*known]) >= summary.max_sequence;
+        let is_droppable = stats.pinned_from(&[*known]) >= summary.max_sequence;
         let pinned = match is_droppable || summary.tombstones == 0 {
             true => 0,
             false if summary.tombstones + live.records == summary.records => records - needed,
@@ -45,7 +45,7 @@ impl Estimate {
         if known.region != Region::Log {
             return Estimate { size: known.size(), copy, pinned, worst_copy, gain: records - copy };
         }
-        let size = known.size().next_multiple_of(survey.segment_size);
+        let size = known.size().next_multiple_of(stats.segment_size);
         let padding = size.saturating_sub(records + 2 * BLOCK);
         // A chain goes back to the log, where it is padded again.
         let padding = if known.has_chains() && padding < size / 3 { 0 } else { padding };

@@ -222,14 +222,14 @@ impl Compactor {
         // segment statistics: in the other order, a base completed in between would have parts that
         // neither covers.
         let rewriting_from = self.core.collections.objects().rewriting_from();
-        let mut survey = SegmentStats::take(&self.core, &self.retired);
-        survey.record_bytes.clone_from(&self.record_bytes);
+        let mut stats = SegmentStats::take(&self.core, &self.retired);
+        stats.record_bytes.clone_from(&self.record_bytes);
         let is_tight = matches!(goal.effort, Effort::Tight { .. });
         let mut excluded = self.excluded();
         if goal.effort == Effort::Patient {
-            excluded.extend(self.decay.worth_waiting_for(&survey.known, time::now()));
+            excluded.extend(self.decay.worth_waiting_for(&stats.known, time::now()));
         }
-        excluded.extend(remote::left_in_bucket(&self.core, &survey, goal.effort));
+        excluded.extend(remote::left_in_bucket(&self.core, &stats, goal.effort));
         if matches!(goal.effort, Effort::Demote(_)) {
             excluded.extend(remote::bound_to_log(&self.core));
         }
@@ -239,29 +239,29 @@ impl Compactor {
                 || goal.costly.range(known.start..known.summary.end).next().is_some()
                 || goal.effort != Effort::Everything && self.is_postponed(known)
         };
-        excluded.extend(survey.known.iter().filter(must_stay).map(|known| known.number));
+        excluded.extend(stats.known.iter().filter(must_stay).map(|known| known.number));
         let is_unread = |it: &&SegmentInfo| is_in_log(it.start) && it.summary.end > unread_from;
         let mut spared = excluded.clone();
-        spared.extend(survey.known.iter().filter(is_unread).map(|known| known.number));
-        let mut inputs = choice::choose(&survey, goal, &spared);
+        spared.extend(stats.known.iter().filter(is_unread).map(|known| known.number));
+        let mut inputs = choice::choose(&stats, goal, &spared);
         if inputs.is_empty() && is_blocked && spared.len() > excluded.len() {
-            inputs = choice::choose(&survey, goal, &excluded);
+            inputs = choice::choose(&stats, goal, &excluded);
         }
         let is_manual = goal.effort == Effort::Everything;
         if inputs.is_empty() && is_manual {
             let is_corrupt = |it: &&SegmentInfo| self.core.is_corrupt_at(it.start);
-            let is_usable = |it: &&SegmentInfo| choice::is_usable(&survey, goal, &excluded, it);
-            inputs.extend(survey.known.iter().filter(is_usable).find(is_corrupt));
+            let is_usable = |it: &&SegmentInfo| choice::is_usable(&stats, goal, &excluded, it);
+            inputs.extend(stats.known.iter().filter(is_usable).find(is_corrupt));
         }
         if inputs.is_empty() {
-            let is_counting = is_tight && self.count_records(&survey);
+            let is_counting = is_tight && self.count_records(&stats);
             return if is_counting { Planned::NotYet } else { Planned::Nothing };
         }
         Planned::Round(Box::new(Plan {
-            pinned_from: survey.pinned_from(&inputs),
-            rate: self.rate_for(&survey),
+            pinned_from: stats.pinned_from(&inputs),
+            rate: self.rate_for(&stats),
             skips_corruption: is_manual,
-            copy_bytes: inputs.iter().map(|input| Estimate::of(&survey, input).worst_copy).sum(),
+            copy_bytes: inputs.iter().map(|input| Estimate::of(&stats, input).worst_copy).sum(),
             inputs,
         }))
     }
@@ -284,11 +284,10 @@ impl Compactor {
 
     /// Reads the hints of some log segments to measure their padding, which size classes do not
     /// show. False if all have been measured.
-    fn count_records(&mut self, survey: &SegmentStats) -> bool {
-        let is_new = |it: &&SegmentInfo| {
-            is_in_log(it.start) && !survey.record_bytes.contains_key(&it.number)
-        };
-        for known in survey.known.iter().filter(is_new).take(MAX_HINTS_PER_PLAN) {
+    fn count_records(&mut self, stats: &SegmentStats) -> bool {
+        let is_new =
+            |it: &&SegmentInfo| is_in_log(it.start) && !stats.record_bytes.contains_key(&it.number);
+        for known in stats.known.iter().filter(is_new).take(MAX_HINTS_PER_PLAN) {
             let place = self.core.log.segments.on_disk(known.start);
             let hint =
                 place.and_then(|at| Hint::load(&at.file, at.end, self.files.log_id, known.start));
@@ -298,7 +297,7 @@ impl Compactor {
             let bytes = if counted { bytes } else { Estimate::max_record_bytes(known) };
             self.record_bytes.insert(known.number, bytes);
         }
-        self.record_bytes.len() > survey.record_bytes.len()
+        self.record_bytes.len() > stats.record_bytes.len()
     }
 
     /// Runs a round; at full speed if space `is_tight`.
@@ -352,8 +351,8 @@ impl Compactor {
     /// The configured rate, or 0 (unlimited) when garbage far exceeds the live data and could
     /// otherwise fill the disk. It is also unlimited above the cloud tier's limit, where every
     /// write has to be copied and the rate would cap the writers.
-    fn rate_for(&self, survey: &SegmentStats) -> u64 {
-        let (live, all) = survey.live_and_all();
+    fn rate_for(&self, stats: &SegmentStats) -> u64 {
+        let (live, all) = stats.live_and_all();
         if all > UNTHROTTLED_RATIO * live || self.core.storage.remote().is_over_limit() {
             0
         } else {

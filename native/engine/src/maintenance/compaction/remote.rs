@@ -22,12 +22,12 @@ pub(crate) fn is_mostly_dead(summary: &Summary, live: Share) -> bool {
 }
 
 /// The remote segments that are not to be compacted now.
-pub(super) fn left_in_bucket(core: &Core, survey: &SegmentStats, effort: Effort) -> Vec<u64> {
-    let Some(cloud) = core.storage.remote().offload().filter(|_| !survey.remote.is_empty()) else {
+pub(super) fn left_in_bucket(core: &Core, stats: &SegmentStats, effort: Effort) -> Vec<u64> {
+    let Some(cloud) = core.storage.remote().offload().filter(|_| !stats.remote.is_empty()) else {
         return Vec::new();
     };
-    let merged = survey.known.iter().filter(|known| known.region == Region::Merged);
-    let records: u64 = survey.known.iter().map(|known| known.summary.records).sum();
+    let merged = stats.known.iter().filter(|known| known.region == Region::Merged);
+    let records: u64 = stats.known.iter().map(|known| known.summary.records).sum();
     let pinned: u64 = merged.clone().map(|known| known.summary.tombstones).sum();
     // A download takes local space, and frees hardly any.
     let may_download = !matches!(effort, Effort::Tight { .. }) && cloud.is_available();
@@ -36,7 +36,7 @@ pub(super) fn left_in_bucket(core: &Core, survey: &SegmentStats, effort: Effort)
     };
     let is_empty = |known: &SegmentInfo| known.live.records + known.live.shared == 0;
     let stays = |known: &&SegmentInfo| {
-        survey.remote.contains(&known.number)
+        stats.remote.contains(&known.number)
             && !is_empty(known)
             && !(may_download && is_worth_it(known))
     };
@@ -69,13 +69,13 @@ pub(super) fn bound_to_log(core: &Core) -> HashSet<u64> {
 
 /// The least-read segments of the log that together have at least `bytes`, if there are as many.
 pub(super) fn coldest_of_log(
-    survey: &SegmentStats,
+    stats: &SegmentStats,
     usable: &[SegmentInfo],
     bytes: u64,
 ) -> Vec<SegmentInfo> {
     let mut log: Vec<SegmentInfo> =
         usable.iter().filter(|it| it.region == Region::Log).copied().collect();
-    log.sort_by_key(|known| (survey.heat.get(&known.number), known.number));
+    log.sort_by_key(|known| (stats.heat.get(&known.number), known.number));
     let mut before = 0;
     log.retain(|known| {
         let is_needed = before < bytes;

@@ -21,14 +21,14 @@ pub(crate) struct Totals {
 }
 
 pub(crate) fn totals(core: &Core) -> Totals {
-    let (survey, segments) = (SegmentStats::take(core, &[]), &core.log.segments);
+    let (stats, segments) = (SegmentStats::take(core, &[]), &core.log.segments);
     let mut totals = Totals::default();
     let states = segments.states();
     for (state, plain) in states.iter().zip(core.plain_records(&states)) {
         // Merged segments may be compressed, so the lengths of their records say nothing.
         let plain = if is_in_log(segments.start(state.number)) { plain } else { Plain::default() };
-        match survey.known.binary_search_by_key(&state.number, |known| known.number) {
-            Ok(at) => totals.add(&survey, &survey.known[at], plain),
+        match stats.known.binary_search_by_key(&state.number, |known| known.number) {
+            Ok(at) => totals.add(&stats, &stats.known[at], plain),
             Err(_) => {
                 let weight = core.shares(std::slice::from_ref(state))[0].bytes;
                 totals.live += plain.bytes + weight.saturating_sub(plain.weight);
@@ -39,7 +39,7 @@ pub(crate) fn totals(core: &Core) -> Totals {
 }
 
 impl Totals {
-    fn add(&mut self, survey: &SegmentStats, known: &SegmentInfo, plain: Plain) {
+    fn add(&mut self, stats: &SegmentStats, known: &SegmentInfo, plain: Plain) {
         let (size, weight) = (known.size().saturating_sub(BLOCK), known.summary.bytes);
         // If the records fill the segment, its size gives their length; otherwise the difference is
         // padding.
@@ -54,8 +54,8 @@ impl Totals {
         let dead = weight.saturating_sub(known.live.bytes) as f64 * by_live;
         self.live += live;
         self.dead += (dead as u64).min(size - live);
-        if !survey.remote.contains(&known.number) {
-            self.reclaimable += Estimate::of(survey, known).gain;
+        if !stats.remote.contains(&known.number) {
+            self.reclaimable += Estimate::of(stats, known).gain;
         }
     }
 }
