@@ -142,7 +142,7 @@ impl<'c> RecordFilter<'c> {
         for &at in batch {
             let record = &mut found[at as usize];
             let key = record.key(bytes);
-            record.verdict = match (self.holder(&shard, record, &guard), record.header.kind) {
+            record.decision = match (self.holder(&shard, record, &guard), record.header.kind) {
                 (Some(holder), _) => {
                     self.referenced(&mut shard, record, key, holder, now_ms, &guard)
                 }

@@ -119,7 +119,7 @@ impl Hinted {
 
 /// Whether a record's value has to be read: it is copied.
 pub(super) fn needs_value(record: &Found) -> bool {
-    record.verdict == Decision::Copy && record.header.kind != Kind::Delete
+    record.decision == Decision::Copy && record.header.kind != Kind::Delete
 }
 
 /// Nearby values that are read together.

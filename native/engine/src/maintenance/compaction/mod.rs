@@ -6,7 +6,7 @@
 //! segments wins. FORMAT.md has the details.
 //!
 //! A round reads the hints of some segments ([`hinted`]), or scans those without one ([`reader`]).
-//! It checks each record that could be needed against the index ([`verdict`]), writes the needed
+//! It checks each record that could be needed against the index ([`decision`]), writes the needed
 //! ones to merged segments ([`output`]) and points the index to the copies ([`repoint`]), unless an
 //! entry has changed meanwhile. The inputs stay part of the store until a list of segments without
 //! them is published; after a crash before that, the compaction has had no effect.

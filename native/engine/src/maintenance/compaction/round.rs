@@ -223,7 +223,7 @@ impl<'m> Round<'m> {
         key: &[u8],
         value: &[u8],
     ) -> Result<(), Failure> {
-        match (record.header.kind, record.verdict) {
+        match (record.header.kind, record.decision) {
             (_, Decision::Stay) => {
                 let (offset, what) = (record.address - input.start, "a value's base is corrupt");
                 Err(Failure::Read(input.number, ReadFailure::Corruption { offset, what }))

@@ -9,7 +9,7 @@ pub(super) struct Found {
     pub header: Header,
     pub hash: u32,
     pub shard: u16,
-    pub verdict: Decision,
+    pub decision: Decision,
     /// The offset of its key in that buffer.
     key_at: usize,
 }
@@ -17,7 +17,7 @@ pub(super) struct Found {
 impl Found {
     /// An undecided record whose key is at offset `key_at` of its buffer.
     pub(super) fn new(address: u64, header: Header, key_at: usize) -> Found {
-        Found { address, header, hash: 0, shard: 0, verdict: Decision::Drop, key_at }
+        Found { address, header, hash: 0, shard: 0, decision: Decision::Drop, key_at }
     }
 
     /// The key; `bytes` is the buffer that the record was found in.
