@@ -162,27 +162,33 @@ mod tests {
 
     #[test]
     fn the_newest_entries_are_kept_at_the_limit() {
-        let mut damages = CorruptValues::default();
+        let mut corrupt_values = CorruptValues::default();
         for n in 1..=3 * MAX_ENTRIES as u32 {
-            damages.note(u64::from(n) * 8, damage(n));
-            assert!(damages.get(u64::from(n) * 8).is_some());
+            corrupt_values.note(u64::from(n) * 8, damage(n));
+            assert!(corrupt_values.get(u64::from(n) * 8).is_some());
             if n % 3 == 0 {
-                damages.forget(u64::from(n) * 8);
+                corrupt_values.forget(u64::from(n) * 8);
             }
-            assert!(damages.len() <= MAX_ENTRIES && damages.order.len() <= 2 * MAX_ENTRIES);
+            assert!(
+                corrupt_values.len() <= MAX_ENTRIES
+                    && corrupt_values.order.len() <= 2 * MAX_ENTRIES
+            );
         }
         // Of the others, the newest remain.
-        assert!(damages.get(8).is_none() && damages.get(3 * MAX_ENTRIES as u64 * 8 - 8).is_some());
+        assert!(
+            corrupt_values.get(8).is_none()
+                && corrupt_values.get(3 * MAX_ENTRIES as u64 * 8 - 8).is_some()
+        );
     }
 
     #[test]
     fn an_entry_is_noted_once_and_again_when_another_value_takes_its_place() {
-        let mut damages = CorruptValues::default();
-        damages.note(8, damage(1));
-        damages.by_entry.values_mut().for_each(|damage| damage.reported = true);
-        damages.note(8, damage(1).permanent(true));
-        assert!(damages.get(8).is_some_and(|it| it.reported && it.is_permanent));
-        damages.note(8, damage(2));
-        assert!(damages.get(8).is_some_and(|it| !it.reported && it.hash == 2));
+        let mut corrupt_values = CorruptValues::default();
+        corrupt_values.note(8, damage(1));
+        corrupt_values.by_entry.values_mut().for_each(|damage| damage.reported = true);
+        corrupt_values.note(8, damage(1).permanent(true));
+        assert!(corrupt_values.get(8).is_some_and(|it| it.reported && it.is_permanent));
+        corrupt_values.note(8, damage(2));
+        assert!(corrupt_values.get(8).is_some_and(|it| !it.reported && it.hash == 2));
     }
 }

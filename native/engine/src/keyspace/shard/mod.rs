@@ -114,7 +114,7 @@ pub(crate) struct Shard {
     /// Names of records that are on disk only.
     pub names: Names,
     /// Entries whose values are known to be corrupt.
-    pub damages: CorruptValues,
+    pub corrupt_values: CorruptValues,
 }
 
 impl Shard {
@@ -126,7 +126,7 @@ impl Shard {
             live: Live::new(shift),
             cache,
             names: Names::default(),
-            damages: CorruptValues::default(),
+            corrupt_values: CorruptValues::default(),
         }
     }
 

@@ -43,7 +43,7 @@ pub(crate) fn sweep_table(
     let mut removed = ExpiryCounts::default();
     // Logged before the first key is removed: a reader that misses the key must wait for the mark.
     let mark = LazyCell::new(|| core.expiry.marks().log(&core.log, now_ms, &guard));
-    let Shard { spaces, live, view, damages, names, .. } = shard;
+    let Shard { spaces, live, view, corrupt_values, names, .. } = shard;
     let space = &mut spaces[number];
     let slots = space.index.retain_in_table(table, |slot| {
         // Rounded up: the key expires by then at the latest, and less than a unit earlier.
@@ -52,7 +52,7 @@ pub(crate) fn sweep_table(
         let may_have = !matches!(slot.expiry_s(), 0 | u32::MAX) && latest_ms < now_ms + unit_ms;
         // A chain stays until it has been resolved.
         let place = ChainLocation::of(slot.address());
-        let lost = damages.get(slot.address());
+        let lost = corrupt_values.get(slot.address());
         if !may_have
             || !is_exact && lost.is_none() && matches!(place, Some(ChainLocation::Newest(_)))
         {
@@ -94,7 +94,7 @@ pub(crate) fn sweep_table(
         removed.add(*slot);
         let changed = chain.map_or(slot.address(), |chain| chain.changed);
         core.leave(live, &mut space.chains, *slot, &guard);
-        damages.forget(slot.address());
+        corrupt_values.forget(slot.address());
         if is_in_log(changed) && changed >= durable {
             // A crash that loses the record could bring back an older record of its key.
             view.note_deletion(slot.hash(), changed + 1);

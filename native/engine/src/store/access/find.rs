@@ -240,7 +240,7 @@ impl Access<'_> {
         let place_of = |slot: Slot| space.index.find(key.hash, |it| it.address() == slot.address());
         let named = cold.iter().find_map(|&slot| {
             let name = shard.names.get(slot.address()).filter(|name| *name.key == *key.bytes)?;
-            shard.damages.get(slot.address()).is_none().then_some((slot, name.meta))
+            shard.corrupt_values.get(slot.address()).is_none().then_some((slot, name.meta))
         });
         if let Some((slot, meta)) = named {
             if part == Part::Value && !meta.end().is_over(now_ms) {
@@ -253,7 +253,7 @@ impl Access<'_> {
         // reported.
         let (mut error, mut lost) = (None, None);
         for &slot in cold {
-            match shard.damages.get(slot.address()) {
+            match shard.corrupt_values.get(slot.address()) {
                 Some(damage) if damage.may_be(key.bytes) => lost = Some((slot, damage)),
                 Some(_) => {}
                 // The entry belongs to another key.
@@ -280,7 +280,7 @@ impl Access<'_> {
         slot: Slot,
         part: Part,
     ) -> ReadError {
-        if shard.damages.get(slot.address()).is_some() {
+        if shard.corrupt_values.get(slot.address()).is_some() {
             return ReadError::Damaged;
         }
         if self.core.is_closed() {

@@ -305,7 +305,7 @@ impl Access<'_> {
         if let Some((_, chain)) = space.chains.of_slot(slot) {
             return Ok(Visit::Chain(chain));
         }
-        let name = match shard.damages.get(address) {
+        let name = match shard.corrupt_values.get(address) {
             Some(damage) => damage.name.as_ref().map(Visit::Lost),
             None => shard.names.get(address).filter(|_| part == Part::Name).map(Visit::Named),
         };

@@ -70,7 +70,7 @@ impl Access<'_> {
                     return Ok(Need::Nothing);
                 }
                 let of = (space.id, found.slot.hash());
-                let damage = shard.damages.get(found.slot.address());
+                let damage = shard.corrupt_values.get(found.slot.address());
                 if damage.is_some_and(|damage| (damage.space, damage.hash) == of) {
                     return Err(ReadError::Damaged);
                 }
@@ -342,7 +342,7 @@ impl Locked<'_, '_> {
         self.access.depend_on(address);
         self.access.wrote = true;
         let (position, now_s) = (self.position(key), self.access.now_s);
-        let Shard { spaces, damages, live, .. } = &mut *self.shards[position].1;
+        let Shard { spaces, corrupt_values, live, .. } = &mut *self.shards[position].1;
         let space = &mut spaces[usize::from(key.space)];
         let old = space.index.slot(place);
         let stamp = self.access.core.keyspace.usage().next(old, now_s);
@@ -368,7 +368,7 @@ impl Locked<'_, '_> {
             let (of, what) = ((space.id, key.hash), "a delta does not apply to its value");
             let damage = CorruptValue::new(of, address, what, self.access.clock_ms).permanent(true);
             let damage = damage.of_chain(chain.stamp(), key.bytes, meta);
-            damages.note(old.address(), damage);
+            corrupt_values.note(old.address(), damage);
             if let Some(object) = space.chains.set_object(handle, None) {
                 object.leave_to(&self.access.core.log.trash);
             }

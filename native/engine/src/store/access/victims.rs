@@ -88,7 +88,8 @@ impl Access<'_> {
                 missed |= part.index.len() > 0;
                 part.index.sample(seed, samples, expiring, |slot| {
                     // A damaged entry whose key is unknown cannot be deleted.
-                    if shard.damages.get(slot.address()).is_some_and(|it| it.name.is_none()) {
+                    if shard.corrupt_values.get(slot.address()).is_some_and(|it| it.name.is_none())
+                    {
                         return;
                     }
                     let urgency = order.urgency(slot, now_s);

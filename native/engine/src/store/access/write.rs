@@ -421,7 +421,7 @@ impl Locked<'_, '_> {
             Some((place, old)) => {
                 space.ends.remove(old);
                 core.leave(&mut shard.live, &mut space.chains, old, &self.access.guard);
-                shard.damages.forget(old.address());
+                shard.corrupt_values.forget(old.address());
                 space.index.set(place, slot);
             }
             None => space.index.insert(slot),
@@ -435,7 +435,7 @@ impl Locked<'_, '_> {
         space.ends.remove(slot);
         space.index.remove(place);
         core.leave(&mut shard.live, &mut space.chains, slot, &self.access.guard);
-        shard.damages.forget(slot.address());
+        shard.corrupt_values.forget(slot.address());
     }
 }
 

@@ -185,7 +185,7 @@ impl Core {
         if damage.space == PAGES {
             self.collections.pages().suspects.lock().insert(at);
         }
-        shard.damages.note(at, damage);
+        shard.corrupt_values.note(at, damage);
         Counters::add(&self.log.counters.damaged, 1);
     }
 

@@ -206,9 +206,9 @@ fn inspect_record(core: &Core, needed: LiveRecord, downloaded: Option<&dyn File>
             drop(locked);
             rewrite(core, needed, space, (&name, &value));
         }
-        Some(Holder::Entry) if shard.damages.get(record).is_some() => {}
+        Some(Holder::Entry) if shard.corrupt_values.get(record).is_some() => {}
         Some(Holder::Entry) => {
-            shard.damages.note(record, damage);
+            shard.corrupt_values.note(record, damage);
             Counters::add(&core.log.counters.damaged, 1);
         }
         Some(Holder::Chain(address, has_object)) => {
@@ -223,7 +223,7 @@ fn inspect_record(core: &Core, needed: LiveRecord, downloaded: Option<&dyn File>
             } else if !chain.damaged {
                 chain.damaged = true;
                 let damage = damage.of_chain(stamp, &chain.key, chain.meta);
-                shard.damages.note(address, damage);
+                shard.corrupt_values.note(address, damage);
                 Counters::add(&core.log.counters.damaged, 1);
             }
         }

@@ -47,7 +47,7 @@ pub struct DamagedKey {
 impl Core {
     /// How many damaged keys are known.
     pub(crate) fn damaged_keys(&self) -> u64 {
-        self.keyspace.shards().iter().map(|shard| shard.read().damages.len() as u64).sum()
+        self.keyspace.shards().iter().map(|shard| shard.read().corrupt_values.len() as u64).sum()
     }
 
     /// Up to `limit` damaged keys, by file and offset.
@@ -55,7 +55,7 @@ impl Core {
         let mut listed = Vec::new();
         for shard in self.keyspace.shards() {
             let shard = shard.read();
-            for (at, damage) in &shard.damages.by_entry {
+            for (at, damage) in &shard.corrupt_values.by_entry {
                 if let Some((number, space, _)) = damage.find(&shard, *at) {
                     let space = (!is_hidden(space.id)).then_some(number as u16);
                     listed.push(self.describe(files, damage, space));
@@ -85,7 +85,7 @@ impl Core {
         let mut numbers = HashSet::default();
         for shard in self.keyspace.shards() {
             let shard = shard.read();
-            for (at, damage) in &shard.damages.by_entry {
+            for (at, damage) in &shard.corrupt_values.by_entry {
                 // The remaining records of a chain must stay in place too.
                 let found = damage.find(&shard, *at);
                 let chain = found.and_then(|(_, space, slot)| space.chains.of_slot(slot));
@@ -103,7 +103,7 @@ impl Core {
         let since_ms = self.time.now_ms().saturating_sub(RECOVERY_WINDOW_MS);
         self.keyspace.shards().iter().any(|shard| {
             let shard = shard.read();
-            shard.damages.by_entry.iter().any(|(at, damage)| {
+            shard.corrupt_values.by_entry.iter().any(|(at, damage)| {
                 let leads_on = match ChainLocation::of(*at) {
                     None => false,
                     Some(ChainLocation::Newest(_)) => true,
@@ -122,13 +122,13 @@ impl Core {
     /// Forgets damaged values that have been replaced or deleted.
     fn forget_replaced(&self) {
         for shard in self.keyspace.shards() {
-            if shard.read().damages.is_empty() {
+            if shard.read().corrupt_values.is_empty() {
                 continue;
             }
             let mut shard = shard.write();
-            let mut damages = std::mem::take(&mut shard.damages);
-            damages.by_entry.retain(|at, damage| damage.find(&shard, *at).is_some());
-            shard.damages = damages;
+            let mut corrupt_values = std::mem::take(&mut shard.corrupt_values);
+            corrupt_values.by_entry.retain(|at, damage| damage.find(&shard, *at).is_some());
+            shard.corrupt_values = corrupt_values;
         }
     }
 }

@@ -75,7 +75,8 @@ impl CorruptionMonitor {
 
     /// Does one bounded round of work.
     pub(crate) fn round(&mut self, core: &Core) {
-        let is_intact = core.keyspace.shards().iter().all(|shard| shard.read().damages.is_empty());
+        let is_intact =
+            core.keyspace.shards().iter().all(|shard| shard.read().corrupt_values.is_empty());
         if is_intact && self.inspection.is_none() && !core.health.has_suspects() {
             return;
         }
@@ -94,7 +95,7 @@ impl CorruptionMonitor {
         let mut found = Vec::new();
         for (number, shard) in core.keyspace.shards().iter().enumerate() {
             let shard = shard.read();
-            let some = shard.damages.by_entry.iter().filter(|(_, damage)| wanted(damage));
+            let some = shard.corrupt_values.by_entry.iter().filter(|(_, damage)| wanted(damage));
             let some = some.map(|(at, damage)| ((number, *at), damage.clone()));
             found.extend(some.take(limit - found.len()));
         }
@@ -123,7 +124,7 @@ impl CorruptionMonitor {
             let shard = &mut *core.keyspace.shards()[number].write();
             let Some((space, ..)) = damage.find(shard, at) else { continue };
             let is_reserved = is_hidden(shard.spaces[space].id);
-            let Some(damage) = shard.damages.by_entry.get_mut(&at) else { continue };
+            let Some(damage) = shard.corrupt_values.by_entry.get_mut(&at) else { continue };
             if name.is_some() {
                 core.note_name(damage, name, false);
             }
@@ -166,7 +167,7 @@ impl CorruptionMonitor {
             }
             lost_objects.extend(object);
             if let Some(damage) =
-                core.keyspace.shards()[at.0].write().damages.by_entry.get_mut(&at.1)
+                core.keyspace.shards()[at.0].write().corrupt_values.by_entry.get_mut(&at.1)
             {
                 let wait =
                     MIN_RECHECK_MS.saturating_mul(1 << damage.rechecks.min(20)).min(MAX_RECHECK_MS);
@@ -182,7 +183,7 @@ impl CorruptionMonitor {
         if damage.find(&shard, at).is_none() {
             return;
         }
-        shard.damages.forget(at);
+        shard.corrupt_values.forget(at);
         let unresolved = mark_unresolved(&mut shard, at, damage);
         drop(shard);
         let CorruptValue { space, hash, .. } = *damage;
@@ -191,7 +192,7 @@ impl CorruptionMonitor {
         }
         // A chain may have further unreadable records, or be malformed although all are readable.
         let shard = &mut *core.keyspace.shards()[number].write();
-        let mut still = shard.damages.by_entry.values_mut().filter(|it| it.hash == hash);
+        let mut still = shard.corrupt_values.by_entry.values_mut().filter(|it| it.hash == hash);
         if let Some(still) = still.find(|it| (it.space, it.record) == (space, damage.record)) {
             (still.is_permanent, still.reported) = (true, damage.reported);
         } else if damage.reported {
@@ -275,11 +276,11 @@ fn mark_unresolved(shard: &mut Shard, at: u64, damage: &CorruptValue) -> Option<
 impl Core {
     /// Gives a damaged entry the name stored in its record. Reads from disk.
     pub(crate) fn name_from_record(&self, (number, at): At) {
-        let damage = self.keyspace.shards()[number].read().damages.get(at).cloned();
+        let damage = self.keyspace.shards()[number].read().corrupt_values.get(at).cloned();
         let damage = damage.filter(|damage| damage.name.is_none());
         let name = damage.and_then(|damage| own_name_of(self, (number, at), &damage));
         let mut shard = self.keyspace.shards()[number].write();
-        let damage = shard.damages.by_entry.get_mut(&at);
+        let damage = shard.corrupt_values.by_entry.get_mut(&at);
         if let Some(damage) = damage.filter(|damage| damage.name.is_none() && name.is_some()) {
             self.note_name(damage, name, true);
         }
