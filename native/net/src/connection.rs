@@ -170,9 +170,14 @@ impl Connection {
 
     /// Inserts the pinned value into `replies`. If they are due and no output is queued, sends as
     /// much as the socket accepts without copying. Leaves a copy of the unsent rest in `replies`.
-    pub(crate) fn fill_in(&mut self, replies: &mut Vec<u8>, lent: &PinnedReply<'_>, is_due: bool) {
-        let (head, tail) = replies.split_at(lent.at);
-        let mut parts = [head, lent.value.bytes(), tail].map(IoSlice::new);
+    pub(crate) fn fill_in(
+        &mut self,
+        replies: &mut Vec<u8>,
+        pinned: &PinnedReply<'_>,
+        is_due: bool,
+    ) {
+        let (head, tail) = replies.split_at(pinned.at);
+        let mut parts = [head, pinned.value.bytes(), tail].map(IoSlice::new);
         let mut unsent = &mut parts[..];
         if is_due && self.output.is_empty() {
             self.stream.write_parts(&mut unsent);

@@ -327,10 +327,10 @@ impl EventLoop {
         (connection.mail, connection.woken, connection.deadlock_at) = (false, false, None);
         connection.executed += bytes.len();
         match unless_panicked(|| server.execute_pinning(session, bytes, &mut replies)) {
-            Some((progress, lent)) => {
-                if let Some(lent) = lent {
+            Some((progress, pinned)) => {
+                if let Some(pinned) = pinned {
                     let is_due = progress.wait == 0 || server.engine().is_durable(progress.wait);
-                    connection.fill_in(&mut replies, &lent, is_due);
+                    connection.fill_in(&mut replies, &pinned, is_due);
                 }
                 self.load.add(progress.exclusive);
                 self.handle_progress(key, progress, &mut replies);

@@ -230,8 +230,8 @@ impl Engine {
     }
 
     /// Lets a pinned value outlive the batch that pinned it; `None` if it is from another store.
-    pub fn extend(&self, loan: PinnedValue<'_>) -> Option<PinnedValue<'_>> {
-        loan.of(&self.core)
+    pub fn extend(&self, pinned: PinnedValue<'_>) -> Option<PinnedValue<'_>> {
+        pinned.of(&self.core)
     }
 
     /// Begins a batch of commands at the wall-clock time `now_ms`, Unix milliseconds.

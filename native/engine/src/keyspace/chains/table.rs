@@ -167,9 +167,9 @@ impl Chains {
     /// stamp. The object's memory still counts.
     pub(crate) fn lend(&mut self, handle: u32) -> Option<(u64, Box<dyn Object>)> {
         let chain = self.get_mut(handle)?;
-        let lent = (chain.stamp, chain.object.take_if(|object| object.begin_tentative())?);
+        let taken = (chain.stamp, chain.object.take_if(|object| object.begin_tentative())?);
         self.unlink(handle);
-        Some(lent)
+        Some(taken)
     }
 
     /// Takes a chain's object, for another key.

@@ -123,7 +123,7 @@ pub struct Access<'e> {
     /// Accesses to objects in this batch.
     uses: u64,
     recent: Option<Recent>,
-    loan: Option<PinnedValue<'e>>,
+    pinned: Option<PinnedValue<'e>>,
     /// Whether the caller takes care of syncing the log.
     commits: bool,
     /// Whether writes are reported as [`crate::Change::Tended`], see [`Locked::tend`].
@@ -161,7 +161,7 @@ impl<'e> Access<'e> {
             changed: Vec::new(),
             uses: 0,
             recent: None,
-            loan: None,
+            pinned: None,
             commits: false,
             tends: false,
             spills: Vec::new(),

@@ -65,12 +65,12 @@ impl<'e> Access<'e> {
                 (std::ptr::from_ref(snapshot.bytes()), Some(snapshot))
             }
         };
-        self.loan = Some(PinnedValue { bytes, snapshot, guard: crossbeam_epoch::pin(), core });
+        self.pinned = Some(PinnedValue { bytes, snapshot, guard: crossbeam_epoch::pin(), core });
         Some(bytes.len())
     }
 
     /// Takes the most recently pinned value.
     pub fn take_pinned(&mut self) -> Option<PinnedValue<'e>> {
-        self.loan.take()
+        self.pinned.take()
     }
 }

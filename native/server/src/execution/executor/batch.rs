@@ -297,8 +297,8 @@ impl<'c> Batch<'c> {
     /// longer lifetime.
     pub(super) fn take_pinned_reply<'s>(&mut self, server: &'s Server) -> Option<PinnedReply<'s>> {
         let at = self.reply.gap()?;
-        let value = self.access.take_pinned().and_then(|loan| server.engine().extend(loan));
-        let value = value.expect("a gap is left only for a value that is lent");
+        let value = self.access.take_pinned().and_then(|pinned| server.engine().extend(pinned));
+        let value = value.expect("a gap is left only for a pinned value");
         server.stats().sent(value.bytes().len());
         Some(PinnedReply { at, value })
     }
