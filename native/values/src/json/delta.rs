@@ -88,7 +88,7 @@ pub(super) fn at_mut<'j>(root: &'j mut Json, location: &[Step<'_>]) -> Option<&'
     })
 }
 
-/// Applies a delta, and records in `trial` how to undo it.
+/// Applies a delta, and records in `undo_log` how to undo it.
 ///
 /// # Errors
 /// The delta does not match the document, which may be partly changed.
@@ -96,14 +96,14 @@ pub(super) fn replay(
     root: &mut Json,
     weight: &mut Weight,
     delta: &[u8],
-    mut trial: Option<&mut UndoLog>,
+    mut undo_log: Option<&mut UndoLog>,
 ) -> Result<(), Malformed> {
     let mut reader = Reader::new(delta);
     while !reader.is_empty() {
         let tag = reader.byte()?;
         let location = read_location(&mut reader)?;
-        if let Some(trial) = &mut trial {
-            trial.note(root, (tag, &location), reader)?;
+        if let Some(undo_log) = &mut undo_log {
+            undo_log.note(root, (tag, &location), reader)?;
         }
         match tag {
             PUT => put_at(root, weight, &location, &mut reader)?,

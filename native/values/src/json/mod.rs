@@ -151,19 +151,19 @@ fn member_weight(name: &str, value: &Json) -> Weight {
 pub struct Document {
     root: Json,
     weight: Weight,
-    trial: Option<undo::UndoLog>,
+    undo_log: Option<undo::UndoLog>,
 }
 
 impl Document {
     /// A document with this value.
     pub fn new(root: Json) -> Document {
-        Document { weight: root.weight(), root, trial: None }
+        Document { weight: root.weight(), root, undo_log: None }
     }
 }
 
 impl Object for Document {
     fn apply(&mut self, delta: &[u8]) -> Result<(), Malformed> {
-        delta::replay(&mut self.root, &mut self.weight, delta, self.trial.as_mut())
+        delta::replay(&mut self.root, &mut self.weight, delta, self.undo_log.as_mut())
     }
 
     fn heap_bytes(&self) -> usize {
@@ -179,16 +179,16 @@ impl Object for Document {
     }
 
     fn snapshot(&self) -> Option<Box<dyn Object>> {
-        Some(Box::new(Document { root: self.root.clone(), weight: self.weight, trial: None }))
+        Some(Box::new(Document { root: self.root.clone(), weight: self.weight, undo_log: None }))
     }
 
     fn begin_tentative(&mut self) -> bool {
-        self.trial = Some(undo::UndoLog::default());
+        self.undo_log = Some(undo::UndoLog::default());
         true
     }
 
     fn end_tentative(&mut self) -> Result<(), Malformed> {
-        self.trial.take().ok_or(Malformed)?.undo(&mut self.root, &mut self.weight)
+        self.undo_log.take().ok_or(Malformed)?.undo(&mut self.root, &mut self.weight)
     }
 }
 

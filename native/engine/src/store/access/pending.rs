@@ -96,18 +96,19 @@ impl Change {
         if !matches!(self.value, Value::Borrowed(..)) {
             return None;
         }
-        let Value::Borrowed(deltas, trial) = std::mem::replace(&mut self.value, Value::Gone) else {
+        let Value::Borrowed(deltas, tentative) = std::mem::replace(&mut self.value, Value::Gone)
+        else {
             return None;
         };
         self.value = Value::Delta(deltas);
-        Some(*trial)
+        Some(*tentative)
     }
 
     pub(super) fn entry(&self) -> Entry<'_> {
         let (value, object) = match &self.value {
             Value::Image(image) => (image.as_slice(), None),
             Value::Object(object) | Value::Patched(_, object) => (object.bytes(), Some(&**object)),
-            Value::Borrowed(_, trial) => (trial.object().bytes(), Some(trial.object())),
+            Value::Borrowed(_, tentative) => (tentative.object().bytes(), Some(tentative.object())),
             Value::Gone | Value::Delta(_) => (&[][..], None),
         };
         Entry { meta: self.meta, value, object, idle_seconds: 0 }
@@ -135,11 +136,14 @@ impl Change {
     }
 
     /// Applies the deltas to the stored object itself.
-    pub(super) fn patch_tentatively(&mut self, trial: TentativeObject) -> Result<(), Malformed> {
+    pub(super) fn patch_tentatively(
+        &mut self,
+        tentative: TentativeObject,
+    ) -> Result<(), Malformed> {
         let Value::Delta(deltas) = &mut self.value else { return Err(Malformed) };
-        let mut trial = Box::new(trial);
-        let applied = trial.apply(deltas);
-        self.value = Value::Borrowed(std::mem::take(deltas), trial);
+        let mut tentative = Box::new(tentative);
+        let applied = tentative.apply(deltas);
+        self.value = Value::Borrowed(std::mem::take(deltas), tentative);
         applied
     }
 
@@ -160,9 +164,9 @@ impl Change {
         }
         let applied = match &mut self.value {
             Value::Image(_) if delta.is_empty() => Ok(()),
-            Value::Borrowed(deltas, trial) => {
+            Value::Borrowed(deltas, tentative) => {
                 deltas.extend_from_slice(delta);
-                trial.apply(delta)
+                tentative.apply(delta)
             }
             Value::Object(object) => object.apply(delta),
             Value::Delta(deltas) => {

@@ -104,7 +104,9 @@ impl<'e> Transaction<'e> {
     fn revert_tentative(&mut self, now_s: u32) {
         if std::mem::take(&mut self.has_tentative) {
             self.pauses += 1;
-            self.pending.take_all_tentative().for_each(|trial| trial.end(&mut self.shards, now_s));
+            self.pending
+                .take_all_tentative()
+                .for_each(|tentative| tentative.end(&mut self.shards, now_s));
         }
     }
 
@@ -403,8 +405,9 @@ impl<'e> Locked<'_, 'e> {
         let applied = match may_borrow.then(|| self.space_mut(key).chains.lend(handle)).flatten() {
             Some((stamp, object)) => {
                 self.transaction().has_tentative = true;
-                let trial = TentativeObject::new((key.shard, key.space), (handle, stamp), object);
-                self.transaction().pending.at(place).patch_tentatively(trial)
+                let tentative =
+                    TentativeObject::new((key.shard, key.space), (handle, stamp), object);
+                self.transaction().pending.at(place).patch_tentatively(tentative)
             }
             None => {
                 let stored = self.entry(key, &found);
