@@ -101,7 +101,7 @@ pub struct Context<'c, 'e, C: ?Sized + 'c = dyn Caller + 'c> {
     /// The command's name. For a subcommand, without the parent's name.
     pub name: &'static str,
     /// Counters of key lookups; see [`crate::stored::Lookup`].
-    pub tally: &'c LookupCounters,
+    pub lookups: &'c LookupCounters,
     /// Collects the command's keyspace events.
     pub events: &'c Events<'c>,
     /// Size limits and encoding thresholds of values.

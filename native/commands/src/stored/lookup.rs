@@ -20,7 +20,7 @@ pub const MAX_KEYS: usize = 1000;
 /// Copied from the context before shards are locked, because the lock borrows part of it.
 #[derive(Clone, Copy)]
 pub struct Lookup<'c> {
-    tally: &'c LookupCounters,
+    lookups: &'c LookupCounters,
     events: &'c Events<'c>,
     touch: bool,
     long: bool,
@@ -32,7 +32,7 @@ impl<'c> Lookup<'c> {
     pub fn new<C: ?Sized>(ctx: &Context<'c, '_, C>) -> Lookup<'c> {
         let touch = ctx.touches;
         let format = ctx.access.format();
-        Lookup { tally: ctx.tally, events: ctx.events, touch, long: ctx.long, format }
+        Lookup { lookups: ctx.lookups, events: ctx.events, touch, long: ctx.long, format }
     }
 
     /// The newest disk format that the command may write.
@@ -179,7 +179,7 @@ impl<'c> Lookup<'c> {
         key: &Key,
     ) -> Result<Option<Entry<'l>>, ReadError> {
         let entry = locked.peek(key)?;
-        self.tally.add(entry.is_some());
+        self.lookups.add(entry.is_some());
         Ok(entry)
     }
 
@@ -298,7 +298,7 @@ impl<'c> Lookup<'c> {
     }
 
     fn count(&self, key: &Key<'_>, hit: bool) {
-        self.tally.add(hit);
+        self.lookups.add(hit);
         if !hit {
             self.events.note(Class::Missed, "keymiss", key);
         }

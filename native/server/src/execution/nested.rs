@@ -38,14 +38,14 @@ pub(crate) fn nested(
     }
     let (mark, position) = (ctx.reply.len(), session.monitor_position());
     let started = time::now();
-    let (events, lookups) = (ctx.events.len(), ctx.tally.mark());
+    let (events, lookup_mark) = (ctx.events.len(), ctx.lookups.mark());
     let mut attempts = 0;
     let outcome = loop {
         let outcome = run(
             ExecutionEnv {
                 access: &mut *ctx.access,
                 reply: &mut *ctx.reply,
-                tally: ctx.tally,
+                lookups: ctx.lookups,
                 events: ctx.events,
                 now_us: ctx.now_us,
                 long: ctx.long,
@@ -66,7 +66,7 @@ pub(crate) fn nested(
         }
         ctx.reply.truncate(mark);
         ctx.events.rewind(events);
-        ctx.tally.rewind(lookups);
+        ctx.lookups.rewind(lookup_mark);
         ctx.access.wait_for_missing(attempts);
         attempts += 1;
     };

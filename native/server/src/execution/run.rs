@@ -15,7 +15,7 @@ use crate::node::context::{Context, Invocation};
 pub(crate) struct ExecutionEnv<'c, 'e> {
     pub(crate) access: &'c mut Access<'e>,
     pub(crate) reply: &'c mut Encoder,
-    pub(crate) tally: &'c LookupCounters,
+    pub(crate) lookups: &'c LookupCounters,
     pub(crate) events: &'c Events<'c>,
     pub(crate) now_us: u64,
     pub(crate) long: bool,
@@ -91,13 +91,13 @@ impl<'c, 'e> ExecutionEnv<'c, 'e> {
         info: CallerInfo<'c>,
         caller: &'c mut C,
     ) -> ferric_commands::Context<'c, 'e, C> {
-        let ExecutionEnv { access, reply, tally, events, now_us, long, in_script } = self;
+        let ExecutionEnv { access, reply, lookups, events, now_us, long, in_script } = self;
         let CallerInfo { name, limits, field_expiry, db, shards, touches, seed } = info;
         ferric_commands::Context {
             access,
             reply,
             name,
-            tally,
+            lookups,
             events,
             limits,
             field_expiry,

@@ -146,7 +146,7 @@ fn refcount(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn metadata(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Result<Option<ValueInfo>, Fault> {
     let key = ctx.key(args[2]);
     let value_info = ctx.access.value_info(&key)?;
-    ctx.tally.add(value_info.is_some());
+    ctx.lookups.add(value_info.is_some());
     if value_info.is_none() {
         ctx.reply.null();
     }

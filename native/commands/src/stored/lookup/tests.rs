@@ -62,8 +62,8 @@ fn meanwhile(server: &Server, command: &str) {
     });
 }
 
-fn long<'c>(tally: &'c LookupCounters, events: &'c Events<'c>) -> Lookup<'c> {
-    Lookup { tally, events, touch: true, long: true, format: ferric_engine::Format::V5 }
+fn long<'c>(lookups: &'c LookupCounters, events: &'c Events<'c>) -> Lookup<'c> {
+    Lookup { lookups, events, touch: true, long: true, format: ferric_engine::Format::V5 }
 }
 
 fn key<'k>(access: &Access<'_>, name: &'k [u8]) -> Key<'k> {
@@ -75,7 +75,7 @@ fn a_long_read_of_one_key_does_not_block_writers() {
     for (kind, add, change) in TYPES {
         let mut fixture = Fixture::asynchronous();
         fill(&mut fixture, add);
-        let (server, tally) = (&fixture.server, LookupCounters::default());
+        let (server, lookups) = (&fixture.server, LookupCounters::default());
         let wanted = EventFilter::default();
         let events = Events::new(&wanted);
         let mut access = server.engine().enter(1);
@@ -91,11 +91,11 @@ fn a_long_read_of_one_key_does_not_block_writers() {
                 Ok(before)
             })
         };
-        let before = image(long(&tally, &events), &mut access, Some(change)).expect("read");
-        let after = image(long(&tally, &events), &mut access, None).expect("read");
+        let before = image(long(&lookups, &events), &mut access, Some(change)).expect("read");
+        let after = image(long(&lookups, &events), &mut access, None).expect("read");
         assert!(before != after, "{kind}");
-        tally.confirm();
-        assert_eq!(tally.take(), (2, 0));
+        lookups.confirm();
+        assert_eq!(lookups.take(), (2, 0));
     }
 }
 
@@ -105,14 +105,14 @@ fn a_long_read_sees_one_snapshot_of_all_keys() {
         let mut fixture = Fixture::asynchronous();
         fill(&mut fixture, add);
         fixture.run("SET small 1");
-        let (server, tally) = (&fixture.server, LookupCounters::default());
+        let (server, lookups) = (&fixture.server, LookupCounters::default());
         let wanted = EventFilter::default();
         let events = Events::new(&wanted);
         let mut access = server.engine().enter(1);
         let keys = [key(&access, b"none"), key(&access, b"small"), key(&access, b"k")];
         let mut locked = access.acquire_all(&keys).expect("free");
         let before = locked.peek(&keys[2]).expect("in memory").expect("there").image().into_owned();
-        let mut values = long(&tally, &events).keep_all(&mut locked, &keys).expect("in memory");
+        let mut values = long(&lookups, &events).keep_all(&mut locked, &keys).expect("in memory");
         meanwhile(server, change);
         meanwhile(server, "SET small 2");
         let mut entry = |number: usize| {
@@ -130,12 +130,12 @@ fn a_snapshot_of_expiring_fields_keeps_their_deadlines() {
     let mut fixture = Fixture::asynchronous();
     fill(&mut fixture, "HSET k f#");
     fixture.run("HPEXPIREAT k 4102444800000 FIELDS 2 f1 f2");
-    let (server, tally) = (&fixture.server, LookupCounters::default());
+    let (server, lookups) = (&fixture.server, LookupCounters::default());
     let wanted = EventFilter::default();
     let events = Events::new(&wanted);
     let mut access = server.engine().enter(1);
     let key = key(&access, b"k");
-    let read = long(&tally, &events).view_as::<Hash, _>(&mut access, &key, |held| {
+    let read = long(&lookups, &events).view_as::<Hash, _>(&mut access, &key, |held| {
         let live = held.expect("there").view.live(4_102_444_800_001);
         meanwhile(server, "HPERSIST k FIELDS 1 f1");
         Ok((

@@ -57,7 +57,7 @@ impl Batch<'_> {
         }
         if self.long && outcome == Err(Fault::Rerun(Rerun::Long)) {
             self.access.keep_locked(false);
-            self.meter.tally.forget();
+            self.meter.lookups.forget();
             self.events.truncate(0);
             self.reply.truncate(mark);
             (outcome, control) = self.invoke(entry, args, true);
@@ -125,7 +125,7 @@ impl Batch<'_> {
             let env = ExecutionEnv {
                 access: &mut self.access,
                 reply: &mut self.reply,
-                tally: &self.meter.tally,
+                lookups: &self.meter.lookups,
                 events: &self.events,
                 now_us: self.now_us,
                 long,

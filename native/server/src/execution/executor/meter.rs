@@ -17,7 +17,7 @@ const MAX_RUN_CALLS: u64 = 16;
 
 pub(super) struct Meter<'c> {
     /// Lookups of the running command and earlier ones that are not yet added to the statistics.
-    pub(super) tally: LookupCounters,
+    pub(super) lookups: LookupCounters,
     stats: &'c Stats,
     /// Each call is timed individually.
     exact: bool,
@@ -34,7 +34,7 @@ impl<'c> Meter<'c> {
     pub(super) fn new(stats: &'c Stats, slice: Duration, exact: bool) -> Meter<'c> {
         let started = time::now();
         Meter {
-            tally: LookupCounters::default(),
+            lookups: LookupCounters::default(),
             stats,
             exact,
             slice,
@@ -67,7 +67,7 @@ impl<'c> Meter<'c> {
     /// always is.
     #[inline]
     pub(super) fn end(&mut self) -> Option<Duration> {
-        self.tally.confirm();
+        self.lookups.confirm();
         self.calls += 1;
         let alone = self.calls == 1 && (self.exact || self.total == 0);
         if !alone && self.calls < MAX_RUN_CALLS {
@@ -80,7 +80,7 @@ impl<'c> Meter<'c> {
 
     /// The command has stopped and will be run again.
     pub(super) fn stopped(&self) {
-        self.tally.forget();
+        self.lookups.forget();
     }
 
     /// Counts a failed call.
@@ -94,7 +94,7 @@ impl<'c> Meter<'c> {
             return;
         }
         let now = time::now();
-        let (hits, misses) = self.tally.take();
+        let (hits, misses) = self.lookups.take();
         self.stats.lookups(hits, misses);
         self.stats.executed(self.index, self.calls, self.failed, now - self.read);
         self.total += self.calls;

@@ -145,7 +145,7 @@ impl Batch<'_> {
         let env = ExecutionEnv {
             access: &mut self.access,
             reply: &mut reply,
-            tally: &self.meter.tally,
+            lookups: &self.meter.lookups,
             events: &self.events,
             now_us: self.now_us,
             long: self.long,

@@ -190,7 +190,7 @@ fn capture(
     let env = ExecutionEnv {
         access: &mut *ctx.access,
         reply: &mut reply,
-        tally: ctx.tally,
+        lookups: ctx.lookups,
         events: ctx.events,
         now_us: ctx.now_us,
         long: ctx.long,
