@@ -292,7 +292,7 @@ impl Objects {
 
     /// Queues writing a new base of the value, whose object need not be in memory; `done` is called
     /// once.
-    pub(crate) fn fold(&self, value: ColdValue, done: RewriteDone) {
+    pub(crate) fn request_rewrite(&self, value: ColdValue, done: RewriteDone) {
         self.push_rewrite(RewriteJob { value, done: Some(done), loads: 0 });
     }
 
@@ -372,9 +372,9 @@ impl Objects {
         if is_rewriting {
             return (!state.waits_for_space).then_some(Job::ContinueRewrite);
         }
-        let fold = state.base_rewrites.pop_front().map(Job::BaseRewrite);
-        let tidy = fold.is_none() && state.tidied == 0 && std::mem::take(&mut state.tidy);
-        if tidy { Some(Job::Tidy) } else { fold }
+        let rewrite = state.base_rewrites.pop_front().map(Job::BaseRewrite);
+        let tidy = rewrite.is_none() && state.tidied == 0 && std::mem::take(&mut state.tidy);
+        if tidy { Some(Job::Tidy) } else { rewrite }
     }
 
     /// Notes that all reads of a load have completed or failed.

@@ -64,7 +64,7 @@ pub(super) fn rewrite_while(
         if tries == 0 {
             throttle.spend(needed.len)?;
         }
-        if fold(core, value) != Some(RewriteOutcome::Done) {
+        if rewrite_and_wait(core, value) != Some(RewriteOutcome::Done) {
             throttle.rest(RETRY_PAUSE)?;
         }
         tries += 1;
@@ -148,12 +148,12 @@ fn are_in(inputs: &[SegmentInfo], members: &[Member]) -> bool {
 }
 
 /// Requests a base rewrite and waits for it; `None` if no thread serves such requests any more.
-fn fold(core: &Core, value: &ColdValue) -> Option<RewriteOutcome> {
+fn rewrite_and_wait(core: &Core, value: &ColdValue) -> Option<RewriteOutcome> {
     let (sender, receiver) = sync_channel(1);
     let notify = move |outcome| {
         let _ = sender.send(outcome);
     };
-    core.collections.objects().fold(*value, Box::new(notify));
+    core.collections.objects().request_rewrite(*value, Box::new(notify));
     recv(&receiver).ok()
 }
 

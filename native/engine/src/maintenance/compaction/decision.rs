@@ -78,7 +78,7 @@ pub(super) struct RecordFilter<'c> {
     /// See `SegmentStats::pinned_from`.
     pinned_from: u64,
     /// Values that need a new base, because they have records in the inputs.
-    pub folds: BTreeSet<ColdValue>,
+    pub base_rewrites: BTreeSet<ColdValue>,
     by_shard: ByShard,
 }
 
@@ -92,7 +92,7 @@ impl<'c> RecordFilter<'c> {
             core,
             route,
             pinned_from,
-            folds: BTreeSet::new(),
+            base_rewrites: BTreeSet::new(),
             by_shard: ByShard::default(),
         }
     }
@@ -237,7 +237,7 @@ impl<'c> RecordFilter<'c> {
         if chain.records.single_put().is_some() {
             return Decision::Copy;
         }
-        self.folds.insert(ColdValue {
+        self.base_rewrites.insert(ColdValue {
             shard: record.shard,
             space: space.id,
             hash: record.hash,

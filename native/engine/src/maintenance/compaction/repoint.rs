@@ -29,8 +29,12 @@ pub(super) struct Move {
 }
 
 /// Points the entries of moved records to their copies, unless they have changed meanwhile. Adds to
-/// `folds` the values that have new deltas, which refer to the record's old address.
-pub(super) fn repoint_all(core: &Core, moves: &mut [Move], folds: &mut BTreeSet<ColdValue>) {
+/// `base_rewrites` the values that have new deltas, which refer to the record's old address.
+pub(super) fn repoint_all(
+    core: &Core,
+    moves: &mut [Move],
+    base_rewrites: &mut BTreeSet<ColdValue>,
+) {
     moves.sort_by_key(|moved| moved.shard);
     for of_shard in moves.chunk_by(|a, b| a.shard == b.shard) {
         for batch in of_shard.chunks(BATCH) {
@@ -42,8 +46,8 @@ pub(super) fn repoint_all(core: &Core, moves: &mut [Move], folds: &mut BTreeSet<
                     space.index.prefetch(moved.hash);
                 }
             }
-            let fold = |moved: &Move| repoint(core, &mut shard, moved, &guard);
-            folds.extend(batch.iter().filter_map(fold));
+            let repoint_one = |moved: &Move| repoint(core, &mut shard, moved, &guard);
+            base_rewrites.extend(batch.iter().filter_map(repoint_one));
         }
     }
 }

@@ -87,7 +87,7 @@ impl<'m> Round<'m> {
         decided?;
         rewrite_bases(
             self.core,
-            &std::mem::take(&mut self.filter.folds),
+            &std::mem::take(&mut self.filter.base_rewrites),
             inputs,
             &mut self.throttle,
         )?;
@@ -315,7 +315,7 @@ impl<'m> Round<'m> {
             finished.summary.end - segments.start(number),
         );
         Counters::add(&self.core.log.counters.hints, finished.hint_bytes);
-        repoint_all(self.core, &mut finished.moves, &mut self.filter.folds);
+        repoint_all(self.core, &mut finished.moves, &mut self.filter.base_rewrites);
         // It can be uploaded while the round goes on.
         self.core.storage.remote().offload().inspect(|cloud| cloud.wake());
         Ok(())
@@ -327,7 +327,7 @@ impl<'m> Round<'m> {
             self.write(&header, &[], &value)?;
         }
         self.finish_output()?;
-        rewrite_bases(self.core, &self.filter.folds, inputs, &mut self.throttle)?;
+        rewrite_bases(self.core, &self.filter.base_rewrites, inputs, &mut self.throttle)?;
         rewrite_shared(self.core, inputs, &mut self.throttle)?;
         match self.skipped.iter().find(|&&number| SegmentStats::live_in(self.core, &[number]) > 0) {
             Some(&number) => {

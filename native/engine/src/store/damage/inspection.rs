@@ -219,7 +219,7 @@ fn inspect_record(core: &Core, needed: LiveRecord, downloaded: Option<&dyn File>
             if has_object {
                 // The value is in memory, so a base rewrite repairs it.
                 let value = ColdValue { shard: part, space, hash, address, stamp };
-                core.collections.objects().fold(value, Box::new(|_| {}));
+                core.collections.objects().request_rewrite(value, Box::new(|_| {}));
             } else if !chain.damaged {
                 chain.damaged = true;
                 let damage = damage.of_chain(stamp, &chain.key, chain.meta);

@@ -32,22 +32,22 @@ const MAX_TIDIED: usize = 32;
 /// Works until [`crate::keyspace::chains::Objects::stop`].
 pub(crate) fn run(core: &Arc<Core>) {
     let _ended = core.collections.objects().begin();
-    let mut fold: Option<(BaseRewrite, RewriteJob)> = None;
-    while let Some(job) = core.collections.objects().next(fold.is_some()) {
+    let mut rewrite: Option<(BaseRewrite, RewriteJob)> = None;
+    while let Some(job) = core.collections.objects().next(rewrite.is_some()) {
         match job {
             Job::Finish(load) => match load::advance(core, &load) {
                 true => core.collections.objects().finished(&load),
                 false => read_window(core, load),
             },
             Job::Begin(value) => begin_load(core, value),
-            Job::BaseRewrite(job) => fold = begin_rewrite(core, job),
-            Job::ContinueRewrite => fold = fold.and_then(|fold| advance(core, fold)),
+            Job::BaseRewrite(job) => rewrite = begin_rewrite(core, job),
+            Job::ContinueRewrite => rewrite = rewrite.and_then(|rewrite| advance(core, rewrite)),
             Job::Trim => core.trim_objects(0),
             Job::Tidy => tidy(core),
         }
     }
-    if let Some((fold, job)) = fold {
-        fold.give_up(core);
+    if let Some((rewrite, job)) = rewrite {
+        rewrite.give_up(core);
         job.end(RewriteOutcome::Refused);
     }
 }
@@ -88,13 +88,13 @@ fn tidy(core: &Arc<Core>) {
             }
             shared.collections.objects().tidied(outcome);
         };
-        core.collections.objects().fold(value, Box::new(tidied));
+        core.collections.objects().request_rewrite(value, Box::new(tidied));
     }
 }
 
 fn begin_rewrite(core: &Arc<Core>, mut job: RewriteJob) -> Option<(BaseRewrite, RewriteJob)> {
     match BaseRewrite::begin(core, job.value, job.is_requested()) {
-        Ok(fold) => return Some((fold, job)),
+        Ok(rewrite) => return Some((rewrite, job)),
         Err(RewriteOutcome::NotInMemory) if job.is_requested() && job.loads < MAX_LOADS => {
             job.loads += 1;
             let (shared, value) = (Arc::clone(core), job.value);
@@ -111,20 +111,20 @@ fn begin_rewrite(core: &Arc<Core>, mut job: RewriteJob) -> Option<(BaseRewrite, 
 /// Writes the next part of a base; `None` when it is the last, or has failed.
 fn advance(
     core: &Arc<Core>,
-    (mut fold, job): (BaseRewrite, RewriteJob),
+    (mut rewrite, job): (BaseRewrite, RewriteJob),
 ) -> Option<(BaseRewrite, RewriteJob)> {
-    match fold.step(core) {
-        RewriteOutcome::NotYet => return Some((fold, job)),
+    match rewrite.step(core) {
+        RewriteOutcome::NotYet => return Some((rewrite, job)),
         RewriteOutcome::Busy => {
             set_waits_for_space(core);
-            return Some((fold, job));
+            return Some((rewrite, job));
         }
         RewriteOutcome::Done => {
-            fold.conclude(core);
+            rewrite.conclude(core);
             job.end(RewriteOutcome::Done);
         }
         outcome => {
-            fold.give_up(core);
+            rewrite.give_up(core);
             job.end(outcome);
         }
     }

@@ -121,7 +121,7 @@ impl Core {
         let base_rewrites = missing.take_rewrites();
         if let [value, ..] = base_rewrites[..] {
             // A command needs few of them: it asks for the next one when it is run again.
-            return self.collections.objects().fold(value, Box::new(move |_| waiter()));
+            return self.collections.objects().request_rewrite(value, Box::new(move |_| waiter()));
         }
         let boost = missing.boost();
         if boost > 0
