@@ -268,9 +268,9 @@ impl Compactor {
 
     /// Whether neither a value nor another node still needs the segment where it is.
     fn may_go(&self, known: &SegmentInfo, rewriting_from: u64) -> bool {
-        let (lasting, end) = (self.core.retention.segments(), known.summary.end);
+        let (retained, end) = (self.core.retention.segments(), known.summary.end);
         let is_kept =
-            || end >= rewriting_from || self.core.log.follows() && lasting.has(known.number);
+            || end >= rewriting_from || self.core.log.follows() && retained.has(known.number);
         let is_held = known.live.shared > 0 && base_rewrite::is_held(&self.core, known);
         !(is_held || is_in_log(known.start) && is_kept())
     }

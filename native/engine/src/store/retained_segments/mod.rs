@@ -65,10 +65,10 @@ mod tests {
     #[test]
     fn a_list_says_which_segments_are_left() {
         let kept = RetainedList { next: 9, numbers: [2, 7].into() };
-        let lasting = RetainedSegments::default();
-        assert!((0..99).all(|number| lasting.has(number)), "nobody has merged anything");
-        lasting.set(&kept.encode());
-        let left: Vec<u64> = (0..12).filter(|&number| lasting.has(number)).collect();
+        let retained = RetainedSegments::default();
+        assert!((0..99).all(|number| retained.has(number)), "nobody has merged anything");
+        retained.set(&kept.encode());
+        let left: Vec<u64> = (0..12).filter(|&number| retained.has(number)).collect();
         assert_eq!(left, [2, 7, 9, 10, 11]);
         assert_eq!(RetainedList::decode(&kept.encode()), kept);
     }
