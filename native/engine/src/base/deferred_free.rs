@@ -12,7 +12,7 @@ pub(crate) struct DeferredFree(Sender<Arc<dyn Any + Send + Sync>>);
 /// The receiving end, which frees the values on the thread that drains it.
 pub(crate) struct DeferredFreeQueue(Receiver<Arc<dyn Any + Send + Sync>>);
 
-pub(crate) fn trash() -> (DeferredFree, DeferredFreeQueue) {
+pub(crate) fn deferred_free_channel() -> (DeferredFree, DeferredFreeQueue) {
     let (sender, receiver) = channel();
     (DeferredFree(sender), DeferredFreeQueue(receiver))
 }

@@ -70,7 +70,7 @@ pub struct Engine {
 impl Engine {
     /// Starts the threads of a store that has been recovered.
     pub(crate) fn start(recovered: Recovered, options: &Options) -> Result<Arc<Engine>, OpenError> {
-        let Recovered { core, files, committer, start, report, trash, lock, .. } = recovered;
+        let Recovered { core, files, committer, start, report, free_queue, lock, .. } = recovered;
         let (identity, log_end) = (recovered.identity, recovered.log_end);
         if let Some(note) = &report.note {
             core.health.notices().push(true, format!("{note}; the index was recovered without it"));
@@ -81,7 +81,13 @@ impl Engine {
         let (shared, segments) = (|| Arc::clone(&core), Arc::clone(&files));
         let disk = Disk::new(shared(), Arc::clone(&files), options);
         let engine = Arc::new(Engine {
-            sweeper: Arc::new(Sweeper::new(shared(), segments, Arc::clone(&disk), options, trash)),
+            sweeper: Arc::new(Sweeper::new(
+                shared(),
+                segments,
+                Arc::clone(&disk),
+                options,
+                free_queue,
+            )),
             maintainer: Maintainer::new(shared(), disk),
             pages: Arc::new(pages::Worker::new(shared())),
             core: shared(),

@@ -146,7 +146,7 @@ pub(crate) struct Mark {
 pub(crate) struct Log {
     pub segments: Segments,
     pub counters: Counters,
-    pub trash: DeferredFree,
+    pub deferred_free: DeferredFree,
     pub expiry_holds: ExpiryHolds,
     pub admission: Admission,
     pub runway: Runway,
@@ -211,7 +211,7 @@ impl Log {
         mut tail: Tail,
         (number, term): (u64, Term),
         settings: &LogSettings,
-        trash: DeferredFree,
+        deferred_free: DeferredFree,
     ) -> Log {
         let (position, previous_end) = (tail.frame_start, tail.previous_end);
         // One writer for each shard, and one without a shard.
@@ -225,7 +225,7 @@ impl Log {
         Log {
             segments,
             counters: Counters::default(),
-            trash,
+            deferred_free,
             expiry_holds: ExpiryHolds::default(),
             durability: settings.durability,
             max_undurable: settings.max_undurable.min(settings.max_memory / UNDURABLE_PART),

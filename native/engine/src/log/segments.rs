@@ -344,8 +344,13 @@ impl Segments {
     }
 
     /// Serves a sealed segment from `memory` from now on, or from disk only. The old memory goes to
-    /// `trash` when no reader can be using it any more.
-    pub(crate) fn replace(&self, number: u64, memory: Option<Memory>, trash: &DeferredFree) {
+    /// `deferred_free` when no reader can be using it any more.
+    pub(crate) fn replace(
+        &self,
+        number: u64,
+        memory: Option<Memory>,
+        deferred_free: &DeferredFree,
+    ) {
         let mut list = self.list.lock();
         let Some(segment) = list.get_mut(&number) else { return };
         let guard = epoch::pin();
@@ -353,12 +358,12 @@ impl Segments {
         segment.released = 0;
         self.publish(number, segment, &guard);
         drop(list);
-        retire(old, guard, trash);
+        retire(old, guard, deferred_free);
     }
 
     /// Releases the memory of whole granules below `end`, in a segment that may still be open. They
     /// must already be on disk.
-    pub(crate) fn release(&self, number: u64, end: u64, trash: &DeferredFree) {
+    pub(crate) fn release(&self, number: u64, end: u64, deferred_free: &DeferredFree) {
         let mut list = self.list.lock();
         let Some(segment) = list.get_mut(&number) else { return };
         let Some(memory) = segment.memory.clone() else { return };
@@ -372,18 +377,22 @@ impl Segments {
         let guard = epoch::pin();
         self.publish(number, segment, &guard);
         drop(list);
-        retire(Some(Arc::new(Released { memory, range })), guard, trash);
+        retire(Some(Arc::new(Released { memory, range })), guard, deferred_free);
     }
 
     /// Forgets a segment to which nothing refers any more, and returns its file.
-    pub(crate) fn remove(&self, number: u64, trash: &DeferredFree) -> Option<Arc<dyn File>> {
+    pub(crate) fn remove(
+        &self,
+        number: u64,
+        deferred_free: &DeferredFree,
+    ) -> Option<Arc<dyn File>> {
         let mut list = self.list.lock();
         let mut segment = list.remove(&number)?;
         let guard = epoch::pin();
         let old = segment.memory.take();
         self.publish(number, &segment, &guard);
         drop(list);
-        retire(old, guard, trash);
+        retire(old, guard, deferred_free);
         segment.file
     }
 
@@ -473,10 +482,14 @@ impl Drop for Released {
 }
 
 /// Frees memory when no reader can be using it, on the thread that drains the deferred free queue.
-fn retire<T: Send + Sync + 'static>(old: Option<Arc<T>>, guard: Guard, trash: &DeferredFree) {
+fn retire<T: Send + Sync + 'static>(
+    old: Option<Arc<T>>,
+    guard: Guard,
+    deferred_free: &DeferredFree,
+) {
     let Some(old) = old else { return };
-    let trash = trash.clone();
-    guard.defer(move || trash.put(old));
+    let deferred_free = deferred_free.clone();
+    guard.defer(move || deferred_free.put(old));
     guard.flush();
 }
 

@@ -75,8 +75,8 @@ fn run_concurrently(
     then: fn(&Index, &DeferredFree),
 ) {
     explore(preemptions, move || {
-        let trash = DeferredFree::default();
-        let mut index = Index::new(trash.clone());
+        let deferred_free = DeferredFree::default();
+        let mut index = Index::new(deferred_free.clone());
         prepare(&mut index);
         // Keeps a second handle: without any, memory is freed immediately.
         let (reader, _handle) = (index.reader(), index.reader());
@@ -88,7 +88,7 @@ fn run_concurrently(
         });
         write(&mut index);
         thread.join().expect("the reader has not failed");
-        then(&index, &trash);
+        then(&index, &deferred_free);
     });
 }
 
@@ -171,8 +171,8 @@ pub fn a_rebuilt_table_has_everything() {
         assert!(a >= 1 && b == 1, "{a} {b}");
         assert!(lookup(reader, A, guard) >= a);
     };
-    run_concurrently(2, prepare, write, read, |index, trash| {
-        assert_eq!((index.tables(), trash.len()), (1, 1), "one table was replaced");
+    run_concurrently(2, prepare, write, read, |index, deferred_free| {
+        assert_eq!((index.tables(), deferred_free.len()), (1, 1), "one table was replaced");
     });
 }
 
@@ -193,9 +193,9 @@ pub fn split_tables_have_everything() {
         // A later write is never visible before an earlier one.
         assert!(lookup(reader, FAR, guard) >= a.max(far));
     };
-    run_concurrently(2, prepare, write, read, |index, trash| {
+    run_concurrently(2, prepare, write, read, |index, deferred_free| {
         // The table, the directory, and the empty table it leads to now.
-        assert_eq!((index.tables(), trash.len()), (2, 3));
+        assert_eq!((index.tables(), deferred_free.len()), (2, 3));
     });
 }
 
@@ -220,8 +220,8 @@ pub fn a_shrunk_table_has_everything() {
         assert!(b == 1 || a == 2, "the deletion was seen before the write that precedes it");
         assert!(lookup(reader, A, guard) >= a);
     };
-    run_concurrently(2, prepare, write, read, |_, trash| {
-        assert_eq!(trash.len(), 1, "the larger table")
+    run_concurrently(2, prepare, write, read, |_, deferred_free| {
+        assert_eq!(deferred_free.len(), 1, "the larger table")
     });
 }
 
@@ -249,8 +249,8 @@ pub fn recording_an_access_does_not_undo_a_write() {
 /// An index is dropped while it is being searched.
 pub fn a_dropped_index_is_searched_to_the_end() {
     explore(3, || {
-        let trash = DeferredFree::default();
-        let mut index = Index::new(trash.clone());
+        let deferred_free = DeferredFree::default();
+        let mut index = Index::new(deferred_free.clone());
         set(&mut index, A, 1);
         let (reader, _handle) = (index.reader(), index.reader());
         let thread = loom::thread::spawn(move || {
@@ -260,6 +260,6 @@ pub fn a_dropped_index_is_searched_to_the_end() {
         });
         drop(index);
         thread.join().expect("the reader has not failed");
-        assert_eq!(trash.len(), 1);
+        assert_eq!(deferred_free.len(), 1);
     });
 }

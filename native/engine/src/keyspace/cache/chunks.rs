@@ -46,7 +46,7 @@ pub(crate) struct Chunks {
     /// Bytes allocated from the system.
     allocated: AtomicU64,
     hits: [Stripe; STRIPES],
-    trash: DeferredFree,
+    deferred_free: DeferredFree,
 }
 
 #[derive(Default)]
@@ -61,8 +61,8 @@ struct Pool {
 
 impl Chunks {
     /// Chunks for the caches of `shards` shards that will use about `budget` bytes together. Memory
-    /// is returned to the system by the thread that drains the queue of `trash`.
-    pub(crate) fn new(budget: u64, shards: u16, trash: DeferredFree) -> Arc<Chunks> {
+    /// is returned to the system by the thread that drains the queue of `deferred_free`.
+    pub(crate) fn new(budget: u64, shards: u16, deferred_free: DeferredFree) -> Arc<Chunks> {
         let share = budget / u64::from(shards.max(1)) / CHUNKS_PER_SHARD;
         let shift = share.max(1).ilog2().clamp(*SHIFTS.start(), *SHIFTS.end());
         let chunks = Chunks {
@@ -73,7 +73,7 @@ impl Chunks {
             max_waiting: AtomicU64::new(0),
             allocated: AtomicU64::new(0),
             hits: Default::default(),
-            trash,
+            deferred_free,
         };
         chunks.set_budget(budget);
         Arc::new(chunks)
@@ -183,7 +183,7 @@ impl Chunks {
         drop(pool);
         self.allocated.fetch_sub(len as u64, Ordering::Relaxed);
         if let Some(buffer) = buffer {
-            self.trash.put(Arc::new(buffer));
+            self.deferred_free.put(Arc::new(buffer));
         }
     }
 
@@ -246,13 +246,13 @@ mod tests {
     use ferric_test_support::{Deadline, Receive};
 
     use super::*;
-    use crate::base::deferred_free::trash;
+    use crate::base::deferred_free::deferred_free_channel;
     use crossbeam_epoch as epoch;
 
     #[test]
     fn every_chunk_number_has_a_distinct_base_slot() {
-        let (trash, _bin) = trash();
-        let chunks = Chunks::new(0, 1, trash);
+        let (deferred_free, _free_queue) = deferred_free_channel();
+        let chunks = Chunks::new(0, 1, deferred_free);
         let places: ferric_runtime::random::HashSet<*const AtomicPtr<u8>> =
             (0..10_000).map(|number| std::ptr::from_ref(chunks.base(number))).collect();
         assert_eq!(places.len(), 10_000);
@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn the_chunk_size_follows_the_budget() {
-        let size = |budget, shards| Chunks::new(budget, shards, trash().0).size();
+        let size = |budget, shards| Chunks::new(budget, shards, deferred_free_channel().0).size();
         assert_eq!(size(0, 0), 64 << 10);
         assert_eq!(size(1 << 30, 16), 512 << 10);
         assert_eq!(size(1 << 40, 2), 1 << 20);
@@ -270,8 +270,8 @@ mod tests {
 
     #[test]
     fn memory_is_used_again_only_when_no_reader_is_left() {
-        let (trash, bin) = trash();
-        let chunks = Chunks::new(0, 1, trash);
+        let (deferred_free, free_queue) = deferred_free_channel();
+        let chunks = Chunks::new(0, 1, deferred_free);
         let reader = thread::spawn({
             let chunks = Arc::clone(&chunks);
             let (ready, wait) = std::sync::mpsc::channel();
@@ -310,7 +310,7 @@ mod tests {
             deadline.check("the chunk is reclaimed");
             deadline.pause();
         }
-        bin.empty();
+        free_queue.empty();
         assert_eq!(chunks.allocated(), chunks.size() as u64, "only the spare chunk is left");
         assert_eq!(chunks.take().expect("spare").number, number);
     }

@@ -12,7 +12,7 @@ use ferric_test_support::{Deadline, eventually};
 use proptest::prelude::*;
 
 use super::*;
-use crate::base::deferred_free::{DeferredFreeQueue, trash};
+use crate::base::deferred_free::{DeferredFreeQueue, deferred_free_channel};
 use crate::format::address::CACHE;
 use crate::format::record::in_memory::RecordRef;
 use crate::format::record::{self, Header, Kind};
@@ -20,9 +20,9 @@ use crate::format::record::{self, Header, Kind};
 const SPACE: u32 = 3;
 
 fn bed(limit: u64) -> (Arc<Chunks>, Cache, DeferredFreeQueue) {
-    let (trash, bin) = trash();
-    let chunks = Chunks::new(limit, 1, trash);
-    (Arc::clone(&chunks), Cache::new(chunks, limit), bin)
+    let (deferred_free, free_queue) = deferred_free_channel();
+    let chunks = Chunks::new(limit, 1, deferred_free);
+    (Arc::clone(&chunks), Cache::new(chunks, limit), free_queue)
 }
 
 /// The record of a key in its `version`th state, checksum and padding included.
@@ -57,7 +57,7 @@ struct Slot {
 struct Model {
     chunks: Arc<Chunks>,
     cache: Cache,
-    bin: DeferredFreeQueue,
+    free_queue: DeferredFreeQueue,
     index: HashMap<u32, Slot>,
     limit: u64,
     next_origin: u64,
@@ -66,9 +66,9 @@ struct Model {
 
 impl Model {
     fn new(limit: u64) -> Model {
-        let (chunks, cache, bin) = bed(limit);
+        let (chunks, cache, free_queue) = bed(limit);
         let index = HashMap::default();
-        Model { chunks, cache, bin, index, limit, next_origin: 8, largest: 0 }
+        Model { chunks, cache, free_queue, index, limit, next_origin: 8, largest: 0 }
     }
 
     fn origin(&mut self) -> u64 {
@@ -205,7 +205,7 @@ impl Model {
         let max = self.limit.max(self.largest) + two;
         assert!(self.cache.bytes() <= max, "{} of {max}", self.cache.bytes());
         assert!(self.cache.bytes() <= self.chunks.allocated());
-        self.bin.empty();
+        self.free_queue.empty();
     }
 }
 
@@ -354,7 +354,7 @@ fn work_is_bounded_even_when_everything_has_been_used() {
                     deadline.pause();
                 }
             }
-            model.bin.empty();
+            model.free_queue.empty();
         }
     }
     assert!(model.cache.counts().rounds > 0 && max > 1);
@@ -411,12 +411,12 @@ fn memory_goes_back_when_a_cache_is_dropped() {
     let mut model = Model::new(1 << 24);
     (0..20_000).for_each(|key| model.write(key, 600, false));
     (0..20_000).for_each(|key| model.read(key));
-    let Model { chunks, cache, bin, .. } = model;
+    let Model { chunks, cache, free_queue, .. } = model;
     assert!(chunks.allocated() > 8 << 20);
     drop(cache);
     eventually("the chunks are given back", || {
         epoch::pin().flush();
-        bin.empty();
+        free_queue.empty();
         chunks.allocated() <= 16 * chunks.size() as u64
     });
 }
@@ -426,7 +426,7 @@ fn memory_goes_back_when_a_cache_is_dropped() {
 #[test]
 fn readers_without_a_lock_never_see_memory_used_again() {
     const KEYS: u32 = 4000;
-    let (chunks, cache, bin) = bed(8 << 16);
+    let (chunks, cache, free_queue) = bed(8 << 16);
     let slots: Vec<AtomicU64> = (0..KEYS).map(|_| AtomicU64::new(0)).collect();
     let (cache, stop, reads) = (Mutex::new(cache), AtomicBool::new(false), AtomicU64::new(0));
     let records: Vec<Vec<u8>> =
@@ -492,7 +492,7 @@ fn readers_without_a_lock_never_see_memory_used_again() {
                 key = key.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
                 insert((key >> 8) % if key & 1 == 0 { 200 } else { KEYS });
             }
-            bin.empty();
+            free_queue.empty();
         }
         stop.store(true, Ordering::Relaxed);
     });

@@ -522,13 +522,13 @@ impl Discarded {
     }
 
     /// Frees it in the background, or at once if it is small.
-    pub(crate) fn leave_to(mut self, trash: &DeferredFree) {
+    pub(crate) fn leave_to(mut self, deferred_free: &DeferredFree) {
         /// Freeing up to this many bytes takes only microseconds.
         const SMALL: usize = 4 << 10;
         if self.bytes > SMALL {
             self.waits = true;
             self.gauge.0.unfreed.fetch_add(1, Ordering::Relaxed);
-            trash.put(Arc::new(self));
+            deferred_free.put(Arc::new(self));
         }
     }
 }

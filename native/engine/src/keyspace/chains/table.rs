@@ -503,10 +503,10 @@ mod tests {
         let all = gauge.bytes();
         let discarded = chains.set_object(handle, None).expect("an object");
         assert_eq!((gauge.bytes(), gauge.used()), (all, all - 10_000));
-        let (trash, bin) = crate::base::deferred_free::trash();
-        discarded.leave_to(&trash);
+        let (deferred_free, free_queue) = crate::base::deferred_free::deferred_free_channel();
+        discarded.leave_to(&deferred_free);
         assert_eq!((gauge.bytes(), gauge.freed()), (all, (1, 0)));
-        bin.empty();
+        free_queue.empty();
         assert_eq!((gauge.bytes(), gauge.freed()), (all - 10_000, (0, 1)));
     }
 }

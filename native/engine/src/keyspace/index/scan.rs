@@ -191,7 +191,7 @@ mod tests {
     use ferric_runtime::random::HashSet;
 
     use super::*;
-    use crate::base::deferred_free::trash;
+    use crate::base::deferred_free::deferred_free_channel;
     use crate::keyspace::index::leaf::Leaf;
 
     fn slot(n: u64) -> Slot {
@@ -201,7 +201,7 @@ mod tests {
 
     /// An index of the keys below `count`.
     fn index_of(count: u64) -> Index {
-        let mut index = Index::new(trash().0);
+        let mut index = Index::new(deferred_free_channel().0);
         (0..count).for_each(|n| index.insert(slot(n)));
         index
     }
@@ -273,7 +273,7 @@ mod tests {
             directory.point(start as u32, leaf.table());
             leaves.push(leaf);
         }
-        let index = Index::of(directory.expect("made"), leaves, trash().0);
+        let index = Index::of(directory.expect("made"), leaves, deferred_free_channel().0);
         let (mut cursor, mut seen) = (0, HashSet::default());
         loop {
             (cursor, _) = index.scan(cursor, 7, |slot| assert!(seen.insert(slot.address())));

@@ -5,7 +5,7 @@ use ferric_runtime::thread;
 
 use super::transfer::LoadError;
 use super::*;
-use crate::base::deferred_free::{DeferredFree, DeferredFreeQueue, trash};
+use crate::base::deferred_free::{DeferredFree, DeferredFreeQueue, deferred_free_channel};
 
 fn hash(n: u64) -> u32 {
     (xxhash_rust::xxh3::xxh3_64(&n.to_le_bytes()) >> 33) as u32
@@ -16,7 +16,7 @@ fn slot(n: u64) -> Slot {
 }
 
 fn nowhere() -> DeferredFree {
-    trash().0
+    deferred_free_channel().0
 }
 
 fn index_of(keys: impl Iterator<Item = u64>) -> Index {
@@ -409,7 +409,7 @@ fn write_for_a_while(
     index: &mut Index,
     written: &[AtomicU64],
     rounds: u64,
-    bin: &DeferredFreeQueue,
+    free_queue: &DeferredFreeQueue,
 ) {
     let mut rng = 42;
     for round in 2..rounds {
@@ -425,7 +425,7 @@ fn write_for_a_while(
             Ordering::SeqCst,
         );
         if round % 1000 == 0 {
-            bin.empty();
+            free_queue.empty();
         }
     }
 }
@@ -433,8 +433,8 @@ fn write_for_a_while(
 #[test]
 fn lock_free_readers_see_no_missing_or_stale_entries() {
     for _ in 0..3 {
-        let (trash, bin) = trash();
-        let mut index = Index::new(trash);
+        let (deferred_free, free_queue) = deferred_free_channel();
+        let mut index = Index::new(deferred_free);
         let written: Vec<AtomicU64> = (0..KEYS).map(|_| AtomicU64::new(0)).collect();
         let (reader, done) = (index.reader(), AtomicBool::new(false));
         for n in 0..STABLE {
@@ -445,7 +445,7 @@ fn lock_free_readers_see_no_missing_or_stale_entries() {
                 let (reader, written, done) = (&reader, &written, &done);
                 scope.spawn(move || read_all_the_time(reader, written, done, seed));
             }
-            write_for_a_while(&mut index, &written, 300_000, &bin);
+            write_for_a_while(&mut index, &written, 300_000, &free_queue);
             done.store(true, Ordering::Relaxed);
         });
         assert!(index.tables() > 1);

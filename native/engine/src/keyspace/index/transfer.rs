@@ -100,7 +100,7 @@ pub(crate) enum LoadError {
 /// Builds an index from tables in the order of [`Index::copy_table`]. Assumes that no key has two
 /// entries.
 pub(crate) struct IndexLoader {
-    trash: DeferredFree,
+    deferred_free: DeferredFree,
     leaves: Vec<Leaf>,
     /// Where the tables so far end.
     next: u64,
@@ -109,8 +109,8 @@ pub(crate) struct IndexLoader {
 
 impl IndexLoader {
     /// A loader without tables; see [`Index::new`].
-    pub(crate) fn new(trash: DeferredFree) -> IndexLoader {
-        IndexLoader { trash, leaves: Vec::new(), next: 0, depth: 0 }
+    pub(crate) fn new(deferred_free: DeferredFree) -> IndexLoader {
+        IndexLoader { deferred_free, leaves: Vec::new(), next: 0, depth: 0 }
     }
 
     /// Adds the next table.
@@ -147,7 +147,7 @@ impl IndexLoader {
     /// The tables do not cover all hashes, or are so narrow that the directory would be huge.
     pub(crate) fn finish(self) -> Result<Index, LoadError> {
         if self.leaves.is_empty() {
-            return Ok(Index::new(self.trash));
+            return Ok(Index::new(self.deferred_free));
         }
         if self.next != END {
             return Err(LoadError::Incomplete(self.next));
@@ -163,6 +163,6 @@ impl IndexLoader {
         }
         let table = |prefix: usize| self.leaves[owners[prefix]].table();
         let directory = Directory::build(self.depth, table);
-        Ok(Index::of(directory, self.leaves, self.trash))
+        Ok(Index::of(directory, self.leaves, self.deferred_free))
     }
 }

@@ -36,7 +36,7 @@ pub(crate) struct Index {
     len: u64,
     /// Memory of the tables.
     bytes: u64,
-    trash: DeferredFree,
+    deferred_free: DeferredFree,
 }
 
 /// The position of a slot. Any change to the index invalidates it, except a change to that slot.
@@ -47,8 +47,8 @@ pub(crate) struct SlotPosition {
 }
 
 impl Index {
-    /// An index without keys. Memory that a reader could be using goes to `trash`.
-    pub(crate) fn new(trash: DeferredFree) -> Index {
+    /// An index without keys. Memory that a reader could be using goes to `deferred_free`.
+    pub(crate) fn new(deferred_free: DeferredFree) -> Index {
         Index {
             reader: Arc::default(),
             published: None,
@@ -58,19 +58,33 @@ impl Index {
             sparse: Vec::new(),
             len: 0,
             bytes: 0,
-            trash,
+            deferred_free,
         }
     }
 
     /// An index of these leaves, to which `directory` points.
-    pub(super) fn of(directory: Directory, leaves: Vec<Leaf>, trash: DeferredFree) -> Index {
+    pub(super) fn of(
+        directory: Directory,
+        leaves: Vec<Leaf>,
+        deferred_free: DeferredFree,
+    ) -> Index {
         let due = leaves.iter().map(|leaf| earliest(leaf.table().entries())).collect();
         let len = leaves.iter().map(|leaf| u64::from(leaf.live())).sum();
         let bytes = leaves.iter().map(|leaf| leaf.table().bytes()).sum();
         let (reader, published) = (Arc::new(IndexReader::default()), Arc::new(directory.clone()));
         reader.publish(Some(&published));
         let (published, directory) = (Some(published), Some(directory));
-        Index { reader, published, directory, leaves, due, sparse: Vec::new(), len, bytes, trash }
+        Index {
+            reader,
+            published,
+            directory,
+            leaves,
+            due,
+            sparse: Vec::new(),
+            len,
+            bytes,
+            deferred_free,
+        }
     }
 
     /// The lock-free view. It becomes empty when the index is dropped.
@@ -300,9 +314,9 @@ impl Index {
         if Arc::get_mut(&mut self.reader).is_some() {
             return;
         }
-        let trash = self.trash.clone();
+        let deferred_free = self.deferred_free.clone();
         let guard = pin();
-        guard.defer(move || trash.put(old));
+        guard.defer(move || deferred_free.put(old));
         guard.flush();
     }
 

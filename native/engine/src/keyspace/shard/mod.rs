@@ -35,8 +35,8 @@ pub(crate) struct Space {
 }
 
 impl Space {
-    pub(crate) fn new(id: u32, trash: &DeferredFree, heap: &HeapGauge) -> Space {
-        let (index, chains) = (Index::new(trash.clone()), Chains::new(heap.clone()));
+    pub(crate) fn new(id: u32, deferred_free: &DeferredFree, heap: &HeapGauge) -> Space {
+        let (index, chains) = (Index::new(deferred_free.clone()), Chains::new(heap.clone()));
         Space { id, index, ends: ExpiryCounts::default(), lsn: 0, chains }
     }
 

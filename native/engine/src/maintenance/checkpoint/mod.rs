@@ -298,7 +298,7 @@ impl Checkpointer {
     fn clean_up(&self, removed: &[u64]) -> std::io::Result<()> {
         let (mut unused, mut outcome) = (Vec::new(), Ok(()));
         for &number in removed {
-            let file = self.core.log.segments.remove(number, &self.core.log.trash);
+            let file = self.core.log.segments.remove(number, &self.core.log.deferred_free);
             // It may still have readers, such as a backup.
             match file.filter(|file| Arc::strong_count(file) > 1).map_or(Ok(()), |file| file.pin())
             {

@@ -50,7 +50,7 @@ struct Store {
     hinted: bool,
     model: Content,
     committer: Option<JoinHandle<()>>,
-    _trash: DeferredFreeQueue,
+    _free_queue: DeferredFreeQueue,
 }
 
 impl Compactor {
@@ -98,7 +98,7 @@ impl Store {
             hinted: false,
             model: Content::new(),
             committer: Some(committer),
-            _trash: recovered.trash,
+            _free_queue: recovered.free_queue,
         }
     }
 
@@ -387,7 +387,7 @@ impl Store {
         assert_eq!(retired, self.compactor.retired, "nothing points to them");
         self.wait_synced();
         for &number in &retired {
-            drop(self.core.log.segments.remove(number, &self.core.log.trash));
+            drop(self.core.log.segments.remove(number, &self.core.log.deferred_free));
         }
         self.compactor.files.remove_segments(&retired).expect("remove");
         self.compactor.forget_retired();

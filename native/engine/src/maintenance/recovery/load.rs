@@ -28,7 +28,7 @@ pub(crate) fn load(
     inventory: &Inventory,
     options: &Options,
     manifest: &Manifest,
-    trash: &DeferredFree,
+    deferred_free: &DeferredFree,
     id: u64,
 ) -> Result<Loaded, String> {
     let path = files.checkpoint_path(id);
@@ -55,14 +55,14 @@ pub(crate) fn load(
     let sections = footer.sections.iter().enumerate().collect();
     let parts: Result<Vec<Parts>, String> = in_parallel(sections, |(shard, section)| {
         let blocks = SectionReader::new(&*file, *section);
-        load_section(shard as u32, blocks, &known, trash, |slots| {
+        load_section(shard as u32, blocks, &known, deferred_free, |slots| {
             options.check_can_continue().map_err(|error| error.to_string())?;
             adopt(slots, &footer, options)
         })
     })
     .into_iter()
     .collect();
-    let mut state = State::new(parts?, trash.clone());
+    let mut state = State::new(parts?, deferred_free.clone());
     (state.table, state.sequence) = (of.spaces.clone(), of.sequence);
     Ok(Loaded { footer, state })
 }
@@ -83,7 +83,7 @@ fn load_section(
     shard: u32,
     mut blocks: SectionReader<'_>,
     known: &KnownSegments,
-    trash: &DeferredFree,
+    deferred_free: &DeferredFree,
     adopt: impl Fn(&mut [Slot]) -> Result<(), String>,
 ) -> Result<Parts, String> {
     let mut parts = Parts::default();
@@ -100,7 +100,7 @@ fn load_section(
             finish_index(current.take(), &mut parts)?;
         }
         let (_, loader) =
-            current.get_or_insert_with(|| (block.space, IndexLoader::new(trash.clone())));
+            current.get_or_insert_with(|| (block.space, IndexLoader::new(deferred_free.clone())));
         let table = &block.table;
         loader
             .load_table(table.prefix, table.depth, &table.slots)

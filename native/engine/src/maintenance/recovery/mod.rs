@@ -26,7 +26,7 @@ use std::sync::atomic::Ordering;
 use ferric_runtime::random::random_u64;
 use ferric_runtime::time;
 
-use crate::base::deferred_free::{DeferredFree, DeferredFreeQueue, trash};
+use crate::base::deferred_free::{DeferredFree, DeferredFreeQueue, deferred_free_channel};
 use crate::base::io::{File, LOCK_FILE, LockGuard, Mapping, OpenMode};
 use crate::format::error::OpenError;
 use crate::format::names::MANIFEST_FILE;
@@ -64,7 +64,7 @@ pub(crate) struct Recovered {
     /// For the maintenance thread.
     pub start: Start,
     pub report: Report,
-    pub trash: DeferredFreeQueue,
+    pub free_queue: DeferredFreeQueue,
     pub lock: Box<dyn LockGuard>,
     pub identity: Identity,
     /// The end of the log, if it is shared with other stores.
@@ -109,12 +109,12 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
         let removed = files.forget_newest_segment().and_then(|()| files.remove_segments(&[number]));
         removed.map_err(OpenError::io("remove", &files.path_of(number)))?;
     };
-    let Found { inventory, segments, mut index, trash, bin } = found;
+    let Found { inventory, segments, mut index, deferred_free, free_queue } = found;
     completeness::verify_end(&inventory, index.chain.end, expected_end)?;
     let expired = expired::remove_expired(&mut index.state, &segments);
     // After a process was killed, a segment's name may be visible but not durable.
     files.sync_dir(&files.dir).map_err(OpenError::io("sync directory", &files.dir))?;
-    let resume = resume(&files, &inventory, &segments, &index, options, &trash)?;
+    let resume = resume(&files, &inventory, &segments, &index, options, &deferred_free)?;
     if !options.is_read_only {
         let recorded =
             completeness::record(&files, &inventory, &manifest, (stored_format, is_backup));
@@ -128,7 +128,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     // Only a shared log has terms other than 1; see FORMAT.md.
     let term = Term { number: term.number.max(1), ..term };
     let settings = options.log_settings();
-    let log = Log::new(segments, resume.tail, (number + 1, term), &settings, trash);
+    let log = Log::new(segments, resume.tail, (number + 1, term), &settings, deferred_free);
     if format == Format::V5 {
         log.format.open();
     }
@@ -168,8 +168,8 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     };
     let recovery_ms = u64::try_from(time::since(started).as_millis()).unwrap_or(u64::MAX);
     core.log.counters.recovery_ms.store(recovery_ms, Ordering::Relaxed);
-    let (report, trash, identity) = (index.report, bin, Identity(manifest));
-    Ok(Recovered { core, files, committer, start, report, trash, lock, identity, log_end })
+    let (report, identity) = (index.report, Identity(manifest));
+    Ok(Recovered { core, files, committer, start, report, free_queue, lock, identity, log_end })
 }
 
 /// The segments, and the index that was read from them.
@@ -177,17 +177,17 @@ struct Found {
     inventory: Inventory,
     segments: Segments,
     index: Read,
-    trash: DeferredFree,
-    bin: DeferredFreeQueue,
+    deferred_free: DeferredFree,
+    free_queue: DeferredFreeQueue,
 }
 
 impl Found {
     fn read(files: &Files, options: &Options, manifest: &Manifest) -> Result<Found, OpenError> {
         let inventory = Inventory::take(files)?;
         let segments = list_segments(&inventory, manifest);
-        let (trash, bin) = trash();
-        let index = read_index(files, &inventory, options, manifest, &segments, &trash)?;
-        Ok(Found { inventory, segments, index, trash, bin })
+        let (deferred_free, free_queue) = deferred_free_channel();
+        let index = read_index(files, &inventory, options, manifest, &segments, &deferred_free)?;
+        Ok(Found { inventory, segments, index, deferred_free, free_queue })
     }
 
     /// The log's last segment, if it is empty and another store may continue in the previous one.
@@ -227,7 +227,7 @@ fn make_core(
     log: Arc<Log>,
     state: State,
 ) -> Result<Core, OpenError> {
-    let chunks = Chunks::new(options.max_memory, options.shards, log.trash.clone());
+    let chunks = Chunks::new(options.max_memory, options.shards, log.deferred_free.clone());
     let heap = HeapGauge::default();
     let finished = state.finish(options, manifest.shift, &chunks, &heap);
     let Finished { mut shards, next_space, logged_spaces } = finished.map_err(OpenError::Config)?;
@@ -265,7 +265,7 @@ fn read_index(
     options: &Options,
     manifest: &Manifest,
     segments: &Segments,
-    trash: &DeferredFree,
+    deferred_free: &DeferredFree,
 ) -> Result<Read, OpenError> {
     let mut note = None;
     let ids = inventory.list.as_ref().map_or([0, 0], |list| [list.newest, list.older]);
@@ -273,12 +273,12 @@ fn read_index(
         if id == 0 {
             continue;
         }
-        match load(files, inventory, options, manifest, trash, id) {
+        match load(files, inventory, options, manifest, deferred_free, id) {
             Ok(loaded) => {
                 let report = Report { kind, note, replayed: 0 };
                 let hash_seed = manifest.hash_seed;
-                let context = Context { options, segments, hash_seed, trash };
-                return read_end(files, inventory, context, loaded, report, trash);
+                let context = Context { options, segments, hash_seed, deferred_free };
+                return read_end(files, inventory, context, loaded, report, deferred_free);
             }
             Err(reason) => {
                 options.check_can_continue()?;
@@ -287,9 +287,9 @@ fn read_index(
         }
     }
     let identity = (manifest.log_id, manifest.hash_seed);
-    let rebuilt = rebuild::rebuild(inventory, options, identity, trash)?;
+    let rebuilt = rebuild::rebuild(inventory, options, identity, deferred_free)?;
     let last = inventory.log.last().zip(rebuilt.last);
-    let last = last.map(|(segment, mapping)| keep(segments, segment, mapping, trash));
+    let last = last.map(|(segment, mapping)| keep(segments, segment, mapping, deferred_free));
     let empty = inventory.log.is_empty() && inventory.merged.is_empty();
     let kind = if empty { "new" } else { "rebuild" };
     let report = Report { kind, note, replayed: rebuilt.state.replayed };
@@ -304,7 +304,7 @@ fn read_end(
     context: Context<'_>,
     loaded: Loaded,
     report: Report,
-    trash: &DeferredFree,
+    deferred_free: &DeferredFree,
 ) -> Result<Read, OpenError> {
     let Loaded { footer, mut state } = loaded;
     let of = &footer.of;
@@ -342,7 +342,7 @@ fn read_end(
     let kept = behind
         .iter()
         .zip(mappings)
-        .map(|(segment, mapping)| keep(context.segments, segment, mapping, trash));
+        .map(|(segment, mapping)| keep(context.segments, segment, mapping, deferred_free));
     let last = kept.last();
     let used = UsedCheckpoint {
         id: of.id,
@@ -359,9 +359,9 @@ fn keep(
     segments: &Segments,
     segment: &SegmentFile,
     mapping: Mapping,
-    trash: &DeferredFree,
+    deferred_free: &DeferredFree,
 ) -> Arc<Memory> {
-    segments.replace(segment.number, Some(Memory::Mapped(mapping)), trash);
+    segments.replace(segment.number, Some(Memory::Mapped(mapping)), deferred_free);
     segments.memory(segment.number).expect("just given")
 }
 
@@ -494,7 +494,7 @@ fn resume(
     segments: &Segments,
     index: &Read,
     options: &Options,
-    trash: &DeferredFree,
+    deferred_free: &DeferredFree,
 ) -> Result<Resume, OpenError> {
     let is_shared = options.replication.is_some();
     let size = segments.size();
@@ -536,7 +536,7 @@ fn resume(
     let file = files.open(&last.path, OpenMode::Write);
     let file = file.map_err(OpenError::io("open", &last.path))?;
     segments.add(last.number, span, Some(Memory::Buffer(buffer)), Some(Arc::clone(&file)));
-    segments.release(last.number, last.start + skipped, trash);
+    segments.release(last.number, last.start + skipped, deferred_free);
     let mut tail = Tail::at(end, last.number, span, last.limit, sequence);
     tail.previous_end = last.header.previous_end;
     Ok(Resume { tail, current: Some((last.number, file)) })

@@ -57,9 +57,10 @@ pub(crate) fn rebuild(
     inventory: &Inventory,
     options: &Options,
     (log_id, hash_seed): (u64, u64),
-    trash: &DeferredFree,
+    deferred_free: &DeferredFree,
 ) -> Result<Rebuilt, OpenError> {
-    let state = State::new((0..options.shards).map(|_| Parts::default()).collect(), trash.clone());
+    let state =
+        State::new((0..options.shards).map(|_| Parts::default()).collect(), deferred_free.clone());
     let hinted = HashMap::default();
     let (table_sequence, width) = (0, u64::MAX);
     let mut rebuild =
@@ -125,10 +126,10 @@ impl Rebuild<'_> {
         }
         for entry in pass.newest.into_values().filter(|entry| entry.put) {
             let parts = &mut self.state.parts[usize::from(entry.shard)];
-            let trash = &self.state.trash;
+            let deferred_free = &self.state.deferred_free;
             parts
                 .entry(entry.space)
-                .or_insert_with(|| Index::new(trash.clone()))
+                .or_insert_with(|| Index::new(deferred_free.clone()))
                 .insert(entry.slot);
         }
         self.width = pass.to - pass.from;

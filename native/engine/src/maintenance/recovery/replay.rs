@@ -73,7 +73,7 @@ pub(crate) struct Context<'a> {
     pub options: &'a Options,
     pub segments: &'a Segments,
     pub hash_seed: u64,
-    pub trash: &'a DeferredFree,
+    pub deferred_free: &'a DeferredFree,
 }
 
 /// Applies the records of the tail to `state` and follows the chain to its end.
@@ -280,7 +280,7 @@ impl<'t> Worker<'_, 't> {
         let (tail, shards) = (self.tail, &mut self.shards);
         let mut questions: Vec<KeyCheck> = Vec::new();
         for (number, (key, winner)) in winners.iter().enumerate() {
-            let index = index_of(self.context.trash, shards, key, winner);
+            let index = index_of(self.context.deferred_free, shards, key, winner);
             let before = questions.len();
             let place = index.find(winner.slot.hash(), |slot| {
                 let address = disk_record(slot.address());
@@ -310,7 +310,7 @@ impl<'t> Worker<'_, 't> {
             // One winner may have several consecutive questions.
             if last.replace(number) != Some(number) {
                 let (key, winner) = &winners[number];
-                let index = index_of(self.context.trash, shards, key, winner);
+                let index = index_of(self.context.deferred_free, shards, key, winner);
                 let place = found.get(&number).and_then(|address| {
                     let is_it = |slot: Slot| disk_record(slot.address()) == *address;
                     index.find(winner.slot.hash(), is_it)
@@ -323,7 +323,7 @@ impl<'t> Worker<'_, 't> {
 }
 
 fn index_of<'i>(
-    trash: &DeferredFree,
+    deferred_free: &DeferredFree,
     shards: &'i mut [(usize, Parts)],
     key: &Hashed<'_>,
     winner: &Winner,
@@ -331,7 +331,7 @@ fn index_of<'i>(
     shards[usize::from(winner.shard)]
         .1
         .entry(key.space)
-        .or_insert_with(|| Index::new(trash.clone()))
+        .or_insert_with(|| Index::new(deferred_free.clone()))
 }
 
 /// Indexes the last record of a key whose entry is at `place`, unless the checkpoint has a later

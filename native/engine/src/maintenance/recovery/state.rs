@@ -34,7 +34,7 @@ pub(crate) struct State {
     pub unreadable: bool,
     /// Which keys had expired.
     pub expiry_marks: Marks,
-    pub trash: DeferredFree,
+    pub deferred_free: DeferredFree,
 }
 
 /// The recovered state in the form that an open store uses.
@@ -45,10 +45,18 @@ pub(crate) struct Finished {
 }
 
 impl State {
-    pub(crate) fn new(parts: Vec<Parts>, trash: DeferredFree) -> State {
+    pub(crate) fn new(parts: Vec<Parts>, deferred_free: DeferredFree) -> State {
         let table = SpaceTable::first(0);
         let expiry_marks = Marks::default();
-        State { parts, table, sequence: 0, replayed: 0, unreadable: false, expiry_marks, trash }
+        State {
+            parts,
+            table,
+            sequence: 0,
+            replayed: 0,
+            unreadable: false,
+            expiry_marks,
+            deferred_free,
+        }
     }
 
     /// Applies a logged keyspace table, which must be the newest so far.
@@ -94,10 +102,10 @@ impl State {
             return Err(format!("the store has keys in more than {wanted} databases"));
         }
         let ids: Vec<u32> = table.ids.iter().copied().chain(HIDDEN).collect();
-        let trash = &self.trash;
+        let deferred_free = &self.deferred_free;
         let shards = in_parallel(self.parts, |parts| {
             let shard = Shard::new(shift, Cache::new(Arc::clone(chunks), 0));
-            with_spaces(shard, parts, &ids, trash, heap)
+            with_spaces(shard, parts, &ids, deferred_free, heap)
         });
         Ok(Finished { shards, next_space: table.next, logged_spaces: self.table })
     }
@@ -108,11 +116,11 @@ fn with_spaces(
     mut shard: Shard,
     mut parts: Parts,
     ids: &[u32],
-    trash: &DeferredFree,
+    deferred_free: &DeferredFree,
     heap: &HeapGauge,
 ) -> Shard {
     for &id in ids {
-        let mut space = Space::new(id, trash, heap);
+        let mut space = Space::new(id, deferred_free, heap);
         if let Some(index) = parts.remove(&id) {
             space.index = index;
         }

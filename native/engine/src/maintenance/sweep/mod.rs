@@ -53,7 +53,7 @@ pub(crate) struct Sweeper {
     watches_files: bool,
     /// The caller's callback, once it is set.
     task: OnceLock<PeriodicTask>,
-    trash: Mutex<DeferredFreeQueue>,
+    free_queue: Mutex<DeferredFreeQueue>,
     stopping: Mutex<bool>,
     wake: Condvar,
     /// Set by a wake-up during a round, so that the next round begins at once.
@@ -71,7 +71,7 @@ impl Sweeper {
         files: Arc<Files>,
         disk: Arc<Disk>,
         options: &Options,
-        trash: DeferredFreeQueue,
+        free_queue: DeferredFreeQueue,
     ) -> Sweeper {
         let is_async = matches!(options.durability, Durability::Async { .. });
         Sweeper {
@@ -82,7 +82,7 @@ impl Sweeper {
             spares: options.spare_segments && !is_async,
             watches_files: options.maintenance && !options.is_read_only,
             task: OnceLock::new(),
-            trash: Mutex::new(trash),
+            free_queue: Mutex::new(free_queue),
             stopping: Mutex::new(false),
             wake: Condvar::new(),
             is_woken: AtomicBool::new(false),
@@ -177,7 +177,7 @@ impl Sweeper {
     /// them.
     fn free_retired(&self) {
         (0..3).for_each(|_| crossbeam_epoch::pin().flush());
-        self.trash.lock().empty();
+        self.free_queue.lock().empty();
     }
 
     /// How many frames the log has written, and their bytes.

@@ -175,7 +175,8 @@ impl Locked<'_, '_> {
         for (number, shard) in &mut self.shards {
             let spaces = shard.spaces.iter_mut().zip(&arranging.ids).zip(&arranging.plan.emptied);
             for ((space, &id), _) in spaces.filter(|(_, emptied)| **emptied) {
-                let fresh = Space::new(id, &core.log.trash, &core.collections.objects().heap);
+                let fresh =
+                    Space::new(id, &core.log.deferred_free, &core.collections.objects().heap);
                 let old = std::mem::replace(space, fresh);
                 space.lsn = address + 1;
                 core.keyspace.spaces().uncounted.fetch_add(1, Ordering::Relaxed);

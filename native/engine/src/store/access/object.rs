@@ -370,7 +370,7 @@ impl Locked<'_, '_> {
             let damage = damage.of_chain(chain.stamp(), key.bytes, meta);
             corrupt_values.note(old.address(), damage);
             if let Some(object) = space.chains.set_object(handle, None) {
-                object.leave_to(&self.access.core.log.trash);
+                object.leave_to(&self.access.core.log.deferred_free);
             }
         }
     }

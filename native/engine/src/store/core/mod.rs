@@ -204,7 +204,7 @@ impl Core {
             }
             Some(ChainLocation::Handle(handle)) => {
                 if let Some(discarded) = chains.take(handle, live) {
-                    discarded.leave_to(&self.log.trash);
+                    discarded.leave_to(&self.log.deferred_free);
                 }
             }
             // The records of an unresolved chain are not yet counted as live.

@@ -159,7 +159,7 @@ impl Core {
             _ => None,
         };
         if let Some(discarded) = discarded {
-            discarded.leave_to(&self.log.trash);
+            discarded.leave_to(&self.log.deferred_free);
         }
     }
 

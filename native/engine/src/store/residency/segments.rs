@@ -48,7 +48,7 @@ impl Core {
         for (segment, share) in open.iter().zip(self.shares(&open)) {
             let kept = if is_read(&share) { window.unwrap_or(u64::MAX) } else { 0 };
             let end = durable.saturating_sub(kept);
-            self.log.segments.release(segment.number, end, &self.log.trash);
+            self.log.segments.release(segment.number, end, &self.log.deferred_free);
         }
         let taken = |segment: &SegmentState| u64::from(segment.span) * size - segment.released;
         // Besides the window there is the data that is not durable yet, which has the same bound.
@@ -122,7 +122,7 @@ impl Core {
     fn evict_segments(&self, sealed: &[SegmentState], warm: &HashSet<u64>) {
         for segment in sealed {
             if segment.in_memory && !warm.contains(&segment.number) {
-                self.log.segments.replace(segment.number, None, &self.log.trash);
+                self.log.segments.replace(segment.number, None, &self.log.deferred_free);
             }
         }
     }
@@ -157,13 +157,13 @@ impl Core {
         let Some(summary) = segment.summary else { return };
         match self.load(segment, summary.end) {
             Ok(memory) => {
-                self.log.segments.replace(segment.number, Some(memory), &self.log.trash);
+                self.log.segments.replace(segment.number, Some(memory), &self.log.deferred_free);
             }
             Err(error) if is_corruption(&error) => {
                 self.log.segments.set_corrupt(segment.number);
                 self.health.suspect(segment.number);
                 self.suspect(self.log.segments.start(segment.number));
-                self.log.segments.replace(segment.number, None, &self.log.trash);
+                self.log.segments.replace(segment.number, None, &self.log.deferred_free);
             }
             // Out of memory or descriptors: a later round tries again.
             Err(_) => {}
