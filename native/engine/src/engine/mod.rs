@@ -288,8 +288,8 @@ impl Engine {
 
     /// Syncs the writes so far on the calling thread, which waits for the disk, unless another
     /// thread is already syncing. For batches that leave syncing to their caller; see
-    /// [`Access::set_caller_syncs`]. If its writes are not durable afterwards, the caller waits for them
-    /// with [`Engine::wait_durable`].
+    /// [`Access::set_caller_syncs`]. If its writes are not durable afterwards, the caller waits for
+    /// them with [`Engine::wait_durable`].
     pub fn sync(&self) {
         if let Some(committer) = self.committer.get() {
             sync_here(committer);

@@ -6,8 +6,8 @@
 //! appends a hint to a linked file, the hint lies after the data that counts, and has the same
 //! content.
 //!
-//! The manifest gets its name last. A directory with segments and without a manifest is refused when
-//! it is opened, so what a crash leaves of a backup never passes for one. Its
+//! The manifest gets its name last. A directory with segments and without a manifest is refused
+//! when it is opened, so what a crash leaves of a backup never passes for one. Its
 //! [extent](crate::log::extent) does the same for a copy that was cut short.
 
 use std::fmt::{Display, Formatter};

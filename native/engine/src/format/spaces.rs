@@ -13,8 +13,8 @@ const MAX_SPACE_ID: u32 = u32::MAX - (u16::MAX as u32);
 /// it, and its generation does not depend on the number of other spaces.
 pub(crate) const RESERVED: u32 = u32::MAX;
 
-/// The incarnation of the key space of [pages](crate::store::pages), which follows the reserved one and is
-/// as permanent.
+/// The generation of the key space of [pages](crate::store::pages), which follows the reserved one
+/// and is as permanent.
 pub(crate) const PAGES: u32 = u32::MAX - 1;
 
 /// The key spaces that every store has after those of its caller, in this order.

@@ -62,8 +62,9 @@ pub trait Object: Send + Sync + Any {
     /// overlap. There are at most [`Upcoming::WINDOW`].
     fn prefetch(&self, _commands: &[Upcoming<'_>]) {}
 
-    /// Begins to record changes so that [`Object::end_tentative`] can revert them. A transaction then
-    /// changes the object itself. Returns false and does nothing if changing a snapshot is cheap.
+    /// Begins to record changes so that [`Object::end_tentative`] can revert them. A transaction
+    /// then changes the object itself. Returns false and does nothing if changing a snapshot is
+    /// cheap.
     fn begin_tentative(&mut self) -> bool {
         false
     }

@@ -1,7 +1,7 @@
 //! Publishes the durable position and notifies its waiters. No other code does.
 //!
-//! A store by itself says so when its own disk has a frame. Where several stores have the same log, it takes most of
-//! them, this one included: then frames that are written here wait for an [`Replication`](crate::log::replication::Replication).
+//! A standalone store publishes a frame when its own disk has synced it. A replicated store also
+//! waits until its [`Replication`](super::replication::Replication) reports that a majority has.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;

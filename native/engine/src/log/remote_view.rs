@@ -135,7 +135,8 @@ impl RemoteSegments {
         self.objects.len()
     }
 
-    /// [`CloudTier::view`](crate::CloudTier::view) for the backup's files; `io` itself if no segment is remote.
+    /// [`CloudTier::view`](crate::CloudTier::view) for the backup's files; `io` itself if no
+    /// segment is remote.
     pub fn view(&self, io: Arc<dyn Io>) -> Arc<dyn Io> {
         match &self.storage {
             Some(storage) => View::over(io, Arc::clone(storage), self.objects.clone()),

@@ -1,4 +1,5 @@
-//! The seam by which backups, exports, archives and cluster snapshots get a consistent set of files.
+//! The seam by which backups, exports, archives and cluster snapshots get a consistent set of
+//! files.
 
 use std::io::Result;
 

@@ -11,7 +11,7 @@
 //! size is only known afterwards, and that of tombstones can be almost as large as the records.
 //!
 //! New bases get the size of the largest value, or more if many values have to be rewritten before
-//! a segment is released (`merge/scatter.rs`).
+//! a segment is released (`compaction/scatter.rs`).
 //!
 //! Checkpoints get no part that grows with the index. It would take a tenth of a disk of small
 //! keys, and segments can be released without one (`Checkpointer::release`).

@@ -41,9 +41,9 @@ pub trait Observer: Send + Sync {
         true
     }
 
-    /// The address from which readers of the [feed](crate::features::feed) need the log. Asked before each
-    /// round of compaction, except on a follower, with nothing locked and on a thread that may
-    /// wait. Compaction disregards the answer rather than have writes refused.
+    /// The address from which readers of the [feed](crate::features::feed) need the log. Asked
+    /// before each round of compaction, except on a follower, with nothing locked and on a thread
+    /// that may wait. Compaction disregards the answer rather than have writes refused.
     fn needs_log_from(&self, _access: &mut Access<'_>) -> Option<Lsn> {
         None
     }

@@ -76,8 +76,8 @@ pub struct Options {
     pub observer: Arc<dyn Observer>,
     /// Whether keys track their last access time or their access frequency.
     pub usage: Arc<Usage>,
-    /// Decides what is durable where several stores have the same log; see [`crate::features::replica`]. `None`: this store by
-    /// itself.
+    /// Decides which frames of a replicated log are committed; see [`crate::features::replica`].
+    /// `None` for a standalone store.
     pub replication: Option<Arc<dyn Replication>>,
     /// If set, new keys are refused once the index has this many bytes, or exceeds the memory
     /// budget by a quarter.
@@ -93,8 +93,9 @@ pub struct Options {
     /// Whether a [write ceiling](crate::Engine::set_write_ceiling) will be set. The pins then hold
     /// all of their log from the start.
     pub has_write_ceiling: bool,
-    /// Whether the frames must be valid on top of any earlier [`crate::features::history::Snapshot`], as those
-    /// of a cluster are. A large value that compaction has moved is then rewritten when it changes.
+    /// Whether the frames must be valid on top of any earlier
+    /// [`crate::features::history::Snapshot`], as those of a cluster are. A large value that
+    /// compaction has moved is then rewritten when it changes.
     pub replayable: bool,
     /// Takes no writes and does no maintenance. Set by [`crate::ReadOnlyStore::open`].
     pub is_read_only: bool,

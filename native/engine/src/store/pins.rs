@@ -2,8 +2,8 @@
 //!
 //! A pin is a request, never a promise. It holds a bounded part of the log, and the disk budget
 //! releases it before a write is refused for its sake. Its owner finds out from
-//! [`LogError::Compacted`](crate::history::LogError::Compacted). The exception is a store that refuses
-//! writes instead: see [`Engine::set_write_ceiling`](crate::Engine::set_write_ceiling).
+//! [`LogError::Compacted`](crate::history::LogError::Compacted). The exception is a store that
+//! refuses writes instead: see [`Engine::set_write_ceiling`](crate::Engine::set_write_ceiling).
 
 use std::sync::atomic::Ordering;
 

@@ -244,8 +244,8 @@ impl Copier<'_, '_> {
         Ok(())
     }
 
-    /// Reads the store once for the wanted key records. Beyond `max_entries`, only the newest record of
-    /// each key is kept.
+    /// Reads the store once for the wanted key records. Beyond `max_entries`, only the newest
+    /// record of each key is kept.
     fn find(
         &mut self,
         max_entries: usize,

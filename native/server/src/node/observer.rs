@@ -82,7 +82,7 @@ impl Observer for KeyspaceObserver {
         if change == Change::Tended {
             return self.blocked.waits_for(space, key);
         }
-        // A watch detects the expiry of its key by itself.
+        // A watch checks its key for expiry, so it needs no notification.
         if !matches!(change, Change::Expired | Change::Emptied) {
             self.watches.changed(space, key);
         }

@@ -1,7 +1,7 @@
 //! Which copy of a store owns the objects under a prefix.
 //!
-//! A directory whose [marker](crate::format::origin) shows that it is a copy takes a new prefix at once. A
-//! volume snapshot cannot tell that it is one. So each start claims the prefix by creating
+//! A directory whose [marker](crate::format::origin) shows that it is a copy takes a new prefix at
+//! once. A volume snapshot cannot tell that it is one. So each start claims the prefix by creating
 //! its next *epoch*, and an owner checks that its epoch is the last before it deletes an object or
 //! gives up a local file. The copy that finds a later epoch takes a new prefix. It places a *hold*
 //! on the old one, which suspends deletions there until it has copied the objects that it needs.

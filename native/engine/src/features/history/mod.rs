@@ -5,8 +5,8 @@
 //!   walks them.
 //! - [Pins](PinOptions) keep compaction from removing frames that have not been read yet.
 //! - A [`Snapshot`] is the store's files at a frame boundary. An [`Appender`] adds later frames to
-//!   a copy of them, which gives the store as it was at any of those frames. [`fn@crate::offload`] makes
-//!   space in such a copy.
+//!   a copy of them, which gives the store as it was at any of those frames. [`fn@crate::offload`]
+//!   makes space in such a copy.
 
 mod append;
 mod frames;

@@ -2,7 +2,7 @@
 //!
 //! The leader accepts writes as a standalone store does. *Followers* receive its frames, write them
 //! at the same addresses of their own logs, and index their records. Nothing is durable on any
-//! store until an [`Replication`] reports that a majority has it. Leader election happens elsewhere.
+//! store until a [`Replication`] reports that a majority has it. Leader election happens elsewhere.
 //!
 //! A store that is opened with an [`Replication`] follows until [`Engine::lead`] is called. A store
 //! that has led, or has frames that the next leader lacks, is reopened without those frames: see

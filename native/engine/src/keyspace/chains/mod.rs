@@ -1,9 +1,9 @@
 //! Values that are objects in memory and chains of records in the log.
 //!
-//! A *chain* is a base, which holds an image, and the deltas since: see [`crate::format::record::delta`].
-//! Each key space of a shard has a table of its chains; the index slot of such a key has the
-//! chain's number in the table for its address. A value gets a chain when it becomes an object, and
-//! loses it when all that is left of it is one ordinary record.
+//! A *chain* is a base, which holds an image, and the deltas since: see
+//! [`crate::format::record::delta`]. Each key space of a shard has a table of its chains; the index
+//! slot of such a key has the chain's number in the table for its address. A value gets a chain
+//! when it becomes an object, and loses it when all that is left of it is one ordinary record.
 //!
 //! All records of a chain count as live. Compaction never moves one: it has a new base written
 //! instead.

@@ -1,6 +1,7 @@
 //! The work queue of the thread that loads objects.
 //!
-//! Callers leave requests with a callback; [`crate::store::objects`] has the thread that works on them.
+//! Callers leave requests with a callback; [`crate::store::objects`] has the thread that works on
+//! them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -341,7 +342,8 @@ impl Objects {
         self.call(waiters);
     }
 
-    /// Waits for the next job; `None` when stopped. `is_rewriting` says that a base is being written.
+    /// Waits for the next job; `None` when stopped. `is_rewriting` says that a base is being
+    /// written.
     pub(crate) fn next(&self, is_rewriting: bool) -> Option<Job> {
         let mut state = self.state.lock();
         loop {

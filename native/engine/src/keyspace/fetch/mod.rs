@@ -1,8 +1,8 @@
 //! Loads records from disk into memory.
 //!
 //! Callers submit addresses and a callback. Dedicated threads read many records at a time and pass
-//! the bytes to a [`ReadHandler`]. Concurrent requests for one record share a read, and nearby records
-//! are coalesced into one read.
+//! the bytes to a [`ReadHandler`]. Concurrent requests for one record share a read, and nearby
+//! records are coalesced into one read.
 
 use std::collections::VecDeque;
 use std::io::Error;
@@ -33,7 +33,8 @@ pub(crate) struct ColdRef {
     pub address: u64,
     /// Upper bound of its length in bytes.
     pub len: u32,
-    /// The shard, keyspace generation and key hash by which the [`ReadHandler`] finds the index slot.
+    /// The shard, keyspace generation and key hash by which the [`ReadHandler`] finds the index
+    /// slot.
     pub shard: u16,
     pub space: u32,
     pub hash: u32,

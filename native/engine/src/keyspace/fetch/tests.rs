@@ -236,7 +236,7 @@ fn neighbours_are_one_read() {
 fn failures_are_reported_and_spare_the_neighbours() {
     let io = sim();
     let setup = Setup::new(&io, Path::new("/d"), 1);
-    // The read of all three fails, then that of the second by itself.
+    // The read of all three fails, then that of the second alone.
     io.fail_at(io.calls() + 1, Fault::Eio);
     io.fail_at(io.calls() + 3, Fault::Eio);
     let (nowhere, behind) = (1 << 41, RECORDS * RECORD);

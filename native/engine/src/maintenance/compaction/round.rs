@@ -316,7 +316,7 @@ impl<'m> Round<'m> {
         );
         Counters::add(&self.core.log.counters.hints, finished.hint_bytes);
         repoint_all(self.core, &mut finished.moves, &mut self.filter.base_rewrites);
-        // It can be uploaded while the round goes on.
+        // It can be uploaded while the round continues.
         self.core.storage.remote().offload().inspect(|cloud| cloud.wake());
         Ok(())
     }

@@ -43,7 +43,7 @@ impl From<VerifyError> for Error {
     }
 }
 
-/// Is told the length of each read before it happens. It may wait, or fail the read.
+/// Called with the length of each read before it happens. It may wait, or fail the read.
 pub(super) type Pace = Arc<dyn Fn(u64) -> IoResult<()> + Send + Sync>;
 
 /// A file under verification. Reads bypass the page cache, and errors that do not mean corruption

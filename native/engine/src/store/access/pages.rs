@@ -253,7 +253,8 @@ impl<'e> Locked<'_, 'e> {
         self.access.spills.clear();
     }
 
-    /// Moves up to about `max_bytes` bytes from a root to pages. False if there was nothing to move.
+    /// Moves up to about `max_bytes` bytes from a root to pages. False if there was nothing to
+    /// move.
     pub(crate) fn spill(&mut self, key: &Key<'_>, max_bytes: usize) -> Result<bool, WriteError> {
         let core = self.access.core;
         let mut written = 0;

@@ -5,8 +5,9 @@
 //! then nothing has happened: if a command needs a key that is on disk only, the whole transaction
 //! is run again. The shards stay locked throughout, so it is isolated from others.
 //!
-//! A transaction that meets many such keys may wait for them instead ([`Access::let_transaction_wait`]).
-//! Its shards are reserved then rather than locked, see [`crate::keyspace::shard::Reserved`].
+//! A transaction that meets many such keys may wait for them instead
+//! ([`Access::let_transaction_wait`]). Its shards are reserved then rather than locked, see
+//! [`crate::keyspace::shard::Reserved`].
 
 use ferric_runtime::random::HashSet;
 use smallvec::SmallVec;

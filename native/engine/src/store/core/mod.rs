@@ -221,7 +221,7 @@ pub(crate) fn hash(seed: u64, key: &[u8]) -> u32 {
     index_hash(long_hash(seed, key))
 }
 
-/// All bits of a key's hash. self.keyspace.route()(key, self.keyspace.shards().len() as u16)H3, keyed: Y. Collet, xxHash specification.
+/// All bits of a key's hash. XXH3, keyed: Y. Collet, xxHash specification.
 pub(crate) fn long_hash(seed: u64, key: &[u8]) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(key, seed)
 }

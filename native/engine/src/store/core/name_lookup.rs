@@ -1,4 +1,4 @@
-//! Shared state for reading names without values; `tier/naming.rs` does the reading.
+//! Shared state for reading names without values; `residency/naming.rs` does the reading.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -29,8 +29,8 @@ const PARTS_PER_SEGMENT: u64 = 16;
 /// Thresholds for rewriting a base. The first rule: the deltas have as many bytes as the old and
 /// the current image, and at least a minimum. It limits write amplification, and writes a value
 /// that only grows hardly more than once. The second rule: the deltas reach a fixed count, plus one
-/// per `BYTES_PER_DELTA` bytes of image. It limits the reads needed to load a value after an unclean
-/// shutdown.
+/// per `BYTES_PER_DELTA` bytes of image. It limits the reads needed to load a value after an
+/// unclean shutdown.
 const SMALL_BYTES: u64 = 4 << 10;
 const SMALL_DELTAS: u64 = 64;
 const LARGE_DELTAS: u64 = 1 << 10;
@@ -198,7 +198,7 @@ impl BaseRewrite {
         }
         // The newest delta is in the image as it is now.
         (chain.is_rewriting, chain.is_being_written, chain.open) = (true, true, false);
-        // Set before the log grows: merging leaves alone what is behind this position.
+        // Set before the log grows: compaction skips segments that reach this position.
         core.collections.objects().set_rewriting_from(core.log.submitted());
         let len = object.image_len() as u64;
         let is_single = asked

@@ -1,9 +1,9 @@
 //! The thread that loads objects from disk, writes new bases of large ones, and keeps all of them
 //! within their part of the memory budget.
 //!
-//! What it is asked for is in [`crate::keyspace::chains::Objects`]. Records are read by the fetching threads, many
-//! at a time; here they are put together, and the object is given to its chain if that still has the
-//! same records.
+//! Its requests are queued in [`crate::keyspace::chains::Objects`]. The fetch threads read the
+//! records, many at a time. This thread builds the object, and attaches it to its chain if the
+//! chain still has the same records.
 
 mod base_rewrite;
 mod evict;

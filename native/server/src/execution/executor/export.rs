@@ -7,7 +7,7 @@ use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::export::queue::{Event, MAX_CHUNK_BYTES};
 
-/// How long to wait for a client to read, where the connection does not do so by itself.
+/// How long to wait for a client to read, if its connection does not do the waiting.
 const POLL_MS: u64 = 2;
 
 impl Server {

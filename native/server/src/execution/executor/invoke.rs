@@ -33,7 +33,7 @@ impl Batch<'_> {
             return Ran::Control(Control::Close);
         }
         if !entry.is_callable() {
-            // Only a container without subcommands gets here: it is not called by itself.
+            // Only a container without a subcommand gets here, and it has no handler.
             self.refuse(refusal::arity(entry));
             return Ran::Done;
         }

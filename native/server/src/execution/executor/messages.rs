@@ -9,8 +9,8 @@ use crate::node::server::Server;
 use crate::node::session::Session;
 
 impl Server {
-    /// Writes about [`MAX_REPLY_BYTES`] bytes of a client's pending messages to `out`, without the setup
-    /// that commands need. `None` if the client has unfinished commands.
+    /// Writes about [`MAX_REPLY_BYTES`] bytes of a client's pending messages to `out`, without the
+    /// setup that commands need. `None` if the client has unfinished commands.
     pub(super) fn deliver(&self, session: &Session, out: &mut Vec<u8>) -> Option<Progress> {
         let waits = session.blocked().is_some() || session.resuming().is_some();
         if waits || session.forward.is_malformed || session.input.decoder.buffered() > 0 {

@@ -1,9 +1,9 @@
 //! Times commands and watches the time slice with few clock readings.
 //!
 //! Consecutive calls of the same command share one reading, which is taken when another command
-//! follows, after [`MAX_RUN_CALLS`] calls, and at the end. The sums are exact; a single call's time is the
-//! average of its run. If calls may be slow, or the slow log threshold is low, each call has its
-//! own reading.
+//! follows, after [`MAX_RUN_CALLS`] calls, and at the end. The sums are exact; a single call's time
+//! is the average of its run. If calls may be slow, or the slow log threshold is low, each call has
+//! its own reading.
 
 use std::time::{Duration, Instant};
 

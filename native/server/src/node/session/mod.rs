@@ -159,8 +159,8 @@ impl Session {
     }
 
     /// Declares that the client is served by a dedicated thread. That thread syncs the log for the
-    /// replies that wait for it (see [`ferric_engine::Access::set_caller_syncs`]), and scripts may take
-    /// a few milliseconds on it.
+    /// replies that wait for it (see [`ferric_engine::Access::set_caller_syncs`]), and scripts may
+    /// take a few milliseconds on it.
     pub fn set_own_thread(&mut self, own_thread: bool) {
         self.own_thread = own_thread;
     }

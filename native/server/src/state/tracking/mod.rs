@@ -281,8 +281,8 @@ impl Tracking {
         max_keys > 0 && self.keys.load(Ordering::Acquire) > max_keys
     }
 
-    /// Evicts keys until there are at most `max_keys` (0: no limit). Their clients are notified as if
-    /// the keys had changed.
+    /// Evicts keys until there are at most `max_keys` (0: no limit). Their clients are notified as
+    /// if the keys had changed.
     pub(crate) fn shrink(&self, max_keys: usize, sending: Sending<'_>) {
         let mut rng_state = sending.now_ms;
         while self.is_over(max_keys) {
