@@ -8,6 +8,10 @@ pub enum Broken {
     VotesAreForgotten,
     /// A follower reports frames as written before it has synced them.
     AcknowledgesBeforeSync,
+    /// A follower reports frames as written as soon as it has queued them for its store.
+    AcknowledgesBeforeWrite,
+    /// A leader's store reports a frame as written before it has synced it.
+    LeaderAcknowledgesBeforeSync,
     /// A leader's store commits what it has synced itself.
     LeaderCommitsAlone,
     /// After a restart, the whole log counts as committed.
@@ -79,13 +83,17 @@ pub const WITH_MODELS: [(Broken, &str, u64); 20] = [
     (Broken::BarrierIsPassedEarly, "stale read", 2),
     (Broken::ReadsAreNotValidated, "uncommitted read", 1),
     (Broken::FramesAreNotAtomic, "partial frame", 2),
-    (Broken::ReadsIgnoreTheReadLease, "stale read", 14),
+    (Broken::ReadsIgnoreTheReadLease, "stale read", 46),
 ];
 
-/// The same for real stores.
-pub const WITH_STORES: [(Broken, &str, u64); 4] = [
+/// The same for real stores, whose runs also change with the engine.
+pub const WITH_STORES: [(Broken, &str, u64); 8] = [
+    (Broken::VotesAreForgotten, "two leaders", 7),
+    (Broken::AcknowledgesBeforeWrite, "no majority", 1),
+    (Broken::LeaderAcknowledgesBeforeSync, "lost frame", 3),
+    (Broken::ReadsSkipTheBarrier, "stale read", 1),
     (Broken::LeaderCommitsAlone, "no majority", 1),
     (Broken::BackupLinksTheLastSegment, "shared inode", 1),
     (Broken::ReadsAreNotValidated, "uncommitted read", 1),
-    (Broken::ShardsAreNotRanges, "incomplete scan", 1),
+    (Broken::ShardsAreNotRanges, "incomplete scan", 2),
 ];

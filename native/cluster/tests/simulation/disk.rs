@@ -6,17 +6,23 @@ use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ferric_consensus::member::{Member, MemberFile};
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::io::{Io, OpenMode};
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
+use ferric_runtime::thread;
 
 use crate::model::Log;
 
 pub const DIR: &str = "/node";
 /// The maximum number of crash images from which the result of a power cut is drawn.
 const IMAGES: usize = 6;
+/// One in this many writes of a store's own threads takes time, up to the bound below. Otherwise
+/// a compaction or a checkpoint would always fit between two steps of the world.
+const SLOW_CALL_RARITY: u32 = 16;
+const MAX_CALL_MS: u64 = 30;
 
 /// The scheduled and active faults of a disk.
 #[derive(Default)]
@@ -52,6 +58,8 @@ pub struct Disk {
     /// The backups of real stores that are on this disk, as they were taken.
     pub backups: Rc<RefCell<Vec<(PathBuf, Image)>>>,
     pub is_full: bool,
+    /// It has been full since it was powered on.
+    pub was_full: bool,
     /// The store's writes do not complete before this time.
     pub hung_until: u64,
 }
@@ -63,15 +71,16 @@ impl Disk {
 
     fn of(io: SimIo) -> Disk {
         let fault_plan = Arc::<Mutex<FaultPlan>>::default();
-        let (shared, thread) = (Arc::clone(&fault_plan), std::thread::current().id());
+        let (shared, world) = (Arc::clone(&fault_plan), thread::current().id());
         io.on_call(Box::new(move |io, call| {
+            if thread::current().id() != world && fastrand::u32(..SLOW_CALL_RARITY) == 0 {
+                thread::sleep(Duration::from_millis(fastrand::u64(1..MAX_CALL_MS)));
+            }
             let mut fault_plan = shared.lock();
             if fault_plan.is_failing {
                 io.fail_at(call, Fault::Eio);
             }
-            // Power is not cut on a store's thread: the simulation's concurrent steps would be
-            // neither before nor after the cut.
-            if std::thread::current().id() != thread || fault_plan.is_off() {
+            if fault_plan.is_off() {
                 return;
             }
             if let Some(seed) = count_down(&mut fault_plan.power_cut) {
@@ -81,7 +90,7 @@ impl Disk {
             }
         }));
         let (logs, backups) = Default::default();
-        Disk { io, fault_plan, logs, backups, is_full: false, hung_until: 0 }
+        Disk { io, fault_plan, logs, backups, is_full: false, was_full: false, hung_until: 0 }
     }
 
     pub fn is_off(&self) -> bool {
@@ -121,6 +130,7 @@ impl Disk {
     /// Leaves this many bytes free, or ends the shortage if `None`.
     pub fn fill(&mut self, free: Option<u64>) {
         self.is_full = free.is_some();
+        self.was_full |= self.is_full;
         self.io.disk_full_after(free.map_or(1 << 40, |free| self.io.used() + free));
     }
 
@@ -136,6 +146,11 @@ impl Disk {
     pub fn copy(&self, dir: &Path) -> Image {
         let log = self.logs.get(dir).map(|log| log.borrow().clone()).unwrap_or_default();
         Image { files: read_files(&self.io.snapshot(), dir), log }
+    }
+
+    /// Stops checking the backups, whose files may be shared with one that is changed on purpose.
+    pub fn forget_backups(&self) {
+        self.backups.borrow_mut().iter_mut().for_each(|(_, image)| *image = Image::default());
     }
 
     pub fn remove(&mut self, dir: &Path) -> Result<()> {

@@ -5,6 +5,7 @@ use ferric_engine::io::sim::Fault as DiskFault;
 use crate::broken::Broken;
 use crate::checks::Outcome;
 use crate::network::Network;
+use crate::real::MAX_CLOCK_ERROR_MS;
 use crate::world::{Due, ELECTION_MS, Kind, World};
 
 #[derive(Clone, Copy, Debug)]
@@ -39,7 +40,12 @@ enum Fault {
     Compact,
     CopyStore,
     Maintenance,
+    /// Only real stores read the wall clock.
+    ClockStep,
 }
+
+/// The space that may be left on the full disk of a real store.
+const FREE_BYTES: [u64; 4] = [0, 0, 50_000, 400_000];
 
 /// The faults that only some runs enable, with their relative frequencies.
 const OPTIONAL: [(Fault, u32); 23] = [
@@ -87,7 +93,10 @@ impl World {
     pub fn inject_fault(&mut self) -> Outcome {
         let optional = draw(&OPTIONAL, self.rng.u32(..self.scenario.fault_rarity));
         let optional = optional.filter(|(index, _)| self.scenario.faults >> index & 1 == 1);
-        for (_, fault) in optional.into_iter().chain(draw(&ALWAYS_ENABLED, self.rng.u32(..300))) {
+        let always = draw(&ALWAYS_ENABLED, self.rng.u32(..300));
+        let is_stepped = self.kind == Kind::Real && self.rng.u32(..self.scenario.fault_rarity) < 4;
+        let faults = optional.into_iter().chain(always).map(|(_, fault)| fault);
+        for fault in faults.chain(is_stepped.then_some(Fault::ClockStep)) {
             let leader = self.leader().filter(|_| self.rng.u8(..3) == 0);
             let at = leader.unwrap_or_else(|| self.rng.usize(..self.nodes.len()));
             self.trace(at);
@@ -170,20 +179,25 @@ impl World {
             }
             (Fault::FailingDisk, _) => node.disk.fault_plan.lock().is_failing = true,
             (Fault::HungDisk, _) => node.disk.hung_until = self.now + 3 * duration,
-            // A real store would react to a full disk asynchronously, which a seed cannot
-            // reproduce.
-            (Fault::FullDisk, _) => node.disk.fill(Some(u64::from(self.kind == Kind::Real) << 30)),
+            (Fault::FullDisk, _) if self.kind == Kind::Model => node.disk.fill(Some(0)),
+            (Fault::FullDisk, _) => node.disk.fill(Some(FREE_BYTES[rng.usize(..FREE_BYTES.len())])),
+            (Fault::ClockStep, _) => {
+                node.wall_clock.set_error(rng.i64(-MAX_CLOCK_ERROR_MS..=MAX_CLOCK_ERROR_MS));
+            }
             (Fault::RepairDisk, _) if node.disk.is_full || node.disk.has_failed() => {
                 node.disk.repair();
             }
             (Fault::Compact, Some(process)) => {
                 if let Some(store) = &process.store {
                     let outcome = store.borrow_mut().engine.compact(rng);
-                    outcome.or_else(|it| if node.disk.has_failed() { Ok(()) } else { Err(it) })?;
+                    let may_fail =
+                        node.disk.has_failed() || node.disk.was_full || node.record.was_corrupt;
+                    outcome.or_else(|it| if may_fail { Ok(()) } else { Err(it) })?;
                 }
                 self.run_node(at)?;
             }
-            (Fault::Corruption, _) => self.corrupt_store(at),
+            (Fault::Corruption, _) if self.kind == Kind::Model => self.corrupt_model(at),
+            (Fault::Corruption, _) => self.flip_bit(at)?,
             (Fault::CopyStore, _) => self.copy_store(at),
             (Fault::EmptiedStore, _) => self.empty_store(at)?,
             (Fault::SwappedStore, _) => self.swap_store(at)?,

@@ -16,7 +16,7 @@ use crate::checks::Outcome;
 use crate::disk::DIR;
 use crate::model::{CORRUPT, Model};
 use crate::node::{Environment, Input, Node, Process, store_dir};
-use crate::real::{self, Real};
+use crate::real::{self, Context, Real};
 use crate::store::{Engine, Handle, Store};
 use crate::world::{Due, Kind, World, address_of, name_of};
 
@@ -207,7 +207,9 @@ impl World {
     }
 
     fn open_store(&mut self, at: usize) -> Outcome {
-        let Node { process: Some(process), disk, record, .. } = &mut self.nodes[at] else {
+        let Node { process: Some(process), disk, record, wall_clock: clock, .. } =
+            &mut self.nodes[at]
+        else {
             return Ok(());
         };
         let opening = process.published.opening.lock().clone();
@@ -236,12 +238,19 @@ impl World {
                 engine.applies_slowly = self.scenario.has_readers;
                 Box::new(engine) as Box<dyn Engine>
             }),
-            Kind::Real => Real::open(disk, &dir, (identity, shards), last_frame, self.broken)
-                .map(|engine| Box::new(engine) as _),
+            Kind::Real => {
+                let (published, counts) = (&process.published, &self.engine_counts);
+                let context = Context { disk, clock, published, counts, broken: self.broken };
+                Real::open(context, &dir, (identity, shards), last_frame, &mut self.rng)
+                    .map(|engine| Box::new(engine) as _)
+            }
         };
         let store = match engine {
             Ok(engine) => Store::new(engine, &disk.fault_plan),
-            Err(error) if error == CORRUPT => {
+            Err(error)
+                if error == CORRUPT
+                    && (record.was_corrupt || disk.has_failed() || self.kind == Kind::Model) =>
+            {
                 let (answer, answered) = sync_channel(1);
                 process.host.phase = Phase::Unopenable(answered);
                 return self.notify(at, Event::Unopenable(error, answer));

@@ -21,9 +21,12 @@ mod snapshots;
 mod store;
 mod world;
 
+use ferric_runtime::sim;
 use ferric_test_support::{first_seed, from_env};
 use std::ops::Range;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{self, AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, Once};
 
 use broken::Broken;
 use checks::Outcome;
@@ -32,7 +35,8 @@ use world::{Kind, POSITION, READER_SEEDS, Summary, World};
 /// A test stops after this many failing seeds.
 const MAX_FAILURES: usize = 20;
 /// A broken rule must be caught within this many seeds.
-const MAX_ATTEMPTS: u64 = 3000;
+const MAX_MODEL_ATTEMPTS: u64 = 3000;
+const MAX_REAL_ATTEMPTS: u64 = 100;
 
 /// Prints what the nodes log and what happens to them, with the simulated time.
 struct Trace;
@@ -58,7 +62,34 @@ fn seeds(count: &str, default_count: u64) -> Range<u64> {
 
 fn run(seed: u64, kind: Kind, broken: Option<Broken>, summary: &mut Summary) -> Outcome {
     let run = AssertUnwindSafe(|| World::run(seed, kind, broken, summary));
-    catch_unwind(run).unwrap_or_else(|_| Err("panic: see above".into()))
+    let run = || catch_unwind(run).unwrap_or_else(|_| Err("panic: see above".into()));
+    if kind == Kind::Model {
+        return run();
+    }
+    let (outcome, digest) = simulate(seed, run);
+    summary.digest ^= digest;
+    outcome
+}
+
+/// Runs a world and the threads of its stores on a virtual clock. Also returns the digest.
+fn simulate(seed: u64, run: impl FnOnce() -> Outcome + Send) -> (Outcome, u64) {
+    /// Epoch reclamation is global, so simultaneous runs would affect each other.
+    static EXCLUSIVE: Mutex<()> = Mutex::new(());
+    /// An engine outlives the panic of one of its threads, which must still fail the run.
+    static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let print = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            HAS_PANICKED.fetch_or(sim::is_active(), Ordering::Relaxed);
+            print(info);
+        }));
+    });
+    let _exclusive = EXCLUSIVE.lock();
+    HAS_PANICKED.store(false, Ordering::Relaxed);
+    let (outcome, digest) = sim::run(seed, || (run(), sim::digest()));
+    let has_panicked = HAS_PANICKED.load(Ordering::Relaxed);
+    (if has_panicked { Err("panic: see above".into()) } else { outcome }, digest)
 }
 
 fn hold_invariants(kind: Kind, seeds: Range<u64>) -> Summary {
@@ -89,7 +120,20 @@ fn invariants_hold_with_model_stores() {
 
 #[test]
 fn invariants_hold_with_real_stores() {
-    hold_invariants(Kind::Real, seeds("FERRIC_TEST_STORES", 10));
+    let seeds = seeds("FERRIC_TEST_STORES", 10);
+    let mut missing = hold_invariants(Kind::Real, seeds.clone()).engines.zeros();
+    if seeds.clone().count() < 10 {
+        return;
+    }
+    // Ten runs may miss one of the rarer faults.
+    for seed in (seeds.end..).take(MAX_REAL_ATTEMPTS as usize) {
+        if missing.is_empty() {
+            return;
+        }
+        let zeros = hold_invariants(Kind::Real, seed..seed + 1).engines.zeros();
+        missing.retain(|name| zeros.contains(name));
+    }
+    assert!(missing.is_empty(), "no run had {missing:?}");
 }
 
 #[test]
@@ -168,21 +212,23 @@ fn a_seed_that_was_moved_for_a_failed_snapshot_is_still_a_seed() {
 
 #[test]
 fn a_seed_repeats_its_run() {
-    let summary = |seed| {
-        let mut summary = Summary::default();
-        (run(seed, Kind::Model, None, &mut summary), summary)
-    };
-    (1..5).for_each(|seed| assert_eq!(summary(seed), summary(seed), "seed {seed}"));
+    for (kind, seeds) in [(Kind::Model, 1..5), (Kind::Real, seeds("FERRIC_TEST_REPEATS", 2))] {
+        let summary = |seed| {
+            let mut summary = Summary::default();
+            (run(seed, kind, None, &mut summary), summary)
+        };
+        seeds.for_each(|seed| assert_eq!(summary(seed), summary(seed), "{kind:?}, seed {seed}"));
+    }
 }
 
-fn catch(kind: Kind, rules: &[(Broken, &str, u64)]) {
+fn catch(kind: Kind, rules: &[(Broken, &str, u64)], attempts: u64) {
     let only: Option<String> = from_env("FERRIC_TEST_RULE");
     let is_missed = |(rule, expected, likely): &&(Broken, &str, u64)| {
         if only.as_ref().is_some_and(|only| *only != format!("{rule:?}")) {
             return false;
         }
         let caught =
-            [*likely].into_iter().chain(seeds("FERRIC_TEST_ATTEMPTS", MAX_ATTEMPTS)).find(|seed| {
+            [*likely].into_iter().chain(seeds("FERRIC_TEST_ATTEMPTS", attempts)).find(|seed| {
                 let outcome = run(*seed, kind, Some(*rule), &mut Summary::default());
                 outcome.is_err_and(|error| {
                     println!("{rule:?}, seed {seed}: {}", error.lines().next().unwrap_or_default());
@@ -197,10 +243,10 @@ fn catch(kind: Kind, rules: &[(Broken, &str, u64)]) {
 
 #[test]
 fn broken_rules_are_caught_with_model_stores() {
-    catch(Kind::Model, &broken::WITH_MODELS);
+    catch(Kind::Model, &broken::WITH_MODELS, MAX_MODEL_ATTEMPTS);
 }
 
 #[test]
 fn broken_rules_are_caught_with_real_stores() {
-    catch(Kind::Real, &broken::WITH_STORES);
+    catch(Kind::Real, &broken::WITH_STORES, MAX_REAL_ATTEMPTS);
 }

@@ -9,7 +9,8 @@ use crate::checks::Outcome;
 use crate::disk::{DIR, Disk, Image};
 use crate::model::{Corruption, Model};
 use crate::node::{Node, Record};
-use crate::world::{Kind, World};
+use crate::real::{Flip, check_backups};
+use crate::world::World;
 
 impl Node {
     pub fn store_dir(&self) -> Option<PathBuf> {
@@ -72,11 +73,40 @@ impl World {
         Ok(())
     }
 
-    /// Corrupts a model store. The engine's own tests cover real ones.
-    pub fn corrupt_store(&mut self, at: usize) {
+    /// Corrupts a file of a real store that is open.
+    pub fn flip_bit(&mut self, at: usize) -> Outcome {
+        let node = &mut self.nodes[at];
+        let is_exposed = !node.is_old && node.record.history.is_some() && self.scenario.losses > 0;
+        let open = node.store().zip(node.store_dir()).filter(|_| is_exposed);
+        let Some((store, dir)) = open else { return Ok(()) };
+        check_backups(&node.disk)?;
+        if let Some(flip) = Flip::inject(&node.disk.io, &dir, &store.borrow(), &mut self.rng) {
+            self.flips.push(flip);
+            node.disk.forget_backups();
+            node.record.was_corrupt = true;
+            self.scenario.losses -= 1;
+        }
+        Ok(())
+    }
+
+    /// Undoes the corruption of a node's store, and returns whether there was any.
+    pub fn undo_corruption(&mut self, at: usize) -> bool {
+        let node = &self.nodes[at];
+        let logs = node.disk.logs.values();
+        let mut count = logs.filter_map(|log| log.borrow_mut().corruption.take()).count();
+        if let Some(dir) = (!self.flips.is_empty()).then(|| node.store_dir()).flatten() {
+            count += self.flips.iter().rev().filter(|it| it.undo(&node.disk.io, &dir)).count();
+        }
+        if count > 0 {
+            node.disk.forget_backups();
+        }
+        count > 0
+    }
+
+    pub fn corrupt_model(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         let log = node.store_dir().and_then(|dir| node.disk.logs.get(&dir));
-        let is_exposed = self.kind == Kind::Model && !node.is_old && node.record.history.is_some();
+        let is_exposed = !node.is_old && node.record.history.is_some();
         if let Some(log) = log.filter(|_| is_exposed && self.scenario.losses > 0) {
             let frame = node.record.commit.saturating_sub(self.rng.u64(..8));
             let prevents_opening = self.rng.u8(..3) == 0;

@@ -182,8 +182,9 @@ impl Engine for Model {
         self.events.pop_front()
     }
 
-    fn receive(&mut self, mut frames: &[u8]) -> Outcome {
+    fn receive(&mut self, all: &[u8]) -> Outcome<usize> {
         self.failure.clone().map_or(Ok(()), Err)?;
+        let mut frames = all;
         while !frames.is_empty() {
             let (frame, rest) = frames.split_at(word(frames, 3) as usize);
             if word(frame, 0) != self.len() + 1 || self.term.is_some() {
@@ -192,7 +193,7 @@ impl Engine for Model {
             self.log.borrow_mut().entries.push(Entry(frame.into()));
             frames = rest;
         }
-        Ok(())
+        Ok(all.len())
     }
 
     fn lead(&mut self, term: u32) -> Outcome {

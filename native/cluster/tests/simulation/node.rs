@@ -11,17 +11,20 @@ use ferric_cluster::configuration::{Configuration, Roster};
 use ferric_cluster::machine::{self, Machine, Peer, PublishedState};
 use ferric_cluster::{Event, NodeRole, Status};
 use ferric_consensus::{FrameId, Members, Message};
-use parking_lot::Mutex;
+use ferric_runtime::sim;
+use ferric_runtime::sync::Mutex;
 
 use crate::broken::Broken;
 use crate::checks::{History, Outcome};
 use crate::disk::{DIR, Disk, FaultPlan, Image};
 use crate::host::Host;
 use crate::links::Connection;
+use crate::model::CORRUPT;
+use crate::real::WallClock;
 use crate::seeds::seed_writes;
 use crate::snapshots::Transfer;
-use crate::store::{HEADER, Handle, Store, frame_of};
-use crate::world::{Due, MAX_NODES, World, index_of};
+use crate::store::{HEADER, Handle, Job, Store, frame_of};
+use crate::world::{Due, Kind, MAX_NODES, World, index_of};
 
 /// A request from the state machine to its environment.
 enum Output {
@@ -138,6 +141,7 @@ pub struct Node {
     pub start_count: u32,
     /// Its clock's reading at time 0, and its speed in thousandths.
     pub clock: (u64, u64),
+    pub wall_clock: Arc<WallClock>,
     pub election_ms: u64,
     /// It runs the previous release.
     pub is_old: bool,
@@ -314,6 +318,13 @@ impl World {
     pub fn plan_work(&mut self, at: usize) {
         let Some(process) = &mut self.nodes[at].process else { return };
         if !std::mem::replace(&mut process.is_working, true) {
+            if self.broken == Some(Broken::AcknowledgesBeforeWrite)
+                && let Some(store) = process.store.as_ref().and_then(|it| it.try_borrow().ok())
+                && matches!(store.jobs.back(), Some(Job::Receive(_)))
+            {
+                let FrameId { number, term } = store.last();
+                process.inbox.push_back(Input::Event(Event::Written(number, term as u32)));
+            }
             let is_slow = self.injects_faults && self.rng.f64() < self.scenario.slow_writes;
             let delay = self.rng.u64(if is_slow { 20..300 } else { 1..5 });
             self.plan(at, delay, Due::Work);
@@ -323,7 +334,9 @@ impl World {
     /// Completes the store's pending disk work.
     pub fn work(&mut self, at: usize) -> Outcome {
         let is_hasty = self.breaks(Broken::AcknowledgesBeforeSync);
-        let Node { process: Some(process), disk, .. } = &mut self.nodes[at] else { return Ok(()) };
+        let Node { process: Some(process), disk, record, .. } = &mut self.nodes[at] else {
+            return Ok(());
+        };
         if disk.hung_until > self.now {
             self.plan(at, 100, Due::Work);
             return Ok(());
@@ -331,7 +344,7 @@ impl World {
         process.is_working = false;
         let Some(shared) = process.store.clone() else { return Ok(()) };
         let mut store = shared.borrow_mut();
-        store.is_full = disk.is_full;
+        store.is_full = disk.is_full && self.kind == Kind::Model;
         if disk.fault_plan.lock().is_failing {
             store.engine.abandon("input/output error");
         }
@@ -342,14 +355,19 @@ impl World {
                 Some(Event::Written(last.number, last.term as u32))
             }
             Ok(event) => event,
-            Err(reason) if store.engine.failure().is_some() || disk.has_failed() => {
+            Err(reason)
+                if store.engine.failure().is_some()
+                    || disk.has_failed()
+                    || record.was_corrupt && reason == CORRUPT =>
+            {
                 store.jobs.clear();
                 Some(Event::AppendFailed(reason))
             }
             Err(reason) => return Err(format!("refused frames: {reason} (n{at})")),
         };
         continues |= has_jobs;
-        if store.is_full && !store.jobs.is_empty() {
+        let lacks_space = store.is_full || self.kind == Kind::Real && event.is_none();
+        if lacks_space && !store.jobs.is_empty() {
             disk.hung_until = self.now + 100;
         }
         drop(store);
@@ -383,7 +401,9 @@ impl World {
             let frame = store.frame(number).ok_or(format!("lost frame: {number} is committed"))?;
             self.readers.committed.insert((number, frame.id.term));
             if let Some(bytes) = store.engine.read_frame(frame) {
-                history.commit(frame.id, crc32c::crc32c(&bytes[HEADER..]).into())?;
+                let checksum = crc32c::crc32c(&bytes[HEADER..]);
+                sim::record(checksum);
+                history.commit(frame.id, checksum.into())?;
             }
         }
         (store.checked, record.commit) = (store.commit, store.commit.max(record.commit));

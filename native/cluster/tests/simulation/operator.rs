@@ -231,8 +231,7 @@ impl World {
             return Ok(());
         }
         for at in 0..self.nodes.len() {
-            let logs = self.nodes[at].disk.logs.values();
-            if logs.filter_map(|log| log.borrow_mut().corruption.take()).count() > 0 {
+            if self.undo_corruption(at) {
                 log::debug!("n{at} is salvaged");
                 self.operator.led_at = None;
                 self.start(at)?;

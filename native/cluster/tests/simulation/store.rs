@@ -10,7 +10,7 @@ use fastrand::Rng;
 use ferric_cluster::{BacklogCharge, Event, machine};
 use ferric_consensus::{Frame, FrameId};
 use ferric_engine::replica::{FrameInfo, LogEnd};
-use parking_lot::Mutex;
+use ferric_runtime::sync::Mutex;
 
 use crate::checks::{Outcome, Reply, Write};
 use crate::disk::{FaultPlan, Image};
@@ -24,7 +24,8 @@ pub trait Engine {
     fn log_end(&self) -> LogEnd;
     /// The next [`Event::Sealed`], [`Event::Written`] or [`Event::BarrierWanted`].
     fn next_event(&mut self) -> Option<Event>;
-    fn receive(&mut self, frames: &[u8]) -> Outcome;
+    /// Returns the number of bytes that the disk had space for.
+    fn receive(&mut self, frames: &[u8]) -> Outcome<usize>;
     fn lead(&mut self, term: u32) -> Outcome;
     fn force_frame(&mut self);
     /// Continues sealing and syncing. Returns whether more work remains.
@@ -33,6 +34,17 @@ pub trait Engine {
     fn abandon(&mut self, reason: &str);
     fn failure(&self) -> Option<String>;
     fn corruption(&self) -> Option<String>;
+    /// Whether it refuses writes for lack of space. Models leave that to [`Store::is_full`].
+    fn is_full(&self) -> bool {
+        false
+    }
+    /// Whether it has been free of corruption in a check that began with the first call.
+    fn is_verified(&mut self) -> bool {
+        true
+    }
+    fn keepable_log(&self) -> u64 {
+        u64::MAX
+    }
     fn keep_from(&mut self, address: u64);
     /// `None` if compaction has removed the frame, or it is corrupt.
     fn read_frame(&self, frame: &Frame) -> Option<Vec<u8>>;
@@ -85,6 +97,7 @@ pub struct Store {
     /// A term in which the node has begun to lead, until that has been checked.
     pub elected: Option<u64>,
     pub is_prepared: bool,
+    /// The disk of a model is full. A real store finds that out by itself.
     pub is_full: bool,
     /// Each waits for a position, and for the confirmation of a ticket.
     pub replies: Vec<(u64, u64, Reply)>,
@@ -134,7 +147,13 @@ impl Store {
                     self.jobs.push_front(job);
                     break;
                 }
-                Job::Receive(frames) => self.engine.receive(&frames)?,
+                Job::Receive(frames) => {
+                    let taken = self.engine.receive(&frames)?;
+                    if taken < frames.len() {
+                        self.jobs.push_front(Job::Receive(frames[taken..].to_vec()));
+                        break;
+                    }
+                }
                 Job::ForceFrame => self.engine.force_frame(),
                 Job::Lead(term) => {
                     self.engine.lead(term)?;
@@ -216,7 +235,7 @@ impl machine::Store for Handle {
 
     fn is_full(&self) -> bool {
         let store = self.0.borrow();
-        store.is_full && (store.is_prepared || !store.jobs.is_empty())
+        store.is_full && (store.is_prepared || !store.jobs.is_empty()) || store.engine.is_full()
     }
 
     fn has_uncommitted_writes(&self) -> bool {
@@ -230,7 +249,7 @@ impl machine::Store for Handle {
     }
 
     fn keepable_log(&self) -> u64 {
-        u64::MAX
+        self.0.borrow().engine.keepable_log()
     }
 
     fn keep_from(&mut self, position: u64) {

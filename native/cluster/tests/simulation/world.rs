@@ -1,10 +1,14 @@
 //! Nodes, their network and their clients, in one order of events that follows from a seed.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
 
 use fastrand::Rng;
 use ferric_cluster::Event;
+use ferric_runtime::{sim, thread};
 
 use crate::broken::Broken;
 use crate::checks::{History, Outcome, Reply, Write};
@@ -15,6 +19,7 @@ use crate::network::Network;
 use crate::node::{Input, Node, Record};
 use crate::operator::Operator;
 use crate::readers::Readers;
+use crate::real::{EngineCounts, Flip, WallClock};
 use crate::seeds::{SEED_WRITES, write_seed};
 
 pub const MAX_NODES: usize = 5;
@@ -111,6 +116,9 @@ pub struct Summary {
     pub snapshots: u64,
     pub configurations: u64,
     pub recoveries: u64,
+    pub engines: EngineCounts,
+    /// With real stores, a hash of all steps, thread switches, I/O calls and committed frames.
+    pub digest: u64,
 }
 
 pub struct World {
@@ -126,6 +134,8 @@ pub struct World {
     pub histories: Vec<History>,
     pub readers: Readers,
     pub summary: Summary,
+    pub engine_counts: Rc<RefCell<EngineCounts>>,
+    pub flips: Vec<Flip>,
     /// Ordered by time and then by scheduling order: the node, its start count, and the event.
     queue: BTreeMap<(u64, u64), (usize, u32, Due)>,
     scheduled: u64,
@@ -152,11 +162,13 @@ impl World {
         let has_readers = seed >= READER_SEEDS || broken.is_some_and(Broken::needs_readers);
         let scenario = Scenario::new(&mut rng, count, kind, has_readers);
         let (default_ms, is_upgrade) = (ELECTION_MS[rng.usize(..4)], rng.u8(..4) == 0);
+        let latest_ms = Arc::default();
         let nodes = (0..count).map(|at| Node {
             disk: Disk::new(),
             process: None,
             start_count: 0,
             clock: (0, rng.u64(960..=1040)),
+            wall_clock: Arc::new(WallClock::new(&latest_ms)),
             election_ms: default_ms,
             // A single node creates its cluster before the simulation can lower its version.
             is_old: is_upgrade
@@ -176,6 +188,8 @@ impl World {
             operator: Operator::default(),
             histories: Vec::new(),
             readers: Readers::default(),
+            engine_counts: Rc::new(RefCell::new(summary.engines)),
+            flips: Vec::new(),
             summary: std::mem::take(summary),
             queue: BTreeMap::new(),
             scheduled: 0,
@@ -185,7 +199,7 @@ impl World {
         };
         let outcome = world.play().map_err(|error| format!("{error}, at {} ms", world.now));
         let ended: Vec<Outcome> = (0..count).map(|at| world.kill(at)).collect();
-        *summary = world.summary;
+        *summary = Summary { engines: world.engine_counts.take(), ..world.summary };
         for history in &world.histories {
             summary.frames += history.commit_index();
             summary.configurations += history.configurations().count() as u64;
@@ -211,7 +225,7 @@ impl World {
         self.end_faults()?;
         let mut stable_since = self.now;
         // Delayed messages may still disturb the cluster, and a write has to get through.
-        while self.now < stable_since + 300 || !self.has_converged() {
+        while self.now < stable_since + 300 || !self.has_converged() || !self.is_verified() {
             if self.now > FAULT_PHASE_MS + RECOVERY_MS {
                 return Err(format!("no progress: {}", self.describe()));
             }
@@ -235,6 +249,12 @@ impl World {
                 store.commit == commit && store.last().number == commit && store.replies.is_empty()
             })
         })
+    }
+
+    /// Whether no store has corruption that it has yet to find.
+    fn is_verified(&self) -> bool {
+        let stores = self.nodes.iter().filter_map(Node::store);
+        stores.filter(|store| !store.borrow_mut().engine.is_verified()).count() == 0
     }
 
     fn check_stores(&self) -> Outcome {
@@ -289,8 +309,9 @@ impl World {
     fn pass(&mut self, duration: u64) -> Outcome {
         let until = self.now + duration;
         while let Some(next) = self.queue.first_entry().filter(|next| next.key().0 < until) {
-            self.now = next.key().0;
-            let (at, start_count, due) = next.remove();
+            let ((time, _), (at, start_count, due)) = next.remove_entry();
+            self.advance_to(time);
+            sim::record((time, at, std::mem::discriminant(&due)));
             self.trace(at);
             let node = &self.nodes[at];
             let is_current = start_count == node.start_count || matches!(due, Due::Arrival(_));
@@ -314,8 +335,17 @@ impl World {
                 }
             }
         }
-        self.now = until;
+        self.advance_to(until);
         Ok(())
+    }
+
+    /// The threads of real stores run meanwhile. Their clock also advances while a step waits for
+    /// one of them, which the other nodes do not notice.
+    fn advance_to(&mut self, time: u64) {
+        if self.kind == Kind::Real && time > self.now {
+            thread::sleep(Duration::from_millis(time - self.now));
+        }
+        self.now = time;
     }
 
     fn serves(&self, at: usize) -> bool {
@@ -362,7 +392,7 @@ impl World {
         if !self.injects_faults || self.rng.f64() < self.scenario.writes {
             self.writes += 1;
             let write = Write { id: self.writes, key };
-            store.is_full = node.disk.is_full;
+            store.is_full = node.disk.is_full && self.kind == Kind::Model;
             if !store.is_full
                 && let Some(position) = store.engine.write(write)
             {

@@ -6,9 +6,10 @@
 
 use ferric_engine::{Access, Engine, Lsn, Meta, Op, ReadError, WriteError};
 
+use super::WallClock;
 use crate::checks::Write;
 use crate::common::list::{KIND, List, delta, strings};
-use crate::common::model::{Model, execute_in, random_step};
+use crate::common::model::{Model, Step, execute_in, random_step};
 use crate::common::rng::Rng;
 use crate::common::{NOW, key, run};
 use crate::world::MAX_KEYS;
@@ -18,9 +19,11 @@ const JOURNALS: u16 = 3;
 const META: Meta = Meta { expiry_ms: 0, contents_expiry_ms: 0, kind: KIND, flags: 0 };
 /// Bytes of an entry, enough for a journal to soon become an object with deltas.
 const ENTRY: usize = 40;
+/// Brings the expiry times of the engine's random steps within the reach of a run.
+const EXPIRY_DIVISOR: u64 = 16;
 
 /// Executes a command, and returns the position that its reply depends on.
-pub fn execute(engine: &Engine, write: Write) -> Result<Lsn, WriteError> {
+pub fn execute(engine: &Engine, write: Write, now_ms: u64) -> Result<Lsn, WriteError> {
     let command = |access: &mut Access<'_>| {
         access.set_caller_syncs(true);
         access.begin(None).expect("nobody keeps a shard");
@@ -28,11 +31,15 @@ pub fn execute(engine: &Engine, write: Write) -> Result<Lsn, WriteError> {
         note(engine, access, write)?;
         access.commit()
     };
-    run(engine, NOW, command).map(|((), lsn)| lsn)
+    run(engine, now_ms, command).map(|((), lsn)| lsn)
 }
 
-fn step_of(id: u64) -> crate::common::model::Step {
-    random_step(&mut Rng(id), id)
+fn step_of(id: u64) -> Step {
+    let mut step = random_step(&mut Rng(id), id);
+    if let Step::Put { expiry_ms: expiry_ms @ NOW.., .. } = &mut step {
+        *expiry_ms = NOW + (*expiry_ms - NOW) / EXPIRY_DIVISOR;
+    }
+    step
 }
 
 fn name(journal: u64) -> Vec<u8> {
@@ -94,7 +101,7 @@ pub fn scan(engine: &Engine, cursor: u64) -> Result<(Vec<u64>, u64), ReadError> 
 }
 
 /// All commands in the journals, in order. An error if the store does not show their effects.
-pub fn commands(engine: &Engine, journals: u64) -> Result<Vec<u64>, String> {
+pub fn commands(engine: &Engine, journals: u64, clock: &WallClock) -> Result<Vec<u64>, String> {
     let mut all = Vec::new();
     for number in 0..journals {
         let (ids, _) = journal(engine, number).map_err(|error| format!("{number}: {error}"))?;
@@ -107,7 +114,11 @@ pub fn commands(engine: &Engine, journals: u64) -> Result<Vec<u64>, String> {
     all.sort_unstable();
     let mut expected = Model::default();
     all.iter().for_each(|id| expected.apply(&step_of(*id)));
-    if Model::read(engine).digest() != expected.digest() {
+    let mut found = Model::read(engine);
+    for content in found.0.iter_mut().chain(&mut expected.0) {
+        content.retain(|_, (_, expiry_ms)| *expiry_ms == 0 || *expiry_ms > clock.latest_ms());
+    }
+    if found.digest() != expected.digest() {
         return Err(format!("the store does not show what its {} commands have done", all.len()));
     }
     Ok(all)
