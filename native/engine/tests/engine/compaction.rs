@@ -1,7 +1,7 @@
 //! Compaction as users see it: deleted keys stay deleted, written ones stay, and the files do not
 //! grow without bound. That holds under failures and crashes, and however the index is recovered.
 //!
-//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --test engine merge` replays other, and
+//! `FERRIC_TEST_SEED=7 FERRIC_TEST_ROUNDS=10 cargo test --test engine compaction` replays other, and
 //! more, workloads.
 
 use std::path::{Path, PathBuf};
