@@ -14,6 +14,7 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::{Access, Clock, Engine, Key, ManualClock, Meta, Op, Options, WriteError};
 use ferric_runtime::channel::recv;
+use ferric_runtime::sim;
 use ferric_test_support::{Deadline, Receive, wait_until};
 
 use crate::common::chains::{self, Change, Lists, Step};
@@ -327,9 +328,6 @@ impl Store {
         drop(self.engine.close());
         image.disk_full_after(self.capacity);
         (self.engine, self.io) = (open(&image, &self.clock, SEGMENT), image);
-        if !self.engine.is_clock_steady() {
-            println!("UNSTEADY");
-        }
         // A log whose last segment is empty may not show its time. The store then expires nothing
         // until the clock has run for a while, which this one does only when it is told to.
         self.pass_time(if self.engine.is_clock_steady() { 0 } else { 20_000 });
@@ -494,6 +492,16 @@ fn writes_that_are_admitted_before_the_disk_fills_leave_the_reserve() {
 #[test]
 fn hints_that_are_due_when_the_disk_fills_leave_the_reserve() {
     let _simulation = simulated();
+    fill_the_disk_while_hints_are_due();
+}
+
+/// In some orders of the threads, compaction gave the segments the hints that had no space.
+#[test]
+fn compacting_segments_without_hints_leaves_the_reserve() {
+    (1..=5).for_each(|seed| sim::run(seed, fill_the_disk_while_hints_are_due));
+}
+
+fn fill_the_disk_while_hints_are_due() {
     let mut store = Store::new(1, CAPACITY, (20, 40));
     store.grow_to(SMALL / 4);
     store.await_reserve();

@@ -320,6 +320,7 @@ impl Compactor {
             pinned_from,
         );
         round.skips_corruption = skips_corruption;
+        round.omits_hints = is_tight && inputs.iter().any(|it| round::lacks_hint(&self.core, it));
         let outcome = if is_tight { round.rewrite_bases_first(&inputs) } else { Ok(()) };
         let outcome = outcome.and_then(|()| inputs.iter().try_for_each(|input| round.merge(input)));
         let outcome = outcome.and_then(|()| round.finish(&inputs));

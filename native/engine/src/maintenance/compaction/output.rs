@@ -162,7 +162,7 @@ impl Output {
     }
 
     /// Makes the segment durable and gives it its name.
-    pub(super) fn finish(&mut self, files: &Files) -> Result<Finished> {
+    pub(super) fn finish(&mut self, files: &Files, omits_hint: bool) -> Result<Finished> {
         self.write_frame()?;
         let frames = Frames { end: self.frame_start, first: 1, last: self.frames, term: 0 };
         let hint = std::mem::take(&mut self.hint);
@@ -170,7 +170,7 @@ impl Output {
         // The hint is stored after the address range. A file that is far from filling that range is
         // read as quickly without one, and then shows its true size.
         let mut hint_bytes = 0;
-        if self.limit - self.frame_start < (self.limit - self.start) / 2 {
+        if !omits_hint && self.limit - self.frame_start < (self.limit - self.start) / 2 {
             write_in_chunks(&*self.file, &block, self.limit - self.start)?;
             hint_bytes = block.len() as u64;
         }

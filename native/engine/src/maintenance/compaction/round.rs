@@ -48,6 +48,8 @@ pub(super) struct Round<'m> {
     is_dry_run: bool,
     /// See `Plan::skips_corruption`.
     pub skips_corruption: bool,
+    /// See [`lacks_hint`].
+    pub omits_hints: bool,
     /// The inputs of which corrupt parts were skipped.
     skipped: Vec<u64>,
 }
@@ -73,6 +75,7 @@ impl<'m> Round<'m> {
             spaces: None,
             is_dry_run: false,
             skips_corruption: false,
+            omits_hints: false,
             skipped: Vec::new(),
         }
     }
@@ -300,7 +303,7 @@ impl<'m> Round<'m> {
     /// a delta may then be logged that refers to a base in it.
     fn finish_output(&mut self) -> Result<(), Failure> {
         let Some(output) = &mut self.output else { return Ok(()) };
-        let mut finished = output.finish(self.files)?;
+        let mut finished = output.finish(self.files, self.omits_hints)?;
         self.output = None;
         Counters::add(&self.files.merged_bytes, finished.hint_bytes);
         let segments = &self.core.log.segments;
@@ -387,4 +390,13 @@ fn begin(files: &Files, next_id: &mut u64, len: u64) -> std::io::Result<Output> 
     let output = Output::create(files, id, len)?;
     *next_id = id + u64::from(output.span());
     Ok(output)
+}
+
+/// Whether a segment is large enough for a hint, and has had no space for one. If space is still
+/// tight, its copy gets none either: the round would take more space than it frees.
+pub(super) fn lacks_hint(core: &Core, input: &SegmentInfo) -> bool {
+    core.log
+        .segments
+        .on_disk(input.start)
+        .is_some_and(|at| input.size() > at.end / 2 && at.file.len().is_ok_and(|len| len <= at.end))
 }
