@@ -29,7 +29,8 @@ pub const NOW: u64 = 1_000_000;
 
 /// Runs the rest of a test on a virtual clock, with its threads scheduled by the test seed. Waits
 /// then cost no time, and do not depend on the machine. `FERRIC_TEST_THREADS=real` turns this off, to
-/// look for races, and so does a real disk.
+/// look for races, and so does a real disk. Tests of races do not call this, nor do those that
+/// open thousands of stores, for which it doubles the cost.
 pub fn simulated() -> Option<Simulation> {
     let is =
         |name: &str, values: &[&str]| values.contains(&&*std::env::var(name).unwrap_or_default());

@@ -96,10 +96,12 @@ fn a_backup_under_load_is_the_state_at_one_moment_after_its_begin() {
         let history = History::begin();
         let writer = (Arc::clone(&engine), Arc::clone(&history));
         let writer = thread::spawn(move || writer.1.run(&writer.0, seed, 600));
+        let (sender, outcomes) = channel();
         for number in 0..8 {
             // Checkpoints come and go meanwhile.
-            engine.checkpoint(Box::new(|outcome| outcome.expect("checkpoint")));
-            engine.compact_now(Box::new(|outcome| outcome.expect("merge")));
+            let (checkpointed, compacted) = (sender.clone(), sender.clone());
+            engine.checkpoint(Box::new(move |outcome| drop(checkpointed.send(outcome))));
+            engine.compact_now(Box::new(move |outcome| drop(compacted.send(outcome))));
             let from = history.acked.load(Ordering::SeqCst);
             let path = PathBuf::from(format!("/backup{number}"));
             let summary = backup(&engine, &path).expect("backup");
@@ -112,6 +114,7 @@ fn a_backup_under_load_is_the_state_at_one_moment_after_its_begin() {
             history.expect(&read(&path, quiet(Arc::new(image))), from, to);
         }
         writer.join().expect("writer");
+        (0..16).for_each(|_| assert_eq!(outcomes.receive("the background work"), Ok(())));
         engine.close().expect("close");
     }
 }

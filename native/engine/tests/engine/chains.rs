@@ -71,7 +71,6 @@ fn run(seed: u64, steps: u64) -> Arc<CrashChecker> {
 
 #[test]
 fn acknowledged_writes_survive_a_crash_at_every_call() {
-    let _simulation = simulated();
     let (mut images, mut base_rewrites, mut loads) = (0, 0, 0);
     let first = first_seed();
     // How much a seed covers also depends on the engine's threads.
@@ -139,7 +138,6 @@ fn fail_nth_call(seed: u64, n: u64, fault: Fault) -> Result<bool, String> {
 
 #[test]
 fn every_call_fails_in_turn() {
-    let _simulation = simulated();
     for fault in [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault::FailedSync] {
         let one = |n: &u64| {
             let more = fail_nth_call(3, *n, fault);
@@ -180,7 +178,6 @@ fn with_garbage(io: &SimIo, count: u64, changes: usize) -> (Arc<Engine>, Model) 
 
 #[test]
 fn a_change_after_compaction_survives_a_crash_before_the_checkpoint() {
-    let _simulation = simulated();
     let mut failed = 0;
     for n in 1.. {
         let io = SimIo::new();

@@ -222,7 +222,6 @@ fn lost_checkpoints_cost_time_only() {
 
 #[test]
 fn a_flipped_bit_of_a_checkpoint_is_noticed() {
-    let _simulation = simulated();
     let sample = Sample::new();
     let files = checkpoints(&sample.io);
     let mut rng = Rng(first_seed());
@@ -242,7 +241,6 @@ fn a_flipped_bit_of_a_checkpoint_is_noticed() {
 
 #[test]
 fn a_flipped_bit_of_the_list_is_reported() {
-    let _simulation = simulated();
     let sample = Sample::new();
     let len = disk::bytes(&sample.io, list()).len();
     for offset in 0..len {
@@ -271,7 +269,6 @@ fn hints(io: &SimIo) -> Vec<(PathBuf, usize, usize)> {
 
 #[test]
 fn corrupt_hints_are_not_used() {
-    let _simulation = simulated();
     let sample = Sample::new();
     let files = checkpoints(&sample.io);
     let without_checkpoints = |io: &SimIo| {
@@ -421,7 +418,6 @@ fn a_store_with_fewer_key_spaces_can_be_opened_if_none_was_logged() {
 /// checkpoint succeeds.
 #[test]
 fn every_call_of_a_checkpoint_fails_in_turn() {
-    let _simulation = simulated();
     let mut fired = 0;
     for fault in [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault::FailedSync] {
         for persistent in [false, true] {
@@ -477,7 +473,6 @@ fn fail_in_checkpoint(fault: Fault, persistent: bool, n: u64) -> bool {
 /// written to, given a checkpoint, and closed.
 #[test]
 fn power_cuts_while_a_checkpoint_is_taken() {
-    let _simulation = simulated();
     let (mut images, mut nested) = (0, 0);
     for seed in first_seed()..first_seed() + rounds(3) {
         let io = SimIo::new();
@@ -543,7 +538,6 @@ fn second_crash(image: &SimIo, model: &Model, thorough: bool) -> usize {
 /// Checkpoints are fuzzy: writers, deleters and growing tables do not stop for them.
 #[test]
 fn checkpoints_taken_while_writing_lose_nothing() {
-    let _simulation = simulated();
     let io = SimIo::new();
     let mut settings = options(Arc::new(io.clone()));
     settings.checkpoint_bytes = 0;

@@ -30,7 +30,6 @@ fn put_quietly(engine: &Engine, name: &[u8], value: &[u8]) -> u64 {
 
 #[test]
 fn writes_synced_by_their_writer_survive_a_power_cut() {
-    let _simulation = simulated();
     let io = SimIo::new();
     let engine = Engine::open(quiet(Arc::new(io.clone()))).expect("open");
     thread::scope(|scope| {

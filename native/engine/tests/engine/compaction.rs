@@ -188,7 +188,6 @@ fn an_expired_key_does_not_return_after_compaction_and_a_rebuild() {
 
 #[test]
 fn a_long_run_of_overwrites_takes_bounded_space() {
-    let _simulation = simulated();
     let io = SimIo::new();
     let mut options = options_on(&io);
     (options.maintenance, options.checkpoint_bytes) = (true, 1 << 20);
@@ -320,7 +319,6 @@ impl Work {
 /// write is present, with or without the checkpoints.
 #[test]
 fn acknowledged_writes_survive_a_crash_during_compaction() {
-    let _simulation = simulated();
     let (mut images, seeds) = (0, first_seed()..first_seed() + rounds(3));
     for seed in seeds {
         let io = SimIo::new();
@@ -374,7 +372,6 @@ fn acknowledged_writes_survive_a_crash_during_compaction() {
 /// the log if the call is the log's. Nothing is lost, even if the power then fails.
 #[test]
 fn every_call_of_a_compaction_fails_in_turn() {
-    let _simulation = simulated();
     for (fault, persistent) in
         [(Fault::Eio, false), (Fault::Eio, true), (Fault::Enospc, true), (Fault::FailedSync, false)]
     {
@@ -433,7 +430,6 @@ fn every_call_of_a_compaction_fails_in_turn() {
 /// The store behaves as a map, whenever it is compacted and however its index is recovered.
 #[test]
 fn the_store_is_a_map_while_segments_are_compacted() {
-    let _simulation = simulated();
     for seed in first_seed()..first_seed() + rounds(12) {
         let io = SimIo::new();
         let clock = Arc::new(ManualClock::new(NOW));

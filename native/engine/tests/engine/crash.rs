@@ -16,7 +16,7 @@ use ferric_test_support::Receive;
 
 use crate::common::model::{Model, execute, random_step};
 use crate::common::rng::Rng;
-use crate::common::{first_seed, options, quiet, rounds, simulated, wait};
+use crate::common::{first_seed, options, quiet, rounds, wait};
 
 /// Images taken per I/O call; one in `THOROUGH_ONE_IN` is examined thoroughly. The two are coprime,
 /// because the kinds of images come in a fixed order and each must be covered. Nearly all of the
@@ -229,12 +229,10 @@ fn run_seeds(name: &str, count: u64, durability: Durability) {
 
 #[test]
 fn acknowledged_writes_survive_a_crash_at_every_call() {
-    let _simulation = simulated();
     run_seeds("quorum", 2, Durability::Quorum);
 }
 
 #[test]
 fn in_async_mode_a_crash_leaves_a_prefix() {
-    let _simulation = simulated();
     run_seeds("async", 1, Durability::Async { interval: Duration::from_millis(2) });
 }

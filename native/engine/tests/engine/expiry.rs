@@ -36,7 +36,6 @@ fn open(clock: &Arc<ManualClock>) -> Arc<Engine> {
 
 #[test]
 fn many_keys_expire_together_while_others_are_read() {
-    let _simulation = simulated();
     const KEYS: u32 = 300_000;
     let clock = Arc::new(ManualClock::new(NOW));
     let engine = open(&clock);

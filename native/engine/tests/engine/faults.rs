@@ -200,13 +200,11 @@ fn fail_each_call(persistent: bool) {
 
 #[test]
 fn every_call_fails_in_turn() {
-    let _simulation = simulated();
     fail_each_call(false);
 }
 
 #[test]
 fn every_call_fails_in_turn_and_all_after_it() {
-    let _simulation = simulated();
     fail_each_call(true);
 }
 
@@ -220,7 +218,6 @@ fn populated() -> (SimIo, Model) {
 
 #[test]
 fn opening_fails_cleanly_at_every_call() {
-    let _simulation = simulated();
     for fresh in [true, false] {
         let (disk, model) = populated();
         for fault in [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault::FailedSync] {

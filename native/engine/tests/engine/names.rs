@@ -275,7 +275,6 @@ fn expired_keys_are_reported_in_bulk_without_their_values() {
 
 #[test]
 fn a_transaction_that_waits_for_the_disk_stays_isolated() {
-    let _simulation = simulated();
     let clock = Arc::new(ManualClock::new(NOW));
     let engine = filled(Options { clock: Arc::clone(&clock) as _, ..options(&SimIo::new()) });
     put(&engine, b"warm", b"before").expect("put");

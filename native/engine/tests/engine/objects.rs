@@ -402,7 +402,6 @@ fn a_full_disk_leaves_objects_as_they_are() {
 
 #[test]
 fn readers_and_writers_together_see_whole_changes() {
-    let _simulation = simulated();
     const PAIRS: u64 = 12;
     let engine = open_small(&SimIo::new());
     for n in 0..2 * PAIRS {

@@ -60,14 +60,12 @@ fn tear_twice(len: usize, second_b: &[u8]) {
 
 #[test]
 fn a_torn_group_stays_lost() {
-    let _simulation = simulated();
     // The second record begins with a sector of its own: 64 + (32 + 1 + 3487) = 7 * 512.
     tear_twice(3_487, b"2");
 }
 
 #[test]
 fn a_torn_group_does_not_complete_the_next() {
-    let _simulation = simulated();
     // The second record begins with a block of its own: 64 + (32 + 1 + 3999) = 4096.
     tear_twice(3_999, b"3");
 }

@@ -204,7 +204,6 @@ fn async_mode_syncs_by_itself() {
 
 #[test]
 fn concurrent_writers_lose_nothing() {
-    let _simulation = simulated();
     let io = disk();
     let engine = open(io.clone()).expect("open");
     let threads: Vec<_> = (0..4u32)

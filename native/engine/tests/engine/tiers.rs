@@ -217,7 +217,6 @@ fn a_corrupt_record_is_reported_and_never_served() {
 /// Segments leave memory without the locks of the shards whose keys are in them.
 #[test]
 fn segments_may_be_evicted_while_their_keys_are_looked_up() {
-    let _simulation = simulated();
     let engine = Engine::open(small(&SimIo::new())).expect("open");
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {

@@ -65,7 +65,6 @@ fn an_uncommitted_frame_is_not_shown_even_after_a_restart() {
 
 #[test]
 fn a_committed_frame_is_not_shown_until_all_of_it_has_been_applied() {
-    let _simulation = simulated();
     let (first, second) = (&b"a"[..], &b"b"[..]);
     assert_ne!(route(first, SHARDS), route(second, SHARDS));
     let mut pair = Pair::with(&[first, second]);
