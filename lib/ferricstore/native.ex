@@ -419,6 +419,12 @@ defmodule FerricStore.Native do
   @spec stats(store()) :: map()
   defnif stats(store)
 
+  @type metric :: {name :: String.t(), counter? :: boolean(), help :: String.t(), key :: atom()}
+
+  @doc "The Prometheus metrics whose values are keys of `stats/1`."
+  @spec metrics() :: [metric()]
+  defnif metrics()
+
   @doc "The newest entries of the slow log, at most so many: `id`, `at_us`, `micros`, `command` and `address` of each."
   @spec slow_commands(store(), non_neg_integer()) :: [map()]
   defnif slow_commands(store, count)

@@ -38,16 +38,34 @@ defmodule FerricStore.Docs.MetricsTest do
         ])
       )
 
+    if System.get_env("UPDATE"), do: update_page(exported)
     documented = List.flatten(Regex.scan(~r/^\| `ferricstore_.*/m, File.read!(@page)))
 
     assert exported != []
 
     assert Enum.sort(documented) == Enum.sort(exported), """
-    Add to #{@page}:
+    Run this test with UPDATE=1 to add to #{@page}:
     #{Enum.join(exported -- documented, "\n")}
-    Remove from it:
+    and to remove from it:
     #{Enum.join(documented -- exported, "\n")}
     """
+  end
+
+  # A new row follows the metric that is exported before it, and so finds its section.
+  @spec update_page([String.t()]) :: :ok
+  defp update_page([first | _] = rows) do
+    lines = String.split(File.read!(@page), "\n")
+    name = &hd(String.split(&1, "` |"))
+    current = Map.new(rows, &{name.(&1), &1})
+    refresh = &if(&1 =~ ~r/^\| `ferricstore_/, do: List.wrap(current[name.(&1)]), else: [&1])
+
+    {lines, _last} =
+      Enum.reduce(rows, {Enum.flat_map(lines, refresh), first}, fn row, {lines, previous} ->
+        index = Enum.find_index(lines, &(&1 == previous)) + 1
+        {if(row in lines, do: lines, else: List.insert_at(lines, index, row)), row}
+      end)
+
+    File.write!(@page, Enum.join(lines, "\n"))
   end
 
   defp rows(text) do

@@ -2,9 +2,9 @@ defmodule FerricStore.HTTP.Metrics do
   @moduledoc """
   Renders a store's metrics in the Prometheus text format, version 0.0.4.
 
-  Most metrics are a row in a table below: name, type, description, and the key of the value in
-  `FerricStore.Native.stats/1`. Names follow Prometheus conventions: base units, and `_total` for
-  counters. A test keeps `docs/reference/metrics.md` in step with this module.
+  Most metrics are a row in the table of `native/server/src/node/metrics.rs`. Those with labels or
+  from other sources are written here. Names follow Prometheus conventions: base units, and `_total`
+  for counters. A test generates the rows of `docs/reference/metrics.md` from this module's output.
   """
 
   @hot_cache [
@@ -21,91 +21,6 @@ defmodule FerricStore.HTTP.Metrics do
     {"sync_keys", :gauge, "Keys loaded by the current or last full sync.", "sync_keys"},
     {"full_syncs_total", :counter, "Full syncs begun.", "full_syncs"},
     {"skipped", :gauge, "Values and commands skipped since the last full sync began.", "skipped"}
-  ]
-
-  # {name, type, help, key}
-  @figures [
-    {"connections", :gauge, "Open client connections.", :connections},
-    {"connections_total", :counter, "Client connections accepted.", :connections_total},
-    {"operations_total", :counter, "Commands executed.", :commands_total},
-    {"received_bytes_total", :counter, "Bytes received from clients.", :bytes_in},
-    {"sent_bytes_total", :counter, "Bytes sent to clients.", :bytes_out},
-    {"keys", :gauge, "Keys in all databases.", :keys},
-    {"keys_with_expiry", :gauge, "Keys that have a TTL.", :expires},
-    {"expired_keys_total", :counter, "Keys removed because they expired.", :expired_keys},
-    {"evicted_keys_total", :counter, "Keys evicted to stay within maxmemory.", :evicted_keys},
-    {"data_bytes", :gauge, "Size of all keys and values, in memory or on disk.", :data_bytes},
-    {"keyspace_hits_total", :counter, "Key lookups that found the key.", :keyspace_hits},
-    {"keyspace_misses_total", :counter, "Key lookups that did not find the key.",
-     :keyspace_misses},
-    {"durable_lag_bytes", :gauge, "Log bytes that are not yet durable.", :durable_lag_bytes},
-    {"log_bytes_total", :counter, "Bytes appended to the log.", :log_bytes},
-    {"commit_groups_total", :counter, "Group commits.", :groups},
-    {"commit_group_bytes_total", :counter, "Bytes written by group commits.", :group_bytes},
-    {"commit_group_records_total", :counter, "Records written by group commits.", :group_records},
-    {"syncs_total", :counter, "Log syncs to disk.", :syncs},
-    {"disk_bytes", :gauge, "Disk space used by the store.", :disk_bytes},
-    {"disk_free_bytes", :gauge,
-     "Free space of the file system, or of the quota once it is reached.", :disk_free_bytes},
-    {"disk_reserve_bytes", :gauge, "Disk space kept for deletions and compaction.",
-     :disk_reserve_bytes},
-    {"disk_usable_bytes", :gauge,
-     "Estimate of how much more data fits: free space and garbage, less the reserve.",
-     :disk_usable_bytes},
-    {"disk_delayed_writes_total", :counter,
-     "Times a write waited for compaction to free disk space.", :disk_delayed_writes},
-    {"disk_refused_writes_total", :counter, "Writes refused for lack of disk space.",
-     :disk_refused_writes},
-    {"memory_bytes", :gauge, "Memory used by the engine.", :memory_bytes},
-    {"max_memory_bytes", :gauge, "Memory budget of the engine.", :max_memory},
-    {"index_bytes", :gauge, "Memory used by the index, within the budget.", :index_bytes},
-    {"buffer_bytes", :gauge, "Memory used by log buffers, within the budget.", :buffer_bytes},
-    {"warm_bytes", :gauge, "Memory used by resident segments, within the budget.", :warm_bytes},
-    {"cache_bytes", :gauge, "Memory used by the read cache, within the budget.", :cache_bytes},
-    {"tier_cold_reads_total", :counter, "Records fetched from disk for commands.",
-     :tier_cold_reads},
-    {"fetch_reads_total", :counter, "Disk reads issued to fetch records.", :fetch_reads},
-    {"fetch_bytes_total", :counter, "Bytes read from disk to fetch records.", :fetch_bytes},
-    {"objects_loaded_total", :counter, "Large values that were loaded into memory.",
-     :objects_loaded},
-    {"objects_over_budget", :gauge, "Values in memory that each exceed the whole memory budget.",
-     :objects_over_budget},
-    {"clock_steps_total", :counter, "Jumps of the wall clock.", :clock_steps},
-    {"damaged_records_total", :counter, "Fetched records that were corrupt or unreadable.",
-     :damaged_records},
-    {"damaged_keys", :gauge, "Keys whose values are known to be corrupt or unreadable.",
-     :damaged_keys},
-    {"corrupt_files", :gauge, "Files of the store that are known to be corrupt.", :corrupt_files},
-    {"scrub_read_bytes_total", :counter, "Bytes read from disk by the scrub.", :scrub_bytes},
-    {"scrub_rewritten_total", :counter,
-     "Corrupt hint blocks, checkpoints and segment lists that were written again.",
-     :scrub_rewritten},
-    {"last_scrub_timestamp_seconds", :gauge, "When the last complete scrub ended, or 0.",
-     :last_scrub_s},
-    {"cache_hits_total", :counter, "Lookups served from the read cache.", :cache_hits},
-    {"cache_evictions_total", :counter, "Records evicted from the read cache.", :cache_evictions},
-    {"live_bytes", :gauge, "Disk space used by live records.", :live_bytes},
-    {"dead_bytes", :gauge, "Disk space that compaction can reclaim.", :dead_bytes},
-    {"space_amplification", :gauge, "Ratio of bytes on disk to bytes of live records.",
-     :space_amplification},
-    {"record_bytes_total", :counter, "Bytes of records written by commands.", :record_bytes},
-    {"merge_written_bytes_total", :counter, "Bytes written by compaction.", :merge_bytes},
-    {"checkpoint_bytes_total", :counter, "Bytes of checkpoints written.", :checkpoint_bytes},
-    {"hint_bytes_total", :counter, "Bytes of hint blocks written.", :hint_bytes},
-    {"write_amplification", :gauge, "Ratio of bytes written to disk to bytes of records.",
-     :write_amplification},
-    {"merges_total", :counter, "Compactions completed.", :merges},
-    {"merged_bytes_total", :counter, "Bytes of segments replaced by compaction.", :merged_bytes},
-    {"checkpoints_total", :counter, "Checkpoints written.", :checkpoints},
-    {"last_checkpoint_timestamp_seconds", :gauge,
-     "Unix time of the last checkpoint, or 0 if there is none.", :last_checkpoint_s},
-    {"feed_dropped_consumers_total", :counter,
-     "Named consumers of the change feed that fell so far behind that their log was released.",
-     :feed_dropped_consumers},
-    {"feed_expired_cursors_total", :counter,
-     "Reads of the change feed that failed because the cursor had expired.",
-     :feed_expired_cursors},
-    {"shards", :gauge, "Number of index shards.", :shards}
   ]
 
   @doc "The metrics of a store that is not open."
@@ -130,10 +45,7 @@ defmodule FerricStore.HTTP.Metrics do
       metric("uptime_seconds", :gauge, "Seconds since the store was opened.", [
         {"", "", stats.uptime_ms / 1000}
       ]),
-      for(
-        {name, type, help, key} <- @figures,
-        do: metric(name, type, help, [{"", "", Map.fetch!(stats, key)}])
-      ),
+      Enum.map(FerricStore.Native.metrics(), &table_row(&1, stats)),
       segments(stats),
       cloud_tier(stats.cloud_tier),
       merge_state(stats.merge_state),
@@ -266,6 +178,12 @@ defmodule FerricStore.HTTP.Metrics do
           do: metric("archive_" <> name, type, help, [{"", "", value}])
         )
     ]
+  end
+
+  @spec table_row(FerricStore.Native.metric(), map()) :: iodata()
+  defp table_row({name, counter?, help, key}, stats) do
+    {name, type} = if counter?, do: {name <> "_total", :counter}, else: {name, :gauge}
+    metric(name, type, help, [{"", "", Map.fetch!(stats, key)}])
   end
 
   defp up(%{state: state}) when state in [:running, :paused], do: 1

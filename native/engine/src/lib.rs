@@ -44,6 +44,7 @@ pub use keyspace::missing::{Missing, Part};
 pub use keyspace::object::{Codec, Decoder, Image, LiveImage, Malformed, Object, Upcoming};
 pub use keyspace::paged::{Footprint, NewPage, PageError, PageId, PageRequest, PageSource, Paged};
 pub use keyspace::usage::{Usage, Use};
+pub use log::counters::Counters;
 pub use log::expiry_hold::{ExpiryHold, SOURCE_KEY};
 pub use log::extent::{EXTENT_FILE, verify_backup_files};
 pub use log::remote_file::RemoteStorage;

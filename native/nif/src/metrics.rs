@@ -1,14 +1,16 @@
 //! The statistics behind metrics, health and the ready line.
 
 use ferric_engine::Durability;
+use ferric_server::metrics::{METRICS, Reader, Sources};
 use ferric_server::replicaof::Field;
 use ferric_server::statistics::CommandStats;
-use rustler::{Atom, Encoder, Env, NifMap, ResourceArc, Term};
+use rustler::{Atom, Encoder, Env, NifMap, NifResult, ResourceArc, Term};
 
 use crate::atoms;
 use crate::cloud_tier::CloudTierMetrics;
 use crate::store::Store;
 
+/// The statistics that are not rows of [`METRICS`].
 #[derive(NifMap)]
 #[rustler(encode)]
 struct Metrics<'a> {
@@ -19,80 +21,15 @@ struct Metrics<'a> {
     state: Atom,
     failure: Option<String>,
     paused: Option<&'static str>,
-    shards: u64,
     uptime_ms: u64,
-    keys: u64,
-    expires: u64,
-    expired_keys: u64,
-    evicted_keys: u64,
-    data_bytes: u64,
-    keyspace_hits: u64,
-    keyspace_misses: u64,
-    connections: u64,
-    connections_total: u64,
-    commands_total: u64,
-    bytes_in: u64,
-    bytes_out: u64,
-    durable_lag_bytes: u64,
-    log_bytes: u64,
-    groups: u64,
-    group_bytes: u64,
-    group_records: u64,
-    syncs: u64,
-    coalesced: u64,
-    disk_bytes: u64,
-    disk_free_bytes: u64,
-    disk_reserve_bytes: u64,
-    disk_usable_bytes: u64,
-    disk_delayed_writes: u64,
-    disk_refused_writes: u64,
     cloud_tier: Option<CloudTierMetrics>,
-    memory_bytes: u64,
-    max_memory: u64,
-    index_bytes: u64,
-    buffer_bytes: u64,
-    warm_bytes: u64,
-    cache_bytes: u64,
-    tier_cold_reads: u64,
-    fetch_reads: u64,
-    fetch_bytes: u64,
-    objects_loaded: u64,
-    objects_over_budget: u64,
-    damaged_records: u64,
-    damaged_keys: u64,
-    corrupt_files: u64,
-    clock_steps: u64,
-    scrub_bytes: u64,
-    scrub_rewritten: u64,
-    last_scrub_s: u64,
-    cache_hits: u64,
-    cache_evictions: u64,
-    log_segments: u64,
-    merged_segments: u64,
-    warm_segments: u64,
-    cold_segments: u64,
-    live_bytes: u64,
-    dead_bytes: u64,
-    space_amplification: f64,
-    record_bytes: u64,
-    merge_bytes: u64,
-    checkpoint_bytes: u64,
-    hint_bytes: u64,
-    write_amplification: f64,
     merge_state: &'static str,
-    merges: u64,
-    merged_bytes: u64,
-    checkpoints: u64,
-    last_checkpoint_s: u64,
     recovery: &'static str,
-    recovery_ms: u64,
     commands: Vec<(&'static str, u64, u64, u64)>,
     latency: Vec<(Term<'a>, u64)>,
     /// Empty unless the store follows a source.
     migration: Vec<(&'static str, Term<'a>)>,
     archive: Option<Archive>,
-    feed_dropped_consumers: u64,
-    feed_expired_cursors: u64,
 }
 
 #[derive(NifMap)]
@@ -143,12 +80,11 @@ fn archive(server: &ferric_server::Server) -> Option<Archive> {
 /// Runs on a dirty scheduler, because it waits for the lock of every shard, which a long command
 /// may hold.
 #[rustler::nif(schedule = "DirtyIo")]
-fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Term<'a> {
+fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> NifResult<Term<'a>> {
     let server = store.server();
     let engine = server.engine();
     let stats = engine.stats();
     server.note_used_memory(&stats);
-    let totals = server.stats().totals();
     let (failure, paused) = (engine.failure(), engine.paused());
     let bound = |limit: Option<u64>| match limit {
         Some(us) => us.encode(env),
@@ -156,7 +92,7 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Term<'a> {
     };
     let migration = server.migration_status().into_iter().flat_map(|status| status.fields());
     let quorum = engine.durability() == Durability::Quorum;
-    Metrics {
+    let map = Metrics {
         version: server.version().to_owned(),
         data_dir: server.config().options().data_dir.clone(),
         io: stats.io,
@@ -168,81 +104,31 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Term<'a> {
         },
         failure,
         paused,
-        shards: engine.shards() as u64,
         uptime_ms: u64::try_from(server.started().elapsed().as_millis()).unwrap_or(u64::MAX),
-        keys: stats.keys,
-        expires: stats.expires,
-        expired_keys: stats.expired,
-        evicted_keys: server.config().eviction().evicted(),
-        data_bytes: stats.data_bytes,
-        keyspace_hits: totals.hits,
-        keyspace_misses: totals.misses,
-        connections: server.clients().connected() as u64,
-        connections_total: totals.connections,
-        commands_total: totals.commands,
-        bytes_in: totals.bytes_in,
-        bytes_out: totals.bytes_out,
-        durable_lag_bytes: engine.undurable(),
-        log_bytes: stats.tail,
-        groups: stats.groups,
-        group_bytes: stats.group_bytes,
-        group_records: stats.group_records,
-        syncs: stats.syncs,
-        coalesced: stats.coalesced,
-        disk_bytes: stats.disk_bytes,
-        disk_free_bytes: stats.disk_free_bytes,
-        disk_reserve_bytes: stats.disk_reserve_bytes,
-        disk_usable_bytes: stats.disk_usable_bytes,
-        disk_delayed_writes: stats.disk_delayed_writes,
-        disk_refused_writes: stats.disk_refused_writes,
         cloud_tier: stats.cloud.as_ref().map(CloudTierMetrics::of),
-        memory_bytes: stats.memory_bytes(),
-        max_memory: stats.max_memory,
-        index_bytes: stats.index_bytes,
-        buffer_bytes: stats.buffer_bytes,
-        warm_bytes: stats.mapped_bytes,
-        cache_bytes: stats.cache_bytes,
-        tier_cold_reads: stats.fetched,
-        fetch_reads: stats.fetch_reads,
-        fetch_bytes: stats.fetch_bytes,
-        objects_loaded: stats.objects_loaded,
-        objects_over_budget: stats.objects_over_budget,
-        damaged_records: stats.damaged,
-        damaged_keys: stats.damaged_keys,
-        corrupt_files: stats.corrupt_files,
-        clock_steps: stats.clock_steps,
-        scrub_bytes: stats.scrub.bytes,
-        scrub_rewritten: stats.scrub.rewritten,
-        last_scrub_s: stats.scrub.completed_s,
-        cache_hits: stats.cache_hits,
-        cache_evictions: stats.cache_evictions,
-        log_segments: stats.segments,
-        merged_segments: stats.merged_segments,
-        warm_segments: stats.warm_segments(),
-        cold_segments: stats.cold_segments,
-        live_bytes: stats.live_bytes,
-        dead_bytes: stats.dead_bytes,
-        space_amplification: stats.space_amplification(),
-        record_bytes: stats.record_bytes,
-        merge_bytes: stats.merge_bytes,
-        checkpoint_bytes: stats.checkpoint_bytes,
-        hint_bytes: stats.hint_bytes,
-        write_amplification: stats.write_amplification(),
         merge_state: stats.merge_state,
-        merges: stats.merges,
-        merged_bytes: stats.merged_bytes,
-        checkpoints: stats.checkpoints,
-        last_checkpoint_s: stats.last_checkpoint_s,
         recovery: stats.recovery,
-        recovery_ms: stats.recovery_ms,
         archive: archive(&server),
-        feed_dropped_consumers: server.feed_dropped_consumers(),
-        feed_expired_cursors: server.feed_expired_cursors(),
         commands: server.stats().commands().into_iter().map(command).collect(),
         latency: server.stats().latency().into_iter().map(|(us, n)| (bound(us), n)).collect(),
         migration: migration.map(|(name, value)| (name, field(env, value))).collect(),
-    }
-    .encode(env)
+    };
+    let sources = Sources { server: &server, stats: &stats };
+    METRICS.iter().try_fold(map.encode(env), |map, metric| {
+        let value = match metric.reader {
+            Reader::Integer(read) => read(&sources).encode(env),
+            Reader::Ratio(read) => read(&sources).encode(env),
+        };
+        map.map_put(Atom::from_str(env, metric.key)?, value)
+    })
+}
+
+/// The Prometheus metrics in the table: name, whether it is a counter, description and key.
+#[rustler::nif]
+fn metrics(env: Env<'_>) -> NifResult<Vec<(&'static str, bool, &'static str, Atom)>> {
+    let rows = METRICS.iter().filter_map(|row| Some((row.prometheus?, row)));
+    rows.map(|(name, row)| Ok((name, row.is_counter, row.help, Atom::from_str(env, row.key)?)))
+        .collect()
 }
 
 fn field(env: Env<'_>, field: Field) -> Term<'_> {

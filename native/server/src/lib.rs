@@ -26,7 +26,7 @@ pub use base::{clock, control, job, listeners, machine, options, platform};
 pub use features::archive;
 pub use node::server::Server;
 pub use node::session::Session;
-pub use node::{catalog, context, discovery, gate, opening, server, session};
+pub use node::{catalog, context, discovery, gate, metrics, opening, server, session};
 pub use state::pubsub::{MailCallback, MailEvent};
 pub use state::{acl, audit, clients, pubsub, sidecars, statistics, tracking};
 

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Engine;
 use crate::format::spaces::{PAGES, is_hidden};
+use crate::log::counters::Counters;
 use crate::store::stats::Stats;
 
 impl Engine {
@@ -76,6 +77,11 @@ impl Engine {
         }
         self.measured.lock().clone_from(&stats);
         stats
+    }
+
+    /// The running counters. Reading them takes no lock.
+    pub fn counters(&self) -> &Counters {
+        &self.core.log.counters
     }
 
     /// The last result of [`Engine::stats`]. For callers that hold shard locks, which collecting

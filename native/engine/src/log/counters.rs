@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Counters the committer and the sweeper add to.
 #[derive(Default)]
-pub(crate) struct Counters {
+#[expect(missing_docs, reason = "the server's table of metrics describes them")]
+pub struct Counters {
     pub groups: AtomicU64,
     pub group_bytes: AtomicU64,
     pub group_records: AtomicU64,

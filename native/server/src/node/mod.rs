@@ -9,6 +9,7 @@ pub mod discovery;
 pub(crate) mod forward;
 pub mod gate;
 mod housekeeping;
+pub mod metrics;
 pub(crate) mod min_replicas;
 pub(crate) mod observer;
 pub(crate) mod once;

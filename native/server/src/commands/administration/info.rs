@@ -15,6 +15,7 @@ use crate::base::platform::{Os, Platform};
 use crate::commands::discovery::roles;
 use crate::node::context::{Args, Context, Handlers, Outcome, engine_stats, external_counters};
 use crate::node::discovery::Service;
+use crate::node::metrics::{METRICS, Reader, Sources};
 use crate::state::clients::Client;
 use crate::state::pubsub::Topic;
 
@@ -393,19 +394,25 @@ fn ferricstore(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("state", state);
     text.field("failure", failure.unwrap_or_default());
     text.field("writes_paused", paused.unwrap_or_default());
-    text.field("shards", ctx.shards);
-    text.field("log_tail", stats.tail);
     text.field("log_durable", stats.durable);
-    text.field("durable_lag_bytes", engine.undurable());
-    text.field("groups", stats.groups);
-    text.field("group_bytes", stats.group_bytes);
-    text.field("group_records", stats.group_records);
-    text.field("syncs", stats.syncs);
-    text.field("coalesced_writes", stats.coalesced);
-    tiers(text, &stats);
-    space(text, &stats);
-    text.field("feed_dropped_consumers", ctx.caller.server.feed_dropped_consumers());
-    text.field("feed_expired_cursors", ctx.caller.server.feed_expired_cursors());
+    text.bytes("ferricstore_max_memory", stats.max_memory);
+    text.field("tier_cold_names", stats.names_fetched);
+    text.field("objects", stats.objects);
+    text.field("object_bytes", stats.object_bytes);
+    text.field("objects_evicted", stats.objects_evicted);
+    text.field("page_records", stats.page_records);
+    text.field("pages_written", stats.pages_written);
+    text.field("disk_state", stats.disk_state);
+    text.field("merge_state", stats.merge_state);
+    text.field("recovery", stats.recovery);
+    let sources = Sources { server: ctx.caller.server, stats: &stats };
+    for metric in METRICS {
+        let Some(name) = metric.info else { continue };
+        match metric.reader {
+            Reader::Integer(read) => text.field(name, read(&sources)),
+            Reader::Ratio(read) => text.field(name, format_args!("{:.2}", read(&sources))),
+        }
+    }
     ctx.caller.server.archive_info().iter().for_each(|(name, value)| text.field(name, value));
     cloud_tier(text, &stats);
 }
@@ -424,62 +431,6 @@ fn cloud_tier(text: &mut Text, stats: &Stats) {
     for (name, number) in cloud.numbers() {
         text.line(format_args!("cloud_tier_{name}:{number}"));
     }
-}
-
-/// Memory use and cold reads.
-fn tiers(text: &mut Text, stats: &Stats) {
-    text.bytes("ferricstore_max_memory", stats.max_memory);
-    text.field("memory_bytes", stats.memory_bytes());
-    text.field("data_bytes", stats.data_bytes);
-    text.field("index_bytes", stats.index_bytes);
-    text.field("buffer_bytes", stats.buffer_bytes);
-    text.field("warm_bytes", stats.mapped_bytes);
-    text.field("cache_bytes", stats.cache_bytes);
-    text.field("tier_cold_reads", stats.fetched);
-    text.field("tier_cold_names", stats.names_fetched);
-    text.field("fetch_reads", stats.fetch_reads);
-    text.field("fetch_bytes", stats.fetch_bytes);
-    text.field("objects", stats.objects);
-    text.field("object_bytes", stats.object_bytes);
-    text.field("objects_loaded", stats.objects_loaded);
-    text.field("objects_evicted", stats.objects_evicted);
-    text.field("objects_over_budget", stats.objects_over_budget);
-    text.field("page_records", stats.page_records);
-    text.field("pages_written", stats.pages_written);
-    text.field("damaged_records", stats.damaged);
-    text.field("damaged_keys", stats.damaged_keys);
-    text.field("corrupt_files", stats.corrupt_files);
-    text.field("clock_steps", stats.clock_steps);
-    text.field("last_scrub_time", stats.scrub.completed_s);
-    text.field("cache_hits", stats.cache_hits);
-    text.field("cache_evictions", stats.cache_evictions);
-}
-
-/// Disk use, compaction, checkpoints and recovery.
-fn space(text: &mut Text, stats: &Stats) {
-    text.field("segments", stats.segments);
-    text.field("merged_segments", stats.merged_segments);
-    text.field("warm_segments", stats.warm_segments());
-    text.field("cold_segments", stats.cold_segments);
-    text.field("disk_bytes", stats.disk_bytes);
-    text.field("disk_state", stats.disk_state);
-    text.field("disk_free_bytes", stats.disk_free_bytes);
-    text.field("disk_reserve_bytes", stats.disk_reserve_bytes);
-    text.field("disk_usable_bytes", stats.disk_usable_bytes);
-    text.field("disk_delayed_writes", stats.disk_delayed_writes);
-    text.field("disk_refused_writes", stats.disk_refused_writes);
-    text.field("live_bytes", stats.live_bytes);
-    text.field("dead_bytes", stats.dead_bytes);
-    text.line(format_args!("space_amplification:{:.2}", stats.space_amplification()));
-    text.line(format_args!("write_amplification:{:.2}", stats.write_amplification()));
-    text.field("merge_state", stats.merge_state);
-    text.field("merges", stats.merges);
-    text.field("merged_bytes", stats.merged_bytes);
-    text.field("checkpoints", stats.checkpoints);
-    text.field("last_checkpoint_time", stats.last_checkpoint_s);
-    text.field("checkpoint_bytes", stats.checkpoint_bytes);
-    text.field("recovery", stats.recovery);
-    text.field("recovery_ms", stats.recovery_ms);
 }
 
 #[cfg(test)]
