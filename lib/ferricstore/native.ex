@@ -391,10 +391,6 @@ defmodule FerricStore.Native do
   @spec dismiss(store()) :: :ok
   defnif dismiss(store)
 
-  @doc "What operators should hear of, each told once: whether it is bad, and a line."
-  @spec notices(store()) :: [{boolean(), String.t()}]
-  defnif notices(store)
-
   @doc """
   Starts a scrub, unless the store is being reopened. It has ended when `finished` in
   `scrub_status/1` reaches the ticket, and has been given up when `generation` differs.

@@ -321,7 +321,6 @@ defmodule FerricStore.Store do
   @impl GenServer
   def handle_cast(:reopen_engine, %{name: name, handle: handle} = state) do
     change_status(name, :open, :recovering)
-    tell_notices(handle)
 
     outcome =
       with :ok <- Native.close_engine(handle),
@@ -370,7 +369,6 @@ defmodule FerricStore.Store do
   @impl GenServer
   def handle_info(:watch, state) do
     watch()
-    tell_notices(state.handle)
 
     figures = Native.stats(state.handle)
     if state.telemetry, do: Telemetry.figures(state.name, figures)
@@ -419,8 +417,9 @@ defmodule FerricStore.Store do
       {:error, message} -> Logger.error("closing #{engine.data_dir}: #{message}")
     end
 
-    tell_notices(handle)
     Messenger.flush(name)
+    # A script may halt the VM next, without stopping the application.
+    FerricStore.NativeLog.flush()
   end
 
   defp open(%{engine: engine, name: name} = state) do
@@ -547,12 +546,6 @@ defmodule FerricStore.Store do
   end
 
   defp watch, do: Process.send_after(self(), :watch, @watch_interval)
-
-  defp tell_notices(handle) do
-    for {bad?, text} <- Native.notices(handle) do
-      if bad?, do: Logger.error(text), else: Logger.notice(text)
-    end
-  end
 
   # One line when writing stops, and one when it goes on.
   defp note_pause({:paused, reason}, %{paused: false} = state) do

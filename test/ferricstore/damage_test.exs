@@ -107,10 +107,6 @@ defmodule FerricStore.DamageTest do
         assert FerricStore.command(store, ["FERRICSTORE.BACKUP", backup]) =~
                  ~r/^OK, but 1 damaged/
 
-        # The store's periodic check logs the damage once, however often it runs.
-        {_handle, owner, _parts} = Store.entry_or_nil(store)
-        for _ <- 1..3, do: send(owner, :watch)
-        :sys.get_state(owner)
         :ok = FerricStore.set("broken", "mended", store: store)
         assert Store.health(store) == {:running, 0}
         stop_supervised!(store)

@@ -25,7 +25,6 @@ pub mod tools;
 
 pub use base::clock::{Clock, ManualClock, SystemClock};
 pub use base::io;
-pub use base::notices::Notice;
 pub use base::platform::trim_memory;
 pub use base::prefetch::{prefetch, prefetch_all};
 pub use base::zeroed::ZeroedBuffer;

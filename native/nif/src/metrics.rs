@@ -138,13 +138,6 @@ fn field(env: Env<'_>, field: Field) -> Term<'_> {
     }
 }
 
-/// Takes the pending log messages for operators: whether each reports a problem, and its text.
-#[rustler::nif]
-fn notices(store: ResourceArc<Store>) -> Vec<(bool, String)> {
-    let notices = store.server().engine().notices().into_iter();
-    notices.map(|notice| (notice.is_bad, notice.text)).collect()
-}
-
 #[rustler::nif]
 fn scrub(store: ResourceArc<Store>) -> Option<(u64, u64)> {
     let server = store.server();

@@ -6,8 +6,8 @@ use std::time::Duration;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Durability, ManualClock, Missing, Options};
 use ferric_runtime::channel::recv;
-use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread;
+pub use ferric_test_support::CapturedLog;
 use ferric_test_support::Receive;
 
 use crate::base::options::ServerOptions;
@@ -191,36 +191,4 @@ pub fn users() -> Arc<Acl> {
 /// A command as clients send it.
 pub fn encode(args: &[&[u8]]) -> Vec<u8> {
     ferric_test_support::client::request(args)
-}
-
-/// Everything that this process logs, from any thread. Tests share it, so each one looks for text
-/// that only it causes.
-pub struct CapturedLog(Mutex<Vec<String>>);
-
-impl CapturedLog {
-    /// Installs the logger, unless another test has done so.
-    pub fn start() -> &'static CapturedLog {
-        static LOG: CapturedLog = CapturedLog(Mutex::new(Vec::new()));
-        let _ = log::set_logger(&LOG);
-        log::set_max_level(log::LevelFilter::Debug);
-        &LOG
-    }
-
-    /// The lines so far that contain `text`.
-    pub fn lines_with(&self, text: &str) -> Vec<String> {
-        self.0.lock().iter().filter(|line| line.contains(text)).cloned().collect()
-    }
-}
-
-impl log::Log for CapturedLog {
-    fn enabled(&self, _: &log::Metadata<'_>) -> bool {
-        true
-    }
-
-    fn log(&self, record: &log::Record<'_>) {
-        let line = record.args().to_string();
-        self.0.lock().push(line);
-    }
-
-    fn flush(&self) {}
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ferric_engine::{Clock, ManualClock, SystemClock};
+use ferric_test_support::CapturedLog;
 
 use crate::meter;
 use crate::store::Store;
@@ -10,12 +11,18 @@ use crate::store::Store;
 const BUDGET: u64 = 6 << 20;
 
 fn small_store() -> (Store, Arc<ManualClock>) {
+    CapturedLog::start();
     let clock = Arc::new(ManualClock::new(SystemClock.now_ms()));
     let shared = Arc::clone(&clock);
     let store = Store::with(move |options| {
         (options.max_memory, options.clock, options.shards) = (BUDGET, Arc::clone(&shared) as _, 1);
     });
     (store, clock)
+}
+
+/// The number of log lines that name the key.
+fn warnings_about(key: &str) -> usize {
+    CapturedLog::start().lines_with(&format!("key \"{key}\"")).len()
 }
 
 /// Whether reading the hash has to wait for its object to be loaded.
@@ -46,8 +53,7 @@ fn a_hash_over_the_budget_stays_while_it_is_used_and_is_reported_once() {
     }
     assert!(store.engine().stats().objects_evicted > 0, "the others have made way");
     assert!(store.run("INFO ferricstore").contains(" objects_over_budget:1 "));
-    let notices = store.engine().notices();
-    assert_eq!(notices.iter().filter(|it| it.text.contains("key \"large\"")).count(), 1);
+    assert_eq!(warnings_about("large"), 1);
     clock.set(clock.now_ms() + 60_000);
     while store.engine().stats().objects_over_budget > 0 {
         store.engine().sweep_now();
@@ -63,13 +69,10 @@ fn a_value_whose_warning_has_to_wait_is_named_later() {
         store.engine().sweep_now();
     }
     store.run("DEL second");
-    let is_named = |store: &Store| {
-        store.engine().notices().iter().any(|it| it.text.contains("key \"second\""))
-    };
-    assert!(!is_named(&store));
+    assert_eq!(warnings_about("second"), 0);
     clock.set(clock.now_ms() + 10_000);
     store.engine().sweep_now();
-    assert!(is_named(&store));
+    assert_ne!(warnings_about("second"), 0);
 }
 
 #[test]
@@ -79,7 +82,7 @@ fn a_list_that_is_about_to_get_pages_is_not_reported() {
     store.run(&format!("RPUSH q{}", format!(" {}", "x".repeat(100_000)).repeat(70)));
     assert_eq!(store.run("LLEN q"), ":70");
     store.engine().sweep_now();
-    assert!(!store.engine().notices().iter().any(|it| it.text.contains("key \"q\"")));
+    assert_eq!(warnings_about("q"), 0);
 }
 
 #[test]

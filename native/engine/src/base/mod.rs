@@ -3,7 +3,7 @@
 pub(crate) mod clock;
 pub(crate) mod deferred_free;
 pub mod io;
-pub(crate) mod notices;
+pub(crate) mod log_once;
 pub(crate) mod platform;
 pub(crate) mod prefetch;
 pub(crate) mod sync;

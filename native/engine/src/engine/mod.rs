@@ -15,7 +15,6 @@ use ferric_runtime::sync::Mutex;
 
 use crate::Lsn;
 use crate::base::io::LockGuard;
-use crate::base::notices::Notice;
 use crate::format::error::{CloseError, OpenError};
 use crate::format::record::manifest::Identity;
 use crate::format::version::Format;
@@ -73,7 +72,7 @@ impl Engine {
         let Recovered { core, files, committer, start, report, free_queue, lock, .. } = recovered;
         let (identity, log_end) = (recovered.identity, recovered.log_end);
         if let Some(note) = &report.note {
-            core.health.notices().push(true, format!("{note}; the index was recovered without it"));
+            ::log::error!("{note}; the index was recovered without it");
         }
         let history = History::open(&files, options, &core);
         let history = history.map_err(OpenError::io("update", &options.dir.join(TIMELINE_FILE)))?;
@@ -115,11 +114,7 @@ impl Engine {
         } else if options.replayable
             && let Err(error) = engine.core.load_retained()
         {
-            engine
-                .core
-                .health
-                .notices()
-                .push(true, format!("cannot read the list of log segments: {error}"));
+            ::log::error!("cannot read the list of log segments: {error}");
         }
         Ok(engine)
     }
@@ -350,15 +345,6 @@ impl Engine {
     /// Up to `limit` keys whose values are known to be unreadable. Locks each shard briefly.
     pub fn damaged(&self, limit: usize) -> Vec<DamagedKey> {
         self.core.list_damaged(&self.files, limit)
-    }
-
-    /// New messages for operators; each is returned once.
-    pub fn notices(&self) -> Vec<Notice> {
-        let mut notices = self.core.health.notices().take();
-        notices.extend(
-            self.core.storage.remote().offload().into_iter().flat_map(|tier| tier.take_notices()),
-        );
-        notices
     }
 
     /// How often the wall clock has jumped since the store was opened.

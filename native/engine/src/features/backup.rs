@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ::log::Level;
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 
@@ -170,10 +171,8 @@ impl Backup {
         self.summary.damaged_keys = self.core.damaged_keys();
         self.summary.corrupt_files = self.core.corruption().len() as u64;
         if !self.is_temporary {
-            self.core
-                .health
-                .notices()
-                .push(self.summary.has_corruption(), self.summary.to_string());
+            let level = if self.summary.has_corruption() { Level::Error } else { Level::Info };
+            ::log::log!(level, "{}", self.summary);
         }
         Ok(self.summary)
     }

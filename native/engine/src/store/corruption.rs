@@ -98,7 +98,7 @@ impl Core {
         let text = corruption.to_string();
         let known = self.health.scrub().update(|state| state.findings.insert(segment, corruption));
         if known.is_none() && should_log {
-            self.health.notices().push(true, text);
+            ::log::error!("{text}");
         }
         segment.into_iter().for_each(|number| self.health.confirm(number));
     }

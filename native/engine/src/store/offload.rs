@@ -13,7 +13,6 @@ use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 
-use crate::base::notices::Notice;
 use crate::keyspace::chains::Chain;
 use crate::keyspace::fetch::Job;
 use crate::keyspace::missing::Part;
@@ -72,8 +71,6 @@ pub(crate) trait Offload: Any + Send + Sync {
 
     /// `None` if the tier is configured but not in use.
     fn stats(&self, core: &Core, budget: &Budget) -> Option<CloudStats>;
-
-    fn take_notices(&self) -> Vec<Notice>;
 }
 
 /// The result of [`Offload::demand`].

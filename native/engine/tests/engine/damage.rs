@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{
-    Access, DamagedKey, Durability, Engine, ManualClock, Meta, Notice, Options, Order, ReadError,
+    Access, DamagedKey, Durability, Engine, ManualClock, Meta, Options, Order, ReadError,
 };
-use ferric_test_support::Receive;
+use ferric_test_support::{CapturedLog, Receive};
 
 use crate::common::disk::{RecordLocation, bytes, overwrite, records};
 use crate::common::model::value;
@@ -40,6 +40,8 @@ fn filled() -> SimIo {
 }
 
 fn open(io: &SimIo, max_memory: u64) -> Arc<Engine> {
+    // Drops the errors of earlier engines.
+    CapturedLog::start().take_errors();
     let options = Options { max_memory, merge_rate: 0, ..options(Arc::new(io.clone())) };
     Engine::open(options).expect("open")
 }
@@ -92,7 +94,7 @@ fn named(engine: &Engine) -> Vec<Option<Vec<u8>>> {
 fn logged_errors(engine: &Engine) -> Vec<String> {
     let mut logged_errors = Vec::new();
     await_state(engine, |_| {
-        logged_errors.extend(engine.notices().into_iter().filter(|it| it.is_bad).map(|it| it.text));
+        logged_errors.extend(CapturedLog::start().take_errors());
         !logged_errors.is_empty()
     });
     logged_errors
@@ -229,6 +231,7 @@ fn corruption_is_found_when_all_data_fits_in_memory() {
 
 #[test]
 fn a_key_that_becomes_readable_is_no_longer_damaged() {
+    let log = CapturedLog::start();
     let _simulation = simulated();
     let io = filled();
     flip(&io, b"k7");
@@ -249,11 +252,8 @@ fn a_key_that_becomes_readable_is_no_longer_damaged() {
         engine.stats().damaged_keys == 0
     });
     assert_eq!(read(&engine, b"k7"), Ok(Some(value(7, 1_000))));
-    let notices: Vec<Notice> = engine.notices();
-    assert!(
-        notices.iter().any(|it| !it.is_bad && it.text.contains("can be read again")),
-        "{notices:?}"
-    );
+    await_state(&engine, |_| !log.lines_with("can be read again").is_empty());
+    assert!(!log.take_errors().concat().contains("can be read again"));
     engine.close().expect("close");
 }
 

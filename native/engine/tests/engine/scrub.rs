@@ -8,7 +8,7 @@ use std::time::Duration;
 use ferric_engine::io::Io;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{BackupSummary, Durability, Engine, Options, Verifier, VerifyError};
-use ferric_test_support::Receive;
+use ferric_test_support::{CapturedLog, Receive};
 
 use crate::common::disk::{RecordLocation, bytes, records};
 use crate::common::model::value;
@@ -77,6 +77,7 @@ fn named(io: &SimIo, prefix: &str) -> Vec<PathBuf> {
 
 #[test]
 fn an_intact_store_passes_while_it_is_written_and_compacted() {
+    let log = CapturedLog::start();
     let _simulation = simulated();
     let (_, engine) = filled(u64::MAX);
     for round in 0..6 {
@@ -91,7 +92,7 @@ fn an_intact_store_passes_while_it_is_written_and_compacted() {
     assert_eq!(scrub(&engine), Vec::<PathBuf>::new());
     let status = engine.scrub_status();
     assert_eq!((status.rewritten, status.pass_done), (0, status.pass_total));
-    assert_eq!(engine.notices().into_iter().find(|it| it.is_bad), None);
+    assert_eq!(log.take_errors(), Vec::<String>::new());
 }
 
 #[test]

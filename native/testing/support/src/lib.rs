@@ -1,5 +1,6 @@
 //! Helpers for the tests of all crates. Add to them instead of writing a copy.
 
+mod captured_log;
 pub mod client;
 mod ports;
 mod redis;
@@ -8,6 +9,7 @@ mod skips;
 mod temp;
 mod waiting;
 
+pub use captured_log::CapturedLog;
 pub use ports::free_port;
 pub use redis::RedisServer;
 pub use seeds::{first_seed, from_env, rounds, seeds};

@@ -244,9 +244,6 @@ impl Engine for Real {
     }
 
     fn next_event(&mut self) -> Option<Event> {
-        if log::log_enabled!(log::Level::Debug) {
-            self.engine.notices().iter().for_each(|notice| log::debug!("{notice:?}"));
-        }
         self.listener.events.lock().pop_front()
     }
 

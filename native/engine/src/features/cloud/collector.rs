@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use ::log::Level;
 use ferric_bucket::ObjectInfo;
 use ferric_runtime::random::{HashMap, HashSet};
 use ferric_runtime::time;
@@ -153,7 +154,7 @@ impl Collector {
             let object = RemoteFile::of(&*file).map(|remote| remote.header.object);
             if let Some(name) = object.filter(|it| it.owner == owner && !names.contains(it)) {
                 let text = format!("the object {}/{name} is missing", tier.location);
-                tier.notices.push_once(true, &text);
+                tier.log_once.log(Level::Error, &text);
                 core.suspect(core.log.segments.start(state.number));
             }
         }
@@ -220,7 +221,7 @@ impl Collector {
                  them. If that copy is gone, delete {}/{name}",
                 tier.location
             );
-            tier.notices.push_once(false, &text);
+            tier.log_once.log(Level::Info, &text);
             self.held.insert(owner, (time::now(), holds.len() as u64));
         }
         tier.counters.holds.store(self.held.values().map(|it| it.1).sum(), Ordering::Relaxed);

@@ -26,7 +26,6 @@ use std::time::Instant;
 
 use ferric_runtime::sync::Mutex;
 
-use crate::base::notices::Notice;
 use crate::engine::Engine;
 use crate::format::version::Format;
 use crate::keyspace::fetch::Job;
@@ -174,9 +173,5 @@ impl Offload for Cloud {
 
     fn stats(&self, core: &Core, budget: &Budget) -> Option<CloudStats> {
         self.measure(core, budget)
-    }
-
-    fn take_notices(&self) -> Vec<Notice> {
-        self.tier.notices.take()
     }
 }

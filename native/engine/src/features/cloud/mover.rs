@@ -116,7 +116,7 @@ impl Mover<'_> {
         let error = error.filter(|_| is_failing).map(ToString::to_string);
         if let Some(error) = error.as_ref().filter(|_| failures == MAX_FAILURES) {
             let location = &tier.location;
-            tier.notices.push(true, format!("segments cannot move to or from {location}: {error}"));
+            ::log::error!("segments cannot move to or from {location}: {error}");
         }
         tier.errors.lock()[1] = error;
     }

@@ -15,6 +15,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ::log::Level;
 use ferric_runtime::random::random_u64;
 
 use super::client::Session;
@@ -219,8 +220,8 @@ impl Owner {
                     let former = tier.former.lock().clone();
                     if let Err(error) = self.mark(tier, former) {
                         // On a full disk only an upload makes space. The next call tries again.
-                        tier.notices
-                            .push_once(true, &format!("cannot write {TIER_MARKER}: {error}"));
+                        tier.log_once
+                            .log(Level::Error, &format!("cannot write {TIER_MARKER}: {error}"));
                     }
                 }
                 return Ok(id);

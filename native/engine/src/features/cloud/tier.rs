@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ::log::Level;
 use ferric_bucket::{Bucket, Error as BucketError};
 use ferric_runtime::sync::Mutex;
 
@@ -18,7 +19,7 @@ use super::leases::{Lease, Leases};
 use super::owner::Owner;
 use super::stats::Counters;
 use crate::base::io::{File, Io, Mapping, OpenMode};
-use crate::base::notices::Notices;
+use crate::base::log_once::LogOnce;
 use crate::format::names::{MANIFEST_FILE, MERGED_PREFIX, NEW_STUB};
 use crate::format::origin::TAKE_OVER_COMMAND;
 use crate::format::record::manifest::{LEN as MANIFEST_LEN, Manifest};
@@ -113,7 +114,7 @@ pub struct CloudTier {
     pub(super) errors: Mutex<[Option<String>; 2]>,
     pub(super) read_failure: OnceLock<String>,
     pub(super) counters: Counters,
-    pub(crate) notices: Notices,
+    pub(crate) log_once: LogOnce,
 }
 
 impl fmt::Debug for CloudTier {
@@ -144,7 +145,7 @@ impl CloudTier {
             errors: Mutex::default(),
             read_failure: OnceLock::new(),
             counters: Counters::default(),
-            notices: Notices::default(),
+            log_once: LogOnce::default(),
         };
         tier.has_history.store(Owner::has_history(&tier), Ordering::Relaxed);
         Arc::new(tier)
@@ -193,12 +194,11 @@ impl CloudTier {
 
     pub(super) fn note_fenced(&self, id: u64) {
         let (location, prefix) = (&self.location, prefix(id));
-        let text = format!(
+        ::log::error!(
             "another copy of this data directory has taken {location}/{prefix}; this one copies \
              its remote segments to a new prefix. If the other copy is gone for good, run \
              {TAKE_OVER_COMMAND} to free the old prefix"
         );
-        self.notices.push(true, text);
     }
 
     pub(super) fn note_copy(&self, id: u64) {
@@ -208,7 +208,7 @@ impl CloudTier {
              copies its remote segments to a new prefix. If it replaces the original, run \
              {TAKE_OVER_COMMAND}"
         );
-        self.notices.push_once(true, &text);
+        self.log_once.log(Level::Error, &text);
     }
 
     /// A name for a new object with the frames of a segment.

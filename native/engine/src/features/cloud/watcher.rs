@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ::log::Level;
 use ferric_runtime::{thread, time};
 
 use super::Cloud;
@@ -105,7 +106,7 @@ impl Watcher<'_> {
                 self.failures[1] += 1;
                 if self.failures[1] == MAX_FAILURES {
                     let text = format!("the cloud tier cannot use {}: {error}", tier.location);
-                    tier.notices.push_once(true, &text);
+                    tier.log_once.log(Level::Error, &text);
                     tier.errors.lock()[0] = Some(error.to_string());
                 }
             }
@@ -124,8 +125,7 @@ impl Watcher<'_> {
                 self.cloud.wake();
             }
             if std::mem::take(&mut self.reported_outage) {
-                tier.notices
-                    .push(false, format!("the cloud tier at {location} is available again"));
+                ::log::info!("the cloud tier at {location} is available again");
             }
             return true;
         };
@@ -133,11 +133,10 @@ impl Watcher<'_> {
         if was_down || self.failures[0] >= MAX_FAILURES {
             tier.client.set_outage(Some(error.to_string()));
             if !std::mem::replace(&mut self.reported_outage, true) {
-                let text = format!(
+                ::log::error!(
                     "the cloud tier at {location} is unavailable, so remote values answer \
                      TRYAGAIN: {error}"
                 );
-                tier.notices.push(true, text);
             }
         }
         false

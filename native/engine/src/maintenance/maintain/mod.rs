@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use ::log::Level;
 use ferric_runtime::sync::{Condvar, Mutex};
 use ferric_runtime::time;
 
@@ -245,7 +246,7 @@ impl Maintainer {
     fn note_failure(&self, error: String) {
         Counters::add(&self.failures, 1);
         // Tried again, it fails again: that is no news.
-        self.core.health.notices().push_once(true, &error);
+        self.core.health.log_once().log(Level::Error, &error);
         *self.error.lock() = Some(error);
     }
 }

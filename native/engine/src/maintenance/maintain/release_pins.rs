@@ -70,8 +70,7 @@ impl Worker {
             return Yielded::Nothing;
         }
         for name in core.retention.pins().release_below(open, end) {
-            let text = format!("the disk is full, so the log is no longer kept for the {name}");
-            core.health.notices().push(true, text);
+            ::log::error!("the disk is full, so the log is no longer kept for the {name}");
         }
         Yielded::Released
     }

@@ -146,11 +146,10 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
         core.time.trust_only(index.chain.time_ms(now_ms).unwrap_or(index.used.time_ms));
     }
     if expired > 0 && marked_ms > now_ms {
-        let text = format!(
+        ::log::error!(
             "the system clock is behind the time at which this store last expired keys; \
              {expired} expired keys stay deleted. Check the clock and its synchronization"
         );
-        core.health.notices().push(true, text);
     }
     let files = Arc::new(files);
     let mut start = start(&core, &files, &inventory, index.used, &index.report, tail_segment);

@@ -198,7 +198,7 @@ impl Worker {
         match status.error.clone() {
             Some(error) => {
                 drop(state);
-                self.core.health.notices().push(true, error);
+                ::log::error!("{error}");
             }
             None => {
                 self.progress.completed_ms = self.clock.now_ms();
@@ -335,8 +335,7 @@ impl Worker {
 
     fn note_rewritten(&self, what: &str) {
         self.core.health.scrub().state.lock().status.rewritten += 1;
-        let text = format!("{what}; no data is lost, and it is written again. Check the disk");
-        self.core.health.notices().push(true, text);
+        ::log::error!("{what}; no data is lost, and it is written again. Check the disk");
     }
 
     fn open(&self, path: PathBuf, pace: Pace) -> Result<Arc<FileVerifier>, VerifyError> {

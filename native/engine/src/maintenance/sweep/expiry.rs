@@ -72,7 +72,7 @@ impl Expiry {
 
     pub(super) fn round(&mut self, core: &Core) -> Round {
         if let Some(step_ms) = core.time.observe(core.log.follows()) {
-            core.health.notices().push(true, describe_step(step_ms));
+            ::log::error!("{}", describe_step(step_ms));
         }
         follow_clock_back(core);
         let now_ms = core.expiry_limit_ms();

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use ferric_runtime::sync::Mutex;
 
-use crate::base::notices::Notices;
+use crate::base::log_once::LogOnce;
 use crate::store::corruption::Scrub;
 
 /// The part of [`Core`](super::Core) that tracks faults.
 #[derive(Default)]
 pub(crate) struct Health {
     scrub: Scrub,
-    notices: Notices,
+    log_once: LogOnce,
     /// Segments to search for damaged keys, by number, and whether their corruption is confirmed.
     suspects: Mutex<BTreeMap<u64, bool>>,
 }
@@ -23,8 +23,8 @@ impl Health {
     }
 
     #[inline]
-    pub(crate) fn notices(&self) -> &Notices {
-        &self.notices
+    pub(crate) fn log_once(&self) -> &LogOnce {
+        &self.log_once
     }
 
     /// Schedules the segment with this number for inspection.

@@ -133,17 +133,14 @@ impl CorruptionMonitor {
             self.reported += 1;
             if self.reported <= MAX_LOG_LINES {
                 let text = core.describe(&self.files, damage, space).to_string();
-                core.health.notices().push(true, text);
+                ::log::error!("{text}");
             }
         }
         if self.reported >= self.next_line {
             self.next_line = 2 * self.reported;
-            core.health.notices().push(
-                true,
-                format!(
-                    "{} damaged records found so far; FERRICSTORE.DAMAGED lists their keys",
-                    self.reported
-                ),
+            ::log::error!(
+                "{} damaged records found so far; FERRICSTORE.DAMAGED lists their keys",
+                self.reported
             );
         }
     }
@@ -199,9 +196,7 @@ impl CorruptionMonitor {
             let segment = core.log.segments.number_of(damage.record).unwrap_or_default();
             let offset = damage.record - core.log.segments.start(segment);
             let file = self.files.path_of(segment).display().to_string();
-            core.health
-                .notices()
-                .push(false, format!("{file} can be read again at offset {offset}"));
+            ::log::info!("{file} can be read again at offset {offset}");
         }
     }
 
@@ -212,9 +207,7 @@ impl CorruptionMonitor {
             Ok(blocks) => format!("{blocks} corrupt blocks of {file} were rewritten from memory"),
             Err(error) => format!("cannot rewrite the corrupt blocks of {file}: {error}"),
         };
-        core.health
-            .notices()
-            .push(true, format!("{text}. Check the disk, and run the scrub again"));
+        ::log::error!("{text}. Check the disk, and run the scrub again");
     }
 
     /// Continues the search for more corruption in suspect segments.
@@ -244,8 +237,7 @@ impl CorruptionMonitor {
         }
         if !core.corrupt_segments().contains(&number) && !core.is_closed() {
             let file = self.files.path_of(number).display().to_string();
-            let text = format!("parts of {file} could not be read; no key is affected");
-            core.health.notices().push(false, text);
+            ::log::info!("parts of {file} could not be read; no key is affected");
         }
     }
 }

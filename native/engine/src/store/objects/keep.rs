@@ -166,6 +166,6 @@ impl Core {
             .objects()
             .next_warning_s
             .store(now_s + WARNING_INTERVAL_S, Ordering::Relaxed);
-        self.health.notices().push(true, text);
+        ::log::error!("{text}");
     }
 }

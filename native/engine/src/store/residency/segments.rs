@@ -3,6 +3,7 @@
 use std::io::{Error, ErrorKind};
 use std::sync::atomic::Ordering;
 
+use ::log::Level;
 use crossbeam_epoch as epoch;
 use ferric_runtime::random::HashSet;
 use ferric_runtime::time;
@@ -57,7 +58,7 @@ impl Core {
         let open = open.iter().map(taken).sum::<u64>().min(max_open) + idle;
         let (index, object_uses, fetched) = self.measure_shards();
         if index > self.residency.memory().max() {
-            self.health.notices().push_once(true, INDEX_TOO_LARGE);
+            self.health.log_once().log(Level::Error, INDEX_TOO_LARGE);
         }
         let left = self.residency.memory().max().saturating_sub(index + open + OVERHEAD_BYTES);
         let shares = self.shares(&sealed);
