@@ -3,6 +3,7 @@
 mod clients;
 mod clock;
 mod corruption;
+mod regressions;
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::chain::Chain;
-use super::inventory::SegmentFile;
+use super::inventory::Inventory;
 use crate::Lsn;
 use crate::base::io::File;
 use crate::format::error::OpenError;
@@ -51,14 +51,19 @@ pub(super) struct SharedEnd {
 }
 
 /// Lists the last frames of a log that has been followed to its end.
-pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd, OpenError> {
+pub(super) fn shared_end(inventory: &Inventory, chain: &Chain) -> Result<SharedEnd, OpenError> {
     let (last, term) = chain.last();
     // There is no term before the first frame, even if a checkpoint of the empty store has one.
     let before = (last, if last == 0 { 0 } else { term.number });
     let mut known = LogEnd { before, ..LogEnd::default() };
     let (log_id, end) = (chain.log_id, chain.end);
     let (mut limit, mut uncommitted) = (end, UncommittedFrames::default());
-    for segment in log.iter().rev() {
+    let log_next = inventory.list.as_ref().map_or(0, |list| list.log_next);
+    let mut committed = chain.committed;
+    for segment in inventory.log.iter().rev() {
+        // Except for the log's first segment, one is listed only once its first frame is committed.
+        // A snapshot that ended before that frame would contradict the list that it contains.
+        let is_listed = segment.number < log_next && segment.header.previous_end != 0;
         let headers = Headers {
             file: Arc::clone(&segment.file),
             path: segment.path.clone(),
@@ -71,9 +76,12 @@ pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd
         while address < limit
             && let Some(frame) = headers.at(address)?
         {
+            if is_listed && first.is_none() {
+                committed = committed.max(frame.end());
+            }
             first.get_or_insert(frame);
             frames.push(FrameInfo::of(&frame));
-            if frame.address >= chain.committed {
+            if frame.address >= committed {
                 let previous_end = segment.header.previous_end;
                 let behind = Mark::behind(&frame, previous_end);
                 marks.extend(marks.is_empty().then(|| Mark::before(&frame, previous_end)));
@@ -87,7 +95,7 @@ pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd
         {
             let before = if first.begins_term() { first.body } else { first.term };
             known.before = (first.number - 1, if first.number == 1 { 0 } else { before });
-            if !known.frames.is_empty() && address >= chain.committed {
+            if !known.frames.is_empty() && address >= committed {
                 uncommitted.full.insert(0, (segment.number, address));
             }
             let next = known.frames.first().map(|next| next.number);
@@ -116,7 +124,7 @@ pub(super) fn shared_end(log: &[SegmentFile], chain: &Chain) -> Result<SharedEnd
         }
         limit = segment.header.previous_end;
     }
-    let is_committed = |frame: &&FrameInfo| frame.address + frame.len <= chain.committed;
+    let is_committed = |frame: &&FrameInfo| frame.address + frame.len <= committed;
     let last = known.frames.iter().take_while(is_committed).last();
     known.committed = last.map_or(known.before.0, |last| last.number);
     Ok(SharedEnd { log_end: known, uncommitted })

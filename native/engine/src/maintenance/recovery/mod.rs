@@ -134,7 +134,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     }
     let log = Arc::new(log);
     let SharedEnd { log_end, uncommitted } = match &options.replication {
-        Some(_) => frames::shared_end(&inventory.log, &index.chain)?,
+        Some(_) => frames::shared_end(&inventory, &index.chain)?,
         None => SharedEnd::default(),
     };
     let unfinished: Vec<u64> = uncommitted.full.iter().map(|(number, _)| *number).collect();
