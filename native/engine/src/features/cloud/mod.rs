@@ -2,7 +2,7 @@
 //!
 //! A *remote* segment keeps its number, its addresses and its file name. The file becomes a *stub*
 //! that names an object and holds the segment's hint, so only reading a value needs the bucket.
-//! Replacing the file by rename is the commit point in both directions. See ARCHITECTURE.md.
+//! Replacing the file by rename is the commit point in both directions. See the engine's README.
 
 mod block_cache;
 mod client;
