@@ -29,7 +29,7 @@ pub enum Event {
     /// The store cannot apply the leader's frames, for this reason.
     AppendFailed(String),
     /// The store does not open because it is corrupt at this location. The reply says whether the
-    /// host must wait until [`crate::machine::Opening::is_withheld`] is false, and then retry.
+    /// host must wait until [`crate::machine::OpenPlan::is_withheld`] is false, and then retry.
     Unopenable(String, SyncSender<bool>),
     /// A snapshot is complete on this node's disk. The reply says whether it was installed.
     SnapshotReceived(Snapshot, SyncSender<bool>),

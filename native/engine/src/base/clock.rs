@@ -1,4 +1,4 @@
-//! The engine's replaceable clock. Many timeouts bypass it and use `Instant` directly.
+//! The replaceable clock behind expiry and frame times. Timeouts use [`ferric_runtime::time`].
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};

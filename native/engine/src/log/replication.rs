@@ -27,7 +27,7 @@ impl FrameInfo {
 /// Tracks which frames a majority of the log's stores has synced, and reports them to
 /// [`Engine::commit`].
 ///
-/// [`Engine::commit`]: crate::Engine::agree
+/// [`Engine::commit`]: crate::Engine::commit
 pub trait Replication: Send + Sync + 'static {
     /// Called before the store writes a frame of its own. The frame is already readable; see
     /// [`Engine::read_frame`].

@@ -19,7 +19,7 @@ use crate::store::core::Core;
 /// The scrub's progress since the store was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScrubStatus {
-    /// The highest ticket of [`Engine::scrub_now`] whose pass has ended.
+    /// The highest ticket of [`crate::Engine::scrub_now`] whose pass has ended.
     pub finished: u64,
     /// Bytes of segments that the latest pass has verified.
     pub pass_done: u64,

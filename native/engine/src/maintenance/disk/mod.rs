@@ -1,7 +1,7 @@
 //! The disk budget: the one place that decides which writes may use the remaining space.
 //!
 //! A log needs space to free space. This module measures the disk ten times a second and after each
-//! step of compaction, divides what is left ([`budget`]), and gives the log its limits
+//! step of compaction, divides what is left ([`Budget`]), and gives the log its limits
 //! (`log/admission.rs`). It also holds the reserve as files (`log/reserve.rs`) and hands them out.
 //! Further files cover the writes that are admitted between two measurements (`log/runway.rs`).
 //! `maintain/reclaim.rs` acts on the result.

@@ -289,7 +289,7 @@ impl Drop for Access<'_> {
 }
 
 impl Access<'_> {
-    /// See [`Engine::format`].
+    /// See [`crate::Engine::format`].
     #[inline]
     pub fn format(&self) -> Format {
         self.core().log.format.get()
@@ -297,7 +297,7 @@ impl Access<'_> {
 }
 
 impl Locked<'_, '_> {
-    /// See [`Engine::format`].
+    /// See [`crate::Engine::format`].
     #[inline]
     pub fn format(&self) -> Format {
         self.core().log.format.get()

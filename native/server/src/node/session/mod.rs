@@ -86,7 +86,7 @@ pub struct Session {
     resumed: Option<Arc<Waiter>>,
     /// In a session that runs a command on behalf of a blocked client: the key that changed.
     changed_key: Option<Box<[u8]>>,
-    /// The client replays a log; see [`crate::commands::replay`].
+    /// The client replays a log; see `commands/replay`.
     pub(crate) replay: Option<ExpiryHold>,
     /// The session applies a migration's commands, which are in `source_work`; see
     /// [`crate::features::replicaof`].

@@ -206,7 +206,7 @@ pub(crate) struct Position {
     pub partial_syncs: u64,
     /// Values and commands that were left out since the last full sync began.
     pub skipped: u64,
-    /// See [`crate::features::replicaof::End::Stopped`].
+    /// The argument for `SKIP` that lets a stopped migration continue; empty if there is none.
     pub blocked_by: String,
     pub error: String,
 }
