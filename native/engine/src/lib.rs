@@ -54,8 +54,8 @@ pub use maintenance::scrub::{Verifier, VerifyError};
 pub use open::offload::offload;
 pub use open::read_only::{ReadOnlyStore, ScanError, TemporaryCopy, Visitor};
 pub use store::access::{
-    Access, Entry, Hint, Keep, Key, LockUsage, Locked, Op, Order, PinnedValue, Source, ValueInfo,
-    Victim,
+    Access, Entry, Hint, Keep, Key, LockUsage, Locked, Op, Order, PinnedObject, PinnedValue,
+    Source, ValueInfo, Victim,
 };
 pub use store::access::{MAX_REWRITTEN, MAX_REWRITTEN_FOR_META};
 pub use store::core::CLOCK_SETTLING_MS;

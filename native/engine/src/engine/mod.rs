@@ -15,7 +15,7 @@ use ferric_runtime::sync::Mutex;
 
 use crate::Lsn;
 use crate::base::io::LockGuard;
-use crate::format::error::{CloseError, OpenError};
+use crate::format::error::{CloseError, OpenError, ReadError};
 use crate::format::record::manifest::Identity;
 use crate::format::version::Format;
 use crate::keyspace::missing::Missing;
@@ -27,7 +27,7 @@ use crate::maintenance::maintain::{LogEnded, Maintainer, Start, Worker};
 use crate::maintenance::recovery::{Recovered, Report};
 use crate::maintenance::scrub;
 use crate::maintenance::sweep::Sweeper;
-use crate::store::access::{Access, PinnedValue};
+use crate::store::access::{Access, Key, Locked, PinnedObject, PinnedValue};
 use crate::store::core::Core;
 use crate::store::damage::DamagedKey;
 use crate::store::options::Options;
@@ -233,6 +233,19 @@ impl Engine {
     /// Lets a pinned value outlive the batch that pinned it; `None` if it is from another store.
     pub fn extend(&self, pinned: PinnedValue<'_>) -> Option<PinnedValue<'_>> {
         pinned.of(&self.core)
+    }
+
+    /// Takes a snapshot of the object of a key that is locked in this store, for
+    /// [`Access::read_pinned`]. `None` if the value is no object with snapshots. Notes no access.
+    ///
+    /// # Errors
+    /// The key is not in memory, or damaged.
+    pub fn pin_object(
+        &self,
+        locked: &mut Locked<'_, '_>,
+        key: &Key<'_>,
+    ) -> Result<Option<PinnedObject>, ReadError> {
+        locked.pin_object(&self.core, key)
     }
 
     /// Begins a batch of commands at the wall-clock time `now_ms`, Unix milliseconds.
