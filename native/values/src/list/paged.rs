@@ -21,6 +21,23 @@ impl View<'_> {
         matches!(self, View::List(list) if list.directory.slices() > 0)
     }
 
+    /// About how many bytes the existing elements in `range` take in pages.
+    pub fn paged_bytes(self, range: Range<usize>) -> u64 {
+        let View::List(list) = self else { return 0 };
+        let Some(place) = list.directory.locate(range.start) else { return 0 };
+        let (mut skipped, mut left, mut bytes) = (place.at, range.len(), 0);
+        for node in list.directory.nodes_from(place, End::Left) {
+            let taken = left.min(node.len - std::mem::take(&mut skipped));
+            let share = |slice: Slice| u64::from(slice.bytes) * taken as u64 / node.len as u64;
+            bytes += node.slice().map_or(0, share);
+            left -= taken;
+            if left == 0 {
+                break;
+            }
+        }
+        bytes
+    }
+
     /// Passes the existing elements in `range` to `each`, starting at the end `from`.
     ///
     /// # Errors

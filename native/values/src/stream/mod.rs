@@ -12,6 +12,7 @@ mod groups;
 mod id;
 mod idempotence;
 mod image;
+mod measure;
 mod paged;
 mod radix;
 mod references;
