@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use ferric_engine::{Access, Key};
+use ferric_engine::{Access, Engine, Key};
 use ferric_resp::Encoder;
 use ferric_values::Kind;
 
@@ -12,6 +12,7 @@ use crate::limits::Limits;
 use crate::lookup_counters::LookupCounters;
 use crate::notifications::Events;
 use crate::slot;
+use crate::streaming::Continuation;
 
 /// The arguments of one command, starting with its name.
 pub type Args<'a> = &'a [&'a [u8]];
@@ -31,6 +32,14 @@ pub trait Caller {
     /// Blocks the client, if [`Context::may_wait`]. Must be called while the keys' shards are
     /// locked. The command returns the fault.
     fn wait(&mut self, request: BlockRequest<'_>) -> Fault;
+
+    /// The store, if the running command may leave its reply unfinished: it is long, no other
+    /// command encloses it, and its client takes replies in parts.
+    fn streams_from(&self) -> Option<&Engine>;
+
+    /// Takes the rest of the reply, if [`Caller::streams_from`] allows that. The command returns
+    /// the fault.
+    fn stream(&mut self, rest: Continuation) -> Fault;
 
     /// Whether the commands come from another server's log, which has forms that clients may not
     /// send.

@@ -38,6 +38,9 @@ pub enum Fault {
     /// The client is now blocked on a key, for this many milliseconds or without a timeout. There
     /// is no reply yet.
     Blocked(Option<u64>),
+    /// The command has succeeded and written the first part of its reply, which is kept. See
+    /// [`crate::Caller::stream`].
+    Streaming,
     /// Nothing was done: the disk is full.
     Full,
     /// The log could not be synced; the store accepts no further writes.

@@ -14,6 +14,7 @@ pub mod lookup_counters;
 pub mod notifications;
 pub mod slot;
 pub mod stored;
+pub mod streaming;
 pub mod table;
 
 pub use context::{Args, BlockRequest, Caller, Context};

@@ -3,6 +3,7 @@
 mod commit;
 mod lookup;
 mod paged;
+mod reply_limit;
 mod snapshot;
 mod string;
 
@@ -10,5 +11,6 @@ pub use commit::{clear, commit, commit_as, tend, tend_as};
 pub use lookup::{Lookup, MAX_COPY, MAX_KEYS};
 pub(crate) use paged::has_pages;
 pub use paged::paged_bytes;
+pub(crate) use reply_limit::{RESULT_TOO_LARGE, max_result_bytes};
 pub use snapshot::{Snapshot, Values};
 pub use string::{overwritten, overwritten_at, replaced};

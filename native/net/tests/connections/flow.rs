@@ -18,10 +18,12 @@ over!([tcp, unix, tls, forwarded, redis]:
     a_blocked_client_is_bound_by_the_query_buffer_limit,
     unread_replies_are_bound_by_the_hard_limit,
     a_subscriber_that_does_not_read_is_bound_by_the_hard_limit,
+    a_large_range_keeps_its_place_in_a_pipeline,
 );
 
 over!([tcp, unix, tls]:
     a_client_that_does_not_read_stays_connected,
+    only_one_part_of_a_large_range_waits_for_its_client,
     unread_replies_are_bound_by_the_soft_limit,
     a_client_that_only_sends_is_bound_by_the_query_buffer_limit,
     all_buffers_together_are_bound_by_maxmemory_clients,
@@ -63,6 +65,38 @@ fn values_that_are_sent_in_place_keep_their_order(setup: &Setup) {
     let replies = format!("{a}+PONG\n{b}+OK\n+QUEUED\n*1\n{a}");
     client.ask(&commands.repeat(12), &replies.repeat(12));
     client.ask("SET c 1\nGET b\nDEL b\nGET b\n", &format!("+OK\n{b}:1\n$-1\n"));
+}
+
+/// Fills the list `list` with 6 MB, and returns the reply to a read of all of it.
+fn fill_list(client: &mut Client) -> String {
+    let element = "x".repeat(50_000);
+    (1..=120).for_each(|len| client.ask(&format!("RPUSH list {element}\n"), &format!(":{len}\n")));
+    format!("*120\n{}", format!("$50000\n{element}\n").repeat(120))
+}
+
+fn a_large_range_keeps_its_place_in_a_pipeline(setup: &Setup) {
+    let mut client = setup.connect();
+    let (list, bulk) = (fill_list(&mut client), format!("${MB}\n{}\n", "y".repeat(MB)));
+    let commands =
+        format!("PING\nLRANGE list 0 -1\n*2\n$4\nECHO\n{bulk}LRANGE list 0 -1\nDEL list\n");
+    client.ask(&commands, &format!("+PONG\n{list}{bulk}{list}:1\n"));
+}
+
+fn only_one_part_of_a_large_range_waits_for_its_client(setup: &Setup) {
+    let ((mut reader, id), (mut killed, killed_id)) = (setup.identified(), setup.identified());
+    let list = fill_list(&mut reader);
+    // With this limit, ordinary commands would run until their replies exceed it.
+    assert_eq!(setup.call("CONFIG SET client-output-buffer-limit \"normal 2mb 0 0\""), "+OK");
+    for (client, id) in [(&mut reader, id), (&mut killed, killed_id)] {
+        client.send("LRANGE list 0 -1\n");
+        setup.await_output(id);
+    }
+    assert_eq!(setup.call("DEL list"), ":1");
+    assert_eq!(setup.call(&format!("CLIENT KILL ID {killed_id}")), ":1");
+    assert!(killed.rest().len() < 2 * MB);
+    assert!(setup.number(id, "omem") < MB + 50_000);
+    reader.half_close();
+    assert!(reader.rest() == list);
 }
 
 fn writes_are_executed_while_their_replies_are_unread(setup: &Setup) {

@@ -22,6 +22,10 @@ impl Server {
             // Messages stay in the mailbox, where the publishers apply the limits.
             return 0;
         }
+        if client.is_streaming() {
+            // The rest of the reply can wait in the snapshot, which takes no further memory.
+            return 0;
+        }
         let proportional = (MIN_OUTPUT_ALLOWANCE + executed).min(self.config().max_query());
         // A client that does not read must be able to reach the configured limits.
         proportional.max(self.config().output_limits().normal().threshold())
@@ -35,7 +39,11 @@ impl Server {
     /// Records how many bytes the transport holds for a client: `queued` input and `unsent`
     /// replies. Disconnects this client or others if that exceeds a limit.
     pub fn note_buffers(&self, client: &Client, queued: usize, unsent: usize) {
-        let before = client.queued.swap(queued, Relaxed) + client.unsent.swap(unsent, Relaxed);
+        let was_unsent = client.unsent.swap(unsent, Relaxed);
+        let before = client.queued.swap(queued, Relaxed) + was_unsent;
+        if unsent < was_unsent {
+            client.note_streamed();
+        }
         let growth = (queued + unsent).saturating_sub(before);
         if growth == 0 {
             return;

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use ferric_commands::streaming::Continuation;
 use ferric_commands::table::CommandEntry;
 use ferric_engine::{Engine, Stats};
 use ferric_values::json::path::Dialect;
@@ -9,6 +10,7 @@ use ferric_values::json::path::Dialect;
 use crate::base::job::{Done, Job};
 use crate::node::server::Server;
 use crate::node::session::Session;
+use crate::node::session::streaming::StreamedReply;
 use crate::state::statistics::ExternalCounters;
 
 pub use ferric_commands::context::{Args, BlockRequest, Caller, TimeoutReply};
@@ -60,6 +62,16 @@ impl Caller for Invocation<'_> {
             return self.session.wait(self.entry, request);
         };
         self.session.wait(call.entry, BlockRequest { args: &call.args(), ..request })
+    }
+
+    fn streams_from(&self) -> Option<&Engine> {
+        (self.session.may_stream == Some(self.entry.index)).then(|| &**self.server.engine())
+    }
+
+    fn stream(&mut self, rest: Continuation) -> Fault {
+        let (command, generation) = (self.entry.index, self.server.generation());
+        self.session.set_streamed(Some(Box::new(StreamedReply { rest, command, generation })));
+        Fault::Streaming
     }
 
     fn is_replaying(&self) -> bool {

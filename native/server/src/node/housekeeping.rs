@@ -1,11 +1,13 @@
-//! Disconnects clients: idle ones (`timeout`), slow readers (`client-output-buffer-limit`), and the
-//! largest when all together use too much memory (`maxmemory-clients`).
+//! Disconnects clients: idle ones (`timeout`), slow readers (`client-output-buffer-limit`), those
+//! that stop reading a streamed reply, and the largest when all together use too much memory
+//! (`maxmemory-clients`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::base::control::Control;
 use crate::node::server::Server;
+use crate::state::clients::streaming::STALLED;
 use crate::state::clients::{Client, Transport};
 
 /// The minimum of `maxmemory-clients`, as in Redis, so that an operator can still connect and
@@ -62,7 +64,11 @@ impl Server {
                     "its pending output has been over the soft client-output-buffer-limit for too long",
                 );
             }
-            is_slow || is_idle(client, timeout_s, now_ms)
+            let is_stalled = client.has_stalled_stream(now_ms);
+            if is_stalled {
+                client.log_disconnect(STALLED);
+            }
+            is_slow || is_stalled || is_idle(client, timeout_s, now_ms)
         };
         let (gone, mut others): (Vec<_>, Vec<_>) = clients.into_iter().partition(must_disconnect);
         if limit > 0 {

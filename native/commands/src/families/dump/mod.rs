@@ -30,10 +30,6 @@ pub use write::{Encoding, write_value};
 /// Maximum bytes of a collection's image or payload on a normal scheduler.
 const MAX_BYTES: usize = 8 << 10;
 
-/// Values with up to this many bytes in pages are dumped regardless of the memory budget. The
-/// payload is built in memory, and RESTORE accepts none of this size.
-const MAX_PAGED: u64 = 1 << 30;
-
 /// The family's part of the command table.
 pub static COMMANDS: &[Command] = &[
     Command {
@@ -110,9 +106,7 @@ pub fn payload_of<C: ?Sized>(
     let found = lookup.view_paged(ctx.access, key, |entry, pages| {
         let Some(entry) = entry else { return Ok(None) };
         if let Some(bytes) = paged_bytes(&entry) {
-            if bytes > MAX_PAGED.max(pages.memory_budget()) {
-                return Err(Fault::error("ERR the value is too large to dump; read it in ranges"));
-            }
+            lookup.limit_reply(pages, || bytes)?;
             lookup.bound(entry.image_len().saturating_add(bytes as usize), MAX_BYTES)?;
             return Ok(Some((entry.meta, read_pages(entry, pages)?)));
         }

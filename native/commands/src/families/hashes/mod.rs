@@ -2,6 +2,7 @@
 
 mod expire;
 mod read;
+mod streamed;
 #[cfg(test)]
 mod tests;
 mod write;

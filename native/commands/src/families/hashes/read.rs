@@ -4,6 +4,7 @@ use ferric_values::hash::{Field, HASHTABLE, Hash, Live};
 use ferric_values::pattern::is_option;
 use ferric_values::rng::SampleRng;
 
+use super::streamed::{self, Columns};
 use super::view;
 use crate::context::{Args, Context};
 use crate::families::element_scan::{self, ElementScan};
@@ -71,6 +72,11 @@ pub fn hlen(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `HGETALL key`
 pub fn hgetall(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    if ctx.long
+        && let Some(outcome) = streamed::fields(ctx, args[1], Columns::Both)
+    {
+        return outcome;
+    }
     view(ctx, args[1], |live, reply, lookup| {
         check_size(&live, lookup)?;
         reply.map(live.len());
@@ -84,6 +90,11 @@ pub fn hgetall(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `HKEYS key`
 pub fn hkeys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    if ctx.long
+        && let Some(outcome) = streamed::fields(ctx, args[1], Columns::Names)
+    {
+        return outcome;
+    }
     view(ctx, args[1], |live, reply, lookup| {
         check_size(&live, lookup)?;
         reply.array(live.len());
@@ -94,6 +105,11 @@ pub fn hkeys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `HVALS key`
 pub fn hvals(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    if ctx.long
+        && let Some(outcome) = streamed::fields(ctx, args[1], Columns::Values)
+    {
+        return outcome;
+    }
     view(ctx, args[1], |live, reply, lookup| {
         check_size(&live, lookup)?;
         reply.array(live.len());

@@ -6,6 +6,7 @@ mod push;
 mod read;
 mod relocate;
 mod search;
+mod streamed;
 #[cfg(test)]
 mod tests;
 mod wait;

@@ -2,7 +2,7 @@
 
 use std::ops::{ControlFlow, Range};
 
-use ferric_engine::{Key, PageSource};
+use ferric_engine::{Key, PageReader};
 use ferric_resp::Encoder;
 use ferric_values::list::{self, Delta, End, List, View};
 use ferric_values::pattern::is_option;
@@ -120,13 +120,14 @@ pub(super) fn parse_lmpop<'a>(args: Args<'a>) -> Result<(Args<'a>, End, usize), 
 pub(super) fn reply_end(
     reply: &mut Encoder,
     lookup: &Lookup<'_>,
-    (view, pages): (View<'_>, &mut dyn PageSource),
+    (view, pages): (View<'_>, &mut PageReader<'_>),
     end: End,
     count: usize,
 ) -> Outcome {
     lookup.bound(count, MAX_KEYS)?;
-    let mut copied = 0;
-    view.visit(outermost(view, end, count), end, pages, |element| {
+    let (range, mut copied) = (outermost(view, end, count), 0);
+    lookup.limit_reply(pages, || view.paged_bytes(range.clone()))?;
+    view.visit(range, end, pages, |element| {
         copied += element.len();
         reply.bulk(element);
         lookup.bound(copied, MAX_COPY).map(ControlFlow::Continue)

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use ferric_values::list::{End, List};
 
-use super::{extent, position};
+use super::{extent, position, streamed};
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
 use crate::fault::Outcome;
@@ -44,6 +44,11 @@ pub fn lindex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `LRANGE key start stop`
 pub fn lrange(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (start, stop) = (parse_i64_or_fault(args[2])?, parse_i64_or_fault(args[3])?);
+    if ctx.long
+        && let Some(outcome) = streamed::range(ctx, args[1], (start, stop))
+    {
+        return outcome;
+    }
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let Context { access, reply, .. } = ctx;
     lookup.view_paged_as::<List, _>(access, &key, |held, pages| {
@@ -53,6 +58,7 @@ pub fn lrange(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         };
         let (from, count) = extent(start, stop, held.view.len());
         lookup.bound(count, MAX_KEYS)?;
+        lookup.limit_reply(pages, || held.view.paged_bytes(from..from + count))?;
         reply.array(count);
         let mut copied = 0;
         held.view.visit(from..from + count, End::Left, pages, |element| {

@@ -5,6 +5,7 @@ use ferric_values::set::{Edit, HASHTABLE, Member, Set, View};
 use ferric_values::{StoredValue, ValueChange};
 use smallvec::SmallVec;
 
+use super::streamed;
 use crate::context::{Args, Context};
 use crate::families::element_scan::{self, ElementScan};
 use crate::fault::{Fault, Outcome};
@@ -95,6 +96,11 @@ pub fn smismember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `SMEMBERS key`
 pub fn smembers(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    if ctx.long
+        && let Some(outcome) = streamed::members(ctx, args[1])
+    {
+        return outcome;
+    }
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let Context { access, reply, .. } = ctx;
     lookup.view_as::<Set, _>(access, &key, |held| {

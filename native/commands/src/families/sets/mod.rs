@@ -3,6 +3,7 @@
 mod algebra;
 mod draw;
 mod members;
+mod streamed;
 #[cfg(test)]
 mod tests;
 

@@ -5,7 +5,7 @@ mod pattern;
 mod related;
 mod vector;
 
-use ferric_engine::{Entry, Keep, Locked, PageSource};
+use ferric_engine::{Entry, Keep, Locked, PageReader};
 use ferric_values::{Kind, list, registry};
 use options::{Options, Order};
 use pattern::Pattern;
@@ -15,7 +15,7 @@ use vector::{Strings, Weights, score};
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome, WRONG_TYPE};
 use crate::notifications::Class;
-use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, clear, commit_as};
+use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, clear, commit_as, paged_bytes};
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
 
 const NOT_A_SCORE: Fault = Fault::error("ERR One or more scores can't be converted into double");
@@ -156,7 +156,7 @@ struct Loaded {
 fn load(
     lookup: &Lookup<'_>,
     entry: Option<Entry<'_>>,
-    pages: &mut dyn PageSource,
+    pages: &mut PageReader<'_>,
     options: &Options<'_>,
 ) -> Result<Loaded, Fault> {
     let mut elements = Strings::default();
@@ -178,6 +178,8 @@ fn load(
         from = 0;
     }
     lookup.bound(first + wanted, MAX_KEYS)?;
+    let share = |bytes: u64| bytes / len.max(1) as u64 * wanted as u64;
+    lookup.limit_reply(pages, || paged_bytes(&entry).map_or(0, share))?;
     registry::elements(&entry, first, wanted, pages, &mut |element| {
         elements.push(element);
         lookup.bound(elements.bytes(), MAX_COPY)

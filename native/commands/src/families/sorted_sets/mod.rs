@@ -13,6 +13,7 @@ mod rows;
 mod scan;
 mod source;
 pub mod store;
+mod streamed;
 #[cfg(test)]
 mod tests;
 

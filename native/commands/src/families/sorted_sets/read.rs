@@ -8,6 +8,7 @@ use ferric_values::sorted::SortedSet;
 use super::limits::{Limits, stored};
 use super::range::{By, Form, Query, Unit};
 use super::store::{Entries, replace};
+use super::streamed;
 use crate::context::{Args, Context};
 use crate::fault::Outcome;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS};
@@ -48,6 +49,11 @@ fn form(unit: Unit, reverse: bool) -> Form {
 
 fn range(ctx: &mut Context<'_, '_>, args: Args<'_>, form: Form) -> Outcome {
     let query = Query::parse(&args[2..], form)?;
+    if ctx.long
+        && let Some(outcome) = streamed::range(ctx, args[1], &query)
+    {
+        return outcome;
+    }
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let Context { access, reply, .. } = ctx;
     lookup.view_as::<SortedSet, ()>(access, &key, |held| {

@@ -15,6 +15,7 @@ mod read_group;
 mod references;
 mod release;
 mod reply;
+mod streamed;
 #[cfg(test)]
 mod tests;
 

@@ -5,6 +5,7 @@ use ferric_values::stream::{Id, Order, Stream};
 
 use super::ids::parse_range;
 use super::reply::{Budget, Selection, put_entries};
+use super::streamed;
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
@@ -39,16 +40,20 @@ fn reply_range(
     order: Order,
 ) -> Outcome {
     let count = parse_count(&args[4..])?;
+    let wanted = Selection { range, order, max_count: count.unwrap_or(0) };
+    if ctx.long
+        && count != Some(0)
+        && let Some(outcome) = streamed::range(ctx, args[1], wanted)
+    {
+        return outcome;
+    }
     let (key, lookup, mut budget) = (ctx.key(args[1]), Lookup::new(ctx), Budget::new(ctx));
     let Context { access, reply, .. } = ctx;
     lookup.view_paged_as::<Stream, _>(access, &key, |held, pages| {
         match (held, count) {
             (None, _) => reply.array(0),
             (Some(_), Some(0)) => reply.null_array(),
-            (Some(held), count) => {
-                let wanted = Selection { range, order, max_count: count.unwrap_or(0) };
-                put_entries(reply, &mut budget, (held.view, pages), wanted)?;
-            }
+            (Some(held), _) => put_entries(reply, &mut budget, (held.view, pages), wanted)?,
         }
         Ok(())
     })

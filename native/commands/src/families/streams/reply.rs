@@ -9,7 +9,7 @@ use ferric_values::stream::{Entry, Id, Order, View, Word};
 use crate::context::Context;
 use crate::families::as_c_string;
 use crate::fault::Fault;
-use crate::stored::{Lookup, MAX_COPY, MAX_KEYS};
+use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, RESULT_TOO_LARGE, max_result_bytes};
 
 /// Tracks a reply's size against the scheduler's limits and the caps.
 pub struct Budget<'c> {
@@ -18,6 +18,8 @@ pub struct Budget<'c> {
     entries: usize,
     /// Where the reply begins in the encoder's buffer.
     start: usize,
+    /// The maximum length of the reply: for a long command, that of [`Lookup::limit_reply`].
+    max_bytes: usize,
     caps: Caps,
 }
 
@@ -38,7 +40,10 @@ impl Caps {
 impl<'c> Budget<'c> {
     /// The budget of the reply that begins here.
     pub fn new(ctx: &Context<'c, '_>) -> Budget<'c> {
-        Budget { lookup: Lookup::new(ctx), entries: 0, start: ctx.reply.len(), caps: Caps::NONE }
+        let long_limit = || usize::try_from(max_result_bytes(&ctx.access.page_reader()));
+        let max_bytes = if ctx.long { long_limit().unwrap_or(usize::MAX) } else { MAX_COPY };
+        let (lookup, start) = (Lookup::new(ctx), ctx.reply.len());
+        Budget { lookup, entries: 0, start, max_bytes, caps: Caps::NONE }
     }
 
     /// Applies `caps` to this budget.
@@ -56,12 +61,25 @@ impl<'c> Budget<'c> {
     /// Counts an entry that has been written or examined.
     ///
     /// # Errors
-    /// [`Fault::Rerun`] if the work exceeds this scheduler's limit.
+    /// [`Fault::Rerun`] if the work exceeds this scheduler's limit, or the reply is too large.
     #[inline]
     pub fn spend(&mut self, reply: &Encoder) -> Result<(), Fault> {
         self.entries += 1;
         self.lookup.bound(self.entries, MAX_KEYS)?;
-        self.lookup.bound(reply.len() - self.start, MAX_COPY)
+        let bytes = reply.len() - self.start;
+        if bytes <= self.max_bytes {
+            return Ok(());
+        }
+        self.lookup.bound(bytes, MAX_COPY).and(Err(RESULT_TOO_LARGE))
+    }
+
+    /// Refuses entries whose size in pages alone is too large, before any of them is read.
+    #[cold]
+    fn admit(&self, view: View<'_>, wanted: Selection) -> Result<(), Fault> {
+        let max_count = limit(wanted.max_count).min(self.caps.entries.saturating_sub(self.entries));
+        let bytes = view.paged_bytes(wanted.range, wanted.order, max_count);
+        let fits = bytes.min(self.caps.bytes as u64) <= self.max_bytes as u64;
+        if fits { Ok(()) } else { Err(RESULT_TOO_LARGE) }
     }
 }
 
@@ -102,6 +120,7 @@ fn put_contents(reply: &mut Encoder, entry: &Entry<'_>) {
 }
 
 /// The entries of a stream to return.
+#[derive(Clone, Copy)]
 pub struct Selection {
     /// The minimum and maximum ID.
     pub range: (Id, Id),
@@ -142,10 +161,13 @@ pub fn put_each(
     reply: &mut Encoder,
     budget: &mut Budget<'_>,
     (view, pages): (View<'_>, &mut dyn PageSource),
-    Selection { range, order, max_count }: Selection,
+    selection: Selection,
     mut put: impl FnMut(&mut Encoder, &Entry<'_>),
 ) -> Result<usize, Fault> {
-    let mut count = 0;
+    if budget.max_bytes > MAX_COPY {
+        budget.admit(view, selection)?;
+    }
+    let (Selection { range, order, max_count }, mut count) = (selection, 0);
     view.visit::<Fault>(range, order, pages, |entry| {
         put(reply, &entry);
         budget.spend(reply)?;

@@ -35,6 +35,8 @@ pub(super) struct Batch<'c> {
     pub(super) events: Events<'c>,
     pub(super) now_us: u64,
     pub(super) long: bool,
+    /// The caller can send a reply in parts.
+    pub(super) takes_streams: bool,
     /// Where this call's replies begin.
     pub(super) start: usize,
     /// Bytes moved when the clock was last read.
@@ -119,6 +121,7 @@ impl<'c> Batch<'c> {
             session,
             now_us,
             long,
+            takes_streams: false,
             sync: false,
             served: 0,
             has_held_messages: false,
@@ -167,6 +170,7 @@ impl<'c> Batch<'c> {
             match slices.with(feed.args(), |args| self.dispatch(args)) {
                 Ran::Done if self.reply.is_overflown() => return Next::Control(Control::Close),
                 Ran::Done => {}
+                Ran::Streaming => return Next::Again,
                 Ran::Control(control) => return Next::Control(control),
                 Ran::Stopped(next) => {
                     feed.unread();
@@ -238,6 +242,7 @@ impl<'c> Batch<'c> {
         let subscribes = find(args).is_ok_and(|entry| entry.command.name.ends_with("subscribe"));
         if !(is_message && subscribes) {
             self.reply.truncate(mark);
+            self.session.set_streamed(None);
         }
     }
 

@@ -73,6 +73,7 @@ impl Server {
         let mut batch = Batch::new(self, session, permit, out, long, now_us);
         let (next, stopped) = match batch.call_or_resume(args) {
             Ran::Done => (Next::Read, false),
+            Ran::Streaming => unreachable!("a call takes only whole replies"),
             Ran::Control(control) => (Next::Control(control), false),
             Ran::Stopped(next) => (next, true),
         };

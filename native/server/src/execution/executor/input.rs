@@ -67,6 +67,9 @@ impl Server {
         if session.is_closing() {
             return Progress::closed();
         }
+        if session.streamed.is_some() {
+            return Progress::of(self.continue_streamed(session, (bytes, out), long, now_us));
+        }
         if session.exporting.is_streaming() {
             return Progress::of(self.send_export(session, out));
         }
@@ -109,6 +112,7 @@ impl Server {
         let mut ahead = Lookahead::new(ahead.feed(fresh, &limits), fresh);
         let mut feed = input.decoder.feed(bytes, &limits);
         let mut batch = Batch::new(self, session, &permit, out, long, now_us);
+        batch.takes_streams = true;
         if pinned.is_some() && !batch.measures {
             batch.reply.allow_gap();
         }

@@ -60,7 +60,11 @@ impl Batch<'_> {
             self.meter.lookups.forget();
             self.events.truncate(0);
             self.reply.truncate(mark);
+            let forward = &self.session.forward;
+            let may_stream = self.takes_streams && (!forward.is_remote || forward.takes_streams);
+            self.session.may_stream = may_stream.then_some(entry.index);
             (outcome, control) = self.invoke(entry, args, true);
+            self.session.may_stream = None;
         }
         if let Some(read) = read {
             outcome = self.validate(read, outcome);
@@ -157,8 +161,11 @@ impl Batch<'_> {
         control: Option<Control>,
         mark: usize,
     ) -> Ran {
-        self.reply.truncate(mark);
+        if fault != Fault::Streaming {
+            self.reply.truncate(mark);
+        }
         let text = match fault {
+            Fault::Streaming => return Ran::Streaming,
             Fault::Rerun(Rerun::Busy) => return Ran::Stopped(Next::Busy),
             Fault::Rerun(Rerun::Long) => return Ran::Stopped(Next::Long),
             Fault::Rerun(Rerun::Contended) => return Ran::Stopped(self.after_contention(mark)),

@@ -35,6 +35,7 @@ mod reads;
 mod resume;
 mod route;
 mod serve;
+mod streamed;
 #[cfg(test)]
 mod tests;
 
@@ -52,6 +53,9 @@ const NOT_LEADING: &[u8] = b"-CLUSTERDOWN This node is not the leader\r\n";
 enum Ran {
     /// The command has finished and its reply is written.
     Done,
+    /// The command has finished and the first part of its reply is written. Further calls write the
+    /// rest.
+    Streaming,
     /// The command has finished, and the transport has to act.
     Control(Control),
     /// The command did not run and has to be submitted again.

@@ -19,6 +19,8 @@ use crate::testing::Fixture;
 #[derive(Default)]
 struct Node {
     leads: bool,
+    /// Whether it writes a format with pages.
+    has_pages: bool,
     has_lapsed: AtomicBool,
     /// It stops leading just after a command has checked the lease.
     is_resigning: AtomicBool,
@@ -34,6 +36,10 @@ impl Replication for Node {
 
     fn written(&self, number: u64, _: u32) {
         self.written.store(number, SeqCst);
+    }
+
+    fn is_finalized(&self) -> bool {
+        self.has_pages
     }
 }
 
@@ -86,6 +92,10 @@ fn feed(fixture: &mut Fixture, input: &str) -> String {
 
 impl Pair {
     fn new() -> Pair {
+        Pair::with(false)
+    }
+
+    fn with(has_pages: bool) -> Pair {
         let clock = Arc::new(ManualClock::new(wall_clock_us() / 1000));
         let open = |node: &Arc<Node>| {
             let fixture = Fixture::with(ServerOptions::default(), |engine| {
@@ -97,7 +107,7 @@ impl Pair {
             fixture.server.enable_forwarding(5000);
             fixture
         };
-        let node = Arc::new(Node { leads: true, ..Node::default() });
+        let node = Arc::new(Node { leads: true, has_pages, ..Node::default() });
         let (leader, follower) = (open(&node), open(&Arc::default()));
         leader.server.engine().lead(1).expect("an empty log");
         let mut pair = Pair { leader, node, follower, clock };
@@ -122,6 +132,12 @@ impl Pair {
             let bytes = engine.read_frame(&frame).expect("in memory");
             self.follower.server.engine().receive(&bytes).expect("the next frame");
         }
+    }
+
+    /// Commits a list whose reply has a part of 21 elements and one of 9.
+    fn fill_list(&mut self, key: &str) {
+        (0..30).for_each(|_| self.write(&format!("RPUSH {key} {}", "x".repeat(50_000))));
+        self.commit();
     }
 
     fn pass(&self, ms: u64) {
@@ -178,6 +194,20 @@ fn a_barrier_does_not_cover_input_that_arrives_after_its_request() {
     assert_eq!(pair.read(" a\nGET b\n"), format!("1 1 {WAITING}"));
     pair.grant();
     assert_eq!(pair.read(""), "1 1");
+}
+
+#[test]
+fn a_follower_streams_a_reply_only_if_the_value_has_no_pages() {
+    let mut pair = Pair::with(true);
+    pair.fill_list("resident");
+    let first_part = pair.read_alone("LRANGE resident 0 -1\n");
+    assert_eq!((first_part.split(' ').count(), pair.read("").split(' ').count()), (21, 9));
+
+    pair.leader.server.config().thresholds().page_size.set(50_000);
+    pair.fill_list("paged");
+    assert_eq!(pair.read_alone("LRANGE paged 0 9\n").split(' ').count(), 10);
+    assert!(pair.read_alone("LRANGE paged 0 -1\n") == FORWARDED);
+    assert!(!pair.follower.session.client().is_streaming());
 }
 
 #[test]
@@ -279,6 +309,17 @@ fn a_pipeline_of_reads_that_stops_while_the_leader_changes_is_repeated() {
         assert!(pair.node.has_resigned.swap(false, SeqCst));
         assert_eq!(feed(&mut pair.leader, ""), replies);
     }
+}
+
+#[test]
+fn a_streamed_reply_that_begins_while_the_leader_changes_starts_over() {
+    let mut pair = Pair::new();
+    pair.fill_list("list");
+    pair.node.is_resigning.store(true, SeqCst);
+    assert_eq!(feed(&mut pair.leader, "LRANGE list 0 -1\n"), "");
+    assert!(pair.node.has_resigned.swap(false, SeqCst));
+    let parts = [(); 2].map(|()| feed(&mut pair.leader, "").split(' ').count());
+    assert_eq!(parts, [21, 9]);
 }
 
 #[test]

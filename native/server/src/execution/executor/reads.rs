@@ -75,7 +75,7 @@ impl Batch<'_> {
         if std::mem::take(&mut self.reading) == Reading::Rejected {
             return None;
         }
-        self.follower_reads += u64::from(matches!(ran, Ran::Done));
+        self.follower_reads += u64::from(matches!(ran, Ran::Done | Ran::Streaming));
         Some(ran)
     }
 
@@ -147,14 +147,22 @@ impl Batch<'_> {
     }
 
     /// Rejects a follower's read whose result is uncertain. That includes errors, because the
-    /// leader may have an intact copy of data that is corrupt here.
+    /// leader may have an intact copy of data that is corrupt here. A reply that would be
+    /// streamed from pages is rejected too, because only the leader can keep them until its end.
     pub(super) fn validate(&mut self, read: FollowerRead, outcome: Outcome) -> Outcome {
         let is_valid = self.access.end_follower_read(read);
         match outcome {
             Ok(()) if is_valid => outcome,
+            Err(Fault::Streaming)
+                if is_valid
+                    && self.session.streamed.as_ref().is_some_and(|it| !it.rest.has_pages()) =>
+            {
+                outcome
+            }
             Err(Fault::Rerun(Rerun::Cold | Rerun::Long | Rerun::Contended)) => outcome,
             _ => {
                 self.reading = Reading::Rejected;
+                self.session.set_streamed(None);
                 Err(Fault::Rerun(Rerun::Waiting))
             }
         }

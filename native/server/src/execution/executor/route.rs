@@ -422,7 +422,8 @@ impl Batch<'_> {
         if !self.session.forward.is_collecting() {
             return None;
         }
-        self.session.send_round(self.server, self.long || !self.session.has_own_thread());
+        let wakes = self.long || !self.session.has_own_thread();
+        self.session.send_round(self.server, wakes, self.takes_streams);
         Some(Next::Waiting)
     }
 }

@@ -22,7 +22,7 @@ pub struct Outbound {
     frames: Frames,
     /// A batch of changed keys with the IDs of their writers, buffered until it is complete.
     changed: Vec<(Box<[u8]>, u64)>,
-    /// Partly received large replies, by stream. A client only gets complete replies.
+    /// Partly received large replies, by stream. A client only gets complete messages.
     parts: HashMap<u64, Vec<u8>>,
     now_ms: u64,
     received_ms: u64,
@@ -63,6 +63,7 @@ impl Outbound {
                 since_us,
                 replies,
                 extra,
+                is_streaming,
             } => {
                 let parts = if self.parts.is_empty() { None } else { self.parts.remove(&stream) };
                 // The client may be gone.
@@ -79,6 +80,7 @@ impl Outbound {
                         update.replies.extend_from_slice(replies);
                         update.left = left as usize;
                     }
+                    update.is_streaming = Some(is_streaming.0);
                     update.took_ns += took_ns;
                     update.since_us = update.since_us.max(since_us);
                     (update.timeout_ms, update.extra) = (timeout_ms, extra.to_vec());

@@ -353,7 +353,7 @@ pub(crate) fn run_work(ctx: &mut Context<'_, '_>) -> Outcome {
         Err(Fault::Ended(why)) if why.starts_with("TRYAGAIN") => {
             Err(Failure::Temporary("the cloud tier is unavailable"))
         }
-        Err(Fault::Failed | Fault::Blocked(_)) => Err(Failure::Cancelled),
+        Err(Fault::Failed | Fault::Blocked(_) | Fault::Streaming) => Err(Failure::Cancelled),
         Err(Fault::Error(why)) => failed(why.as_bytes()),
         Err(Fault::Ended(why)) => failed(why.as_bytes()),
         Err(Fault::Bytes(why) | Fault::Counted(why)) => failed(&why),

@@ -56,7 +56,8 @@ impl Server {
             Some(stream) if session.forward.round.phase == Phase::Sent => stream.slot.take(),
             _ => return Resumed::Ready,
         };
-        let Update { stage, replies, left, took_ns, timeout_ms, since_us, extra } = update;
+        let Update { stage, replies, left, is_streaming, took_ns, timeout_ms, since_us, extra } =
+            update;
         if !replies.is_empty() && session.forward.round.blocked.take().is_some() {
             self.invalidate_awaited_keys(session);
         }
@@ -72,6 +73,13 @@ impl Server {
                 Purpose::Commands => out.extend_from_slice(&replies),
                 _ => round.kept.extend_from_slice(&replies),
             }
+        }
+        if let Some(is_streaming) = is_streaming
+            && (is_streaming || session.client().is_streaming())
+            && !session.forward.round.is_silent
+        {
+            session.client().set_streaming(is_streaming);
+            session.touch(steady_ms());
         }
         let round = &mut session.forward.round;
         round.wait.deadline_ms = deadline_after(timeout_ms).or(round.wait.deadline_ms);
@@ -113,8 +121,11 @@ impl Server {
         let (first, last) = (round.answered, round.commands.partition_point(|(_, at)| *at <= end));
         session.forward.round.answered = last.max(first);
         let round = &session.forward.round;
-        if round.purpose != Purpose::Commands || last <= first {
+        if round.purpose != Purpose::Commands {
             return;
+        } else if last <= first {
+            // A further part of a streamed reply.
+            return self.stats().sent(bytes_out);
         }
         let (each, tunables) = (took / (last - first) as u32, self.config().tunables());
         let is_slow = (0..=each.as_micros() as i64).contains(&tunables.slowlog_slower_than.get());
@@ -148,6 +159,7 @@ impl Session {
     /// Requeues the commands of the last call, if they only read.
     pub(crate) fn repeat_reads(&mut self) -> bool {
         let Some(reads) = self.forward.reads.take() else { return false };
+        self.set_streamed(None);
         self.return_to_input(reads, false, Wait::default());
         true
     }
@@ -196,6 +208,11 @@ fn end_round(session: &mut Session, stage: Stage, extra: Vec<u8>, out: &mut Vec<
         session.forward.unbind();
     }
     let resumed = match (round.purpose, stage) {
+        // Repeating the command could not complete the reply that the client has begun to read.
+        _ if session.client().is_streaming() => {
+            session.client().log_disconnect("the leader did not send the rest of its reply");
+            Resumed::Stopped(Next::Control(Control::Close))
+        }
         (Purpose::Question(question), Stage::Done) => {
             if question == Question::Login && !round.bytes.is_empty() {
                 session.forward.outdate();

@@ -16,7 +16,7 @@ use crate::node::session::{ReplyMode, Session};
 use crate::state::acl::Account;
 use crate::state::blocked::Waiter;
 use crate::state::clients::Transport;
-use crate::state::forward::wire::{Message, RemoteWatch, Stage};
+use crate::state::forward::wire::{Added, Message, RemoteWatch, Stage};
 
 /// No further command joins a round of this many bytes.
 const MAX_ROUND_BYTES: usize = 256 << 10;
@@ -145,6 +145,8 @@ pub(crate) struct Forward {
     pub is_remote: bool,
     /// The session must run no more commands of its round.
     pub is_recalled: bool,
+    /// The entry node relays streamed replies of the current round.
+    pub takes_streams: bool,
     /// The rest of the input has not run, and is returned to the entry node.
     pub is_declined: bool,
     /// The store generation in which the session last ran a data command.
@@ -263,7 +265,8 @@ impl Session {
     }
 
     /// Sends the round that has begun. Unless `wakes`, it waits for [`Server::flush_forwarded`].
-    pub(crate) fn send_round(&mut self, server: &Server, wakes: bool) {
+    /// `takes_streams` means that the client takes a reply in parts.
+    pub(crate) fn send_round(&mut self, server: &Server, wakes: bool, takes_streams: bool) {
         let Some(mut stream) = self.forward.stream.take() else { return };
         self.mirror(server, &mut stream);
         self.client().begin_forwarding();
@@ -277,6 +280,7 @@ impl Session {
             timeout_ms: time_until(round.wait.deadline_ms),
             since_us: round.wait.since_us,
             commands: &round.bytes,
+            takes_streams: Added(takes_streams && round.purpose == Purpose::Commands),
         });
         if !is_sent {
             stream.slot.put(Stage::Declined, |update| update.extra = round.bytes.clone());
@@ -317,13 +321,14 @@ impl Session {
         });
     }
 
-    /// Whether messages must wait for a reply that has yet to be written: the confirmation of a
-    /// subscription, or a value that an invalidation refers to.
+    /// Whether messages must wait for a reply that has yet to be written: the rest of a streamed
+    /// one, the confirmation of a subscription, or a value that an invalidation refers to.
     pub(crate) fn holds_mail(&self) -> bool {
         let round = &self.forward.round;
         let is_pending =
             round.phase != Phase::Idle && round.blocked.as_ref().is_none_or(Vec::is_empty);
         self.running.answer.is_some()
+            || self.client().is_streaming()
             || is_pending
                 && (round.purpose == Purpose::Confirmation || self.client().tracking().is_on())
     }

@@ -13,6 +13,8 @@ pub(crate) struct Update {
     pub replies: Vec<u8>,
     /// Bytes of the round's commands that are unanswered after `replies`.
     pub left: usize,
+    /// Whether the replies so far end inside a streamed one; `None` if the leader has sent nothing.
+    pub is_streaming: Option<bool>,
     pub took_ns: u64,
     pub timeout_ms: u64,
     pub since_us: u64,

@@ -3,6 +3,7 @@
 pub(crate) mod freshness;
 mod messages;
 mod running;
+pub(crate) mod streaming;
 mod transaction;
 mod waiting;
 
@@ -29,6 +30,7 @@ use crate::state::transactions::Multi;
 use crate::state::transactions::watches::Watch;
 use freshness::Freshness;
 use running::Running;
+use streaming::StreamedReply;
 
 /// Size from which an unauthenticated client's partial command counts as large, in bytes.
 const LARGE_UNAUTHENTICATED_BYTES: usize = 16 << 10;
@@ -98,6 +100,11 @@ pub struct Session {
     pub(crate) debugs_scripts: bool,
     pub(crate) service: Service,
     pub(crate) exporting: ExportState,
+    /// The index of the command that may stream its reply, while its handler runs. The commands
+    /// that a script or transaction runs have other indices.
+    pub(crate) may_stream: Option<usize>,
+    /// See `set_streamed`.
+    pub(crate) streamed: Option<Box<StreamedReply>>,
     pub(crate) reply_mode: ReplyMode,
     pub(crate) input: Input,
     pub(crate) forward: Forward,
@@ -152,6 +159,8 @@ impl Session {
             debugs_scripts: false,
             service: Default::default(),
             exporting: Default::default(),
+            may_stream: None,
+            streamed: None,
             reply_mode: ReplyMode::On,
             input: Input::default(),
             forward: Forward::default(),

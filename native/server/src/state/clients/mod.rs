@@ -3,6 +3,7 @@
 pub mod output_limits;
 pub(crate) mod pause;
 mod revocation;
+pub(crate) mod streaming;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -110,6 +111,8 @@ pub struct Client {
     pub(crate) unsent: AtomicUsize,
     /// Since when `unsent` has exceeded the soft limit, in milliseconds; 0 while it does not.
     slow_since_ms: AtomicU64,
+    /// When a streamed reply last advanced, in milliseconds; 0 outside such a reply.
+    streamed_ms: AtomicU64,
     tracking: Mode,
 }
 
@@ -160,6 +163,7 @@ impl Client {
             mailbox: Mailbox::default(),
             unsent: AtomicUsize::new(0),
             slow_since_ms: AtomicU64::new(0),
+            streamed_ms: AtomicU64::new(0),
             tracking: Mode::default(),
         }
     }

@@ -160,10 +160,11 @@ messages! {
         name: &'a [u8], db: u64, is_resp3: bool, no_touch: bool, is_replaying: bool,
         debugs_scripts: bool, max_exec_reply: u64
     }
-    /// Begins a round. A transaction comes without its MULTI.
+    /// Begins a round. A transaction comes without its MULTI. With `takes_streams`, a `Reply` may
+    /// end inside a reply.
     4 Run {
         stream: u64, is_transaction: bool, is_login: bool, watch: RemoteWatch, timeout_ms: u64,
-        since_us: u64, commands: &'a [u8]
+        since_us: u64, commands: &'a [u8], takes_streams: Added
     }
     /// The client has taken its replies.
     5 Resume { stream: u64 }
@@ -175,9 +176,10 @@ messages! {
     /// Also serves as the heartbeat. The leadership ID changes each time a node becomes leader.
     32 Status { role: Role, leadership: u64 }
     /// `left` is how many bytes of the round's commands are unanswered after these replies.
+    /// With `is_streaming`, the last of them is continued by the next `Reply`.
     33 Reply {
         stream: u64, stage: Stage, left: u64, took_ns: u64, timeout_ms: u64, since_us: u64,
-        replies: &'a [u8], extra: &'a [u8]
+        replies: &'a [u8], extra: &'a [u8], is_streaming: Added
     }
     /// The users and cluster-wide settings.
     34 Catalog { encoded: &'a [u8] }

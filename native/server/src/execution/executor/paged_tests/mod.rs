@@ -4,6 +4,7 @@ mod groups;
 mod model;
 mod size;
 mod store;
+mod streamed;
 
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::{Keep, tools};

@@ -14,10 +14,11 @@ use crate::node::forward::round::{Wait, deadline_after, encode, time_until};
 use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::blocked::WakeReason;
+use crate::state::clients::streaming::{STALL_TIMEOUT_MS, STALLED};
 use crate::state::clients::{Client, Peer, Transport};
 use crate::state::forward::LinkError;
 use crate::state::forward::mesh::client_id;
-use crate::state::forward::wire::{Message, RemoteWatch, Stage};
+use crate::state::forward::wire::{Added, Message, RemoteWatch, Stage};
 use crate::state::transactions::Multi;
 
 /// After this many bytes of replies, a round pauses until its client has taken them.
@@ -166,6 +167,7 @@ impl Inbound {
             timeout_ms,
             since_us,
             commands,
+            takes_streams,
         } = message
         else {
             return Err(LinkError::Malformed);
@@ -183,7 +185,7 @@ impl Inbound {
         if is_transaction {
             session.set_multi(Some(Multi::default()));
         }
-        session.forward.is_recalled = false;
+        (session.forward.is_recalled, session.forward.takes_streams) = (false, takes_streams.0);
         session.running.deadline_ms = deadline_after(timeout_ms);
         session.running.since_us = since_us;
         (stream.state, stream.is_login, stream.unacknowledged) = (State::Running, is_login, 0);
@@ -284,6 +286,11 @@ impl Inbound {
             _ if stream.replies.is_empty() => self.wait(id),
             _ if stream.unacknowledged + stream.replies.len() >= WINDOW_BYTES => {
                 stream.state = State::Paused;
+                // The entry node may never see that a streamed reply has begun, because its client
+                // has yet to read earlier replies.
+                let deadline_ms = self.now_ms + STALL_TIMEOUT_MS;
+                stream.timer = stream.client.is_streaming().then_some(deadline_ms);
+                self.timers.extend(stream.timer.map(|at| (at, id)));
                 self.reply(id, Stage::Paused, &[], None);
             }
             _ => {
@@ -296,7 +303,9 @@ impl Inbound {
 
     fn reply(&mut self, id: u64, stage: Stage, extra: &[u8], wait: Option<Wait>) {
         let (mut replies, mut left, mut took) = (&mut Vec::new(), 0, Duration::ZERO);
+        let mut is_streaming = Added(false);
         if let Some(stream) = self.streams.get_mut(&id) {
+            is_streaming = Added(stream.client.is_streaming());
             left = stream.session.as_ref().map_or(0, |it| it.input.decoder.buffered() as u64);
             (replies, took) = (&mut stream.replies, std::mem::take(&mut stream.took));
         }
@@ -312,6 +321,7 @@ impl Inbound {
             since_us,
             replies,
             extra,
+            is_streaming,
         };
         self.outbox.release(self.server.commit());
         if !self.large_replies.defer(id, message) {
@@ -378,6 +388,11 @@ impl Inbound {
             Some(Stream { state: State::Blocked, session: Some(session), .. }) => {
                 session.end_wait()
             }
+            Some(Stream { state: State::Paused, client, .. }) => {
+                client.log_disconnect(STALLED);
+                self.reply(id, Stage::Closed, &[], None);
+                self.close(id);
+            }
             _ => self.wake(id),
         }
     }
@@ -385,6 +400,7 @@ impl Inbound {
     pub(super) fn resume(&mut self, id: u64) {
         if let Some(stream) = self.streams.get_mut(&id).filter(|it| it.state == State::Paused) {
             stream.unacknowledged = 0;
+            stream.timer.take().map(|at| self.timers.remove(&(at, id)));
             self.wait(id);
         }
     }

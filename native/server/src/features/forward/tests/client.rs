@@ -1,11 +1,12 @@
 //! Drives a session as an event loop or the embedded API does, and only when it has been woken.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, mpsc};
 
 use ferric_resp::Value;
+use ferric_test_support::Receive;
 
 use super::world::World;
 use crate::base::control::Control;
@@ -87,7 +88,7 @@ impl Client {
         let mut replies = Vec::new();
         let commands: Vec<Vec<&[u8]>> =
             self.unsent.iter().map(|argv| argv.iter().map(Vec::as_slice).collect()).collect();
-        let progress = match commands.first() {
+        let mut progress = match commands.first() {
             Some(args) if self.is_embedded => {
                 server.call(&mut self.session, args, &mut replies, true)
             }
@@ -99,6 +100,13 @@ impl Client {
             }
             _ => server.execute(&mut self.session, b"", &mut replies, true),
         };
+        if progress.next == Next::Cold {
+            let (sender, fetched) = mpsc::channel();
+            let missing = std::mem::take(&mut progress.missing);
+            server.engine().fetch(missing, Box::new(move || _ = sender.send(())));
+            fetched.receive("the fetch");
+            progress.next = Next::Again;
+        }
         if server.engine().is_durable(progress.wait) {
             self.proceed(&progress.next, &replies);
         } else {
@@ -121,6 +129,11 @@ impl Client {
             other => panic!("unexpected: {other:?}"),
         };
         uncalled.into_iter().for_each(|wake| wake());
+    }
+
+    /// Bytes that have arrived and have not been taken.
+    pub(super) fn unread(&self) -> usize {
+        self.received.len()
     }
 
     /// The next reply that has arrived, as one line.

@@ -4,4 +4,5 @@ mod behaviour;
 mod client;
 mod messages;
 mod seeded;
+mod streamed;
 mod world;
