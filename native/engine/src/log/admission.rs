@@ -272,7 +272,7 @@ impl Admission {
         }
         self.spill_limit.store(limits[write], Ordering::Relaxed);
         if let Some(headroom) = grant.headroom {
-            limits[write] = limits[write].min(grant.position + headroom);
+            limits[write] = limits[write].min(grant.position.saturating_add(headroom));
         }
         self.limits.iter().zip(limits).for_each(|(to, limit)| to.store(limit, Ordering::Relaxed));
     }

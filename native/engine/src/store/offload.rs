@@ -63,6 +63,10 @@ pub(crate) trait Offload: Any + Send + Sync {
     /// whether it has more work.
     fn compacted(&self, retired: &[u64], checkpoint_bytes: u64, is_compacting: bool);
 
+    /// Reports that compaction has examined the log up to `position` and has nothing to do, or
+    /// cannot run. `u64::MAX` means that it has ended.
+    fn compaction_idle_at(&self, position: u64);
+
     /// Prompts a check for segments to move.
     fn wake(&self);
 

@@ -23,6 +23,7 @@ use ferric_test_support::Receive;
 use crate::common::chains::{self, Step};
 use crate::common::list::Lists;
 use crate::common::rng::Rng;
+use crate::common::watch::merge;
 use crate::common::{NOW, eventually, key, options, run, simulated, wait, wait_for_space, write};
 
 /// A limit that no store can meet, so that every sealed segment is uploaded.
@@ -216,6 +217,57 @@ fn the_limit_holds_on_a_large_disk_and_the_disk_cache_saves_requests() {
         let after = cloud(&engine);
         after.cache_hits > before.cache_hits
     });
+}
+
+/// Writes until a write is still delayed after the disk was measured again, or `numbers` ends.
+fn fill_until_paced(engine: &Engine, model: &mut Model, numbers: Range<u64>) {
+    for number in numbers {
+        let attempt = || write(engine, 0, &[(&name(number), Some(&value(number, 0)))]);
+        let outcome = attempt().or_else(|_| {
+            assert!(wait(engine, engine.written()));
+            engine.sweep_now();
+            attempt()
+        });
+        if outcome == Err(WriteError::Busy) {
+            return;
+        }
+        assert!(wait(engine, outcome.expect("written")));
+        model.insert(name(number), value(number, 0));
+    }
+}
+
+#[test]
+fn the_limit_holds_while_the_maintenance_thread_is_not_scheduled() {
+    let _simulation = simulated();
+    let (node, mut model) = (Node::new(1), Model::new());
+    let engine = node.open(4 << 20);
+    // Ends the work that follows opening, so that compaction is idle.
+    merge(&engine).expect("compacted");
+    // The callback of a checkpoint runs on the maintenance thread.
+    let ((stalled, has_stalled), (resume, is_resumed)) = (channel(), channel());
+    engine.checkpoint(Box::new(move |_| {
+        stalled.send(()).expect("the receiver exists");
+        is_resumed.receive("the end of the stall")
+    }));
+    has_stalled.receive("the stall");
+    fill_until_paced(&engine, &mut model, 0..1000);
+    let used = node.io.used();
+    resume.send(()).expect("the receiver exists");
+    assert!((3 << 20..5 << 20).contains(&used), "{used} bytes");
+    fill(&engine, &mut model, 1000..1200, 0);
+    verify(&engine, &model);
+}
+
+#[test]
+fn writes_pass_the_limit_while_compaction_is_paused() {
+    let _simulation = simulated();
+    let (node, mut model) = (Node::new(1), Model::new());
+    let engine = node.open(1 << 20);
+    engine.pause_compaction(true);
+    fill(&engine, &mut model, 0..500, 0);
+    // Far more than is granted at a time.
+    change(&engine, b"large", Some(&vec![7; 1 << 20])).expect("written");
+    assert!(node.io.used() > 2 << 20 && engine.stats().disk_refused_writes == 0);
 }
 
 #[test]

@@ -65,6 +65,8 @@ pub(crate) struct Cloud {
     checkpoint_bytes: AtomicU64,
     /// Set by compaction: whether it has work.
     pub is_compacting: AtomicBool,
+    /// See [`Offload::compaction_idle_at`].
+    idle_position: AtomicU64,
 }
 
 impl Cloud {
@@ -84,6 +86,7 @@ impl Cloud {
             retired: Mutex::default(),
             checkpoint_bytes: AtomicU64::new(0),
             is_compacting: AtomicBool::new(false),
+            idle_position: AtomicU64::new(core.log.position()),
         }));
     }
 
@@ -159,6 +162,11 @@ impl Offload for Cloud {
         self.checkpoint_bytes.store(checkpoint_bytes, Ordering::Relaxed);
         self.is_compacting.store(is_compacting, Ordering::Relaxed);
         self.wake();
+    }
+
+    fn compaction_idle_at(&self, position: u64) {
+        self.idle_position.store(position, Ordering::Relaxed);
+        self.is_compacting.store(false, Ordering::Relaxed);
     }
 
     fn wake(&self) {

@@ -26,6 +26,10 @@ const RETURN: u64 = 10;
 const TARGET: u64 = 12;
 const URGENT: u64 = 13;
 const CEILING: u64 = 14;
+/// How far writers may be ahead of idle compaction, in sixteenths of the limit. The minimum lets
+/// them seal a segment, which wakes compaction, before they have to wait for it.
+const IDLE_LEAD: u64 = 1;
+const MIN_LEAD_SEGMENTS: u64 = 2;
 /// The disk cache's index takes about a thousandth of its size in memory.
 const MAX_CACHE: u64 = 16 << 30;
 /// A remote segment replaces a local one if it is read this many times as often, and at least once
@@ -108,12 +112,25 @@ impl Cloud {
         let uploads = placement.has_uploads();
         let is_working = uploads || self.is_compacting.load(Ordering::Relaxed);
         let headroom = placement.level(CEILING).saturating_sub(placement.local);
-        let pace = match placement.local > placement.level(TARGET) {
-            true => is_working.then_some(headroom),
-            // A fast writer could pass the ceiling between two measurements.
-            false => Some(headroom.max(budget.largest_write())),
+        let min_grant = match placement.local > placement.level(TARGET) {
+            true if is_working => 0,
+            true => self.idle_grant(core, &placement, budget),
+            // Even here the grant is limited: a fast writer could pass the ceiling between two
+            // measurements.
+            false => budget.largest_write(),
         };
-        (uploads, pace)
+        (uploads, Some(headroom.max(min_grant)))
+    }
+
+    /// Bytes that writers may add regardless of the limit while no segment is on its way out.
+    ///
+    /// Compaction may be idle only because its thread has not seen the latest writes. So writers
+    /// get a fixed lead over the position that it has examined. If it cannot help, that position
+    /// follows the log, and they continue.
+    fn idle_grant(&self, core: &Core, placement: &Placement, budget: &Budget) -> u64 {
+        let lead = placement.level(IDLE_LEAD).max(MIN_LEAD_SEGMENTS * core.log.segments.size());
+        let examined = self.idle_position.load(Ordering::Relaxed);
+        examined.saturating_add(lead + budget.largest_write()).saturating_sub(core.log.position())
     }
 
     /// The disk cache's current capacity. The cache does not grow on a disk that is tight, and

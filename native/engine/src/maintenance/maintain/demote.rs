@@ -59,6 +59,18 @@ impl Worker {
         cloud.compacted(self.compactor.all_retired(), checkpoint_bytes, is_compacting);
     }
 
+    /// Ends a round that began with the log at `position`. If compaction has no work, writers must
+    /// not wait for it, so they get a new grant.
+    pub(super) fn finish_cloud_round(&self, position: u64) {
+        let (core, has_work) = (&*self.shared.core, self.has_compaction_work());
+        self.inform_cloud(has_work);
+        let Some(cloud) = core.storage.remote().offload().filter(|_| !has_work) else { return };
+        cloud.compaction_idle_at(position);
+        if self.background && cloud.active_limit(core).is_some() {
+            self.disk.refresh();
+        }
+    }
+
     /// Whether writers wait because the store is at its local limit.
     pub(super) fn is_above_ceiling(&self, budget: &Budget) -> bool {
         let core = &*self.shared.core;

@@ -149,6 +149,8 @@ pub(crate) struct Start {
 struct Round {
     requests: Vec<Done>,
     merges: Vec<Done>,
+    /// The end of the log when the round began.
+    position: u64,
     /// Whether this is the last round.
     ending: bool,
 }
@@ -260,11 +262,13 @@ impl Drop for LogEnded {
     }
 }
 
-/// Fails pending and later requests when the thread ends, even by a panic.
+/// Fails pending and later requests when the thread ends, even by a panic, and stops writers from
+/// waiting for it.
 struct Ended<'a>(&'a Maintainer);
 
 impl Drop for Ended<'_> {
     fn drop(&mut self) {
+        self.0.core.storage.remote().offload().inspect(|cloud| cloud.compaction_idle_at(u64::MAX));
         let mut state = self.0.state.lock();
         state.ended = true;
         let mut requests = std::mem::take(&mut state.requests);
@@ -339,7 +343,7 @@ impl Worker {
         }
     }
 
-    fn work(&mut self, Round { requests, merges, ending }: Round) {
+    fn work(&mut self, Round { requests, merges, position, ending }: Round) {
         let asked = !requests.is_empty() || !merges.is_empty() || self.manual.is_some();
         let may_work = self.background && self.retry_at.is_none_or(|at| at <= time::now());
         // When space is tight, writers cannot wait for the pause after a failure.
@@ -380,7 +384,7 @@ impl Worker {
             // A failure has been noted.
             drop(self.checkpoint());
         }
-        self.inform_cloud(self.has_compaction_work());
+        self.finish_cloud_round(position);
         if self.background && !ending {
             self.disk.hold_reserve(must_work && self.more_to_compact);
         }
@@ -410,7 +414,9 @@ impl Worker {
         let requests = std::mem::take(&mut state.requests);
         // A request that comes during a manual compaction gets one of its own afterwards.
         let merges = if self.manual.is_none() { std::mem::take(&mut state.merges) } else { vec![] };
-        Round { requests, merges, ending: state.log_ended }
+        let ending = state.log_ended;
+        drop(state);
+        Round { requests, merges, position: self.shared.core.log.position(), ending }
     }
 
     fn seal_all(&mut self) {
