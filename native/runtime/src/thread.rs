@@ -61,7 +61,8 @@ impl Thread {
 
     #[inline]
     pub fn unpark(&self) {
-        self.task.as_ref().map_or_else(|| self.os.unpark(), Task::unpark);
+        let task = self.task.as_ref().filter(|_| task::any_simulation());
+        task.map_or_else(|| self.os.unpark(), Task::unpark);
     }
 }
 

@@ -18,6 +18,9 @@ const CLOCK_READ_TIME: Duration = Duration::from_nanos(100);
 /// Virtual time that the other threads get to end after the first one.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// False in the product, whose locks and clocks then cost what their namesakes do.
+const CAN_SIMULATE: bool = cfg!(any(test, feature = "simulation"));
+
 /// Spares a process without simulations the access to thread-local storage.
 static ANY_SIMULATION: AtomicBool = AtomicBool::new(false);
 
@@ -27,13 +30,14 @@ thread_local! {
 
 #[inline(always)]
 pub(crate) fn any_simulation() -> bool {
-    ANY_SIMULATION.load(Ordering::Relaxed)
+    CAN_SIMULATE && ANY_SIMULATION.load(Ordering::Relaxed)
 }
 
 /// The calling thread, if it is simulated.
 #[inline(always)]
 pub(crate) fn current() -> Option<Task> {
     #[cold]
+    #[inline(never)]
     fn lookup() -> Option<Task> {
         CURRENT.try_with(|task| task.borrow().clone()).ok().flatten()
     }
@@ -51,6 +55,7 @@ pub(crate) struct Task {
 impl Task {
     pub(super) fn first(seed: u64) -> Task {
         ANY_SIMULATION.store(true, Ordering::Relaxed);
+        assert!(any_simulation(), "a simulation needs the feature `simulation` of ferric-runtime");
         let mut scheduler = Scheduler::new(seed);
         let id = scheduler.add("the test");
         Task { scheduler: Arc::new(Mutex::new(scheduler)), start: Instant::now(), id }
