@@ -52,8 +52,9 @@ pub(crate) fn load(
         return Err("later segments have been compacted".into());
     }
     let known = KnownSegments::of(inventory, files.shift);
+    let slots = footer.sections.iter().fold(0, |sum, it| it.slots.saturating_add(sum));
     let sections = footer.sections.iter().enumerate().collect();
-    let parts: Result<Vec<Parts>, String> = in_parallel(sections, |(shard, section)| {
+    let parts: Result<Vec<Parts>, String> = in_parallel(sections, slots, |(shard, section)| {
         let blocks = SectionReader::new(&*file, *section);
         load_section(shard as u32, blocks, &known, deferred_free, |slots| {
             options.check_can_continue().map_err(|error| error.to_string())?;

@@ -30,6 +30,9 @@ use crate::store::options::Options;
 /// Records per batch sent to a worker, and the number of batches that may be queued.
 const BATCH_RECORDS: usize = 1024;
 const MAX_QUEUED_BATCHES: usize = 8;
+/// With fewer records, the reading thread runs the workers itself at the end. It is less than a
+/// batch, so that no queue fills before they start.
+const MIN_PARALLEL_RECORDS: usize = BATCH_RECORDS / 4;
 /// Bounds on the keys that a worker collects before it indexes them. Within these, it takes as many
 /// as fit in its share of half the memory budget, at `WINNER_BYTES` each.
 const MIN_WINNERS: u64 = 1 << 12;
@@ -93,19 +96,23 @@ pub(crate) fn replay(
         parts[shard % workers].push((shard, part));
     }
     let finished = thread::scope(|scope| {
-        let mut senders = Vec::new();
-        let mut handles = Vec::new();
+        let (mut senders, mut unstarted, mut handles) = (Vec::new(), Vec::new(), Vec::new());
         for shards in parts {
             let (sender, receiver) = sync_channel(MAX_QUEUED_BATCHES);
             senders.push(sender);
             let worker = Worker { context, tail, shards, winners: HashMap::default() };
-            handles.push(scope.spawn(move || worker.run(receiver)));
+            unstarted.push(move || worker.run(receiver));
         }
-        let mut dispatch = Dispatch { senders, batches: HashMap::default(), state };
+        let start_workers = &mut || handles.extend(unstarted.drain(..).map(|run| scope.spawn(run)));
+        let batches = HashMap::default();
+        let mut dispatch = Dispatch { senders, batches, records: 0, start_workers, state };
         let outcome = read_tail(context, tail, chain, &mut dispatch);
         dispatch.flush();
         drop(dispatch);
         let mut all = Vec::new();
+        for run in unstarted {
+            all.extend(run()?);
+        }
         for handle in handles {
             all.extend(handle.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
         }
@@ -166,6 +173,9 @@ fn verify_before(
 struct Dispatch<'a, 's> {
     senders: Vec<SyncSender<Vec<KeyRecord<'a>>>>,
     batches: HashMap<usize, Vec<KeyRecord<'a>>>,
+    /// Records passed to the workers.
+    records: usize,
+    start_workers: &'s mut dyn FnMut(),
     state: &'s mut State,
 }
 
@@ -194,6 +204,10 @@ impl<'a> Dispatch<'a, '_> {
             end: header.end(),
             key: record.key,
         };
+        self.records += 1;
+        if self.records == MIN_PARALLEL_RECORDS {
+            (self.start_workers)();
+        }
         let worker = usize::from(shard) % self.senders.len();
         let batch = self.batches.entry(worker).or_default();
         batch.push(seen);

@@ -43,8 +43,10 @@ pub(crate) fn check_keys<'k>(
     let key_of = &key_of;
     thread::scope(|scope| {
         let read = |part| scope.spawn(move || check_part(segments, part, key_of));
-        let parts: Vec<_> = questions.chunks(share).map(read).collect();
-        let mut all = Vec::new();
+        let (own, others) = questions.split_at(share.min(questions.len()));
+        let parts: Vec<_> = others.chunks(share).map(read).collect();
+        let mut all =
+            check_part(segments, own, key_of).map_err(|unread| unread.into_error(dir, segments))?;
         for part in parts {
             let panicked =
                 |_| FailedRead { address: 0, offset: 0, error: Error::other("a reader panicked") };

@@ -17,6 +17,9 @@ use crate::keyspace::shard::{Shard, Space};
 use crate::log::expiry_mark::Marks;
 use crate::store::options::Options;
 
+/// The number of index entries that justifies a thread.
+const ENTRIES_PER_THREAD: u64 = 1024;
+
 /// The indexes of one shard, by keyspace generation.
 pub(crate) type Parts = HashMap<u32, Index>;
 
@@ -103,7 +106,8 @@ impl State {
         }
         let ids: Vec<u32> = table.ids.iter().copied().chain(HIDDEN).collect();
         let deferred_free = &self.deferred_free;
-        let shards = in_parallel(self.parts, |parts| {
+        let entries = self.parts.iter().flat_map(Parts::values).map(Index::len).sum();
+        let shards = in_parallel(self.parts, entries, |parts| {
             let shard = Shard::new(shift, Cache::new(Arc::clone(chunks), 0));
             with_spaces(shard, parts, &ids, deferred_free, heap)
         });
@@ -141,21 +145,28 @@ pub(crate) fn threads(shards: usize) -> usize {
     shards.min(thread::parallelism())
 }
 
-/// Does `work` for each item, on several threads; the results are in the order of the items.
-pub(crate) fn in_parallel<T: Send, R: Send>(items: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
-    let threads = threads(items.len());
+/// Does `work` for each item, on as many threads as their `entries` of the index justify. The
+/// results are in the order of the items.
+pub(crate) fn in_parallel<T: Send, R: Send>(
+    items: Vec<T>,
+    entries: u64,
+    work: impl Fn(T) -> R + Sync,
+) -> Vec<R> {
+    let threads = entries.div_ceil(ENTRIES_PER_THREAD).min(threads(items.len()) as u64);
     let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
     let places = Mutex::new(items.into_iter().zip(results.iter_mut()));
-    thread::scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(|| {
-                loop {
-                    let next = places.lock().next();
-                    let Some((item, place)) = next else { return };
-                    *place = Some(work(item));
-                }
-            });
+    let work_on_all = || {
+        loop {
+            let next = places.lock().next();
+            let Some((item, place)) = next else { return };
+            *place = Some(work(item));
         }
+    };
+    thread::scope(|scope| {
+        for _ in 1..threads {
+            scope.spawn(work_on_all);
+        }
+        work_on_all();
     });
     drop(places);
     results.into_iter().map(|result| result.expect("each item was worked on")).collect()
