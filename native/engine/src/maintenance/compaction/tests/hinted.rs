@@ -98,40 +98,12 @@ fn corrupt_live_record_is_reported_with_its_offset() {
 
 #[test]
 fn a_deleted_key_does_not_return_when_the_segment_of_its_tombstone_goes() {
-    let mut store = hinted();
-    store.put(b"gone", b"1");
-    store.put(b"kept", b"1");
-    store.seal();
-    store.delete(0, b"gone");
-    store.seal();
-    store.compactor.leave_out([0]);
-    store.merge();
-    assert_eq!(store.count(Kind::Delete), 1, "the older record is still there");
-    // The tombstone is in a merged segment by now, and goes with the record that it is for.
-    store.compactor.leave_out([]);
-    store.merge();
-    assert_eq!((store.count(Kind::Delete), store.count(Kind::Put)), (0, 1));
+    tombstones::check_deleted_key_stays_deleted(hinted());
 }
 
 #[test]
 fn an_expired_key_whose_segment_is_not_read_does_not_uncover_an_older_version() {
-    for swept in [true, false] {
-        let mut store = hinted();
-        store.put(b"k", b"lasting");
-        store.seal();
-        store.put_expiring(0, b"k", b"brief", NOW + 10);
-        store.seal();
-        store.pass(5_000);
-        if swept {
-            store.sweep();
-        }
-        store.compactor.leave_out([0]);
-        store.merge();
-        assert_eq!(store.count(Kind::Delete), 1, "a tombstone in its place");
-        store.compactor.leave_out([]);
-        store.merge();
-        assert_eq!((store.count(Kind::Delete), store.count(Kind::Put)), (0, 0));
-    }
+    tombstones::check_expiry_uncovers_nothing(hinted);
 }
 
 #[test]
