@@ -264,7 +264,7 @@ fn compacted_and_compressed_records_are_read_from_disk() {
         }
         assert!(wait(&engine, engine.written()));
         let (sender, receiver) = std::sync::mpsc::channel();
-        let done = move |outcome| sender.send(outcome).expect("somebody waits");
+        let done = move |outcome| sender.send(outcome).expect("the receiver exists");
         engine.compact_now(Box::new(done));
         assert_eq!(receiver.receive("the compaction"), Ok(()));
         assert!(engine.stats().merged_segments > 0, "{:?}", engine.stats());

@@ -67,7 +67,7 @@ fn get(engine: &Engine, name: &str) -> Option<String> {
 fn fetch(engine: &Engine, mut access: Access<'_>) {
     let (missing, (sender, receiver)) = (access.take_missing(), std::sync::mpsc::channel());
     drop(access);
-    let notify = move || sender.send(()).expect("somebody waits");
+    let notify = move || sender.send(()).expect("the receiver exists");
     engine.fetch(missing, Box::new(notify));
     receiver.receive("the fetch");
 }
