@@ -20,7 +20,7 @@ use proptest::prelude::*;
 use common::disk::{self, BLOCK, FrameLocation};
 use common::model::{Model, Step, execute, value};
 use common::rng::Rng;
-use common::{config, first_seed, put, quiet, rounds, wait};
+use common::{config, first_seed, one_processor, put, quiet, rounds, wait};
 
 /// Records the size of the largest allocation.
 struct Meter(AtomicUsize);
@@ -208,6 +208,7 @@ fn memory_stayed_in_proportion() {
 
 #[test]
 fn a_flipped_bit_anywhere_is_harmless_or_reported() {
+    let _processor = one_processor();
     let mut flips = 0;
     let samples = [Sample::new(true), Sample::new(false), Sample::with_checkpoint(true)];
     for (sample, closed) in samples.iter().zip([true, false, true]) {
@@ -414,6 +415,7 @@ fn a_store_of_an_older_version_is_brought_up_to_date() {
 }
 
 fn bring_up_to_date(version: u8) {
+    let _processor = one_processor();
     let sample = Sample::new(true);
     let io = sample.io.snapshot();
     let mut bytes = disk::bytes(&io, &disk::manifest());

@@ -5,8 +5,10 @@ pub mod backend;
 pub mod chains;
 pub mod disk;
 pub mod gate;
+pub mod images;
 pub mod list;
 pub mod model;
+pub mod processor;
 pub mod rng;
 pub mod watch;
 
@@ -17,6 +19,7 @@ use ferric_runtime::sim::Simulation;
 use ferric_runtime::thread;
 use ferric_test_support::{Receive, wait_until};
 pub use ferric_test_support::{TempDir, eventually, first_seed, rounds};
+pub use processor::{OneProcessor, one_processor};
 use proptest::test_runner::{Config as ProptestConfig, FileFailurePersistence};
 
 use ferric_engine::io::Io;
@@ -31,11 +34,14 @@ pub const NOW: u64 = 1_000_000;
 /// then cost no time, and do not depend on the machine. `FERRIC_TEST_THREADS=real` turns this off, to
 /// look for races, and so does a real disk. Tests of races do not call this, nor do those that
 /// open thousands of stores, for which it doubles the cost.
-pub fn simulated() -> Option<Simulation> {
-    let is =
-        |name: &str, values: &[&str]| values.contains(&&*std::env::var(name).unwrap_or_default());
-    let is_simulated = !is("FERRIC_TEST_THREADS", &["real"]) && is("FERRIC_TEST_IO", &["", "sim"]);
-    is_simulated.then(|| Simulation::start(first_seed()))
+pub fn simulated() -> Option<(Simulation, OneProcessor)> {
+    let io = std::env::var("FERRIC_TEST_IO").unwrap_or_default();
+    let is_simulated = !wants_real_threads() && ["", "sim"].contains(&&*io);
+    is_simulated.then(one_processor).map(|processor| (Simulation::start(first_seed()), processor))
+}
+
+fn wants_real_threads() -> bool {
+    std::env::var("FERRIC_TEST_THREADS").is_ok_and(|value| value == "real")
 }
 
 /// Spreads keys over shards.

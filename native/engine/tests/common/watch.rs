@@ -10,8 +10,9 @@ use ferric_runtime::sync::Mutex;
 use ferric_test_support::Receive;
 
 use super::chains::Lists as Model;
+use super::images::OpenedImages;
 use super::list::Lists;
-use super::quiet;
+use super::{one_processor, quiet};
 
 /// Images taken per I/O call; one in `THOROUGH_ONE_IN` is also compacted and reopened. The two are
 /// coprime, because the kinds of images come in a fixed order and each must be covered.
@@ -52,6 +53,8 @@ pub struct CrashChecker {
     /// Bases written, and objects brought into memory, by the workload.
     pub base_rewrites: AtomicU64,
     pub loads: AtomicU64,
+    /// The digests of the images' states.
+    known: OpenedImages<u64>,
     failures: Mutex<Vec<String>>,
 }
 
@@ -73,6 +76,7 @@ impl CrashChecker {
 
     /// Checks crash images of the disk as it is before an I/O call.
     pub fn check_images(&self, io: &SimIo, seed: u64) {
+        let _processor = one_processor();
         let from = self.acked.load(Ordering::SeqCst);
         let images = io.crash_images(seed, IMAGES_PER_CALL);
         let to = self.history.lock().len() - 1;
@@ -89,14 +93,24 @@ impl CrashChecker {
     fn check(&self, image: &SimIo, (from, to): (usize, usize)) -> Result<(), String> {
         let count = self.images.fetch_add(1, Ordering::Relaxed);
         // With another number of shards no checkpoint can be used.
-        let engine = open(image, if count.is_multiple_of(5) { 3 } else { 2 })?;
-        let digest = Model::read(&engine)?.digest();
+        let shards = if count.is_multiple_of(5) { 3 } else { 2 };
+        let digest = match count.is_multiple_of(THOROUGH_ONE_IN) {
+            true => self.read(image, shards, true)?,
+            false => self.known.get_or_open(image, shards, || self.read(image, shards, false))?,
+        };
         let history = self.history.lock()[..=to].to_vec();
         if !history[from..].contains(&digest) {
             let found = history.iter().position(|known| *known == digest);
             return Err(format!("the state is that after {found:?}"));
         }
-        if count.is_multiple_of(THOROUGH_ONE_IN) {
+        Ok(())
+    }
+
+    /// The digest of an image's state.
+    fn read(&self, image: &SimIo, shards: u16, is_thorough: bool) -> Result<u64, String> {
+        let engine = open(image, shards)?;
+        let digest = Model::read(&engine)?.digest();
+        if is_thorough {
             merge(&engine)?;
             self.expect(&engine, digest, "after merging")?;
             engine.close().map_err(|error| error.to_string())?;
@@ -106,7 +120,8 @@ impl CrashChecker {
                 again.close().map_err(|error| error.to_string())?;
             }
         }
-        engine.close().map_err(|error| error.to_string())
+        engine.close().map_err(|error| error.to_string())?;
+        Ok(digest)
     }
 
     /// Closes the workload's engine.

@@ -14,7 +14,7 @@ use crate::common::rng::Rng;
 use crate::common::watch::{
     CrashChecker, SMALL_BUDGET, assert_no_failures, checkpoint, merge, open, with_lists,
 };
-use crate::common::{first_seed, options, quiet, rounds, simulated, wait};
+use crate::common::{first_seed, one_processor, options, quiet, rounds, simulated, wait};
 
 fn settings(io: &SimIo, rng: &mut Rng) -> Options {
     let io = Arc::new(io.clone());
@@ -138,6 +138,7 @@ fn fail_nth_call(seed: u64, n: u64, fault: Fault) -> Result<bool, String> {
 
 #[test]
 fn every_call_fails_in_turn() {
+    let _processor = one_processor();
     for fault in [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault::FailedSync] {
         let one = |n: &u64| {
             let more = fail_nth_call(3, *n, fault);
@@ -178,6 +179,7 @@ fn with_garbage(io: &SimIo, count: u64, changes: usize) -> (Arc<Engine>, Model) 
 
 #[test]
 fn a_change_after_compaction_survives_a_crash_before_the_checkpoint() {
+    let _processor = one_processor();
     let mut failed = 0;
     for n in 1.. {
         let io = SimIo::new();

@@ -13,10 +13,12 @@ use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread;
 use ferric_test_support::{Deadline, Receive};
 
+use crate::common::images::OpenedImages;
 use crate::common::model::{Model, Step, execute, random_step, value};
 use crate::common::rng::Rng;
 use crate::common::{
-    disk, dump, first_seed, get, key, options, put, quiet, rounds, simulated, wait, write,
+    disk, dump, first_seed, get, key, one_processor, options, put, quiet, rounds, simulated, wait,
+    write,
 };
 
 fn open(io: &SimIo) -> Arc<Engine> {
@@ -222,6 +224,7 @@ fn lost_checkpoints_cost_time_only() {
 
 #[test]
 fn a_flipped_bit_of_a_checkpoint_is_noticed() {
+    let _processor = one_processor();
     let sample = Sample::new();
     let files = checkpoints(&sample.io);
     let mut rng = Rng(first_seed());
@@ -241,6 +244,7 @@ fn a_flipped_bit_of_a_checkpoint_is_noticed() {
 
 #[test]
 fn a_flipped_bit_of_the_list_is_reported() {
+    let _processor = one_processor();
     let sample = Sample::new();
     let len = disk::bytes(&sample.io, list()).len();
     for offset in 0..len {
@@ -269,6 +273,7 @@ fn hints(io: &SimIo) -> Vec<(PathBuf, usize, usize)> {
 
 #[test]
 fn corrupt_hints_are_not_used() {
+    let _processor = one_processor();
     let sample = Sample::new();
     let files = checkpoints(&sample.io);
     let without_checkpoints = |io: &SimIo| {
@@ -418,6 +423,7 @@ fn a_store_with_fewer_key_spaces_can_be_opened_if_none_was_logged() {
 /// checkpoint succeeds.
 #[test]
 fn every_call_of_a_checkpoint_fails_in_turn() {
+    let _processor = one_processor();
     let mut fired = 0;
     for fault in [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault::FailedSync] {
         for persistent in [false, true] {
@@ -473,6 +479,7 @@ fn fail_in_checkpoint(fault: Fault, persistent: bool, n: u64) -> bool {
 /// written to, given a checkpoint, and closed.
 #[test]
 fn power_cuts_while_a_checkpoint_is_taken() {
+    let _processor = one_processor();
     let (mut images, mut nested) = (0, 0);
     for seed in first_seed()..first_seed() + rounds(3) {
         let io = SimIo::new();
@@ -492,9 +499,10 @@ fn power_cuts_while_a_checkpoint_is_taken() {
         checkpoint(&engine).expect("the second");
         engine.close().expect("close");
         io.on_call(Box::new(|_, _| {}));
+        let known = OpenedImages::default();
         for (number, image) in kept.lock().drain(..).enumerate() {
             images += 1;
-            nested += second_crash(&image, &model, number.is_multiple_of(7));
+            nested += second_crash(&image, &model, number.is_multiple_of(7), &known);
         }
     }
     println!("{images} images, {nested} of a second crash");
@@ -511,9 +519,12 @@ fn keep_images(io: &SimIo, a_call: usize) -> Arc<Mutex<Vec<SimIo>>> {
 
 /// Opens an image and, if `thorough`, also the crash images of its further use. Returns their
 /// number.
-fn second_crash(image: &SimIo, model: &Model, thorough: bool) -> usize {
+fn second_crash(image: &SimIo, model: &Model, thorough: bool, known: &OpenedImages<u64>) -> usize {
+    let digest_of = |image: &SimIo| {
+        known.get_or_open(image, 0, || Ok(Model::read(&open(image)).digest())).expect("opened")
+    };
     if !thorough {
-        assert!(Model::read(&open(image)) == *model);
+        assert_eq!(digest_of(image), model.digest());
         return 0;
     }
     let kept = keep_images(image, 4);
@@ -528,9 +539,9 @@ fn second_crash(image: &SimIo, model: &Model, thorough: bool) -> usize {
     engine.close().expect("close");
     image.on_call(Box::new(|_, _| {}));
     let kept = std::mem::take(&mut *kept.lock());
+    let permitted = [model.digest(), after.digest()];
     for image in &kept {
-        let found = Model::read(&open(image));
-        assert!(found == *model || found == after, "second crash");
+        assert!(permitted.contains(&digest_of(image)), "second crash");
     }
     kept.len()
 }

@@ -16,10 +16,12 @@ use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread;
 use ferric_test_support::Receive;
 
+use crate::common::images::OpenedImages;
 use crate::common::model::{Model, Step, execute, execute_at, random_step, value};
 use crate::common::rng::Rng;
 use crate::common::{
-    NOW, eventually, first_seed, get, key, put, quiet, rounds, simulated, wait, write,
+    NOW, eventually, first_seed, get, key, one_processor, put, quiet, rounds, simulated, wait,
+    write,
 };
 
 fn options_on(io: &SimIo) -> Options {
@@ -274,6 +276,17 @@ struct Work {
 struct History {
     digests: Mutex<Vec<u64>>,
     acked: AtomicUsize,
+    known: OpenedImages<Found>,
+}
+
+/// The digest of a store's state, and how its index was recovered.
+type Found = (u64, &'static str);
+
+fn read_state(io: &SimIo) -> Result<Found, String> {
+    let engine = Engine::open(options_on(io)).map_err(|error| format!("open: {error}"))?;
+    let found = (Model::read(&engine).digest(), engine.stats().recovery);
+    engine.close().map_err(|error| error.to_string())?;
+    Ok(found)
 }
 
 impl History {
@@ -287,10 +300,15 @@ impl History {
 
     /// Checks that the store on `io` has one of the permitted states.
     fn check(&self, io: &SimIo, acked: usize) -> Result<(), String> {
-        let engine = Engine::open(options_on(io)).map_err(|error| format!("open: {error}"))?;
-        let digest = Model::read(&engine).digest();
-        let from = engine.stats().recovery;
-        engine.close().map_err(|error| error.to_string())?;
+        self.expect(read_state(io)?, acked)
+    }
+
+    /// [`History::check`] for a disk without faults, which is not used afterwards.
+    fn check_image(&self, image: &SimIo, acked: usize) -> Result<(), String> {
+        self.expect(self.known.get_or_open(image, 0, || read_state(image))?, acked)
+    }
+
+    fn expect(&self, (digest, from): Found, acked: usize) -> Result<(), String> {
         let digests = self.digests.lock();
         if digests[acked..].contains(&digest) {
             return Ok(());
@@ -331,6 +349,7 @@ fn acknowledged_writes_survive_a_crash_during_compaction() {
         let (watch, errors, counter) =
             (Arc::clone(&history), Arc::clone(&failures), Arc::clone(&count));
         io.on_call(Box::new(move |io, number| {
+            let _processor = one_processor();
             let acked = watch.acked.load(Ordering::SeqCst);
             for (at, image) in io.crash_images(seed << 32 | number, 4).iter().enumerate() {
                 if number.is_multiple_of(2) {
@@ -339,7 +358,7 @@ fn acknowledged_writes_survive_a_crash_during_compaction() {
                         .for_each(|path| image.remove(path).expect("remove"));
                 }
                 counter.fetch_add(1, Ordering::Relaxed);
-                if let Err(reason) = watch.check(image, acked) {
+                if let Err(reason) = watch.check_image(image, acked) {
                     errors.lock().push(format!("seed {seed}, call {number}, image {at}: {reason}"));
                 }
             }
@@ -372,6 +391,7 @@ fn acknowledged_writes_survive_a_crash_during_compaction() {
 /// the log if the call is the log's. Nothing is lost, even if the power then fails.
 #[test]
 fn every_call_of_a_compaction_fails_in_turn() {
+    let _processor = one_processor();
     for (fault, persistent) in
         [(Fault::Eio, false), (Fault::Eio, true), (Fault::Enospc, true), (Fault::FailedSync, false)]
     {
@@ -406,7 +426,7 @@ fn every_call_of_a_compaction_fails_in_turn() {
             assert!(outcome.is_ok() || io.faults_fired() > fired, "{what}: {outcome:?}");
             assert_eq!(Model::read(&engine).digest(), model.digest(), "{what}");
             for image in io.crash_images(n, 6) {
-                history.check(&image, history.acked.load(Ordering::SeqCst)).expect(&what);
+                history.check_image(&image, history.acked.load(Ordering::SeqCst)).expect(&what);
             }
             io.fail_from(u64::MAX, fault);
             // Failed queries do not stop the log, and a second attempt succeeds.

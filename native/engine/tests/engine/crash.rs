@@ -14,9 +14,10 @@ use ferric_engine::{Durability, Engine, Options};
 use ferric_runtime::sync::Mutex;
 use ferric_test_support::Receive;
 
+use crate::common::images::OpenedImages;
 use crate::common::model::{Model, execute, random_step};
 use crate::common::rng::Rng;
-use crate::common::{first_seed, options, quiet, rounds, wait};
+use crate::common::{first_seed, one_processor, options, quiet, rounds, wait};
 
 /// Images taken per I/O call; one in `THOROUGH_ONE_IN` is examined thoroughly. The two are coprime,
 /// because the kinds of images come in a fixed order and each must be covered. Nearly all of the
@@ -40,12 +41,41 @@ struct CrashChecker {
     /// Images that were opened, and how many of them from a checkpoint.
     opened: AtomicU64,
     by_checkpoint: AtomicU64,
+    known: OpenedImages<Found>,
     failures: Mutex<Vec<String>>,
+}
+
+/// The outcome of a recovery.
+#[derive(Clone, Copy)]
+struct Found {
+    digest: u64,
+    is_by_checkpoint: bool,
+}
+
+impl Found {
+    fn of(engine: &Engine) -> Found {
+        let is_by_checkpoint = engine.stats().recovery.ends_with("checkpoint");
+        Found { digest: Model::read(engine).digest(), is_by_checkpoint }
+    }
+}
+
+fn reopen(image: &SimIo, shards: u16) -> Result<Arc<Engine>, String> {
+    let options = Options { shards, ..quiet(Arc::new(image.clone())) };
+    Engine::open(options).map_err(|error| format!("open: {error}"))
+}
+
+/// Opens, reads and closes a store.
+fn read(image: &SimIo, shards: u16) -> Result<Found, String> {
+    let engine = reopen(image, shards)?;
+    let found = Found::of(&engine);
+    engine.close().map_err(|error| error.to_string())?;
+    Ok(found)
 }
 
 impl CrashChecker {
     /// Checks crash images of the disk as it is before an I/O call.
     fn check_images(&self, io: &SimIo, seed: u64, steps: Range) {
+        let _processor = one_processor();
         let images = io.crash_images(seed, IMAGES_PER_CALL);
         let steps = Range { to: self.issued.load(Ordering::SeqCst), ..steps };
         for (number, image) in images.iter().enumerate() {
@@ -63,27 +93,28 @@ impl CrashChecker {
 
     /// The image opens, and shows the state after `steps` steps.
     fn check(&self, image: &SimIo, steps: Range) -> Result<(), String> {
-        let engine = self.reopen(image)?;
-        let found = self.expect_prefix(&engine, steps);
-        engine.close().map_err(|error| error.to_string())?;
-        found
+        self.expect_prefix(self.digest_of(image)?, steps)
     }
 
-    fn reopen(&self, image: &SimIo) -> Result<Arc<Engine>, String> {
-        let mut options = quiet(Arc::new(image.clone()));
-        options.shards = self.shards.load(Ordering::SeqCst);
-        if self.opened.fetch_add(1, Ordering::Relaxed).is_multiple_of(5) {
-            options.shards += 1;
-        }
-        let engine = Engine::open(options).map_err(|error| format!("open: {error}"))?;
-        if engine.stats().recovery.ends_with("checkpoint") {
-            self.by_checkpoint.fetch_add(1, Ordering::Relaxed);
-        }
-        Ok(engine)
+    /// The digest of an image's state.
+    fn digest_of(&self, image: &SimIo) -> Result<u64, String> {
+        let shards = self.next_shards();
+        let found = self.known.get_or_open(image, shards, || read(image, shards))?;
+        Ok(self.count(found))
     }
 
-    fn expect_prefix(&self, engine: &Engine, steps: Range) -> Result<(), String> {
-        let digest = Model::read(engine).digest();
+    fn next_shards(&self) -> u16 {
+        let is_other = self.opened.fetch_add(1, Ordering::Relaxed).is_multiple_of(5);
+        self.shards.load(Ordering::SeqCst) + u16::from(is_other)
+    }
+
+    /// Counts how an image was recovered, and returns its digest.
+    fn count(&self, found: Found) -> u64 {
+        self.by_checkpoint.fetch_add(u64::from(found.is_by_checkpoint), Ordering::Relaxed);
+        found.digest
+    }
+
+    fn expect_prefix(&self, digest: u64, steps: Range) -> Result<(), String> {
         let history = self.history.lock();
         if history[steps.from..=steps.to].contains(&digest) {
             return Ok(());
@@ -102,8 +133,8 @@ impl CrashChecker {
             let acked = known.load(Ordering::SeqCst);
             push.lock().extend(images.into_iter().map(|image| (acked, image)));
         }));
-        let engine = self.reopen(image)?;
-        self.expect_prefix(&engine, steps)?;
+        let engine = reopen(image, self.next_shards())?;
+        self.expect_prefix(self.count(Found::of(&engine)), steps)?;
         let mut model = Model::read(&engine);
         let mut digests = vec![model.digest()];
         let mut rng = Rng(seed);
@@ -122,10 +153,10 @@ impl CrashChecker {
         let last = digests.len() - 1;
         let after = std::mem::take(&mut *nested.lock());
         self.nested_images.fetch_add(after.len() as u64, Ordering::Relaxed);
-        for (acked, image) in after.into_iter().chain([(last, image.clone())]) {
-            let engine = self.reopen(&image).map_err(|reason| format!("second crash: {reason}"))?;
-            let digest = Model::read(&engine).digest();
-            engine.close().map_err(|error| error.to_string())?;
+        let crashed = after.iter().map(|(acked, image)| (*acked, self.digest_of(image)));
+        let closed = || (last, read(image, self.next_shards()).map(|found| self.count(found)));
+        for (acked, digest) in crashed.chain(std::iter::once_with(closed)) {
+            let digest = digest.map_err(|reason| format!("second crash: {reason}"))?;
             if !digests[acked..].contains(&digest) {
                 let found = digests.iter().position(|known| *known == digest);
                 return Err(format!("second crash: {acked} acknowledged, {found:?} found"));

@@ -23,8 +23,8 @@ use crate::common::model::value;
 use crate::common::rng::Rng;
 use crate::common::watch::with_lists;
 use crate::common::{
-    NOW, eventually, first_seed, key, options, put, quiet, rounds, run, scan, simulated, wait,
-    wait_for_space,
+    NOW, eventually, first_seed, key, one_processor, options, put, quiet, rounds, run, scan,
+    simulated, wait, wait_for_space,
 };
 
 const SEGMENT: u64 = 128 << 10;
@@ -498,6 +498,7 @@ fn hints_that_are_due_when_the_disk_fills_leave_the_reserve() {
 /// In some orders of the threads, compaction gave the segments the hints that had no space.
 #[test]
 fn compacting_segments_without_hints_leaves_the_reserve() {
+    let _processor = one_processor();
     (1..=5).for_each(|seed| sim::run(seed, fill_the_disk_while_hints_are_due));
 }
 

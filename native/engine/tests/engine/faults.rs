@@ -7,9 +7,10 @@ use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::{CloseError, Engine, OpenError, WriteError};
 use ferric_test_support::{Receive, wait_until};
 
+use crate::common::images::OpenedImages;
 use crate::common::model::{Model, SPACES, Step, execute, execute_at, random_step, value};
 use crate::common::rng::Rng;
-use crate::common::{NOW, first_seed, get, put, quiet, rounds, simulated, wait};
+use crate::common::{NOW, first_seed, get, one_processor, put, quiet, rounds, simulated, wait};
 
 const FAULTS: [Fault; 4] = [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault::FailedSync];
 /// More calls than any workload here makes.
@@ -24,6 +25,14 @@ fn is_refusal(error: &OpenError) -> bool {
     }
 }
 
+/// Opens and closes the store on `io`, and returns the digest of its state.
+fn read_digest(io: &SimIo) -> Result<u64, String> {
+    let engine = Engine::open(quiet(Arc::new(io.clone()))).map_err(|error| error.to_string())?;
+    let digest = Model::read(&engine).digest();
+    engine.close().map_err(|error| error.to_string())?;
+    Ok(digest)
+}
+
 /// A workload up to its first failure.
 struct Run {
     io: SimIo,
@@ -33,11 +42,19 @@ struct Run {
     acked: usize,
     /// Whether anything has failed.
     failed: bool,
+    /// The digests of crash images, shared with forks.
+    known: Arc<OpenedImages<u64>>,
 }
 
 impl Run {
     fn new(io: SimIo) -> Run {
-        Run { io, states: vec![Model::default()], acked: 0, failed: false }
+        Run { io, states: vec![Model::default()], acked: 0, failed: false, known: Arc::default() }
+    }
+
+    /// An independent run that continues from here.
+    fn fork(&self) -> Run {
+        let (states, known) = (self.states.clone(), Arc::clone(&self.known));
+        Run { io: self.io.fork(), states, known, ..*self }
     }
 
     fn last(&self) -> &Model {
@@ -105,34 +122,32 @@ impl Run {
         assert!(lsn == 0 || !wait(engine, lsn), "what is not durable is not acknowledged");
     }
 
-    /// Checks that the store on `io` has one of the permitted states.
-    fn check_disk(&self, io: &SimIo, what: &str) -> Result<Model, String> {
-        let engine = Engine::open(quiet(Arc::new(io.clone())))
-            .map_err(|error| format!("{what}: {error}"))?;
-        let model = Model::read(&engine);
-        engine.close().map_err(|error| format!("{what}: {error}"))?;
-        if self.states[self.acked..].contains(&model) {
-            return Ok(model);
-        }
-        let found = self.states.iter().position(|state| *state == model);
-        Err(format!("{what}: {} acknowledged, found the state after {found:?}", self.acked))
+    /// The permitted state that has this digest.
+    fn permitted(&self, digest: u64) -> Result<&Model, String> {
+        self.states[self.acked..].iter().find(|state| state.digest() == digest).ok_or_else(|| {
+            let found = self.states.iter().position(|state| state.digest() == digest);
+            format!("{} acknowledged, found the state after {found:?}", self.acked)
+        })
     }
 
     /// Checks that acknowledged steps survive every kind of power cut now.
     fn check_power_cuts(&self, seed: u64, what: &str) -> Result<(), String> {
-        let images = self.io.crash_images(seed, 8);
-        images.iter().try_for_each(|image| self.check_disk(image, what).map(drop))
+        self.io.crash_images(seed, 8).iter().try_for_each(|image| {
+            let digest = self.known.get_or_open(image, 0, || read_digest(image));
+            let state = digest.and_then(|digest| self.permitted(digest));
+            state.map(drop).map_err(|error| format!("{what}: {error}"))
+        })
     }
 
     /// Restarts the process on a working disk, without a power cut, so the page cache may show data
     /// that is not on disk. Then it writes, and the power fails.
     fn check_restart(&mut self, seed: u64, steps: &[Step]) -> Result<(), String> {
         self.io.fail_from(NEVER, Fault::Eio);
-        let model = match self.check_disk(&self.io, "restart") {
-            Ok(model) => model,
+        let model = match read_digest(&self.io).and_then(|digest| self.permitted(digest)) {
+            Ok(model) => model.clone(),
             // A directory whose sync has failed cannot be synced again; then there is no store.
-            Err(reason) if reason.contains("restart: sync directory") => return Ok(()),
-            Err(reason) => return Err(reason),
+            Err(reason) if reason.starts_with("sync directory") => return Ok(()),
+            Err(reason) => return Err(format!("restart: {reason}")),
         };
         (self.states, self.acked, self.failed) = (vec![model], 0, false);
         self.go(steps);
@@ -162,19 +177,21 @@ fn workload(seed: u64) -> Vec<Step> {
 }
 
 /// Lets call `n` of the workload fail, and perhaps all later ones; false if there is no such call.
-fn fail_nth_call(seed: u64, n: u64, fault: Fault, persistent: bool) -> Result<bool, String> {
-    let (before, steps, after) = (workload(seed), workload(seed + 1_000), workload(seed + 2_000));
-    let mut run = Run::new(SimIo::new());
-    // The fault hits a store that has been used and is opened again.
-    run.go(&before[..6]);
-    assert!(!run.failed);
+fn fail_nth_call(
+    mut run: Run,
+    [steps, after]: &[Vec<Step>; 2],
+    seed: u64,
+    n: u64,
+    fault: Fault,
+    persistent: bool,
+) -> Result<bool, String> {
     let call = run.io.calls() + n;
     if persistent {
         run.io.fail_from(call, fault)
     } else {
         run.io.fail_at(call, fault)
     }
-    run.go(&steps);
+    run.go(steps);
     if run.io.calls() < call {
         return Ok(false);
     }
@@ -187,10 +204,16 @@ fn fail_nth_call(seed: u64, n: u64, fault: Fault, persistent: bool) -> Result<bo
 }
 
 fn fail_each_call(persistent: bool) {
+    let _processor = one_processor();
     for seed in first_seed()..first_seed() + rounds(1) {
+        // The fault hits a store that has been used and is opened again.
+        let mut used = Run::new(SimIo::new());
+        used.go(&workload(seed)[..6]);
+        assert!(!used.failed);
+        let workloads = [workload(seed + 1_000), workload(seed + 2_000)];
         for fault in FAULTS {
             let one = |n| {
-                let more = fail_nth_call(seed, n, fault, persistent);
+                let more = fail_nth_call(used.fork(), &workloads, seed, n, fault, persistent);
                 more.unwrap_or_else(|e| panic!("seed {seed}, {fault:?} at {n}: {e}"))
             };
             assert!((1..).take_while(|&n| one(n)).count() > 0, "no call has failed");
@@ -218,6 +241,7 @@ fn populated() -> (SimIo, Model) {
 
 #[test]
 fn opening_fails_cleanly_at_every_call() {
+    let _processor = one_processor();
     for fresh in [true, false] {
         let (disk, model) = populated();
         for fault in [Fault::Eio, Fault::Enospc, Fault::ShortWrite, Fault::FailedSync] {

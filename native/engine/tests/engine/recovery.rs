@@ -9,7 +9,7 @@ use ferric_engine::{Clock, Engine, OpenError};
 use ferric_runtime::sync::Mutex;
 
 use crate::common::model::value;
-use crate::common::{NOW, disk, dump, get, put, quiet, simulated, wait, write};
+use crate::common::{NOW, disk, dump, get, one_processor, put, quiet, simulated, wait, write};
 
 fn open(io: &SimIo) -> Arc<Engine> {
     Engine::open(quiet(Arc::new(io.clone()))).expect("open")
@@ -33,6 +33,7 @@ fn write_pair(engine: &Engine, first: &[u8], len: usize, b: &[u8]) {
 /// A torn frame that recovery has discarded must not come back when its missing bytes are written
 /// as part of another frame that is also torn. Nor may its remains complete that other frame.
 fn tear_twice(len: usize, second_b: &[u8]) {
+    let _processor = one_processor();
     let io = SimIo::new();
     let engine = open(&io);
     let lsn = put(&engine, b"k", b"1").expect("put");

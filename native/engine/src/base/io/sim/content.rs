@@ -13,7 +13,7 @@ type Page = [u8; PAGE as usize];
 const ZERO_PAGE: Page = [0; PAGE as usize];
 
 /// A file's length and bytes. A clone costs nothing until one of the two is written to.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Content {
     len: u64,
     /// Pages that are not all zero, by number. Missing pages and bytes past `len` are zero.

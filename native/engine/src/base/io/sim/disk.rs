@@ -1,6 +1,7 @@
 //! The state of a simulated disk, and what each call does to it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{Hash, Hasher};
 use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
@@ -14,6 +15,7 @@ use super::names::{InodeId, NameMap, Names};
 const DEFAULT_CAPACITY: u64 = 1 << 40;
 
 /// Names, files, locks, and the numbering of calls.
+#[derive(Clone)]
 pub(super) struct Disk {
     pub(super) names: Names,
     pub(super) inodes: BTreeMap<InodeId, Inode>,
@@ -52,6 +54,12 @@ impl Disk {
         let names = self.names.current().clone();
         let contents = names.values().map(|id| (*id, self.inode(*id).current().clone())).collect();
         Self::new(self.names.dirs().clone(), names, contents)
+    }
+
+    /// Feeds `hasher` with everything that reads see.
+    pub(super) fn hash_visible(&self, hasher: &mut impl Hasher) {
+        (self.names.dirs(), self.names.current()).hash(hasher);
+        self.names.current().values().for_each(|id| self.inode(*id).current().hash(hasher));
     }
 
     /// The file with this number, which a name or an open handle keeps alive.

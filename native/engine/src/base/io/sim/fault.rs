@@ -50,7 +50,7 @@ impl Fault {
 }
 
 /// The faults to come, by call number.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Faults {
     at: BTreeMap<u64, Fault>,
     from: Option<(u64, Fault)>,

@@ -82,7 +82,7 @@ pub(super) struct FileOp {
 }
 
 /// A file, whatever its names.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Inode {
     current: Content,
     durable: Content,

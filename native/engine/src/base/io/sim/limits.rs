@@ -9,7 +9,7 @@ use super::names::InodeId;
 const BLOCK: u64 = 4096;
 
 /// Limits that hold until they are changed, and blocks that cannot be read.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Limits {
     /// The user's quota in bytes. The reported free space ignores it.
     pub(super) quota: Option<u64>,

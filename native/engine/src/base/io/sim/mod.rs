@@ -7,6 +7,7 @@
 //! directories, and directories that vanish.
 
 use std::cell::Cell;
+use std::hash::Hash;
 use std::io::Result;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ferric_runtime::sim;
 use ferric_runtime::sync::{Mutex, ReentrantMutex};
+use xxhash_rust::xxh3::Xxh3;
 
 use super::batch::ImmediateReader;
 use super::{BatchReader, File, FileIdentity, Io, LockGuard, OpenMode, Volume};
@@ -182,6 +184,24 @@ impl SimIo {
     pub fn snapshot(&self) -> SimIo {
         let disk = self.0.disk.lock().snapshot();
         Self::of(disk, self.0.identity)
+    }
+
+    /// An independent copy with the same unsynced changes, limits, faults and count of calls, but
+    /// no hook. Files and locks that are open now stay so in the copy.
+    #[must_use]
+    pub fn fork(&self) -> SimIo {
+        let disk = self.0.disk.lock().clone();
+        Self::of(disk, self.0.identity)
+    }
+
+    /// A hash of the names, bytes and identities of all files. Freshly powered-on disks with the
+    /// same fingerprint behave alike.
+    #[must_use]
+    pub fn fingerprint(&self) -> u128 {
+        let mut hasher = Xxh3::new();
+        (self.0.identity.birth_ns, self.0.identity.device).hash(&mut hasher);
+        self.0.disk.lock().hash_visible(&mut hasher);
+        hasher.digest128()
     }
 
     /// [`SimIo::snapshot`] as another device, whose files keep their inodes and birth times.

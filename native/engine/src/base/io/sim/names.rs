@@ -40,7 +40,7 @@ impl NameOp {
 
 /// Directories and the names in them. A directory itself is durable as soon as it is made; its
 /// changes reach the disk in the order in which they were made, as with a journal.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Names {
     dirs: BTreeSet<PathBuf>,
     current: NameMap,

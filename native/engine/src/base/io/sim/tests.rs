@@ -469,3 +469,21 @@ fn batch_reads_see_faults_and_corruption() {
     assert!(outcomes[1].is_err());
     assert_eq!(outcomes[2], Ok(bytes));
 }
+
+#[test]
+fn a_fork_keeps_unsynced_writes_and_a_fingerprint_shows_each_change() {
+    let (io, path) = (SimIo::new(), Path::new("/file"));
+    let file = io.open(path, OpenMode::Create).unwrap();
+    io.sync_dir(Path::new("/")).unwrap();
+    file.write_all_at(&[1; 5000], 0).unwrap();
+    let fork = io.fork();
+    let images = fork.crash_images(1, 2);
+    assert_ne!(images[0].fingerprint(), io.fingerprint());
+    assert_eq!(images[1].fingerprint(), io.fingerprint());
+    fork.corrupt(path, 4999, 1).unwrap();
+    assert_ne!(fork.fingerprint(), io.fingerprint());
+    fork.corrupt(path, 4999, 1).unwrap();
+    assert_eq!(fork.fingerprint(), io.fingerprint());
+    fork.rename(path, Path::new("/other")).unwrap();
+    assert_ne!(fork.fingerprint(), io.fingerprint());
+}
