@@ -157,6 +157,9 @@ mod tests {
         assert_eq!(next_step(&b, &[&a, &c]), Step::Create);
         let other = Hello { seed: 2, ..c.clone() };
         assert!(reason(&b, &[&a, &other]).starts_with("b and c hold different data"));
+        // The store has the newest format.
+        let second = Hello { version: 2, ..a.clone() };
+        assert!(reason(&b, &[&second, &c]).starts_with("upgrade a"));
         let old = Hello { version: 1, ..a };
         assert!(reason(&b, &[&old, &c]).starts_with("upgrade a"));
         let created = Hello { cluster: 7, members: vec![3, 5, 9], ..old };

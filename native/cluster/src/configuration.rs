@@ -7,14 +7,17 @@
 
 use ferric_consensus::member::Member;
 use ferric_consensus::{Change, FrameId, Members};
+use ferric_engine::Format;
 use ferric_engine::replica::Identity;
 
 use crate::codec::{Reader, Writer};
 
 /// The cluster version of release 1eb4713, whose members are fixed.
 pub const FIRST_VERSION: u32 = 1;
-/// The highest cluster version that this build supports.
-pub const VERSION: u32 = 2;
+/// The cluster version of release 8adf7f8a, which has added membership changes and disk format 5.
+pub const SECOND_VERSION: u32 = 2;
+/// The highest cluster version that this build supports. It has added disk format 6.
+pub const VERSION: u32 = 3;
 /// The maximum size of a cluster, including learners.
 pub const MAX_NODES: usize = 15;
 /// The longest name or address of a node, in bytes.
@@ -22,6 +25,15 @@ pub const MAX_NAME: usize = 300;
 /// Applied changes are forgotten beyond these limits. A node that lacks them gets a snapshot.
 const MAX_RETAINED_CHANGES: usize = 32;
 const MAX_RETAINED_BYTES: usize = 48 << 10;
+
+/// The disk format that a cluster of this version writes.
+pub(crate) fn format_of(version: u32) -> Format {
+    match version {
+        ..SECOND_VERSION => Format::V4,
+        SECOND_VERSION => Format::V5,
+        _ => Format::V6,
+    }
+}
 
 /// A member's name and address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,6 +125,13 @@ impl Membership {
         });
         out.number(self.seed).number(self.is_seeding.into());
         out.finish()
+    }
+
+    /// The highest cluster version of the roster and the changes. A change that this node has not
+    /// applied may be committed, and followed by frames of that version's format.
+    pub(crate) fn highest_version(&self) -> u32 {
+        let rosters = self.changes.iter().filter_map(|(_, change)| Roster::of(change));
+        rosters.map(|roster| roster.version).fold(self.roster.version, u32::max)
     }
 
     pub(crate) fn change_at(&self, frame: FrameId) -> Option<&Change> {

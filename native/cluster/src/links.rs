@@ -215,7 +215,7 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
         // Addresses are reassigned, and names are cached.
         Err(refused(&format!("that address belongs to {}", hello.name)))
     } else if hello.cluster == own.cluster || purpose.admits(hello.cluster) {
-        Ok(handshake.finish())
+        shared.check_version(&hello, purpose).map(|()| handshake.finish())
     } else if hello.cluster == 0 || own.cluster == 0 {
         Err(Error::new(ErrorKind::NotConnected, "it has not joined this cluster"))
     } else {

@@ -88,10 +88,12 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     let mut stream = handshake.finish();
     let is_member = own.cluster != 0 && hello.cluster == own.cluster;
     let (name, key) = (hello.name.clone(), (hello.node, purpose));
+    let supported = node.check_version(&hello, purpose);
     node.notify(Event::HandshakeDone(Box::new(hello)));
     if !is_member && !purpose.admits(own.cluster) {
         return Ok(());
     }
+    supported?;
     if purpose == Purpose::Request {
         return request::serve(&mut stream, &node);
     }

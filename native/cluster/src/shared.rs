@@ -6,17 +6,17 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
-use ferric_engine::Engine;
 use ferric_engine::history::Timeline;
 use ferric_engine::io::Io;
 use ferric_engine::replica::{FrameInfo, Replication};
+use ferric_engine::{Engine, Format};
 use parking_lot::{Mutex, RwLock};
 use sha2::{Digest, Sha256};
 
 use crate::backlog::Backlog;
 use crate::event::Event;
-use crate::handshake::Plaintext;
-use crate::hello::Purpose;
+use crate::handshake::{Plaintext, refused};
+use crate::hello::{Hello, Purpose};
 use crate::machine::PublishedState;
 use crate::resolver::Resolver;
 use crate::snapshot::Snapshots;
@@ -73,6 +73,18 @@ impl Shared {
         if self.is_finalized() { Plaintext::Refused } else { Plaintext::Allowed }
     }
 
+    /// Refuses a member that was rolled back too late. Release 8adf7f8a ignores the flag of format
+    /// 6, so it would store such frames and then misread them. Requests carry no frames.
+    pub(crate) fn check_version(&self, hello: &Hello, purpose: Purpose) -> std::io::Result<()> {
+        if purpose != Purpose::Request && self.is_outdated(hello.version) {
+            return Err(refused(&format!(
+                "{} runs an older version, but the cluster is finalized; upgrade that node",
+                hello.name
+            )));
+        }
+        Ok(())
+    }
+
     /// Passes an event to the state machine.
     pub(crate) fn notify(&self, event: Event) {
         self.send(Input::Event(event));
@@ -101,8 +113,8 @@ impl Replication for Shared {
         self.notify(Event::Written(number, term));
     }
 
-    fn is_finalized(&self) -> bool {
-        self.published.is_finalized()
+    fn format(&self) -> Format {
+        self.published.format()
     }
 
     fn timeline(&self) -> Timeline {

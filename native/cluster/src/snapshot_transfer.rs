@@ -7,7 +7,7 @@ use std::time::Duration;
 use ferric_consensus::{Disk, FrameId};
 use ferric_engine::Engine;
 
-use crate::configuration::VERSION;
+use crate::configuration::SECOND_VERSION;
 use crate::event::{Event, Snapshot};
 use crate::hello::Purpose;
 use crate::links::connect;
@@ -31,7 +31,7 @@ pub(crate) fn send(
     let (snapshots, name) = (&shared.snapshots, &peer.name);
     let progress = &mut |done, total| shared.snapshot_progress(name, done, total);
     let sent = snapshots.sending(name, || {
-        let purpose = if version < VERSION { Purpose::Copy } else { Purpose::Snapshot };
+        let purpose = if version < SECOND_VERSION { Purpose::Copy } else { Purpose::Snapshot };
         let stream = &mut connect(shared, peer, purpose)?;
         let _cancellable = snapshots.make_cancellable(stream)?;
         if purpose == Purpose::Copy {

@@ -405,13 +405,13 @@ fn a_version_from_the_future_is_refused_by_name() {
             other => panic!("{:?}", other.err()),
         }
     };
-    assert!(reason(&disk::manifest(), 12, 12..48).contains("version 6"));
+    assert!(reason(&disk::manifest(), 12, 12..48).contains("version 7"));
     assert!(reason(&disk::segments(&sample.io)[1], 12, 12..64).contains("version 2"));
 }
 
 #[test]
 fn a_store_of_an_older_version_is_brought_up_to_date() {
-    (1..=2).for_each(bring_up_to_date);
+    [1, 2, 5].into_iter().for_each(bring_up_to_date);
 }
 
 fn bring_up_to_date(version: u8) {

@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 use ferric_engine::history::{LogPosition, PinOptions, TIMELINE_FILE};
 use ferric_engine::io::OpenMode;
 use ferric_engine::origin::Marker;
-use ferric_engine::{Clock, Engine, Options, SystemClock};
+use ferric_engine::{Clock, Engine, Format, Options, SystemClock};
 
 pub use ownership::Coordinator;
 pub use requests::Done;
@@ -121,7 +121,7 @@ impl Archiver {
     pub fn prepare(&self, options: &mut Options) {
         let max_bytes = self.shared.settings.max_backlog;
         options.replayable = true;
-        let is_archived = options.replication.as_ref().is_none_or(|it| it.is_finalized());
+        let is_archived = options.replication.as_ref().is_none_or(|it| it.format() >= Format::V5);
         options.has_write_ceiling = self.shared.settings.refuses_writes && is_archived;
         // A node that has received a snapshot does not know yet what the archive lacks.
         options.pins.push(PinOptions { name: PIN, max_bytes, initial: Some(0) });

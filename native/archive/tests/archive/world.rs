@@ -15,7 +15,9 @@ use ferric_engine::io::Io;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::origin::{ARCHIVE_MARKER, Marker};
 use ferric_engine::replica::{FrameInfo, Identity, Replication};
-use ferric_engine::{Clock, Engine, ManualClock, Meta, Observer, Options, ReadError, WriteError};
+use ferric_engine::{
+    Clock, Engine, Format, ManualClock, Meta, Observer, Options, ReadError, WriteError,
+};
 use ferric_test_support::{Deadline, Receive, wait_for};
 use parking_lot::Mutex;
 
@@ -27,9 +29,14 @@ const KEYS: u8 = 12;
 /// Each key's value, as the byte that fills it and its length.
 pub type State = BTreeMap<u8, (u8, usize)>;
 
-/// Collects a leader's frames, and counts forced recoveries.
-#[derive(Default)]
-pub struct Sealed(Mutex<Vec<FrameInfo>>, AtomicU64);
+/// Collects a leader's frames, counts forced recoveries, and holds the cluster's format.
+pub struct Sealed(Mutex<Vec<FrameInfo>>, AtomicU64, Mutex<Format>);
+
+impl Sealed {
+    fn new(format: Format) -> Arc<Sealed> {
+        Arc::new(Sealed(Mutex::default(), AtomicU64::new(0), Mutex::new(format)))
+    }
+}
 
 impl Replication for Sealed {
     fn sealed(&self, frame: FrameInfo) {
@@ -38,8 +45,8 @@ impl Replication for Sealed {
 
     fn written(&self, _: u64, _: u32) {}
 
-    fn is_finalized(&self) -> bool {
-        true
+    fn format(&self) -> Format {
+        *self.2.lock()
     }
 
     fn timeline(&self) -> Timeline {
@@ -188,11 +195,20 @@ impl World {
     }
 
     pub fn into_cluster(self) -> World {
-        let mut world = World { sealed: Some(Arc::default()), ..self };
+        self.into_cluster_of_format(Format::NEWEST)
+    }
+
+    pub fn into_cluster_of_format(self, format: Format) -> World {
+        let mut world = World { sealed: Some(Sealed::new(format)), ..self };
         (0..3).for_each(|_| world.add(SimIo::new(), BTreeMap::new()));
         world.servers[0].engine.lead(2).expect("it leads");
         world.commit();
         world
+    }
+
+    /// Lets the cluster write the newest format.
+    pub fn finalize(&self) {
+        *self.sealed.as_ref().expect("a cluster").2.lock() = Format::NEWEST;
     }
 
     pub fn is_cluster(&self) -> bool {
@@ -295,7 +311,7 @@ impl World {
     /// Starts a second cluster on copies of this one's disks.
     pub fn copy_of_cluster(&self) -> World {
         let (bucket, clock) = (Arc::clone(&self.bucket), Arc::clone(&self.clock));
-        let (settings, sealed) = (self.settings.clone(), Some(Arc::default()));
+        let (settings, sealed) = (self.settings.clone(), Some(Sealed::new(Format::NEWEST)));
         let mut copy = World { bucket, clock, settings, sealed, ..World::without_servers(0) };
         for server in &self.servers {
             copy.add(server.io.copy_of_files(), server.states.clone());

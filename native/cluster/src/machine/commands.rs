@@ -35,7 +35,7 @@ impl<E: Environment> Machine<E> {
             _ if self.leading().is_none() => return not_yet("this node is not the leader"),
             Command::Transfer(name) => return self.transfer(name.as_deref()),
             _ if self.is_changing() => return not_yet("another membership change is in progress"),
-            Command::Finalize | Command::CheckFinalize if self.published.is_finalized() => {
+            Command::Finalize | Command::CheckFinalize if self.version() >= VERSION => {
                 return Ok(());
             }
             Command::CheckFinalize => return self.plan_finalizing().map(drop),
@@ -56,7 +56,8 @@ impl<E: Environment> Machine<E> {
         if nodes.len() > MAX_NODES + 1 {
             return invalid(format!("a cluster has at most {MAX_NODES} nodes"));
         }
-        let context = Roster { version: VERSION, nodes }.encode();
+        let version = if command == Command::Finalize { VERSION } else { self.version() };
+        let context = Roster { version, nodes }.encode();
         let change = Change::Begin { voters, learners, removed, context };
         if let Some(Err(reason)) = self.leading().map(|open| open.set.can_change(&change)) {
             return not_yet(reason.to_string());
@@ -84,7 +85,7 @@ impl<E: Environment> Machine<E> {
         let empty = "stop it, and start it with an empty data directory";
         match hello.cluster {
             0 if !known.is_blank(now) => not_yet(format!("{name} has not been reached")),
-            0 if hello.version < VERSION => invalid(format!("{name} runs an older version")),
+            0 if hello.version < self.version() => invalid(format!("{name} runs an older version")),
             0 if hello.seed != 0 => invalid(format!("{name} holds other data; {empty}")),
             0 if member.members.contains(hello.node) => {
                 invalid(format!("{name} is already joining the cluster"))
@@ -144,24 +145,40 @@ impl<E: Environment> Machine<E> {
         Ok(Plan { removed, ..Plan::default() })
     }
 
-    /// Gives the fixed members of an older cluster their names.
+    /// A change that keeps the members, and only carries the new cluster version.
     fn plan_finalizing(&self) -> Outcome<Plan> {
-        let (now, members) = (self.env.now_ms(), &self.member.member().members);
+        // The change would count as the promotion that the cluster is waiting for.
+        if self.awaits_second_voter() {
+            return invalid("the cluster is waiting for a second node; finalize it afterwards");
+        }
+        for node in self.roster() {
+            self.upgraded_node(&node.name)?;
+        }
+        let added = if self.roster().is_empty() { self.name_fixed_members()? } else { Vec::new() };
+        Ok(Plan { added, voters: vec![self.id()], ..Plan::default() })
+    }
+
+    /// The ID of the node with this name, or 0 if it is blank, provided that it runs this version.
+    fn upgraded_node(&self, name: &str) -> Outcome<u64> {
+        match self.known.get(name) {
+            _ if name == self.settings.name => Ok(self.id()),
+            Some(known) if known.hello.version < VERSION => {
+                invalid(format!("{name} has not been upgraded"))
+            }
+            // The node has lost its disk. In cluster version 1, it cannot be replaced first.
+            Some(known) if known.is_blank(self.env.now_ms()) => Ok(0),
+            Some(known) if self.is_active(known.hello.node) => Ok(known.hello.node),
+            _ => self
+                .refuse_unreachable(format!("{name} is not reachable, so its version is unknown")),
+        }
+    }
+
+    /// Gives the fixed members of a cluster of version 1 their names.
+    fn name_fixed_members(&self) -> Outcome<Vec<Entry>> {
+        let members = &self.member.member().members;
         let mut added = Vec::new();
         for (name, address) in &self.settings.nodes {
-            let id = match self.known.get(name) {
-                _ if *name == self.settings.name => self.id(),
-                Some(known) if known.hello.version < VERSION => {
-                    return invalid(format!("{name} has not been upgraded"));
-                }
-                // The node has lost its disk, and can only be replaced after finalizing.
-                Some(known) if known.is_blank(now) => 0,
-                Some(known) if self.is_active(known.hello.node) => known.hello.node,
-                _ => {
-                    let reason = format!("{name} is not reachable, so its version is unknown");
-                    return self.refuse_unreachable(reason);
-                }
-            };
+            let id = self.upgraded_node(name)?;
             added.push(Entry { id, name: name.clone(), address: address.clone() });
         }
         let is_lost = |id: &&u64| added.iter().all(|node| node.id != **id);
@@ -171,7 +188,7 @@ impl<E: Environment> Machine<E> {
             return invalid("FERRICSTORE_CLUSTER_NODES does not list the cluster's members");
         }
         blank.into_iter().zip(lost).for_each(|(node, id)| node.id = id);
-        Ok(Plan { added, voters: vec![self.id()], ..Plan::default() })
+        Ok(added)
     }
 
     /// Refuses a change after which the reachable voters would not be a majority.

@@ -7,7 +7,7 @@ use ferric_consensus::member::{Member, MemberError};
 use ferric_consensus::{FrameId, TermAndVote};
 
 use super::{Environment, Machine, Store};
-use crate::configuration::{Configuration, Membership, VERSION};
+use crate::configuration::{Configuration, Membership, SECOND_VERSION};
 use crate::ownership;
 
 /// Time between two attempts to resume.
@@ -33,9 +33,12 @@ impl<E: Environment> Machine<E> {
 
     pub(super) fn publish_configuration(&self) {
         let member = self.member.member();
-        let membership = self.membership.as_ref().filter(|it| it.roster.version >= VERSION);
+        let membership = self.membership.as_ref().filter(|it| it.roster.version >= SECOND_VERSION);
         let configuration = membership.map(|membership| Configuration::of(member, membership));
-        self.published.is_finalized.store(configuration.is_some(), Ordering::Release);
+        let highest = self.membership.as_ref().map_or(0, Membership::highest_version);
+        self.published.min_peer_version.store(highest, Ordering::Release);
+        let version = membership.map_or(0, |membership| membership.roster.version);
+        self.published.version.store(version, Ordering::Release);
         *self.published.snapshot_header.write() =
             configuration.as_ref().map(Configuration::encode).unwrap_or_default();
         self.published.awaits_second_voter.store(self.awaits_second_voter(), Ordering::Release);

@@ -6,7 +6,6 @@ use ferric_consensus::Disk;
 
 use super::peers::KnownPeer;
 use super::{Environment, Machine, OpenStore, Peer, Store};
-use crate::configuration::FIRST_VERSION;
 use crate::replicas::Replica;
 use crate::status::{MemberStatus, NodeRole, PeerStatus, ReplicaStatus};
 
@@ -83,11 +82,7 @@ impl<E: Environment> Machine<E> {
             (members.collect(), !self.is_removed() && self.is_changing());
         status.can_vote = self.open.as_ref().is_some_and(|open| !open.set.is_lossy());
         (status.is_removed, status.syncs) = (self.is_removed(), self.syncs);
-        status.version = match &self.membership {
-            Some(membership) => membership.roster.version,
-            None if member.cluster == 0 => 0,
-            None => FIRST_VERSION,
-        };
+        status.version = if member.cluster == 0 { 0 } else { self.version() };
         match &self.open {
             Some(OpenStore { set, .. }) => {
                 (status.last, status.term) = (set.last().number, set.last().term);

@@ -8,7 +8,9 @@ use ferric_consensus::member::{Member, MemberFile};
 
 use super::{ELECTION_TICKS, Environment, Machine, PublishedState, health};
 use crate::bootstrap::{self, Step};
-use crate::configuration::{Entry, MAX_NAME, MAX_NODES, Membership, Roster, VERSION};
+use crate::configuration::{
+    Entry, MAX_NAME, MAX_NODES, Membership, Roster, SECOND_VERSION, VERSION,
+};
 use crate::hello::Hello;
 use crate::seed::{self, Seed};
 use crate::{Settings, StartError, SyncStats, ownership};
@@ -163,7 +165,8 @@ impl<E: Environment> Machine<E> {
             name: name.clone(),
             address: address.clone(),
         });
-        let roster = Roster { version: VERSION, nodes: nodes.collect() };
+        let version = own.nodes.iter().map(|name| hello(name).version).fold(VERSION, u32::min);
+        let roster = Roster { version, nodes: nodes.collect() };
         let mut ids: Vec<u64> = roster.nodes.iter().map(|node| node.id).collect();
         ids.sort_unstable();
         if ids.windows(2).any(|pair| pair[0] == pair[1]) {
@@ -176,7 +179,7 @@ impl<E: Environment> Machine<E> {
             members = Members { learners: ids, ..Members::voting(&[own.node]) };
             let (seed, membership) = (seed.fingerprint, Membership::new(seed.identity, roster));
             Membership { seed, is_seeding: true, ..membership }.encode()
-        } else if own.nodes.iter().all(|name| hello(name).version >= VERSION) {
+        } else if version >= SECOND_VERSION {
             Membership::new(bootstrap::identity(cluster), roster).encode()
         } else {
             Vec::new()

@@ -19,6 +19,11 @@ pub(super) struct Proposal {
 }
 
 impl<E: Environment> Machine<E> {
+    /// The cluster version that is in effect.
+    pub(super) fn version(&self) -> u32 {
+        self.membership.as_ref().map_or(FIRST_VERSION, |membership| membership.roster.version)
+    }
+
     pub(super) fn propose(&mut self, change: Change) {
         let until = self.env.now_ms() + PROPOSAL_TIMEOUT_MS;
         if let Some(open) = &mut self.open {

@@ -1,10 +1,12 @@
 //! The status that the state machine publishes, so that other threads need not wait for it.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
+use ferric_engine::Format;
 use ferric_engine::replica::Identity;
 use parking_lot::{Condvar, Mutex, RwLock};
 
+use crate::configuration::{SECOND_VERSION, format_of};
 use crate::hello::Hello;
 use crate::replicas::Replicas;
 use crate::status::Status;
@@ -30,7 +32,10 @@ pub struct PublishedState {
     serves_until: AtomicU64,
     /// How much earlier the read lease ends, in milliseconds.
     read_margin: AtomicU64,
-    pub(super) is_finalized: AtomicBool,
+    /// The cluster version that is in effect, or 0 if MEMBER has no extension.
+    pub(super) version: AtomicU32,
+    /// The cluster version that a member must support in order to be connected.
+    pub(super) min_peer_version: AtomicU32,
     pub(super) awaits_second_voter: AtomicBool,
     /// This node's hello message.
     pub own: RwLock<Hello>,
@@ -82,9 +87,19 @@ impl PublishedState {
         self.serves_until.store(until, Ordering::Release);
     }
 
-    /// Whether no member can be a node of release 1eb4713.
+    /// Whether no member can be a node of release 1eb4713. This stays true during later upgrades.
     pub fn is_finalized(&self) -> bool {
-        self.is_finalized.load(Ordering::Acquire)
+        self.version.load(Ordering::Acquire) >= SECOND_VERSION
+    }
+
+    /// The disk format that the cluster version allows.
+    pub fn format(&self) -> Format {
+        format_of(self.version.load(Ordering::Acquire))
+    }
+
+    /// Whether a member that supports the cluster `version` could misread this node's frames.
+    pub(crate) fn is_outdated(&self, version: u32) -> bool {
+        version < self.min_peer_version.load(Ordering::Acquire)
     }
 
     /// Whether the directory that is not in use may be changed. If a restart could take it for the

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 use std::time::Duration;
 
-use ferric_cluster::configuration::FIRST_VERSION;
 use ferric_cluster::machine::{Machine, PublishedState};
 use ferric_cluster::{Event, Settings, StartError};
 use ferric_consensus::{FrameId, TermAndVote};
@@ -80,7 +79,7 @@ impl World {
             node.record.history = None;
         }
         if node.is_old && self.broken != Some(Broken::VersionIsMisreported) {
-            published.own.write().version = FIRST_VERSION;
+            published.own.write().version = self.old_version;
         }
         let tick_ms = machine.tick_ms();
         node.process = Some(Process {

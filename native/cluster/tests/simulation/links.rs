@@ -93,13 +93,13 @@ impl World {
                 None => return Ok(()),
             }
         }
-        if self.nodes[to].is_old
+        if self.has_first_version(to)
             && start_count == self.nodes[to].start_count
             && message.changes().count() > 0
         {
             return Err(format!("cluster version exceeded: n{to} is sent a membership change"));
         }
-        if self.nodes[to].is_old
+        if self.has_first_version(to)
             && start_count == self.nodes[to].start_count
             && message.is_read_index()
         {

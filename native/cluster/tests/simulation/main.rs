@@ -30,7 +30,7 @@ use std::sync::{Mutex, Once};
 
 use broken::Broken;
 use checks::Outcome;
-use world::{Kind, POSITION, READER_SEEDS, Summary, World};
+use world::{Kind, POSITION, READER_SEEDS, SECOND_VERSION_SEEDS, Summary, World};
 
 /// A test stops after this many failing seeds.
 const MAX_FAILURES: usize = 20;
@@ -148,6 +148,17 @@ fn invariants_hold_with_real_stores_and_follower_reads() {
     let seeds = with_readers(seeds("FERRIC_TEST_STORES", 4));
     let summary = hold_invariants(Kind::Real, seeds.clone());
     assert!(seeds.count() < 4 || summary.follower_reads > 0 && summary.scans > 0);
+}
+
+#[test]
+fn invariants_hold_while_a_cluster_of_version_2_is_upgraded() {
+    for (kind, seeds) in [
+        (Kind::Model, seeds("FERRIC_TEST_SEEDS", 40)),
+        (Kind::Real, seeds("FERRIC_TEST_STORES", 2)),
+    ] {
+        let first = SECOND_VERSION_SEEDS.start + seeds.start % READER_SEEDS;
+        hold_invariants(kind, first..first + (seeds.end - seeds.start));
+    }
 }
 
 #[test]

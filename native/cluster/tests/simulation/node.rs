@@ -439,7 +439,7 @@ impl World {
             return Ok(());
         }
         *checked = (own.cluster, header.clone());
-        let (cluster, is_finalized) = (own.cluster, !header.is_empty());
+        let cluster = own.cluster;
         let sent = Configuration::decode(&header);
         let is_seeded = sent.as_ref().is_some_and(|it| it.membership.seed != 0);
         let (frame, members, roster) = match sent {
@@ -453,7 +453,7 @@ impl World {
         if self.nodes[at].disk.is_off() && self.histories.iter().all(|it| it.cluster != cluster) {
             return Ok(());
         }
-        if is_finalized && self.nodes[at].is_old {
+        if self.nodes[at].is_old && roster.version > self.old_version {
             return Err("cluster version exceeded: an old node has a new MEMBER".into());
         }
         let history = self.history_of(at, cluster, is_seeded.then_some(frame))?;

@@ -3,7 +3,7 @@
 
 use std::sync::mpsc::sync_channel;
 
-use ferric_cluster::configuration::VERSION;
+use ferric_cluster::configuration::{SECOND_VERSION, VERSION};
 use ferric_cluster::{Command, Disk, Event, Status};
 
 use crate::checks::Outcome;
@@ -96,7 +96,7 @@ impl World {
     pub fn roll_back_release(&mut self, at: usize) -> Outcome {
         let node = &mut self.nodes[at];
         if self.operator.has_finalized
-            || node.status().is_none_or(|it| it.version == 0 || it.version >= VERSION)
+            || node.status().is_none_or(|it| it.version == 0 || it.version > self.old_version)
         {
             return Ok(());
         }
@@ -142,6 +142,11 @@ impl World {
         for at in 0..self.nodes.len() {
             is_done &= self.restore_node(leader, at)?;
         }
+        // From version 2 on, members are repaired first, because all of them have to answer.
+        if is_done && self.nodes[leader].status().is_some_and(|it| it.version < VERSION) {
+            self.command(leader, Command::Finalize)?;
+            return Ok(false);
+        }
         Ok(is_done)
     }
 
@@ -152,7 +157,7 @@ impl World {
         let name = name_of(at);
         let is_member = cluster.members.iter().any(|member| member.id == own.id);
         let is_foreign = ![0, cluster.cluster].contains(&own.cluster) && !self.injects_faults;
-        if cluster.version < VERSION && !is_foreign {
+        if cluster.version < SECOND_VERSION && !is_foreign {
             self.command(leader, Command::Finalize)?;
         } else if cluster.is_changing {
             // One change at a time.

@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 
-use ferric_cluster::configuration::VERSION;
+use ferric_cluster::configuration::SECOND_VERSION;
 use ferric_cluster::{Event, Snapshot};
 use ferric_consensus::FrameId;
 
@@ -35,7 +35,7 @@ pub struct Transfer {
 
 impl Transfer {
     pub fn new(id: u64, to: usize, version: u32, last: FrameId) -> Transfer {
-        let (has_header, first_header) = (version >= VERSION, Vec::new());
+        let (has_header, first_header) = (version >= SECOND_VERSION, Vec::new());
         Transfer {
             id,
             to,
@@ -125,7 +125,7 @@ impl World {
                 }
             }
             Stage::Sending(image, header) if is_connected => {
-                if self.nodes[to].is_old && !header.is_empty() {
+                if self.has_first_version(to) && !header.is_empty() {
                     return Err(format!("cluster version exceeded: n{to} is sent a configuration"));
                 }
                 self.deliver(to, transfer.last, &image, header)?

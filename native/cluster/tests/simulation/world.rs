@@ -2,12 +2,14 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fastrand::Rng;
 use ferric_cluster::Event;
+use ferric_cluster::configuration::{FIRST_VERSION, SECOND_VERSION};
 use ferric_runtime::{sim, thread};
 
 use crate::broken::Broken;
@@ -31,6 +33,8 @@ const RECOVERY_MS: u64 = 45_000;
 /// From this seed on, runs have [`Scenario::has_readers`]. Lower seeds that once showed a bug keep
 /// their runs.
 pub const READER_SEEDS: u64 = 1_000_000_000;
+/// These runs upgrade a cluster of version 2. Some of the others upgrade one of version 1.
+pub const SECOND_VERSION_SEEDS: Range<u64> = 2_000_000_000..3_000_000_000;
 
 thread_local! {
     /// The time, and the node that ran last, for the log.
@@ -128,6 +132,8 @@ pub struct World {
     pub broken: Option<Broken>,
     pub scenario: Scenario,
     pub injects_faults: bool,
+    /// The highest cluster version that a node of the previous release supports.
+    pub old_version: u32,
     pub nodes: Vec<Node>,
     pub network: Network,
     pub operator: Operator,
@@ -162,6 +168,7 @@ impl World {
         let has_readers = seed >= READER_SEEDS || broken.is_some_and(Broken::needs_readers);
         let scenario = Scenario::new(&mut rng, count, kind, has_readers);
         let (default_ms, is_upgrade) = (ELECTION_MS[rng.usize(..4)], rng.u8(..4) == 0);
+        let is_second = SECOND_VERSION_SEEDS.contains(&seed);
         let latest_ms = Arc::default();
         let nodes = (0..count).map(|at| Node {
             disk: Disk::new(),
@@ -171,7 +178,7 @@ impl World {
             wall_clock: Arc::new(WallClock::new(&latest_ms)),
             election_ms: default_ms,
             // A single node creates its cluster before the simulation can lower its version.
-            is_old: is_upgrade
+            is_old: (is_upgrade || is_second)
                 && scenario.initial_nodes > 1
                 && at < scenario.initial_nodes
                 && rng.u8(..4) > 0,
@@ -183,6 +190,7 @@ impl World {
             kind,
             broken,
             injects_faults: true,
+            old_version: if is_second { SECOND_VERSION } else { FIRST_VERSION },
             nodes: nodes.collect(),
             network: Network::new(&mut rng),
             operator: Operator::default(),
@@ -205,6 +213,11 @@ impl World {
             summary.configurations += history.configurations().count() as u64;
         }
         outcome.and(ended.into_iter().collect())
+    }
+
+    /// Whether a node runs a release that knows only cluster version 1.
+    pub fn has_first_version(&self, at: usize) -> bool {
+        self.nodes[at].is_old && self.old_version == FIRST_VERSION
     }
 
     fn play(&mut self) -> Outcome {

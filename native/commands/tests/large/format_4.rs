@@ -44,10 +44,10 @@ fn check(store: &mut Store, more: usize) {
 }
 
 #[test]
-fn a_format_4_store_opens_intact_and_continues_in_format_5() {
+fn a_format_4_store_opens_intact_and_continues_in_the_newest_format() {
     let _shared = meter::shared();
     let mut store = Store::over(unpack(FILES));
-    assert_eq!(store.engine().format(), Format::V5);
+    assert_eq!(store.engine().format(), Format::NEWEST);
     check(&mut store, 0);
     for command in [
         "RPUSH list more",

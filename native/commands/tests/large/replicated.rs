@@ -1,4 +1,4 @@
-//! Followers get the same values, and a cluster that is not finalized writes only format 4.
+//! Followers get the same values, and a cluster that is not finalized keeps its format.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ferric_commands::slot;
 use ferric_engine::replica::{FrameInfo, Identity, Replication};
-use ferric_engine::{Keep, PageError};
+use ferric_engine::{Format, Keep, PageError};
 use ferric_values::StoredValue;
 use ferric_values::list::{End, List};
 use ferric_values::page::PageFault;
@@ -18,7 +18,7 @@ use crate::{bulk, meter, noise};
 
 #[derive(Default)]
 struct Cluster {
-    is_finalized: bool,
+    format: Format,
     sealed: Mutex<Vec<FrameInfo>>,
     written: AtomicU64,
 }
@@ -32,13 +32,13 @@ impl Replication for Cluster {
         self.written.fetch_max(number, Ordering::SeqCst);
     }
 
-    fn is_finalized(&self) -> bool {
-        self.is_finalized
+    fn format(&self) -> Format {
+        self.format
     }
 }
 
-fn node(is_finalized: bool) -> (Store, Arc<Cluster>) {
-    let cluster = Arc::new(Cluster { is_finalized, ..Cluster::default() });
+fn node(format: Format) -> (Store, Arc<Cluster>) {
+    let cluster = Arc::new(Cluster { format, ..Cluster::default() });
     let replication = Arc::clone(&cluster);
     let store = Store::with(move |options| {
         options.replication = Some(Arc::clone(&replication) as _);
@@ -64,10 +64,11 @@ fn replicate(leader: &Store, cluster: &Cluster, follower: &Store) -> usize {
 }
 
 #[test]
-fn a_follower_gets_changes_of_large_strings_in_both_formats() {
+fn a_follower_gets_changes_of_large_strings_in_every_format() {
     let _shared = meter::shared();
-    for is_finalized in [false, true] {
-        let ((mut leader, cluster), (mut follower, _)) = (node(is_finalized), node(is_finalized));
+    for format in [Format::V4, Format::V5, Format::V6] {
+        let (mut leader, cluster) = node(format);
+        let (mut follower, _) = node(format);
         leader.engine().lead(1).expect("an empty log");
         let mut value = noise(200_000);
         leader.call(&[b"SET", b"key", &value]);
@@ -82,7 +83,7 @@ fn a_follower_gets_changes_of_large_strings_in_both_formats() {
         leader.run("SETRANGE key 300000 end");
         leader.run("SETRANGE new 100000 end");
         let has_zeros = replicate(&leader, &cluster, &follower) > 200_000;
-        assert_eq!(has_zeros, !is_finalized, "format 4 has no gaps");
+        assert_eq!(has_zeros, format == Format::V4, "format 4 has no gaps");
         value.resize(300_000, 0);
         value.extend(b"end");
         assert_eq!(follower.engine().stats().objects_loaded, 1);
@@ -97,7 +98,7 @@ fn a_follower_gets_changes_of_large_strings_in_both_formats() {
 #[test]
 fn a_follower_keeps_an_object_whose_expiry_and_contents_change_in_one_frame() {
     let _shared = meter::shared();
-    let ((mut leader, cluster), (mut follower, _)) = (node(true), node(true));
+    let ((mut leader, cluster), (mut follower, _)) = (node(Format::NEWEST), node(Format::NEWEST));
     leader.engine().lead(1).expect("an empty log");
     leader.call(&[b"SET", b"key", &noise(200_000)]);
     for n in 1..=10 {
@@ -114,7 +115,7 @@ fn a_follower_keeps_an_object_whose_expiry_and_contents_change_in_one_frame() {
 #[test]
 fn a_long_read_of_pages_on_a_follower_does_not_block_replication() {
     let _shared = meter::shared();
-    let ((mut leader, cluster), (mut follower, _)) = (node(true), node(true));
+    let ((mut leader, cluster), (mut follower, _)) = (node(Format::NEWEST), node(Format::NEWEST));
     leader.engine().lead(1).expect("an empty log");
     assert_eq!(leader.run("CONFIG SET page-size 100"), "+OK");
     (0..2).for_each(|_| drop(leader.run(&format!("RPUSH list{}", " element".repeat(50)))));
@@ -143,8 +144,8 @@ fn a_long_read_of_pages_on_a_follower_does_not_block_replication() {
 #[test]
 fn new_stream_state_reaches_a_follower_and_needs_format_5() {
     let _shared = meter::shared();
-    for is_finalized in [false, true] {
-        let ((mut leader, cluster), (follower, _)) = (node(is_finalized), node(is_finalized));
+    for format in [Format::V4, Format::V5, Format::V6] {
+        let ((mut leader, cluster), (follower, _)) = (node(format), node(format));
         leader.engine().lead(1).expect("an empty log");
         (1..=3).for_each(|n| drop(leader.run(&format!("XADD s {n} f {}", "x".repeat(900)))));
         leader.run("XGROUP CREATE s g 0");
@@ -157,13 +158,13 @@ fn new_stream_state_reaches_a_follower_and_needs_format_5() {
             "XIDMPRECORD s p b 1",
         ] {
             let is_refused = leader.run(command).contains("until the cluster is finalized");
-            assert_eq!(is_refused, !is_finalized, "{command}");
+            assert_eq!(is_refused, format == Format::V4, "{command}");
         }
         replicate(&leader, &cluster, &follower);
         let expected = leader.run("XINFO STREAM s FULL");
         assert_eq!(
             expected.contains("nacked-count :1") && expected.contains("iids-added :2"),
-            is_finalized
+            format >= Format::V5
         );
         for mut store in [follower.crashed(), follower] {
             assert_eq!(store.run("XINFO STREAM s FULL"), expected);

@@ -258,8 +258,7 @@ impl Backup {
         let mut bytes = vec![0; file.len()?.min(BLOCK) as usize];
         file.read_exact_at(&mut bytes, 0)?;
         let (manifest, version) = Manifest::decode(&bytes).map_err(std::io::Error::other)?;
-        let format = if version >= Format::V5 as u32 { Format::V5 } else { Format::V4 };
-        file.write_durable(&manifest.encode_for_backup(format), 0)
+        file.write_durable(&manifest.encode_for_backup(Format::of_version(version)), 0)
     }
 
     /// Links the files that can be linked, and opens those that must be copied. No file of the

@@ -1,39 +1,68 @@
 //! Which version of the disk format a store may write.
 //!
-//! A single server writes the newest one. A cluster writes format 4 until it is finalized, so that
-//! its nodes can go back to release 1eb4713. The leader then raises `STORE` and marks its frames,
-//! and a follower raises `STORE` before it stores a marked frame.
+//! A single server writes the newest one. A cluster keeps its format until it is finalized, so that
+//! its nodes can go back to the release that they ran before. The leader then raises `STORE` and
+//! marks its frames, and a follower raises `STORE` before it stores a marked frame.
 
 use std::io::{ErrorKind, Result};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::base::io::{Io, OpenMode};
 use crate::format::names::{MANIFEST_FILE, NEW_MANIFEST_FILE};
 use crate::format::record::manifest::Manifest;
 
 /// A version of the disk format that this program can write. FORMAT.md lists the differences.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Format {
     /// The format of release 1eb4713.
+    #[default]
     V4 = 4,
-    /// The newest.
+    /// The format of release 8adf7f8a.
     V5 = 5,
+    /// Hashes, sets and sorted sets can have pages.
+    V6 = 6,
 }
 
-/// The format that an open store may write. It never decreases.
+impl Format {
+    /// The format that a single server writes.
+    pub const NEWEST: Format = Format::V6;
+
+    /// The format of a readable version of `STORE`. Older stores are continued in format 4.
+    #[inline]
+    pub(crate) fn of_version(version: u32) -> Format {
+        match version {
+            ..=4 => Format::V4,
+            5 => Format::V5,
+            _ => Format::V6,
+        }
+    }
+}
+
+/// The formats of an open store. Neither ever decreases.
 #[derive(Default)]
-pub(crate) struct FormatGate(AtomicBool);
+pub(crate) struct FormatGate {
+    writable: AtomicU32,
+    stored: AtomicU32,
+}
 
 impl FormatGate {
+    /// The format that the store may write.
     #[inline]
     pub(crate) fn get(&self) -> Format {
-        if self.0.load(Ordering::Acquire) { Format::V5 } else { Format::V4 }
+        Format::of_version(self.writable.load(Ordering::Acquire))
     }
 
-    /// Allows format 5, once `STORE` durably records it.
-    pub(crate) fn open(&self) {
-        self.0.store(true, Ordering::Release);
+    /// The format in `STORE`, which covers all data. It is higher than [`Self::get`] on a node that
+    /// has restarted between storing a newer frame and learning that its cluster is finalized.
+    pub(crate) fn stored(&self) -> Format {
+        Format::of_version(self.stored.load(Ordering::Acquire))
+    }
+
+    /// Allows `writable`, once `STORE` durably records `stored`, which must not be lower.
+    pub(crate) fn raise(&self, writable: Format, stored: Format) {
+        self.stored.fetch_max(stored as u32, Ordering::AcqRel);
+        self.writable.fetch_max(writable as u32, Ordering::AcqRel);
     }
 }
 

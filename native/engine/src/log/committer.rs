@@ -301,7 +301,7 @@ impl Committer {
             FrameKind::Close => (before, 0, frame::FLAG_CLOSE),
             FrameKind::Begin(term) => (term, before, frame::FLAG_BEGIN),
         };
-        let flags = flags | self.format_flag()?;
+        let flags = flags | self.format_flags()?;
         let Some(memory) = self.log.segments.memory(sealed.segment) else {
             return Err(std::io::Error::other("segment has no memory"));
         };
@@ -339,18 +339,17 @@ impl Committer {
         Ok((len, records))
     }
 
-    /// Raises the format if the cluster has been finalized, and returns the flag for the next
+    /// Raises the format if the cluster has been finalized, and returns the flags for the next
     /// frame.
-    fn format_flag(&mut self) -> Result<u32> {
-        let is_finalized = || self.log.replication.as_ref().is_some_and(|it| it.is_finalized());
-        if self.log.format.get() == Format::V4 && is_finalized() {
-            match self.raise_format() {
-                // The frame is of format 4, and the next one tries again.
+    fn format_flags(&mut self) -> Result<u32> {
+        if let Some(allowed) = self.log.replication.as_ref().map(|it| it.format()) {
+            match self.raise_format(allowed) {
+                // The frame is of the old format, and the next one tries again.
                 Err(error) if is_full(&error) || lacks_descriptors(&error) => {}
                 raised => raised?,
             }
         }
-        Ok(if self.log.format.get() == Format::V5 { frame::FLAG_FORMAT_5 } else { 0 })
+        Ok(Frame::format_flags(self.log.format.get()))
     }
 
     /// The file of the frame's segment, made if this is its first frame.
@@ -431,18 +430,22 @@ unsafe fn finish_frame(start: *mut u8, header: Frame) -> u32 {
 }
 
 impl Committer {
-    /// Raises `STORE` to format 5, unless that has been done.
-    pub(crate) fn raise_format(&mut self) -> Result<()> {
-        if self.log.format.get() == Format::V5 {
+    /// Allows `format`, and first raises `STORE` to it if that is older.
+    pub(crate) fn raise_format(&mut self, format: Format) -> Result<()> {
+        if format <= self.log.format.get() {
             return Ok(());
         }
-        let (io, dir) = (&*self.files.io, &self.files.dir);
-        let written = write_manifest(io, dir, &self.manifest, Format::V5);
-        if written.as_ref().is_err_and(is_full) {
-            // Frames that would free space wait for this. If no file can be removed, the next try
-            // fails too.
-            drop(self.files.shrink_reserve(1));
+        if format > self.log.format.stored() {
+            let (io, dir) = (&*self.files.io, &self.files.dir);
+            let written = write_manifest(io, dir, &self.manifest, format);
+            if written.as_ref().is_err_and(is_full) {
+                // Frames that would free space wait for this. If no file can be removed, the next
+                // try fails too.
+                drop(self.files.shrink_reserve(1));
+            }
+            written?;
         }
-        written.map(|()| self.log.format.open())
+        self.log.format.raise(format, format);
+        Ok(())
     }
 }

@@ -150,9 +150,7 @@ impl Committer {
         // The frame has been verified, so all its bytes are present.
         let whole = &bytes[..frame.len as usize];
         let sequence = records.map(|(_, record)| record.header.sequence).max().unwrap_or(0);
-        if frame.flags & frame::FLAG_FORMAT_5 != 0 {
-            self.raise_format().map_err(not_stored)?;
-        }
+        self.raise_format(frame.format()).map_err(not_stored)?;
         let place = self.log.locate_frame(&frame)?;
         if run.as_ref().is_some_and(|run| run.segment != place.segment) {
             // The next segment is made when this one is complete on disk.

@@ -3,6 +3,7 @@
 use crate::Lsn;
 use crate::format::record::frame::Frame;
 use crate::format::timeline::Timeline;
+use crate::format::version::Format;
 
 /// A frame of the log: what one group commit writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,10 +40,10 @@ pub trait Replication: Send + Sync + 'static {
     /// that frame.
     fn written(&self, number: u64, term: u32);
 
-    /// Whether no store of this log can go back to a program that reads only format 4. Asked when
-    /// the store is opened, and before each frame that it writes until the answer is true.
-    fn is_finalized(&self) -> bool {
-        false
+    /// The newest format that every program which may open a store of this log can read. Asked
+    /// when the store is opened, and before each frame that it writes.
+    fn format(&self) -> Format {
+        Format::V4
     }
 
     /// The history that all stores of this log continue. Asked when the store is opened.

@@ -13,6 +13,7 @@ use ferric_runtime::thread;
 use crate::base::clock::Clock;
 use crate::engine::Engine;
 use crate::features::cloud::{Cloud, Placement};
+use crate::format::version::Format;
 use crate::log::replication::{FrameInfo, Replication};
 use crate::store::options::Options;
 
@@ -28,8 +29,9 @@ impl Replication for Archived {
 
     fn written(&self, _: u64, _: u32) {}
 
-    fn is_finalized(&self) -> bool {
-        true
+    /// The oldest format with remote segments. The appender raises `STORE` as its frames require.
+    fn format(&self) -> Format {
+        Format::V5
     }
 }
 

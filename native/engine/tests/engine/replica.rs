@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::replica::{FrameInfo, Identity, LogEnd, ReceiveError, Replication};
-use ferric_engine::{Engine, Op, Options, SOURCE_KEY, WriteError};
+use ferric_engine::{Engine, Format, Op, Options, SOURCE_KEY, WriteError};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread;
@@ -33,7 +33,7 @@ struct FrameEvents {
     sealed: Mutex<Vec<FrameInfo>>,
     newest: Mutex<Option<FrameInfo>>,
     written: AtomicU64,
-    is_finalized: std::sync::atomic::AtomicBool,
+    format: Mutex<Format>,
 }
 
 impl Replication for FrameEvents {
@@ -46,8 +46,8 @@ impl Replication for FrameEvents {
         self.written.fetch_max(number, Ordering::SeqCst);
     }
 
-    fn is_finalized(&self) -> bool {
-        self.is_finalized.load(Ordering::SeqCst)
+    fn format(&self) -> Format {
+        *self.format.lock()
     }
 }
 
@@ -627,30 +627,71 @@ fn stored_format(io: &SimIo) -> u8 {
     version[0]
 }
 
+/// Lets the leader write a key in `format`, and passes its new frames to the follower.
+fn write_in_format(pair: &mut Pair, format: Format) {
+    let sent = pair.frames.len();
+    // The follower learns of the finalization from the frames alone.
+    *pair.leader.reported.format.lock() = format;
+    pair.leader.write_alone(b"key", &[format as u8]);
+    pair.gather();
+    for (_, frame) in &pair.frames[sent..] {
+        pair.follower.engine.receive(frame).expect("the next frame");
+    }
+}
+
 #[test]
-fn a_cluster_keeps_format_4_until_it_is_finalized() {
+fn a_cluster_keeps_its_format_until_it_is_finalized() {
     let _simulation = simulated();
-    use ferric_engine::Format;
-    let mut pair = Pair::new();
-    let mut sent = 0;
-    for (is_finalized, format) in [(false, Format::V4), (true, Format::V5)] {
-        // The follower learns of the finalization from the frames alone.
-        pair.leader.reported.is_finalized.store(is_finalized, Ordering::SeqCst);
-        pair.leader.write_alone(b"key", &[u8::from(is_finalized)]);
-        pair.gather();
-        for (_, frame) in &pair.frames[sent..] {
-            pair.follower.engine.receive(frame).expect("the next frame");
-        }
-        sent = pair.frames.len();
-        for node in [&pair.leader, &pair.follower] {
-            assert_eq!(node.engine.format(), format);
-            assert_eq!(node.engine.identity().to_bytes()[12], 4);
-            for image in node.io.crash_images(1, 3) {
-                assert_eq!(stored_format(&image), format as u8);
-                assert_eq!(stored_format(&Node::open(image, None, None).io), format as u8);
+    for formats in [&[Format::V4, Format::V5, Format::V6][..], &[Format::V4, Format::V6]] {
+        let mut pair = Pair::new();
+        for &format in formats {
+            write_in_format(&mut pair, format);
+            for node in [&pair.leader, &pair.follower] {
+                assert_eq!(node.engine.format(), format);
+                assert_eq!(node.engine.identity().to_bytes()[12], 4);
+                for image in node.io.crash_images(1, 3) {
+                    assert_eq!(stored_format(&image), format as u8);
+                    assert_eq!(stored_format(&Node::open(image, None, None).io), format as u8);
+                }
             }
         }
     }
+}
+
+#[test]
+fn no_crash_leaves_a_frame_of_format_6_under_an_older_manifest() {
+    let _simulation = simulated();
+    let mut pair = Pair::new();
+    write_in_format(&mut pair, Format::V5);
+    let (last, images) = (pair.leader.last(), Arc::new(Mutex::new(Vec::new())));
+    for node in [&pair.leader, &pair.follower] {
+        let hook = Arc::clone(&images);
+        node.io.on_call(Box::new(move |io, number| {
+            let crashed = io.crash_images(number, 3);
+            hook.lock().extend(crashed);
+        }));
+    }
+    write_in_format(&mut pair, Format::V6);
+    let images = std::mem::take(&mut *images.lock());
+    let older: Vec<SimIo> = images.into_iter().filter(|io| stored_format(io) < 6).collect();
+    assert!(!older.is_empty());
+    for image in older {
+        assert!(Node::open(image, None, None).last() <= last);
+    }
+}
+
+#[test]
+fn a_node_that_has_yet_to_learn_of_the_finalization_does_not_lower_its_format() {
+    let _simulation = simulated();
+    let mut pair = Pair::new();
+    write_in_format(&mut pair, Format::V6);
+    let node = Node::open(pair.follower.io.snapshot(), None, None);
+    *node.reported.format.lock() = Format::V5;
+    node.engine.commit(node.last());
+    node.engine.lead(9).expect("it leads");
+    node.write_alone(b"other", b"value");
+    assert_eq!((node.engine.format(), stored_format(&node.io)), (Format::V5, 6));
+    assert_eq!(node.engine.snapshot().expect("a snapshot").manifest[12], 6);
 }
 
 #[test]
@@ -661,7 +702,7 @@ fn a_single_server_raises_the_format_and_its_store_keeps_it_in_a_cluster() {
     assert_eq!(stored_format(&node.io), 4);
     let single = Engine::open(Options { shards: SHARDS, ..quiet(Arc::new(node.io.clone())) });
     let single = single.expect("open");
-    assert_eq!((single.format(), stored_format(&node.io)), (ferric_engine::Format::V5, 5));
+    assert_eq!((single.format(), stored_format(&node.io)), (Format::V6, 6));
     single.close().expect("closed");
-    assert_eq!(stored_format(&Node::open(node.io, None, None).io), 5);
+    assert_eq!(stored_format(&Node::open(node.io, None, None).io), 6);
 }

@@ -1,5 +1,6 @@
 //! A node's status as an Elixir map.
 
+use ferric_cluster::configuration::VERSION;
 use ferric_cluster::{Disk, MemberStatus, NodeRole, PeerStatus, ReplicaStatus};
 use rustler::{Atom, NifMap, NifUnitEnum, ResourceArc};
 
@@ -14,6 +15,9 @@ struct NodeStatus {
     id: String,
     cluster: Option<String>,
     cluster_version: u32,
+    /// The highest cluster version that this node supports. Release 8adf7f8a lacks the field.
+    max_cluster_version: u32,
+    /// Whether the cluster has left version 1. Nodes of release 8adf7f8a read it in that sense.
     finalized: bool,
     standing: Atom,
     term: u64,
@@ -129,6 +133,7 @@ fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
         id: hex(status.id),
         cluster: (status.cluster != 0).then(|| format!("{:032x}", status.cluster)),
         cluster_version: status.version,
+        max_cluster_version: VERSION,
         finalized: node.node.is_finalized(),
         standing: if node.node.serves() { atoms::leader() } else { atom_of(status.role) },
         term: status.term,

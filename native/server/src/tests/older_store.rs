@@ -73,7 +73,7 @@ fn a_store_of_format_2_opens_and_is_upgraded() {
     manifest.read_exact_at(&mut version, 12).expect("whole");
     assert_eq!(
         u32::from_le_bytes(version),
-        5,
+        6,
         "which programs for older formats refuse by its number"
     );
 }

@@ -21,7 +21,7 @@ use ferric_consensus::Frame;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Io, is_unreadable};
 use ferric_engine::replica::{FrameInfo, Identity, LogEnd, ReceiveError, Replication};
-use ferric_engine::{Clock, OpenError, Options, Verifier, VerifyError};
+use ferric_engine::{Clock, Format, OpenError, Options, Verifier, VerifyError};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::Mutex;
 use ferric_test_support::TIMEOUT;
@@ -116,8 +116,8 @@ impl Replication for Listener {
         self.is_writing.store(false, Ordering::Release);
     }
 
-    fn is_finalized(&self) -> bool {
-        self.published.is_finalized()
+    fn format(&self) -> Format {
+        self.published.format()
     }
 
     fn barrier_wanted(&self) {

@@ -262,7 +262,7 @@ impl CloudTier {
         let Some(dir) = path.parent().filter(|_| CloudTier::can_offload(name)) else {
             return Ok(None);
         };
-        let Some(log_id) = self.log_id_of_format_5(dir) else { return Ok(None) };
+        let Some(log_id) = self.log_id_since_format_5(dir) else { return Ok(None) };
         let offload = || -> Result<Lease, Failure> {
             let session = self.client.session(&|| false);
             self.owner.lock().probe(self, session, log_id)?;
@@ -283,7 +283,7 @@ impl CloudTier {
         }
     }
 
-    fn log_id_of_format_5(&self, dir: &Path) -> Option<u64> {
+    fn log_id_since_format_5(&self, dir: &Path) -> Option<u64> {
         let mut bytes = [0; MANIFEST_LEN];
         let file = self.io.open(&dir.join(MANIFEST_FILE), OpenMode::Read).ok()?;
         file.read_exact_at(&mut bytes, 0).ok()?;

@@ -10,10 +10,12 @@ use std::sync::Arc;
 use super::LogFrame;
 use crate::Lsn;
 use crate::base::io::{File, Io, OpenMode};
+use crate::format::names::MANIFEST_FILE;
 use crate::format::record::frame::{self, BLOCK};
-use crate::format::record::manifest::Manifest;
+use crate::format::record::manifest::{LEN as MANIFEST_LEN, Manifest};
 use crate::format::record::segment_header::SegmentHeader;
 use crate::format::timeline::LogPosition;
+use crate::format::version::{Format, write_manifest};
 use crate::log::Files;
 
 /// Frames are buffered up to this many bytes before they are written.
@@ -22,6 +24,9 @@ const BATCH_BYTES: usize = 4 << 20;
 /// Continues the log in a directory that no store has open.
 pub struct Appender {
     files: Files,
+    manifest: Manifest,
+    /// The newest format of the snapshot and the frames.
+    format: Format,
     position: LogPosition,
     /// The last segment's file and first address.
     current: Option<(Arc<dyn File>, Lsn)>,
@@ -48,7 +53,8 @@ impl Appender {
         position: LogPosition,
         previous_end: Lsn,
     ) -> Result<Appender> {
-        let (Manifest { log_id, shift, .. }, _) = Manifest::decode(manifest).map_err(invalid)?;
+        let (manifest, version) = Manifest::decode(manifest).map_err(invalid)?;
+        let (Manifest { log_id, shift, .. }, format) = (manifest, Format::of_version(version));
         let files = Files::new(io, dir.to_owned(), log_id, shift);
         let (mut current, mut end, mut next_id) = (None, previous_end, position.address >> shift);
         if let Some(&id) = files.listing()?.log.last() {
@@ -61,12 +67,17 @@ impl Appender {
                 (current, end, next_id) = (Some((file, id << shift)), position.address, id + span);
             }
         }
-        Ok(Appender { files, position, current, end, next_id, batch: Vec::new() })
+        Ok(Appender { files, manifest, format, position, current, end, next_id, batch: Vec::new() })
     }
 
     /// The end of the log so far.
     pub fn position(&self) -> LogPosition {
         self.position
+    }
+
+    /// The contents for `STORE`: the snapshot's, raised to the format of the appended frames.
+    pub fn manifest(&self) -> Vec<u8> {
+        self.manifest.encode(self.format).to_vec()
     }
 
     /// Verifies the next frame, and appends it.
@@ -83,6 +94,9 @@ impl Appender {
         if number != self.position.frame || !(fits || begins_segment) {
             let last = self.position.frame - 1;
             return Err(invalid(format!("frame {number} does not follow frame {last}")));
+        }
+        if frame.format() > self.format {
+            self.raise_format(frame.format())?;
         }
         if begins_segment {
             // A single server leaves a segment empty if the next write is larger than it.
@@ -104,6 +118,24 @@ impl Appender {
     pub fn sync(&mut self) -> Result<()> {
         self.write_batch()?;
         self.current.as_ref().map_or(Ok(()), |(file, _)| file.sync_data())
+    }
+
+    /// Also raises `STORE` if it exists, so that no older program opens the frames that follow.
+    fn raise_format(&mut self, format: Format) -> Result<()> {
+        let (io, dir) = (&*self.files.io, &self.files.dir);
+        match io.open(&dir.join(MANIFEST_FILE), OpenMode::Read) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            file => {
+                let mut bytes = [0; MANIFEST_LEN];
+                file?.read_exact_at(&mut bytes, 0)?;
+                let (_, version) = Manifest::decode(&bytes).map_err(Error::other)?;
+                if version < format as u32 {
+                    write_manifest(io, dir, &self.manifest, format)?;
+                }
+            }
+        }
+        self.format = format;
+        Ok(())
     }
 
     fn write_batch(&mut self) -> Result<()> {

@@ -5,6 +5,7 @@ use crate::format::record::frame::{self, Frame, HEADER};
 use crate::format::record::{Kind, u64_at};
 use crate::format::spaces::{Flush, is_hidden};
 use crate::format::timeline::LogPosition;
+use crate::format::version::Format;
 
 /// A frame in a buffer. Its header is intact; its records have not been verified.
 #[derive(Clone, Copy)]
@@ -33,6 +34,11 @@ impl<'a> LogFrame<'a> {
     /// Where it begins in the log.
     pub fn address(&self) -> Lsn {
         self.header.address
+    }
+
+    /// The newest format whose data it may hold.
+    pub fn format(&self) -> Format {
+        self.header.format()
     }
 
     /// Its header and records.

@@ -114,7 +114,7 @@ impl Engine {
         Ok(Snapshot {
             position: LogPosition { frame: mark.number, address: mark.position },
             previous_end: mark.previous_end,
-            manifest: self.identity.0.encode(self.format()).to_vec(),
+            manifest: self.identity.0.encode(core.log.format.stored()).to_vec(),
             files: sources.into_iter().map(file).collect(),
         })
     }

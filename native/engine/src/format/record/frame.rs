@@ -1,6 +1,7 @@
 //! Frames: the atomic unit that one group commit writes.
 
 use super::{HEADER as RECORD_HEADER, View, align_up, u32_at, u64_at};
+use crate::format::version::Format;
 
 /// Length of a frame's header; the first record follows it.
 pub(crate) const HEADER: u64 = 64;
@@ -19,7 +20,9 @@ pub(crate) const FLAG_HOLDS_EXPIRY: u32 = 4;
 /// the time.
 const FLAG_TIMED: u32 = 8;
 /// Set in a frame that may hold format 5 data: a follower upgrades `STORE` before storing it.
-pub(crate) const FLAG_FORMAT_5: u32 = 16;
+const FLAG_FORMAT_5: u32 = 16;
+/// The same for format 6. Set together with [`FLAG_FORMAT_5`].
+const FLAG_FORMAT_6: u32 = 32;
 /// First bit of the time in the flags: seconds, modulo 2^24.
 const TIME_SHIFT: u32 = 8;
 
@@ -86,6 +89,26 @@ impl Frame {
         // Sign-extend the 24 bits.
         let ahead = i64::from(ahead as i32 >> TIME_SHIFT);
         (self.flags & FLAG_TIMED != 0).then_some(near_s.saturating_add_signed(ahead) * 1000)
+    }
+
+    /// The flags of a frame that may hold data of `format`.
+    pub(crate) fn format_flags(format: Format) -> u32 {
+        match format {
+            Format::V4 => 0,
+            Format::V5 => FLAG_FORMAT_5,
+            Format::V6 => FLAG_FORMAT_5 | FLAG_FORMAT_6,
+        }
+    }
+
+    /// The format that `STORE` must have before this frame is stored.
+    pub(crate) fn format(&self) -> Format {
+        if self.flags & FLAG_FORMAT_6 != 0 {
+            Format::V6
+        } else if self.flags & FLAG_FORMAT_5 != 0 {
+            Format::V5
+        } else {
+            Format::V4
+        }
     }
 
     pub(crate) fn holds_expiry(&self) -> bool {
@@ -312,6 +335,15 @@ mod tests {
             assert_eq!(at(now_ms).time_ms(near_ms), Some(now_ms / 1000 * 1000));
         }
         assert_eq!(sample().time_ms(5), None);
+    }
+
+    #[test]
+    fn the_flags_of_each_format_are_fixed() {
+        for (format, flags) in [(Format::V4, 0), (Format::V5, 16), (Format::V6, 48)] {
+            assert_eq!(Frame::format_flags(format), flags);
+            let frame = Frame { flags: Frame::flags_at(flags, u64::MAX), ..sample() };
+            assert_eq!(frame.format(), format);
+        }
     }
 
     #[test]

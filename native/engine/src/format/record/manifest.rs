@@ -6,7 +6,7 @@ use crate::format::version::Format;
 
 const MAGIC: u64 = 0x3152_4f54_5343_5246; // "FRCSTOR1"
 /// The newest version of the directory's format.
-const VERSION: u32 = Format::V5 as u32;
+const VERSION: u32 = Format::NEWEST as u32;
 /// The oldest readable version. Later versions added multi-record values (2), values in records of
 /// other keys (3), and frames that mark the start of a term and carry the time (4).
 const MIN_VERSION: u32 = 1;
@@ -114,7 +114,7 @@ mod tests {
         #[test]
         fn round_trip_and_every_flipped_bit(log_id: u64, hash_seed: u64, shift in 16u32..=32, bit in 0usize..LEN * 8) {
             let manifest = Manifest { log_id, hash_seed, shift };
-            let mut bytes = manifest.encode(Format::V5);
+            let mut bytes = manifest.encode(Format::NEWEST);
             prop_assert_eq!(Manifest::decode(&bytes), Ok((manifest, VERSION)));
             bytes[bit / 8] ^= 1 << (bit % 8);
             prop_assert!(Manifest::decode(&bytes).is_err());

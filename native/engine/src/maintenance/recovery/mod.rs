@@ -87,8 +87,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     let started = time::now();
     check(options)?;
     let lock = lock(options)?;
-    let is_finalized = options.replication.as_ref().is_none_or(|it| it.is_finalized());
-    let format = if is_finalized { Format::V5 } else { Format::V4 };
+    let format = options.replication.as_ref().map_or(Format::NEWEST, |it| it.format());
     let (manifest, stored_format) = open_manifest(options, format)?;
     options.codec.opening(manifest.hash_seed);
     let files = open_files(options, &manifest)?;
@@ -129,9 +128,7 @@ pub(crate) fn open(options: &Options) -> Result<Recovered, OpenError> {
     let term = Term { number: term.number.max(1), ..term };
     let settings = options.log_settings();
     let log = Log::new(segments, resume.tail, (number + 1, term), &settings, deferred_free);
-    if format == Format::V5 {
-        log.format.open();
-    }
+    log.format.raise(format, stored_format);
     let log = Arc::new(log);
     let SharedEnd { log_end, uncommitted } = match &options.replication {
         Some(_) => frames::shared_end(&inventory, &index.chain)?,
@@ -449,7 +446,7 @@ fn open_manifest(options: &Options, format: Format) -> Result<(Manifest, Format)
         // Older releases would mistake records of unknown kinds for a torn tail.
         write_manifest(io, dir, &manifest, format).map_err(OpenError::io("upgrade", &path))?;
     }
-    Ok((manifest, if version >= Format::V5 as u32 { Format::V5 } else { format }))
+    Ok((manifest, format.max(Format::of_version(version))))
 }
 
 fn read_manifest(file: &dyn File, path: PathBuf) -> Result<(Manifest, u32), OpenError> {

@@ -83,7 +83,8 @@ struct Record<'a> {
 /// Writes merged segment `id` with one frame of these records, and its hint if `hint`. Returns the
 /// offsets of the records.
 fn write_merged(io: &SimIo, id: u64, records: &[Record<'_>], hint: bool) -> Vec<u64> {
-    let (manifest, _) = super::open_manifest(&options(io), crate::Format::V5).expect("manifest");
+    let (manifest, _) =
+        super::open_manifest(&options(io), crate::Format::NEWEST).expect("manifest");
     let start = MERGED | id << SHIFT;
     let (mut body, mut sums, mut writer) = (Vec::new(), Body::default(), HintWriter::default());
     let mut offsets = Vec::new();
@@ -151,7 +152,7 @@ fn register(engine: &Engine, io: &SimIo, id: u64) -> u64 {
 }
 
 fn log_id(io: &SimIo) -> u64 {
-    super::open_manifest(&options(io), crate::Format::V5).expect("manifest").0.log_id
+    super::open_manifest(&options(io), crate::Format::NEWEST).expect("manifest").0.log_id
 }
 
 fn checkpoint(engine: &Engine) {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ferric_engine::Format;
 use ferric_engine::replica::{FrameInfo, Identity, Replication};
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::Mutex;
@@ -23,8 +24,8 @@ impl Replication for Outbox {
 
     fn written(&self, _: u64, _: u32) {}
 
-    fn is_finalized(&self) -> bool {
-        !self.is_upgraded
+    fn format(&self) -> Format {
+        if self.is_upgraded { Format::V4 } else { Format::NEWEST }
     }
 }
 
