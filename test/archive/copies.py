@@ -3,6 +3,7 @@
 import os
 import pathlib
 import random
+import re
 import shutil
 import subprocess
 
@@ -104,12 +105,19 @@ def upgrade(check, previous):
     assert is_copy_for_doctor(check, "staging", archive)
     assert not is_copy_for_doctor(check, "upgraded", archive)
 
-    client = old.launch().connect()
+    client = server.launch().connect()
     expect_values(client)
-    client("SET", "rolled back", 1)
+    client("SET", "continued", 1)
     wait_for_archive(client)
-    old.stop()
+    server.stop()
     restored = check.server(check.restored(archive))
     assert restored.launch().connect()("DBSIZE") == KEYS + 2
     restored.stop()
-    print("a flushed copy has changed nothing, and the previous release continues", flush=True)
+    print("a flushed copy has changed nothing", flush=True)
+
+    # The timeline has a snapshot of format 5, and later frames of format 6.
+    command = [previous, "restore", archive, f"{check.options.dir}/refused"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    output = done.stdout + done.stderr
+    assert done.returncode != 0 and re.search("newer version|format version 6", output), output
+    print("the previous release refuses to restore the upgraded archive", flush=True)

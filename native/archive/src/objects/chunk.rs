@@ -1,5 +1,6 @@
 //! Chunks: consecutive frames of the log, or a gap in their place.
 
+use ferric_engine::Format;
 use ferric_engine::history::{LogFrame, LogPosition, frames};
 
 use super::codec::{Decoder, ENVELOPE_BYTES, Encoder, compress, decompress};
@@ -67,7 +68,9 @@ impl ChunkHeader {
 
     /// Completes the header from the frames, and returns the object.
     pub(crate) fn encode(&mut self, bytes: &[u8]) -> Result<Vec<u8>> {
+        let mut format = Format::V4;
         for frame in frames(bytes) {
+            format = format.max(frame.format());
             (self.last_address, self.last_fingerprint) = (frame.address(), frame.fingerprint());
             self.last_ms = frame_time_ms(&frame, self.clock_ms);
             if frame.changes_data() {
@@ -78,7 +81,7 @@ impl ChunkHeader {
         (self.digest, self.len) = (digest(bytes), bytes.len() as u64);
         self.crc = crc32c::crc32c(&packed).into();
         self.complete_ms = self.complete_ms.max(self.last_ms.min(self.clock_ms));
-        let mut object = Encoder::new(MAGIC)
+        let mut object = Encoder::for_format(MAGIC, format)
             .numbers([self.run])
             .position(self.from)
             .position(self.to)

@@ -1,10 +1,14 @@
 //! The envelope of every structured object: a magic number, a version, fields and a checksum.
 
+use ferric_engine::Format;
 use ferric_engine::history::LogPosition;
 
 use crate::{Error, Result};
 
 const VERSION: u64 = 1;
+/// The version of a chunk that has frames of format 6. Its fields are the same, but release
+/// 8adf7f8a refuses it, which would otherwise append those frames to a snapshot of format 5.
+const FORMAT_6_VERSION: u64 = 2;
 /// Length of the magic number, the version and the checksum.
 pub(super) const ENVELOPE_BYTES: usize = 20;
 
@@ -12,8 +16,21 @@ pub(super) struct Encoder(Vec<u8>);
 
 impl Encoder {
     pub(super) fn new(magic: &[u8; 8]) -> Encoder {
+        Encoder::with_version(magic, VERSION)
+    }
+
+    /// For an object that only programs which know `format` may read.
+    pub(super) fn for_format(magic: &[u8; 8], format: Format) -> Encoder {
+        let version = match format {
+            Format::V4 | Format::V5 => VERSION,
+            Format::V6 => FORMAT_6_VERSION,
+        };
+        Encoder::with_version(magic, version)
+    }
+
+    fn with_version(magic: &[u8; 8], version: u64) -> Encoder {
         let mut encoder = Encoder(magic.to_vec());
-        encoder.numbers([VERSION]);
+        encoder.numbers([version]);
         encoder
     }
 
@@ -56,7 +73,7 @@ impl<'a> Decoder<'a> {
         let mut decoder = Decoder { name, rest: fields };
         decoder.take(magic.len() as u64)?;
         match decoder.number()? {
-            VERSION => Ok(decoder),
+            VERSION | FORMAT_6_VERSION => Ok(decoder),
             _ => Err(Error::TooNew(name.to_owned())),
         }
     }

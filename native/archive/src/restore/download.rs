@@ -184,7 +184,7 @@ impl Job<'_, '_> {
         let (tier, dir) = (self.request.tier.as_ref(), self.request.dir);
         self.tiering = tier.and_then(|tier| Tiering::new(tier, dir, manifest.bytes()));
         if self.tiering.is_some() {
-            self.write_manifest(manifest)?;
+            self.write_manifest(&manifest.store)?;
         }
         let mut progress = Progress { stage: "snapshot", done: 0, total: manifest.bytes() };
         for file in &manifest.files {
@@ -199,7 +199,7 @@ impl Job<'_, '_> {
             spaces: manifest.spaces as u16,
             notes: plan.notes.clone(),
         };
-        let position = self.append_log(own, plan, &mut restored).map_err(|error| {
+        let log = self.append_log(own, plan, &mut restored).map_err(|error| {
             if !error.is_loss() {
                 return with_size(error, manifest.bytes(), self.tiering.is_some());
             }
@@ -212,21 +212,22 @@ impl Job<'_, '_> {
                 crate::time::show(restored.time_ms)
             ))
         })?;
+        let position = log.position();
         let parent = Some(Parent { timeline: plan.timeline, snapshot: *id, position });
         let marker = Marker::new(Arc::clone(&self.request.io), dir, ARCHIVE_MARKER);
         ArchiveMarker { timelines: None, succeeds: self.request.succeeds, parent }
             .write(&marker)?;
         if self.tiering.is_none() {
-            self.write_manifest(manifest)?;
+            self.write_manifest(&log.manifest())?;
         }
         self.request.io.sync_dir(dir)?;
         Ok(restored)
     }
 
-    fn write_manifest(&self, manifest: &Manifest) -> Result<()> {
+    fn write_manifest(&self, bytes: &[u8]) -> Result<()> {
         let (io, dir) = (&*self.request.io, self.request.dir);
         io.sync_dir(dir)?;
-        io.open(&dir.join(MANIFEST), OpenMode::Create)?.write_durable(&manifest.store, 0)?;
+        io.open(&dir.join(MANIFEST), OpenMode::Create)?.write_durable(bytes, 0)?;
         Ok(io.sync_dir(dir)?)
     }
 
@@ -307,13 +308,13 @@ impl Job<'_, '_> {
         self.open_log(manifest, position, position.address)
     }
 
-    /// Appends the spans of a link, and then the timeline's own frames. Returns where they end.
+    /// Appends the spans of a link, and then the timeline's own frames.
     fn append_log(
         &mut self,
         own: &Folder,
         plan: &Plan,
         restored: &mut Restored,
-    ) -> Result<LogPosition> {
+    ) -> Result<Appender> {
         let Source { id, manifest, spans, .. } = self.source;
         let mut log = self.open_log(manifest, manifest.position, manifest.previous_end)?;
         let total = plan.end_frame.saturating_sub(manifest.position.frame);
@@ -328,7 +329,7 @@ impl Job<'_, '_> {
         restored.notes.append(&mut cut.notes);
         (self.request.progress)(Progress { stage: "frames", done: total, total })?;
         log.sync()?;
-        Ok(log.position())
+        Ok(log)
     }
 
     /// Appends the frames of the cut's timeline before `end`, or before the cut.

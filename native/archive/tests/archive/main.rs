@@ -4,6 +4,7 @@ mod backlog;
 mod clocks;
 mod clusters;
 mod copies;
+mod formats;
 mod owners;
 mod released;
 mod repair;
