@@ -219,14 +219,14 @@ groups:
             Check its disk. If it is the leader, run `ferricstore cluster transfer-leader`.
 
       - alert: FerricStoreUpgradeNotFinalized
-        expr: ferricstore_cluster_version == 1
+        expr: ferricstore_cluster_version > 0 and ferricstore_cluster_version < 3
         for: 7d
         labels: { severity: warning }
         annotations:
           summary: The cluster has not been finalized since its upgrade.
           description: >-
-            Until `ferricstore cluster finalize` is run, nodes cannot be replaced and users are not
-            replicated.
+            Until `ferricstore cluster finalize` is run, the cluster keeps its old disk format. At
+            version 1, nodes cannot be replaced and users are not replicated either.
 
       - alert: FerricStoreFrequentElections
         expr: changes(ferricstore_cluster_term[15m]) > 5

@@ -105,8 +105,9 @@ defmodule FerricStore.Cluster do
   defdelegate transfer_leader(name \\ nil, options \\ []), to: Membership
 
   @doc """
-  Ends a rolling upgrade, after which no node can be rolled back. If the nodes have different
-  users or settings, the option `:users_from` names the node whose are kept.
+  Ends a rolling upgrade, after which no node can be rolled back. If the nodes of a cluster of
+  version 1 have different users or settings, the option `:users_from` names the node whose are
+  kept.
   """
   @spec finalize(keyword()) :: outcome()
   defdelegate finalize(options \\ []), to: Membership

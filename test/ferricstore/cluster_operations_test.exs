@@ -14,7 +14,8 @@ defmodule FerricStore.ClusterOperationsTest do
       name: name,
       id: "id-#{name}",
       cluster: "one",
-      cluster_version: 2,
+      cluster_version: 3,
+      max_cluster_version: 3,
       finalized: true,
       version: "1.0",
       standing: :seeking,
@@ -34,7 +35,7 @@ defmodule FerricStore.ClusterOperationsTest do
   end
 
   defp peer(name, more) do
-    defaults = %{name: name, id: "id-#{name}", max_cluster_version: 2, blank: false, replica: nil}
+    defaults = %{name: name, id: "id-#{name}", max_cluster_version: 3, blank: false, replica: nil}
     Enum.into(more, defaults)
   end
 
@@ -96,12 +97,21 @@ defmodule FerricStore.ClusterOperationsTest do
   end
 
   test "--users-from is not silently ignored once the cluster is finalized" do
-    assert Membership.users_source(status("a", finalized: false), "b") == {:value, "b"}
+    for upgraded <- [[cluster_version: 1, finalized: false], [cluster_version: 2]] do
+      assert Membership.users_source(status("a", upgraded), "b") == {:value, "b"}
+    end
+
     assert Membership.users_source(status("a", []), nil) == {:value, nil}
 
     assert {:error, "d is not a member" <> _} = Membership.users_source(status("a", []), "d")
     assert {:done, line} = Membership.users_source(status("a", []), "b")
     assert line =~ "--users-from has no effect"
+  end
+
+  test "a cluster of version 2 is reported as not finalized" do
+    own = status("a", cluster_version: 2)
+    overview = Report.overview(own, [{:error, "refused"}, {:error, "refused"}])
+    assert Report.text(overview) =~ "not finalized"
   end
 
   test "a node with an impossible port is not added" do

@@ -1,7 +1,7 @@
 defmodule FerricStore.Cluster.Finalizer do
   @moduledoc """
-  The leader's part of `FerricStore.Cluster.finalize/1`: it replicates one node's users and
-  settings, and then raises the cluster version.
+  The leader's part of `FerricStore.Cluster.finalize/1`: it raises the cluster version. In a
+  cluster of version 1, it first replicates one node's users and settings.
   """
 
   alias FerricStore.{Cluster, Native}
@@ -9,6 +9,8 @@ defmodule FerricStore.Cluster.Finalizer do
 
   @doc "Begins to finalize the cluster, of which `status` is the leader's view."
   @spec run(map(), String.t() | nil) :: :ok | {:not_yet | :error, String.t()}
+  def run(%{finalized: true}, _users_from), do: Native.cluster_run(Cluster.node(), :finalize)
+
   def run(status, users_from) do
     # A node that has lost its disk has no users of its own.
     peers = Enum.reject(status.peers, & &1.blank)

@@ -124,8 +124,12 @@ defmodule FerricStore.Cluster.Membership do
         %{changing: true} ->
           {:not_yet, "waiting for the membership change to commit"}
 
-        %{finalized: true, cluster_version: version} ->
+        %{cluster_version: version, max_cluster_version: version} ->
           {:done, "the cluster is finalized at version #{version}"}
+
+        # A leader of release 8adf7f8a would report success at its own version.
+        leader when not is_map_key(leader, :max_cluster_version) ->
+          {:error, "#{leader.name} has not been upgraded"}
 
         _leader ->
           with :ok <- Peers.call_leader({:finalize, name}),
@@ -142,7 +146,9 @@ defmodule FerricStore.Cluster.Membership do
           {:value, String.t() | nil} | {:done | :error, String.t()}
   def users_source(leader, given) do
     case member_name(leader, given) do
-      {:ok, name} when name != nil and leader.finalized and not leader.changing ->
+      {:ok, name}
+      when name != nil and leader.cluster_version == leader.max_cluster_version and
+             not leader.changing ->
         {:done,
          "the cluster is finalized at version #{leader.cluster_version} already, " <>
            "so --users-from has no effect"}

@@ -95,7 +95,7 @@ defmodule FerricStore.Cluster.Report do
 
   def text(%{local: own} = overview) do
     unfinalized =
-      if own.cluster && not own.finalized,
+      if own.cluster && not finalized?(own),
         do: "not finalized: when all nodes are upgraded, run `cluster finalize`\n"
 
     changing = if own.changing, do: "a membership change is in progress\n"
@@ -161,9 +161,12 @@ defmodule FerricStore.Cluster.Report do
       end
 
     own
-    |> Map.take([:name, :leader, :cluster, :cluster_version, :finalized, :changing])
-    |> Map.merge(%{clustered: true, nodes: nodes})
+    |> Map.take([:name, :leader, :cluster, :cluster_version, :changing])
+    |> Map.merge(%{clustered: true, finalized: finalized?(own), nodes: nodes})
   end
+
+  # The key `:finalized` of a status only says that the cluster has left version 1.
+  defp finalized?(own), do: own.cluster_version >= own.max_cluster_version
 
   @doc "Formats one node's status, without asking any other."
   @spec describe(map() | nil) :: String.t()
