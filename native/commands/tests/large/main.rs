@@ -4,6 +4,7 @@ mod changes;
 mod expiry;
 mod format_4;
 mod format_5;
+mod format_5_collections;
 mod meter;
 mod packed;
 mod replicated;
