@@ -41,7 +41,10 @@ pub use format::record::compressed::Compression;
 pub use format::version::Format;
 pub use keyspace::missing::{Missing, Part};
 pub use keyspace::object::{Codec, Decoder, Image, LiveImage, Malformed, Object, Upcoming};
-pub use keyspace::paged::{Footprint, NewPage, PageError, PageId, PageRequest, PageSource, Paged};
+pub use keyspace::paged::{
+    Conversion, Dirty, Footprint, NewPage, PageError, PageId, PageRequest, PageSource, Paged,
+    WriteBack, WriteBackRequest,
+};
 pub use keyspace::usage::{Usage, Use};
 pub use log::counters::Counters;
 pub use log::expiry_hold::{ExpiryHold, SOURCE_KEY};
@@ -63,7 +66,7 @@ pub use store::corruption::ScrubStatus;
 pub use store::damage::DamagedKey;
 pub use store::observer::{Changed, Observer};
 pub use store::options::Options;
-pub use store::pages::PageReader;
+pub use store::pages::{Draft, PageReader};
 pub use store::stats::CloudStats;
 pub use store::stats::Stats;
 

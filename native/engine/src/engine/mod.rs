@@ -432,7 +432,7 @@ impl Engine {
     /// Does the background work on pages now, as far as it can be done: spills and merges for the
     /// values in memory, and deletes the pages that no value needs.
     pub fn tidy_pages(&self) {
-        self.pages.round(true);
+        self.pages.catch_up();
     }
 
     /// Keeps the work of [`Engine::sweep_now`] from running until the result is dropped. For tests

@@ -1,6 +1,8 @@
 //! The data that commands need and that is on disk only.
 
-use crate::keyspace::chains::ColdValue;
+use std::sync::Arc;
+
+use crate::keyspace::chains::{ColdValue, Journal};
 use crate::keyspace::fetch::{ColdRef, Destination};
 use crate::keyspace::index::Slot;
 
@@ -34,6 +36,8 @@ pub struct Missing {
     value_bytes: u64,
     /// Values whose bases have to be rewritten first.
     base_rewrites: Vec<ColdValue>,
+    /// The journal of a value that takes no changes until its conversion has caught up.
+    pub(crate) journal: Option<Arc<Journal>>,
     /// How often the command has been run before.
     attempts: u32,
     /// While this is set, longer values are not noted.
@@ -49,6 +53,7 @@ impl Missing {
     /// Whether more than names is missing.
     pub(crate) fn has_values(&self) -> bool {
         !(self.records.is_empty() && self.values.is_empty() && self.base_rewrites.is_empty())
+            || self.journal.is_some()
     }
 
     /// How many names are missing.

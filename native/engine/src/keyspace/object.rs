@@ -8,7 +8,7 @@
 use std::any::Any;
 
 use crate::format::meta::Meta;
-use crate::keyspace::paged::Paged;
+use crate::keyspace::paged::{Conversion, Paged};
 
 /// The bytes are not a valid image or delta.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -182,6 +182,16 @@ pub trait Codec: Send + Sync {
     /// has any. A value with that flag must be an object, however short its image is.
     fn paged_flag(&self, _kind: u8) -> u8 {
         0
+    }
+
+    /// Whether a value without pages needs a [`Codec::conversion`] to get some, and may have one.
+    fn is_convertible(&self, _meta: Meta) -> bool {
+        false
+    }
+
+    /// Starts converting a snapshot of such a value.
+    fn conversion(&self, _meta: Meta, _snapshot: Box<dyn Object>) -> Option<Box<dyn Conversion>> {
+        None
     }
 
     /// A fixed page length, which also sets the size from which values get pages. `None` lets the

@@ -2,6 +2,12 @@
 //!
 //! A page is an immutable record in a hidden key space. The object, its *root*, names its pages and
 //! holds the rest of its contents itself. No delta needs the contents of a page.
+//!
+//! A value that grows at its ends *spills* new contents into pages. One that is searched and
+//! changed anywhere collects *dirty* elements in its root, and *writes them back* by replacing
+//! pages.
+
+use crate::keyspace::object::Object;
 
 /// Names a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +52,14 @@ pub trait PageSource {
     /// Hints that these pages will be needed next, in this order. Only the first few are
     /// considered.
     fn read_ahead(&mut self, ids: &mut dyn Iterator<Item = PageId>);
+
+    /// Announces that all of these pages are needed, so that they are fetched together.
+    ///
+    /// # Errors
+    /// As reading one of them would fail. Success does not mean that it will not.
+    fn prefetch(&mut self, _ids: &mut dyn Iterator<Item = PageId>) -> Result<(), PageError> {
+        Ok(())
+    }
 }
 
 /// How a value is divided between its root and its pages.
@@ -82,6 +96,64 @@ pub struct NewPage {
     pub delta: Vec<u8>,
 }
 
+/// The memory that the changes take which a root has yet to write back, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Dirty {
+    /// All of them.
+    pub total: usize,
+    /// Those of the part of the value that has the most.
+    pub densest: usize,
+}
+
+/// The parameters of a step of writing changes back.
+pub struct WriteBackRequest<'r> {
+    /// The family of the new pages.
+    pub family: u64,
+    /// Their target length in bytes.
+    pub len: usize,
+    /// A step that would read or write more bytes fails with [`PageError::Long`].
+    pub max_bytes: usize,
+    /// A random number that chooses the part of the value, in place of the densest.
+    pub choice: Option<u64>,
+    /// Returns the number for a new page.
+    pub new_number: &'r mut dyn FnMut() -> Option<u64>,
+}
+
+/// Pages that replace changes and other pages, and the delta that tells the root. The value stays
+/// the same.
+#[derive(Default)]
+pub struct WriteBack {
+    /// The numbers and contents of the new pages.
+    pub pages: Vec<(u64, Vec<u8>)>,
+    /// The change of the root.
+    pub delta: Vec<u8>,
+    /// The numbers of the pages that the root no longer names afterwards.
+    pub replaced: Vec<u64>,
+    /// Their total length.
+    pub replaced_bytes: u64,
+}
+
+/// Turns a snapshot of a value into deltas of a root that has the same contents.
+pub trait Conversion: Send {
+    /// The root to apply them to.
+    fn empty_root(&self) -> Box<dyn Object>;
+
+    /// The delta that adds about `len` further bytes of the snapshot; `None` after the last.
+    fn copy(&mut self, len: usize) -> Option<Vec<u8>>;
+
+    /// Takes a change from the front of `deltas`, which the value has received since the snapshot,
+    /// and returns the delta that has the same effect on `root`.
+    ///
+    /// # Errors
+    /// A page cannot be read, or the change is malformed.
+    fn translate(
+        &self,
+        root: &dyn Object,
+        deltas: &mut &[u8],
+        pages: &mut dyn PageSource,
+    ) -> Result<Vec<u8>, PageError>;
+}
+
 /// An object that can have pages.
 pub trait Paged {
     /// How the value is divided now. Must be cheap: it is called after every change.
@@ -102,7 +174,9 @@ pub trait Paged {
     }
 
     /// A page of resident contents, if there are enough in one place.
-    fn spill(&self, request: PageRequest) -> Option<NewPage>;
+    fn spill(&self, _request: PageRequest) -> Option<NewPage> {
+        None
+    }
 
     /// A page that replaces several short neighbouring slices, if there are any.
     ///
@@ -110,7 +184,29 @@ pub trait Paged {
     /// One of their pages cannot be read.
     fn merge(
         &self,
-        request: PageRequest,
-        pages: &mut dyn PageSource,
-    ) -> Result<Option<NewPage>, PageError>;
+        _request: PageRequest,
+        _pages: &mut dyn PageSource,
+    ) -> Result<Option<NewPage>, PageError> {
+        Ok(None)
+    }
+
+    /// The changes that it has yet to write back. Must be cheap.
+    fn dirty(&self) -> Dirty {
+        Dirty::default()
+    }
+
+    /// A step towards having fewer changes; `None` if there are none.
+    ///
+    /// # Errors
+    /// A page cannot be read.
+    fn write_back(
+        &self,
+        _request: WriteBackRequest<'_>,
+        _pages: &mut dyn PageSource,
+    ) -> Result<Option<WriteBack>, PageError> {
+        Ok(None)
+    }
+
+    /// Appends the pages that a lookup of this element may read.
+    fn element_pages(&self, _element: &[u8], _out: &mut Vec<PageId>) {}
 }

@@ -10,14 +10,15 @@
 
 mod assembly;
 pub(crate) mod follow;
+mod journal;
 mod large;
 mod load;
 mod meta_delta;
 mod queue;
 mod table;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 pub(crate) use load::{Load, Source};
 pub(crate) use queue::{IdleCursor, Job, Objects, RewriteJob, RewriteOutcome};
@@ -30,6 +31,7 @@ use crate::format::record::delta::{Base, Deltas, LEAD_LEN, Member};
 use crate::format::record::{HEADER, align_up};
 use crate::keyspace::live::{ENTRY, Live};
 use crate::keyspace::object::Object;
+pub(crate) use journal::Journal;
 
 /// Memory of a chain apart from its key, members and object: its table entry, its box, and their
 /// allocation overhead.
@@ -83,6 +85,8 @@ pub(crate) struct Chain {
     size: u64,
     /// Set once its object has been seen with pages.
     root: Option<Box<RootSize>>,
+    /// Receives its deltas while it is being converted to pages.
+    journal: Option<Weak<Journal>>,
     /// Time of the last use, in Unix seconds.
     used_s: u32,
     /// Neighbours in the LRU list, which has the chains with an object.
@@ -134,6 +138,7 @@ impl Chain {
             usage: Usage::default(),
             size: 0,
             root: None,
+            journal: None,
             used_s: now_s,
             newer: table::NONE,
             older: table::NONE,
@@ -143,6 +148,16 @@ impl Chain {
     /// Distinguishes the chain from all others that its table ever had.
     pub(crate) fn stamp(&self) -> u64 {
         self.stamp
+    }
+
+    /// The journal of the conversion that is under way, if there is one.
+    #[inline]
+    pub(crate) fn journal(&self) -> Option<Arc<Journal>> {
+        self.journal.as_ref()?.upgrade()
+    }
+
+    pub(crate) fn set_journal(&mut self, journal: &Arc<Journal>) {
+        self.journal = Some(Arc::downgrade(journal));
     }
 
     /// Whether its object is large for the memory budget.

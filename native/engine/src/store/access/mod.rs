@@ -13,7 +13,7 @@ use crate::keyspace::missing::Missing;
 use crate::log::Tier;
 use crate::store::core::Core;
 use crate::store::observer::Changed;
-use crate::store::pages::LoadedPage;
+use crate::store::pages::{Due, LoadedPage};
 
 mod apply;
 mod changes;
@@ -41,6 +41,7 @@ mod transaction;
 mod value;
 mod victims;
 mod write;
+mod write_back;
 
 pub use follower::FollowerRead;
 use locks::KeptLock;
@@ -131,7 +132,7 @@ pub struct Access<'e> {
     /// Whether writes are reported as [`crate::Change::Tended`], see [`Locked::tend`].
     tends: bool,
     /// Values that the running command has made too large for their root records.
-    spills: Vec<pages::Due>,
+    spills: Vec<Due>,
     /// The page that was last read from disk, bypassing the cache.
     loaded_page: Option<LoadedPage>,
     /// How much of the disk's reserve its writes may use.

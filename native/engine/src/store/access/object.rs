@@ -183,6 +183,11 @@ impl Locked<'_, '_> {
             self.access.check_object(&self.shards[position].1, key, found)?;
         }
         self.renew_base(key, handle)?;
+        let journal = self.space(key).chains.get(handle).and_then(Chain::journal);
+        if let Some(journal) = journal.filter(|journal| len > 0 && journal.is_full()) {
+            self.access.missing.journal = Some(journal);
+            return Err(WriteError::Cold);
+        }
         let chain = self.space(key).chains.get(handle).ok_or(WriteError::NoObject)?;
         if len == 0
             && let Some(head) = chain.replacing_head(format)
@@ -354,10 +359,12 @@ impl Locked<'_, '_> {
         }
         let Some(chain) = space.chains.get_mut(handle) else { return };
         (chain.changed, chain.meta) = (address, meta);
+        let journal = chain.journal();
         let applied = match &mut chain.object {
             Some(object) => deltas
                 .into_iter()
                 .filter(|delta| !delta.is_empty())
+                .inspect(|delta| journal.iter().for_each(|journal| journal.record(delta)))
                 .try_for_each(|delta| object.apply(delta)),
             None => Ok(()),
         };
@@ -382,12 +389,16 @@ impl Locked<'_, '_> {
         let (number, shard) = (usize::from(key.space), &mut *self.shards[position].1);
         let space = &mut shard.spaces[number];
         let Some(chain) = space.chains.get_mut(handle) else { return };
-        if chain.object.as_deref().is_some_and(|object| core.is_spill_due(object)) {
+        if core.needs_pages(chain) {
             self.access.note_spill(key, space.id);
         }
         let Some(image_len) = chain.is_rewrite_due(|| core.log.admission.is_tight()) else {
             return;
         };
+        if chain.journal().is_some() {
+            // The conversion is about to replace all of its records.
+            return;
+        }
         if image_len <= SMALL_IMAGE {
             let _ = core.rewrite_small(shard, number, handle);
             return;

@@ -1,22 +1,21 @@
 //! Values with pages: spilling, giving them another name, and reading many of their pages.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use ferric_runtime::thread;
 use smallvec::SmallVec;
 
 use super::find::Location;
-use super::{Access, Entry, Key, Locked, Op};
+use super::{Access, Entry, Key, Locked};
 use crate::format::address::is_in_log;
 use crate::format::error::{ReadError, WriteError};
-use crate::format::meta::{Change, Meta};
+use crate::format::meta::Meta;
 use crate::format::spaces::PAGES;
 use crate::keyspace::missing::Part;
 use crate::keyspace::object::Object;
-use crate::keyspace::paged::{NewPage, PageError, PageId, PageRequest, Paged};
+use crate::keyspace::paged::{NewPage, PageId, PageRequest, Paged};
 use crate::log::Tier;
-use crate::store::pages::{PageReader, Pages, keys};
+use crate::store::pages::{Due, PageReader, Pages, help_write_back};
 
 /// Maximum bytes spilled after one command, on a non-blocking and on a blocking thread. Both exceed
 /// what such a command usually adds. The rest is left to the background.
@@ -24,14 +23,6 @@ const MAX_SPILL_BYTES: usize = 1 << 20;
 const MAX_BLOCKING_SPILL_BYTES: usize = 32 << 20;
 /// Maximum values spilled after one command or transaction.
 const MAX_DUE: usize = 64;
-
-/// A value whose root has grown too large.
-pub(super) struct Due {
-    /// The generation of its key space, since the same batch may change the space's number.
-    space: u32,
-    shard: u16,
-    name: Box<[u8]>,
-}
 
 /// The data that must stay unchanged during a long read of pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +53,7 @@ impl<'e> Access<'e> {
         PageReader::new(self.core, false)
     }
 
-    /// Notes as missing the pages that a reader has found [cold](PageError::Cold).
+    /// Notes as missing the pages that a reader has found [cold](crate::PageError::Cold).
     #[inline]
     pub fn note_pages(&mut self, reader: PageReader<'_>) {
         for &(shard, slot) in &reader.missing {
@@ -72,22 +63,31 @@ impl<'e> Access<'e> {
 
     /// Notes as missing the page at one end of a value, if its root is in memory. Only a hint.
     pub fn look_for_end_page(&mut self, key: &Key<'_>, is_last: bool) {
+        self.look_for_pages(key, |root, pages| pages.extend(root.end_page(is_last)));
+    }
+
+    /// Like [`Access::look_for_end_page`], for the pages that may hold an element.
+    pub fn look_for_element_pages(&mut self, key: &Key<'_>, element: &[u8]) {
+        self.look_for_pages(key, |root, pages| root.element_pages(element, pages));
+    }
+
+    fn look_for_pages(&mut self, key: &Key<'_>, choose: impl Fn(&dyn Paged, &mut Vec<PageId>)) {
         if self.is_in_transaction() {
             return;
         }
         let Ok(shard) = self.lock_for_lookahead(key.shard) else { return };
         let space = &shard.spaces[usize::from(key.space)];
-        let mut page = None;
+        let mut pages = Vec::new();
         space.index.find(key.hash, |slot| {
             let chain = space.chains.of_slot(slot).filter(|(_, chain)| *chain.key == *key.bytes);
-            page = chain.and_then(|(_, chain)| chain.object.as_ref()?.paged()?.end_page(is_last));
+            if let Some(root) = chain.and_then(|(_, chain)| chain.object.as_ref()?.paged()) {
+                choose(root, &mut pages);
+            }
             chain.is_some()
         });
-        if let Some(page) = page {
-            let mut reader = self.page_reader();
-            reader.look_for(page);
-            self.note_pages(reader);
-        }
+        let mut reader = self.page_reader();
+        pages.into_iter().for_each(|page| reader.look_for(page));
+        self.note_pages(reader);
     }
 
     /// Schedules a value to be spilled when the running command or transaction is done with its
@@ -175,32 +175,70 @@ impl<'e> Locked<'_, 'e> {
         let mut reader = PageReader::new(core, true);
         // A script that pops one element after another reads each page once.
         reader.loaded = self.access.loaded_page.take();
-        let read = || {
+        let (result, loaded) = self.suspend_with(&[*key], vec![Arc::clone(&root)], keep, || {
             let result = read(Entry::of_object(meta, &*root, idle_seconds), &mut reader);
             (result, { reader }.loaded)
-        };
+        });
+        self.access.loaded_page = loaded;
+        Ok(result)
+    }
+
+    /// A reader for any number of pages, which waits for the disk. Only for use within
+    /// [`Locked::suspend`].
+    pub fn blocking_page_reader(&self) -> PageReader<'e> {
+        PageReader::new(self.access.core, true)
+    }
+
+    /// Runs `work` without the locks. It may read the pages that the values of `keys` have now, and
+    /// use a [`Draft`](crate::Draft). Only for a thread that may block.
+    ///
+    /// # Errors
+    /// A key is not in memory: the command has not looked it up first.
+    pub fn suspend<R>(
+        &mut self,
+        keys: &[Key<'_>],
+        keep: Keep,
+        work: impl FnOnce() -> R,
+    ) -> Result<R, ReadError> {
+        let mut roots = Vec::new();
+        for key in keys.iter().filter(|_| keep == Keep::Pages) {
+            let root = self.peek(key)?.and_then(|entry| entry.object);
+            let root = root.filter(|root| root.paged().is_some()).and_then(Object::snapshot);
+            roots.extend(root.map(Arc::from));
+        }
+        Ok(self.suspend_with(keys, roots, keep, work))
+    }
+
+    /// [`Locked::suspend`], given snapshots of the keys' roots.
+    fn suspend_with<R>(
+        &mut self,
+        keys: &[Key<'_>],
+        roots: Vec<Arc<dyn Object>>,
+        keep: Keep,
+        work: impl FnOnce() -> R,
+    ) -> R {
         // A follower must not block replication, so it deletes pages even while they are being
         // read. The read then fails, and the leader answers it.
         if keep == Keep::Pages && !self.access.is_in_transaction() {
-            core.collections.pages().readers.lock().push(Arc::clone(&root));
-            let _pinned = Pinned(core.collections.pages(), Arc::clone(&root));
+            let pages = self.access.core.collections.pages();
+            pages.readers.lock().extend(roots.iter().cloned());
+            let _pinned: Vec<_> = roots.into_iter().map(|root| Pinned(pages, root)).collect();
             self.release();
-            return Ok(self.access.guard.repin_after(read).0);
+            return self.access.guard.repin_after(work);
         }
         let is_reserved = self.shards.iter().any(|(_, shard)| shard.is_reserved());
         let unreserved = self.shards.iter_mut().filter(|_| !is_reserved);
         let _reserved: Vec<_> = unreserved.map(|(_, shard)| shard.reserve()).collect();
-        let (result, loaded) = self.unlocked(|access| access.guard.repin_after(read));
-        self.access.loaded_page = loaded;
-        // The root may have been evicted meanwhile. Restarting the command for that might never
+        let result = self.unlocked(|access| access.guard.repin_after(work));
+        // A root may have been evicted meanwhile. Restarting the command for that might never
         // finish.
         for attempts in 0.. {
-            if self.peek(key).err() != Some(ReadError::Cold) {
+            if keys.iter().all(|key| self.peek(key).err() != Some(ReadError::Cold)) {
                 break;
             }
             self.unlocked(|access| access.wait_unlocked(attempts));
         }
-        Ok(result)
+        result
     }
 
     /// Runs `act` without the locks of the shards, which are reserved.
@@ -243,14 +281,25 @@ impl<'e> Locked<'_, 'e> {
         }
         let max_bytes =
             if self.access.blocking { MAX_BLOCKING_SPILL_BYTES } else { MAX_SPILL_BYTES };
-        for Due { space, shard, name } in std::mem::take(&mut self.access.spills) {
-            if self.shards.iter().any(|(locked, _)| *locked == shard)
-                && let Some(space) = self.space_with(space)
+        let mut overdue = Vec::new();
+        for due in std::mem::take(&mut self.access.spills) {
+            if self.shards.iter().any(|(locked, _)| *locked == due.shard)
+                && let Some(space) = self.space_with(due.space)
             {
-                let _ = self.spill(&self.key(space, shard, &name), max_bytes);
+                let key = self.key(space, due.shard, &due.name);
+                let _ = self.spill(&key, max_bytes);
+                if self.tend_pages(&key, &due) && self.access.blocking {
+                    overdue.push(due);
+                }
             }
         }
         self.access.spills.clear();
+        if !overdue.is_empty() {
+            self.release();
+            let core = self.access.core;
+            let help = || overdue.iter().for_each(|due| help_write_back(core, due));
+            self.access.guard.repin_after(help);
+        }
     }
 
     /// Moves up to about `max_bytes` bytes from a root to pages. False if there was nothing to
@@ -276,12 +325,7 @@ impl<'e> Locked<'_, 'e> {
             if !core.is_fragmented(&paged.footprint()) {
                 return Ok(None);
             }
-            paged.merge(request, &mut reader).map_err(|error| match error {
-                PageError::Cold => WriteError::Cold,
-                PageError::Long | PageError::Damaged | PageError::Deleted => WriteError::Damaged,
-                PageError::Unavailable => WriteError::Unavailable,
-                PageError::Closed => WriteError::Closed,
-            })
+            Ok(paged.merge(request, &mut reader)?)
         });
         self.note_pages(reader);
         self.access.spills.clear();
@@ -314,46 +358,8 @@ impl<'e> Locked<'_, 'e> {
             return Ok(None);
         };
         let flags = found.meta.flags | core.collections.codec().paged_flag(found.meta.kind);
-        self.write_page(key, Meta { flags, ..found.meta }, id, &page)?;
-        Ok(Some(page.bytes.len()))
-    }
-
-    /// Writes a page, the holder if there is none yet, and the root's delta, in one batch.
-    fn write_page(
-        &mut self,
-        root: &Key<'_>,
-        meta: Meta,
-        id: PageId,
-        page: &NewPage,
-    ) -> Result<(), WriteError> {
-        let (core, name) = (self.access.core, keys::of_page(id));
-        let key = self.key(core.page_space(), root.shard, &name);
-        if self.index(&key).find(key.hash, |_| true).is_some() {
-            // A page with this number may exist. The next attempt draws another number.
-            return Err(WriteError::Busy);
-        }
-        let holder =
-            match core.collections.pages().registry.lock().has_holder(id.family, root.bytes) {
-                true => None,
-                false => Some(core.holder_key(id.family, root.bytes).ok_or(WriteError::NoObject)?),
-            };
-        let plain = Meta::default();
-        let mut ops: SmallVec<[Op<'_>; 3]> = SmallVec::new();
-        ops.push(Op::Put { key, meta: plain, value: &page.bytes });
-        ops.extend(holder.iter().map(|holder| Op::Put {
-            key: self.key(key.space, key.shard, holder),
-            meta: plain,
-            value: &[],
-        }));
-        ops.push(Op::Patch { key: *root, meta, delta: &page.delta });
-        let tier = std::mem::replace(&mut self.access.tier, Tier::Write);
-        let outcome = self.write_arranged(&ops, &[Change::Tended; 3], None);
-        self.access.tier = tier;
-        outcome?;
-        let mut registry = core.collections.pages().registry.lock();
-        registry.add_page(id);
-        holder.iter().for_each(|holder| registry.add_holder(id.family, holder));
-        core.collections.pages().written.fetch_add(1, Ordering::Relaxed);
-        Ok(())
+        let (root, len) = ((key, Meta { flags, ..found.meta }), page.bytes.len());
+        self.write_pages(root, family, &[(id.number, page.bytes)], &page.delta, Tier::Write)?;
+        Ok(Some(len))
     }
 }

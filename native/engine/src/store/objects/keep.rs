@@ -139,8 +139,8 @@ impl Core {
     fn report_oversized(&self, object: &LargeObject, budget: u64) {
         self.with_chain(object, |chain| {
             let mut warnings = self.collections.objects().warnings.lock();
-            // A list or stream that is about to get pages needs nothing from the operator.
-            let shrinks = chain.object.as_deref().is_some_and(|it| self.is_spill_due(it));
+            // A value that is about to get pages needs nothing from the operator.
+            let shrinks = self.needs_pages(chain) || chain.journal().is_some();
             if shrinks || warnings.len() >= MAX_WARNINGS {
                 return;
             }

@@ -62,6 +62,7 @@ pub(super) fn collect(
         .registry
         .lock()
         .get(id)
+        .filter(|it| it.drafts == 0)
         .map(|it| (it.holders.clone(), it.clean_at));
     // Holders are deleted last. Pages without any have lost them to corruption, and may still be
     // needed.
@@ -72,10 +73,10 @@ pub(super) fn collect(
     if state.is_some() && state == clean_at {
         return Ok(());
     }
-    let Some(family) = core.collections.pages().registry.lock().get(id).cloned() else {
+    let family = core.collections.pages().registry.lock().get(id).cloned();
+    let Some(Family { pages: mut garbage, holders, version, drafts: 0, .. }) = family else {
         return Ok(());
     };
-    let Family { pages: mut garbage, holders, version, .. } = family;
     let (mut roots, mut unused) = (Vec::new(), Vec::new());
     for holder in &holders {
         let found = with_retries(core, |access| Ok(access.roots(keys::name_in(holder), id)?))?;

@@ -1,7 +1,9 @@
-//! The pages of large lists and streams: see [`crate::keyspace::paged`].
+//! The pages of large collections: see [`crate::keyspace::paged`].
 //!
 //! Commands neither write nor delete pages. When a change leaves too much in a root, the engine
 //! *spills* a page (`access/pages.rs`), in one atomic batch with the delta that references it.
+//! Changed elements are *written back* in the same way (`access/write_back.rs`), and a value that
+//! is searched by element gets its first pages by a conversion (`convert.rs`).
 //! Pages that no root references any more are found and deleted in the background (`collect.rs`).
 //! Popping, trimming, deleting, overwriting, expiring and flushing therefore concern only the root.
 //!
@@ -11,7 +13,11 @@
 //! root.
 
 mod collect;
+mod convert;
+mod draft;
 pub(crate) mod keys;
+mod policy;
+mod queue;
 mod reader;
 mod registry;
 mod tidy;
@@ -23,9 +29,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use ferric_runtime::random::HashSet;
 use ferric_runtime::sync::{Condvar, Mutex};
 
+pub use draft::Draft;
+pub(crate) use policy::Urgency;
+pub(crate) use queue::Due;
+use queue::Queue;
 pub(crate) use reader::LoadedPage;
 pub use reader::PageReader;
 pub(crate) use registry::Registry;
+pub(crate) use tidy::help_write_back;
 pub(crate) use worker::Worker;
 
 use crate::format::meta::Meta;
@@ -57,6 +68,9 @@ pub(crate) struct Pages {
     pub is_complete: AtomicBool,
     /// Snapshots of roots that are being read without a lock. Their pages stay.
     pub readers: Mutex<Vec<Arc<dyn Object>>>,
+    /// Values whose write-back needs the disk, and values that should get pages.
+    pub write_backs: Queue,
+    pub conversions: Queue,
     /// Addresses of pages that could not be fetched.
     pub suspects: Mutex<HashSet<u64>>,
     /// How often an unknown amount of garbage arose, and how many of those times the collector has

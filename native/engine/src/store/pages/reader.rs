@@ -1,11 +1,14 @@
 //! Reading pages. They never change, so this needs no lock, whichever shard they belong to.
 
 use std::sync::atomic::Ordering;
+use std::sync::mpsc::sync_channel;
 
 use crossbeam_epoch as epoch;
 use crossbeam_epoch::Guard;
+use ferric_runtime::channel::recv;
 use ferric_runtime::time;
 
+use super::Urgency;
 use super::keys::{self, PageKey};
 use crate::format::address::{Region, region};
 use crate::format::record::compressed::decompress;
@@ -15,12 +18,19 @@ use crate::format::spaces::PAGES;
 use crate::keyspace::fetch::{ColdRef, ReadHandler};
 use crate::keyspace::index::Slot;
 use crate::keyspace::missing::Part;
+use crate::keyspace::object::Object;
 use crate::keyspace::paged::{PageError, PageId, PageSource};
 use crate::log::remote_file::{RemoteFile, is_unavailable};
 use crate::store::core::Core;
 
 /// Maximum pages for a non-blocking reader. They must be in memory at the same time.
 const MAX_PAGES: u32 = 8;
+/// The same for the short pages of a value that is searched by element, and their total length.
+const MAX_SEARCHED_PAGES: u32 = 128;
+const MAX_SEARCHED_BYTES: usize = 1 << 20;
+/// A blocking reader prefetches at most the memory budget divided by this, so that the pages are
+/// still cached when it reads them.
+const PREFETCH_PART: u64 = 32;
 /// Maximum pages read ahead, and the divisor of a shard's memory that limits their size.
 const MAX_AHEAD: usize = 8;
 const AHEAD_PART: u64 = 32;
@@ -41,7 +51,9 @@ pub struct PageReader<'e> {
     current: Option<(PageId, RecordRef)>,
     /// Whether it reads from disk itself.
     blocks: bool,
-    pages_read: u32,
+    /// How many more pages and bytes it may read, if it does not block.
+    pages_left: u32,
+    bytes_left: usize,
     /// For a reader that blocks, and so holds no lock: [`super::Pages::entered`] when it was made.
     entered: Option<u64>,
     pub(crate) loaded: Option<LoadedPage>,
@@ -64,7 +76,8 @@ impl<'e> PageReader<'e> {
             guard: None,
             current: None,
             blocks,
-            pages_read: 0,
+            pages_left: MAX_PAGES,
+            bytes_left: usize::MAX,
             entered: blocks.then(|| core.collections.pages().entered.load(Ordering::Acquire)),
             loaded: None,
             missing,
@@ -74,6 +87,53 @@ impl<'e> PageReader<'e> {
     /// The store's memory budget in bytes, for callers that would copy a whole value.
     pub fn memory_budget(&self) -> u64 {
         self.core.residency.memory().max()
+    }
+
+    /// Whether the changes in a root are written back so slowly that the next one must be made on
+    /// a thread that may block, which then helps.
+    pub fn is_write_back_overdue(&self, root: &dyn Object) -> bool {
+        root.paged().is_some_and(|root| self.core.write_back_urgency(root) == Urgency::Overdue)
+    }
+
+    /// Sets the limits for a value that is searched by element. Call it before the first read.
+    pub fn allow_search(&mut self) {
+        (self.pages_left, self.bytes_left) = (MAX_SEARCHED_PAGES, MAX_SEARCHED_BYTES);
+    }
+
+    /// For a caller that bounds its work itself.
+    pub(crate) fn lift_limits(&mut self) {
+        (self.pages_left, self.bytes_left) = (u32::MAX, usize::MAX);
+    }
+
+    /// Lets memory be freed while the caller does something else.
+    pub fn unpin(&mut self) {
+        (self.current, self.guard) = (None, None);
+    }
+
+    /// Requests the pages that were found cold, without waiting for them.
+    pub fn fetch_in_background(self) {
+        let wanted: Vec<_> =
+            self.missing.iter().map(|&(shard, slot)| to_cache(shard, slot)).collect();
+        if !wanted.is_empty() {
+            self.core.residency.fetcher().fetch(wanted, Box::new(|| {}));
+        }
+    }
+
+    /// Fetches the missing pages into the cache. One that fails is diagnosed when it is read.
+    fn fetch_missing(&mut self) {
+        self.unpin();
+        let mut left = self.memory_budget() / PREFETCH_PART;
+        let fitting = self.missing.drain(..).take_while(|(_, slot)| {
+            left = left.saturating_sub(slot.weight());
+            left > 0
+        });
+        let wanted: Vec<_> = fitting.map(|(shard, slot)| to_cache(shard, slot)).collect();
+        // A single page is read directly.
+        if wanted.len() > 1 {
+            let (sender, receiver) = sync_channel(1);
+            self.core.residency.fetcher().fetch(wanted, Box::new(move || _ = sender.send(())));
+            let _ = recv(&receiver);
+        }
     }
 
     fn find(&mut self, key: &PageKey, counts: bool) -> PageLocation {
@@ -105,16 +165,19 @@ impl<'e> PageReader<'e> {
 
     /// Makes the page the current or the loaded one.
     fn open(&mut self, id: PageId) -> Result<(), PageError> {
-        self.pages_read += 1;
-        if !self.blocks && self.pages_read > MAX_PAGES {
-            return Err(PageError::Long);
+        if !self.blocks {
+            self.pages_left = self.pages_left.checked_sub(1).ok_or(PageError::Long)?;
         }
         let (key, mut tried) = (keys::of_page(id), Vec::new());
         for _ in 0..MAX_MOVES {
             // A long scan must not keep memory from being freed.
-            (self.current, self.guard) = (None, None);
+            self.unpin();
             let (shard, cold) = match self.find(&key, true) {
                 PageLocation::Memory(record) => {
+                    if !self.blocks {
+                        let left = self.bytes_left.checked_sub(record.header().value_len as usize);
+                        self.bytes_left = left.ok_or(PageError::Long)?;
+                    }
                     self.current = Some((id, record));
                     return Ok(());
                 }
@@ -194,6 +257,11 @@ impl<'e> PageReader<'e> {
     }
 }
 
+fn to_cache(shard: u16, slot: Slot) -> ColdRef {
+    // Size classes end at 2^31.
+    ColdRef::to_cache(slot.address(), slot.size_bound() as u32, (shard, PAGES, slot.hash()))
+}
+
 /// The value of the record in `bytes`, if that is intact and has this key.
 fn value_of(mut bytes: Vec<u8>, address: u64, key: &PageKey) -> Option<Vec<u8>> {
     let view = View::read(&bytes, address).ok().filter(|view| view.key == key)?;
@@ -220,6 +288,30 @@ impl PageSource for PageReader<'_> {
         }
     }
 
+    fn prefetch(&mut self, ids: &mut dyn Iterator<Item = PageId>) -> Result<(), PageError> {
+        let mut outcome = Ok(());
+        for (id, count) in ids.zip(0..) {
+            if !self.blocks && count == self.pages_left {
+                return Err(PageError::Long);
+            }
+            match self.find(&keys::of_page(id), false) {
+                PageLocation::Disk(shard, cold) if !cold.is_empty() => {
+                    match self.miss(shard, cold) {
+                        _ if self.core.is_closed() => return Err(PageError::Closed),
+                        _ if self.blocks => {}
+                        PageError::Cold => outcome = Err(PageError::Cold),
+                        error => return Err(error),
+                    }
+                }
+                _ => {}
+            }
+        }
+        if self.blocks {
+            self.fetch_missing();
+        }
+        outcome
+    }
+
     fn read_ahead(&mut self, ids: &mut dyn Iterator<Item = PageId>) {
         let mut left = self.core.residency.memory().max()
             / self.core.keyspace.shards().len() as u64
@@ -229,11 +321,7 @@ impl PageSource for PageReader<'_> {
             let len = match self.find(&keys::of_page(id), false) {
                 PageLocation::Memory(record) => record.header().total_len(),
                 PageLocation::Disk(shard, cold) => {
-                    // Size classes end at 2^31.
-                    wanted.extend(cold.iter().map(|slot| {
-                        let of = (shard, PAGES, slot.hash());
-                        ColdRef::to_cache(slot.address(), slot.size_bound() as u32, of)
-                    }));
+                    wanted.extend(cold.iter().map(|&slot| to_cache(shard, slot)));
                     cold.iter().map(|slot| slot.weight()).sum()
                 }
             };

@@ -20,6 +20,8 @@ pub(crate) struct Family {
     pub version: u64,
     /// The state of the roots when the family last had no garbage.
     pub clean_at: Option<u64>,
+    /// Drafts that use its pages. No key has their roots, so nothing is collected meanwhile.
+    pub drafts: u32,
 }
 
 #[derive(Default)]
@@ -42,6 +44,18 @@ impl Registry {
             family.holders.push(key.into());
         }
         (family.version, family.clean_at) = (self.versions, None);
+    }
+
+    /// Suspends the family's collection, and ends one that is under way.
+    pub(super) fn begin_draft(&mut self, family: u64, holder: &[u8]) {
+        self.add_holder(family, holder);
+        self.families.entry(family).or_default().drafts += 1;
+    }
+
+    pub(super) fn end_draft(&mut self, family: u64) {
+        if let Some(family) = self.get(family) {
+            family.drafts -= 1;
+        }
     }
 
     /// Adds a key that was found in the page key space.
@@ -83,7 +97,7 @@ impl Registry {
 
     /// Forgets a holder, and the family with its last one.
     pub(super) fn remove_holder(&mut self, family: u64, key: &[u8]) {
-        let Some(Family { pages, holders, .. }) = self.get(family) else { return };
+        let Some(Family { pages, holders, drafts: 0, .. }) = self.get(family) else { return };
         holders.retain(|known| **known != *key);
         if holders.is_empty() && pages.is_empty() {
             self.families.remove(&family);

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::Mutex;
+use ferric_runtime::time;
 
-use super::{collect, tidy};
+use super::convert::Converter;
+use super::{Due, Urgency, collect, tidy};
 use crate::format::error::WriteError;
 use crate::store::access::Access;
 use crate::store::core::Core;
@@ -23,7 +25,13 @@ const FAMILIES_PER_ROUND: usize = 1024;
 /// How long a shard's lock is waited for.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 /// How often a step waits for the disk or a lock.
-const MAX_ATTEMPTS: u32 = 32;
+pub(super) const MAX_ATTEMPTS: u32 = 32;
+/// The unsynced bytes above which a step waits for the disk.
+const MAX_UNDURABLE: u64 = 2 << 20;
+/// Steps of writing back between two steps of other work.
+const WRITE_BACK_STEPS: usize = 16;
+/// The pause after a failed conversion, which has only made garbage.
+const CONVERSION_BACKOFF: Duration = Duration::from_secs(5);
 /// Passes in a row that may fail before their garbage counts as data, so that a corrupt root does
 /// not suspend the limit on the size of the data.
 const MAX_FAILED_PASSES: u32 = 8;
@@ -34,11 +42,20 @@ pub(super) struct Retry;
 /// Retries a step until the data that it needs is in memory and the log accepts its writes.
 pub(super) fn with_retries<R>(
     core: &Core,
-    mut step: impl FnMut(&mut Access<'_>) -> Result<R, WriteError>,
+    step: impl FnMut(&mut Access<'_>) -> Result<R, WriteError>,
 ) -> Result<R, Retry> {
-    for attempts in 0..MAX_ATTEMPTS {
+    retrying(core, MAX_ATTEMPTS, step).map_err(|_| Retry)
+}
+
+/// [`with_retries`] that returns the error, which is `Busy` after the last attempt.
+pub(super) fn retrying<R>(
+    core: &Core,
+    max_attempts: u32,
+    mut step: impl FnMut(&mut Access<'_>) -> Result<R, WriteError>,
+) -> Result<R, WriteError> {
+    for attempts in 0..max_attempts {
         if core.is_closed() {
-            break;
+            return Err(WriteError::Closed);
         }
         let mut access = Access::new(core, core.time.now_ms());
         access.set_lock_timeout(LOCK_TIMEOUT);
@@ -52,16 +69,29 @@ pub(super) fn with_retries<R>(
                     let _ = recv_timeout(&receiver, MIN_PAUSE);
                 }
             }
-            outcome => return outcome.map_err(|_| Retry),
+            outcome => return outcome,
         }
     }
-    Err(Retry)
+    Err(WriteError::Busy)
+}
+
+/// Waits for the disk if much is unsynced, so that pages leave space in the log for commands.
+pub(super) fn limit_undurable(core: &Core) -> Result<(), WriteError> {
+    if core.log.undurable() <= MAX_UNDURABLE {
+        return Ok(());
+    }
+    core.log.await_durable(core.log.written()).map_err(|_| match core.log.admission.is_stuck() {
+        true => WriteError::Full,
+        false => WriteError::Failed,
+    })
 }
 
 pub(crate) struct Worker {
     core: Arc<Core>,
     /// Locked during a round.
     progress: Mutex<Progress>,
+    /// Locked during a conversion. Each can double its value's memory, so there is one at a time.
+    converting: Mutex<()>,
 }
 
 #[derive(Default)]
@@ -83,34 +113,91 @@ impl Worker {
         if core.keyspace.shards().iter().any(|shard| shard.read().spaces[space].index.len() > 0) {
             core.collections.pages().note_dropped();
         }
-        Worker { core, progress: Mutex::default() }
+        Worker { core, progress: Mutex::default(), converting: Mutex::default() }
     }
 
     /// Works until the store is closed.
     pub(crate) fn run(&self) {
         let (core, pages) = (&*self.core, self.core.collections.pages());
-        let mut pause = MIN_PAUSE;
-        loop {
+        let (mut next_round, mut next_conversion) = (time::now() + MIN_PAUSE, time::now());
+        let mut serve = || {
+            self.write_back();
+            if pages.is_urgent.load(Ordering::Acquire) || time::now() >= next_round {
+                let pause = self.round(false);
+                next_round = time::now() + pause;
+            }
+            next_round
+        };
+        while !core.is_closed() {
+            let wake_at = serve();
+            let conversion =
+                || pages.conversions.first().filter(|_| time::now() >= next_conversion);
             let mut sleep = pages.sleep.lock();
-            if !core.is_closed() && !pages.is_urgent.load(Ordering::Acquire) {
-                pages.wake.wait_for(&mut sleep, pause);
+            if let Some(value) = conversion() {
+                drop(sleep);
+                if self.convert(&value, &mut || _ = serve()).is_err() {
+                    next_conversion = time::now() + CONVERSION_BACKOFF;
+                }
+                pages.conversions.remove(&value);
+            } else if !core.is_closed()
+                && !pages.is_urgent.load(Ordering::Acquire)
+                && pages.write_backs.is_empty()
+            {
+                pages.wake.wait_until(&mut sleep, wake_at);
             }
-            drop(sleep);
-            if core.is_closed() {
-                return;
-            }
-            pause = self.round(false);
         }
     }
 
-    /// Does a bounded amount of work, or with `all` everything. Returns how long to pause after it.
-    pub(crate) fn round(&self, all: bool) -> Duration {
+    /// Takes some steps for the values that commands have queued, in turn.
+    fn write_back(&self) {
+        let queue = &self.core.collections.pages().write_backs;
+        for _ in 0..WRITE_BACK_STEPS {
+            let Some(value) = queue.first() else { return };
+            // After a failure, the next change queues the value again.
+            let has_more = tidy::step(&self.core, &value, Urgency::Due).unwrap_or(false);
+            queue.remove(&value);
+            if has_more {
+                queue.push(value);
+            }
+        }
+    }
+
+    /// Converts a value if that is still due, and calls `between` after each step.
+    fn convert(&self, value: &Due, between: &mut dyn FnMut()) -> Result<(), WriteError> {
+        let _alone = self.converting.lock();
+        let Some(mut converter) = Converter::begin(&self.core, value)? else { return Ok(()) };
+        while converter.step()? {
+            between();
+        }
+        Ok(())
+    }
+
+    /// Does all the work that is due.
+    pub(crate) fn catch_up(&self) {
+        let mut values = Vec::new();
+        if self.core.knows_pages() && !self.core.log.follows() {
+            // Waits for a conversion that is under way.
+            drop(self.converting.lock());
+            tidy::Cursor::default().advance(&self.core, true, &mut |value| values.push(value));
+        }
+        for value in values {
+            // The value is intact, and a later round tries again.
+            let _ = self.convert(&value, &mut || {});
+        }
+        drop(self.converting.lock());
+        self.round(true);
+    }
+
+    /// Does a bounded amount of work, or with `all` everything but conversions. Returns how long to
+    /// pause after it.
+    fn round(&self, all: bool) -> Duration {
         let (core, pages) = (&*self.core, self.core.collections.pages());
         let progress = &mut *self.progress.lock();
         let is_urgent = pages.is_urgent.swap(false, Ordering::AcqRel);
         let follows = core.log.follows();
         let works = core.knows_pages() && !follows;
-        let has_more = works && (all || !is_urgent) && progress.chains.advance(core, all);
+        let convert = &mut |value| pages.conversions.push(value);
+        let has_more = works && (all || !is_urgent) && progress.chains.advance(core, all, convert);
         let max = if all || is_urgent { usize::MAX } else { FAMILIES_PER_ROUND };
         if progress.family == 0 || max == usize::MAX {
             (progress.family, progress.dropped) = (0, pages.dropped.load(Ordering::Acquire));

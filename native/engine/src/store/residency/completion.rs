@@ -118,6 +118,9 @@ impl ReadHandler for Core {
 impl Core {
     /// Requests that records be loaded into memory; see [`crate::Engine::fetch`].
     pub(crate) fn fetch(&self, mut missing: Missing, waiter: Box<dyn FnOnce() + Send>) {
+        if let Some(journal) = missing.journal.take() {
+            return journal.wait(waiter);
+        }
         let base_rewrites = missing.take_rewrites();
         if let [value, ..] = base_rewrites[..] {
             // A command needs few of them: it asks for the next one when it is run again.

@@ -1,0 +1,224 @@
+//! Writing the changes in a root back to its pages, and putting a root in place of a whole value.
+
+use std::sync::atomic::Ordering;
+
+use smallvec::SmallVec;
+
+use super::{Access, Key, Locked, Op};
+use crate::format::error::{ReadError, WriteError};
+use crate::format::meta::{Change, Meta};
+use crate::keyspace::chains::Chain;
+use crate::keyspace::object::Object;
+use crate::keyspace::paged::{PageError, PageId, WriteBack, WriteBackRequest};
+use crate::log::Tier;
+use crate::store::pages::{Draft, Due, Urgency, keys};
+
+/// Maximum bytes that a thread which may not block writes back after one command.
+const MAX_INLINE_BYTES: usize = 256 << 10;
+
+impl<'e> Access<'e> {
+    /// Locks a queued value. `None` if its key space has been flushed.
+    pub(crate) fn acquire_due<'k>(
+        &mut self,
+        due: &'k Due,
+    ) -> Result<Option<(Locked<'_, 'e>, Key<'k>)>, ReadError> {
+        let key = self.key(0, due.shard, &due.name);
+        let locked = self.acquire(&key)?;
+        Ok(locked.space_with(due.space).map(|space| (locked, key.in_space(space))))
+    }
+
+    /// Locks a shard for changes of the page key space only. These do not wait for a reservation,
+    /// because no transaction can have read a page that no key refers to.
+    pub(crate) fn lock_for_pages(&mut self, shard: u16) -> Locked<'_, 'e> {
+        self.release_kept();
+        let locked = self.core.keyspace.shards()[usize::from(shard)].write();
+        Locked { access: self, shards: SmallVec::from_buf([(shard, locked)]) }
+    }
+}
+
+impl<'e> Locked<'_, 'e> {
+    /// Starts a private value for `key` from `root`, which is empty or a snapshot of the key's.
+    ///
+    /// # Errors
+    /// The object cannot have pages.
+    pub fn draft(&self, key: &Key<'_>, root: Box<dyn Object>) -> Result<Draft<'e>, WriteError> {
+        Draft::new(self.access.core, key.bytes, root, 0)
+    }
+
+    /// The chain of a key that has not expired.
+    pub(crate) fn chain_mut(&mut self, key: &Key<'_>) -> Result<Option<&mut Chain>, ReadError> {
+        let found = self.locate(key)?.filter(|it| !it.meta.end().is_over(self.access.now_ms));
+        let handle = found.and_then(|found| found.handle());
+        Ok(handle.and_then(|handle| self.space_mut(key).chains.get_mut(handle)))
+    }
+
+    pub(crate) fn urgency(&mut self, key: &Key<'_>) -> Result<Urgency, ReadError> {
+        let core = self.access.core;
+        let root = self.chain_mut(key)?.and_then(|chain| chain.object.as_ref()?.paged());
+        Ok(root.map_or(Urgency::None, |root| core.write_back_urgency(root)))
+    }
+
+    /// Does the conversion or write-back that a change has made due, as far as that is quick, and
+    /// leaves the rest to the background. True if that has fallen behind.
+    pub(super) fn tend_pages(&mut self, key: &Key<'_>, due: &Due) -> bool {
+        let (core, pages) = (self.access.core, self.access.core.collections.pages());
+        let Ok(Some(chain)) = self.chain_mut(key) else { return false };
+        if core.is_conversion_due(chain) {
+            pages.conversions.push(due.clone());
+            pages.wake();
+            return false;
+        }
+        if !pages.write_backs.contains(due) {
+            // The command must not appear to wait for the pages that this finds cold.
+            let missing = std::mem::take(&mut self.access.missing);
+            let outcome = self.write_back(key, MAX_INLINE_BYTES, false);
+            self.access.missing = missing;
+            if outcome != Err(WriteError::Full)
+                && self.urgency(key).is_ok_and(|it| it > Urgency::None)
+            {
+                pages.write_backs.push(due.clone());
+                pages.wake();
+            }
+        }
+        self.urgency(key) == Ok(Urgency::Overdue)
+    }
+
+    /// Writes changes back while that is due, up to about `max_bytes`. A step that is larger
+    /// by itself is taken only if the caller `may_take_long`. False if nothing was due.
+    ///
+    /// # Errors
+    /// Nothing could be written. If that is because pages are cold, they are noted as missing.
+    pub(crate) fn write_back(
+        &mut self,
+        key: &Key<'_>,
+        max_bytes: usize,
+        may_take_long: bool,
+    ) -> Result<bool, WriteError> {
+        let max_step = if may_take_long { usize::MAX } else { max_bytes };
+        let mut written = 0;
+        while written < max_bytes && self.urgency(key)? > Urgency::None {
+            let mut outcome = self.write_back_step(key, max_step, None);
+            if may_take_long
+                && matches!(outcome, Err(WriteError::Damaged | WriteError::Unavailable))
+            {
+                // One unreadable page must not keep the changes of all others in memory.
+                outcome = self.write_back_step(key, max_step, Some(fastrand::u64(..)));
+            }
+            match outcome {
+                Ok(bytes) => written += bytes,
+                Err(_) if written > 0 => break,
+                Err(error) => return Err(error),
+            }
+        }
+        self.access.spills.clear();
+        Ok(written > 0)
+    }
+
+    /// Returns the bytes that it has logged.
+    fn write_back_step(
+        &mut self,
+        key: &Key<'_>,
+        max_bytes: usize,
+        choice: Option<u64>,
+    ) -> Result<usize, WriteError> {
+        let (core, mut reader) = (self.access.core, self.page_reader());
+        let free = |limit: u64| limit.saturating_sub(core.log.position());
+        let chain = self.chain_mut(key)?.ok_or(WriteError::NoObject)?;
+        let root = chain.object.as_ref().and_then(|it| it.paged()).ok_or(WriteError::NoObject)?;
+        let (footprint, meta) = (root.footprint(), chain.meta);
+        let family = if footprint.family == 0 { fastrand::u64(1..) } else { footprint.family };
+        let request = WriteBackRequest {
+            family,
+            len: core.leaf_len(footprint.paged),
+            max_bytes,
+            choice,
+            new_number: &mut || core.random_page(family, key.shard).map(|id| id.number),
+        };
+        reader.lift_limits();
+        let built = root.write_back(request, &mut reader);
+        self.note_pages(reader);
+        let WriteBack { pages, delta, replaced_bytes, .. } = built?.ok_or(WriteError::NoObject)?;
+        let bytes = pages.iter().map(|(_, page)| page.len() as u64).sum::<u64>();
+        // Removed elements free no space until their pages are rewritten.
+        let (tier, limit) = match bytes < replaced_bytes / 4 * 3 {
+            true => (Tier::Shrink, core.log.admission.limit(Tier::Shrink)),
+            false => (Tier::Write, core.log.admission.spill_limit()),
+        };
+        // A refusal would stop the writes of clients that still fit.
+        if bytes > free(limit) / 2 {
+            return Err(WriteError::Full);
+        }
+        let flags = meta.flags | core.collections.codec().paged_flag(meta.kind);
+        self.write_pages((key, Meta { flags, ..meta }), family, &pages, &delta, tier)?;
+        // The root's size shows only by how much the replaced pages exceeded the new ones.
+        core.keyspace.sizes()[usize::from(key.shard)].release(replaced_bytes.min(bytes));
+        Ok(bytes as usize + delta.len())
+    }
+
+    /// Writes pages, the holder if there is none yet, and the root's delta, in one batch.
+    pub(super) fn write_pages(
+        &mut self,
+        (root, meta): (&Key<'_>, Meta),
+        family: u64,
+        pages: &[(u64, Vec<u8>)],
+        delta: &[u8],
+        tier: Tier,
+    ) -> Result<(), WriteError> {
+        let (core, state) = (self.access.core, self.access.core.collections.pages());
+        let ids = pages.iter().map(|&(number, _)| PageId { family, number });
+        let names: SmallVec<[_; 1]> = ids.clone().map(keys::of_page).collect();
+        let holder = match state.registry.lock().has_holder(family, root.bytes) {
+            true => None,
+            false => Some(core.holder_key(family, root.bytes).ok_or(WriteError::NoObject)?),
+        };
+        let records = names.iter().zip(pages).map(|(name, (_, page))| (&name[..], &page[..]));
+        let records = records.chain(holder.iter().map(|holder| (&holder[..], &[][..])));
+        let mut ops: SmallVec<[Op<'_>; 3]> = SmallVec::new();
+        for (name, value) in records {
+            let key = self.key(core.page_space(), root.shard, name);
+            if !value.is_empty() && self.index(&key).find(key.hash, |_| true).is_some() {
+                // A page with this number may exist. The next attempt draws another number.
+                return Err(WriteError::Busy);
+            }
+            ops.push(Op::Put { key, meta: Meta::default(), value });
+        }
+        ops.push(Op::Patch { key: *root, meta, delta });
+        let tier = std::mem::replace(&mut self.access.tier, tier);
+        let outcome = self.write_arranged(&ops, &vec![Change::Tended; ops.len()], None);
+        self.access.tier = tier;
+        outcome?;
+        let mut registry = state.registry.lock();
+        ids.for_each(|id| registry.add_page(id));
+        holder.iter().for_each(|holder| registry.add_holder(family, holder));
+        state.written.fetch_add(pages.len() as u64, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Replaces a value with a root that has the same contents.
+    pub(crate) fn put_converted(
+        &mut self,
+        key: &Key<'_>,
+        root: &dyn Object,
+    ) -> Result<(), WriteError> {
+        let codec = self.access.core.collections.codec();
+        let meta = self.chain_mut(key)?.ok_or(WriteError::NoObject)?.meta;
+        let meta = Meta { flags: meta.flags | codec.paged_flag(meta.kind), ..meta };
+        let (mut frozen, mut image) = (root.freeze(), Vec::with_capacity(root.image_len()));
+        while frozen.write(&mut image, usize::MAX) {}
+        let put = Op::Put { key: *key, meta, value: &image };
+        self.write_arranged(&[put], &[Change::Tended], None)?;
+        root.snapshot().into_iter().for_each(|root| self.give_object(key, root));
+        Ok(())
+    }
+}
+
+impl From<PageError> for WriteError {
+    fn from(error: PageError) -> WriteError {
+        match error {
+            PageError::Cold => WriteError::Cold,
+            PageError::Long | PageError::Damaged | PageError::Deleted => WriteError::Damaged,
+            PageError::Unavailable => WriteError::Unavailable,
+            PageError::Closed => WriteError::Closed,
+        }
+    }
+}

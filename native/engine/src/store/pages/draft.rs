@@ -1,0 +1,174 @@
+//! Builds or changes a value with pages in private, in bounded memory.
+//!
+//! A draft's pages are logged as they fill, but no key refers to them until the root is put in one
+//! record. If that never happens, the collector deletes them.
+
+use std::sync::atomic::Ordering;
+
+use ferric_runtime::random::HashSet;
+
+use super::policy::Urgency;
+use super::worker::{limit_undurable, retrying};
+use super::{PageReader, keys};
+use crate::format::error::WriteError;
+use crate::format::meta::Meta;
+use crate::keyspace::object::Object;
+use crate::keyspace::paged::{PageId, WriteBack, WriteBackRequest};
+use crate::store::access::Op;
+use crate::store::core::Core;
+
+/// Bytes of pages that are logged per hold of the shard's lock.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// A root that no key has yet. Its methods wait for the disk, so the calling thread must be one
+/// that may block, and hold no shard's lock: see [`crate::Locked::suspend`].
+///
+/// It keeps its pages from being collected, and must therefore outlive the write of its root.
+pub struct Draft<'e> {
+    core: &'e Core,
+    root: Box<dyn Object>,
+    family: u64,
+    /// The shard of the key that it is meant for, and the holder that names that key.
+    shard: u16,
+    holder: Box<[u8]>,
+    /// The size that the value is expected to reach, which decides the length of its pages.
+    expected_bytes: u64,
+    /// The pages that it has written and still uses.
+    own_pages: HashSet<u64>,
+    has_written: bool,
+}
+
+impl<'e> Draft<'e> {
+    /// Starts from `root`, for the key `name`. If the root has pages, it must be that key's.
+    pub(crate) fn new(
+        core: &'e Core,
+        name: &[u8],
+        root: Box<dyn Object>,
+        expected_bytes: u64,
+    ) -> Result<Draft<'e>, WriteError> {
+        let family = root.paged().ok_or(WriteError::NoObject)?.footprint().family;
+        let family = if family == 0 { fastrand::u64(1..) } else { family };
+        let holder = core.holder_key(family, name).ok_or(WriteError::NoObject)?;
+        core.collections.pages().registry.lock().begin_draft(family, &holder);
+        let (shard, own_pages, has_written) = (core.shard_of(name), HashSet::default(), false);
+        Ok(Draft { core, root, family, shard, holder, expected_bytes, own_pages, has_written })
+    }
+
+    /// The value so far.
+    pub fn root(&self) -> &dyn Object {
+        &*self.root
+    }
+
+    /// A reader for the pages of this or any other value.
+    pub fn reader(&self) -> PageReader<'e> {
+        PageReader::new(self.core, true)
+    }
+
+    /// The bytes of changes that it keeps in memory. A smaller value needs no draft.
+    pub fn max_dirty(&self) -> usize {
+        self.core.max_dirty()
+    }
+
+    /// Changes the value.
+    ///
+    /// # Errors
+    /// A page cannot be read or written. The draft is of no further use.
+    pub fn apply(&mut self, delta: &[u8]) -> Result<(), WriteError> {
+        self.root.apply(delta).map_err(|_| WriteError::NoObject)?;
+        while self.root.paged().is_some_and(|root| root.dirty().total > self.core.max_dirty()) {
+            self.write_back()?;
+        }
+        Ok(())
+    }
+
+    /// Leaves no more changes in the root than a key's may hold.
+    ///
+    /// # Errors
+    /// As for [`Draft::apply`].
+    pub fn finish(&mut self) -> Result<(), WriteError> {
+        let core = self.core;
+        while self.root.paged().is_some_and(|root| core.write_back_urgency(root) > Urgency::None) {
+            self.write_back()?;
+        }
+        // So that the log has space for the root.
+        limit_undurable(core)
+    }
+
+    fn write_back(&mut self) -> Result<(), WriteError> {
+        let (core, family, shard) = (self.core, self.family, self.shard);
+        let root = self.root.paged().ok_or(WriteError::NoObject)?;
+        let request = WriteBackRequest {
+            family,
+            len: core.leaf_len(self.expected_bytes.max(root.footprint().paged)),
+            max_bytes: usize::MAX,
+            choice: None,
+            new_number: &mut || core.random_page(family, shard).map(|id| id.number),
+        };
+        let WriteBack { pages, delta, replaced, .. } =
+            root.write_back(request, &mut self.reader())?.ok_or(WriteError::NoObject)?;
+        if !self.has_written {
+            self.log(&[(&self.holder, Some(&[]))])?;
+            self.has_written = true;
+        }
+        let mut left = &pages[..];
+        while !left.is_empty() {
+            let mut bytes = 0;
+            let is_within = |(_, page): &&(u64, Vec<u8>)| {
+                let before = bytes;
+                bytes += page.len();
+                before < BATCH_BYTES
+            };
+            let (batch, rest) = left.split_at(left.iter().take_while(is_within).count());
+            self.put_pages(batch)?;
+            left = rest;
+        }
+        self.root.apply(&delta).map_err(|_| WriteError::NoObject)?;
+        // The collector leaves the family alone, and a large draft rewrites its pages many times.
+        let unused = replaced.into_iter().filter(|number| self.own_pages.remove(number));
+        let unused: Vec<_> =
+            unused.map(|number| keys::of_page(PageId { family, number })).collect();
+        self.log(&unused.iter().map(|key| (&key[..], None)).collect::<Vec<_>>())
+    }
+
+    fn put_pages(&mut self, pages: &[(u64, Vec<u8>)]) -> Result<(), WriteError> {
+        let family = self.family;
+        let ids = pages.iter().map(|&(number, _)| PageId { family, number });
+        let names: Vec<_> = ids.clone().map(keys::of_page).collect();
+        let records = names.iter().zip(pages).map(|(key, (_, page))| (&key[..], Some(&page[..])));
+        self.log(&records.collect::<Vec<_>>())?;
+        self.own_pages.extend(ids.clone().map(|id| id.number));
+        let state = self.core.collections.pages();
+        state.written.fetch_add(pages.len() as u64, Ordering::Relaxed);
+        let mut registry = state.registry.lock();
+        ids.for_each(|id| registry.add_page(id));
+        Ok(())
+    }
+
+    /// Puts keys of the page key space, or deletes those without a value.
+    fn log(&self, records: &[(&[u8], Option<&[u8]>)]) -> Result<(), WriteError> {
+        let core = self.core;
+        limit_undurable(core)?;
+        retrying(core, u32::MAX, |access| {
+            let op = |&(name, value)| {
+                let key = access.key(core.page_space(), self.shard, name);
+                match value {
+                    Some(value) => Op::Put { key, meta: Meta::default(), value },
+                    None => Op::Delete { key },
+                }
+            };
+            let ops: Vec<Op<'_>> = records.iter().map(op).collect();
+            access.lock_for_pages(self.shard).write(&ops)
+        })
+    }
+}
+
+impl Drop for Draft<'_> {
+    fn drop(&mut self) {
+        let pages = self.core.collections.pages();
+        pages.registry.lock().end_draft(self.family);
+        if self.has_written {
+            // The root may not have been put.
+            pages.note_dropped();
+        }
+    }
+}

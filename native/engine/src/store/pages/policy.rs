@@ -1,0 +1,107 @@
+//! When a value that is searched by element gets pages, how long they are, and when the changes
+//! that its root holds are written back to them.
+
+use crate::format::version::Format;
+use crate::keyspace::chains::Chain;
+use crate::keyspace::paged::Paged;
+use crate::store::core::Core;
+
+/// A point read fetches a whole page, so these pages are as short as the root's size allows. Like
+/// [`super::MAX_PAGE`], each length is three quarters of a power of two.
+const MIN_LEAF: u64 = 3 << 10;
+/// A page takes about 64 bytes in its root and the index. Pages get longer once a value has one
+/// per this many bytes of the budget, or `MAX_LEAVES`.
+const BUDGET_PER_LEAF: u64 = 512;
+const MAX_LEAVES: u64 = 1 << 19;
+/// A smaller object is loaded whole in about the time that a few page reads take.
+const MIN_CONVERTED: u64 = 128 << 10;
+/// A larger object gets pages although it fits, since loading it would take many seconds.
+const MAX_UNCONVERTED: u64 = 1 << 30;
+/// While memory is short, a root may hold changes of its pages' size divided by this.
+const PAGED_PER_DIRTY: u64 = 64;
+/// Changes of this many pages in one place are written back at once. That bounds what a
+/// transaction copies, and what a range read merges.
+const DENSE_PAGES: usize = 8;
+/// A root may exceed its allowances by this many bytes, at least, before writers have to help.
+const OVERDUE_SLACK: usize = 1 << 20;
+
+/// How urgently the changes in a root should be written back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Urgency {
+    None,
+    Due,
+    /// The background work has fallen behind.
+    Overdue,
+}
+
+impl Core {
+    /// The target length of the pages of a value of this size.
+    pub(crate) fn leaf_len(&self, value_bytes: u64) -> usize {
+        if let Some(len) = self.collections.codec().fixed_page_len() {
+            return len;
+        }
+        let leaves = (self.residency.memory().max() / BUDGET_PER_LEAF).clamp(1, MAX_LEAVES);
+        let multiple = (value_bytes / leaves).div_ceil(MIN_LEAF).next_power_of_two();
+        (MIN_LEAF * multiple).min(super::MAX_PAGE) as usize
+    }
+
+    /// Bytes of changes that one root may hold while memory is plentiful.
+    pub(super) fn max_dirty(&self) -> usize {
+        let of_budget = self.residency.memory().max() / super::RESIDENT_PART;
+        let chosen = of_budget.min(super::MAX_RESIDENT) as usize;
+        self.collections.codec().fixed_page_len().map_or(chosen, |len| 2 * len)
+    }
+
+    pub(crate) fn write_back_urgency(&self, root: &dyn Paged) -> Urgency {
+        let dirty = root.dirty();
+        if dirty.total == 0 {
+            return Urgency::None;
+        }
+        let (paged, objects) = (root.footprint().paged, self.collections.objects());
+        let (len, most) = (self.leaf_len(paged), self.max_dirty());
+        let dense = DENSE_PAGES * len;
+        if dirty.total > most + most.max(OVERDUE_SLACK) || dirty.densest > dense + OVERDUE_SLACK {
+            return Urgency::Overdue;
+        }
+        let allowed = match objects.heap.used() > objects.limit() / 2 {
+            true => most.min((paged / PAGED_PER_DIRTY) as usize + 2 * len),
+            false => most,
+        };
+        if dirty.total > allowed || dirty.densest > dense { Urgency::Due } else { Urgency::None }
+    }
+
+    /// Whether a value without pages should get some. One that fits in memory is faster without.
+    #[inline]
+    pub(crate) fn is_conversion_due(&self, chain: &Chain) -> bool {
+        let codec = self.collections.codec();
+        let Some(object) = chain.object.as_deref().filter(|_| codec.is_convertible(chain.meta))
+        else {
+            return false;
+        };
+        let (bytes, objects) = (chain.heap() as u64, self.collections.objects());
+        let is_wanted = match codec.fixed_page_len() {
+            Some(len) => object.image_len() > len,
+            None if bytes < MIN_CONVERTED => false,
+            None => {
+                let budget = self.residency.memory().max();
+                // A conversion can double the value's memory while it is being changed.
+                bytes > MAX_UNCONVERTED.min(budget / 5 * 2)
+                    || chain.in_use_s > 0
+                    || objects.heap.used() > objects.capacity().max(budget / 4) / 4 * 3
+            }
+        };
+        is_wanted && self.log.format.get() >= Format::V6 && chain.journal().is_none()
+    }
+
+    /// Whether a value needs any work on its pages after a change.
+    #[inline]
+    pub(crate) fn needs_pages(&self, chain: &Chain) -> bool {
+        let Some(object) = chain.object.as_deref() else { return false };
+        match object.paged() {
+            Some(root) => {
+                self.is_spill_due(object) || self.write_back_urgency(root) > Urgency::None
+            }
+            None => self.is_conversion_due(chain),
+        }
+    }
+}
