@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use ferric_engine::{Contended, Malformed, PageError, ReadError, WriteError};
 use ferric_values::ValueError;
+use ferric_values::keyed::ReadFault;
 use ferric_values::page::PageFault;
 
 /// The reply to a command whose key cannot be read from disk.
@@ -130,6 +131,18 @@ impl From<PageFault> for Fault {
             PageError::Damaged => {
                 format!("ERR the page with {part} is damaged or lost; trim them to continue").into()
             }
+        }
+    }
+}
+
+impl From<ReadFault> for Fault {
+    fn from(fault: ReadFault) -> Fault {
+        match fault {
+            ReadFault::Page(PageError::Damaged) => Fault::error(
+                "ERR a page of the value is damaged or lost; its other elements can still be used",
+            ),
+            ReadFault::Page(error) => PageFault { error, part: String::new() }.into(),
+            ReadFault::TooMuch => crate::stored::RESULT_TOO_LARGE,
         }
     }
 }

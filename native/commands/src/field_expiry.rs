@@ -15,7 +15,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ferric_engine::{Access, Key, Meta};
+use ferric_engine::{Access, Key, Locked, Meta};
 use ferric_values::hash::{EXPIRING, Edit, Hash};
 use ferric_values::{Collection, StoredValue, ValueChange};
 use parking_lot::Mutex;
@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use crate::fault::{Fault, Rerun};
 use crate::notifications::{Class, Events};
 use crate::slot;
-use crate::stored::commit_as;
+use crate::stored::{commit_as, with_elements};
 
 /// Maximum number of registered hashes, which keeps the registry within about 100 MB.
 const MAX_HASHES: usize = 1 << 20;
@@ -33,6 +33,9 @@ const MAX_HASHES_PER_CALL: usize = 32;
 
 /// Delay before a removal that could not run is retried, in milliseconds.
 const RETRY_MS: u64 = 500;
+
+/// The same delay after pages have been requested from the disk.
+const FETCH_MS: u64 = 1;
 
 /// A key: its database and its name.
 type Name = (u16, Arc<[u8]>);
@@ -121,6 +124,7 @@ impl FieldExpiry {
                 // A hash that is on disk only takes no memory, and is registered again when it is
                 // used.
                 Err(Fault::Rerun(Rerun::Cold)) => drop(access.take_missing()),
+                Err(Fault::Rerun(Rerun::Waiting)) => self.note(database, &key, now_ms + FETCH_MS),
                 Err(
                     Fault::Rerun(Rerun::Busy)
                     | Fault::Full
@@ -156,21 +160,31 @@ fn remove_expired_fields(
     if locked.is_expiry_held() {
         return Err(Fault::Rerun(Rerun::Contended));
     }
-    let Some(entry) = locked.peek(&key)? else { return Ok(None) };
-    if entry.meta.kind != Hash::KIND as u8 {
-        return Ok(None);
-    }
-    let held = StoredValue::<Hash>::of(entry)?;
-    let change = if held.view.live(now_ms).is_empty() {
-        Some(ValueChange::Delete)
-    } else {
-        Edit::new(Some(held), now_ms, 0).finish()?
-    };
+    let change = read_hash(&mut locked, &key, |held| match held.view.live(now_ms).is_empty() {
+        true => Ok(Some(ValueChange::Delete)),
+        false => Ok(Edit::new(Some(held), now_ms, 0).finish()?),
+    })?;
     if let Some(change) = change {
         commit_as(&mut locked, events, (Class::Hash, "hexpired"), key, change)?;
     }
-    let Some(entry) = locked.peek(&key)? else { return Ok(None) };
-    Ok(StoredValue::<Hash>::of(entry)?.view.first_expiry())
+    read_hash(&mut locked, &key, |held| Ok(held.view.first_expiry()))
+}
+
+/// Calls `read` if the key holds a hash. Cold pages are fetched for the next attempt, since a hash
+/// with pages stays in memory without being used.
+fn read_hash<R>(
+    locked: &mut Locked<'_, '_>,
+    key: &Key<'_>,
+    read: impl FnOnce(StoredValue<'_, Hash>) -> Result<Option<R>, Fault>,
+) -> Result<Option<R>, Fault> {
+    let mut pages = locked.page_reader();
+    let entry = locked.peek(key)?.filter(|entry| entry.meta.kind == Hash::KIND as u8);
+    let result = with_elements(entry, &mut pages, |held| held.map_or(Ok(None), read));
+    pages.fetch_in_background();
+    result.map_err(|fault| match fault {
+        Fault::Rerun(Rerun::Cold) => Fault::Rerun(Rerun::Waiting),
+        fault => fault,
+    })
 }
 
 #[cfg(test)]

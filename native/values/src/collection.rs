@@ -11,6 +11,9 @@ use ferric_engine::{Entry, Key, Locked, MAX_REWRITTEN_FOR_META, Malformed, Meta,
 use smallvec::SmallVec;
 
 use super::Kind;
+use crate::keyed::translate::translate;
+use crate::keyed::{self, ElementReader, Elements, NoReader, Read, Root};
+use crate::seed;
 
 /// Longest image that is stored as it is, in bytes; a collection with a longer one is an object.
 pub const MAX_PACKED: usize = 1024;
@@ -53,6 +56,16 @@ pub trait Collection: Object + Sized {
     /// Read access to an image without decoding it. The image must come from
     /// [`Collection::encode`], which the log's checksums guarantee.
     fn view_image(image: &[u8]) -> Self::View<'_>;
+
+    /// Read access to a collection of this type that is a [`Root`]; `None` if it never is.
+    fn view_root(_elements: Elements<'_>) -> Option<Self::View<'_>> {
+        None
+    }
+
+    /// The inverse of [`Collection::view_root`].
+    fn root_of<'a>(_view: Self::View<'a>) -> Option<Elements<'a>> {
+        None
+    }
 
     /// Decodes a collection from untrusted bytes.
     ///
@@ -104,21 +117,73 @@ pub struct StoredValue<'l, T: Collection> {
 }
 
 impl<'l, T: Collection> StoredValue<'l, T> {
-    /// Interprets an entry as a `T`.
+    /// Interprets an entry as a `T`. If it is a [`Root`], only its length may be asked for.
     ///
     /// # Errors
     /// The entry has a different type or is malformed.
+    #[inline]
     pub fn of(entry: Entry<'l>) -> Result<StoredValue<'l, T>, ValueError> {
+        StoredValue::new(entry, &NoReader)
+    }
+
+    /// [`StoredValue::of`], with a reader for the pages of a [`Root`].
+    ///
+    /// # Errors
+    /// The entry has a different type or is malformed.
+    #[inline]
+    pub fn with_reader(
+        entry: Entry<'l>,
+        reader: Option<&'l ElementReader<'_>>,
+    ) -> Result<StoredValue<'l, T>, ValueError> {
+        StoredValue::new(entry, reader.map_or(&NoReader as &dyn Read, |reader| reader))
+    }
+
+    fn new(entry: Entry<'l>, reader: &'l dyn Read) -> Result<StoredValue<'l, T>, ValueError> {
         if entry.meta.kind != T::KIND as u8 {
             return Err(ValueError::WrongType);
         }
         let Some(object) = entry.object else {
+            if keyed::is_root(entry.meta) {
+                return Err(ValueError::Malformed);
+            }
             let view = T::view_image(entry.value);
             return Ok(StoredValue { meta: entry.meta, view, image: Some(entry.value) });
         };
-        let object: &dyn Any = object;
-        let value = object.downcast_ref::<T>().ok_or(ValueError::Malformed)?;
-        Ok(StoredValue { meta: entry.meta, view: value.view(), image: None })
+        let view = match (object as &dyn Any).downcast_ref::<T>() {
+            Some(value) => Some(value.view()),
+            None => Root::of(object).and_then(|root| T::view_root(Elements::new(root, reader))),
+        };
+        Ok(StoredValue { meta: entry.meta, view: view.ok_or(ValueError::Malformed)?, image: None })
+    }
+
+    /// Whether it is a [`Root`].
+    #[inline]
+    pub fn is_root(&self) -> bool {
+        T::root_of(self.view).is_some()
+    }
+
+    /// Announces the elements that a command names, so that their pages are fetched together.
+    #[inline]
+    pub fn prefetch<'n>(&self, names: impl ExactSizeIterator<Item = &'n [u8]>) {
+        if let Some(elements) = T::root_of(self.view).filter(|_| names.len() > 1) {
+            elements.prefetch(&mut { names });
+        }
+    }
+
+    /// A number that is equal for values whose scans have the same order.
+    pub fn scan_fingerprint(&self) -> u16 {
+        T::root_of(self.view).map_or_else(seed::fingerprint, Elements::fingerprint)
+    }
+
+    /// The delta to apply to a [`Root`] in place of the type's own; `None` for another value.
+    ///
+    /// # Errors
+    /// The delta is malformed.
+    #[inline]
+    pub fn root_delta(&self, mut delta: &[u8]) -> Result<Option<Vec<u8>>, Malformed> {
+        let Some(elements) = T::root_of(self.view) else { return Ok(None) };
+        let layout = keyed::layout(T::KIND as u8).ok_or(Malformed)?;
+        translate((elements, layout), &mut delta, usize::MAX).map(Some)
     }
 
     /// Turns `delta` into a change of the key. `meta` is the new metadata and `left` the number of
@@ -131,7 +196,9 @@ impl<'l, T: Collection> StoredValue<'l, T> {
             return Ok(ValueChange::Delete);
         }
         let Some(image) = self.image else {
-            return Ok(ValueChange::Patch { meta, delta: SmallVec::from_slice(delta) });
+            let translated = self.root_delta(delta)?.map(SmallVec::from_vec);
+            let delta = translated.unwrap_or_else(|| SmallVec::from_slice(delta));
+            return Ok(ValueChange::Patch { meta, delta });
         };
         if image.len().max(delta.len()) <= MAX_PACKED
             && let Some(image) = T::change_short(image, delta)?

@@ -1,17 +1,18 @@
-//! The page format that lists and streams share.
+//! The page format that all collections share.
 //!
 //! ```text
 //! page = item{count} end{count} count        where each item ends, and how many; 4 bytes each
 //! ```
 //!
-//! An item is an element of a list, or a chunk of a stream. A root refers to *slices*: runs of
-//! consecutive items of a page. Changes shorten and split slices, and never touch a page.
+//! An item is an element of a list, a chunk of a stream, or an entry of a [map](crate::map). The
+//! root of a list or stream refers to *slices*: runs of consecutive items of a page. Changes
+//! shorten and split slices, and never touch a page.
 
 use std::ops::Range;
 
 use ferric_engine::{Malformed, PageError, PageId, PageSource};
 
-/// The flag of a list or stream that has had pages. It is an object even if its image is short.
+/// The flag of a collection that has had pages. It is an object even if its image is short.
 pub const PAGED: u8 = 8;
 
 /// Size in bytes of a page's count and of each end offset.
@@ -65,6 +66,26 @@ impl PageWriter {
         self.ends.push(u32::try_from(self.bytes.len()).unwrap_or(u32::MAX));
     }
 
+    #[inline]
+    pub(crate) fn push_bytes(&mut self, item: &[u8]) {
+        self.push(|out| out.extend_from_slice(item));
+    }
+
+    #[inline]
+    pub(crate) fn item(&self, at: usize) -> &[u8] {
+        let start = at.checked_sub(1).map_or(0, |previous| self.ends[previous]);
+        &self.bytes[start as usize..self.ends[at] as usize]
+    }
+
+    pub(crate) fn items(&self) -> impl Iterator<Item = &[u8]> {
+        (0..self.count()).map(|at| self.item(at))
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.bytes.clear();
+        self.ends.clear();
+    }
+
     /// Number of items.
     pub(crate) fn count(&self) -> usize {
         self.ends.len()
@@ -95,6 +116,10 @@ impl<'p> Page<'p> {
         let at = rest.len().checked_sub(u32::from_le_bytes(*count) as usize * WORD);
         let (items, ends) = rest.split_at(at.ok_or(PageError::Damaged)?);
         Ok(Page { items, ends: ends.as_chunks().0 })
+    }
+
+    pub(crate) fn count(self) -> usize {
+        self.ends.len()
     }
 
     #[inline]

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use ferric_engine::{Codec, Decoder, Entry, Malformed, Meta, Object, PageSource};
+use ferric_engine::{Codec, Conversion, Decoder, Entry, Malformed, Meta, Object, PageSource};
 
 use super::bloom::Bloom;
 use super::collection::MAX_PACKED;
@@ -11,6 +11,7 @@ use super::count_min::CountMin;
 use super::cuckoo::Cuckoo;
 use super::hash::{Hash, HashDecoder};
 use super::json::Document;
+use super::keyed::{self, Copier, ElementReader, ReadFault, Root};
 use super::list::{End, List};
 use super::page::{PAGED, PageFault};
 use super::set::{Set, SetDecoder};
@@ -45,14 +46,14 @@ pub fn encoding(entry: &Entry<'_>) -> &'static str {
 /// commands uses it.
 #[derive(Default)]
 pub struct ValueCodec {
-    /// The length of the pages of lists and streams; 0 lets the engine choose.
+    /// The length of the pages of collections; 0 lets the engine choose.
     pub page_size: Arc<Limit>,
 }
 
 /// Whether values of this type can have pages.
 #[inline]
 fn is_pageable(kind: u8) -> bool {
-    kind == Kind::List as u8 || kind == Kind::Stream as u8
+    (Kind::List as u8..=Kind::Stream as u8).contains(&kind)
 }
 
 /// Whether a value has pages, or has had some.
@@ -85,6 +86,7 @@ impl Codec for ValueCodec {
 
     fn decoder(&self, meta: Meta, len: usize) -> Option<Box<dyn Decoder>> {
         Some(match Kind::of(meta.kind)? {
+            _ if is_paged(meta) => return None,
             Kind::String => Box::new(StringDecoder::new(meta.flags, len)),
             Kind::Hash => Box::<HashDecoder>::default(),
             Kind::Set => Box::<SetDecoder>::default(),
@@ -102,6 +104,15 @@ impl Codec for ValueCodec {
     }
 
     #[inline]
+    fn is_convertible(&self, meta: Meta) -> bool {
+        keyed::is_convertible(meta)
+    }
+
+    fn conversion(&self, meta: Meta, snapshot: Box<dyn Object>) -> Option<Box<dyn Conversion>> {
+        Some(Box::new(Copier::new(meta.kind, snapshot)?))
+    }
+
+    #[inline]
     fn fixed_page_len(&self) -> Option<usize> {
         Some(self.page_size.size()).filter(|&len| len > 0)
     }
@@ -113,6 +124,7 @@ impl Codec for ValueCodec {
 /// The image is malformed, or the type is unknown.
 pub fn decode(meta: Meta, image: &[u8]) -> Result<Box<dyn Object>, Malformed> {
     match Kind::of(meta.kind) {
+        _ if keyed::is_root(meta) => Ok(Box::new(Root::decode(image)?)),
         Some(Kind::String) => {
             let mut decoder = Box::new(StringDecoder::new(meta.flags, image.len()));
             if decoder.take(image)? == image.len() { decoder.finish() } else { Err(Malformed) }
@@ -158,34 +170,39 @@ pub fn len(entry: &Entry<'_>) -> Result<usize, ValueError> {
 ///
 /// # Errors
 /// The value has another type, a page cannot be read, or `visit` fails, which ends the visit.
-pub fn elements<E: From<ValueError> + From<PageFault>>(
+pub fn elements<E: From<ValueError> + From<PageFault> + From<ReadFault>>(
     entry: &Entry<'_>,
     from: usize,
     count: usize,
     pages: &mut dyn PageSource,
     visit: &mut dyn FnMut(&[u8]) -> Result<(), E>,
 ) -> Result<(), E> {
-    match Kind::of(entry.meta.kind) {
-        Some(Kind::List) => {
-            let (view, range) =
-                (StoredValue::<List>::of(*entry)?.view, from..from.saturating_add(count));
-            view.visit(range, End::Left, pages, |element| visit(element).map(ControlFlow::Continue))
-        }
-        Some(Kind::SortedSet) => {
-            let view = StoredValue::<SortedSet>::of(*entry)?.view;
-            let end = from.saturating_add(count).min(view.len());
-            let ended = view.visit(from.min(end)..end, false, |_, member| match visit(member) {
-                Ok(()) => ControlFlow::Continue(()),
-                Err(fault) => ControlFlow::Break(fault),
-            });
-            ended.break_value().map_or(Ok(()), Err)
-        }
-        Some(Kind::Set) => {
-            let mut members = StoredValue::<Set>::of(*entry)?.view.iter().skip(from).take(count);
-            members.try_for_each(|member| member.with(&mut *visit))
-        }
-        _ => Err(ValueError::WrongType.into()),
+    /// Elements that one reader copies.
+    const BATCH: usize = 1024;
+    let end = from.saturating_add(count).min(len(entry)?);
+    if entry.meta.kind == Kind::List as u8 {
+        let view = StoredValue::<List>::of(*entry)?.view;
+        let each = |element: &[u8]| visit(element).map(ControlFlow::Continue);
+        return view.visit(from..end, End::Left, pages, each);
     }
+    let batch = if keyed::is_root(entry.meta) { BATCH } else { usize::MAX };
+    for start in (from..end).step_by(batch) {
+        let (ranks, mut outcome) = (start..end.min(start.saturating_add(batch)), Ok(()));
+        let reader = ElementReader::new(pages, usize::MAX);
+        let mut each = |member: &[u8]| {
+            outcome = visit(member);
+            if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        };
+        if entry.meta.kind == Kind::Set as u8 {
+            StoredValue::<Set>::with_reader(*entry, Some(&reader))?.view.visit(ranks, each);
+        } else {
+            let view = StoredValue::<SortedSet>::with_reader(*entry, Some(&reader))?.view;
+            let _ = view.visit(ranks, false, |_, member| each(member));
+        }
+        reader.finish()?;
+        outcome?;
+    }
+    Ok(())
 }
 
 /// The value of a string or, if `field` is given, of a hash field at `now_ms`. `None` for another
@@ -197,11 +214,12 @@ pub fn text<'e>(
     entry: &Entry<'e>,
     field: Option<&[u8]>,
     now_ms: u64,
+    reader: Option<&'e ElementReader<'_>>,
 ) -> Result<Option<&'e [u8]>, ValueError> {
     match (Kind::of(entry.meta.kind), field) {
         (Some(Kind::String), None) => Ok(Some(entry.value)),
         (Some(Kind::Hash), Some(name)) => {
-            let live = StoredValue::<Hash>::of(*entry)?.view.live(now_ms);
+            let live = StoredValue::<Hash>::with_reader(*entry, reader)?.view.live(now_ms);
             Ok(live.get(name).map(|field| field.value))
         }
         _ => Ok(None),

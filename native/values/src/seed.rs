@@ -2,7 +2,7 @@
 //!
 //! It is secret, so that clients cannot choose colliding elements. It also decides the order of
 //! scans, so it is derived from a store's secret: a cursor then stays valid after a restart and on
-//! the other nodes of a cluster. Nothing that is stored depends on it.
+//! the other nodes of a cluster. A value with pages stores the seed that it was built with.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::OnceLock;
@@ -25,5 +25,9 @@ pub(crate) fn get() -> u64 {
 
 /// A number that is equal in processes that scan tables in the same order.
 pub fn fingerprint() -> u16 {
-    xxh3_64_with_seed(b"fingerprint", get()) as u16
+    fingerprint_of(get())
+}
+
+pub(crate) fn fingerprint_of(seed: u64) -> u16 {
+    xxh3_64_with_seed(b"fingerprint", seed) as u16
 }

@@ -47,7 +47,7 @@ pub struct Thresholds {
     /// Nodes at both ends of a list that Redis does not compress; 0 = no compression. Only
     /// reported: FerricStore does not compress memory.
     pub list_compress_depth: Limit,
-    /// Length of the pages of lists and streams, in bytes; 0 = chosen by the value's size. Shared
+    /// Length of the pages of collections, in bytes; 0 = chosen by the value's size. Shared
     /// with the codec.
     pub page_size: Arc<Limit>,
     /// Maximum members of a set that is an intset.

@@ -3,7 +3,6 @@
 use ferric_resp::Encoder;
 use ferric_values::numbers::parse_strtoul;
 use ferric_values::pattern::{is_option, matches};
-use ferric_values::seed;
 
 use crate::arguments::parse_i64_or_fault;
 use crate::context::Args;
@@ -77,7 +76,7 @@ impl<'a> ElementScan<'a> {
 
     /// Scans and replies. `scan` visits elements from the cursor on, passing each one's text and
     /// the item that `write` encodes, and returns the next cursor. `stored` is the total number of
-    /// elements.
+    /// elements, and `fingerprint` identifies their order.
     ///
     /// # Errors
     /// [`Fault::Rerun`] if the scan is too much work for a normal scheduler.
@@ -85,13 +84,13 @@ impl<'a> ElementScan<'a> {
         &self,
         reply: &mut Encoder,
         lookup: &Lookup<'_>,
-        stored: usize,
+        (stored, fingerprint): (usize, u16),
         scan: impl FnOnce(u64, usize, &mut dyn FnMut(&[u8], E)) -> u64,
         write: impl Fn(&mut Encoder, E),
     ) -> Outcome {
         lookup.bound(self.count.min(stored), MAX_KEYS)?;
         let (mut found, mut steps) = (Vec::new(), 0usize);
-        let order = (1 + u64::from(seed::fingerprint()) % FINGERPRINTS) << POSITION_BITS;
+        let order = (1 + u64::from(fingerprint) % FINGERPRINTS) << POSITION_BITS;
         // A position in another order says nothing about this one, so the scan starts over.
         let position = Some(self.cursor ^ order).filter(|it| it >> POSITION_BITS == 0);
         let next = scan(position.unwrap_or(0), self.count, &mut |text, element| {

@@ -9,6 +9,7 @@ pub mod hyperloglog;
 pub mod json;
 pub mod keys;
 pub mod lists;
+mod paged_algebra;
 pub mod probabilistic;
 pub mod sampling;
 pub mod sets;

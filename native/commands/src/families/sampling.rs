@@ -1,6 +1,7 @@
 //! Random sampling of elements, for HRANDFIELD, SRANDMEMBER and similar commands.
 
 use std::collections::HashSet;
+use std::hash::Hash;
 
 use ferric_values::rng::SampleRng;
 
@@ -9,6 +10,9 @@ use crate::fault::{Fault, Outcome};
 
 /// Up to this many elements are drawn one by one. For more, all elements may be collected first.
 const MAX_SINGLE_DRAWS: usize = 8;
+
+/// Maximum draws from a value with pages on a normal scheduler. Each may restart the command.
+pub const MAX_PAGED_DRAWS: usize = 8;
 
 /// Maximum bytes of a reply with repeated elements, equal to the maximum string length.
 const MAX_REPEATED: usize = 512 << 20;
@@ -50,6 +54,9 @@ impl Count {
 
 /// Elements to draw from. `E` stands for one of them.
 pub trait Population<E> {
+    /// A value that is unique to an element.
+    type Identity: Hash + Eq;
+
     /// Number of elements.
     fn size(&self) -> usize;
 
@@ -59,8 +66,8 @@ pub trait Population<E> {
     /// Visits all elements.
     fn for_each(&self, visit: impl FnMut(E));
 
-    /// A value that is unique to the element, such as its address.
-    fn identity(element: &E) -> usize;
+    /// The identity of an element.
+    fn identity(element: &E) -> Self::Identity;
 }
 
 /// Passes `count` random elements to `visit`, which returns the number of bytes that it wrote.
@@ -137,6 +144,8 @@ mod tests {
     struct Numbers(usize);
 
     impl Population<usize> for Numbers {
+        type Identity = usize;
+
         fn size(&self) -> usize {
             self.0
         }

@@ -1,7 +1,7 @@
 //! Looking keys up on behalf of a command.
 
 use ferric_engine::{Access, Entry, Format, Key, Locked, Meta, ReadError, ValueInfo};
-use ferric_values::{Collection, StoredValue, string};
+use ferric_values::{Collection, StoredValue, keyed, string};
 
 use super::{Snapshot, Values, snapshot};
 use crate::context::Context;
@@ -285,6 +285,9 @@ impl<'c> Lookup<'c> {
         key: &Key<'_>,
         use_value: impl FnOnce(Option<StoredValue<'_, T>>) -> Result<R, Fault>,
     ) -> Result<R, Fault> {
+        if keyed::is_keyed(T::KIND as u8) {
+            return self.view_keyed(access, key, use_value);
+        }
         self.view(access, key, |entry| use_value(entry.map(StoredValue::of).transpose()?))
     }
 

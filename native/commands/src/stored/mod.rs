@@ -1,6 +1,7 @@
 //! Reading and changing stored values on behalf of commands.
 
 mod commit;
+mod keyed;
 mod lookup;
 mod paged;
 mod reply_limit;
@@ -8,6 +9,8 @@ mod snapshot;
 mod string;
 
 pub use commit::{clear, commit, commit_as, tend, tend_as};
+pub(crate) use keyed::{edit_draft, put_draft};
+pub use keyed::{with_elements, with_reader};
 pub use lookup::{Lookup, MAX_COPY, MAX_KEYS};
 pub(crate) use paged::has_pages;
 pub use paged::paged_bytes;

@@ -1,11 +1,11 @@
-//! Looking up lists and streams together with their pages.
+//! Looking up collections together with their pages.
 //!
 //! A command first runs with a reader for a few pages that are in memory, and is run again when one
 //! is cold. If it needs more, it becomes a long command, which reads a snapshot of the root and
 //! waits for each page in turn, without a lock and with one page in memory at a time.
 
 use ferric_engine::{Access, Entry, Keep, Key, Locked, PageReader};
-use ferric_values::{Collection, StoredValue, registry};
+use ferric_values::{Collection, StoredValue, keyed, registry};
 
 use super::Lookup;
 use crate::fault::Fault;
@@ -19,7 +19,8 @@ pub(crate) fn has_pages(entry: &Entry<'_>) -> bool {
 /// About how many bytes of a value are in pages; `None` if it has none.
 pub fn paged_bytes(entry: &Entry<'_>) -> Option<u64> {
     let footprint = entry.object?.paged()?.footprint();
-    (footprint.family != 0).then_some(footprint.paged)
+    // The image of a root is never that of its type, even before its first page.
+    (footprint.family != 0 || keyed::is_root(entry.meta)).then_some(footprint.paged)
 }
 
 impl Lookup<'_> {

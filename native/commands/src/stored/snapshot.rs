@@ -35,7 +35,7 @@ impl Snapshot {
     }
 
     /// A snapshot of the value, unless it is an object that does not support them.
-    fn of(entry: &Entry<'_>) -> Option<Snapshot> {
+    pub(crate) fn of(entry: &Entry<'_>) -> Option<Snapshot> {
         let contents = match entry.object {
             Some(object) => Contents::Object(object.snapshot()?),
             None => Contents::Bytes(entry.value.to_vec()),

@@ -9,6 +9,7 @@ mod scan;
 
 use ferric_engine::{Access, Entry, Key, PageReader, PinnedObject};
 use ferric_resp::Encoder;
+use ferric_values::keyed::{self, ElementReader};
 use ferric_values::{Collection, StoredValue};
 
 pub use part::PART_BYTES;
@@ -109,7 +110,23 @@ fn with_view<T: Collection, R>(
     value: &PinnedObject,
     read: impl FnOnce(T::View<'_>, &mut PageReader<'_>) -> Result<R, Fault>,
 ) -> Result<R, Fault> {
-    access.read_pinned(value, |entry, pages| read(StoredValue::<T>::of(entry)?.view, pages))
+    // The view of a root reads its pages itself, so its producer has no use for a reader.
+    let mut unused = access.page_reader();
+    access.read_pinned(value, |entry, pages| {
+        if !keyed::is_root(entry.meta) {
+            return read(StoredValue::<T>::of(entry)?.view, pages);
+        }
+        // A part bounds what it reads.
+        let reader = ElementReader::new(pages, usize::MAX);
+        let result = read(StoredValue::<T>::with_reader(entry, Some(&reader))?.view, &mut unused);
+        reader.finish()?;
+        result
+    })
+}
+
+/// Fails if a view has missed elements, so that a scan does not take that for its end.
+pub(crate) fn check<T: Collection>(view: T::View<'_>) -> Outcome {
+    T::root_of(view).map_or(Ok(()), |elements| Ok(elements.check()?))
 }
 
 /// Pins the key's value and counts the lookup, if the reply may be streamed.

@@ -8,12 +8,17 @@ use crate::packed::listpack::Builder;
 impl Writer {
     /// A hash of `len` fields that Redis keeps as a hash table.
     pub fn hash<'a>(&mut self, len: usize, fields: impl IntoIterator<Item = (&'a [u8], &'a [u8])>) {
-        self.begin(ValueType::Hash);
-        self.put_count(len as u64);
+        self.begin_hash(len);
         for (field, value) in fields {
             self.put_string(field);
             self.put_string(value);
         }
+    }
+
+    /// Begins a hash. Each field follows as two [elements](Writer::element).
+    pub fn begin_hash(&mut self, len: usize) {
+        self.begin(ValueType::Hash);
+        self.put_count(len as u64);
     }
 
     /// A small hash.
@@ -35,16 +40,9 @@ impl Writer {
         earliest: u64,
         fields: impl IntoIterator<Item = (&'a [u8], &'a [u8], u64)>,
     ) {
-        self.begin(ValueType::HashMetadata);
-        self.put_u64_le(earliest);
-        self.put_count(len as u64);
+        self.begin_expiring_hash(len, earliest);
         for (field, value, expiry_ms) in fields {
-            self.put_count(match expiry_ms {
-                0 => 0,
-                _ => (expiry_ms - earliest).saturating_add(1),
-            });
-            self.put_string(field);
-            self.put_string(value);
+            self.expiring_field(earliest, field, value, expiry_ms);
         }
     }
 
@@ -53,13 +51,38 @@ impl Writer {
         &mut self,
         fields: impl ExactSizeIterator<Item = (&'a [u8], &'a [u8], i64)>,
     ) {
+        self.begin_valkey_hash(fields.len());
+        fields.for_each(|(field, value, expiry_ms)| self.valkey_field(field, value, expiry_ms));
+    }
+
+    /// Begins an [`Writer::expiring_hash`].
+    pub fn begin_expiring_hash(&mut self, len: usize, earliest: u64) {
+        self.begin(ValueType::HashMetadata);
+        self.put_u64_le(earliest);
+        self.put_count(len as u64);
+    }
+
+    /// The next field of an [`Writer::expiring_hash`].
+    pub fn expiring_field(&mut self, earliest: u64, field: &[u8], value: &[u8], expiry_ms: u64) {
+        self.put_count(match expiry_ms {
+            0 => 0,
+            _ => (expiry_ms - earliest).saturating_add(1),
+        });
+        self.put_string(field);
+        self.put_string(value);
+    }
+
+    /// Begins a [`Writer::valkey_hash`].
+    pub fn begin_valkey_hash(&mut self, len: usize) {
         self.begin(ValueType::ValkeyHash);
-        self.put_count(fields.len() as u64);
-        for (field, value, expiry_ms) in fields {
-            self.put_string(field);
-            self.put_string(value);
-            self.put_u64_le(expiry_ms as u64);
-        }
+        self.put_count(len as u64);
+    }
+
+    /// The next field of a [`Writer::valkey_hash`].
+    pub fn valkey_field(&mut self, field: &[u8], value: &[u8], expiry_ms: i64) {
+        self.put_string(field);
+        self.put_string(value);
+        self.put_u64_le(expiry_ms as u64);
     }
 
     /// A small hash with expiring fields. They must be sorted by expiry, with those that never

@@ -12,12 +12,20 @@ impl Writer {
         len: usize,
         descending: impl IntoIterator<Item = (&'a [u8], f64)>,
     ) {
+        self.begin_sorted_set(len);
+        descending.into_iter().for_each(|(member, score)| self.scored_member(member, score));
+    }
+
+    /// Begins a [`Writer::sorted_set`].
+    pub fn begin_sorted_set(&mut self, len: usize) {
         self.begin(ValueType::SortedSet2);
         self.put_count(len as u64);
-        for (member, score) in descending {
-            self.put_string(member);
-            self.put_u64_le(score.to_bits());
-        }
+    }
+
+    /// The next entry of a [`Writer::sorted_set`].
+    pub fn scored_member(&mut self, member: &[u8], score: f64) {
+        self.put_string(member);
+        self.put_u64_le(score.to_bits());
     }
 
     /// A small sorted set, given from the lowest score to the highest; scores as Redis prints them.

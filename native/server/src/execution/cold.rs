@@ -73,6 +73,9 @@ pub(crate) fn note_command(
             }
             None => access.look_for(&key, Part::Value),
         }
+        if let Some(element) = element_read(entry, args) {
+            access.look_for_element_pages(&key, element);
+        }
         if let Some(is_last) = end {
             access.look_for_end_page(&key, is_last);
             // The second key of a move is only pushed to.
@@ -95,6 +98,17 @@ fn end_read(entry: &CommandEntry, args: Args<'_>) -> Option<bool> {
             b"-1" => Some(true),
             _ => None,
         },
+        _ => None,
+    }
+}
+
+/// The element of a hash, set or sorted set that a command looks up, or one of them.
+fn element_read<'a>(entry: &CommandEntry, args: Args<'a>) -> Option<&'a [u8]> {
+    match entry.full_name.as_str() {
+        "hget" | "hmget" | "hexists" | "hstrlen" | "hset" | "hmset" | "hsetnx" | "hdel"
+        | "hincrby" | "hincrbyfloat" | "sadd" | "srem" | "sismember" | "smismember" | "zscore"
+        | "zmscore" | "zrank" | "zrevrank" | "zrem" | "geopos" => args.get(2).copied(),
+        "zadd" | "zincrby" | "geoadd" => args.last().copied(),
         _ => None,
     }
 }

@@ -3,7 +3,7 @@
 use ferric_engine::{Malformed, Meta};
 use smallvec::SmallVec;
 
-use super::{EXPIRING, Field, FormView, HASHTABLE, Hash, Live, Object, op};
+use super::{EXPIRING, Field, FormView, HASHTABLE, Hash, Live, Object, op, paged};
 use crate::collection::SHORT_DELTA;
 use crate::pending_edits::PendingEdits;
 use crate::thresholds::Thresholds;
@@ -83,7 +83,22 @@ impl<'h, 'a> Edit<'h, 'a> {
                     self.swept.push(name);
                 }
             }
+            FormView::Paged(fields) => {
+                self.expiring = fields.index_len();
+                self.last_expiry = paged::last_expiry(fields).unwrap_or(0);
+                if self.first_expiry.is_some_and(|first| first < self.live.now_ms()) {
+                    self.swept =
+                        paged::expired_names(fields, self.live.now_ms(), MAX_SWEPT_FIELDS).into();
+                    self.swept.clone().into_iter().for_each(|name| self.drop_field(name, 1));
+                }
+            }
         }
+    }
+
+    /// See [`Live::prefetch`].
+    #[inline]
+    pub fn prefetch<'n>(&self, names: impl ExactSizeIterator<Item = &'n [u8]>) {
+        self.live.prefetch(names);
     }
 
     /// Whether there was a hash before the change.
@@ -190,6 +205,9 @@ impl<'h, 'a> Edit<'h, 'a> {
         match self.live.form() {
             FormView::Table(fields) if fields.expiring() > 0 && !self.swept.contains(&name) => {
                 fields.get(name)
+            }
+            FormView::Paged(fields) if fields.index_len() > 0 && !self.swept.contains(&name) => {
+                fields.get(name).map(paged::decode)
             }
             _ => None,
         }

@@ -1,6 +1,6 @@
 //! A hash at a point in time, without its expired fields.
 
-use super::{Field, FormView, View};
+use super::{Field, FormView, View, paged};
 use crate::rng::SampleRng;
 
 /// Random draws that may hit expired fields before a full scan is used instead.
@@ -37,6 +37,22 @@ impl<'a> Live<'a> {
         match self.form {
             FormView::Packed(packed) => packed.is_expiring(),
             FormView::Table(fields) => fields.expiring() > 0,
+            FormView::Paged(fields) => fields.index_len() > 0,
+        }
+    }
+
+    /// Whether reading a field may need a page.
+    pub fn has_pages(&self) -> bool {
+        matches!(self.form, FormView::Paged(_))
+    }
+
+    /// Announces the fields that a command names, so that their pages are fetched together.
+    #[inline]
+    pub fn prefetch<'n>(&self, mut names: impl ExactSizeIterator<Item = &'n [u8]>) {
+        if let FormView::Paged(fields) = self.form
+            && names.len() > 1
+        {
+            fields.prefetch(&mut names);
         }
     }
 
@@ -45,6 +61,7 @@ impl<'a> Live<'a> {
         match self.form {
             FormView::Packed(_) => true,
             FormView::Table(fields) => fields.is_ordered(),
+            FormView::Paged(_) => false,
         }
     }
 
@@ -54,6 +71,7 @@ impl<'a> Live<'a> {
         let field = match self.form {
             FormView::Packed(packed) => packed.get(name)?,
             FormView::Table(fields) => fields.get(name)?,
+            FormView::Paged(fields) => paged::decode(fields.get(name)?),
         };
         (!field.is_expired(self.now_ms)).then_some(field)
     }
@@ -64,6 +82,7 @@ impl<'a> Live<'a> {
             FormView::Packed(packed) if !packed.is_expiring() => packed.len(),
             FormView::Packed(_) => self.packed().count(),
             FormView::Table(fields) => fields.len() - fields.count_expired(self.now_ms),
+            FormView::Paged(fields) => fields.len() - paged::count_expired(fields, self.now_ms),
         }
     }
 
@@ -76,6 +95,10 @@ impl<'a> Live<'a> {
                 let all_expire = fields.len() == fields.expiring();
                 all_expire && fields.last_expiry().is_none_or(|last| last < self.now_ms)
             }
+            FormView::Paged(fields) => {
+                let all_expire = fields.len() == fields.index_len();
+                all_expire && paged::last_expiry(fields).is_none_or(|last| last < self.now_ms)
+            }
         }
     }
 
@@ -84,6 +107,7 @@ impl<'a> Live<'a> {
         match self.form {
             FormView::Packed(packed) => packed.len(),
             FormView::Table(fields) => fields.len(),
+            FormView::Paged(fields) => fields.len(),
         }
     }
 
@@ -93,7 +117,25 @@ impl<'a> Live<'a> {
         match self.form {
             FormView::Packed(_) => 0,
             FormView::Table(fields) => fields.expired_names(self.now_ms).take(limit).count(),
+            FormView::Paged(fields) => paged::count_expired(fields, self.now_ms).min(limit),
         }
+    }
+
+    /// The earliest expiry of a field.
+    pub fn earliest_expiry(&self) -> Option<u64> {
+        let mut earliest = u64::MAX;
+        match self.form {
+            _ if !self.may_expire() => {}
+            FormView::Paged(fields) => {
+                return fields.order_at(paged::count_expired(fields, self.now_ms));
+            }
+            _ => self.for_each(|_, field| {
+                if field.expiry_ms != 0 {
+                    earliest = earliest.min(field.expiry_ms);
+                }
+            }),
+        }
+        (earliest != u64::MAX).then_some(earliest)
     }
 
     /// Approximate total size of all names and values.
@@ -101,6 +143,7 @@ impl<'a> Live<'a> {
         match self.form {
             FormView::Packed(packed) => packed.bytes(),
             FormView::Table(fields) => fields.table().content_bytes(),
+            FormView::Paged(fields) => fields.bytes(),
         }
     }
 
@@ -114,6 +157,20 @@ impl<'a> Live<'a> {
                     visit(name, field);
                 }
             }),
+            FormView::Paged(fields) => fields.each(0..fields.len(), self.unexpired(visit)),
+        }
+    }
+
+    /// Adapts `visit` to the elements of a hash with pages.
+    fn unexpired(
+        &self,
+        mut visit: impl FnMut(&'a [u8], Field<'a>),
+    ) -> impl FnMut(&'a [u8], &'a [u8]) {
+        move |name, value| {
+            let field = paged::decode(value);
+            if !field.is_expired(self.now_ms) {
+                visit(name, field);
+            }
         }
     }
 
@@ -137,18 +194,24 @@ impl<'a> Live<'a> {
                     visit(name, field);
                 }
             }),
+            FormView::Paged(fields) => fields.scan(cursor, count, self.unexpired(visit)),
         }
     }
 
     /// A uniformly random field; `None` if there is none.
     pub fn random(&self, rng: &mut SampleRng) -> Option<(&'a [u8], Field<'a>)> {
-        let FormView::Table(fields) = self.form else {
-            let chosen = rng.below(self.len());
-            return self.packed().nth(chosen);
-        };
         for _ in 0..MAX_DRAWS {
-            let (name, payload) = fields.table().random(rng)?;
-            let field = fields.field(payload);
+            let (name, field) = match self.form {
+                FormView::Packed(_) => return self.packed().nth(rng.below(self.len())),
+                FormView::Table(fields) => {
+                    let (name, payload) = fields.table().random(rng)?;
+                    (name, fields.field(payload))
+                }
+                FormView::Paged(fields) => {
+                    let (name, value) = fields.nth(rng.below(fields.len()))?;
+                    (name, paged::decode(value))
+                }
+            };
             if !field.is_expired(self.now_ms) {
                 return Some((name, field));
             }
@@ -167,7 +230,7 @@ impl<'a> Live<'a> {
     fn packed(&self) -> impl Iterator<Item = (&'a [u8], Field<'a>)> + use<'a> {
         let packed = match self.form {
             FormView::Packed(packed) => packed,
-            FormView::Table(_) => super::Packed::of(&[]),
+            FormView::Table(_) | FormView::Paged(_) => super::Packed::of(&[]),
         };
         let now_ms = self.now_ms;
         packed.entries().filter(move |(_, field)| !field.is_expired(now_ms))

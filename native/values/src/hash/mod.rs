@@ -20,6 +20,7 @@ mod fields;
 mod live;
 mod order;
 mod packed;
+pub(crate) mod paged;
 #[cfg(test)]
 mod tests;
 
@@ -33,6 +34,7 @@ pub use live::Live;
 use packed::{Draft, Packed};
 
 use super::collection::{Collection, MAX_PACKED, encode_by_parts};
+use super::keyed::Elements;
 use super::{Kind, wire};
 
 /// `Meta::flags`: Redis would have converted the hash to a hash table, which is irreversible.
@@ -86,6 +88,7 @@ pub struct View<'a> {
 enum FormView<'a> {
     Packed(Packed<'a>),
     Table(&'a Fields),
+    Paged(Elements<'a>),
 }
 
 impl<'a> View<'a> {
@@ -102,6 +105,7 @@ impl<'a> View<'a> {
                 packed.entries().map(|(_, field)| field.expiry_ms).filter(|&ms| ms != 0).min()
             }
             FormView::Table(fields) => fields.first_expiry(),
+            FormView::Paged(fields) => paged::first_expiry(fields),
         }
     }
 
@@ -115,6 +119,8 @@ impl<'a> View<'a> {
             }
             FormView::Table(fields) if fields.expiring() < fields.len() => 0,
             FormView::Table(fields) => fields.last_expiry().unwrap_or(0),
+            FormView::Paged(fields) if fields.index_len() < fields.len() => 0,
+            FormView::Paged(fields) => paged::last_expiry(fields).unwrap_or(0),
         }
     }
 }
@@ -241,6 +247,15 @@ impl Collection for Hash {
 
     fn view_image(image: &[u8]) -> View<'_> {
         View { form: FormView::Packed(Packed::of(image)) }
+    }
+
+    fn view_root(elements: Elements<'_>) -> Option<View<'_>> {
+        Some(View { form: FormView::Paged(elements) })
+    }
+
+    #[inline]
+    fn root_of<'a>(view: Self::View<'a>) -> Option<Elements<'a>> {
+        if let FormView::Paged(elements) = view.form { Some(elements) } else { None }
     }
 
     fn decode(image: &[u8]) -> Result<Hash, Malformed> {

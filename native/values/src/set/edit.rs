@@ -102,6 +102,16 @@ impl<'h, 'a> Edit<'h, 'a> {
     }
 }
 
+/// The delta that adds these members to a set, or leaves them in it.
+pub fn additions<'m>(members: impl Iterator<Item = &'m [u8]>) -> Vec<u8> {
+    let mut delta = Vec::new();
+    for member in members {
+        delta.push(op::ADD);
+        put_bytes(&mut delta, member);
+    }
+    delta
+}
+
 /// Builds a set, following Redis's rules for its encoding.
 pub struct Builder {
     set: Set,
@@ -122,6 +132,11 @@ impl Builder {
             self.flags |= HASHTABLE;
         }
         new
+    }
+
+    /// Gives the set the encoding of one that has had too many members for the compact one.
+    pub fn outgrow(&mut self) {
+        self.flags |= HASHTABLE;
     }
 
     /// Removes a member, if it is there.

@@ -14,17 +14,21 @@ mod decoder;
 mod edit;
 mod integers;
 mod packed;
+pub(crate) mod paged;
 #[cfg(test)]
 mod tests;
+
+use std::ops::{ControlFlow, Range};
 
 use ferric_engine::{Image, Malformed, Object, Upcoming};
 
 pub use decoder::SetDecoder;
-pub use edit::{Builder, Edit};
+pub use edit::{Builder, Edit, additions};
 use integers::Integers;
 use packed::Packed;
 
 use super::collection::{Collection, MAX_PACKED, encode_by_parts};
+use super::keyed::Elements;
 use super::rng::SampleRng;
 use super::table::{Table, scan_list};
 use super::{Kind, wire};
@@ -40,7 +44,7 @@ const MAX_INTEGERS: usize = 1024;
 const MEMBERS: u8 = 0;
 
 /// A member as it is stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Member<'a> {
     /// As it was given.
     Text(&'a [u8]),
@@ -83,6 +87,7 @@ enum FormView<'a> {
     Integers(Integers<&'a [u8]>),
     Packed(Packed<&'a [u8]>),
     Table(&'a Table),
+    Paged(Elements<'a>),
 }
 
 impl<'a> View<'a> {
@@ -93,6 +98,7 @@ impl<'a> View<'a> {
             FormView::Integers(integers) => integers.len(),
             FormView::Packed(packed) => packed.len(),
             FormView::Table(table) => table.len(),
+            FormView::Paged(members) => members.len(),
         }
     }
 
@@ -110,6 +116,7 @@ impl<'a> View<'a> {
             }
             FormView::Packed(packed) => packed.contains(member),
             FormView::Table(table) => table.contains(member),
+            FormView::Paged(members) => members.find(member, |_| ()).is_some(),
         }
     }
 
@@ -119,6 +126,7 @@ impl<'a> View<'a> {
             FormView::Integers(integers) => integers.bytes().len() * 2,
             FormView::Packed(packed) => packed.bytes(),
             FormView::Table(table) => table.content_bytes(),
+            FormView::Paged(members) => members.bytes(),
         }
     }
 
@@ -131,6 +139,20 @@ impl<'a> View<'a> {
             }
             FormView::Packed(packed) => packed.members().for_each(|text| visit(Member::Text(text))),
             FormView::Table(table) => table.iter().for_each(|(text, _)| visit(Member::Text(text))),
+            FormView::Paged(members) => {
+                members.each(0..members.len(), |text, _| visit(Member::Text(text)));
+            }
+        }
+    }
+
+    /// Passes the members at these positions of [`View::iter`] to `visit` until it breaks.
+    pub fn visit(&self, ranks: Range<usize>, mut visit: impl FnMut(&[u8]) -> ControlFlow<()>) {
+        match self.form {
+            FormView::Paged(members) => members.visit(ranks, |_, text, _| visit(text)),
+            _ => {
+                let mut members = self.iter().skip(ranks.start).take(ranks.len());
+                let _ = members.try_for_each(|member| member.with(&mut visit));
+            }
         }
     }
 
@@ -140,13 +162,18 @@ impl<'a> View<'a> {
             FormView::Integers(integers) => Box::new(integers.into_iter().map(Member::Integer)),
             FormView::Packed(packed) => Box::new(packed.members().map(Member::Text)),
             FormView::Table(table) => Box::new(table.iter().map(|(text, _)| Member::Text(text))),
+            FormView::Paged(_) => {
+                let mut members = Vec::new();
+                self.for_each(|member| members.push(member));
+                Box::new(members.into_iter())
+            }
         }
     }
 
     /// [`View::for_each`] in an order that depends only on which members there are.
     pub fn for_each_ordered(&self, mut visit: impl FnMut(Member<'a>)) {
         match self.form {
-            FormView::Integers(_) => self.for_each(visit),
+            FormView::Integers(_) | FormView::Paged(_) => self.for_each(visit),
             FormView::Packed(packed) => {
                 let mut members: Vec<_> = packed.members().collect();
                 members.sort_by_cached_key(|member| (Table::order(member), *member));
@@ -166,6 +193,9 @@ impl<'a> View<'a> {
             FormView::Table(table) => {
                 table.scan(cursor, count, &mut |text, _| visit(Member::Text(text)))
             }
+            FormView::Paged(members) => {
+                members.scan(cursor, count, |text, _| visit(Member::Text(text)))
+            }
             _ => {
                 self.for_each(visit);
                 0
@@ -181,7 +211,7 @@ impl<'a> View<'a> {
         count: usize,
         visit: &mut dyn FnMut(Member<'a>),
     ) -> u64 {
-        if let FormView::Table(_) = self.form {
+        if let FormView::Table(_) | FormView::Paged(_) = self.form {
             return self.scan(cursor, count, visit);
         }
         let members = self.iter().map(|member| (member.with(Table::position), member));
@@ -194,6 +224,9 @@ impl<'a> View<'a> {
         match self.form {
             FormView::Table(table) => table.random(rng).map(|(text, _)| Member::Text(text)),
             _ if self.is_empty() => None,
+            FormView::Paged(members) => {
+                members.nth(rng.below(members.len())).map(|(text, _)| Member::Text(text))
+            }
             FormView::Integers(integers) => {
                 Some(Member::Integer(integers.get(rng.below(integers.len()))))
             }
@@ -371,6 +404,15 @@ impl Collection for Set {
         View { form }
     }
 
+    fn view_root(elements: Elements<'_>) -> Option<View<'_>> {
+        Some(View { form: FormView::Paged(elements) })
+    }
+
+    #[inline]
+    fn root_of<'a>(view: Self::View<'a>) -> Option<Elements<'a>> {
+        if let FormView::Paged(elements) = view.form { Some(elements) } else { None }
+    }
+
     fn decode(image: &[u8]) -> Result<Set, Malformed> {
         let form = match Set::view_image(image).form {
             FormView::Integers(integers) => {
@@ -390,7 +432,7 @@ impl Collection for Set {
                     distinct.then_some(Form::Table(table)).ok_or(Malformed)?
                 }
             }
-            FormView::Table(_) => return Err(Malformed),
+            FormView::Table(_) | FormView::Paged(_) => return Err(Malformed),
         };
         Ok(Set { form })
     }

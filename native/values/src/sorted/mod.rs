@@ -11,6 +11,7 @@ mod index;
 mod leaf;
 mod nodes;
 mod packed;
+pub(crate) mod paged;
 mod score;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ use std::vec::IntoIter;
 
 use ferric_engine::{Image, Malformed, Object, Upcoming};
 
+use super::keyed::Elements;
 use super::wire::{Reader, number_len, put_number};
 use super::{Collection, Kind};
 use leaf::Leaf;
@@ -230,6 +232,15 @@ impl Collection for SortedSet {
 
     fn view_image(image: &[u8]) -> View<'_> {
         View::Packed(Packed::of_image(image))
+    }
+
+    fn view_root(elements: Elements<'_>) -> Option<View<'_>> {
+        Some(View::Paged(elements))
+    }
+
+    #[inline]
+    fn root_of<'a>(view: Self::View<'a>) -> Option<Elements<'a>> {
+        if let View::Paged(elements) = view { Some(elements) } else { None }
     }
 
     fn of_image(image: &[u8]) -> Result<SortedSet, Malformed> {

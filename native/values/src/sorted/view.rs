@@ -1,10 +1,12 @@
-//! Reading a sorted set in either representation.
+//! Reading a sorted set in any representation.
 
 use std::ops::{ControlFlow, Range};
 
 use super::bound::{Bound, Limit};
 use super::packed::{Entry, Packed};
+use super::paged;
 use super::tree::Tree;
+use crate::keyed::Elements;
 
 /// Read access to a sorted set.
 #[derive(Clone, Copy, Debug)]
@@ -13,6 +15,8 @@ pub enum View<'a> {
     Packed(Packed<'a>),
     /// A tree.
     Tree(&'a Tree),
+    /// A root and its pages.
+    Paged(Elements<'a>),
 }
 
 /// A range of scores.
@@ -62,6 +66,7 @@ impl<'a> View<'a> {
         match self {
             View::Packed(packed) => packed.len(),
             View::Tree(tree) => tree.len(),
+            View::Paged(members) => members.len(),
         }
     }
 
@@ -76,6 +81,7 @@ impl<'a> View<'a> {
         match self {
             View::Packed(packed) => packed.find(member).map(|(_, score)| score),
             View::Tree(tree) => tree.score(member),
+            View::Paged(members) => members.find(member, paged::decode),
         }
     }
 
@@ -84,9 +90,9 @@ impl<'a> View<'a> {
     pub fn rank(self, member: &[u8]) -> Option<(usize, f64)> {
         match self {
             View::Packed(packed) => packed.find(member),
-            View::Tree(tree) => {
-                let score = tree.score(member)?;
-                Some((tree.position(&Bound::Entry { score, member, after: false }), score))
+            View::Tree(_) | View::Paged(_) => {
+                let score = self.score(member)?;
+                Some((self.position(&Bound::Entry { score, member, after: false }), score))
             }
         }
     }
@@ -96,6 +102,7 @@ impl<'a> View<'a> {
         match self {
             View::Packed(packed) => packed.position(bound),
             View::Tree(tree) => tree.position(bound),
+            View::Paged(members) => paged::position(members, bound),
         }
     }
 
@@ -116,9 +123,9 @@ impl<'a> View<'a> {
         }
         let (start, end) = (range.start(), range.end());
         match self {
-            View::Tree(tree) => {
-                let start = tree.position(&start);
-                start..tree.position(&end).max(start)
+            View::Tree(_) | View::Paged(_) => {
+                let start = self.position(&start);
+                start..self.position(&end).max(start)
             }
             View::Packed(packed) => packed_ranks_by_lex(packed, &start, &end, reverse),
         }
@@ -134,11 +141,21 @@ impl<'a> View<'a> {
         match self {
             View::Packed(packed) => packed.visit(ranks, reverse, &mut visit),
             View::Tree(tree) => tree.visit(ranks, reverse, &mut visit),
+            View::Paged(members) => paged::visit(members, ranks, reverse, &mut visit),
+        }
+    }
+
+    /// See [`Elements::expect`].
+    #[inline]
+    pub fn expect(self, count: usize) {
+        if let View::Paged(members) = self {
+            members.expect(count);
         }
     }
 
     /// [`View::visit`] of all of these entries.
     pub fn each(self, ranks: Range<usize>, reverse: bool, mut visit: impl FnMut(f64, &'a [u8])) {
+        self.expect(ranks.len());
         let _ = self.visit(ranks, reverse, |score, member| {
             visit(score, member);
             ControlFlow::<()>::Continue(())
@@ -153,6 +170,10 @@ impl<'a> View<'a> {
             View::Packed(packed) => {
                 packed.iter().for_each(|(score, member)| visit(score, member));
                 0
+            }
+            View::Paged(members) => {
+                let each = |member, value| visit(paged::decode(value), member);
+                members.scan(cursor.into(), count, each) as u32
             }
             View::Tree(tree) => {
                 let (mut cursor, mut visited) = (cursor, 0);

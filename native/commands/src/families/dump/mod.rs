@@ -3,6 +3,7 @@
 mod build;
 mod modules;
 mod restore;
+mod roots;
 mod stream;
 mod target;
 #[cfg(test)]
@@ -16,7 +17,7 @@ use ferric_engine::{Entry, Image, Key, Meta, PageReader};
 use ferric_values::list::{End, List};
 use ferric_values::page::NoPages;
 use ferric_values::stream::Stream;
-use ferric_values::{Kind, StoredValue, wire};
+use ferric_values::{Kind, StoredValue, keyed, wire};
 
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
@@ -26,6 +27,10 @@ use crate::table::{Begin, Command, Find, Flag, KeySpec};
 pub use modules::{comparable, is_known as knows_module};
 pub use target::{Flavor, Loss, Target};
 pub use write::{Encoding, write_value};
+
+/// Values with up to this many bytes in pages are dumped regardless of the memory budget, because
+/// MIGRATE has no other way to move them.
+const MIN_LIMIT: u64 = 1 << 30;
 
 /// Maximum bytes of a collection's image or payload on a normal scheduler.
 const MAX_BYTES: usize = 8 << 10;
@@ -102,13 +107,15 @@ pub fn payload_of<C: ?Sized>(
     ctx: &mut Context<'_, '_, C>,
     key: &Key<'_>,
 ) -> Result<Option<(u64, Vec<u8>)>, Fault> {
-    let lookup = Lookup::new(ctx);
+    let (lookup, now_ms) = (Lookup::new(ctx), ctx.expiry_clock_ms());
     let found = lookup.view_paged(ctx.access, key, |entry, pages| {
         let Some(entry) = entry else { return Ok(None) };
         if let Some(bytes) = paged_bytes(&entry) {
-            lookup.limit_reply(pages, || bytes)?;
+            if bytes > MIN_LIMIT {
+                lookup.limit_reply(pages, || bytes)?;
+            }
             lookup.bound(entry.image_len().saturating_add(bytes as usize), MAX_BYTES)?;
-            return Ok(Some((entry.meta, read_pages(entry, pages)?)));
+            return Ok(Some((entry.meta, read_pages(entry, pages, now_ms)?)));
         }
         let table_bytes = modules::table_bytes(entry)?;
         if table_bytes > ferric_rdb::MAX_STRING {
@@ -146,11 +153,19 @@ pub fn payload_of<C: ?Sized>(
         }
     };
     let thresholds = &ctx.limits.thresholds;
-    Ok(Some((meta.expiry_ms, write::payload(meta, &image, thresholds, ctx.expiry_clock_ms())?)))
+    Ok(Some((meta.expiry_ms, write::payload(meta, &image, thresholds, now_ms)?)))
 }
 
-/// The contents of a list or stream that has pages.
-fn read_pages(entry: Entry<'_>, pages: &mut PageReader<'_>) -> Result<Contents, Fault> {
+/// The contents of a collection that has pages.
+fn read_pages(
+    entry: Entry<'_>,
+    pages: &mut PageReader<'_>,
+    now_ms: u64,
+) -> Result<Contents, Fault> {
+    if keyed::is_root(entry.meta) {
+        pages.allow_search();
+        return Ok(Contents::Payload(write::root(entry, pages, now_ms)?));
+    }
     if entry.meta.kind == Kind::Stream as u8 {
         let stream = StoredValue::<Stream>::of(entry)?.view.to_stream()?;
         return Ok(Contents::Payload(write::stream(&stream, pages)?));

@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-use ferric_engine::Entry;
-use ferric_values::hash::{self, Hash};
+use ferric_engine::{Entry, PageSource};
+use ferric_values::hash::Hash;
+use ferric_values::keyed::in_parts;
 use ferric_values::stream::Stream;
 use ferric_values::{Kind, StoredValue};
 use smallvec::SmallVec;
@@ -120,20 +121,19 @@ impl Target {
     /// The parts of a value that the target cannot hold.
     ///
     /// # Errors
-    /// The value is malformed.
-    pub fn losses(self, entry: Entry<'_>, now_ms: u64) -> Result<SmallVec<[Loss; 2]>, Fault> {
+    /// The value is malformed, or one of its pages cannot be read.
+    pub fn losses(
+        self,
+        entry: Entry<'_>,
+        pages: &mut dyn PageSource,
+        now_ms: u64,
+    ) -> Result<SmallVec<[Loss; 2]>, Fault> {
         let kind = Kind::of(entry.meta.kind).ok_or(ferric_engine::Malformed)?;
         let mut losses = SmallVec::new();
         if !self.holds(Loss::Value(kind)) {
             losses.push(Loss::Value(kind));
         } else if kind == Kind::Hash && !self.holds(Loss::FieldExpiry) {
-            let (fields, mut expires) = (StoredValue::<Hash>::of(entry)?.view, false);
-            if fields.first_expiry().is_some() {
-                fields.live(now_ms).for_each(|_, field: hash::Field<'_>| {
-                    expires |= field.expiry_ms != 0;
-                });
-            }
-            losses.extend(expires.then_some(Loss::FieldExpiry));
+            losses.extend(earliest_expiry(entry, pages, now_ms)?.map(|_| Loss::FieldExpiry));
         } else if kind == Kind::Stream && !self.holds(Loss::Producers) {
             let stream = StoredValue::<Stream>::of(entry)?.view.to_stream()?;
             let has_released = stream.groups().any(|(_, group)| group.released_count() > 0);
@@ -142,4 +142,18 @@ impl Target {
         }
         Ok(losses)
     }
+}
+
+/// The earliest expiry of a field of a hash that has not passed.
+pub(super) fn earliest_expiry(
+    entry: Entry<'_>,
+    pages: &mut dyn PageSource,
+    now_ms: u64,
+) -> Result<Option<u64>, Fault> {
+    let mut earliest = None;
+    in_parts::<Hash, Fault>(entry, pages, |hash, _, _| {
+        earliest = hash.live(now_ms).earliest_expiry();
+        0
+    })?;
+    Ok(earliest)
 }

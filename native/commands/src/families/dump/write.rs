@@ -14,10 +14,10 @@ use ferric_values::set::{self, Member, Set};
 use ferric_values::sorted::{self, SortedSet};
 use ferric_values::stream::Stream;
 use ferric_values::thresholds::Thresholds;
-use ferric_values::{Kind, StoredValue};
+use ferric_values::{Kind, StoredValue, keyed};
 
 use super::target::{Flavor, Loss, Target};
-use super::{modules, stream};
+use super::{modules, roots, stream};
 use crate::fault::{Fault, Outcome};
 
 /// How values are written.
@@ -53,11 +53,13 @@ pub fn write_value(
     writer: &mut Writer,
     entry: Entry<'_>,
     pages: &mut dyn PageSource,
-    Encoding { target, list_node, now_ms }: Encoding,
+    encoding: Encoding,
 ) -> Outcome {
+    let Encoding { target, list_node, now_ms } = encoding;
     let (kind, flags) = (Kind::of(entry.meta.kind).ok_or(Malformed)?, entry.meta.flags);
     match kind {
         _ if !target.holds(Loss::Value(kind)) => {}
+        _ if keyed::is_root(entry.meta) => roots::write(writer, entry, pages, encoding)?,
         Kind::String => writer.string(&entry.image()),
         Kind::List => {
             let list = StoredValue::<List>::of(entry)?.view;
@@ -91,6 +93,17 @@ pub fn write_value(
         }
     }
     Ok(())
+}
+
+/// The payload of a hash, set or sorted set with pages.
+pub(super) fn root(
+    entry: Entry<'_>,
+    pages: &mut dyn PageSource,
+    now_ms: u64,
+) -> Result<Vec<u8>, Fault> {
+    let (mut writer, list_node) = (Writer::default(), NodeSize::of(0));
+    roots::write(&mut writer, entry, pages, Encoding { target: Target::ANY, list_node, now_ms })?;
+    Ok(payload::seal(writer))
 }
 
 /// The payload of a stream.

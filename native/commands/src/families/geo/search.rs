@@ -85,8 +85,10 @@ fn search(ctx: &mut Context<'_, '_>, args: Args<'_>, command: Command) -> Outcom
     };
     let (target, limits) = (ctx.key(target), Limits::of(ctx));
     let mut locked = ctx.access.acquire_all([&source, &target])?;
-    let held = lookup.read_as::<SortedSet>(&mut locked, &source)?;
-    let entries = entries_to_store(held, args, command, lookup)?;
+    lookup.read(&mut locked, &source)?;
+    let entries = lookup
+        .again()
+        .edit_as(&mut locked, &source, |held| entries_to_store(held, args, command, lookup))?;
     ctx.reply.integer(entries.count() as i64);
     let old_form = ctx.name.starts_with("georadius");
     let event = if old_form { "georadiusstore" } else { ctx.name };

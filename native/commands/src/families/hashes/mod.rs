@@ -71,14 +71,14 @@ fn change<'a>(
     let thresholds = &ctx.limits.thresholds;
     let (field_expiry, database) = (ctx.field_expiry, ctx.db);
     let mut locked = ctx.access.acquire(&key)?;
-    let held = lookup.modify_as::<Hash>(&mut locked, &key)?;
-    let mut edit = Edit::new(held, now_ms, names);
     let events = SmallVec::new();
     let mut changing = ChangeContext { reply: &mut *ctx.reply, lookup, thresholds, events };
-    make(&mut edit, &mut changing)?;
+    let (first_expiry, change) = lookup.edit_as::<Hash, _>(&mut locked, &key, |held| {
+        let mut edit = Edit::new(held, now_ms, names);
+        make(&mut edit, &mut changing)?;
+        Ok((edit.first_expiry(), edit.finish()?))
+    })?;
     let events = changing.events;
-    let first_expiry = edit.first_expiry();
-    let change = edit.finish()?;
     let gone = matches!(change, Some(ValueChange::Delete));
     if let Some(change) = change {
         locked.write(&[change.op(key)])?;

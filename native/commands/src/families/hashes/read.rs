@@ -8,7 +8,7 @@ use super::streamed::{self, Columns};
 use super::view;
 use crate::context::{Args, Context};
 use crate::families::element_scan::{self, ElementScan};
-use crate::families::sampling::{Count, Population, sample};
+use crate::families::sampling::{Count, MAX_PAGED_DRAWS, Population, sample};
 use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS};
 
@@ -30,6 +30,7 @@ pub fn hget(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 pub fn hmget(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
     view(ctx, args[1], |live, reply, lookup| {
+        live.prefetch(args[2..].iter().copied());
         reply.array(args.len() - 2);
         let start = reply.len();
         for name in &args[2..] {
@@ -139,7 +140,7 @@ pub fn hscan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         scan.reply(
             reply,
             &lookup,
-            live.stored(),
+            (live.stored(), held.scan_fingerprint()),
             |cursor, count, visit| {
                 // Redis returns a listpack at once, in its order.
                 if held.meta.flags & HASHTABLE == 0 && live.is_ordered() {
@@ -176,7 +177,7 @@ pub fn hrandfield(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     view(ctx, args[1], |live, reply, lookup| {
         lookup.bound(live.count_expired(MAX_KEYS + 1), MAX_KEYS)?;
         let len = count.of(live.len());
-        lookup.bound(len, MAX_KEYS)?;
+        lookup.bound(len, if live.has_pages() { MAX_PAGED_DRAWS } else { MAX_KEYS })?;
         lookup.bound(live.bytes().saturating_mul(len) / live.stored().max(1), MAX_COPY)?;
         let (pairs, resp3) = (with_values, reply.protocol() == ferric_resp::Protocol::Resp3);
         reply.array(if pairs && !resp3 { len.saturating_mul(2) } else { len });
@@ -211,6 +212,8 @@ fn parse_count(count: &[u8], rest: Args<'_>) -> Result<(Count, bool), Fault> {
 }
 
 impl<'a> Population<(&'a [u8], Field<'a>)> for Live<'a> {
+    type Identity = &'a [u8];
+
     fn size(&self) -> usize {
         Live::len(self)
     }
@@ -223,8 +226,7 @@ impl<'a> Population<(&'a [u8], Field<'a>)> for Live<'a> {
         Live::for_each(self, |name, field| visit((name, field)));
     }
 
-    fn identity((name, _): &(&'a [u8], Field<'a>)) -> usize {
-        // Even an empty name has a unique address, because each name has a length prefix.
-        name.as_ptr() as usize
+    fn identity((name, _): &(&'a [u8], Field<'a>)) -> &'a [u8] {
+        name
     }
 }

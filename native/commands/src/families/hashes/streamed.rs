@@ -5,7 +5,7 @@ use ferric_values::hash::{Field, Hash, View};
 
 use crate::context::Context;
 use crate::fault::Outcome;
-use crate::streaming::{Part, Producer, ScanPosition, stream};
+use crate::streaming::{Part, Producer, ScanPosition, check, stream};
 
 /// The columns that a reply has for each field.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,7 +61,8 @@ impl Producer for Fields {
                 live.for_each(put);
                 return Ok(0);
             }
-            Ok(live.scan(cursor, count, &mut put))
+            let next = live.scan(cursor, count, &mut put);
+            check::<Hash>(view).map(|()| next)
         })
     }
 }

@@ -41,6 +41,7 @@ fn set_pairs(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Result<i64, Fault> {
     ctx.bound(pairs.len(), MAX_KEYS)?;
     let mut added = 0;
     change(ctx, args[1], pairs.len(), |edit, ctx| {
+        edit.prefetch(pairs.iter().map(|[name, _]| *name));
         let mut longest = 0;
         for [name, value] in pairs {
             added += i64::from(edit.set(name, value, 0));
@@ -72,6 +73,7 @@ pub fn hsetnx(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 pub fn hdel(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
     change(ctx, args[1], args.len() - 2, |edit, ctx| {
+        edit.prefetch(args[2..].iter().copied());
         let removed = args[2..].iter().filter(|name| edit.remove(name)).count();
         ctx.reply.integer(removed as i64);
         if removed > 0 {

@@ -3,7 +3,7 @@
 use ferric_engine::{Key, Locked, Meta, ValueInfo};
 use ferric_values::hash::{EXPIRING, Hash};
 use ferric_values::pattern::is_option;
-use ferric_values::{Collection, StoredValue, ValueChange};
+use ferric_values::{Collection, ValueChange};
 
 use crate::arguments::{Unit, invalid_expire_time, parse_i64_or_fault};
 use crate::context::{Args, Context};
@@ -144,8 +144,9 @@ pub fn persist(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut meta = Meta { expiry_ms: 0, ..value_info.meta };
     if meta.kind == Hash::KIND as u8 && meta.flags & EXPIRING != 0 {
         // Without an expiry of its own, the hash may now expire with its last field.
-        let Some(entry) = lookup.modify(&mut locked, &key)? else { return Ok(()) };
-        meta.contents_expiry_ms = StoredValue::<Hash>::of(entry)?.view.last_expiry();
+        meta.contents_expiry_ms = lookup.edit_as::<Hash, _>(&mut locked, &key, |held| {
+            Ok(held.map_or(0, |held| held.view.last_expiry()))
+        })?;
     }
     change_meta(&lookup, &mut locked, &key, value_info, meta)?;
     ctx.events.note(Class::Generic, "persist", &key);

@@ -1,15 +1,16 @@
 //! Intersections, unions and differences.
 
-use ferric_engine::{Key, Locked};
-use ferric_values::StoredValue;
+use ferric_engine::{Keep, Key, Locked};
 use ferric_values::pattern::is_option;
-use ferric_values::set::{Builder, Set};
+use ferric_values::set::{Builder, HASHTABLE, Set};
 use ferric_values::table::Table;
 use ferric_values::thresholds::Thresholds;
+use ferric_values::{Kind, StoredValue};
 use smallvec::SmallVec;
 
 use super::super::lists::parse_at_least;
 use crate::context::{Args, Context};
+use crate::families::paged_algebra::{Inputs, Operation, Output, Unscored};
 use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, Values, clear, commit_as};
@@ -17,14 +18,6 @@ use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, Values, clear, commit_as};
 /// Size range of the batches of members that are looked up in the other sets. Batches start small,
 /// because only a few members may be needed.
 const BATCH_SIZES: std::ops::RangeInclusive<usize> = 32..=1024;
-
-/// An operation on several sets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Operation {
-    Intersection,
-    Union,
-    Difference,
-}
 
 /// `SINTER key [key ...]`
 pub fn sinter(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -63,8 +56,14 @@ pub fn sintercard(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let lookup = Lookup::new(ctx);
     let keys: Vec<Key<'_>> = argv.iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
-    let mut sources = Sources::to_read(&mut locked, lookup, &keys)?;
+    let lens = look_up(&mut locked, &lookup, &keys)?;
     let (mut count, limit) = (0, if limit == 0 { usize::MAX } else { limit });
+    if let Some(inputs) = Inputs::of(&mut locked, &lookup, &keys)? {
+        ctx.reply.integer(inputs.count_common(&mut locked, limit)? as i64);
+        return Ok(());
+    }
+    let mut sources =
+        Sources { lookup, values: lookup.keep_all(&mut locked, &keys)?, keys: &keys, lens };
     sources.intersection(|_| {
         count += 1;
         count < limit
@@ -97,7 +96,17 @@ fn reply(ctx: &mut Context<'_, '_>, operation: Operation, argv: Args<'_>) -> Out
     let lookup = Lookup::new(ctx);
     let keys: Vec<Key<'_>> = argv.iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
-    let mut sources = Sources::to_read(&mut locked, lookup, &keys)?;
+    let lens = look_up(&mut locked, &lookup, &keys)?;
+    if let Some(inputs) = Inputs::of(&mut locked, &lookup, &keys)? {
+        let mut output = Output::in_memory(&locked);
+        inputs.combine(&mut locked, (operation, &Unscored), &mut output, Keep::Pages)?;
+        let members = output.into_scores();
+        ctx.reply.set(members.len());
+        members.into_keys().for_each(|member| ctx.reply.bulk(&member));
+        return Ok(());
+    }
+    let mut sources =
+        Sources { lookup, values: lookup.keep_all(&mut locked, &keys)?, keys: &keys, lens };
     let mark = ctx.reply.begin_deferred();
     let mut count = 0;
     let mut write = |member: &[u8]| {
@@ -129,56 +138,69 @@ fn store(ctx: &mut Context<'_, '_>, operation: Operation, args: Args<'_>) -> Out
     let thresholds = &ctx.limits.thresholds;
     let keys: Vec<Key<'_>> = args[1..].iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
-    let mut sources = Sources::locked(&mut locked, lookup, &keys[1..])?;
-    let result = sources.build(operation, thresholds)?;
+    let (target, keys, event) = (keys[0], &keys[1..], (Class::Set, ctx.name));
+    let lens = look_up(&mut locked, &lookup, keys)?;
+    let result = if let Some(inputs) = Inputs::of(&mut locked, &lookup, keys)? {
+        let max_compact = thresholds.set_max_intset.size();
+        let mut output = Output::for_key(&locked, &target, (Kind::Set, max_compact))?;
+        inputs.combine(&mut locked, (operation, &Unscored), &mut output, Keep::Keys)?;
+        if let Some((len, change)) = output.as_root()? {
+            ctx.reply.integer(len as i64);
+            return commit_as(&mut locked, ctx.events, event, target, change);
+        }
+        let mut result = Builder::new(thresholds);
+        output.into_scores().into_keys().for_each(|member| _ = result.add(&member));
+        let first = locked.value_info(&keys[0])?;
+        if operation == Operation::Difference
+            && !is_lookup_cheaper(&lens)
+            && first.is_some_and(|first| first.meta.flags & HASHTABLE != 0)
+        {
+            result.outgrow();
+        }
+        result
+    } else {
+        Sources { lookup, values: Values::Locked(&mut locked), keys, lens }
+            .build(operation, thresholds)?
+    };
     ctx.reply.integer(result.view().len() as i64);
     if result.view().is_empty() {
-        return clear(&mut locked, ctx.events, keys[0]);
+        return clear(&mut locked, ctx.events, target);
     }
-    let event = (Class::Set, ctx.name);
-    commit_as(&mut locked, ctx.events, event, keys[0], result.finish(0))
+    commit_as(&mut locked, ctx.events, event, target, result.finish(0))
 }
 
-/// The sets that a command reads.
+/// The size of each set; `None` for a missing key.
+type Lens = SmallVec<[Option<usize>; 8]>;
+
+/// Looks up all keys before doing any work, as Redis does.
+fn look_up(
+    locked: &mut Locked<'_, '_>,
+    lookup: &Lookup<'_>,
+    keys: &[Key<'_>],
+) -> Result<Lens, Fault> {
+    let look = |key| Ok(lookup.read_as::<Set>(locked, key)?.map(|held| held.view.len()));
+    keys.iter().map(look).collect()
+}
+
+/// Redis's estimate: whether it is less work to look every member of the first set up in the
+/// others than to remove the members of the others from a copy of it. The encoding of the result
+/// depends on it.
+fn is_lookup_cheaper(lens: &Lens) -> bool {
+    let first = lens.first().copied().flatten().unwrap_or(0);
+    let present = lens.iter().flatten();
+    let all: usize = present.clone().sum();
+    present.count() * first / 2 <= all
+}
+
+/// The sets that a command reads, if none of them has pages.
 struct Sources<'s, 'a, 'e> {
     lookup: Lookup<'s>,
     values: Values<'s, 'a, 'e>,
     keys: &'s [Key<'s>],
-    /// The size of each set; `None` for a missing key.
-    lens: SmallVec<[Option<usize>; 8]>,
+    lens: Lens,
 }
 
-impl<'s, 'a, 'e> Sources<'s, 'a, 'e> {
-    /// The sets for a command that writes afterwards.
-    fn locked(
-        locked: &'s mut Locked<'a, 'e>,
-        lookup: Lookup<'s>,
-        keys: &'s [Key<'s>],
-    ) -> Result<Sources<'s, 'a, 'e>, Fault> {
-        let lens = Self::look_up(locked, &lookup, keys)?;
-        Ok(Sources { lookup, values: Values::Locked(locked), keys, lens })
-    }
-
-    /// The sets for a command that only reads them.
-    fn to_read(
-        locked: &'s mut Locked<'a, 'e>,
-        lookup: Lookup<'s>,
-        keys: &'s [Key<'s>],
-    ) -> Result<Sources<'s, 'a, 'e>, Fault> {
-        let lens = Self::look_up(locked, &lookup, keys)?;
-        Ok(Sources { lookup, values: lookup.keep_all(locked, keys)?, keys, lens })
-    }
-
-    /// Looks up all keys before doing any work, as Redis does.
-    fn look_up(
-        locked: &mut Locked<'_, '_>,
-        lookup: &Lookup<'_>,
-        keys: &[Key<'_>],
-    ) -> Result<SmallVec<[Option<usize>; 8]>, Fault> {
-        let look = |key| Ok(lookup.read_as::<Set>(locked, key)?.map(|held| held.view.len()));
-        keys.iter().map(look).collect()
-    }
-
+impl Sources<'_, '_, '_> {
     /// Checks that all members of all sets may be visited on this scheduler.
     fn bound_all(&mut self) -> Outcome {
         self.lookup.bound(self.lens.iter().flatten().sum(), MAX_KEYS)?;
@@ -271,20 +293,12 @@ impl<'s, 'a, 'e> Sources<'s, 'a, 'e> {
             Operation::Union => self.for_each_member(|member| {
                 add(member);
             })?,
-            Operation::Difference if self.is_lookup_cheaper() => self.difference_by_lookup(add)?,
+            Operation::Difference if is_lookup_cheaper(&self.lens) => {
+                self.difference_by_lookup(add)?
+            }
             Operation::Difference => self.difference_by_removal(&mut result)?,
         }
         Ok(result)
-    }
-
-    /// Redis's estimate: whether it is less work to look every member of the first set up in the
-    /// others than to remove the members of the others from a copy of it. The encoding of the
-    /// result depends on it.
-    fn is_lookup_cheaper(&self) -> bool {
-        let first = self.lens.first().copied().flatten().unwrap_or(0);
-        let present = self.lens.iter().flatten();
-        let all: usize = present.clone().sum();
-        present.count() * first / 2 <= all
     }
 
     /// The first set without the members of the others.

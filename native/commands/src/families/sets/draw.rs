@@ -4,7 +4,7 @@ use ferric_values::rng::SampleRng;
 use ferric_values::set::{Builder, Edit, Member, Set, View};
 use ferric_values::{StoredValue, ValueChange};
 
-use super::super::sampling::{Count, Population, sample};
+use super::super::sampling::{Count, MAX_PAGED_DRAWS, Population, sample};
 use crate::context::{Args, Context};
 use crate::families::lists::parse_at_least;
 use crate::fault::{Fault, Outcome};
@@ -34,11 +34,12 @@ pub fn srandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             }
             return Ok(());
         };
-        let Some(view) = held.map(|held| held.view) else {
+        let Some(held) = held else {
             reply.array(0);
             return Ok(());
         };
-        check_size(&lookup, view, count.of(view.len()))?;
+        let view = held.view;
+        check_size(&lookup, &held, count.of(view.len()))?;
         reply.array(count.of(view.len()));
         sample(&view, count, &mut rng, |member| {
             let start = reply.len();
@@ -49,8 +50,9 @@ pub fn srandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// Checks that `count` members may be drawn on this scheduler.
-fn check_size(lookup: &Lookup<'_>, view: View<'_>, count: usize) -> Outcome {
-    lookup.bound(count, MAX_KEYS)?;
+fn check_size(lookup: &Lookup<'_>, held: &StoredValue<'_, Set>, count: usize) -> Outcome {
+    let view = held.view;
+    lookup.bound(count, if held.is_root() { MAX_PAGED_DRAWS } else { MAX_KEYS })?;
     lookup.bound(view.bytes().saturating_mul(count) / view.len().max(1), MAX_COPY)?;
     // Many members are drawn in one pass over all.
     let pass = if count.saturating_mul(3) > view.len() { view.len() } else { 0 };
@@ -68,40 +70,43 @@ pub fn spop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let thresholds = &ctx.limits.thresholds;
     let mut rng = SampleRng::new(ctx.seed);
     let mut locked = ctx.access.acquire(&key)?;
-    let Some(held) = lookup.modify_as::<Set>(&mut locked, &key)? else {
+    let reply = &mut *ctx.reply;
+    let change = lookup.edit_as::<Set, _>(&mut locked, &key, |held| {
+        let Some(held) = held else {
+            if count.is_some() {
+                reply.set(0)
+            } else {
+                reply.null()
+            }
+            return Ok(None);
+        };
+        let view = held.view;
+        let taken = count.unwrap_or(1).min(view.len());
+        check_size(&lookup, &held, taken)?;
         if count.is_some() {
-            ctx.reply.set(0)
-        } else {
-            ctx.reply.null()
+            reply.set(taken);
         }
-        return Ok(());
-    };
-    let view = held.view;
-    let taken = count.unwrap_or(1).min(view.len());
-    check_size(&lookup, view, taken)?;
-    if count.is_some() {
-        ctx.reply.set(taken);
-    }
-    if taken == 0 {
-        return Ok(());
-    }
-    let mut popped = Vec::with_capacity(taken);
-    sample(&view, Count::Distinct(taken), &mut rng, |member| {
-        member.with(|bytes| ctx.reply.bulk(bytes));
-        popped.push(member);
-        0
-    })?;
-    let left = view.len() - taken;
-    let change = if left == 0 {
-        ValueChange::Delete
-    } else if left * REBUILD_RATIO > taken {
+        if taken == 0 {
+            return Ok(None);
+        }
+        let mut popped = Vec::new();
+        sample(&view, Count::Distinct(taken), &mut rng, |member| {
+            member.with(|bytes| reply.bulk(bytes));
+            popped.push(member);
+            0
+        })?;
+        let left = view.len() - taken;
+        if left == 0 {
+            return Ok(Some(ValueChange::Delete));
+        }
+        if left * REBUILD_RATIO <= taken {
+            return Ok(Some(remaining(&held, &popped, Builder::new(thresholds))));
+        }
         let mut edit = Edit::new(Some(held), thresholds, 1);
         popped.iter().for_each(|member| member.with(|bytes| edit.take(bytes)));
-        let Some(change) = edit.finish()? else { return Ok(()) };
-        change
-    } else {
-        remaining(&held, &popped, Builder::new(thresholds))
-    };
+        Ok(edit.finish()?)
+    })?;
+    let Some(change) = change else { return Ok(()) };
     commit_as(&mut locked, ctx.events, (Class::Set, "spop"), key, change)
 }
 
@@ -118,6 +123,8 @@ fn remaining(held: &StoredValue<'_, Set>, popped: &[Member<'_>], mut left: Build
 }
 
 impl<'a> Population<Member<'a>> for View<'a> {
+    type Identity = Member<'a>;
+
     fn size(&self) -> usize {
         View::len(self)
     }
@@ -130,11 +137,7 @@ impl<'a> Population<Member<'a>> for View<'a> {
         self.for_each_ordered(visit);
     }
 
-    fn identity(member: &Member<'a>) -> usize {
-        match member {
-            // Even an empty text has a unique address, because each text has a length prefix.
-            Member::Text(text) => text.as_ptr() as usize,
-            Member::Integer(number) => *number as usize,
-        }
+    fn identity(member: &Member<'a>) -> Member<'a> {
+        *member
     }
 }

@@ -33,6 +33,7 @@ fn change<'a>(
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let thresholds = &ctx.limits.thresholds;
     let plan = |held: Option<StoredValue<'_, Set>>| {
+        held.iter().for_each(|held| held.prefetch(members.iter().copied()));
         let mut edit = Edit::new(held, thresholds, members.len());
         let changed = members.iter().filter(|member| make(&mut edit, member)).count();
         Ok::<_, Fault>((changed, edit.finish()?))
@@ -50,7 +51,7 @@ fn change<'a>(
     }
     let (changed, change) = match planned {
         Some(planned) => planned,
-        None => plan(lookup.modify_as::<Set>(&mut locked, &key)?)?,
+        None => lookup.edit_as(&mut locked, &key, plan)?,
     };
     ctx.reply.integer(changed as i64);
     let event = (Class::Set, ctx.name);
@@ -85,6 +86,7 @@ pub fn smismember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let Context { access, reply, .. } = ctx;
     lookup.view_as::<Set, _>(access, &key, |held| {
+        held.iter().for_each(|held| held.prefetch(args[2..].iter().copied()));
         reply.array(args.len() - 2);
         for member in &args[2..] {
             let found = held.as_ref().is_some_and(|held| held.view.contains(member));
@@ -133,7 +135,7 @@ pub fn sscan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         scan.reply(
             reply,
             &lookup,
-            view.len(),
+            (view.len(), held.scan_fingerprint()),
             |cursor, count, visit| {
                 scan_set(&view, cursor, count, &mut |member| {
                     member.with(|text| visit(text, member));
@@ -150,22 +152,27 @@ pub fn smove(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let lookup = Lookup::new(ctx);
     let thresholds = &ctx.limits.thresholds;
     let mut locked = ctx.access.acquire_all([&source, &destination])?;
-    let Some(from) = lookup.modify_as::<Set>(&mut locked, &source)? else {
+    let removal = lookup.edit_as::<Set, _>(&mut locked, &source, |from| {
+        let Some(from) = from else { return Ok(None) };
+        let mut edit = Edit::new(Some(from), thresholds, 1);
+        Ok(Some((edit.remove(member), edit.finish()?)))
+    })?;
+    let Some((found, removed)) = removal else {
         ctx.reply.integer(0);
         return Ok(());
     };
-    let found = from.view.contains(member);
-    let mut edit = Edit::new(Some(from), thresholds, 1);
-    edit.remove(member);
-    let removed = edit.finish()?;
-    let to = lookup.modify_as::<Set>(&mut locked, &destination)?;
+    let moves = found && source.bytes != destination.bytes;
+    let added = lookup.edit_as::<Set, _>(&mut locked, &destination, |to| {
+        let mut edit = Edit::new(to, thresholds, 1);
+        if moves {
+            edit.add(member);
+        }
+        Ok(edit.finish()?)
+    })?;
     ctx.reply.integer(i64::from(found));
-    if !found || source.bytes == destination.bytes {
+    if !moves {
         return Ok(());
     }
-    let mut edit = Edit::new(to, thresholds, 1);
-    edit.add(member);
-    let added = edit.finish()?;
     let changes: SmallVec<[(Key<'_>, ValueChange); 2]> = [(source, removed), (destination, added)]
         .into_iter()
         .filter_map(|(key, change)| Some((key, change?)))

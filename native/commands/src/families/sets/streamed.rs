@@ -5,7 +5,7 @@ use ferric_values::set::{Set, View};
 
 use crate::context::Context;
 use crate::fault::Outcome;
-use crate::streaming::{Part, Producer, ScanPosition, stream};
+use crate::streaming::{Part, Producer, ScanPosition, check, stream};
 
 struct Members(ScanPosition);
 
@@ -23,9 +23,10 @@ impl Producer for Members {
 
     fn write(&mut self, view: View<'_>, _: &mut PageReader<'_>, part: &mut Part) -> Outcome {
         self.0.write(part, |cursor, count, step| {
-            Ok(view.scan(cursor, count, &mut |member| {
+            let next = view.scan(cursor, count, &mut |member| {
                 step.put(|reply| member.with(|bytes| reply.bulk(bytes)));
-            }))
+            });
+            check::<Set>(view).map(|()| next)
         })
     }
 }

@@ -1,13 +1,13 @@
 //! The keys whose names depend on the elements.
 
-use ferric_engine::{Locked, ReadError};
-use ferric_values::registry;
+use ferric_engine::{Keep, Locked, ReadError};
+use ferric_values::{keyed, registry};
 
 use super::pattern::Pattern;
 use crate::context::Context;
 use crate::fault::{Fault, Outcome, Rerun};
 use crate::slot;
-use crate::stored::Lookup;
+use crate::stored::{Lookup, with_reader};
 
 /// Maximum number of on-disk keys that one run requests. No more would be fetched at a time.
 const MAX_COLD: usize = 256;
@@ -89,7 +89,24 @@ impl<'c> PatternReader<'c> {
         let key = locked.key(self.db, shard, &self.name);
         match self.lookup.read(locked, &key) {
             Ok(None) => each(None),
-            Ok(Some(entry)) => each(registry::text(&entry, field, self.now_ms)?),
+            Ok(Some(entry)) if !keyed::is_root(entry.meta) => {
+                each(registry::text(&entry, field, self.now_ms, None)?);
+            }
+            Ok(Some(_)) => {
+                let read =
+                    self.lookup.again().with_pages(locked, &key, Keep::Keys, |entry, pages| {
+                        with_reader(entry.as_ref(), pages, |reader| {
+                            let text =
+                                entry.map(|it| registry::text(&it, field, self.now_ms, reader));
+                            each(text.transpose()?.flatten());
+                            Ok(())
+                        })
+                    });
+                match read {
+                    Err(Fault::Rerun(Rerun::Cold)) if self.cold < MAX_COLD => self.cold += 1,
+                    read => read?,
+                }
+            }
             Err(ReadError::Cold) if self.cold < MAX_COLD => self.cold += 1,
             Err(error) => return Err(error.into()),
         }

@@ -129,7 +129,7 @@ pub fn add(
     }
     let Planned { added, updated, sum, change } = match planned {
         Some(planned) => planned,
-        None => plan(lookup.modify_as::<SortedSet>(&mut locked, &key)?, limits, entries, options)?,
+        None => lookup.edit_as(&mut locked, &key, |held| plan(held, limits, entries, options))?,
     };
     match sum {
         Some(sum) => ctx.reply.double(sum),
@@ -157,6 +157,7 @@ fn plan(
     entries: &[Entry<'_>],
     options: Options,
 ) -> Result<Planned, Fault> {
+    held.iter().for_each(|held| held.prefetch(entries.iter().map(|(_, member)| *member)));
     let mut plan = Plan::new(held.as_ref(), limits, options, entries.len());
     // XX never changes a missing key.
     if held.is_some() || !options.present {

@@ -1,19 +1,18 @@
 //! Unions, intersections and differences.
 
-use std::collections::HashMap;
-
-use ferric_engine::Key;
+use ferric_engine::{Keep, Key};
+use ferric_resp::Encoder;
 use ferric_values::numbers::{parse_f64, parse_i64};
 use ferric_values::pattern::is_option;
-use ferric_values::sorted::{Entry, order};
 use smallvec::SmallVec;
 
 use super::limits::Limits;
 use super::read::{header, put_entry};
 use super::source::Source;
-use super::store::replace;
+use super::store::{in_order, output_for, replace_with_output, replace_with_scores};
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
+use crate::families::paged_algebra::{self, Operation, Output, Scores, Scoring, number};
 use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, MAX_KEYS, Values};
 
@@ -22,14 +21,6 @@ const SYNTAX: Fault = Fault::error("ERR syntax error");
 /// Size range of the batches of members to count. Batches start small, because the limit may be
 /// reached early.
 const BATCH_SIZES: std::ops::RangeInclusive<usize> = 32..=1024;
-
-/// How sets are combined.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Operation {
-    Union,
-    Inter,
-    Diff,
-}
 
 /// How the result is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,11 +56,6 @@ impl Aggregate {
     }
 }
 
-/// Replaces NaN, which infinities can produce, with 0.
-fn number(score: f64) -> f64 {
-    if score.is_nan() { 0.0 } else { score }
-}
-
 /// The options of a combination.
 #[derive(Debug)]
 struct Options {
@@ -82,13 +68,17 @@ struct Options {
 }
 
 impl Options {
+    fn max_count(&self) -> usize {
+        if self.limit == 0 { usize::MAX } else { self.limit }
+    }
+
     fn parse(
         mut argv: Args<'_>,
         inputs: usize,
         operation: Operation,
         purpose: Purpose,
     ) -> Result<Options, Fault> {
-        let weighted = operation != Operation::Diff && purpose != Purpose::Count;
+        let weighted = operation != Operation::Difference && purpose != Purpose::Count;
         let mut options = Options {
             weights: vec![1.0; inputs],
             aggregate: Aggregate::Sum,
@@ -124,6 +114,16 @@ impl Options {
     }
 }
 
+impl Scoring for Options {
+    fn weigh(&self, input: usize, score: f64) -> f64 {
+        self.aggregate.weigh(self.weights[input], score)
+    }
+
+    fn combine(&self, score: &mut f64, other: f64) {
+        self.aggregate.apply(score, other);
+    }
+}
+
 fn parse_aggregate(arg: &[u8]) -> Result<Aggregate, Fault> {
     let names = [
         ("SUM", Aggregate::Sum),
@@ -147,17 +147,17 @@ pub fn zunion(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `ZINTER numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE how] [WITHSCORES]`
 pub fn zinter(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    combine(ctx, args, Operation::Inter, Purpose::Reply)
+    combine(ctx, args, Operation::Intersection, Purpose::Reply)
 }
 
 /// `ZDIFF numkeys key [key ...] [WITHSCORES]`
 pub fn zdiff(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    combine(ctx, args, Operation::Diff, Purpose::Reply)
+    combine(ctx, args, Operation::Difference, Purpose::Reply)
 }
 
 /// `ZINTERCARD numkeys key [key ...] [LIMIT limit]`
 pub fn zintercard(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    combine(ctx, args, Operation::Inter, Purpose::Count)
+    combine(ctx, args, Operation::Intersection, Purpose::Count)
 }
 
 /// `ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE how]`
@@ -167,12 +167,12 @@ pub fn zunionstore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE how]`
 pub fn zinterstore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    combine(ctx, args, Operation::Inter, Purpose::Store)
+    combine(ctx, args, Operation::Intersection, Purpose::Store)
 }
 
 /// `ZDIFFSTORE destination numkeys key [key ...]`
 pub fn zdiffstore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    combine(ctx, args, Operation::Diff, Purpose::Store)
+    combine(ctx, args, Operation::Difference, Purpose::Store)
 }
 
 fn combine(
@@ -193,6 +193,22 @@ fn combine(
         sizes.push(Source::of(lookup.read(&mut locked, key)?)?.len());
     }
     let options = Options::parse(argv, keys.len(), operation, purpose)?;
+    let events = (ctx.events, ctx.name);
+    if let Some(inputs) = paged_algebra::Inputs::of(&mut locked, &lookup, &keys)? {
+        if let Some(target) = target {
+            let mut output = output_for(&locked, &target, limits)?;
+            inputs.combine(&mut locked, (operation, &options), &mut output, Keep::Keys)?;
+            return replace_with_output(&mut locked, (ctx.reply, events), target, output, limits);
+        }
+        if purpose == Purpose::Count {
+            ctx.reply.integer(inputs.count_common(&mut locked, options.max_count())? as i64);
+            return Ok(());
+        }
+        let mut output = Output::in_memory(&locked);
+        inputs.combine(&mut locked, (operation, &options), &mut output, Keep::Pages)?;
+        put_scores(ctx.reply, &output.into_scores(), options.with_scores);
+        return Ok(());
+    }
     let mut inputs = Inputs { lookup, keys: &keys, sizes: &sizes, options: &options };
     if purpose != Purpose::Count {
         inputs.bound(operation)?;
@@ -207,21 +223,21 @@ fn combine(
     }
     let result = match operation {
         Operation::Union => inputs.unite(&mut values)?,
-        Operation::Inter => inputs.intersect(&mut values)?,
-        Operation::Diff => inputs.subtract(&mut values)?,
+        Operation::Intersection => inputs.intersect(&mut values)?,
+        Operation::Difference => inputs.subtract(&mut values)?,
     };
-    let mut entries: Vec<Entry<'_>> =
-        result.iter().map(|(member, score)| (*score, &member[..])).collect();
-    entries.sort_unstable_by(|a, b| order(*a, *b));
     if let Some(target) = target {
-        ctx.reply.integer(entries.len() as i64);
-        return replace(&mut locked, (ctx.events, ctx.name), target, &entries, limits);
+        return replace_with_scores(&mut locked, (ctx.reply, events), target, &result, limits);
     }
-    header(ctx.reply, entries.len(), options.with_scores);
-    for (score, member) in entries {
-        put_entry(ctx.reply, member, score, options.with_scores);
-    }
+    put_scores(ctx.reply, &result, options.with_scores);
     Ok(())
+}
+
+fn put_scores(reply: &mut Encoder, scores: &Scores, with_scores: bool) {
+    header(reply, scores.len(), with_scores);
+    for (score, member) in in_order(scores) {
+        put_entry(reply, member, score, with_scores);
+    }
 }
 
 /// Parses `numkeys`, and splits the keys from the remaining arguments.
@@ -235,11 +251,8 @@ fn split_keys<'a>(argv: Args<'a>, command: &str) -> Result<(Args<'a>, Args<'a>),
     argv.split_at_checked(count).ok_or(SYNTAX)
 }
 
-/// Members with their scores so far.
-type Scores = HashMap<Box<[u8]>, f64>;
-
-/// The inputs of a combination. The lock gives access to only one at a time, so the result is a
-/// copy.
+/// The inputs of a combination, if none has pages. The lock gives access to only one at a time, so
+/// the result is a copy.
 struct Inputs<'a, 'k> {
     lookup: Lookup<'a>,
     keys: &'a [Key<'k>],
@@ -252,8 +265,8 @@ impl Inputs<'_, '_> {
     fn bound(&self, operation: Operation) -> Outcome {
         let sizes = self.sizes.iter();
         let work = match operation {
-            Operation::Inter => self.sizes.len() * sizes.min().unwrap_or(&0),
-            Operation::Union | Operation::Diff => sizes.sum(),
+            Operation::Intersection => self.sizes.len() * sizes.min().unwrap_or(&0),
+            Operation::Union | Operation::Difference => sizes.sum(),
         };
         self.lookup.bound(work, MAX_KEYS)
     }
@@ -321,7 +334,7 @@ impl Inputs<'_, '_> {
 
     /// Counts the members that all inputs have, stopping at the limit.
     fn count_common(&mut self, values: &mut Values<'_, '_, '_>) -> Result<usize, Fault> {
-        let limit = if self.options.limit == 0 { usize::MAX } else { self.options.limit };
+        let limit = self.options.max_count();
         let order = self.by_size();
         let (mut cursor, mut found, mut lookups, mut count) = (0, 0, 0, *BATCH_SIZES.start());
         loop {
@@ -388,9 +401,9 @@ mod tests {
         assert_eq!(options.aggregate, Aggregate::Max);
         assert!(options.with_scores);
         assert!(parse(argv, Operation::Union, Purpose::Store).is_err());
-        assert!(parse(argv, Operation::Diff, Purpose::Reply).is_err());
-        assert!(parse(&argv[..2], Operation::Inter, Purpose::Reply).is_err());
-        let limit = parse(&[b"limit", b"7"], Operation::Inter, Purpose::Count);
+        assert!(parse(argv, Operation::Difference, Purpose::Reply).is_err());
+        assert!(parse(&argv[..2], Operation::Intersection, Purpose::Reply).is_err());
+        let limit = parse(&[b"limit", b"7"], Operation::Intersection, Purpose::Count);
         assert_eq!(limit.expect("options").limit, 7);
     }
 }

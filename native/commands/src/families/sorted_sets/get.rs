@@ -1,5 +1,6 @@
 //! Scores, ranks and counts of members.
 
+use ferric_values::Collection;
 use ferric_values::pattern::is_option;
 use ferric_values::sorted::{SortedSet, View};
 
@@ -38,8 +39,11 @@ pub fn zscore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 pub fn zmscore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let members = &args[2..];
     ctx.bound(members.len(), MAX_KEYS)?;
-    let scores: Vec<Option<f64>> =
-        view(ctx, args[1], |view| members.iter().map(|member| view?.score(member)).collect())?;
+    let scores: Vec<Option<f64>> = view(ctx, args[1], |view| {
+        let root = view.and_then(SortedSet::root_of);
+        root.into_iter().for_each(|root| root.prefetch(&mut members.iter().copied()));
+        members.iter().map(|member| view?.score(member)).collect()
+    })?;
     ctx.reply.array(scores.len());
     for score in scores {
         match score {

@@ -21,6 +21,11 @@ impl Limits {
         }
     }
 
+    /// The most members that the compact encoding takes.
+    pub fn max_entries(self) -> usize {
+        self.entries
+    }
+
     /// The flags of a set with `entries` members, the longest of which has `member` bytes.
     #[inline]
     pub fn flags(self, entries: usize, member: usize) -> u8 {

@@ -11,7 +11,7 @@ mod read;
 mod remove;
 mod rows;
 mod scan;
-mod source;
+pub(crate) mod source;
 pub mod store;
 mod streamed;
 #[cfg(test)]

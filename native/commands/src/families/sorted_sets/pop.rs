@@ -151,25 +151,30 @@ fn pop(
     let keys: Vec<Key<'_>> = names.iter().map(|name| ctx.key(name)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     for key in &keys {
-        let Some(held) = lookup.modify_as::<SortedSet>(&mut locked, key)? else { continue };
-        let len = held.view.len();
-        let count = count.min(len);
-        lookup.bound(count, MAX_KEYS)?;
-        if let Style::Key | Style::One = style {
-            ctx.reply.array(if style == Style::Key { 2 } else { 3 });
-            ctx.reply.bulk(key.bytes);
-        }
-        if count == 0 {
-            ctx.reply.array(0);
-            return Ok(true);
-        }
-        let ranks = if end == End::Min { 0..count } else { len - count..len };
-        let before = ctx.reply.len();
-        put_popped(ctx.reply, &held, ranks.clone(), end, style);
-        lookup.bound(ctx.reply.len() - before, MAX_COPY)?;
-        let mut delta = Delta::default();
-        delta.remove_range(ranks);
-        let change = held.change(held.meta, delta.as_slice(), len - count)?;
+        let reply = &mut *ctx.reply;
+        let popped = lookup.edit_as::<SortedSet, _>(&mut locked, key, |held| {
+            let Some(held) = held else { return Ok(None) };
+            let len = held.view.len();
+            let count = count.min(len);
+            lookup.bound(count, MAX_KEYS)?;
+            if let Style::Key | Style::One = style {
+                reply.array(if style == Style::Key { 2 } else { 3 });
+                reply.bulk(key.bytes);
+            }
+            if count == 0 {
+                reply.array(0);
+                return Ok(Some(None));
+            }
+            let ranks = if end == End::Min { 0..count } else { len - count..len };
+            let before = reply.len();
+            put_popped(reply, &held, ranks.clone(), end, style);
+            lookup.bound(reply.len() - before, MAX_COPY)?;
+            let mut delta = Delta::default();
+            delta.remove_range(ranks);
+            Ok(Some(Some(held.change(held.meta, delta.as_slice(), len - count)?)))
+        })?;
+        let Some(change) = popped else { continue };
+        let Some(change) = change else { return Ok(true) };
         let event = if end == End::Min { "zpopmin" } else { "zpopmax" };
         commit_as(&mut locked, ctx.events, (Class::SortedSet, event), *key, change)?;
         return Ok(true);

@@ -7,7 +7,7 @@ use ferric_values::sorted::{SortedSet, View};
 
 use super::read::{header, put_entry};
 use crate::context::{Args, Context};
-use crate::families::sampling::{Count, Population, sample};
+use crate::families::sampling::{Count, MAX_PAGED_DRAWS, Population, sample};
 use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, MAX_KEYS};
 
@@ -35,6 +35,8 @@ pub fn zrandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 struct Ranks(usize);
 
 impl Population<usize> for Ranks {
+    type Identity = usize;
+
     fn size(&self) -> usize {
         self.0
     }
@@ -73,7 +75,7 @@ fn several(ctx: &mut Context<'_, '_>, name: &[u8], count: Count, with_scores: bo
             return Ok(());
         };
         let (view, len) = (held.view, held.view.len());
-        lookup.bound(count.of(len), MAX_KEYS)?;
+        lookup.bound(count.of(len), if held.is_root() { MAX_PAGED_DRAWS } else { MAX_KEYS })?;
         header(reply, count.of(len), with_scores);
         sample(&Ranks(len), count, &mut rng, |rank| {
             let before = reply.len();

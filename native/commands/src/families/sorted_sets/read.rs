@@ -7,9 +7,10 @@ use ferric_values::sorted::SortedSet;
 
 use super::limits::{Limits, stored};
 use super::range::{By, Form, Query, Unit};
-use super::store::{Entries, replace};
+use super::store::{Entries, output_for, replace, replace_with_output};
 use super::streamed;
 use crate::context::{Args, Context};
+use crate::families::paged_algebra::Inputs;
 use crate::fault::Outcome;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS};
 
@@ -63,6 +64,7 @@ fn range(ctx: &mut Context<'_, '_>, args: Args<'_>, form: Form) -> Outcome {
         };
         let ranks = query.ranks(held.view);
         lookup.bound(ranks.len(), MAX_KEYS)?;
+        held.view.expect(ranks.len());
         header(reply, ranks.len(), query.with_scores);
         let mut copied = 0;
         let end = held.view.visit(ranks, query.reverse, |score, member| {
@@ -104,9 +106,14 @@ pub fn zrangestore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (lookup, limits) = (Lookup::new(ctx), Limits::of(ctx));
     let mut locked = ctx.access.acquire_all([&target, &source])?;
     let mut entries = Entries::default();
-    if let Some(held) = lookup.read_as::<SortedSet>(&mut locked, &source)? {
+    lookup.read(&mut locked, &source)?;
+    let long_range = lookup.again().edit_as::<SortedSet, _>(&mut locked, &source, |held| {
+        let Some(held) = held else { return Ok(None) };
         let ranks = query.ranks(held.view);
         lookup.bound(ranks.len(), MAX_KEYS)?;
+        if held.is_root() && ranks.len() > limits.max_entries() {
+            return Ok(Some(ranks));
+        }
         // Redis knows the result's size in advance only for a range of ranks. Other results start
         // in the compact encoding, which turns minus zero into zero, until they outgrow it.
         let is_known = matches!(query.by, By::Rank(..));
@@ -115,9 +122,17 @@ pub fn zrangestore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             flags |= limits.flags(entries.count() + 1, member.len());
             entries.push(stored(score, flags), member);
         });
+        Ok(None)
+    })?;
+    let (sources, events) = ([source], (ctx.events, ctx.name));
+    if let Some(ranks) = long_range
+        && let Some(inputs) = Inputs::of(&mut locked, &lookup, &sources)?
+    {
+        let mut output = output_for(&locked, &target, limits)?;
+        inputs.copy_range(&mut locked, ranks, &mut output)?;
+        return replace_with_output(&mut locked, (ctx.reply, events), target, output, limits);
     }
     lookup.bound(entries.bytes(), MAX_COPY)?;
     ctx.reply.integer(entries.count() as i64);
-    let events = (ctx.events, ctx.name);
     replace(&mut locked, events, target, &entries.sorted(), limits)
 }

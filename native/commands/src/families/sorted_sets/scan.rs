@@ -23,7 +23,7 @@ pub fn zscan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         scan.reply(
             reply,
             &lookup,
-            held.view.len(),
+            (held.view.len(), held.scan_fingerprint()),
             |cursor, count, visit| {
                 let visit = |score, member| visit(member, (score, member));
                 u64::from(held.view.scan(cursor as u32, count, visit))

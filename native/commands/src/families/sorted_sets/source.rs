@@ -1,9 +1,10 @@
 //! Inputs of unions, intersections and differences: sets and sorted sets.
 
 use ferric_engine::Entry;
+use ferric_values::keyed::ElementReader;
 use ferric_values::set::{self, Set};
 use ferric_values::sorted::{SortedSet, View};
-use ferric_values::{Kind, StoredValue};
+use ferric_values::{Collection, Kind, StoredValue};
 
 use crate::fault::{Fault, WRONG_TYPE};
 
@@ -26,11 +27,47 @@ impl<'l> Source<'l> {
     /// # Errors
     /// WRONGTYPE unless it is a set or a sorted set.
     pub fn of(entry: Option<Entry<'l>>) -> Result<Source<'l>, Fault> {
+        Source::with_reader(entry, None)
+    }
+
+    /// [`Source::of`], with a reader for the elements of a root.
+    ///
+    /// # Errors
+    /// WRONGTYPE unless it is a set or a sorted set.
+    pub fn with_reader(
+        entry: Option<Entry<'l>>,
+        reader: Option<&'l ElementReader<'_>>,
+    ) -> Result<Source<'l>, Fault> {
         let Some(entry) = entry else { return Ok(Source::None) };
-        match Kind::of(entry.meta.kind) {
-            Some(Kind::SortedSet) => Ok(Source::Sorted(StoredValue::<SortedSet>::of(entry)?.view)),
-            Some(Kind::Set) => Ok(Source::Plain(StoredValue::<Set>::of(entry)?.view)),
-            _ => Err(WRONG_TYPE),
+        Ok(match Kind::of(entry.meta.kind) {
+            Some(Kind::SortedSet) => {
+                Source::Sorted(StoredValue::<SortedSet>::with_reader(entry, reader)?.view)
+            }
+            Some(Kind::Set) => Source::Plain(StoredValue::<Set>::with_reader(entry, reader)?.view),
+            _ => return Err(WRONG_TYPE),
+        })
+    }
+
+    /// Announces members that will be looked up, so that their pages are fetched together.
+    pub fn prefetch<'m>(&self, mut members: impl Iterator<Item = &'m [u8]>) {
+        let root = match *self {
+            Source::None => None,
+            Source::Sorted(view) => SortedSet::root_of(view),
+            Source::Plain(view) => Set::root_of(view),
+        };
+        root.into_iter().for_each(|root| root.prefetch(&mut members));
+    }
+
+    /// Like [`Source::scan`], in the order of the members' hashes, which is the same for all inputs.
+    pub fn scan_by_hash(
+        &self,
+        cursor: u64,
+        count: usize,
+        mut visit: impl FnMut(f64, &[u8]),
+    ) -> u64 {
+        match self {
+            Source::Sorted(view) => view.scan(cursor as u32, count, visit).into(),
+            _ => self.scan(cursor, count, |member| visit(PLAIN, member)),
         }
     }
 

@@ -9,13 +9,14 @@ use std::ops::ControlFlow;
 use ferric_commands::stored::{Lookup, paged_bytes};
 use ferric_engine::{Entry, Keep, Key, Meta, PageSource, ReadError};
 use ferric_values::hash::Hash;
+use ferric_values::keyed::in_parts;
 use ferric_values::list::{End, List};
 use ferric_values::numbers::format_17;
 use ferric_values::page::NoPages;
 use ferric_values::set::Set;
 use ferric_values::sorted::SortedSet;
 use ferric_values::stream::{Id, Order, Stream};
-use ferric_values::{Collection, Kind, StoredValue};
+use ferric_values::{Kind, StoredValue};
 use sha1::{Digest as _, Sha1};
 
 use crate::node::context::{Args, Context, Fault, Outcome, Rerun};
@@ -31,6 +32,14 @@ impl Digest {
     fn add(&mut self, bytes: &[u8]) {
         let hash = Sha1::digest(bytes);
         self.0.iter_mut().zip(hash).for_each(|(mine, other)| *mine ^= other);
+    }
+
+    /// Adds a pair independently of the order of pairs.
+    fn add_pair(&mut self, first: &[u8], second: &[u8]) {
+        let mut pair = Digest::default();
+        pair.mix(first);
+        pair.mix(second);
+        self.add(&pair.0);
     }
 
     /// Adds bytes whose order matters.
@@ -194,25 +203,18 @@ fn contents(
                 Ok(ControlFlow::Continue(()))
             })?;
         }
-        Some(Kind::Set) => {
-            for member in Set::view_image(image).iter() {
-                member.with(|text| digest.add(text));
-            }
-        }
-        Some(Kind::Hash) => Hash::view_image(image).live(now_ms).for_each(|name, field| {
-            let mut pair = Digest::default();
-            pair.mix(name);
-            pair.mix(field.value);
-            digest.add(&pair.0);
-        }),
+        Some(Kind::Set) => in_parts::<Set, Fault>(entry, pages, |set, cursor, count| {
+            set.scan(cursor, count, &mut |member| member.with(|text| digest.add(text)))
+        })?,
+        Some(Kind::Hash) => in_parts::<Hash, Fault>(entry, pages, |hash, cursor, count| {
+            hash.live(now_ms)
+                .scan(cursor, count, &mut |name, field| digest.add_pair(name, field.value))
+        })?,
         Some(Kind::SortedSet) => {
-            let view = SortedSet::view_image(image);
-            view.each(0..view.len(), false, |score, member| {
-                let mut pair = Digest::default();
-                pair.mix(member);
-                pair.mix(format_17(score).as_bytes());
-                digest.add(&pair.0);
-            });
+            in_parts::<SortedSet, Fault>(entry, pages, |set, cursor, count| {
+                let add = |score, member| digest.add_pair(member, format_17(score).as_bytes());
+                set.scan(cursor as u32, count, add).into()
+            })?
         }
         Some(Kind::Stream) => stream(entry, pages, digest)?,
         // Other types are hashed by their image.

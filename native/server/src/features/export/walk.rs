@@ -120,7 +120,7 @@ impl Walk {
         entry: Entry<'_>,
         pages: &mut dyn PageSource,
     ) -> Result<(), Fault> {
-        let losses = self.request.target.losses(entry, self.encoding.now_ms)?;
+        let losses = self.request.target.losses(entry, pages, self.encoding.now_ms)?;
         losses.iter().for_each(|loss| self.losses.add(*loss, db, key));
         if self.is_refused() || losses.iter().any(|loss| matches!(loss, Loss::Value(_))) {
             return Ok(());

@@ -1,6 +1,8 @@
-//! Lists and streams with pages.
+//! Collections with pages. The tests here use lists and streams.
 
 mod groups;
+mod keyed;
+mod keyed_model;
 mod model;
 mod size;
 mod store;

@@ -1,0 +1,153 @@
+//! Writing and applying a map's deltas. The module's parent specifies them.
+
+use std::sync::Arc;
+
+use ferric_engine::Malformed;
+
+use super::block::{LeafSpec, PageRef, Run};
+use super::changes::{Item, State};
+use super::image::{put_leaf, put_patch, read_leaves, read_patch};
+use super::{Map, Place};
+use crate::page::{put_word, read_word};
+use crate::wire::{Reader, put_bytes, put_number};
+
+const PATCH: u8 = 3;
+const REWRITE: u8 = 4;
+
+/// Changes of entries. Applying them reads no page, so the caller has to know which keys exist.
+#[derive(Default)]
+pub struct Delta(Vec<u8>);
+
+impl Delta {
+    /// Adds an entry for a key that has none.
+    pub fn add(&mut self, key: &[u8], value: &[u8]) {
+        self.put(State::Added, key, Some(value));
+    }
+
+    /// Replaces the value of an entry.
+    pub fn update(&mut self, key: &[u8], value: &[u8]) {
+        self.put(State::Updated, key, Some(value));
+    }
+
+    /// Removes an entry.
+    pub fn remove(&mut self, key: &[u8]) {
+        self.put(State::Removed, key, None);
+    }
+
+    fn put(&mut self, state: State, key: &[u8], value: Option<&[u8]>) {
+        self.0.reserve(key.len() + value.map_or(0, <[u8]>::len) + 8);
+        self.0.push(state as u8);
+        put_bytes(&mut self.0, key);
+        value.into_iter().for_each(|value| put_bytes(&mut self.0, value));
+    }
+
+    /// The bytes so far.
+    pub fn as_slice(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// The bytes.
+    pub fn into_bytes(self) -> Vec<u8> {
+        self.0
+    }
+}
+
+fn step(code: u8, family: u64, block: usize, count: usize) -> Vec<u8> {
+    let mut out = vec![code];
+    put_word(&mut out, family);
+    put_number(&mut out, block as u64);
+    put_number(&mut out, count as u64);
+    out
+}
+
+/// The delta that moves the first `count` changes of a block to a patch.
+pub(super) fn patch(family: u64, block: usize, count: usize, page: PageRef) -> Vec<u8> {
+    let mut out = step(PATCH, family, block, count);
+    put_patch(&mut out, page);
+    out
+}
+
+/// The delta that replaces runs of a block's leaves.
+pub(super) fn rewrite(family: u64, block: usize, runs: &[Run<'_>]) -> Vec<u8> {
+    let mut out = step(REWRITE, family, block, runs.len());
+    for (old, new) in runs {
+        [old.start, old.len(), new.len()]
+            .into_iter()
+            .for_each(|it| put_number(&mut out, it as u64));
+        new.iter().for_each(|leaf| put_leaf(&mut out, *leaf));
+    }
+    out
+}
+
+fn read_run<'d>(reader: &mut Reader<'d>) -> Result<Run<'d>, Malformed> {
+    let (start, count) = (reader.size()?, reader.size()?);
+    let mut leaves: Vec<LeafSpec<'d>> = Vec::new();
+    read_leaves(reader, &mut leaves)?;
+    Ok((start..start.checked_add(count).ok_or(Malformed)?, leaves))
+}
+
+impl Map {
+    /// Applies a delta.
+    ///
+    /// # Errors
+    /// It is malformed, or does not fit the map.
+    pub fn apply(&mut self, delta: &[u8]) -> Result<(), Malformed> {
+        let mut reader = Reader::new(delta);
+        while !reader.is_empty() {
+            let code = reader.byte()?;
+            match State::of(code) {
+                Some(state) => {
+                    let key = reader.bytes()?;
+                    let value = if state == State::Removed { &[] } else { reader.bytes()? };
+                    self.change(Item { state, key, value })?;
+                }
+                None => self.replace_pages(code, &mut reader)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn change(&mut self, item: Item<'_>) -> Result<(), Malformed> {
+        let step: i8 = match item.state {
+            State::Added => 1,
+            State::Updated => 0,
+            State::Removed => -1,
+        };
+        let Place { block, leaf } = self.place_of(item.key);
+        let section = item.key.first().and_then(|&it| self.lens.get_mut(usize::from(it)));
+        let (section, slot) = (section.ok_or(Malformed)?, &mut self.blocks[block]);
+        let block = Arc::make_mut(&mut slot.block);
+        let len = block.leaves[leaf].len.checked_add_signed(step.into()).ok_or(Malformed)?;
+        *section = section.checked_add_signed(step.into()).ok_or(Malformed)?;
+        block.changes.record(item)?;
+        block.leaves[leaf].len = len;
+        slot.len = slot.len.wrapping_add_signed(step.into());
+        let before = std::mem::replace(&mut slot.dirty, block.changes.weight());
+        self.dirty.total = self.dirty.total - before + slot.dirty;
+        // An upper bound until the next write-back, but never above the total.
+        self.dirty.densest = self.dirty.densest.max(slot.dirty).min(self.dirty.total);
+        Ok(())
+    }
+
+    fn replace_pages(&mut self, code: u8, reader: &mut Reader<'_>) -> Result<(), Malformed> {
+        let (family, at, count) = (read_word(reader)?, reader.size()?, reader.size()?);
+        let block = &self.blocks.get(at).ok_or(Malformed)?.block;
+        if family == 0 || self.family != 0 && family != self.family {
+            return Err(Malformed);
+        }
+        let mut blocks = match code {
+            PATCH => vec![block.with_patch(count, read_patch(reader)?)?],
+            REWRITE => {
+                let runs: Result<Vec<_>, _> = (0..count).map(|_| read_run(reader)).collect();
+                block.rewritten(&runs?)?
+            }
+            _ => return Err(Malformed),
+        };
+        if at > 0 && blocks.iter().all(|block| block.is_vacant() && block.len() == 0) {
+            blocks.clear();
+        }
+        self.family = family;
+        self.replace_blocks(at..at + 1, blocks);
+        Ok(())
+    }
+}

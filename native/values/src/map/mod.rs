@@ -1,0 +1,167 @@
+//! An ordered map from bytes to bytes that lives in pages.
+//!
+//! The entries are in *leaves*, one page each. The root lists the leaves in *blocks*, with each
+//! leaf's first key and exact number of entries, so a count or the leaf of a key or rank is found
+//! without reading a page. A change takes three steps, and is written about ten times in all:
+//!
+//! 1. Its delta puts it among the block's *changes* in the root. That needs no page.
+//! 2. The changes of a block move to a *patch*: a page of changes for any of its leaves. The root
+//!    keeps a *mark* of 4 bytes for each, with its leaf and some bits of its key's hash.
+//! 3. A leaf with many changes is rewritten, and so is a block with [`block::MAX_PATCHES`].
+//!
+//! A lookup therefore reads one page, or in rare cases up to one more per patch. A range reads its
+//! leaves and those patches that have changes for them.
+//!
+//! A key's first byte is its *section*, 0 or 1. Each section's entries are counted.
+//!
+//! ```text
+//! image   = family count count { block }            the entries of each section
+//! block   = count { leaf } count { patch } count { mark } count { string: item }
+//! leaf    = string: first key · count · length [page]      length 0: empty, without a page
+//! patch   = page length
+//! mark    = 4 bytes: leaf (6 bits), hash (12), patch (4), item of the patch (10)
+//! item    = number: 4 * (length of the key) + state · key · value     in pages too
+//! state   = 0 added | 1 updated | 2 removed
+//! delta   = { 0 key value | 1 key value | 2 key     add, update or remove: as the state
+//!           | 3 family block count patch            its first changes become a patch
+//!           | 4 family block count { run } }        leaves are rewritten, with their changes
+//! run     = first count count { leaf }              the old leaves, then the new ones
+//! ```
+//!
+//! Numbers and strings are encoded as in [`crate::wire`]; a family and a page take 8 bytes. Deltas
+//! refer to blocks by position, so the rules for splitting and dropping blocks are part of the
+//! format.
+
+mod block;
+mod changes;
+mod delta;
+mod image;
+mod read;
+#[cfg(test)]
+pub(crate) mod tests;
+mod write_back;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use ferric_engine::{Dirty, Footprint};
+
+use block::{Block, Size};
+pub use delta::Delta;
+
+/// Number of sections.
+const SECTIONS: usize = 2;
+
+/// The root of a map. A clone shares the blocks, copy on write.
+#[derive(Clone)]
+pub struct Map {
+    /// The family of its pages; 0 until it has had one.
+    family: u64,
+    /// Never empty. The first key of the first one is empty.
+    blocks: Vec<Slot>,
+    lens: [usize; SECTIONS],
+    /// The sum of the blocks' sizes.
+    size: Size,
+    dirty: Dirty,
+}
+
+/// A block, with what searches of all blocks need.
+#[derive(Clone)]
+struct Slot {
+    /// See [`prefix`].
+    prefix: u64,
+    len: usize,
+    dirty: usize,
+    block: Arc<Block>,
+}
+
+/// The first bytes of a key, which decide most comparisons.
+fn prefix(key: &[u8]) -> u64 {
+    let (mut bytes, len) = ([0; 8], key.len().min(8));
+    bytes[..len].copy_from_slice(&key[..len]);
+    u64::from_be_bytes(bytes)
+}
+
+/// A leaf: the position of its block, and its position in that.
+#[derive(Clone, Copy)]
+struct Place {
+    block: usize,
+    leaf: usize,
+}
+
+impl Default for Map {
+    fn default() -> Map {
+        Map::of_blocks(0, [0; SECTIONS], vec![Block::empty()])
+    }
+}
+
+impl Map {
+    fn of_blocks(family: u64, lens: [usize; SECTIONS], blocks: Vec<Block>) -> Map {
+        let (size, dirty) = Default::default();
+        let mut map = Map { family, blocks: Vec::new(), lens, size, dirty };
+        map.replace_blocks(0..0, blocks);
+        map
+    }
+
+    /// The number of entries in a section.
+    #[inline]
+    pub fn len(&self, section: u8) -> usize {
+        self.lens[usize::from(section)]
+    }
+
+    /// The family and size of its pages.
+    pub fn footprint(&self) -> Footprint {
+        Footprint { family: self.family, paged: self.size.paged, ..Footprint::default() }
+    }
+
+    /// The changes that it has yet to write back.
+    pub fn dirty(&self) -> Dirty {
+        self.dirty
+    }
+
+    /// The root's memory in bytes.
+    pub fn heap_bytes(&self) -> usize {
+        self.blocks.capacity() * size_of::<Slot>() + self.size.heap + self.dirty.total
+    }
+
+    /// About the length of the root's image.
+    pub fn image_len(&self) -> usize {
+        self.size.image + self.dirty.total
+    }
+
+    /// Appends the numbers of its pages. A patch may occur more than once.
+    pub fn page_numbers(&self, out: &mut Vec<u64>) {
+        self.blocks.iter().for_each(|slot| out.extend(slot.block.pages()));
+    }
+
+    /// The position of the block that a key belongs to.
+    fn block_of(&self, key: &[u8]) -> usize {
+        let wanted = prefix(key);
+        self.blocks[1..].partition_point(|slot| {
+            slot.prefix < wanted || slot.prefix == wanted && slot.block.first_key(0) <= key
+        })
+    }
+
+    fn place_of(&self, key: &[u8]) -> Place {
+        let block = self.block_of(key);
+        Place { block, leaf: self.blocks[block].block.leaf_of(key) }
+    }
+
+    /// Puts `blocks` in place of those at `range`.
+    fn replace_blocks(&mut self, range: Range<usize>, blocks: Vec<Block>) {
+        for slot in &self.blocks[range.clone()] {
+            self.size = self.size - slot.block.size();
+            self.dirty.total -= slot.dirty;
+        }
+        let slots = blocks.into_iter().map(|block| {
+            let (prefix, len) = (prefix(block.first_key(0)), block.len());
+            let dirty = block.changes.weight();
+            self.size = self.size + block.size();
+            self.dirty.total += dirty;
+            Slot { prefix, len, dirty, block: Arc::new(block) }
+        });
+        let slots: Vec<Slot> = slots.collect();
+        self.blocks.splice(range, slots);
+        self.dirty.densest = self.blocks.iter().map(|slot| slot.dirty).max().unwrap_or(0);
+    }
+}

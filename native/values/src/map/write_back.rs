@@ -1,0 +1,183 @@
+//! Chooses and builds the pages that take changes out of a map's root.
+
+use std::ops::Range;
+
+use ferric_engine::{PageError, PageSource, WriteBack, WriteBackRequest};
+
+use super::block::{Block, LeafSpec, MAX_PATCH_ITEMS, MAX_PATCHES, PageRef, Run};
+use super::changes::Item;
+use super::{Map, delta};
+use crate::page::{PageWriter, WORD};
+
+/// A leaf is rewritten by itself once its changes amount to its size divided by this.
+const DENSE_PART: usize = 4;
+/// A leaf shorter than the target divided by this is rewritten together with its neighbour.
+const SHORT_PART: usize = 4;
+/// A step rewrites leaves of about this many bytes at most. The shard is locked meanwhile.
+const MAX_STEP_BYTES: usize = 512 << 10;
+/// Allowance for the header and key of a page's record, which should fit the page's size class.
+const RECORD_BYTES: usize = 128;
+
+/// Which of a block's leaves to rewrite; none if its changes should become a patch.
+fn choose_leaves(block: &Block, len: usize) -> Vec<Range<usize>> {
+    let count = block.leaves.len();
+    let changed =
+        |leaf| block.changes_of(leaf).fold((0, 0), |sum, it| (sum.0 + 1, sum.1 + it.len()));
+    let changed: Vec<(usize, usize)> = (0..count).map(changed).collect();
+    let is_dense = |at: usize| {
+        let (leaf, (changes, bytes)) = (block.leaves[at], changed[at]);
+        changes > 0
+            && (bytes * DENSE_PART >= (leaf.page.bytes as usize).min(2 * len)
+                || (changes + block.marks_of(at).len()) * DENSE_PART >= leaf.len as usize)
+    };
+    let mut wanted: Vec<bool> = (0..count).map(is_dense).collect();
+    if !wanted.contains(&true) && block.patches.len() == MAX_PATCHES {
+        wanted = (0..count).map(|at| changed[at].0 > 0 || !block.marks_of(at).is_empty()).collect();
+    }
+    let is_short = |at: usize| {
+        let leaf = block.leaves[at];
+        leaf.len == 0 || leaf.page.bytes as usize + changed[at].1 < len / SHORT_PART
+    };
+    let (mut runs, mut bytes) = (Vec::<Range<usize>>::new(), 0);
+    for at in (0..count).filter(|&at| wanted[at]) {
+        if bytes >= MAX_STEP_BYTES {
+            break;
+        }
+        bytes += block.leaves[at].page.bytes as usize + changed[at].1;
+        let start = at - (0..at).rev().take_while(|&it| is_short(it)).count();
+        let end = at + 1 + (at + 1..count).take_while(|&it| is_short(it)).count();
+        match runs.last_mut() {
+            Some(run) if start <= run.end => run.end = run.end.max(end),
+            _ => runs.push(start..end),
+        }
+    }
+    runs
+}
+
+/// Divides entries evenly into pages of about `len` bytes, and at most a third more.
+fn divide(entries: &PageWriter, len: usize) -> Vec<Range<usize>> {
+    let max = (len + len / 3).saturating_sub(RECORD_BYTES).max(len);
+    let count = ((entries.len() + len / 2) / len).max(entries.len().div_ceil(max)).max(1);
+    let target = entries.len().div_ceil(count);
+    let (mut pages, mut start, mut bytes) = (Vec::new(), 0, 0);
+    for (at, item) in entries.items().enumerate() {
+        if at > start && (bytes >= target || bytes + item.len() + WORD > max) {
+            pages.push(start..at);
+            (start, bytes) = (at, 0);
+        }
+        bytes += item.len() + WORD;
+    }
+    pages.push(start..entries.count());
+    pages
+}
+
+/// The shortest prefix of `next` that is greater than `previous`.
+fn separator<'k>(previous: &[u8], next: &'k [u8]) -> &'k [u8] {
+    let common = previous.iter().zip(next).take_while(|(a, b)| a == b).count();
+    &next[..next.len().min(common + 1)]
+}
+
+/// Adds a page of these items to `built`.
+fn add_page<'i>(
+    built: &mut WriteBack,
+    request: &mut WriteBackRequest<'_>,
+    items: impl Iterator<Item = &'i [u8]>,
+) -> Result<PageRef, PageError> {
+    let mut page = PageWriter::new(request.len + request.len / 3);
+    items.for_each(|item| page.push_bytes(item));
+    if page.count() == 0 {
+        return Ok(PageRef::default());
+    }
+    let (page, number) = (page.finish(), (request.new_number)().ok_or(PageError::Damaged)?);
+    let bytes = u32::try_from(page.len()).map_err(|_| PageError::Damaged)?;
+    built.pages.push((number, page));
+    Ok(PageRef { number, bytes })
+}
+
+impl Map {
+    /// See [`ferric_engine::Paged::write_back`].
+    ///
+    /// # Errors
+    /// A page cannot be read.
+    pub fn write_back(
+        &self,
+        mut request: WriteBackRequest<'_>,
+        pages: &mut dyn PageSource,
+    ) -> Result<Option<WriteBack>, PageError> {
+        let mut dirty = self.blocks.iter().enumerate().filter(|(_, slot)| slot.dirty > 0);
+        let chosen = match request.choice {
+            None => dirty.max_by_key(|(_, slot)| slot.dirty),
+            Some(choice) => dirty.nth(choice as usize % dirty.clone().count().max(1)),
+        };
+        let Some((at, slot)) = chosen else { return Ok(None) };
+        let (block, mut built) = (&*slot.block, WriteBack::default());
+        let runs = choose_leaves(block, request.len);
+        if !runs.is_empty() {
+            self.rewrite((at, block), &runs, &mut request, pages, &mut built)?;
+            return Ok(Some(built));
+        }
+        let (mut count, mut bytes) = (0, 0);
+        for change in block.changes.iter().take(MAX_PATCH_ITEMS) {
+            bytes += change.len() + WORD;
+            if count > 0 && bytes > request.len {
+                break;
+            }
+            count += 1;
+        }
+        let items = block.changes.iter().take(count).map(|change| &change[..]);
+        let page = add_page(&mut built, &mut request, items)?;
+        built.delta = delta::patch(request.family, at, count, page);
+        Ok(Some(built))
+    }
+
+    fn rewrite(
+        &self,
+        (at, block): (usize, &Block),
+        runs: &[Range<usize>],
+        request: &mut WriteBackRequest<'_>,
+        pages: &mut dyn PageSource,
+        built: &mut WriteBack,
+    ) -> Result<(), PageError> {
+        let leaves = || runs.iter().flat_map(Range::clone);
+        let stored = leaves().map(|leaf| block.leaves[leaf].page.bytes as usize);
+        let changed = leaves().flat_map(|leaf| block.changes_of(leaf)).map(|it| it.len());
+        if stored.chain(changed).sum::<usize>() > request.max_bytes {
+            return Err(PageError::Long);
+        }
+        let needed = leaves().filter(|&leaf| block.leaves[leaf].len > 0);
+        let mut needed: Vec<u64> = needed.flat_map(|leaf| block.pages_of(leaf)).collect();
+        needed.sort_unstable();
+        needed.dedup();
+        pages.prefetch(&mut needed.into_iter().map(|number| self.page_id(number)))?;
+
+        let mut contents = Vec::with_capacity(runs.len());
+        for run in runs {
+            let mut entries = PageWriter::new(run.len() * request.len);
+            run.clone().try_for_each(|leaf| self.merge_leaf(block, leaf, pages, &mut entries))?;
+            contents.push(entries);
+        }
+        let mut replacements: Vec<Run<'_>> = Vec::with_capacity(runs.len());
+        for (run, entries) in runs.iter().zip(&contents) {
+            let (key, mut specs) = (|at: usize| Item::of(entries.item(at)).key, Vec::new());
+            for items in divide(entries, request.len) {
+                let first_key = match items.start {
+                    0 => block.first_key(run.start),
+                    start => separator(key(start - 1), key(start)),
+                };
+                let len = items.len() as u32;
+                let page = add_page(built, request, items.map(|at| entries.item(at)))?;
+                specs.push(LeafSpec { first_key, page, len });
+            }
+            replacements.push((run.clone(), specs));
+        }
+        built.delta = delta::rewrite(request.family, at, &replacements);
+
+        // Patches are left to the collector: a block that has been split shares them.
+        let old = leaves().map(|leaf| block.leaves[leaf].page).filter(|page| page.bytes > 0);
+        for page in old {
+            built.replaced.push(page.number);
+            built.replaced_bytes += u64::from(page.bytes);
+        }
+        Ok(())
+    }
+}
