@@ -1,6 +1,7 @@
 //! Servers under test: child processes on ports and in directories of their own.
 
 mod follower;
+mod kvrocks;
 mod place;
 pub(crate) mod process;
 mod ready;
@@ -12,6 +13,7 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 pub use ferric_test_support::free_port;
+pub use kvrocks::Kvrocks;
 pub use place::Scratch;
 use process::Process;
 
