@@ -19,6 +19,7 @@ use crate::format::record::{HEADER, Header, Kind, checksum, u32_at};
 use crate::format::spaces::SpaceTable;
 use crate::log::Waiter;
 use crate::store::access::{Access, Key};
+use crate::store::pages::keys::UNCHANGED;
 use source::Source;
 
 /// The longest value that an [`Event::Put`] carries.
@@ -42,7 +43,7 @@ pub enum Event<'a> {
     Flush { space: u16 },
     /// Two key spaces have exchanged their contents.
     Swap { spaces: (u16, u16) },
-    /// No visible change: a hidden key, a new base of a value, or an empty frame.
+    /// No visible change: a hidden key, a new base or new pages of a value, or an empty frame.
     Nothing,
 }
 
@@ -202,6 +203,13 @@ impl Reader<'_> {
             return self.next_of_table(&header).map(Some);
         }
         self.position.offset += header.total_len();
+        if header.space == UNCHANGED.space && self.record.starts_with(UNCHANGED.key) {
+            // Both records are passed at once, so that no position lies between them.
+            let skipped = self.read_record();
+            let skipped = skipped.inspect_err(|_| self.position.offset -= header.total_len())?;
+            self.position.offset += skipped.total_len();
+            return Ok(Some(Event::Nothing));
+        }
         let Some(space) = spaces::space_of(&self.position.spaces, header.space) else {
             return Ok(Some(Event::Nothing));
         };

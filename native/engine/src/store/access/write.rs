@@ -15,6 +15,7 @@ use crate::format::record::{self, Kind, MAX_KEY, MAX_VALUE};
 use crate::format::spaces::Flush;
 use crate::keyspace::index::{Slot, SlotPosition};
 use crate::log::{Tier, Write};
+use crate::store::pages::keys::UNCHANGED;
 
 /// One change of an atomic batch.
 #[derive(Clone, Copy, Debug)]
@@ -107,7 +108,10 @@ impl Locked<'_, '_> {
         let write = self.record(key, Kind::Put, meta, &[], value, None);
         let old = self.locate(key)?;
         let (core, len) = (self.access.core, write.total_len());
-        if let Some(Found { place, slot, value: Location::Record(record), .. }) = &old {
+        // The change feed may skip a root's record, so a change must not take its place.
+        if let Some(Found { place, slot, value: Location::Record(record), .. }) =
+            old.as_ref().filter(|old| !core.is_root(old.meta))
+        {
             let (address, header) = (slot.address(), record.header());
             if core.log.update_in_place((key.shard, address), &header, &write, &self.access.guard) {
                 let position = self.position(key);
@@ -188,6 +192,22 @@ impl Locked<'_, '_> {
         updates: &[Change],
         plan: Option<&Arrangement>,
     ) -> Result<(), WriteError> {
+        self.write_batch(ops, updates, plan, false)
+    }
+
+    /// Writes a batch that changes only how a value is stored. The last operation is the value's,
+    /// and any others are for the page key space.
+    pub(super) fn write_unchanged(&mut self, ops: &[Op<'_>]) -> Result<(), WriteError> {
+        self.write_batch(ops, &vec![Change::Tended; ops.len()], None, true)
+    }
+
+    fn write_batch(
+        &mut self,
+        ops: &[Op<'_>],
+        updates: &[Change],
+        plan: Option<&Arrangement>,
+        is_unchanged: bool,
+    ) -> Result<(), WriteError> {
         let arranging = plan.map(|plan| self.begin_arranging(plan));
         let arranging = arranging.as_ref();
         let old = self.old(ops, updates, arranging)?;
@@ -224,6 +244,8 @@ impl Locked<'_, '_> {
             absent.iter().for_each(|key| self.depend_on_absence(key));
             return Ok(());
         }
+        let marker = is_unchanged.then(|| writes.len() - 1);
+        marker.into_iter().for_each(|at| writes.insert(at, UNCHANGED));
         let mut addresses: SmallVec<[u64; 8]> = SmallVec::with_capacity(writes.len());
         let core = self.access.core;
         let shard = self.shards[0].0;
@@ -246,6 +268,7 @@ impl Locked<'_, '_> {
         if is_flush {
             core.keyspace.spaces().was_flushed.store(true, Ordering::Release);
         }
+        marker.into_iter().for_each(|at| _ = addresses.remove(at));
         self.apply_all(&effective, &addresses, arranging);
         for (op, old) in effective {
             match op {

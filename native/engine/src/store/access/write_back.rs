@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 
 use super::{Access, Key, Locked, Op};
 use crate::format::error::{ReadError, WriteError};
-use crate::format::meta::{Change, Meta};
+use crate::format::meta::Meta;
 use crate::keyspace::chains::Chain;
 use crate::keyspace::object::Object;
 use crate::keyspace::paged::{PageError, PageId, WriteBack, WriteBackRequest};
@@ -184,9 +184,13 @@ impl<'e> Locked<'_, 'e> {
         }
         ops.push(Op::Patch { key: *root, meta, delta });
         let tier = std::mem::replace(&mut self.access.tier, tier);
-        let outcome = self.write_arranged(&ops, &vec![Change::Tended; ops.len()], None);
+        let outcome = self.write_unchanged(&ops);
         self.access.tier = tier;
         outcome?;
+        if let Ok(Some(chain)) = self.chain_mut(root) {
+            // The change feed skips this record, so no change may be appended to it.
+            chain.open = false;
+        }
         let mut registry = state.registry.lock();
         ids.for_each(|id| registry.add_page(id));
         holder.iter().for_each(|holder| registry.add_holder(family, holder));
@@ -205,8 +209,7 @@ impl<'e> Locked<'_, 'e> {
         let meta = Meta { flags: meta.flags | codec.paged_flag(meta.kind), ..meta };
         let (mut frozen, mut image) = (root.freeze(), Vec::with_capacity(root.image_len()));
         while frozen.write(&mut image, usize::MAX) {}
-        let put = Op::Put { key: *key, meta, value: &image };
-        self.write_arranged(&[put], &[Change::Tended], None)?;
+        self.write_unchanged(&[Op::Put { key: *key, meta, value: &image }])?;
         root.snapshot().into_iter().for_each(|root| self.give_object(key, root));
         Ok(())
     }

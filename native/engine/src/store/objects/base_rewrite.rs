@@ -19,6 +19,7 @@ use crate::keyspace::shard::{Shard, Space};
 use crate::log::Write;
 use crate::log::counters::Counters;
 use crate::store::core::Core;
+use crate::store::pages::keys::UNCHANGED;
 
 /// The longest image that is written at once, under the lock.
 pub(crate) const SMALL_IMAGE: u64 = 64 << 10;
@@ -119,7 +120,10 @@ impl Core {
         let write =
             Write { kind: Kind::Put, space: space.id, tag, expiry_ms, key, lead: &[], value };
         let (mut address, len) = (0, write.total_len());
-        let written = self.log.append(&[write], &epoch::pin(), |_, at| address = at);
+        // Writing pages also makes a root's base due, long after its last change.
+        let writes = [UNCHANGED, write];
+        let writes = &writes[usize::from(!self.is_root(chain.meta))..];
+        let written = self.log.append(writes, &epoch::pin(), |_, at| address = at);
         if written.is_err() {
             chain.rewrite_at = chain.records.deltas.count.saturating_add(RETRY_AFTER_DELTAS);
             return written;

@@ -9,7 +9,10 @@
 //! numbers and salts are chosen so that the key belongs to the shard of the root that is locked.
 //! Nothing relies on that later: roots are renamed, and the number of shards changes.
 
+use crate::format::record::Kind;
+use crate::format::spaces::PAGES;
 use crate::keyspace::paged::PageId;
+use crate::log::Write;
 use crate::store::core::Core;
 
 const PAGE: u8 = b'p';
@@ -19,6 +22,18 @@ const FAMILY_END: usize = 17;
 const NAME: usize = FAMILY_END + 8;
 /// Maximum candidates tried to find a key of a given shard.
 const MAX_TRIES: u32 = 1 << 20;
+
+/// Precedes a record that changes only how a value is stored, so that the change feed can skip it.
+/// As the tombstone of a key that never exists, it has no effect on any other reader of the log.
+pub(crate) const UNCHANGED: Write<'static> = Write {
+    kind: Kind::Delete,
+    space: PAGES,
+    tag: 0,
+    expiry_ms: 0,
+    key: b"unchanged",
+    lead: &[0; 8],
+    value: &[],
+};
 
 pub(crate) type PageKey = [u8; FAMILY_END + 16];
 

@@ -203,3 +203,42 @@ fn an_event_loop_never_reads_the_disk() {
     store.disk.on_call(Box::new(|_, _| ()));
     assert_eq!(store.events(&mut cursor, "MATCH a"), "set 0 a string nil 1, |");
 }
+
+#[test]
+fn a_conversion_has_no_event() {
+    let mut store = open(SimIo::new());
+    let text = "x".repeat(900);
+    for n in 0..30 {
+        store.write(&format!("HSET h {n}{text} 1; SADD s {n}{text}; ZADD z 1 {n}{text}"));
+        store.write(&format!("RPUSH l {text}"));
+    }
+    let mut cursor = store.cursor();
+    store.write("CONFIG SET page-size 1024");
+    store.server.engine().tidy_pages();
+    store.write("PING");
+    assert!(store.server.engine().stats().page_records > 60);
+    assert_eq!(store.events(&mut cursor, "COUNT 1"), "");
+}
+
+#[test]
+fn a_value_with_pages_has_one_event_for_each_change() {
+    let mut store = open(SimIo::new());
+    let text = "x".repeat(900);
+    store.write(&format!("CONFIG SET page-size 1024; SADD s a{text} b{text}"));
+    store.server.engine().tidy_pages();
+    store.write("PING");
+    let (mut cursor, written) = (store.cursor(), store.server.engine().stats().pages_written);
+    for n in 0..40 {
+        // Without a sync between them, so that the second may share the frame of a write-back.
+        store.ask(&format!("SADD s {n}{text} {n}y{text} {n}z{text}"));
+        store.write(&format!("PEXPIREAT s {}", 4_102_444_800_000_u64 + n));
+        store.server.engine().tidy_pages();
+        store.write("PING");
+        let events = store.events(&mut cursor, "COUNT 1");
+        assert!(events.contains(&(4_102_444_800_000 + n).to_string()), "{events}");
+        assert!(events.matches("changed 0 s").count() <= 2, "{events}");
+    }
+    assert!(store.server.engine().stats().pages_written > written + 40);
+    store.write("SUNIONSTORE t s");
+    assert_eq!(store.events(&mut cursor, ""), "changed 0 t set nil, |");
+}
