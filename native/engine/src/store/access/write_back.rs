@@ -42,7 +42,10 @@ impl<'e> Locked<'_, 'e> {
     /// # Errors
     /// The object cannot have pages.
     pub fn draft(&self, key: &Key<'_>, root: Box<dyn Object>) -> Result<Draft<'e>, WriteError> {
-        Draft::new(self.access.core, key.bytes, root, 0)
+        let mut draft = Draft::new(self.access.core, key.bytes, root, 0)?;
+        // A command that removes elements must work on a full disk.
+        draft.tier = self.access.tier;
+        Ok(draft)
     }
 
     /// The chain of a key that has not expired.

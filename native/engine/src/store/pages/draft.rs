@@ -14,6 +14,7 @@ use crate::format::error::WriteError;
 use crate::format::meta::Meta;
 use crate::keyspace::object::Object;
 use crate::keyspace::paged::{PageId, WriteBack, WriteBackRequest};
+use crate::log::Tier;
 use crate::store::access::Op;
 use crate::store::core::Core;
 
@@ -36,6 +37,8 @@ pub struct Draft<'e> {
     /// The pages that it has written and still uses.
     own_pages: HashSet<u64>,
     has_written: bool,
+    /// How much of the disk's reserve its pages may use.
+    pub(crate) tier: Tier,
 }
 
 impl<'e> Draft<'e> {
@@ -51,7 +54,18 @@ impl<'e> Draft<'e> {
         let holder = core.holder_key(family, name).ok_or(WriteError::NoObject)?;
         core.collections.pages().registry.lock().begin_draft(family, &holder);
         let (shard, own_pages, has_written) = (core.shard_of(name), HashSet::default(), false);
-        Ok(Draft { core, root, family, shard, holder, expected_bytes, own_pages, has_written })
+        let tier = Tier::Write;
+        Ok(Draft {
+            core,
+            root,
+            family,
+            shard,
+            holder,
+            expected_bytes,
+            own_pages,
+            has_written,
+            tier,
+        })
     }
 
     /// The value so far.
@@ -149,6 +163,7 @@ impl<'e> Draft<'e> {
         let core = self.core;
         limit_undurable(core)?;
         retrying(core, u32::MAX, |access| {
+            access.tier = self.tier;
             let op = |&(name, value)| {
                 let key = access.key(core.page_space(), self.shard, name);
                 match value {

@@ -7,14 +7,14 @@ use super::bulk;
 use super::store::{LITTLE_MEMORY, Store};
 use crate::testing::encode;
 
-const ADDITIONS: [&str; 3] = ["HSET", "SADD", "ZADD"];
+pub(super) const ADDITIONS: [&str; 3] = ["HSET", "SADD", "ZADD"];
 
-fn member(n: usize) -> String {
+pub(super) fn member(n: usize) -> String {
     format!("m{n:0199}")
 }
 
 /// Adds numbered elements of 200 bytes. A field's value and a member's score is its number.
-fn add(store: &mut Store, command: &str, key: &str, numbers: Range<usize>) {
+pub(super) fn add(store: &mut Store, command: &str, key: &str, numbers: Range<usize>) {
     for first in numbers.clone().step_by(100) {
         let elements = (first..numbers.end.min(first + 100)).map(|n| match command {
             "HSET" => format!("{} {n}", member(n)),
@@ -26,7 +26,7 @@ fn add(store: &mut Store, command: &str, key: &str, numbers: Range<usize>) {
 }
 
 /// A store whose key `k` has this many elements, in pages.
-fn with_pages(command: &str, count: usize) -> Store {
+pub(super) fn with_pages(command: &str, count: usize) -> Store {
     let mut store = Store::new(2000, u64::MAX);
     add(&mut store, command, "k", 0..count);
     assert!(store.page_records() as usize > count / 20);
@@ -34,7 +34,7 @@ fn with_pages(command: &str, count: usize) -> Store {
 }
 
 /// The members in a reply.
-fn members(reply: &str) -> Vec<&str> {
+pub(super) fn members(reply: &str) -> Vec<&str> {
     reply.lines().filter(|line| line.starts_with('m')).collect()
 }
 

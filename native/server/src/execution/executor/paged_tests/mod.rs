@@ -3,6 +3,7 @@
 mod groups;
 mod keyed;
 mod keyed_model;
+mod keyed_space;
 mod model;
 mod size;
 mod store;
