@@ -3,6 +3,7 @@
 //! A draft's pages are logged as they fill, but no key refers to them until the root is put in one
 //! record. If that never happens, the collector deletes them.
 
+use std::cell::Cell;
 use std::sync::atomic::Ordering;
 
 use ferric_runtime::random::HashSet;
@@ -37,6 +38,8 @@ pub struct Draft<'e> {
     /// The pages that it has written and still uses.
     own_pages: HashSet<u64>,
     has_written: bool,
+    /// Its share of [`super::Pages::draft_bytes`].
+    logged_bytes: Cell<u64>,
     /// How much of the disk's reserve its pages may use.
     pub(crate) tier: Tier,
 }
@@ -64,6 +67,7 @@ impl<'e> Draft<'e> {
             expected_bytes,
             own_pages,
             has_written,
+            logged_bytes: Cell::new(0),
             tier,
         })
     }
@@ -158,6 +162,11 @@ impl<'e> Draft<'e> {
         Ok(())
     }
 
+    fn set_logged_bytes(&self, bytes: u64) {
+        let difference = bytes.wrapping_sub(self.logged_bytes.replace(bytes));
+        self.core.collections.pages().draft_bytes.fetch_add(difference, Ordering::AcqRel);
+    }
+
     /// Puts keys of the page key space, or deletes those without a value.
     fn log(&self, records: &[(&[u8], Option<&[u8]>)]) -> Result<(), WriteError> {
         let core = self.core;
@@ -172,7 +181,12 @@ impl<'e> Draft<'e> {
                 }
             };
             let ops: Vec<Op<'_>> = records.iter().map(op).collect();
-            access.lock_for_pages(self.shard).write(&ops)
+            let mut locked = access.lock_for_pages(self.shard);
+            let size = &core.keyspace.sizes()[usize::from(self.shard)];
+            let before = size.bytes();
+            locked.write(&ops)?;
+            self.set_logged_bytes((self.logged_bytes.get() + size.bytes()).saturating_sub(before));
+            Ok(())
         })
     }
 }
@@ -185,5 +199,6 @@ impl Drop for Draft<'_> {
             // The root may not have been put.
             pages.note_dropped();
         }
+        self.set_logged_bytes(0);
     }
 }

@@ -81,6 +81,8 @@ pub(crate) struct Pages {
     is_urgent: AtomicBool,
     /// How many of the bytes that roots have released the collector has dealt with.
     collected_bytes: AtomicU64,
+    /// Bytes of the pages of drafts. They are no key's data yet, so nothing is evicted for them.
+    draft_bytes: AtomicU64,
     /// Records of the page key space that came from another node.
     pub entered: AtomicU64,
     /// Pages that were written since the store was opened.
@@ -107,10 +109,11 @@ impl Core {
         self.keyspace.sizes().iter().map(|size| size.released()).sum()
     }
 
-    /// The estimated bytes of pages that await collection.
+    /// The estimated bytes of pages that await collection, or belong to a draft.
     pub(crate) fn garbage_bytes(&self) -> u64 {
-        let collected = self.collections.pages().collected_bytes.load(Ordering::Acquire);
-        self.released_bytes().saturating_sub(collected)
+        let pages = self.collections.pages();
+        let collected = pages.collected_bytes.load(Ordering::Acquire);
+        self.released_bytes().saturating_sub(collected) + pages.draft_bytes.load(Ordering::Acquire)
     }
 
     /// Whether the size of the data includes an unknown amount of garbage. If so, collection starts

@@ -2,7 +2,11 @@
 
 use std::sync::mpsc;
 
+use ferric_engine::{Entry, Meta};
 use ferric_test_support::{Deadline, Receive};
+use ferric_values::keyed::Root;
+use ferric_values::set::{self, Set};
+use ferric_values::{StoredValue, page};
 
 use super::keyed::{ADDITIONS, add, member, with_pages};
 use super::store::Store;
@@ -37,4 +41,54 @@ fn removing_elements_frees_pages_on_a_full_disk() {
             assert!(!deadline.has_passed(), "{remove}: {} of {before}", store.page_records());
         }
     }
+}
+
+#[test]
+fn the_pages_of_a_draft_do_not_count_as_data() {
+    let store = Store::new(2000, u64::MAX);
+    let mut access = store.engine().enter(0);
+    let key = access.key(0, ferric_commands::slot::shard_of(b"k", 3), b"k");
+    let mut draft = access.lock(&key).draft(&key, Box::<Root>::default()).expect("a draft");
+    let before = store.stats().data_bytes;
+    let meta = Meta { kind: ferric_values::Kind::Set as u8, flags: page::PAGED, ..Meta::default() };
+    let names: Vec<String> = (0..300).map(member).collect();
+    let (mut pages, additions) =
+        (draft.reader(), set::additions(names.iter().map(String::as_bytes)));
+    let reader = ferric_values::keyed::ElementReader::new(&mut pages, usize::MAX);
+    let entry = Entry::of_object(meta, draft.root(), 0);
+    let empty = StoredValue::<Set>::with_reader(entry, Some(&reader)).expect("a set");
+    let delta = empty.root_delta(&additions).expect("valid").expect("a root");
+    draft.apply(&delta).expect("written");
+    assert!(store.stats().page_records > 20);
+    assert_eq!(store.stats().data_bytes, before);
+}
+
+#[test]
+fn eviction_counts_pages_and_takes_no_more_than_it_needs() {
+    for command in ADDITIONS {
+        let mut store = Store::new(2000, u64::MAX);
+        (0..4).for_each(|key| add(&mut store, command, &format!("k{key}"), 0..200));
+        store.page_records();
+        assert!(store.stats().data_bytes > 4 * 200 * 200, "{command}: {:?}", store.stats());
+        let limit = store.stats().data_bytes - 10_000;
+        store.run(&format!("CONFIG SET maxmemory-policy allkeys-random maxmemory {limit}"));
+        store.wait_until(|stats| stats.data_bytes <= limit);
+        assert_eq!(store.number("DBSIZE"), 3, "{command}");
+    }
+}
+
+#[test]
+fn compaction_and_a_backup_keep_the_pages_as_they_are() {
+    let mut store = Store::new(2000, u64::MAX);
+    ADDITIONS.into_iter().for_each(|command| add(&mut store, command, command, 0..400));
+    let (pages, digest) = (store.page_records(), store.run("DEBUG DIGEST"));
+    let written = store.stats().pages_written;
+    store.compact();
+    assert_eq!((store.page_records(), store.stats().pages_written), (pages, written));
+    let (sender, done) = mpsc::channel();
+    store.engine().backup("backup".as_ref(), Vec::new(), Box::new(move |it| _ = sender.send(it)));
+    done.receive("the backup").expect("complete");
+    let disk = store.fixture.disk.snapshot();
+    let mut backup = Store::open(disk, "backup", 2000, u64::MAX, store.now_ms);
+    assert_eq!((backup.run("DEBUG DIGEST"), backup.page_records()), (digest, pages));
 }
