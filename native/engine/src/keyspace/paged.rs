@@ -101,7 +101,7 @@ pub struct NewPage {
 pub struct Dirty {
     /// All of them.
     pub total: usize,
-    /// Those of the part of the value that has the most.
+    /// Those of the part of the value that has the most, plus the pages that they have emptied.
     pub densest: usize,
 }
 

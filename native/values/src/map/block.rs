@@ -212,6 +212,15 @@ impl Block {
         self.changes.range(self.first_key(leaf), end)
     }
 
+    /// Bytes of the pages that its changes have emptied. Removals take little memory, so their
+    /// own weight would never get a page with a long entry freed.
+    pub(super) fn emptied_bytes(&self) -> usize {
+        let leaves = self.leaves.iter().enumerate();
+        let emptied =
+            leaves.filter(|(at, it)| it.len == 0 && self.changes_of(*at).next().is_some());
+        emptied.map(|(_, leaf)| leaf.page.bytes as usize).sum()
+    }
+
     /// The block after its first `count` changes have moved to a patch.
     ///
     /// # Errors

@@ -124,8 +124,11 @@ impl Map {
         slot.len = slot.len.wrapping_add_signed(step.into());
         let before = std::mem::replace(&mut slot.dirty, block.changes.weight());
         self.dirty.total = self.dirty.total - before + slot.dirty;
-        // An upper bound until the next write-back, but never above the total.
-        self.dirty.densest = self.dirty.densest.max(slot.dirty).min(self.dirty.total);
+        if len <= 1 {
+            slot.emptied = block.emptied_bytes();
+        }
+        // An upper bound until the next write-back.
+        self.dirty.densest = self.dirty.densest.max(slot.dirty + slot.emptied);
         Ok(())
     }
 

@@ -72,6 +72,8 @@ struct Slot {
     prefix: u64,
     len: usize,
     dirty: usize,
+    /// See [`Block::emptied_bytes`].
+    emptied: usize,
     block: Arc<Block>,
 }
 
@@ -158,10 +160,11 @@ impl Map {
             let dirty = block.changes.weight();
             self.size = self.size + block.size();
             self.dirty.total += dirty;
-            Slot { prefix, len, dirty, block: Arc::new(block) }
+            Slot { prefix, len, dirty, emptied: block.emptied_bytes(), block: Arc::new(block) }
         });
         let slots: Vec<Slot> = slots.collect();
         self.blocks.splice(range, slots);
-        self.dirty.densest = self.blocks.iter().map(|slot| slot.dirty).max().unwrap_or(0);
+        self.dirty.densest =
+            self.blocks.iter().map(|slot| slot.dirty + slot.emptied).max().unwrap_or(0);
     }
 }

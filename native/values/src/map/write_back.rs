@@ -106,7 +106,7 @@ impl Map {
     ) -> Result<Option<WriteBack>, PageError> {
         let mut dirty = self.blocks.iter().enumerate().filter(|(_, slot)| slot.dirty > 0);
         let chosen = match request.choice {
-            None => dirty.max_by_key(|(_, slot)| slot.dirty),
+            None => dirty.max_by_key(|(_, slot)| slot.dirty + slot.emptied),
             Some(choice) => dirty.nth(choice as usize % dirty.clone().count().max(1)),
         };
         let Some((at, slot)) = chosen else { return Ok(None) };

@@ -92,3 +92,12 @@ fn compaction_and_a_backup_keep_the_pages_as_they_are() {
     let mut backup = Store::open(disk, "backup", 2000, u64::MAX, store.now_ms);
     assert_eq!((backup.run("DEBUG DIGEST"), backup.page_records()), (digest, pages));
 }
+
+#[test]
+fn removing_long_fields_frees_their_pages() {
+    let mut store = Store::new(2000, u64::MAX);
+    (0..20).for_each(|n| _ = store.run(&format!("HSET k {n} {}", "x".repeat(20_000))));
+    assert!(store.page_records() > 15);
+    (1..20).for_each(|n| assert_eq!(store.number(&format!("HDEL k {n}")), 1));
+    assert!(store.page_records() < 5, "{}", store.page_records());
+}
