@@ -139,7 +139,8 @@ impl From<ReadFault> for Fault {
     fn from(fault: ReadFault) -> Fault {
         match fault {
             ReadFault::Page(PageError::Damaged) => Fault::error(
-                "ERR a page of the value is damaged or lost; its other elements can still be used",
+                "ERR a page of the value is damaged or lost; delete or restore the key, or salvage \
+                 the store to keep its other elements",
             ),
             ReadFault::Page(error) => PageFault { error, part: String::new() }.into(),
             ReadFault::TooMuch => crate::stored::RESULT_TOO_LARGE,

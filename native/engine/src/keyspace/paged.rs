@@ -168,8 +168,19 @@ pub trait Paged {
     }
 
     /// The delta that removes what is in the pages with lost numbers, for a salvage. `None` if
-    /// nothing of the value would be left.
+    /// nothing of the value would be left, or if that takes [`Paged::rebuilt`].
     fn without_pages(&self, _is_lost: &dyn Fn(u64) -> bool) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// For a salvage that has to read the other pages: a root with all that is left of a value of
+    /// the type `kind`. `None` if nothing is, or a page that is not lost cannot be read.
+    fn rebuilt(
+        &self,
+        _kind: u8,
+        _is_lost: &dyn Fn(u64) -> bool,
+        _pages: &mut dyn PageSource,
+    ) -> Option<Box<dyn Object>> {
         None
     }
 

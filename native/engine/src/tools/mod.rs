@@ -47,7 +47,7 @@ pub struct Settings<'s> {
     pub clock: Arc<dyn Clock>,
     /// Names of files that are not part of a store but accompany it. A salvage copies them too.
     pub companions: &'static [&'static str],
-    /// How values are read. A salvage needs it to find the pages of lists and streams.
+    /// How values are read. A salvage needs it to find the pages of collections.
     pub codec: Arc<dyn Codec>,
     /// With a bucket, remote segments are downloaded and read like any other.
     pub cloud: Option<Arc<CloudTier>>,

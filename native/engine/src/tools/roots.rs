@@ -1,43 +1,38 @@
-//! Salvages values that have pages. The new store gets exactly the pages that these values name.
-
-use ferric_runtime::random::HashSet;
+//! Salvages values that have pages. The new store gets the intact pages that these values name.
 
 use super::inspect::Inspection;
 use crate::format::segment_reader::key_hash;
 use crate::format::spaces::PAGES;
 use crate::keyspace::object::Object;
-use crate::keyspace::paged::PageId;
+use crate::keyspace::paged::{PageId, PageSource, Paged};
 use crate::store::pages::keys;
 
-/// A value as it is written to the new store.
-pub(super) struct Root {
-    pub image: Vec<u8>,
-    /// The family of its pages; 0 if it has none.
-    pub family: u64,
-    /// It has lost the elements of pages that are gone.
-    pub is_shortened: bool,
+fn hash_of(inspection: &Inspection, family: u64, number: u64) -> u128 {
+    key_hash(inspection.seed, PAGES, &keys::of_page(PageId { family, number }))
 }
 
-/// Removes the contents of lost pages from a value, and adds the hashes of its other pages to
-/// `needed`. `None` if nothing is left of the value.
-pub(super) fn repair(
-    object: &mut dyn Object,
+/// The hashes of a value's intact pages, and whether it has lost any.
+pub(super) fn intact_pages(root: &dyn Paged, inspection: &Inspection) -> (Vec<u128>, bool) {
+    let (family, mut numbers) = (root.footprint().family, Vec::new());
+    root.page_numbers(&mut numbers);
+    let hashes = numbers.iter().map(|&number| hash_of(inspection, family, number));
+    let intact: Vec<u128> = hashes.filter(|hash| inspection.pages.contains(hash)).collect();
+    let has_lost = intact.len() < numbers.len();
+    (intact, has_lost)
+}
+
+/// Removes the contents of lost pages from a value of the type `kind`. `None` if nothing is left.
+pub(super) fn shorten(
+    (kind, mut object): (u8, Box<dyn Object>),
     inspection: &Inspection,
-    needed: &mut HashSet<u128>,
-) -> Option<Root> {
-    let paged = object.paged()?;
-    let (family, mut numbers) = (paged.footprint().family, Vec::new());
-    paged.page_numbers(&mut numbers);
-    let hash_of =
-        |number| key_hash(inspection.seed, PAGES, &keys::of_page(PageId { family, number }));
-    let is_lost = |number| !inspection.pages.contains(&hash_of(number));
-    let is_shortened = numbers.iter().any(|&number| is_lost(number));
-    if is_shortened {
-        let delta = paged.without_pages(&is_lost)?;
-        object.apply(&delta).ok()?;
-    }
-    needed.extend(numbers.into_iter().filter(|&number| !is_lost(number)).map(hash_of));
-    let (mut image, mut frozen) = (Vec::new(), object.freeze());
-    while frozen.write(&mut image, usize::MAX) {}
-    Some(Root { image, family: object.paged()?.footprint().family, is_shortened })
+    pages: &mut dyn PageSource,
+) -> Option<Box<dyn Object>> {
+    let root = object.paged()?;
+    let family = root.footprint().family;
+    let is_lost = |number| !inspection.pages.contains(&hash_of(inspection, family, number));
+    let Some(delta) = root.without_pages(&is_lost) else {
+        return root.rebuilt(kind, &is_lost, pages);
+    };
+    object.apply(&delta).ok()?;
+    Some(object)
 }

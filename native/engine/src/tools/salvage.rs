@@ -29,7 +29,7 @@ use crate::format::spaces::{HIDDEN, PAGES, SpaceTable, is_hidden};
 use crate::format::window::Window;
 use crate::keyspace::chains::follow::Start;
 use crate::keyspace::object::{Codec, Object};
-use crate::{Durability, Engine, Options};
+use crate::{Durability, Engine, Options, PageReader};
 
 /// Time between two syncs of the new store.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
@@ -119,6 +119,7 @@ fn copy(
         report,
         codec: &*settings.codec,
         needed_pages: HashSet::default(),
+        incomplete: Vec::new(),
     };
     let copied = copier.run(settings.memory);
     let closed = engine.close().map_err(|error| OpenError::Config(error.to_string()));
@@ -185,6 +186,17 @@ struct Copier<'c, 'p> {
     codec: &'c dyn Codec,
     /// The hashes of the pages that the copied values name.
     needed_pages: HashSet<u128>,
+    /// The values that have lost pages. Each takes the memory of its root.
+    incomplete: Vec<Root>,
+}
+
+/// A value that has pages.
+struct Root {
+    /// The generation of its keyspace.
+    space: u32,
+    key: Vec<u8>,
+    meta: Meta,
+    object: Box<dyn Object>,
 }
 
 impl Entry {
@@ -238,6 +250,9 @@ impl Copier<'_, '_> {
             let mut pages = self.find(max_entries, is_needed);
             keep_newest(&mut pages);
             self.write_all(pages)?;
+        }
+        for root in std::mem::take(&mut self.incomplete) {
+            self.write_shortened(root)?;
         }
         self.report.changed.sort_unstable();
         self.report.changed.dedup_by(|a, b| (a.space, &a.key) == (b.space, &b.key));
@@ -419,23 +434,44 @@ impl Copier<'_, '_> {
         key: &[u8],
         value: Option<(Meta, Box<dyn Object>)>,
     ) -> Result<(), OpenError> {
-        let repaired = value.and_then(|(meta, mut object)| {
-            let root = roots::repair(&mut *object, self.inspection, &mut self.needed_pages)?;
-            Some((Meta { flags: object.image_flags(meta.flags), ..meta }, root))
-        });
-        let (Some((meta, root)), Some(space)) = (repaired, self.numbering.number(header.space))
-        else {
+        let paged = value.as_ref().and_then(|(_, object)| object.paged());
+        let found =
+            paged.map(|it| (it.footprint().family, roots::intact_pages(it, self.inspection)));
+        let (Some((meta, object)), Some((family, (intact, has_lost)))) = (value, found) else {
             self.note_change(header.space, key, KeyLoss::Dropped);
             return Ok(());
         };
-        if root.is_shortened {
-            self.note_change(header.space, key, KeyLoss::Shortened);
-        }
         let core = self.engine.core();
-        if let Some(holder) = core.holder_key(root.family, key).filter(|_| root.family != 0) {
+        if let Some(holder) = core.holder_key(family, key).filter(|_| !intact.is_empty()) {
             self.write(core.page_space(), &holder, Meta::default(), &[])?;
         }
-        self.write(space, key, meta, &root.image)
+        self.needed_pages.extend(intact);
+        let root = Root { space: header.space, key: key.to_vec(), meta, object };
+        if has_lost {
+            // It may have to read its other pages, which are copied last.
+            self.incomplete.push(root);
+            return Ok(());
+        }
+        self.write_image(&root)
+    }
+
+    /// Writes what is left of a value that has lost pages.
+    fn write_shortened(&mut self, root: Root) -> Result<(), OpenError> {
+        let Root { space, key, meta, object } = root;
+        let mut pages = PageReader::new(self.engine.core(), true);
+        let left = roots::shorten((meta.kind, object), self.inspection, &mut pages);
+        drop(pages);
+        let loss = if left.is_some() { KeyLoss::Shortened } else { KeyLoss::Dropped };
+        self.note_change(space, &key, loss);
+        left.map_or(Ok(()), |object| self.write_image(&Root { space, key, meta, object }))
+    }
+
+    fn write_image(&mut self, root: &Root) -> Result<(), OpenError> {
+        let Some(space) = self.numbering.number(root.space) else { return Ok(()) };
+        let (mut image, mut frozen) = (Vec::new(), root.object.freeze());
+        while frozen.write(&mut image, usize::MAX) {}
+        let meta = Meta { flags: root.object.image_flags(root.meta.flags), ..root.meta };
+        self.write(space, &root.key, meta, &image)
     }
 
     fn write(&mut self, space: u16, key: &[u8], meta: Meta, value: &[u8]) -> Result<(), OpenError> {

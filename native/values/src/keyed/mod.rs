@@ -15,6 +15,7 @@
 mod convert;
 mod parts;
 mod reader;
+mod salvage;
 #[cfg(test)]
 mod tests;
 pub(crate) mod translate;
@@ -167,6 +168,15 @@ impl Paged for Root {
 
     fn page_numbers(&self, out: &mut Vec<u64>) {
         self.map.page_numbers(out);
+    }
+
+    fn rebuilt(
+        &self,
+        kind: u8,
+        is_lost: &dyn Fn(u64) -> bool,
+        pages: &mut dyn PageSource,
+    ) -> Option<Box<dyn Object>> {
+        Some(Box::new(salvage::rebuild(self, kind, is_lost, pages)?))
     }
 
     fn dirty(&self) -> Dirty {

@@ -37,6 +37,7 @@ mod changes;
 mod delta;
 mod image;
 mod read;
+mod salvage;
 #[cfg(test)]
 pub(crate) mod tests;
 mod write_back;

@@ -22,7 +22,7 @@ fn order_of(score: f64) -> u64 {
     if bits & SIGN == 0 { bits | SIGN } else { !bits }
 }
 
-fn score_of(order: u64, value: &[u8]) -> f64 {
+pub(crate) fn score_of(order: u64, value: &[u8]) -> f64 {
     match value {
         MINUS_ZERO => -0.0,
         _ => f64::from_bits(if order & SIGN == 0 { !order } else { order & !SIGN }),

@@ -2,6 +2,7 @@
 
 mod groups;
 mod keyed;
+mod keyed_damage;
 mod keyed_model;
 mod keyed_space;
 mod model;
