@@ -171,3 +171,33 @@ fn new_stream_state_reaches_a_follower_and_needs_format_5() {
         }
     }
 }
+
+#[test]
+fn hashes_sets_and_sorted_sets_get_pages_only_in_format_6_and_reach_a_follower() {
+    let _shared = meter::shared();
+    for format in [Format::V5, Format::V6] {
+        let ((mut leader, cluster), (follower, _)) = (node(format), node(format));
+        leader.engine().lead(1).expect("an empty log");
+        assert_eq!(leader.run("CONFIG SET page-size 500"), "+OK");
+        for n in 0..120 {
+            // The follower has objects to keep up to date, and gets a conversion in between.
+            let (name, old) = (format!("{n:0100}"), format!("{:0100}", n / 3));
+            for command in [format!("HSET h {name} {n}"), format!("SADD s {name}")] {
+                assert_eq!(leader.run(&command), ":1");
+            }
+            leader.run(&format!("ZADD z {n} {name} -{n} {old}"));
+            if n % 30 == 29 {
+                leader.engine().tidy_pages();
+                replicate(&leader, &cluster, &follower);
+            }
+        }
+        assert_eq!(leader.run("ZUNIONSTORE union 2 z s"), ":120");
+        replicate(&leader, &cluster, &follower);
+        assert_eq!(follower.engine().stats().page_records > 0, format == Format::V6);
+        let field = format!("HGET h {:0100}", 7);
+        let reads = [&field, "HLEN h", "SORT s ALPHA", "ZRANGE union 0 -1 WITHSCORES"];
+        for mut store in [follower.crashed(), follower] {
+            reads.iter().for_each(|read| assert_eq!(store.run(read), leader.run(read), "{read}"));
+        }
+    }
+}

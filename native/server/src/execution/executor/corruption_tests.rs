@@ -72,6 +72,7 @@ fn filled() -> (SimIo, Contents) {
         }
         assert!(!fixture.run("EXEC").contains("\n-"));
         if n == 40 {
+            fixture.server.engine().tidy_pages();
             let (sender, done) = channel();
             fixture.server.engine().compact_now(Box::new(move |it| drop(sender.send(it))));
             done.receive("the compaction").expect("compacted");

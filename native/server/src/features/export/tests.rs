@@ -126,7 +126,7 @@ fn noise(len: usize) -> String {
     std::iter::repeat_with(fastrand::alphanumeric).take(len).collect()
 }
 
-/// Every type, as an image and as an object, and lists and streams with pages.
+/// Every type, as an image and as an object, and collections with pages.
 fn filled() -> Fixture {
     let parameters = vec![("page-size".to_owned(), "4096".to_owned())];
     let mut fixture = Fixture::with(ServerOptions { parameters, ..Default::default() }, |_| {});
@@ -139,6 +139,8 @@ fn filled() -> Fixture {
         let large = format!("RPUSH L {text}; XADD X * f {text}; SADD S {text}; HSET H {i} {text}");
         run_all(&mut fixture, &format!("{large}; ZADD Z {i} {text}; SET k{i} {}", noise(6000)));
     }
+    fixture.server.engine().tidy_pages();
+    run_all(&mut fixture, "HPEXPIREAT H 4102444800002 FIELDS 1 7; ZINCRBY Z 0.5 new; SADD S new");
     run_all(&mut fixture, "XGROUP CREATE X g 0; XREADGROUP GROUP g c COUNT 7 STREAMS X >");
     let library = b"#!lua name=lib\nredis.register_function('f', function() return 7 end)";
     fixture.feed(&encode(&[b"FUNCTION", b"LOAD", library]));

@@ -15,6 +15,15 @@ pub(super) fn member(n: usize) -> String {
 
 /// Adds numbered elements of 200 bytes. A field's value and a member's score is its number.
 pub(super) fn add(store: &mut Store, command: &str, key: &str, numbers: Range<usize>) {
+    add_named(store, (command, key), numbers, member);
+}
+
+fn add_named(
+    store: &mut Store,
+    (command, key): (&str, &str),
+    numbers: Range<usize>,
+    member: fn(usize) -> String,
+) {
     for first in numbers.clone().step_by(100) {
         let elements = (first..numbers.end.min(first + 100)).map(|n| match command {
             "HSET" => format!("{} {n}", member(n)),
@@ -23,6 +32,16 @@ pub(super) fn add(store: &mut Store, command: &str, key: &str, numbers: Range<us
         });
         store.number(&format!("{command} {key} {}", elements.collect::<Vec<_>>().join(" ")));
     }
+}
+
+fn long_member(n: usize) -> String {
+    format!("m{n:0999}")
+}
+
+/// [`add`] with elements of 1,000 bytes. A test's cost depends mostly on the number of elements, so
+/// these fill the memory budget more cheaply.
+fn add_long(store: &mut Store, command: &str, key: &str, numbers: Range<usize>) {
+    add_named(store, (command, key), numbers, long_member);
 }
 
 /// A store whose key `k` has this many elements, in pages.
@@ -47,16 +66,16 @@ fn a_value_larger_than_memory_gets_pages_and_a_lookup_reads_one() {
     ];
     for (command, (length, lookup, found)) in ADDITIONS.into_iter().zip(reads) {
         let mut store = Store::new(0, LITTLE_MEMORY);
-        add(&mut store, command, "k", 0..12_000);
+        add_long(&mut store, command, "k", 0..2400);
         assert!(store.page_records() > 500, "{command}");
         assert!(store.stats().object_bytes < 400_000, "{:?}", store.stats());
         let mut store = store.reopened();
         // Reads the names of all pages, which would count as fetches below.
         store.page_records();
-        assert_eq!(store.number(&format!("{length} k")), 12_000);
+        assert_eq!(store.number(&format!("{length} k")), 2400);
         let before = store.stats().fetched;
-        assert_eq!(store.number(&format!("{length} k")), 12_000);
-        assert_eq!(store.run(&format!("{lookup} k {}", member(777))), found);
+        assert_eq!(store.number(&format!("{length} k")), 2400);
+        assert_eq!(store.run(&format!("{lookup} k {}", long_member(777))), found);
         assert!(store.stats().fetched <= before + 1, "{command}");
     }
 }
@@ -77,7 +96,7 @@ fn a_value_that_fits_or_has_a_compact_encoding_gets_no_pages() {
 fn writes_during_a_conversion_are_kept() {
     let (mut plain, mut paged) = (Store::new(0, u64::MAX), Store::new(0, u64::MAX));
     for store in [&mut plain, &mut paged] {
-        add(store, "ZADD", "k", 0..20_000);
+        add(store, "ZADD", "k", 0..8000);
     }
     paged.run("CONFIG SET page-size 3000");
     let engine = std::sync::Arc::clone(paged.engine());
@@ -89,7 +108,7 @@ fn writes_during_a_conversion_are_kept() {
             }
         }
     });
-    assert!(paged.page_records() > 1000);
+    assert!(paged.page_records() > 400);
     assert_eq!(paged.crashed(1).run("DEBUG DIGEST"), plain.run("DEBUG DIGEST"));
 }
 
@@ -153,22 +172,22 @@ fn spop_empties_a_cold_set_without_repeats() {
 #[test]
 fn a_stored_result_larger_than_memory_is_built_in_pages() {
     let mut store = Store::new(0, LITTLE_MEMORY);
-    add(&mut store, "SADD", "a", 0..15_000);
-    add(&mut store, "ZADD", "b", 10_000..25_000);
+    add_long(&mut store, "SADD", "a", 0..3000);
+    add_long(&mut store, "ZADD", "b", 2000..5000);
     store.page_records();
-    assert_eq!(store.number("ZUNIONSTORE union 2 a b"), 25_000);
-    assert_eq!(store.number("SUNIONSTORE copy a a"), 15_000);
-    assert_eq!(store.number("ZRANGESTORE part union 100 -1"), 24_900);
+    assert_eq!(store.number("ZUNIONSTORE union 2 a b"), 5000);
+    assert_eq!(store.number("SUNIONSTORE copy a a"), 3000);
+    assert_eq!(store.number("ZRANGESTORE part union 100 -1"), 4900);
     assert!(
         store.run("ZUNION 2 a b").starts_with("-ERR the result would exceed the memory budget")
     );
-    for read in ["'ZRANGE','union',0,-1", "'ZPOPMIN','union',24000"] {
+    for read in ["'ZRANGE','union',0,-1", "'ZPOPMIN','union',4800"] {
         let reply = store.run(&format!("EVAL return(redis.call({read})) 0"));
         assert!(reply.contains("would exceed the memory budget"), "{read}");
     }
     let mut store = store.crashed(1);
-    assert_eq!(store.run(&format!("ZSCORE part {}", member(12_000))), bulk("12001"));
-    assert_eq!(store.number("SINTERCARD 2 a copy"), 15_000);
+    assert_eq!(store.run(&format!("ZSCORE part {}", long_member(2400))), bulk("2401"));
+    assert_eq!(store.number("SINTERCARD 2 a copy"), 3000);
     store.run("FLUSHALL");
     assert_eq!(store.page_records(), 0);
 }
@@ -232,11 +251,15 @@ fn a_dump_restores_the_same_value() {
 
 #[test]
 fn pipelined_lookups_fetch_their_pages_together() {
-    let mut store = with_pages("HSET", 30_000);
+    let mut store = Store::new(0, u64::MAX);
+    add_long(&mut store, "HSET", "k", 0..6000);
+    // A conversion writes each page once, which additions in random order do not.
+    store.run("CONFIG SET page-size 4000");
+    assert!(store.page_records() > 1000);
     store.memory = 6 << 20;
     let mut store = store.reopened();
     store.number("HLEN k");
-    let lookups: String = (0..40).map(|n| format!("HEXISTS k {}\r\n", member(n))).collect();
+    let lookups: String = (0..40).map(|n| format!("HEXISTS k {}\r\n", long_member(n))).collect();
     store.cold_stops = 0;
     assert_eq!(store.send(lookups.as_bytes()), ":1\r\n".repeat(40).as_bytes());
     assert!((1..10).contains(&store.cold_stops), "{} stops", store.cold_stops);

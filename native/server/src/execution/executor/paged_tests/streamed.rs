@@ -340,7 +340,6 @@ fn a_result_above_the_memory_budget_is_refused_where_it_cannot_be_streamed() {
         "LPOP list 490",
         "LMPOP 1 list RIGHT COUNT 500",
         "SORT list ALPHA STORE sorted",
-        "DUMP list",
         "XREAD STREAMS stream 0",
         "XREADGROUP GROUP group consumer STREAMS stream >",
         "XINFO STREAM stream FULL COUNT 0",
@@ -368,5 +367,6 @@ fn a_result_above_the_memory_budget_is_refused_where_it_cannot_be_streamed() {
     assert!(built_whole(&mut store, "LRANGE list 100 -1").starts_with("*400\r\n"));
     assert!(built_whole(&mut store, "XRANGE stream - + COUNT 400").starts_with("*400\r\n"));
     assert!(store.run("XREAD MAXSIZE 1000000 STREAMS stream 0").starts_with("*1\r\n"));
+    assert!(store.run("DUMP list").starts_with('$'), "its limit is at least 1 GiB");
     assert!(store.run("LPOP list 400").starts_with("*400\r\n"));
 }
