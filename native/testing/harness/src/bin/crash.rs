@@ -6,8 +6,8 @@
 //!       [--without-maintenance] [--expect-loss]
 //! ```
 //!
-//! Three kinds of rounds alternate: few keys, more data than memory, and collections (lists, hashes
-//! and sorted sets). `--few-keys`, `--larger-than-memory` and `--collections` each select one kind.
+//! Three kinds of rounds alternate: few keys, more data than memory, and collections (lists, hashes,
+//! sets and sorted sets). `--few-keys`, `--larger-than-memory` and `--collections` each select one.
 //! A server that acknowledges before it writes gets only the first kind. `--without-maintenance` is
 //! for a server without FERRICSTORE.CHECKPOINT and FERRICSTORE.MERGE: checkpoints and compactions
 //! are neither requested nor expected.

@@ -8,6 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use super::caller::Caller;
+use super::collections::Collections;
 use super::keys::Keys;
 use super::large::Large;
 use super::{Clock, lists, locks, registers};
@@ -53,6 +54,7 @@ pub(super) struct Client {
     pub(super) caller: Caller,
     pub(super) keys: Keys,
     pub(super) large: Large,
+    pub(super) collections: Collections,
     /// Pause between two operations.
     pub(super) pause: Duration,
     rng: Rng,
@@ -67,6 +69,7 @@ impl Client {
             caller: Caller::new(nodes, rng.fork()),
             keys: Keys::new(number),
             large: Large::new(number),
+            collections: Collections::new(number),
             pause: Duration::ZERO,
             rng: rng.fork(),
             lists: Vec::new(),
@@ -91,7 +94,8 @@ impl Client {
             match rng.below(100) {
                 0..5 => self.large.operate(caller, rng)?,
                 5..8 => locks::operate(caller, rng, shared.clock, &mut self.grants),
-                8..35 => self.keys.operate(caller, rng)?,
+                8..13 => self.collections.operate(caller, rng)?,
+                13..35 => self.keys.operate(caller, rng)?,
                 35..65 => {
                     let turn = shared.lists.fetch_add(1, Relaxed);
                     lists::operate(caller, turn, rng, shared.clock, &mut self.lists)?;

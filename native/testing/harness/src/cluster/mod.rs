@@ -15,6 +15,7 @@
 
 mod caller;
 pub mod cases;
+mod collections;
 pub mod counters;
 mod disks;
 pub mod faults;

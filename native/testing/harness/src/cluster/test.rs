@@ -144,6 +144,7 @@ pub(super) fn check(nodes: &mut Nodes, clients: &mut [Client], dir: &Path) -> Re
 pub(super) fn check_keys(clients: &mut [Client]) -> Result<usize, Failure> {
     let checked = clients.iter_mut().map(|client| {
         client.large.check_all(&mut client.caller)?;
+        client.collections.check_all(&mut client.caller)?;
         client.keys.check_all(&mut client.caller)
     });
     checked.sum::<Result<usize, String>>().map_err(Failure::Broken)

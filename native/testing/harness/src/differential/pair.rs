@@ -35,6 +35,18 @@ const DEFAULTS: &[&str] = &[
     "64",
 ];
 
+/// Follows [`DEFAULTS`] if the pages are tiny: a value with a compact encoding gets none.
+const SHORT_COMPACT_ENCODINGS: &[&str] = &[
+    "CONFIG",
+    "SET",
+    "hash-max-listpack-entries",
+    "1",
+    "set-max-intset-entries",
+    "1",
+    "zset-max-listpack-entries",
+    "1",
+];
+
 /// Why a session could not be compared.
 #[derive(Debug, thiserror::Error)]
 pub enum PairError {
@@ -206,6 +218,9 @@ impl Side {
         self.wait_until_alone()?;
         self.prepare(&["FLUSHALL"])?;
         self.prepare(DEFAULTS)?;
+        if std::env::var_os("FERRICSTORE_PAGE_SIZE").is_some_and(|size| size != "0") {
+            self.prepare(SHORT_COMPACT_ENCODINGS)?;
+        }
         self.prepare(&["CONFIG", "SET", "requirepass", password])
     }
 

@@ -43,6 +43,7 @@ fn explain(owner: &Owner, found: &Model, earlier: Option<usize>, min: &Model) ->
         let differ = [
             ("list", min.lists[number] != found.lists[number]),
             ("hash", min.hashes[number] != found.hashes[number]),
+            ("set", min.sets[number] != found.sets[number]),
             ("sorted set", min.sorted[number] != found.sorted[number]),
             ("string", min.texts[number] != found.texts[number]),
         ];

@@ -1,4 +1,4 @@
-//! The crash test with lists, hashes, sorted sets and long strings.
+//! The crash test with lists, hashes, sets, sorted sets and long strings.
 //!
 //! Each writer owns several of each (`Model`). They are large, so that changes are logged as deltas
 //! and the base is rewritten now and then, both in the background and on eviction: together they

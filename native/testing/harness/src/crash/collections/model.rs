@@ -1,6 +1,6 @@
 //! The model of a writer's collections.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use ferric_resp::Value;
 
@@ -11,7 +11,7 @@ use super::text::{self, Text};
 /// Number of collections of each type per writer.
 pub(super) const SETS: usize = 4;
 
-/// Field of a hash, or member of a sorted set.
+/// Field of a hash, or member of a set or sorted set.
 pub(super) type Name = u32;
 
 /// A writer's collections. The scores of sorted sets are command numbers.
@@ -19,6 +19,7 @@ pub(super) type Name = u32;
 pub(super) struct Model {
     pub(super) lists: [VecDeque<Element>; SETS],
     pub(super) hashes: [BTreeMap<Name, Element>; SETS],
+    pub(super) sets: [BTreeSet<Name>; SETS],
     pub(super) sorted: [BTreeMap<Name, u64>; SETS],
     pub(super) texts: [Text; SETS],
 }
@@ -108,6 +109,12 @@ impl Model {
             Op::RemoveMembers { sorted, members } => {
                 Answer::Integer(removed(&mut self.sorted[*sorted], members))
             }
+            Op::Add { set, members } => {
+                Answer::Integer(members.iter().filter(|it| self.sets[*set].insert(**it)).count())
+            }
+            Op::Remove { set, members } => {
+                Answer::Integer(members.iter().filter(|it| self.sets[*set].remove(it)).count())
+            }
             Op::SetText { text } => {
                 self.texts[*text] = Text::of(&text::whole(sequence), None);
                 Answer::Ok
@@ -126,6 +133,7 @@ impl Model {
                 let lost = [
                     std::mem::take(&mut self.lists[*number]).is_empty(),
                     std::mem::take(&mut self.hashes[*number]).is_empty(),
+                    std::mem::take(&mut self.sets[*number]).is_empty(),
                     std::mem::take(&mut self.sorted[*number]).is_empty(),
                 ];
                 Answer::Integer(lost.iter().filter(|empty| !**empty).count())
@@ -137,7 +145,8 @@ impl Model {
     pub(super) fn len(&self) -> usize {
         let lists: usize = self.lists.iter().map(VecDeque::len).sum();
         let hashes: usize = self.hashes.iter().map(BTreeMap::len).sum();
-        lists + hashes + self.sorted.iter().map(BTreeMap::len).sum::<usize>()
+        let sets: usize = self.sets.iter().map(BTreeSet::len).sum();
+        lists + hashes + sets + self.sorted.iter().map(BTreeMap::len).sum::<usize>()
     }
 }
 

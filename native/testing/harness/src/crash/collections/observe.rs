@@ -28,6 +28,9 @@ pub(super) fn observe(port: u16, writer: usize) -> Result<Model, String> {
         for (name, bytes) in pairs(values(&[b"HGETALL"], "hash")?)? {
             model.hashes[number].insert(name, Element::parse(writer, &bytes)?);
         }
+        for member in values(&[b"SMEMBERS"], "set")? {
+            model.sets[number].insert(parse_name(&member)?);
+        }
         for (name, score) in pairs(values(&[b"ZRANGE", b"0", b"-1", b"WITHSCORES"], "sorted")?)? {
             let score = std::str::from_utf8(&score).ok().and_then(|text| text.parse().ok());
             model.sorted[number].insert(name, score.ok_or("a score that nobody wrote")?);
@@ -61,9 +64,12 @@ fn flat(reply: Value) -> Result<Vec<Vec<u8>>, String> {
 fn pairs(values: Vec<Vec<u8>>) -> Result<Vec<(Name, Vec<u8>)>, String> {
     let pair = |pair: &[Vec<u8>]| {
         let [name, value] = pair else { return Err("half a pair".to_owned()) };
-        let text = name.strip_prefix(b"name").and_then(|digits| std::str::from_utf8(digits).ok());
-        let name = text.and_then(|digits| digits.parse().ok()).ok_or("a name that nobody wrote")?;
-        Ok((name, value.clone()))
+        Ok((parse_name(name)?, value.clone()))
     };
     values.chunks(2).map(pair).collect()
+}
+
+fn parse_name(name: &[u8]) -> Result<Name, String> {
+    let text = name.strip_prefix(b"name").and_then(|digits| std::str::from_utf8(digits).ok());
+    Ok(text.and_then(|digits| digits.parse().ok()).ok_or("a name that nobody wrote")?)
 }

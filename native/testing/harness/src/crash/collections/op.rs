@@ -9,7 +9,7 @@ use crate::rng::Rng;
 /// The length that a list tends towards, and the number of distinct field and member names.
 const LIST_LEN: usize = 2_000;
 const NAMES: Name = 3_000;
-/// One in this many commands deletes three collections, which then refill slowly.
+/// One in this many commands deletes four collections, which then refill slowly.
 const DELETE_ONE_IN: u64 = 20_000;
 /// Elements per command during the initial fill.
 pub(super) const FILL: u32 = 100;
@@ -33,6 +33,10 @@ pub(super) enum Op {
     Members { sorted: usize, members: Vec<Name> },
     /// ZREM.
     RemoveMembers { sorted: usize, members: Vec<Name> },
+    /// SADD.
+    Add { set: usize, members: Vec<Name> },
+    /// SREM.
+    Remove { set: usize, members: Vec<Name> },
     /// SET of a long string.
     SetText { text: usize },
     /// SETRANGE with the command's number.
@@ -41,7 +45,7 @@ pub(super) enum Op {
     SetBit { text: usize, bit: usize },
     /// EXPIREAT with a time derived from the command's number.
     Expire { text: usize },
-    /// DEL of a list, a hash and a sorted set.
+    /// DEL of a list, a hash, a set and a sorted set.
     Delete { number: usize },
     /// Several commands, applied atomically.
     Atomic(Grouping, Vec<Op>),
@@ -88,6 +92,10 @@ fn single(rng: &mut Rng, model: &Model) -> Op {
             _ => Op::Expire { text },
         };
     }
+    if rng.chance(15) {
+        let (set, members) = (number, names(rng, 8));
+        return if rng.chance(70) { Op::Add { set, members } } else { Op::Remove { set, members } };
+    }
     match rng.below(1_000) {
         0..=150 => Op::Fields { hash: number, fields: names(rng, 8) },
         151..=220 => Op::RemoveFields { hash: number, fields: names(rng, 8) },
@@ -112,7 +120,8 @@ pub(super) fn filling() -> impl Iterator<Item = Op> {
             (0..NAMES / FILL).map(move |part| Op::Fields { hash: number, fields: names(part) });
         let sorted =
             (0..NAMES / FILL).map(move |part| Op::Members { sorted: number, members: names(part) });
-        lists.chain(hashes).chain(sorted)
+        let sets = (0..NAMES / FILL).map(move |part| Op::Add { set: number, members: names(part) });
+        lists.chain(hashes).chain(sorted).chain(sets)
     })
 }
 
@@ -187,6 +196,12 @@ impl Op {
                 command("ZREM", "sorted", *sorted),
                 members.iter().copied().map(name).collect(),
             ),
+            Op::Add { set, members } => {
+                with(command("SADD", "set", *set), members.iter().copied().map(name).collect())
+            }
+            Op::Remove { set, members } => {
+                with(command("SREM", "set", *set), members.iter().copied().map(name).collect())
+            }
             Op::SetText { text } => {
                 with(command("SET", "text", *text), vec![text::whole(sequence)])
             }
@@ -200,7 +215,7 @@ impl Op {
                 with(command("EXPIREAT", "text", *text), numbers(&[text::EXPIRY_BASE + sequence]))
             }
             Op::Delete { number } => {
-                let keys = ["list", "hash", "sorted"].map(|kind| key(writer, kind, *number));
+                let keys = ["list", "hash", "set", "sorted"].map(|kind| key(writer, kind, *number));
                 with(vec![b"DEL".to_vec()], keys.to_vec())
             }
             Op::Atomic(..) => unreachable!("a transaction within another"),

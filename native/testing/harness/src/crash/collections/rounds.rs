@@ -54,6 +54,12 @@ impl CollectionsTest {
     fn settings(&mut self) -> Settings {
         let mut settings = random_settings(&self.plan, &self.data_dir, &mut self.rng);
         limit_memory(&mut settings);
+        for (name, value) in &mut settings.more {
+            // A short run has only one such round, and its collections must get pages.
+            if self.last.is_none() && name == "FERRICSTORE_PAGE_SIZE" && value == "0" {
+                *value = "2048".to_owned();
+            }
+        }
         settings
     }
 
