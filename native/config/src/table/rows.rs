@@ -267,7 +267,7 @@ const MEMORY: &[Setting] = &[
     ),
     setting("page-size", integer(0, 4 << 20), "0")
         .doc(
-            "Bytes in a page of a list or stream, and the size from which these get pages. 0 \
+            "Bytes in a page of a collection, and the size from which one gets pages. 0 \
              chooses both by the size of the value and the memory budget. Meant for tests.",
         )
         .config("page-size", Mutable),

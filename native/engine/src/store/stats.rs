@@ -65,7 +65,7 @@ pub struct Stats {
     pub objects_unfreed: u64,
     /// Objects that have been freed in the background.
     pub objects_freed: u64,
-    /// Pages of lists and streams, plus one record for each key that holds some.
+    /// Pages of collections, plus one record for each key that holds some.
     pub page_records: u64,
     /// Pages that were written since the store was opened.
     pub pages_written: u64,
