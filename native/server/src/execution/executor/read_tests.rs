@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use ferric_engine::replica::{FrameInfo, Identity, Replication};
-use ferric_engine::{Clock, ManualClock};
+use ferric_engine::{Clock, Format, ManualClock};
 use ferric_runtime::sync::Mutex;
 use ferric_test_support::Deadline;
 
@@ -38,8 +38,8 @@ impl Replication for Node {
         self.written.store(number, SeqCst);
     }
 
-    fn is_finalized(&self) -> bool {
-        self.has_pages
+    fn format(&self) -> Format {
+        if self.has_pages { Format::NEWEST } else { Format::V4 }
     }
 }
 
