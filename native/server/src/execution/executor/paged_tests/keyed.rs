@@ -35,7 +35,7 @@ fn add_named(
 }
 
 fn long_member(n: usize) -> String {
-    format!("m{n:0999}")
+    format!("m{n:x<999}")
 }
 
 /// [`add`] with elements of 1,000 bytes. A test's cost depends mostly on the number of elements, so

@@ -84,7 +84,8 @@ fn a_salvage_keeps_all_but_the_corrupt_page() {
     for (command, read) in ADDITIONS.into_iter().zip(["HKEYS k", "SMEMBERS k", "ZRANGE k 0 -1"]) {
         let (disk, _) = corrupt(command);
         let codec = crate::base::codec::value_codec();
-        let mut settings = tools::Settings { codec, ..tools::Settings::new(Arc::new(disk.clone())) };
+        let mut settings =
+            tools::Settings { codec, ..tools::Settings::new(Arc::new(disk.clone())) };
         let report = tools::salvage("store".as_ref(), "salvaged".as_ref(), &mut settings);
         let changed = report.expect("salvaged").changed;
         assert!(matches!(&changed[..], [it] if it.loss == KeyLoss::Shortened), "{changed:?}");

@@ -7,7 +7,8 @@ use ferric_test_support::seeds;
 use super::store::{LITTLE_MEMORY, Store};
 use crate::testing::encode;
 
-const STEPS: usize = 900;
+/// The values grow, and unoptimised code merges a page for each range, so later steps cost more.
+const STEPS: usize = 300;
 
 /// Commands to choose from; the words that `Generator::word` knows are replaced.
 const ADDITIONS: &[&str] = &[

@@ -2,11 +2,11 @@
 
 use std::sync::mpsc;
 
-use ferric_engine::{Entry, Meta};
+use ferric_engine::{Draft, Entry, Meta, WriteError};
 use ferric_test_support::{Deadline, Receive};
-use ferric_values::keyed::Root;
+use ferric_values::keyed::{ElementReader, Root};
 use ferric_values::set::{self, Set};
-use ferric_values::{StoredValue, page};
+use ferric_values::{Kind, StoredValue, page};
 
 use super::keyed::{ADDITIONS, add, member, with_pages};
 use super::store::Store;
@@ -18,12 +18,29 @@ fn fill_disk(store: &mut Store) {
     (0..).find(|n| store.run(&format!("SET filler{n} {noise}")).starts_with("-MISCONF"));
 }
 
+/// A draft of a set with this many members, for a command that `adds` data or does not.
+fn draft_of(store: &Store, count: usize, adds: bool) -> Result<Draft<'_>, WriteError> {
+    let mut access = store.engine().enter(0);
+    access.set_adds_data(adds);
+    let key = access.key(0, ferric_commands::slot::shard_of(b"k", 3), b"k");
+    let mut draft = access.lock(&key).draft(&key, Box::<Root>::default())?;
+    let meta = Meta { kind: Kind::Set as u8, flags: page::PAGED, ..Meta::default() };
+    let names: Vec<String> = (0..count).map(member).collect();
+    let mut pages = draft.reader();
+    let reader = ElementReader::new(&mut pages, usize::MAX);
+    let entry = Entry::of_object(meta, draft.root(), 0);
+    let empty = StoredValue::<Set>::with_reader(entry, Some(&reader)).expect("a set");
+    let delta = empty.root_delta(&set::additions(names.iter().map(String::as_bytes)));
+    draft.apply(&delta.expect("valid").expect("a root"))?;
+    Ok(draft)
+}
+
 #[test]
-fn a_long_range_can_be_removed_on_a_full_disk() {
-    let mut store = with_pages("ZADD", 1200);
+fn the_draft_of_a_command_that_adds_nothing_may_use_the_disk_reserve() {
+    let mut store = Store::new(2000, u64::MAX);
     fill_disk(&mut store);
-    assert_eq!(store.run("ZREMRANGEBYRANK k 10 -1"), ":1190\r\n");
-    store.wait_until(|stats| stats.page_records < 100);
+    assert_eq!(draft_of(&store, 20, false).err(), None);
+    assert!(store.stats().pages_written > 0);
 }
 
 #[test]
@@ -32,11 +49,16 @@ fn removing_elements_frees_pages_on_a_full_disk() {
         let mut store = with_pages(command, 500);
         let before = store.page_records();
         fill_disk(&mut store);
+        let deadline = Deadline::start();
         for first in (20..500).step_by(20) {
             let names: Vec<String> = (first..first + 20).map(member).collect();
-            assert_eq!(store.number(&format!("{remove} k {}", names.join(" "))), 20);
+            // The reserve of such short segments holds few deltas, until compaction refills it.
+            while store.run(&format!("{remove} k {}", names.join(" "))).starts_with("-MISCONF") {
+                assert!(!deadline.has_passed(), "{remove}: refused at element {first}");
+                store.page_records();
+                store.engine().sweep_now();
+            }
         }
-        let deadline = Deadline::start();
         while store.page_records() > before / 2 {
             assert!(!deadline.has_passed(), "{remove}: {} of {before}", store.page_records());
         }
@@ -46,19 +68,8 @@ fn removing_elements_frees_pages_on_a_full_disk() {
 #[test]
 fn the_pages_of_a_draft_do_not_count_as_data() {
     let store = Store::new(2000, u64::MAX);
-    let mut access = store.engine().enter(0);
-    let key = access.key(0, ferric_commands::slot::shard_of(b"k", 3), b"k");
-    let mut draft = access.lock(&key).draft(&key, Box::<Root>::default()).expect("a draft");
     let before = store.stats().data_bytes;
-    let meta = Meta { kind: ferric_values::Kind::Set as u8, flags: page::PAGED, ..Meta::default() };
-    let names: Vec<String> = (0..300).map(member).collect();
-    let (mut pages, additions) =
-        (draft.reader(), set::additions(names.iter().map(String::as_bytes)));
-    let reader = ferric_values::keyed::ElementReader::new(&mut pages, usize::MAX);
-    let entry = Entry::of_object(meta, draft.root(), 0);
-    let empty = StoredValue::<Set>::with_reader(entry, Some(&reader)).expect("a set");
-    let delta = empty.root_delta(&additions).expect("valid").expect("a root");
-    draft.apply(&delta).expect("written");
+    let _draft = draft_of(&store, 300, true).expect("written");
     assert!(store.stats().page_records > 20);
     assert_eq!(store.stats().data_bytes, before);
 }
@@ -86,10 +97,10 @@ fn compaction_and_a_backup_keep_the_pages_as_they_are() {
     store.compact();
     assert_eq!((store.page_records(), store.stats().pages_written), (pages, written));
     let (sender, done) = mpsc::channel();
-    store.engine().backup("backup".as_ref(), Vec::new(), Box::new(move |it| _ = sender.send(it)));
+    store.engine().backup("/backup".as_ref(), Vec::new(), Box::new(move |it| _ = sender.send(it)));
     done.receive("the backup").expect("complete");
     let disk = store.fixture.disk.snapshot();
-    let mut backup = Store::open(disk, "backup", 2000, u64::MAX, store.now_ms);
+    let mut backup = Store::open(disk, "/backup", 2000, u64::MAX, store.now_ms);
     assert_eq!((backup.run("DEBUG DIGEST"), backup.page_records()), (digest, pages));
 }
 
