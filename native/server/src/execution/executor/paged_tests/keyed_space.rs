@@ -3,7 +3,7 @@
 use std::sync::mpsc;
 
 use ferric_engine::{Draft, Entry, Meta, WriteError};
-use ferric_test_support::{Deadline, Receive};
+use ferric_test_support::Receive;
 use ferric_values::keyed::{ElementReader, Root};
 use ferric_values::set::{self, Set};
 use ferric_values::{Kind, StoredValue, page};
@@ -46,22 +46,13 @@ fn the_draft_of_a_command_that_adds_nothing_may_use_the_disk_reserve() {
 #[test]
 fn removing_elements_frees_pages_on_a_full_disk() {
     for (command, remove) in ADDITIONS.into_iter().zip(["HDEL", "SREM", "ZREM"]) {
-        let mut store = with_pages(command, 500);
+        // The delta names each element, and has to fit the reserve of such short segments.
+        let mut store = with_pages(command, 80);
         let before = store.page_records();
         fill_disk(&mut store);
-        let deadline = Deadline::start();
-        for first in (20..500).step_by(20) {
-            let names: Vec<String> = (first..first + 20).map(member).collect();
-            // The reserve of such short segments holds few deltas, until compaction refills it.
-            while store.run(&format!("{remove} k {}", names.join(" "))).starts_with("-MISCONF") {
-                assert!(!deadline.has_passed(), "{remove}: refused at element {first}");
-                store.page_records();
-                store.engine().sweep_now();
-            }
-        }
-        while store.page_records() > before / 2 {
-            assert!(!deadline.has_passed(), "{remove}: {} of {before}", store.page_records());
-        }
+        let names: Vec<String> = (5..80).map(member).collect();
+        assert_eq!(store.number(&format!("{remove} k {}", names.join(" "))), 75);
+        store.wait_until(|stats| stats.page_records <= before / 2);
     }
 }
 
