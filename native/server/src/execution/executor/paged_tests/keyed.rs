@@ -45,7 +45,7 @@ fn add_long(store: &mut Store, command: &str, key: &str, numbers: Range<usize>) 
 }
 
 /// A store whose key `k` has this many elements, in pages.
-pub(super) fn with_pages(command: &str, count: usize) -> Store {
+fn with_pages(command: &str, count: usize) -> Store {
     let mut store = Store::new(2000, u64::MAX);
     add(&mut store, command, "k", 0..count);
     assert!(store.page_records() as usize > count / 20);
@@ -93,6 +93,7 @@ fn a_value_that_fits_or_has_a_compact_encoding_gets_no_pages() {
 }
 
 #[test]
+#[allow(clippy::disallowed_methods, reason = "the race needs real threads")]
 fn writes_during_a_conversion_are_kept() {
     let (mut plain, mut paged) = (Store::new(0, u64::MAX), Store::new(0, u64::MAX));
     for store in [&mut plain, &mut paged] {

@@ -8,7 +8,7 @@ use ferric_values::keyed::{ElementReader, Root};
 use ferric_values::set::{self, Set};
 use ferric_values::{Kind, StoredValue, page};
 
-use super::keyed::{ADDITIONS, add, member, with_pages};
+use super::keyed::{ADDITIONS, add, member};
 use super::store::Store;
 
 /// Writes strings until the disk is full.
@@ -47,8 +47,10 @@ fn the_draft_of_a_command_that_adds_nothing_may_use_the_disk_reserve() {
 fn removing_elements_frees_pages_on_a_full_disk() {
     for (command, remove) in ADDITIONS.into_iter().zip(["HDEL", "SREM", "ZREM"]) {
         // The delta names each element, and has to fit the reserve of such short segments.
-        let mut store = with_pages(command, 80);
+        let mut store = Store::new(2000, u64::MAX);
+        [0..40, 40..80].into_iter().for_each(|part| add(&mut store, command, "k", part));
         let before = store.page_records();
+        assert!(before > 6, "{command}: {before}");
         fill_disk(&mut store);
         let names: Vec<String> = (5..80).map(member).collect();
         assert_eq!(store.number(&format!("{remove} k {}", names.join(" "))), 75);
