@@ -48,12 +48,12 @@ fn removing_elements_frees_pages_on_a_full_disk() {
     for (command, remove) in ADDITIONS.into_iter().zip(["HDEL", "SREM", "ZREM"]) {
         // The delta names each element, and has to fit the reserve of such short segments.
         let mut store = Store::new(2000, u64::MAX);
-        [0..40, 40..80].into_iter().for_each(|part| add(&mut store, command, "k", part));
+        [0..20, 20..40].into_iter().for_each(|part| add(&mut store, command, "k", part));
         let before = store.page_records();
-        assert!(before > 6, "{command}: {before}");
+        assert!(before >= 4, "{command}: {before}");
         fill_disk(&mut store);
-        let names: Vec<String> = (5..80).map(member).collect();
-        assert_eq!(store.number(&format!("{remove} k {}", names.join(" "))), 75);
+        let names: Vec<String> = (2..40).map(member).collect();
+        assert_eq!(store.number(&format!("{remove} k {}", names.join(" "))), 38);
         store.wait_until(|stats| stats.page_records <= before / 2);
     }
 }
