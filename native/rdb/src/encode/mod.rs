@@ -5,6 +5,7 @@
 //! tables are written in the order given.
 
 mod file;
+mod group;
 mod hash;
 mod list;
 mod module;
@@ -12,9 +13,10 @@ mod set;
 mod sorted_set;
 mod stream;
 
+pub use group::{GroupContents, GroupSource, GroupWriter};
 pub use list::NodeSize;
 pub use module::ModuleWriter;
-pub use stream::{GroupContents, NodeLimits, StreamWriter};
+pub use stream::{NodeLimits, StreamWriter};
 
 use crate::ValueType;
 use crate::functions::FUNCTION;

@@ -1,9 +1,8 @@
 //! Streams, in the form of Redis 7.0 or 8.8; `decode::stream` describes it.
 
-use super::Writer;
-use crate::decode::stream::PLACEHOLDER_CONSUMER;
+use super::{GroupSource, GroupWriter, Writer};
 use crate::packed::listpack::Builder;
-use crate::{Consumer, Group, Id, Idempotence, Pending, StreamState, ValueType};
+use crate::{Id, Idempotence, StreamState, ValueType};
 
 const SAME_FIELDS: i64 = 2;
 
@@ -21,19 +20,6 @@ pub struct NodeLimits {
     pub bytes: usize,
     /// Maximum number of entries.
     pub entries: usize,
-}
-
-/// A consumer group with its pending entries and consumers.
-#[derive(Debug)]
-pub struct GroupContents {
-    /// The group itself.
-    pub group: Group,
-    /// The pending entries of all consumers, sorted by ID.
-    pub pending: Vec<Pending>,
-    /// The consumers, each with the IDs of its pending entries.
-    pub consumers: Vec<(Consumer, Vec<Id>)>,
-    /// The pending entries that no consumer has, in the order of their release.
-    pub released: Vec<Id>,
 }
 
 /// Writes a stream: first its entries, then its state, then the groups.
@@ -108,9 +94,9 @@ impl StreamWriter {
         self,
         writer: &mut Writer,
         state: &StreamState,
-        groups: impl ExactSizeIterator<Item = GroupContents>,
+        groups: impl ExactSizeIterator<Item = impl GroupSource>,
     ) {
-        self.put(writer, ValueType::StreamListpacks2, state, groups.map(adopt_released));
+        self.put(writer, ValueType::StreamListpacks2, state, groups);
     }
 
     /// [`StreamWriter::finish`] in the form of Redis 7.2, which says when consumers were active.
@@ -118,9 +104,9 @@ impl StreamWriter {
         self,
         writer: &mut Writer,
         state: &StreamState,
-        groups: impl ExactSizeIterator<Item = GroupContents>,
+        groups: impl ExactSizeIterator<Item = impl GroupSource>,
     ) {
-        self.put(writer, ValueType::StreamListpacks3, state, groups.map(adopt_released));
+        self.put(writer, ValueType::StreamListpacks3, state, groups);
     }
 
     /// [`StreamWriter::finish`] in the form of Redis 8.8, which loses nothing.
@@ -128,7 +114,7 @@ impl StreamWriter {
         self,
         writer: &mut Writer,
         state: &StreamState,
-        groups: impl ExactSizeIterator<Item = GroupContents>,
+        groups: impl ExactSizeIterator<Item = impl GroupSource>,
         idempotence: &Idempotence,
     ) {
         self.put(writer, ValueType::StreamListpacks5, state, groups);
@@ -152,7 +138,7 @@ impl StreamWriter {
         writer: &mut Writer,
         value_type: ValueType,
         state: &StreamState,
-        groups: impl ExactSizeIterator<Item = GroupContents>,
+        groups: impl ExactSizeIterator<Item = impl GroupSource>,
     ) {
         self.end_node();
         if !self.has_begun {
@@ -166,63 +152,15 @@ impl StreamWriter {
         writer.put_count(state.added);
         writer.put_count(groups.len() as u64);
         for group in groups {
-            writer.put_group(&group, value_type);
+            group.write(&mut GroupWriter { writer, value_type });
         }
     }
-}
-
-fn adopt_released(mut contents: GroupContents) -> GroupContents {
-    if contents.released.is_empty() {
-        return contents;
-    }
-    let mut name = PLACEHOLDER_CONSUMER.to_vec();
-    while contents.consumers.iter().any(|(consumer, _)| consumer.name == name) {
-        name.push(b'_');
-    }
-    let mut ids = std::mem::take(&mut contents.released);
-    ids.sort_unstable();
-    contents.consumers.push((Consumer { name, seen_ms: 0, active_ms: None }, ids));
-    contents
 }
 
 impl Writer {
-    fn put_id(&mut self, id: Id) {
+    pub(super) fn put_id(&mut self, id: Id) {
         self.put_count(id.ms);
         self.put_count(id.seq);
-    }
-
-    fn put_group(&mut self, contents: &GroupContents, value_type: ValueType) {
-        let GroupContents { group, pending, consumers, released } = contents;
-        self.put_string(&group.name);
-        self.put_id(group.last);
-        // -1 stands for "not known".
-        self.put_count(group.read.unwrap_or(u64::MAX));
-        self.put_count(pending.len() as u64);
-        for entry in pending {
-            self.out.extend_from_slice(&entry.id.to_bytes());
-            self.put_u64_le(entry.delivered_ms);
-            self.put_count(entry.deliveries);
-        }
-        self.put_count(consumers.len() as u64);
-        for (consumer, ids) in consumers {
-            self.put_string(&consumer.name);
-            self.put_u64_le(consumer.seen_ms);
-            if value_type != ValueType::StreamListpacks2 {
-                // -1 stands for "never".
-                self.put_u64_le(consumer.active_ms.unwrap_or(u64::MAX));
-            }
-            self.put_raw_ids(ids);
-        }
-        if value_type == ValueType::StreamListpacks5 {
-            self.put_raw_ids(released);
-        }
-    }
-
-    fn put_raw_ids(&mut self, ids: &[Id]) {
-        self.put_count(ids.len() as u64);
-        for id in ids {
-            self.out.extend_from_slice(&id.to_bytes());
-        }
     }
 }
 

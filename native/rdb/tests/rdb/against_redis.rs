@@ -207,7 +207,7 @@ fn streams_under_other_limits() {
                 fields.iter().map(|(name, value)| (&name[..], &value[..])).collect();
             nodes.entry(*id, &pairs);
         }
-        nodes.finish(&mut writer, &stream.state, [].into_iter());
+        nodes.finish(&mut writer, &stream.state, std::iter::empty::<GroupContents>());
         assert!(payload::seal(writer) == redis.dump("key"), "{bytes} {entries}");
     }
 }
