@@ -19,6 +19,7 @@
 //!        | RECORD text text id              a producer's name for an entry
 //!        | COUNT added duplicates
 //!        | FORGET time                      the oldest records up to this time
+//!        | UNPAGE .. | PAGE_OUT ..           pending entries in pages: see `group/paged.rs`
 //! ids   = count id*                         each as the difference to the one before
 //! ```
 
@@ -27,7 +28,8 @@ use std::sync::Arc;
 use ferric_engine::Malformed;
 
 use super::chunk::{Chunk, Item};
-use super::{Collection, Group, Id, Idempotence, Pending, Retention, Stream, Word, image};
+use super::{Collection, Group, Id, Idempotence, Located, Pending, Retention, Stream, Word};
+use super::{image, is_same_family};
 use crate::wire::{Reader, put_bytes, put_number, put_signed};
 
 const APPEND: u8 = 1;
@@ -47,6 +49,8 @@ const RETAIN: u8 = 14;
 const RECORD: u8 = 15;
 const COUNT: u8 = 16;
 const FORGET: u8 = 17;
+const UNPAGE: u8 = 18;
+const PAGE_OUT: u8 = 19;
 
 /// Changes that are made together.
 #[derive(Clone, Debug, Default)]
@@ -169,6 +173,33 @@ impl Delta {
         self.put_ids(ids);
     }
 
+    /// Removes a pending entry from its page, if it is in one. A delta that delivers, releases or
+    /// acknowledges an entry must also have this change for it, before or after.
+    #[inline]
+    pub fn unpage(&mut self, entry: &Located) {
+        if let Some(place) = entry.place {
+            self.bytes.push(UNPAGE);
+            self.put_id(Id::MIN, entry.pending.id);
+            place.put(&mut self.bytes);
+        }
+    }
+
+    /// Replaces the spans that begin at `old`, and some resident pending entries, with encoded
+    /// spans.
+    pub(super) fn page_out(
+        &mut self,
+        old: &[Id],
+        (from, resident): (Id, usize),
+        (count, spans): (usize, &[u8]),
+    ) {
+        self.bytes.push(PAGE_OUT);
+        self.put_ids(old);
+        self.put_id(Id::MIN, from);
+        put_number(&mut self.bytes, resident as u64);
+        put_number(&mut self.bytes, count as u64);
+        self.bytes.extend_from_slice(spans);
+    }
+
     /// Sets the idempotence settings and removes all records. The other idempotence changes require
     /// an earlier one of these.
     pub fn retain(&mut self, Retention { duration_s, max_size }: Retention) {
@@ -229,7 +260,7 @@ pub(super) fn read_id(reader: &mut Reader<'_>, previous: Id) -> Result<Id, Malfo
 }
 
 /// Reads a list of IDs and passes each to `each`.
-fn read_ids(
+pub(super) fn read_ids(
     reader: &mut Reader<'_>,
     mut each: impl FnMut(Id) -> Result<(), Malformed>,
 ) -> Result<(), Malformed> {
@@ -261,6 +292,13 @@ pub(super) fn apply(stream: &mut Stream, delta: &[u8]) -> Result<(), Malformed> 
             GROUP => scope = Scope { group: Some(reader.bytes()?), consumer: None },
             change @ (PLACE | DESTROY) => {
                 change_groups(stream, change, scope.group.ok_or(Malformed)?, &mut reader)?;
+            }
+            PAGE_OUT => {
+                let family = stream.family();
+                change_group(stream, PAGE_OUT, &mut scope, &mut reader)?;
+                if !is_same_family(family, stream.groups.family()) {
+                    return Err(Malformed);
+                }
             }
             change => change_group(stream, change, &mut scope, &mut reader)?,
         }
@@ -408,6 +446,8 @@ fn change_one(
             group.acknowledge(id);
             Ok(())
         }),
+        UNPAGE => group.apply_unpage(reader),
+        PAGE_OUT => group.apply_page_out(reader),
         _ => Err(Malformed),
     }
 }

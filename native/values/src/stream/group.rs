@@ -1,4 +1,12 @@
-//! Consumer groups.
+//! Consumer groups. The pending entries of a large one are mostly in pages ([`paged`]).
+
+mod idle;
+mod paged;
+#[cfg(test)]
+mod paged_tests;
+mod read;
+mod span;
+mod write_back;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,12 +16,16 @@ use ferric_engine::Malformed;
 
 use super::Id;
 use super::runs::{Ordered, Runs};
+pub use idle::IdleEntries;
+use paged::SpanTotals;
+pub use read::{Cursor, Fetched, Located, PendingRange};
+use span::Span;
 
 /// A name, shared between a structure and its index.
 pub type Name = Arc<[u8]>;
 
 /// An entry that was delivered and not acknowledged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pending {
     /// The entry, which may have been deleted since.
     pub id: Id,
@@ -55,25 +67,38 @@ pub struct Consumer {
     pub seen_ms: u64,
     /// When it was given an entry last, Unix milliseconds; 0 = never.
     pub active_ms: u64,
-    /// Its pending entries.
-    pub pending: Runs<Id>,
+    /// Its resident pending entries, and the number of those in pages.
+    pub(super) pending: Runs<Id>,
+    paged: usize,
+}
+
+impl Consumer {
+    /// Number of its pending entries.
+    pub fn pending_count(&self) -> usize {
+        self.pending.len() + self.paged
+    }
 }
 
 /// A consumer group.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Group {
     /// The last entry that was delivered.
     pub last: Id,
     /// How many entries the stream had up to `last`, those deleted since included; -1 when that is
     /// not known.
     pub read: i64,
+    /// The resident pending entries.
     pending: Runs<Pending>,
+    /// The pages of the others, and how many of those are released.
+    spans: Runs<Arc<Span>>,
+    totals: SpanTotals,
+    paged_released: usize,
     names: BTreeMap<Name, u32>,
     /// The consumers by number. A vacated slot stays until another consumer takes it.
     consumers: Vec<Option<Arc<Consumer>>>,
     /// Vacated slots. Some may since have been reused or truncated.
     free: Vec<u32>,
-    /// The number of released entries, and the next position in release order.
+    /// The number of resident released entries, and the next position in release order.
     released: usize,
     next_release: u64,
     /// See [`Group::earliest_delivery_ms`].
@@ -81,6 +106,7 @@ pub struct Group {
 }
 
 /// A time that readers may update.
+#[derive(Default)]
 struct CachedTime(AtomicU64);
 
 impl Clone for CachedTime {
@@ -98,42 +124,33 @@ const LOOKUP_COST: usize = 8;
 impl Group {
     /// A group without consumers.
     pub fn new(last: Id, read: i64) -> Group {
-        let (pending, names) = (Runs::default(), BTreeMap::new());
-        let (consumers, free, earliest_ms) = (Vec::new(), Vec::new(), CachedTime(u64::MAX.into()));
-        let (released, next_release) = (0, 0);
-        Group { last, read, pending, names, consumers, free, released, next_release, earliest_ms }
+        Group { last, read, earliest_ms: CachedTime(u64::MAX.into()), ..Group::default() }
     }
 
-    /// All pending entries.
-    pub fn pending(&self) -> &Runs<Pending> {
+    /// Number of pending entries.
+    pub fn pending_count(&self) -> usize {
+        self.pending.len() + self.totals.entries
+    }
+
+    /// Number of pending entries that are in pages.
+    pub fn paged_count(&self) -> usize {
+        self.totals.entries
+    }
+
+    /// The pending entries that are not in pages.
+    pub(super) fn resident(&self) -> &Runs<Pending> {
         &self.pending
     }
 
     /// No consumer has a pending entry that was delivered before this time. Acknowledgements leave
-    /// it too low until the next [`Group::scan_pending`], and so need no index by time.
-    pub fn earliest_delivery_ms(&self) -> u64 {
+    /// it too low until the next [`Group::idle_entries`], and so need no index by time.
+    fn earliest_delivery_ms(&self) -> u64 {
         self.earliest_ms.0.load(Relaxed)
-    }
-
-    /// Visits all pending entries, and makes [`Group::earliest_delivery_ms`] exact.
-    pub fn scan_pending(&self, visit: impl FnMut(&&Pending)) {
-        let owned = self.pending.iter().inspect(visit).filter(|it| !it.is_released());
-        self.earliest_ms
-            .0
-            .store(owned.map(|it| it.delivered_ms).min().unwrap_or(u64::MAX), Relaxed);
     }
 
     /// Number of pending entries that are released.
     pub fn released_count(&self) -> usize {
-        self.released
-    }
-
-    /// The released entries, in the order in which they were released.
-    pub fn released(&self) -> Vec<Pending> {
-        let released = self.pending.iter().filter(|it| it.is_released()).take(self.released);
-        let mut released: Vec<Pending> = released.copied().collect();
-        released.sort_unstable_by_key(|it| it.delivered_ms);
-        released
+        self.released + self.paged_released
     }
 
     /// The consumers in the order of their names.
@@ -184,7 +201,7 @@ impl Group {
         }
         let name: Name = name.into();
         let pending = Runs::default();
-        let consumer = Consumer { name: name.clone(), seen_ms, active_ms, pending };
+        let consumer = Consumer { name: name.clone(), seen_ms, active_ms, pending, paged: 0 };
         let number = self.free_slot();
         let number32 = u32::try_from(number).map_err(|_| Malformed)?;
         match self.consumers.get_mut(number) {
@@ -218,6 +235,9 @@ impl Group {
         } else {
             self.pending.retain(|pending| pending.owner != number);
         }
+        if consumer.paged > 0 {
+            self.drop_paged_of(number);
+        }
         self.free.push(number);
         while self.consumers.pop_if(|place| place.is_none()).is_some() {}
     }
@@ -249,7 +269,7 @@ impl Group {
         self.deliver(Pending { id, delivered_ms, deliveries, owner })
     }
 
-    /// Removes a pending entry.
+    /// Removes a resident pending entry.
     pub fn acknowledge(&mut self, id: Id) {
         if let Some(pending) = self.pending.remove(id) {
             self.disown(pending);
@@ -269,12 +289,16 @@ impl Group {
         /// A consumer with a short name, its slot and its entry in the index.
         const CONSUMER: usize = size_of::<Consumer>() + 80;
         let pending = size_of::<Pending>() + size_of::<Id>();
-        size_of::<Group>() + self.names.len() * CONSUMER + self.pending.len() * (pending + 4)
+        let entries = self.pending.len() * (pending + 4) + self.totals.heap_bytes;
+        size_of::<Group>() + self.names.len() * CONSUMER + entries
     }
 
     /// Approximate length in an image, in bytes.
     pub fn image_len(&self) -> usize {
-        32 + self.names.len() * 32 + self.pending.len() * 14
+        /// The memory of a span that its image does not take.
+        const SPAN_OVERHEAD: usize = 112;
+        let spans = self.totals.heap_bytes - self.spans.len() * SPAN_OVERHEAD;
+        32 + self.names.len() * 32 + self.pending.len() * 14 + spans
     }
 
     fn consumer_mut(&mut self, number: u32) -> Option<&mut Consumer> {
@@ -298,7 +322,7 @@ mod tests {
         group.acknowledge(Id::new(1, 0));
         group.release(Id::new(2, 0), 1).expect("no consumer");
         assert_eq!(group.earliest_delivery_ms(), 500);
-        group.scan_pending(|_| ());
+        assert!(group.idle_entries(0, 0, |_| Ok::<_, ()>(())).is_ok());
         assert_eq!(group.clone().earliest_delivery_ms(), 900);
         group.deliver(pending(4, 100)).expect("its consumer");
         assert_eq!(group.earliest_delivery_ms(), 100);

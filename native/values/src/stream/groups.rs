@@ -10,8 +10,32 @@ use super::{Group, Name};
 #[derive(Clone, Default)]
 pub(super) struct Groups {
     by_name: BTreeMap<Name, Arc<Group>>,
-    heap_bytes: usize,
-    image_len: usize,
+    sizes: Sizes,
+    /// The family of the groups' pages, while they have any.
+    family: u64,
+}
+
+/// The sizes of one group or of several, in bytes.
+#[derive(Clone, Copy, Default)]
+struct Sizes {
+    heap: usize,
+    image: usize,
+    paged: usize,
+    dirty: usize,
+}
+
+impl Sizes {
+    fn of(group: &Group) -> Sizes {
+        let (heap, image) = (group.heap_bytes(), group.image_len());
+        Sizes { heap, image, paged: group.paged_bytes(), dirty: group.dirty_bytes() }
+    }
+
+    fn replace(&mut self, old: Sizes, new: Sizes) {
+        self.heap = self.heap + new.heap - old.heap;
+        self.image = self.image + new.image - old.image;
+        self.paged = self.paged + new.paged - old.paged;
+        self.dirty = self.dirty + new.dirty - old.dirty;
+    }
 }
 
 impl Groups {
@@ -27,26 +51,44 @@ impl Groups {
 
     /// Approximate memory use, in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
-        self.heap_bytes
+        self.sizes.heap
     }
 
     /// Approximate length in an image, in bytes.
     pub(super) fn image_len(&self) -> usize {
-        self.image_len
+        self.sizes.image
+    }
+
+    /// The length of the pages of pending entries.
+    pub(super) fn paged_bytes(&self) -> usize {
+        self.sizes.paged
+    }
+
+    /// The bytes that are waiting to be written to pages.
+    pub(super) fn dirty_bytes(&self) -> usize {
+        self.sizes.dirty
+    }
+
+    /// The family of the pages of pending entries; 0 if there are none.
+    pub(super) fn family(&self) -> u64 {
+        if self.sizes.paged > 0 { self.family } else { 0 }
     }
 
     /// Adds a group, or replaces the one that has the name.
     pub(super) fn insert(&mut self, name: Name, group: Group) {
-        self.heap_bytes += group.heap_bytes();
-        self.image_len += group.image_len();
+        let new = Sizes::of(&group);
+        if new.paged > 0 {
+            self.family = group.family();
+        }
         let old = self.by_name.insert(name, Arc::new(group));
-        self.subtract_sizes(old.as_deref());
+        self.sizes.replace(old.as_deref().map(Sizes::of).unwrap_or_default(), new);
     }
 
     /// Removes a group.
     pub(super) fn remove(&mut self, name: &[u8]) {
-        let old = self.by_name.remove(name);
-        self.subtract_sizes(old.as_deref());
+        if let Some(old) = self.by_name.remove(name) {
+            self.sizes.replace(Sizes::of(&old), Sizes::default());
+        }
     }
 
     /// Runs `change` on a group and returns its result; `None` if there is no such group.
@@ -56,16 +98,14 @@ impl Groups {
         change: impl FnOnce(&mut Group) -> R,
     ) -> Option<R> {
         let group = Arc::make_mut(self.by_name.get_mut(name)?);
-        let before = (group.heap_bytes(), group.image_len());
+        let old = Sizes::of(group);
         let result = change(group);
-        self.heap_bytes = self.heap_bytes + group.heap_bytes() - before.0;
-        self.image_len = self.image_len + group.image_len() - before.1;
+        let new = Sizes::of(group);
+        if new.paged > 0 {
+            self.family = group.family();
+        }
+        self.sizes.replace(old, new);
         Some(result)
-    }
-
-    fn subtract_sizes(&mut self, old: Option<&Group>) {
-        self.heap_bytes -= old.map_or(0, Group::heap_bytes);
-        self.image_len -= old.map_or(0, Group::image_len);
     }
 }
 

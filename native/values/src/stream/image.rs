@@ -4,13 +4,15 @@
 //! image    = length id added id count chunk{count} count group{count} [idempotence]
 //!                                            the identifiers are the last and the greatest deleted
 //! chunk    = id id id live dead node names bytes         first, last and tail; see `chunk`
-//! group    = name id read count consumer{count} count pending{count}
+//! group    = name id read count consumer{count} [2^64-1 spans] count pending{count}
 //! consumer = name seen active
 //! pending  = id time count consumer          the consumer by its number in the list
 //! ```
 //!
 //! Since format 5, a released entry has 2^32 - 1 for its consumer and its place among such entries
 //! for its time, and there may be an [`Idempotence`].
+//!
+//! Since format 6, a group may have `spans`: its pending entries in pages. See `group/paged.rs`.
 //!
 //! A slice of a page is written as a chunk with 0 for `names`, whose bytes are the `slice`.
 
@@ -20,8 +22,11 @@ use ferric_engine::{Image, Malformed};
 
 use super::chunk::{self, Chunk, Head};
 use super::delta::{put_id, read_id};
-use super::{Group, Id, Idempotence, Name, Pending, Runs, State, Stream};
+use super::{Group, Id, Idempotence, Name, Pending, Runs, State, Stream, is_same_family};
 use crate::wire::{Reader, put_bytes, put_number, put_signed};
+
+/// Stands in place of a group's number of pending entries if its spans come first.
+const HAS_SPANS: u64 = u64::MAX;
 
 /// Reads the state and the number of chunks.
 pub(super) fn read_header(reader: &mut Reader<'_>) -> Result<(State, usize), Malformed> {
@@ -91,6 +96,9 @@ pub(super) fn decode(image: &[u8]) -> Result<Stream, Malformed> {
     }
     for _ in 0..reader.number()? {
         let (name, group) = read_group(&mut reader)?;
+        if !is_same_family(stream.family(), group.family()) {
+            return Err(Malformed);
+        }
         stream.groups.insert(name, group);
     }
     if !reader.is_empty() {
@@ -109,8 +117,12 @@ fn read_group(reader: &mut Reader<'_>) -> Result<(Name, Group), Malformed> {
         let (seen_ms, active_ms) = (reader.number()?, reader.number()?);
         group.set_consumer(name, seen_ms, active_ms)?;
     }
-    let mut id = Id::MIN;
-    for _ in 0..reader.number()? {
+    let (mut id, mut count) = (Id::MIN, reader.number()?);
+    if count == HAS_SPANS {
+        group.read_spans(reader)?;
+        count = reader.number()?;
+    }
+    for _ in 0..count {
         id = read_id(reader, id)?;
         let (delivered_ms, deliveries) = (reader.number()?, reader.number()?);
         let owner = u32::try_from(reader.number()?).map_err(|_| Malformed)?;
@@ -119,7 +131,7 @@ fn read_group(reader: &mut Reader<'_>) -> Result<(Name, Group), Malformed> {
     Ok((name, group))
 }
 
-/// A group's part up to the number of pending entries.
+/// A group's part up to its first span.
 fn put_group(out: &mut Vec<u8>, name: &[u8], group: &Group) {
     put_bytes(out, name);
     put_id(out, Id::MIN, group.last);
@@ -130,7 +142,10 @@ fn put_group(out: &mut Vec<u8>, name: &[u8], group: &Group) {
         put_number(out, consumer.seen_ms);
         put_number(out, consumer.active_ms);
     }
-    put_number(out, group.pending().len() as u64);
+    if !group.spans().is_empty() {
+        put_number(out, HAS_SPANS);
+        group.put_spans_head(out);
+    }
 }
 
 /// The consumers' numbers in an image, which has no gaps for vacant slots.
@@ -151,6 +166,8 @@ enum Stage {
     Chunks(usize, usize),
     /// The next group.
     Group(usize),
+    /// The group, its next run of spans and the consumers' numbers.
+    Spans(usize, usize, Vec<u64>),
     /// The group, its next run of pending entries, the last ID written and the consumers' numbers.
     Pending(usize, usize, Id, Vec<u64>),
     /// The last producer written.
@@ -206,7 +223,18 @@ impl Frozen {
                     return Some(Stage::Producers(None));
                 };
                 put_group(out, name, group);
-                Some(Stage::Pending(at, 0, Id::MIN, numbers(group)))
+                Some(Stage::Spans(at, 0, numbers(group)))
+            }
+            Stage::Spans(at, run, numbers) => {
+                let (_, group) = self.groups.get(at)?;
+                let Some(spans) = group.spans().run(run) else {
+                    put_number(out, group.resident().len() as u64);
+                    return Some(Stage::Pending(at, 0, Id::MIN, numbers));
+                };
+                for span in spans {
+                    span.put(out, |out, owner| put_owner(out, owner, &numbers));
+                }
+                Some(Stage::Spans(at, run + 1, numbers))
             }
             Stage::Producers(previous) => {
                 Some(Stage::Producers(Some(self.idempotence.as_ref()?.put_next(out, previous)?)))
@@ -214,7 +242,7 @@ impl Frozen {
             Stage::Done => None,
             Stage::Pending(at, run, previous, numbers) => {
                 let (_, group) = self.groups.get(at)?;
-                match group.pending().run(run) {
+                match group.resident().run(run) {
                     Some(pending) => {
                         let last = put_pending(out, pending, previous, &numbers);
                         Some(Stage::Pending(at, run + 1, last, numbers))
@@ -226,13 +254,16 @@ impl Frozen {
     }
 }
 
+fn put_owner(out: &mut Vec<u8>, owner: u32, numbers: &[u64]) {
+    put_number(out, numbers.get(owner as usize).copied().unwrap_or(Pending::NO_OWNER.into()));
+}
+
 fn put_pending(out: &mut Vec<u8>, pending: &[Pending], mut previous: Id, numbers: &[u64]) -> Id {
     for entry in pending {
         put_id(out, previous, entry.id);
         put_number(out, entry.delivered_ms);
         put_number(out, entry.deliveries);
-        let owner = numbers.get(entry.owner as usize).copied();
-        put_number(out, owner.unwrap_or(Pending::NO_OWNER.into()));
+        put_owner(out, entry.owner, numbers);
         previous = entry.id;
     }
     previous

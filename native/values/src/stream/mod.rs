@@ -4,6 +4,7 @@
 //! shared runs ([`runs`]); so are the pending entries of a group and of each consumer ([`group`]).
 //! Changes are deltas ([`delta`]), the whole is written as an image ([`image`]) which is also read
 //! in place ([`view`]). In a long stream, most chunks are in pages ([`paged`], [`mod@slice`]).
+//! So are most pending entries of a large group.
 
 pub mod chunk;
 mod delta;
@@ -32,7 +33,10 @@ use super::{Collection, Kind};
 use chunk::Chunk;
 pub use chunk::Entry;
 pub use delta::Delta;
-pub use group::{Consumer, Group, Name, Pending, UNKNOWN_READ};
+pub use group::{
+    Consumer, Cursor, Fetched, Group, IdleEntries, Located, Name, Pending, PendingRange,
+    UNKNOWN_READ,
+};
 use groups::Groups;
 pub use id::{Id, Text};
 pub use idempotence::{Idempotence, Producer, Retention};
@@ -81,6 +85,11 @@ struct InPages {
     bytes: u64,
 }
 
+/// Whether two families are equal, or one of them is 0.
+fn is_same_family(one: u64, other: u64) -> bool {
+    one == other || one == 0 || other == 0
+}
+
 impl Stream {
     /// The groups in the order of their names.
     pub fn groups(&self) -> impl ExactSizeIterator<Item = (&Name, &Group)> {
@@ -120,9 +129,14 @@ impl Stream {
         }))
     }
 
+    /// The family of its pages; 0 if it has none.
+    fn family(&self) -> u64 {
+        if self.paged.slices > 0 { self.paged.family } else { self.groups.family() }
+    }
+
     /// Whether a chunk or slice can be added: all pages of a stream must be of one family.
     fn accepts(&self, span: &Chunk) -> bool {
-        self.paged.slices == 0 || span.slice().is_none_or(|it| it.page.family == self.paged.family)
+        span.slice().is_none_or(|it| is_same_family(self.family(), it.page.family))
     }
 
     /// The number of nodes that a chunk starting at `first` adds to the radix tree of the others.

@@ -6,7 +6,10 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use ferric_engine::{Footprint, NewPage, PageError, PageId, PageRequest, PageSource, Paged};
+use ferric_engine::{
+    Dirty, Footprint, NewPage, PageError, PageId, PageRequest, PageSource, Paged, WriteBack,
+    WriteBackRequest,
+};
 
 use super::chunk::{self, Chunk, Entry};
 use super::slice::{Slice, paged_len};
@@ -260,19 +263,38 @@ impl Stream {
 impl Paged for Stream {
     #[inline]
     fn footprint(&self) -> Footprint {
-        let family = if self.paged.slices > 0 { self.paged.family } else { 0 };
         let growing = self.chunks.last().map_or(0, |last| last.packed_len());
         Footprint {
-            family,
+            family: self.family(),
             resident: self.packed,
             growing,
-            paged: self.paged.bytes,
+            paged: self.paged.bytes + self.groups.paged_bytes() as u64,
             slices: self.paged.slices,
         }
     }
 
     fn page_numbers(&self, out: &mut Vec<u64>) {
         out.extend(self.chunks.iter().filter_map(|span| Some(span.slice()?.page.number)));
+        out.extend(self.groups().flat_map(|(_, group)| group.pages()).map(|(number, _)| number));
+    }
+
+    fn dirty(&self) -> Dirty {
+        // No part is dense: resident entries cost a reader nothing, wherever they are.
+        Dirty { total: self.groups.dirty_bytes(), densest: 0 }
+    }
+
+    fn write_back(
+        &self,
+        request: WriteBackRequest<'_>,
+        pages: &mut dyn PageSource,
+    ) -> Result<Option<WriteBack>, PageError> {
+        let dirty = || self.groups().filter(|(_, group)| group.dirty_bytes() > 0);
+        let chosen = match request.choice {
+            None => dirty().max_by_key(|(_, group)| group.dirty_bytes()),
+            // The group uses the low bits.
+            Some(choice) => dirty().nth((choice >> 32) as usize % dirty().count().max(1)),
+        };
+        chosen.map_or(Ok(None), |(name, group)| group.write_back(name, request, pages))
     }
 
     fn without_pages(&self, is_lost: &dyn Fn(u64) -> bool) -> Option<Vec<u8>> {
@@ -285,6 +307,14 @@ impl Paged for Stream {
             }
         }
         delta.set_state(state.last, state.added, max_deleted);
+        for (name, group) in self.groups() {
+            let lost = group.pages().filter(|(number, _)| is_lost(*number));
+            let lost: Vec<Id> = lost.map(|(_, first)| first).collect();
+            if !lost.is_empty() {
+                delta.group(name);
+                delta.page_out(&lost, (Id::MIN, 0), (0, &[]));
+            }
+        }
         Some(delta.as_bytes().to_vec())
     }
 

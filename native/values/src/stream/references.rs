@@ -2,26 +2,32 @@
 
 use ferric_engine::{Malformed, PageSource};
 
-use super::{Bound, Delta, Id, Order, Plan, Stream, Trim};
+use super::{Bound, Delta, Id, Order, PendingRange, Plan, Stream, Trim};
 use crate::Collection;
 use crate::page::PageFault;
 
 impl Stream {
-    /// Whether a group has not been delivered this entry yet, or has not acknowledged it.
-    pub fn is_referenced(&self, id: Id) -> bool {
-        self.groups().any(|(_, group)| group.last < id || group.pending().get(id).is_some())
-    }
-
     /// Removes these entries from the pending ones of every group.
-    pub fn dereference(&self, ids: &[Id], delta: &mut Delta) {
+    ///
+    /// # Errors
+    /// A page cannot be read.
+    pub fn dereference(
+        &self,
+        ids: &[Id],
+        pages: &mut dyn PageSource,
+        delta: &mut Delta,
+    ) -> Result<(), PageFault> {
         for (name, group) in self.groups() {
-            let pending = ids.iter().filter(|id| group.pending().get(**id).is_some());
+            let fetched = group.fetch(ids, pages)?;
+            let pending = ids.iter().filter(|id| fetched.get(**id).is_some());
             let pending: Vec<Id> = pending.copied().collect();
             if !pending.is_empty() {
                 delta.group(name);
+                fetched.unpage_all(delta);
                 delta.acknowledge(&pending);
             }
         }
+        Ok(())
     }
 }
 
@@ -45,15 +51,20 @@ impl Trim {
         }
         plan.add_to(delta);
         for (name, group) in stream.groups() {
-            let mut trimmed = Vec::new();
-            for pending in group.pending().iter().take_while(|it| it.id <= plan.last) {
+            let (mut trimmed, mut unpaged) = (Vec::new(), Delta::default());
+            let mut cursor = group.cursor(PendingRange { to: plan.last, ..PendingRange::ALL });
+            while let Some(entry) = cursor.next(pages)? {
                 work += 1;
                 check(work)?;
                 // Entries that were deleted earlier stay pending, as in Redis.
-                trimmed.extend(stream.view().with_entry(pending.id, pages, |entry| entry.id)?);
+                if stream.view().with_entry(entry.pending.id, pages, |_| ())?.is_some() {
+                    trimmed.push(entry.pending.id);
+                    unpaged.unpage(&entry);
+                }
             }
             if !trimmed.is_empty() {
                 delta.group(name);
+                delta.extend(&unpaged);
                 delta.acknowledge(&trimmed);
             }
         }
@@ -72,10 +83,11 @@ impl Trim {
         max_scattered: usize,
         check: impl Fn(usize) -> Result<(), E>,
     ) -> Result<u64, E> {
-        let first_referenced = stream.groups().flat_map(|(_, group)| {
-            group.pending().first().map(|it| it.id).into_iter().chain(group.last.next())
-        });
-        let first_referenced = first_referenced.min();
+        let mut first_referenced = None;
+        for (_, group) in stream.groups() {
+            let ids = [first_referenced, group.first_pending(pages)?, group.last.next()];
+            first_referenced = ids.into_iter().flatten().min();
+        }
         // Before the first referenced entry, whole chunks and pages are removed without being read.
         let mut plan = self.exact_plan(stream, pages)?;
         let blocked = first_referenced.filter(|id| *id <= plan.last);
@@ -117,33 +129,48 @@ impl Trim {
         check: impl Fn(usize) -> Result<(), E>,
     ) -> Result<Vec<Id>, E> {
         let delivered = stream.groups().map(|(_, group)| group.last).min().unwrap_or(Id::MAX);
-        let (mut ids, mut visited, mut outcome) = (Vec::new(), 0, Ok(()));
+        let mut cursors: Vec<_> =
+            stream.groups().map(|(_, group)| group.cursor(PendingRange::ALL)).collect();
+        let (mut ids, mut entries, mut visited) = (Vec::new(), Vec::new(), 0);
         let left = |ids: &[Id]| stream.state.length - ids.len() as u64;
-        stream.view().visit_chunks(
-            (Id::MIN, delivered),
-            Order::Ascending,
-            pages,
-            &mut |chunk| {
-                let live = u64::from(chunk.head.live);
-                visited += live as usize * stream.groups().len();
-                outcome = check(visited);
-                if outcome.is_err() || self.exceeds_limit(removed + ids.len() as u64 + live) {
-                    return false;
-                }
-                let is_within = self.takes_all(live, chunk.head.last, left(&ids));
-                for entry in chunk.entries() {
-                    if self.is_done(left(&ids))
-                        || matches!(self.bound, Bound::From(id) if entry.id >= id)
-                    {
-                        return false;
+        let mut next = Some(Id::MIN);
+        while let Some(from) = next.filter(|from| *from <= delivered) {
+            // The chunk's IDs are copied, because reading pending entries replaces its page.
+            let mut found = None;
+            stream.view().visit_chunks(
+                (from, delivered),
+                Order::Ascending,
+                pages,
+                &mut |chunk| {
+                    if chunk.head.tail >= from {
+                        entries.extend(chunk.entries().map(|entry| entry.id));
+                        found = Some(chunk.head);
                     }
-                    if !stream.is_referenced(entry.id) {
-                        ids.push(entry.id);
-                    }
+                    found.is_none()
+                },
+            )?;
+            let Some(head) = found else { break };
+            let live = u64::from(head.live);
+            visited += live as usize * cursors.len();
+            check(visited)?;
+            if self.exceeds_limit(removed + ids.len() as u64 + live) {
+                break;
+            }
+            let is_within = self.takes_all(live, head.last, left(&ids));
+            for id in entries.drain(..) {
+                if self.is_done(left(&ids)) || matches!(self.bound, Bound::From(end) if id >= end) {
+                    return Ok(ids);
                 }
-                is_within && ids.len() < max
-            },
-        )?;
-        outcome.map(|()| ids)
+                let mut is_referenced = id > delivered;
+                for cursor in &mut cursors {
+                    is_referenced = is_referenced || cursor.contains(id, pages)?;
+                }
+                if !is_referenced {
+                    ids.push(id);
+                }
+            }
+            next = head.tail.next().filter(|_| is_within && ids.len() < max);
+        }
+        Ok(ids)
     }
 }

@@ -349,7 +349,7 @@ fn check_groups(stream: &Stream, model: &Model) {
         assert!(consumers.eq(expected.consumers.iter().map(|(n, t)| (n.clone(), *t))));
         let owner = |p: &Pending| group.consumer(p.owner).expect("there").name.to_vec();
         let pending =
-            group.pending().iter().map(|p| (p.id, (owner(p), p.delivered_ms, p.deliveries)));
+            group.resident().iter().map(|p| (p.id, (owner(p), p.delivered_ms, p.deliveries)));
         assert!(pending.eq(expected.pending.iter().map(|(id, p)| (*id, p.clone()))));
         for consumer in group.consumers() {
             let own = expected.pending.iter().filter(|(_, p)| *p.0 == *consumer.name);

@@ -1,6 +1,7 @@
 //! DUMP and RESTORE: values in Redis's serialization format.
 
 mod build;
+mod group;
 mod modules;
 mod restore;
 mod roots;

@@ -1,16 +1,17 @@
 //! DUMP and RESTORE of streams.
 
+use std::cell::RefCell;
+
 use ferric_engine::{Object, PageSource};
-use ferric_rdb::encode::{GroupContents, NodeLimits, StreamWriter, Writer};
+use ferric_rdb::encode::{NodeLimits, StreamWriter, Writer};
 use ferric_rdb::packed::Element;
 use ferric_rdb::{self as rdb, Error, StreamState, ValueType};
 use ferric_values::Collection;
 use ferric_values::page::PageFault;
-use ferric_values::stream::{
-    Consumer, Delta, Group, Id, Idempotence, Order, Retention, Stream, UNKNOWN_READ,
-};
+use ferric_values::stream::{Delta, Id, Idempotence, Order, Retention, Stream, UNKNOWN_READ};
 use smallvec::SmallVec;
 
+use super::group::{Reading, Source};
 use super::target::{Flavor, Loss, Target};
 
 /// A delta cannot be applied because it has a duplicate or is out of order.
@@ -21,7 +22,7 @@ const TOO_LARGE: Error = Error::Malformed("the stream is too large");
 /// Nodes end where the stream's chunks do.
 const NO_LIMITS: NodeLimits = NodeLimits { bytes: 0, entries: 0 };
 
-fn to_rdb_id(id: Id) -> rdb::Id {
+pub(super) fn to_rdb_id(id: Id) -> rdb::Id {
     rdb::Id { ms: id.ms, seq: id.seq }
 }
 
@@ -86,7 +87,8 @@ pub(super) fn write(
         max_deleted: to_rdb_id(state.max_deleted),
         added: state.added,
     };
-    let groups = stream.groups().map(|(name, group)| contents(name, group));
+    let reading = RefCell::new(Reading { pages, outcome: Ok(()) });
+    let groups = stream.groups().map(|(name, group)| Source { name, group, reading: &reading });
     match form {
         ValueType::StreamListpacks5 => {
             let idempotence = stream.idempotence().map(records).unwrap_or_default();
@@ -95,7 +97,7 @@ pub(super) fn write(
         ValueType::StreamListpacks3 => nodes.finish_with_activity(writer, &state, groups),
         _ => nodes.finish(writer, &state, groups),
     }
-    Ok(())
+    reading.into_inner().outcome
 }
 
 /// Converts a stream's idempotence state to its RDB form.
@@ -107,25 +109,6 @@ fn records(known: &Idempotence) -> rdb::Idempotence {
     let Idempotence { retention: Retention { duration_s, max_size }, added, duplicates, .. } =
         *known;
     rdb::Idempotence { duration_s, max_size, producers: producers.collect(), added, duplicates }
-}
-
-/// Converts a consumer group to its RDB form.
-fn contents(name: &[u8], group: &Group) -> GroupContents {
-    let read = (group.read != UNKNOWN_READ).then_some(group.read as u64);
-    let pending = group.pending().iter().map(|pending| rdb::Pending {
-        id: to_rdb_id(pending.id),
-        delivered_ms: pending.time_ms(),
-        deliveries: pending.deliveries,
-    });
-    let consumers = group.consumers().map(|consumer| {
-        let Consumer { name, seen_ms, active_ms, pending } = consumer;
-        let active_ms = (*active_ms != 0).then_some(*active_ms);
-        let consumer = rdb::Consumer { name: name.to_vec(), seen_ms: *seen_ms, active_ms };
-        (consumer, pending.iter().copied().map(to_rdb_id).collect())
-    });
-    let released = group.released().iter().map(|pending| to_rdb_id(pending.id)).collect();
-    let group = rdb::Group { name: name.to_vec(), last: to_rdb_id(group.last), read };
-    GroupContents { group, pending: pending.collect(), consumers: consumers.collect(), released }
 }
 
 /// Entries are batched into deltas of about this many bytes. A delta repeats the field names for

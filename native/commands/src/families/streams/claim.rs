@@ -7,7 +7,7 @@ use ferric_resp::Encoder;
 use ferric_values::Collection;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
-use ferric_values::stream::{Delta, Group, Id, Pending, Stream};
+use ferric_values::stream::{Delta, Fetched, Group, Id, Pending, PendingRange, Stream};
 
 use super::ids::{parse, parse_from};
 use super::pending::{next_delivery_count, since};
@@ -86,6 +86,7 @@ pub fn xclaim(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let ids: Vec<Id> = args[5..].iter().map_while(|arg| parse(arg).ok()).collect();
         claim.options =
             Options { is_replaying, ..Options::parse(&args[5 + ids.len()..], claim.now_ms)? };
+        claim.fetched = claim.group.fetch(&ids, claim.pages)?;
         let mark = reply.begin_deferred();
         let mut count = 0;
         for id in ids {
@@ -140,6 +141,8 @@ struct Claim<'a> {
     stream: &'a Stream,
     pages: &'a mut dyn PageSource,
     group: &'a Group,
+    /// Includes every pending entry that the claim examines.
+    fetched: Fetched<'a>,
     name: &'a [u8],
     now_ms: u64,
     /// Entries delivered more recently than this are not claimed.
@@ -157,14 +160,14 @@ impl<'a> Claim<'a> {
         name: &'a [u8],
         now_ms: u64,
     ) -> Claim<'a> {
-        let (options, changed) = (Options::default(), BTreeMap::new());
-        Claim { stream, pages, group, name, now_ms, min_idle_ms: 0, options, changed }
+        let (fetched, options, changed) =
+            (Fetched::new(group), Options::default(), BTreeMap::new());
+        Claim { stream, pages, group, fetched, name, now_ms, min_idle_ms: 0, options, changed }
     }
 
     /// When a pending entry was delivered, and how often.
     fn pending(&self, id: Id) -> Option<(u64, u64)> {
-        let before =
-            || self.group.pending().get(id).map(|entry| (entry.time_ms(), entry.deliveries));
+        let before = || self.fetched.get(id).map(|entry| (entry.time_ms(), entry.deliveries));
         self.changed.get(&id).copied().unwrap_or_else(before)
     }
 
@@ -179,7 +182,7 @@ impl<'a> Claim<'a> {
         }
         let is_released = || {
             !self.changed.contains_key(&id)
-                && self.group.pending().get(id).is_some_and(Pending::is_released)
+                && self.fetched.get(id).is_some_and(Pending::is_released)
         };
         let deliveries = match pending {
             Some((time_ms, deliveries)) if self.is_idle(time_ms) || is_released() => deliveries,
@@ -225,6 +228,7 @@ impl<'a> Claim<'a> {
         if moved {
             delta.set_group_position(self.options.last, self.group.read);
         }
+        self.changed.keys().for_each(|id| self.fetched.unpage(*id, &mut delta));
         let gone = self.changed.iter().filter(|(_, pending)| pending.is_none());
         delta.acknowledge(&gone.map(|(id, _)| *id).collect::<Vec<_>>());
         let mut batch = Batch::default();
@@ -328,11 +332,13 @@ impl Claim<'_> {
     ) -> Result<AutoClaimResult, Fault> {
         let (mut attempts, mut left) =
             (sweep.count.saturating_mul(ATTEMPTS_PER_ENTRY), sweep.count);
-        let mut pending = self.group.pending().from(sweep.from);
+        let mut pending = self.group.cursor(PendingRange { from: sweep.from, ..PendingRange::ALL });
         let mut swept = AutoClaimResult { next: Id::MIN, claimed: Vec::new(), gone: Vec::new() };
         let mut looked_at = 0;
         while attempts > 0 && left > 0 {
-            let Some(entry) = pending.next() else { break };
+            let Some(located) = pending.next(self.pages)? else { break };
+            self.fetched.add(located);
+            let entry = located.pending;
             attempts -= 1;
             looked_at += 1;
             lookup.bound(looked_at, MAX_KEYS)?;
@@ -343,7 +349,7 @@ impl Claim<'_> {
             }
             left -= 1;
         }
-        swept.next = pending.next().map_or(Id::MIN, |entry| entry.id);
+        swept.next = pending.next(self.pages)?.map_or(Id::MIN, |entry| entry.pending.id);
         Ok(swept)
     }
 }

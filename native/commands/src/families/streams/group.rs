@@ -163,7 +163,7 @@ pub fn destroy(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     change_group(ctx, args, false, "xgroup-destroy", |found, delta| {
         let group = found.stream.group(args[3]);
         let exists = group.is_some();
-        found.lookup.bound(group.map_or(0, |group| group.pending().len()), MAX_KEYS)?;
+        found.lookup.bound(group.map_or(0, |group| group.pending_count()), MAX_KEYS)?;
         if exists {
             delta.destroy_group();
         }
@@ -186,7 +186,7 @@ pub fn createconsumer(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 pub fn delconsumer(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     change_group(ctx, args, true, "xgroup-delconsumer", |found, delta| {
         let consumer = found.stream.group(args[3]).and_then(|group| group.named(args[4]));
-        let pending = consumer.map_or(0, |consumer| consumer.pending.len());
+        let pending = consumer.map_or(0, |consumer| consumer.pending_count());
         found.lookup.bound(pending, MAX_KEYS)?;
         if consumer.is_some() {
             delta.drop_consumer(args[4]);

@@ -1,10 +1,12 @@
 //! XINFO.
 
-use ferric_engine::{PageSource, Paged};
+use ferric_engine::{Malformed, PageSource, Paged};
 use ferric_resp::Encoder;
 use ferric_values::Collection;
 use ferric_values::pattern::is_option;
-use ferric_values::stream::{Consumer, Group, Id, Idempotence, Stream, UNKNOWN_READ, View};
+use ferric_values::stream::{
+    Consumer, Group, Id, Idempotence, PendingRange, Stream, UNKNOWN_READ, View,
+};
 
 use super::idempotence::Recorder;
 use super::lag::ReadCounter;
@@ -55,7 +57,7 @@ pub fn consumers(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         for consumer in group.consumers() {
             reply.map(4);
             put_name(reply, &consumer.name);
-            put_number(reply, "pending", consumer.pending.len() as i64);
+            put_number(reply, "pending", consumer.pending_count() as i64);
             put_number(reply, "idle", since(now_ms, consumer.seen_ms).max(0));
             let inactive = active_ms(consumer).map_or(-1, |time| since(now_ms, time).max(0));
             put_number(reply, "inactive", inactive);
@@ -74,7 +76,7 @@ pub fn groups(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             reply.map(6);
             put_name(reply, name);
             put_number(reply, "consumers", group.consumer_count() as i64);
-            put_number(reply, "pending", group.pending().len() as i64);
+            put_number(reply, "pending", group.pending_count() as i64);
             put_progress(reply, group, &counting);
             budget.spend(reply)?;
         }
@@ -116,11 +118,11 @@ pub fn stream(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             reply.map(7 + usize::from(released.is_some()));
             put_name(reply, name);
             put_progress(reply, group, &counting);
-            put_number(reply, "pel-count", group.pending().len() as i64);
+            put_number(reply, "pel-count", group.pending_count() as i64);
             if let Some(count) = released {
                 put_number(reply, "nacked-count", count as i64);
             }
-            put_group(reply, group, count, budget)?;
+            put_group(reply, (group, pages), count, budget)?;
         }
         Ok(())
     })
@@ -216,11 +218,18 @@ fn put_progress(reply: &mut Encoder, group: &Group, counting: &ReadCounter) {
 }
 
 /// The pending entries and consumers of a group, which only the full form has.
-fn put_group(reply: &mut Encoder, group: &Group, count: u64, budget: &mut Budget<'_>) -> Outcome {
-    let pending = group.pending();
+fn put_group(
+    reply: &mut Encoder,
+    (group, pages): (&Group, &mut dyn PageSource),
+    count: u64,
+    budget: &mut Budget<'_>,
+) -> Outcome {
+    let (mut cursor, len) =
+        (group.cursor(PendingRange::ALL), group.pending_count().min(limit(count)));
     reply.bulk_str("pending");
-    reply.array(pending.len().min(limit(count)));
-    for entry in pending.iter().take(limit(count)) {
+    reply.array(len);
+    for _ in 0..len {
+        let entry = cursor.next(pages)?.ok_or(Malformed)?.pending;
         reply.array(4);
         put_id(reply, entry.id);
         reply.bulk(group.consumer(entry.owner).map_or(&[], |consumer| &consumer.name));
@@ -231,7 +240,7 @@ fn put_group(reply: &mut Encoder, group: &Group, count: u64, budget: &mut Budget
     reply.bulk_str("consumers");
     reply.array(group.consumer_count());
     for consumer in group.consumers() {
-        put_consumer(reply, group, consumer, count, budget)?;
+        put_consumer(reply, (group, pages), consumer, count, budget)?;
     }
     Ok(())
 }
@@ -243,25 +252,27 @@ fn active_ms(consumer: &Consumer) -> Option<u64> {
 
 fn put_consumer(
     reply: &mut Encoder,
-    group: &Group,
+    (group, pages): (&Group, &mut dyn PageSource),
     consumer: &Consumer,
     count: u64,
     budget: &mut Budget<'_>,
 ) -> Outcome {
-    let pending = &consumer.pending;
     reply.map(5);
     put_name(reply, &consumer.name);
     put_number(reply, "seen-time", consumer.seen_ms as i64);
     put_number(reply, "active-time", active_ms(consumer).map_or(-1, |time| time as i64));
-    put_number(reply, "pel-count", pending.len() as i64);
+    put_number(reply, "pel-count", consumer.pending_count() as i64);
     reply.bulk_str("pending");
-    reply.array(pending.len().min(limit(count)));
-    for id in pending.iter().take(limit(count)) {
-        let entry = group.pending().get(*id);
+    let len = consumer.pending_count().min(limit(count));
+    let owner = group.number(&consumer.name);
+    let mut cursor = group.cursor(PendingRange { owner, ..PendingRange::ALL });
+    reply.array(len);
+    for _ in 0..len {
+        let entry = cursor.next(pages)?.ok_or(Malformed)?.pending;
         reply.array(3);
-        put_id(reply, *id);
-        reply.integer(entry.map_or(0, |entry| entry.delivered_ms as i64));
-        reply.integer(entry.map_or(0, |entry| entry.deliveries as i64));
+        put_id(reply, entry.id);
+        reply.integer(entry.delivered_ms as i64);
+        reply.integer(entry.deliveries as i64);
         budget.spend(reply)?;
     }
     Ok(())

@@ -1,8 +1,9 @@
 //! XACK and XPENDING.
 
+use ferric_engine::PageSource;
 use ferric_resp::Encoder;
 use ferric_values::pattern::is_option;
-use ferric_values::stream::{Delta, Group, Id, Pending, Stream};
+use ferric_values::stream::{Delta, Group, Id, Pending, PendingRange, Stream};
 
 use super::ids::{parse, parse_range};
 use super::reply::{Budget, no_group, put_id};
@@ -16,26 +17,30 @@ pub fn xack(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;
-    let held = lookup.read_as::<Stream>(&mut locked, &key)?;
-    let stream = held.as_ref().map(|held| held.view.to_stream()).transpose()?;
-    let group = stream.as_ref().and_then(|stream| stream.group(args[2]));
-    let (Some(held), Some(group)) = (&held, group) else {
-        ctx.reply.integer(0);
-        return Ok(());
-    };
-    let mut ids = args[3..].iter().map(|arg| parse(arg)).collect::<Result<Vec<_>, _>>()?;
-    ids.retain(|id| group.pending().get(*id).is_some());
-    ids.sort_unstable();
-    ids.dedup();
-    ctx.reply.integer(ids.len() as i64);
-    if ids.is_empty() {
-        return Ok(());
-    }
-    let mut delta = Delta::default();
-    delta.group(args[2]);
-    delta.acknowledge(&ids);
-    let change = held.change(held.meta, delta.as_bytes(), 1)?;
-    tend(&mut locked, &[(key, change)])
+    lookup.read(&mut locked, &key)?;
+    let change = lookup.again().modify_paged::<Stream, _>(&mut locked, &key, |held, pages| {
+        let stream = held.as_ref().map(|held| held.view.to_stream()).transpose()?;
+        let group = stream.as_ref().and_then(|stream| stream.group(args[2]));
+        let (Some(held), Some(group)) = (&held, group) else {
+            ctx.reply.integer(0);
+            return Ok(None);
+        };
+        let mut ids = args[3..].iter().map(|arg| parse(arg)).collect::<Result<Vec<_>, _>>()?;
+        let fetched = group.fetch(&ids, pages)?;
+        ids.retain(|id| fetched.get(*id).is_some());
+        ids.sort_unstable();
+        ids.dedup();
+        ctx.reply.integer(ids.len() as i64);
+        if ids.is_empty() {
+            return Ok(None);
+        }
+        let mut delta = Delta::default();
+        delta.group(args[2]);
+        fetched.unpage_all(&mut delta);
+        delta.acknowledge(&ids);
+        Ok(Some(held.change(held.meta, delta.as_bytes(), 1)?))
+    })?;
+    change.map_or(Ok(()), |change| tend(&mut locked, &[(key, change)]))
 }
 
 /// Which pending entries XPENDING is to list.
@@ -77,37 +82,41 @@ pub fn xpending(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (key, lookup, now_ms) = (ctx.key(args[1]), Lookup::new(ctx), ctx.now_ms());
     let mut budget = Budget::new(ctx);
     let Context { access, reply, .. } = ctx;
-    lookup.view_as::<Stream, _>(access, &key, |held| {
+    lookup.view_paged_as::<Stream, _>(access, &key, |held, pages| {
         let stream = held.map(|held| held.view.to_stream()).transpose()?;
         let group = stream.as_ref().and_then(|stream| stream.group(args[2]));
         let group = group.ok_or_else(|| no_group(args[1], args[2], ""))?;
         match &filter {
-            None => summarize(reply, group, &mut budget),
-            Some(filter) => list(reply, group, filter, now_ms, &mut budget),
+            None => summarize(reply, (group, pages), &mut budget),
+            Some(filter) => list(reply, (group, pages), filter, now_ms, &mut budget),
         }
     })
 }
 
-fn summarize(reply: &mut Encoder, group: &Group, budget: &mut Budget<'_>) -> Outcome {
-    let pending = group.pending();
+fn summarize(
+    reply: &mut Encoder,
+    (group, pages): (&Group, &mut dyn PageSource),
+    budget: &mut Budget<'_>,
+) -> Outcome {
     reply.array(4);
-    reply.integer(pending.len() as i64);
-    let (Some(first), Some(last)) = (pending.first(), pending.last()) else {
+    reply.integer(group.pending_count() as i64);
+    let (Some(first), Some(last)) = (group.first_pending(pages)?, group.last_pending(pages)?)
+    else {
         reply.null();
         reply.null();
         reply.null_array();
         return Ok(());
     };
-    put_id(reply, first.id);
-    put_id(reply, last.id);
+    put_id(reply, first);
+    put_id(reply, last);
     let mark = reply.begin_deferred();
     let mut count = 0;
     for consumer in group.consumers() {
         budget.spend(reply)?;
-        if !consumer.pending.is_empty() {
+        if consumer.pending_count() > 0 {
             reply.array(2);
             reply.bulk(&consumer.name);
-            reply.bulk(itoa::Buffer::new().format(consumer.pending.len()).as_bytes());
+            reply.bulk(itoa::Buffer::new().format(consumer.pending_count()).as_bytes());
             count += 1;
         }
     }
@@ -117,31 +126,33 @@ fn summarize(reply: &mut Encoder, group: &Group, budget: &mut Budget<'_>) -> Out
 
 fn list(
     reply: &mut Encoder,
-    group: &Group,
+    (group, pages): (&Group, &mut dyn PageSource),
     filter: &Filter<'_>,
     now_ms: u64,
     budget: &mut Budget<'_>,
 ) -> Outcome {
-    let consumer = filter.consumer.map(|name| group.named(name));
-    let pending: &mut dyn Iterator<Item = &Pending> = match consumer {
-        None => &mut group.pending().from(filter.from),
-        Some(None) => &mut std::iter::empty(),
-        Some(Some(consumer)) => {
-            &mut consumer.pending.from(filter.from).filter_map(|id| group.pending().get(*id))
-        }
+    let owner = filter.consumer.map(|name| group.number(name));
+    if owner == Some(None) {
+        reply.array(0);
+        return Ok(());
+    }
+    let max_time_ms = match filter.idle_ms {
+        1.. => now_ms.saturating_sub(filter.idle_ms.unsigned_abs()),
+        _ => u64::MAX,
     };
+    let (from, to, owner) = (filter.from, filter.to, owner.flatten());
+    let mut cursor = group.cursor(PendingRange { from, to, owner, max_time_ms });
     let mark = reply.begin_deferred();
     let mut count = 0;
-    for entry in pending.take_while(|entry| entry.id <= filter.to) {
-        if count == filter.count {
-            break;
-        }
+    while count < filter.count
+        && let Some(entry) = cursor.next(pages)?.map(|it| it.pending)
+    {
         budget.spend(reply)?;
         let idle_ms = since(now_ms, entry.delivered_ms);
         if filter.idle_ms != 0 && idle_ms < filter.idle_ms && !entry.is_released() {
             continue;
         }
-        put_pending(reply, group, entry, idle_ms);
+        put_pending(reply, group, &entry, idle_ms);
         count += 1;
     }
     reply.end_deferred_array(mark, count as usize);

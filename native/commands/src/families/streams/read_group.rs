@@ -1,11 +1,8 @@
 //! XREADGROUP.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
-
 use ferric_engine::PageSource;
 use ferric_resp::Encoder;
-use ferric_values::stream::{Delta, Group, Id, Stream, View};
+use ferric_values::stream::{Delta, Group, Id, IdleEntries, Located, PendingRange, Stream, View};
 use ferric_values::{Collection, Kind};
 
 use super::ids::{is_sign, parse};
@@ -23,7 +20,7 @@ const GONE_STREAM: Fault = Fault::error("UNBLOCKED the stream key no longer exis
 const GONE_GROUP: Fault =
     Fault::error("NOGROUP the consumer group this client was blocked on no longer exists");
 
-/// Maximum number of pending entries that CLAIM may scan on a normal scheduler.
+/// Maximum number of resident pending entries and pages that CLAIM may scan on a normal scheduler.
 const MAX_SCANNED: usize = 16 * MAX_KEYS;
 
 /// Minimum interval at which a client blocked with CLAIM checks for entries that were delivered to
@@ -159,9 +156,8 @@ fn start(arg: &[u8]) -> Result<Start, Fault> {
     }
 }
 
-/// Pending entries in the order in which they are claimed: released ones in the order of their
-/// release, then the others by the time of their delivery.
-type Idle = BinaryHeap<Reverse<(bool, u64, Id)>>;
+/// The first entry to claim, and the source of the others.
+type Idle<'g> = (Located, IdleEntries<'g>);
 
 /// The state of delivering entries to a consumer.
 struct Delivery<'a, 'c> {
@@ -202,14 +198,14 @@ impl Delivery<'_, '_> {
         let idle = self.idle_entries((view, pages), group)?;
         let has_new = view.last_id().is_some_and(|last| last > group.last);
         // In Redis 7.0, a read that finds nothing has no effect and creates no consumer.
-        if idle.is_empty() && !has_new {
+        if idle.is_none() && !has_new {
             return Ok(delta);
         }
         self.served.stream(self.reply, key);
         delta.group(self.name);
         delta.consumer(self.consumer, self.now_ms, self.now_ms);
         let mark = self.reply.begin_deferred();
-        let mut count = self.claim((view, pages), group, idle, &mut delta)?;
+        let mut count = idle.map_or(Ok(0), |idle| self.claim((view, pages), idle, &mut delta))?;
         if has_new && count < limit(self.request.count) && !self.budget.is_full(self.reply) {
             let max_count = self.request.count.saturating_sub(count as u64);
             count += self.deliver_new((view, pages), group, max_count, &mut delta)?;
@@ -218,75 +214,61 @@ impl Delivery<'_, '_> {
         Ok(delta)
     }
 
-    /// The pending entries that CLAIM asks for. The first of them, if any, has not been deleted.
-    fn idle_entries(
+    /// The pending entries that CLAIM asks for, if there are any.
+    fn idle_entries<'g>(
         &mut self,
         (view, pages): (View<'_>, &mut dyn PageSource),
-        group: &Group,
-    ) -> Result<Idle, Fault> {
-        let Some(min_idle_ms) = self.request.claim_ms else { return Ok(Idle::new()) };
-        // Fast path: a consumer's loop sends CLAIM with every read, and usually nothing is idle.
-        let max_idle_ms = self.now_ms.saturating_sub(group.earliest_delivery_ms());
-        if max_idle_ms < min_idle_ms && group.released_count() == 0 {
-            if !group.pending().is_empty() {
-                self.next_claim_ms = self.next_claim_ms.min(Some(min_idle_ms - max_idle_ms));
-            }
-            return Ok(Idle::new());
+        group: &'g Group,
+    ) -> Result<Option<Idle<'g>>, Fault> {
+        let Some(min_idle_ms) = self.request.claim_ms else { return Ok(None) };
+        let check = |work| self.lookup.bound(work, MAX_SCANNED);
+        let mut idle = group.idle_entries(self.now_ms, min_idle_ms, check)?;
+        let first = self.next_existing((view, pages), &mut idle)?;
+        if let Some(wait_ms) = idle.wait_ms() {
+            self.next_claim_ms = self.next_claim_ms.min(Some(wait_ms));
         }
-        self.lookup.bound(group.pending().len(), MAX_SCANNED)?;
-        let mut idle = Vec::new();
-        group.scan_pending(|pending| {
-            let idle_ms = self.now_ms.saturating_sub(pending.delivered_ms);
-            if pending.is_released() || idle_ms >= min_idle_ms {
-                idle.push(Reverse((!pending.is_released(), pending.delivered_ms, pending.id)));
-            } else {
-                self.next_claim_ms = self.next_claim_ms.min(Some(min_idle_ms - idle_ms));
-            }
-        });
-        let mut idle = Idle::from(idle);
-        self.skip_deleted((view, pages), &mut idle)?;
-        Ok(idle)
+        Ok(first.map(|first| (first, idle)))
     }
 
-    /// Deleted entries stay pending until XAUTOCLAIM or XACK removes them, as in Redis.
-    fn skip_deleted(
+    /// The next idle entry that has not been deleted. Deleted ones stay pending until XAUTOCLAIM or
+    /// XACK removes them, as in Redis.
+    fn next_existing(
         &self,
         (view, pages): (View<'_>, &mut dyn PageSource),
-        idle: &mut Idle,
-    ) -> Outcome {
+        idle: &mut IdleEntries<'_>,
+    ) -> Result<Option<Located>, Fault> {
         let mut skipped = 0;
-        while let Some(&Reverse((_, _, id))) = idle.peek()
-            && view.with_entry(id, pages, |_| ())?.is_none()
-        {
-            idle.pop();
+        while let Some(entry) = idle.next(pages)? {
+            if view.with_entry(entry.pending.id, pages, |_| ())?.is_some() {
+                return Ok(Some(entry));
+            }
             skipped += 1;
             self.lookup.bound(skipped, MAX_KEYS)?;
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Delivers idle entries, and returns their number.
     fn claim(
         &mut self,
         (view, pages): (View<'_>, &mut dyn PageSource),
-        group: &Group,
-        mut idle: Idle,
+        (first, mut idle): Idle<'_>,
         delta: &mut Delta,
     ) -> Result<usize, Fault> {
-        let (mut batch, mut count) = (Batch::default(), 0);
-        while let Some(pending) = idle.pop().and_then(|Reverse((_, _, id))| group.pending().get(id))
-        {
+        let (mut batch, mut count, mut next) = (Batch::default(), 0, Some(first));
+        while let Some(located @ Located { pending, .. }) = next {
             let idle_ms = since(self.now_ms, pending.time_ms()).max(0);
             view.with_entry(pending.id, pages, |entry| {
                 put_claimed(self.reply, &entry, idle_ms, pending.deliveries);
             })?;
+            delta.unpage(&located);
             batch.add(delta, self.now_ms, next_delivery_count(pending.deliveries), pending.id);
             self.budget.spend(self.reply)?;
             count += 1;
             if count == limit(self.request.count) || self.budget.is_full(self.reply) {
                 break;
             }
-            self.skip_deleted((view, pages), &mut idle)?;
+            next = self.next_existing((view, pages), &mut idle)?;
         }
         batch.flush(delta);
         Ok(count)
@@ -317,6 +299,8 @@ impl Delivery<'_, '_> {
         })?;
         delta.set_group_position(ids.last().copied().unwrap_or(group.last), read);
         if !self.request.no_ack {
+            // They can be pending already after XGROUP SETID or FORCE.
+            group.fetch(&ids, pages)?.unpage_all(delta);
             delta.deliver(self.now_ms, 1, &ids);
         }
         Ok(ids.len())
@@ -333,14 +317,19 @@ impl Delivery<'_, '_> {
         let consumer = group.named(self.consumer);
         delta.consumer(self.consumer, self.now_ms, consumer.map_or(0, |before| before.active_ms));
         let from = after.next().unwrap_or(Id::MAX);
-        let pending = consumer.into_iter().flat_map(|consumer| consumer.pending.from(from));
+        let owner = group.number(self.consumer);
+        let mut cursor = group.cursor(PendingRange { from, owner, ..PendingRange::ALL });
+        let max_count = consumer.map_or(0, |it| it.pending_count().min(limit(self.request.count)));
         let mut batch = Batch::default();
         let mark = self.reply.begin_deferred();
         let mut count = 0;
-        for &id in pending.take(limit(self.request.count)) {
+        while count < max_count
+            && let Some(located) = cursor.next(pages)?
+        {
+            let (id, deliveries) = (located.pending.id, located.pending.deliveries);
             match view.with_entry(id, pages, |entry| put_entry(self.reply, &entry))? {
                 Some(()) => {
-                    let deliveries = group.pending().get(id).map_or(0, |entry| entry.deliveries);
+                    delta.unpage(&located);
                     batch.add(delta, self.now_ms, next_delivery_count(deliveries), id);
                 }
                 None => {

@@ -6,7 +6,7 @@ use ferric_engine::PageSource;
 use ferric_values::Collection;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
-use ferric_values::stream::{Delta, Id, Stream};
+use ferric_values::stream::{Delta, Fetched, Id, Stream};
 
 use super::ids::parse;
 use crate::context::{Args, Context};
@@ -95,8 +95,10 @@ fn delete(ctx: &mut Context<'_, '_>, key: &[u8], group: Option<&[u8]>, args: Arg
             lookup.bound(ids.len() * stream.groups().len(), 8 * MAX_KEYS)?;
         }
         let ids = ids.iter().map(|arg| parse(arg)).collect::<Result<Vec<_>, _>>()?;
-        let (acknowledged, deleted) = Default::default();
-        let mut deletion = Deletion { stream: &stream, group, references, acknowledged, deleted };
+        let (own, acknowledged, deleted, referenced) = Default::default();
+        let mut deletion =
+            Deletion { stream: &stream, group, references, own, referenced, acknowledged, deleted };
+        deletion.look_up(&ids, pages)?;
         for id in ids {
             ctx.reply.integer(deletion.add(id, pages)?);
         }
@@ -120,25 +122,40 @@ struct Deletion<'a> {
     stream: &'a Stream,
     group: Option<&'a [u8]>,
     references: References,
+    /// The pending entries of `group`.
+    own: Option<Fetched<'a>>,
+    /// With ACKED, the IDs that a group has not read, or that are pending in another one.
+    referenced: BTreeSet<Id>,
     acknowledged: BTreeSet<Id>,
     /// Includes IDs without an entry, which may still be pending.
     deleted: BTreeSet<Id>,
 }
 
 impl Deletion<'_> {
+    /// Finds the groups' references to the IDs, a group at a time so that each page is read once.
+    fn look_up(&mut self, ids: &[Id], pages: &mut dyn PageSource) -> Outcome {
+        let own = self.group.and_then(|name| self.stream.group(name));
+        self.own = own.map(|group| group.fetch(ids, pages)).transpose()?;
+        if self.references != References::Respect {
+            return Ok(());
+        }
+        for (name, group) in self.stream.groups() {
+            let is_other = self.group != Some(&**name);
+            let fetched = is_other.then(|| group.fetch(ids, pages)).transpose()?;
+            let is_pending = |id| fetched.as_ref().is_some_and(|it| it.get(id).is_some());
+            self.referenced.extend(ids.iter().filter(|&&id| group.last < id || is_pending(id)));
+        }
+        Ok(())
+    }
+
     /// Decides about an ID, and returns the reply for it.
     fn add(&mut self, id: Id, pages: &mut dyn PageSource) -> Result<i64, Fault> {
-        if let Some(group) = self.group.and_then(|name| self.stream.group(name))
-            && (group.pending().get(id).is_none() || !self.acknowledged.insert(id))
+        if let Some(own) = &self.own
+            && (own.get(id).is_none() || !self.acknowledged.insert(id))
         {
             return Ok(NOT_FOUND);
         }
-        let is_own = |name: &[u8]| self.group == Some(name);
-        let mut groups = self.stream.groups();
-        if self.references == References::Respect
-            && groups
-                .any(|(name, it)| it.last < id || !is_own(name) && it.pending().get(id).is_some())
-        {
+        if self.referenced.contains(&id) {
             return Ok(REFERENCED);
         }
         let is_first = self.deleted.insert(id);
@@ -152,9 +169,12 @@ impl Deletion<'_> {
         let deleted = Vec::from_iter(self.deleted);
         let (mut delta, count) = self.stream.view().delete(&deleted, pages)?;
         if self.references == References::Delete {
-            self.stream.dereference(&deleted, &mut delta);
-        } else if let Some(name) = self.group.filter(|_| !self.acknowledged.is_empty()) {
+            self.stream.dereference(&deleted, pages, &mut delta)?;
+        } else if let Some((name, own)) = self.group.zip(self.own)
+            && !self.acknowledged.is_empty()
+        {
             delta.group(name);
+            own.unpage_all(&mut delta);
             delta.acknowledge(&Vec::from_iter(self.acknowledged));
         }
         Ok((delta, count))

@@ -96,10 +96,11 @@ pub fn xnack(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let (mut delta, mut released) = (Delta::default(), 0);
         // An ID may be named repeatedly.
         let mut counts = BTreeMap::new();
+        let fetched = group.fetch(&ids, pages)?;
         delta.group(args[2]);
         for id in ids {
             let before = counts.get(&id).copied();
-            let before = before.or_else(|| group.pending().get(id).map(|it| it.deliveries));
+            let before = before.or_else(|| fetched.get(id).map(|it| it.deliveries));
             if before.is_none()
                 && !(force && stream.view().with_entry(id, pages, |_| ())?.is_some())
             {
@@ -111,6 +112,7 @@ pub fn xnack(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
                 Count::Set(deliveries) => deliveries,
             };
             counts.insert(id, deliveries);
+            fetched.unpage(id, &mut delta);
             delta.release(deliveries, &[id]);
             released += 1;
         }

@@ -54,7 +54,8 @@ impl Core {
 
     pub(crate) fn write_back_urgency(&self, root: &dyn Paged) -> Urgency {
         let dirty = root.dirty();
-        if dirty.total == 0 {
+        // A stream has changes to write back without having been converted.
+        if dirty.total == 0 || self.log.format.get() < Format::V6 {
             return Urgency::None;
         }
         let (paged, objects) = (root.footprint().paged, self.collections.objects());

@@ -211,6 +211,26 @@ fn a_follower_streams_a_reply_only_if_the_value_has_no_pages() {
 }
 
 #[test]
+fn pending_entries_get_pages_only_in_format_6_and_a_follower_reads_them() {
+    for (format, has_pages) in [(Format::V5, false), (Format::V6, true)] {
+        let mut pair = Pair::with(Some(format));
+        pair.write("XGROUP CREATE s g 0 MKSTREAM");
+        (1..=40).for_each(|n| pair.write(&format!("XADD s {n} f v")));
+        pair.write("XREADGROUP GROUP g c STREAMS s >");
+        // Without entries, only the pending ones can be in pages.
+        pair.write("XTRIM s MAXLEN 0");
+        pair.leader.server.config().thresholds().page_size.set(100);
+        pair.write("XACK s g 40");
+        pair.write("XACK s g 1");
+        pair.commit();
+        assert_eq!(pair.follower.server.engine().stats().page_records > 0, has_pages);
+        // XPENDING goes to the leader, because it uses the clock.
+        assert!(pair.read_alone("XINFO GROUPS s\n").contains("pending :38"));
+        assert_ne!(pair.read_alone("DUMP s\n"), FORWARDED);
+    }
+}
+
+#[test]
 fn each_embedded_call_has_its_own_barrier() {
     let mut pair = Pair::new();
     let call =

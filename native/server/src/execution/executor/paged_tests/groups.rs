@@ -1,6 +1,6 @@
-//! The stream state of Redis 8: released entries and idempotence records, over time and restarts.
+//! Pending entries, released entries and idempotence records, over time and restarts.
 
-use super::store::Store;
+use super::store::{LITTLE_MEMORY, Store};
 use crate::testing::{Fixture, encode, local_peer};
 
 /// Replies with line ends as spaces.
@@ -163,4 +163,98 @@ fn a_client_that_waits_with_claim_gets_a_released_entry() {
     assert_eq!(fixture.run("XNACK s g FAIL IDS 1 1"), ":1\r\n");
     fixture.server.execute(&mut waiter, b"", &mut out, true);
     assert!(String::from_utf8_lossy(&out).contains("1-0"), "{}", out.escape_ascii());
+}
+
+/// Adds the entries 1 to `count` to a stream `s`, and delivers them in the group `g` to `c0` and
+/// `c1` in turn, 100 at a time.
+fn deliver(store: &mut Store, count: usize) {
+    store.run("XGROUP CREATE s g 0 MKSTREAM");
+    for batch in 0..count / 100 {
+        let adds = (1..=100).map(|n| format!("XADD s {} f v\r\n", batch * 100 + n));
+        let read = format!("XREADGROUP GROUP g c{} STREAMS s >\r\n", batch % 2);
+        store.send(adds.chain([read]).collect::<String>().as_bytes());
+    }
+}
+
+#[test]
+fn many_pending_entries_take_little_memory() {
+    let mut store = Store::new(0, LITTLE_MEMORY);
+    deliver(&mut store, 20_000);
+    store.page_records();
+    let mut store = store.crashed(1);
+    expect(
+        &mut store,
+        &[
+            ("XACK s g 1 1 7777 20001", ":2"),
+            ("XCLAIM s g c1 0 3 JUSTID", "*1 $3 3-0"),
+            ("XNACK s g FAIL IDS 1 5000", ":1"),
+            ("XPENDING s g", "*4 :19998 $3 2-0 $7 20000-0 *2 *2 $2 c0 $4 9998 *2 $2 c1 $4 9999"),
+        ],
+    );
+    assert_eq!(ids(&mut store, "XPENDING s g - + 3 c1"), "3 101 102");
+    assert_eq!(ids(&mut store, "XREADGROUP GROUP g c0 COUNT 3 STREAMS s 99"), "100 201 202");
+    assert_eq!(ids(&mut store, "XREADGROUP GROUP g c2 COUNT 3 CLAIM 0 STREAMS s >"), "5000 2 3");
+    // Resident, they would take 1.2 MB.
+    assert!(store.paged_pending("s") > 10_000);
+    assert!(store.stats().object_bytes < 700_000, "{:?}", store.stats());
+}
+
+#[test]
+fn existing_pending_entries_move_to_pages_in_the_background() {
+    let mut store = Store::new(0, u64::MAX);
+    deliver(&mut store, 1000);
+    store.run("XNACK s g FAIL IDS 3 900 5 400");
+    let expected = store.run("XINFO STREAM s FULL COUNT 0");
+    assert_eq!(store.page_records(), 0);
+    store.run("CONFIG SET page-size 500");
+    store.page_records();
+    assert!(store.paged_pending("s") > 900);
+    restore(&mut store, "s", "restored");
+    expect(&mut store, &[("COPY s copy", ":1"), ("RENAME s renamed", "+OK")]);
+    store.page_records();
+    store.compact();
+    let mut store = store.reopened();
+    for key in ["restored", "copy", "renamed"] {
+        assert_eq!(store.run(&format!("XINFO STREAM {key} FULL COUNT 0")), expected, "{key}");
+        let claim = format!("XREADGROUP GROUP g c2 COUNT 4 CLAIM 0 STREAMS {key} >");
+        assert_eq!(ids(&mut store, &claim), "900 5 400 1", "{key}");
+    }
+}
+
+#[test]
+fn pages_of_pending_entries_are_kept_until_the_entries_are_removed() {
+    let ways = [
+        ["XGROUP DESTROY s g", "PING"],
+        ["XGROUP DELCONSUMER s g c0", "XGROUP DELCONSUMER s g c1"],
+        ["XAUTOCLAIM s g c0 0 0 COUNT 1000", "PING"],
+    ];
+    for way in ways {
+        let mut store = Store::new(500, u64::MAX);
+        deliver(&mut store, 400);
+        store.run("XTRIM s MAXLEN 0");
+        assert!(store.page_records() > 5);
+        let mut store = store.crashed(1);
+        store.page_records();
+        assert_eq!(ids(&mut store, "XPENDING s g - + 1000").split(' ').count(), 400);
+        way.iter().for_each(|command| assert!(!store.run(command).starts_with('-')));
+        assert_eq!(store.page_records(), 0, "{way:?}");
+    }
+}
+
+#[test]
+fn trimming_respects_and_removes_references_in_pages() {
+    let mut store = Store::new(100, u64::MAX);
+    deliver(&mut store, 400);
+    assert!(store.paged_pending("s") > 300);
+    expect(
+        &mut store,
+        &[
+            ("XGROUP DELCONSUMER s g c1", ":200"),
+            ("XACKDEL s g ACKED IDS 3 50 50 150", "*3 :1 :-1 :-1"),
+            ("XDELEX s ACKED IDS 2 51 151", "*2 :2 :1"),
+            ("XTRIM s MAXLEN 0 ACKED", ":199"),
+            ("XTRIM s MAXLEN 1 DELREF", ":198"),
+            ("XPENDING s g", "*4 :1 $5 300-0 $5 300-0 *1 *2 $2 c0 $1 1"),
+        ],
+    );
 }

@@ -65,7 +65,24 @@ const COMMANDS: &[&str] = &[
     "DUMP %l",
     "DUMP %s",
 ];
+/// Drawn more often than the other commands, so that groups have enough pending entries for pages.
+const PENDING: &[&str] = &[
+    "XGROUP CREATE %s %g 0 MKSTREAM",
+    "XREADGROUP GROUP %g c%n COUNT %m STREAMS %s >",
+    "XREADGROUP GROUP %g c%n COUNT %n CLAIM %n STREAMS %s >",
+    "XREADGROUP GROUP %g c%n COUNT %n STREAMS %s %id",
+    "XACK %s %g %id %id %id %id",
+    "XNACK %s %g SILENT IDS 3 %id %id %id",
+    "XCLAIM %s %g c%n %n %id %id %id IDLE %n",
+    "XAUTOCLAIM %s %g c%n %n %id COUNT %n JUSTID",
+    "XPENDING %s %g",
+    "XPENDING %s %g IDLE %n %id + %m",
+    "XPENDING %s %g - %id %n c%n",
+    "XINFO CONSUMERS %s %g",
+];
 const RARE: &[&str] = &[
+    "XGROUP DELCONSUMER %s %g c%n",
+    "XGROUP DESTROY %s h",
     "RENAME %l %l",
     "RENAME %s %s",
     "COPY %l %l REPLACE",
@@ -100,6 +117,7 @@ impl Generator {
         match template {
             "%l" => self.pick(&LISTS),
             "%s" => self.pick(&STREAMS),
+            "%g" => self.pick(&["g", "g", "h"]),
             "%e" => self.element(),
             "%E" => {
                 (0..self.rng.usize(1..40)).map(|_| self.element()).collect::<Vec<_>>().join(" ")
@@ -126,7 +144,8 @@ impl Generator {
     fn command(&mut self) -> String {
         let template = match self.rng.u32(..100) {
             0..35 => self.pick(PUSHES),
-            35..96 => self.pick(COMMANDS),
+            35..80 => self.pick(COMMANDS),
+            80..96 => self.pick(PENDING),
             _ => self.pick(RARE),
         };
         template.split(' ').map(|word| self.word(word)).collect::<Vec<_>>().join(" ")
@@ -149,18 +168,24 @@ impl Generator {
     }
 }
 
-fn run(seed: u64) -> Store {
+/// Returns the store with pages, and after how many steps it had pending entries in pages.
+fn run(seed: u64) -> (Store, usize) {
     let page_size = [48, 300, 1500][seed as usize % 3];
     let (mut plain, mut paged) = (Store::new(0, u64::MAX), Store::new(page_size, LITTLE_MEMORY));
     let configure = format!("CONFIG SET stream-node-max-entries {}", 2 + seed % 4);
     [&mut plain, &mut paged].into_iter().for_each(|store| _ = store.run(&configure));
     let mut generator = Generator { rng: Rng::with_seed(seed), newest: 0 };
+    let mut paged_steps = 0;
     for step in 0..STEPS {
         let input = generator.step();
         let [expected, actual] = [plain.send(&input), paged.send(&input)];
         let [input, expected, actual] =
             [&input, &expected, &actual].map(|it| it.escape_ascii().to_string());
         assert_eq!(actual, expected, "seed {seed}, step {step}: {input}");
+        paged_steps += usize::from(STREAMS.iter().any(|key| paged.paged_pending(key) > 0));
+        if step % 16 == 0 {
+            [&mut plain, &mut paged].into_iter().for_each(|store| store.pass_time(1));
+        }
         match generator.rng.u32(..200) {
             0..20 => paged.engine().tidy_pages(),
             20..30 => paged.engine().sweep_now(),
@@ -180,13 +205,16 @@ fn run(seed: u64) -> Store {
     assert_eq!(paged.run("DEBUG DIGEST"), plain.run("DEBUG DIGEST"), "seed {seed}");
     paged.run("FLUSHALL");
     assert_eq!(paged.page_records(), 0, "seed {seed}");
-    paged
+    (paged, paged_steps)
 }
 
 #[test]
 fn pages_change_no_reply() {
-    let stores = seeds(3).map(run);
-    let (cold, long) =
-        stores.fold((0, 0), |sum, it| (sum.0 + it.cold_stops, sum.1 + it.long_calls));
+    let (mut cold, mut long, mut paged_steps) = (0, 0, 0);
+    for (store, steps) in seeds(3).map(run) {
+        (cold, long) = (cold + store.cold_stops, long + store.long_calls);
+        paged_steps += steps;
+    }
+    assert!(paged_steps > STEPS / 4, "pending entries were in pages after {paged_steps} steps");
     assert!(cold > 0 && long > 0, "{cold} stops for the disk, {long} long calls");
 }

@@ -5,6 +5,8 @@ use std::sync::{Arc, mpsc};
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Engine, ManualClock, Stats};
 use ferric_test_support::{Deadline, Receive};
+use ferric_values::StoredValue;
+use ferric_values::stream::Stream;
 
 use crate::base::options::ServerOptions;
 use crate::base::progress::Next;
@@ -82,6 +84,16 @@ impl Store {
                 return self.stats().page_records;
             }
         }
+    }
+
+    /// The number of a stream's pending entries that are in pages; 0 if it is not in memory.
+    pub fn paged_pending(&self, key: &str) -> usize {
+        let mut access = self.engine().enter(0);
+        let key = access.key(0, ferric_commands::slot::shard_of(key.as_bytes(), 3), key.as_bytes());
+        let mut locked = access.lock(&key);
+        let Ok(Some(entry)) = locked.peek(&key) else { return 0 };
+        let stream = StoredValue::<Stream>::of(entry).expect("a stream").view.to_stream();
+        stream.expect("valid").groups().map(|(_, group)| group.paged_count()).sum()
     }
 
     pub fn compact(&self) {
