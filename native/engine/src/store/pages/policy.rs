@@ -15,6 +15,8 @@ const BUDGET_PER_LEAF: u64 = 512;
 const MAX_LEAVES: u64 = 1 << 19;
 /// A smaller object is loaded whole in about the time that a few page reads take.
 const MIN_CONVERTED: u64 = 128 << 10;
+/// Converting an object of up to this size takes some milliseconds.
+const CHEAP_CONVERSION: u64 = 2 << 20;
 /// A larger object gets pages although it fits, since loading it would take many seconds.
 const MAX_UNCONVERTED: u64 = 1 << 30;
 /// While memory is short, a root may hold changes of its pages' size divided by this.
@@ -85,10 +87,15 @@ impl Core {
             None if bytes < MIN_CONVERTED => false,
             None => {
                 let budget = self.residency.memory().max();
+                // The open segments take their part only while clients write.
+                let open = (2 * self.log.segments.size()).min(budget / 2);
+                let capacity = objects.capacity().clamp(budget / 4, budget - open);
+                // A growing value converts while that is cheap, before any other has to.
+                let sixteenths = if bytes < CHEAP_CONVERSION { 11 } else { 13 };
                 // A conversion can double the value's memory while it is being changed.
                 bytes > MAX_UNCONVERTED.min(budget / 5 * 2)
                     || chain.in_use_s > 0
-                    || objects.heap.used() > objects.capacity().max(budget / 4) / 4 * 3
+                    || objects.heap.used() > capacity / 16 * sixteenths
             }
         };
         is_wanted && self.log.format.get() >= Format::V6 && chain.journal().is_none()
