@@ -142,9 +142,10 @@ impl<'e> Locked<'_, 'e> {
         self.note_pages(reader);
         let WriteBack { pages, delta, replaced_bytes, .. } = built?.ok_or(WriteError::NoObject)?;
         let bytes = pages.iter().map(|(_, page)| page.len() as u64).sum::<u64>();
-        // Removed elements free no space until their pages are rewritten.
+        // Removed elements free no space until their pages are rewritten, so that may use the
+        // reserve that the removals themselves have left.
         let (tier, limit) = match bytes < replaced_bytes / 4 * 3 {
-            true => (Tier::Shrink, core.log.admission.limit(Tier::Shrink)),
+            true => (Tier::Image, core.log.admission.limit(Tier::Image)),
             false => (Tier::Write, core.log.admission.spill_limit()),
         };
         // A refusal would stop the writes of clients that still fit.
