@@ -10,7 +10,7 @@
 //! then the map's image. The deltas are the map's.
 //!
 //! Commands describe their changes with the type's own deltas, as for a value without pages.
-//! [`translate`] turns those into the map's.
+//! `translate.rs` turns those into the map's.
 
 mod convert;
 mod parts;

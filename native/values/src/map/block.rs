@@ -212,6 +212,18 @@ impl Block {
         self.changes.range(self.first_key(leaf), end)
     }
 
+    /// All changes with their leaves, in one pass.
+    pub(super) fn changes_by_leaf(&self) -> impl Iterator<Item = (usize, &Change)> {
+        let mut leaf = 0;
+        self.changes.iter().map(move |change| {
+            let key = Item::of(change).key;
+            while leaf + 1 < self.leaves.len() && self.first_key(leaf + 1) <= key {
+                leaf += 1;
+            }
+            (leaf, change)
+        })
+    }
+
     /// Bytes of the pages that its changes have emptied. Removals take little memory, so their
     /// own weight would never get a page with a long entry freed.
     pub(super) fn emptied_bytes(&self) -> usize {
@@ -232,9 +244,8 @@ impl Block {
             return Err(Malformed);
         }
         block.marks.reserve_exact(count);
-        for (item, change) in self.changes.iter().take(count).enumerate() {
-            let key = Item::of(change).key;
-            block.marks.push(Mark::new(self.leaf_of(key), Mark::hash_of(key), patch, item));
+        for (item, (leaf, change)) in self.changes_by_leaf().take(count).enumerate() {
+            block.marks.push(Mark::new(leaf, Mark::hash_of(Item::of(change).key), patch, item));
         }
         block.marks.sort();
         block.patches.push(page);
@@ -289,7 +300,11 @@ impl Block {
             block.marks.extend(self.marks_of(old).iter().map(moved));
         }
         block.marks.shrink_to_fit();
-        block.changes = kept().flat_map(|(_, old)| self.changes_of(old)).collect();
+        let kept_bits = kept().fold(0u64, |bits, (_, old)| bits | 1 << old);
+        if kept_bits != 0 {
+            let changes = self.changes_by_leaf().filter(|(leaf, _)| kept_bits & 1 << leaf != 0);
+            block.changes = changes.map(|(_, change)| change).collect();
+        }
         Ok(block)
     }
 

@@ -7,7 +7,7 @@
 //! 1. Its delta puts it among the block's *changes* in the root. That needs no page.
 //! 2. The changes of a block move to a *patch*: a page of changes for any of its leaves. The root
 //!    keeps a *mark* of 4 bytes for each, with its leaf and some bits of its key's hash.
-//! 3. A leaf with many changes is rewritten, and so is a block with [`block::MAX_PATCHES`].
+//! 3. A leaf with many changes is rewritten, and so is a block with 16 patches.
 //!
 //! A lookup therefore reads one page, or in rare cases up to one more per patch. A range reads its
 //! leaves and those patches that have changes for them.

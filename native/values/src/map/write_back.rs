@@ -5,7 +5,7 @@ use std::ops::Range;
 use ferric_engine::{PageError, PageSource, WriteBack, WriteBackRequest};
 
 use super::block::{Block, LeafSpec, MAX_PATCH_ITEMS, MAX_PATCHES, PageRef, Run};
-use super::changes::Item;
+use super::changes::{Item, State};
 use super::{Map, delta};
 use crate::page::{PageWriter, WORD};
 
@@ -18,32 +18,56 @@ const MAX_STEP_BYTES: usize = 512 << 10;
 /// Allowance for the header and key of a page's record, which should fit the page's size class.
 const RECORD_BYTES: usize = 128;
 
+/// The changes of a leaf that are in the root.
+#[derive(Clone, Copy, Default)]
+struct Changed {
+    count: usize,
+    removals: usize,
+    bytes: usize,
+}
+
 /// Which of a block's leaves to rewrite; none if its changes should become a patch.
 fn choose_leaves(block: &Block, len: usize) -> Vec<Range<usize>> {
     let count = block.leaves.len();
-    let changed =
-        |leaf| block.changes_of(leaf).fold((0, 0), |sum, it| (sum.0 + 1, sum.1 + it.len()));
-    let changed: Vec<(usize, usize)> = (0..count).map(changed).collect();
-    let is_dense = |at: usize| {
-        let (leaf, (changes, bytes)) = (block.leaves[at], changed[at]);
-        changes > 0
-            && (bytes * DENSE_PART >= (leaf.page.bytes as usize).min(2 * len)
-                || (changes + block.marks_of(at).len()) * DENSE_PART >= leaf.len as usize)
-    };
-    let mut wanted: Vec<bool> = (0..count).map(is_dense).collect();
-    if !wanted.contains(&true) && block.patches.len() == MAX_PATCHES {
-        wanted = (0..count).map(|at| changed[at].0 > 0 || !block.marks_of(at).is_empty()).collect();
+    let mut changed = vec![Changed::default(); count];
+    for (leaf, change) in block.changes_by_leaf() {
+        changed[leaf].count += 1;
+        changed[leaf].removals += usize::from(Item::of(change).state == State::Removed);
+        changed[leaf].bytes += change.len();
     }
+    // Its changes do not fit a patch well, or a rewrite frees space.
+    let is_urgent = |at: usize| {
+        let Changed { removals, bytes, .. } = changed[at];
+        bytes >= len / 2 || removals > 0 && removals * DENSE_PART >= block.leaves[at].len as usize
+    };
+    let is_dense = |at: usize| {
+        let (leaf, Changed { count, bytes, .. }) = (block.leaves[at], changed[at]);
+        count > 0
+            && (is_urgent(at)
+                || bytes * DENSE_PART >= leaf.page.bytes as usize
+                || (count + block.marks_of(at).len()) * DENSE_PART >= leaf.len as usize)
+    };
+    // A patch needs no read. Rewriting a few scattered leaves waits for the disk to free little.
+    let bytes_of = |at: usize| changed[at].bytes;
+    let dense_bytes: usize = (0..count).filter(|&at| is_dense(at)).map(bytes_of).sum();
+    let is_worthwhile = 2 * dense_bytes >= (0..count).map(bytes_of).sum();
+    let wanted: Vec<bool> = if is_worthwhile || (0..count).any(is_urgent) {
+        (0..count).map(is_dense).collect()
+    } else if block.patches.len() == MAX_PATCHES {
+        (0..count).map(|at| changed[at].count > 0 || !block.marks_of(at).is_empty()).collect()
+    } else {
+        return Vec::new();
+    };
     let is_short = |at: usize| {
         let leaf = block.leaves[at];
-        leaf.len == 0 || leaf.page.bytes as usize + changed[at].1 < len / SHORT_PART
+        leaf.len == 0 || leaf.page.bytes as usize + changed[at].bytes < len / SHORT_PART
     };
     let (mut runs, mut bytes) = (Vec::<Range<usize>>::new(), 0);
     for at in (0..count).filter(|&at| wanted[at]) {
         if bytes >= MAX_STEP_BYTES {
             break;
         }
-        bytes += block.leaves[at].page.bytes as usize + changed[at].1;
+        bytes += block.leaves[at].page.bytes as usize + changed[at].bytes;
         let start = at - (0..at).rev().take_while(|&it| is_short(it)).count();
         let end = at + 1 + (at + 1..count).take_while(|&it| is_short(it)).count();
         match runs.last_mut() {

@@ -26,8 +26,8 @@ use crate::store::core::Core;
 /// Maximum pages for a non-blocking reader. They must be in memory at the same time.
 const MAX_PAGES: u32 = 8;
 /// The same for the short pages of a value that is searched by element, and their total length.
-const MAX_SEARCHED_PAGES: u32 = 128;
-const MAX_SEARCHED_BYTES: usize = 1 << 20;
+const MAX_SEARCHED_PAGES: u32 = 256;
+const MAX_SEARCHED_BYTES: usize = 2 << 20;
 /// A blocking reader prefetches at most the memory budget divided by this, so that the pages are
 /// still cached when it reads them.
 const PREFETCH_PART: u64 = 32;
