@@ -132,7 +132,7 @@ impl Fixture {
     pub fn fetch(&self, missing: Missing) {
         assert!(!missing.is_empty(), "a command that waits for nothing");
         let (sender, receiver) = mpsc::channel();
-        let callback = move || sender.send(()).expect("somebody waits");
+        let callback = move || sender.send(()).expect("the receiver is waiting");
         self.server.engine().fetch(missing, Box::new(callback));
         receiver.receive("the fetch");
     }

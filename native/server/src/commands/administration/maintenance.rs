@@ -216,7 +216,7 @@ pub(crate) mod tests {
             }
             assert_eq!((progress.next, out.len()), (Next::Waiting, 0));
             let (sender, receiver) = std::sync::mpsc::channel();
-            let wake = Box::new(move || sender.send(()).expect("somebody waits"));
+            let wake = Box::new(move || sender.send(()).expect("the receiver is waiting"));
             if fixture.session.wait_for_job(wake).is_none() {
                 receiver.receive("the job");
             }

@@ -34,7 +34,7 @@ fn migrate(fixture: &mut Fixture, command: &str, mut meanwhile: impl FnMut(&Serv
     while progress.next == Next::Waiting {
         meanwhile(&fixture.server);
         let (sender, receiver) = mpsc::channel();
-        let wake = Box::new(move || sender.send(()).expect("somebody waits"));
+        let wake = Box::new(move || sender.send(()).expect("the receiver is waiting"));
         if fixture.session.wait_for_job(wake).is_none() {
             receiver.receive("the job");
         }

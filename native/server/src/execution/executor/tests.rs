@@ -282,7 +282,7 @@ fn a_command_with_a_job_replies_when_the_job_is_done() {
         };
         assert!(run(&mut fixture.session, ""));
         let (sender, receiver) = std::sync::mpsc::channel();
-        let wake = Box::new(move || sender.send(()).expect("somebody waits"));
+        let wake = Box::new(move || sender.send(()).expect("the receiver is waiting"));
         if fixture.session.wait_for_job(wake).is_none() {
             receiver.receive("the job");
         }
