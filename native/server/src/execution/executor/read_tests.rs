@@ -19,8 +19,8 @@ use crate::testing::Fixture;
 #[derive(Default)]
 struct Node {
     leads: bool,
-    /// Whether it writes a format with pages.
-    has_pages: bool,
+    /// The format that it writes, if not that of cluster version 1.
+    format: Option<Format>,
     has_lapsed: AtomicBool,
     /// It stops leading just after a command has checked the lease.
     is_resigning: AtomicBool,
@@ -39,7 +39,7 @@ impl Replication for Node {
     }
 
     fn format(&self) -> Format {
-        if self.has_pages { Format::NEWEST } else { Format::V4 }
+        self.format.unwrap_or(Format::V4)
     }
 }
 
@@ -92,10 +92,10 @@ fn feed(fixture: &mut Fixture, input: &str) -> String {
 
 impl Pair {
     fn new() -> Pair {
-        Pair::with(false)
+        Pair::with(None)
     }
 
-    fn with(has_pages: bool) -> Pair {
+    fn with(format: Option<Format>) -> Pair {
         let clock = Arc::new(ManualClock::new(wall_clock_us() / 1000));
         let open = |node: &Arc<Node>| {
             let fixture = Fixture::with(ServerOptions::default(), |engine| {
@@ -107,7 +107,7 @@ impl Pair {
             fixture.server.enable_forwarding(5000);
             fixture
         };
-        let node = Arc::new(Node { leads: true, has_pages, ..Node::default() });
+        let node = Arc::new(Node { leads: true, format, ..Node::default() });
         let (leader, follower) = (open(&node), open(&Arc::default()));
         leader.server.engine().lead(1).expect("an empty log");
         let mut pair = Pair { leader, node, follower, clock };
@@ -198,7 +198,7 @@ fn a_barrier_does_not_cover_input_that_arrives_after_its_request() {
 
 #[test]
 fn a_follower_streams_a_reply_only_if_the_value_has_no_pages() {
-    let mut pair = Pair::with(true);
+    let mut pair = Pair::with(Some(Format::NEWEST));
     pair.fill_list("resident");
     let first_part = pair.read_alone("LRANGE resident 0 -1\n");
     assert_eq!((first_part.split(' ').count(), pair.read("").split(' ').count()), (21, 9));
