@@ -2,6 +2,7 @@
 //! between the two servers, so such replies are compared as sorted lines.
 
 use fastrand::Rng;
+use ferric_runtime::sim;
 use ferric_test_support::seeds;
 
 use super::store::{LITTLE_MEMORY, Store};
@@ -162,7 +163,8 @@ fn sorted_lines(reply: &str) -> Vec<&str> {
     lines
 }
 
-fn run(seed: u64) -> Store {
+/// Returns how often commands stopped for the disk, and how many were long calls.
+fn run(seed: u64) -> (usize, usize) {
     let page_size = [48, 300, 1500][seed as usize % 3];
     let (mut plain, mut paged) = (Store::new(0, u64::MAX), Store::new(page_size, LITTLE_MEMORY));
     let configure = "CONFIG SET zset-max-listpack-entries 8 set-max-intset-entries 8";
@@ -205,13 +207,12 @@ fn run(seed: u64) -> Store {
     assert_eq!(paged.run("DEBUG DIGEST"), plain.run("DEBUG DIGEST"), "seed {seed}");
     paged.run("FLUSHALL");
     assert_eq!(paged.page_records(), 0, "seed {seed}");
-    paged
+    (paged.cold_stops, paged.long_calls)
 }
 
 #[test]
 fn pages_change_no_reply() {
-    let stores = seeds(3).map(run);
-    let (cold, long) =
-        stores.fold((0, 0), |sum, it| (sum.0 + it.cold_stops, sum.1 + it.long_calls));
+    let counts = seeds(3).map(|seed| sim::run(seed, || run(seed)));
+    let (cold, long) = counts.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
     assert!(cold > 0 && long > 0, "{cold} stops for the disk, {long} long calls");
 }

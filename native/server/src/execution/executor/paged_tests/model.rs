@@ -4,6 +4,7 @@
 //! `FERRIC_TEST_SEED` changes the first seed, and `FERRIC_TEST_ROUNDS` multiplies their number.
 
 use fastrand::Rng;
+use ferric_runtime::sim;
 use ferric_test_support::seeds;
 
 use super::store::{LITTLE_MEMORY, Store};
@@ -168,8 +169,9 @@ impl Generator {
     }
 }
 
-/// Returns the store with pages, and after how many steps it had pending entries in pages.
-fn run(seed: u64) -> (Store, usize) {
+/// Returns how often commands stopped for the disk, how many were long calls, and after how many
+/// steps there were pending entries in pages.
+fn run(seed: u64) -> [usize; 3] {
     let page_size = [48, 300, 1500][seed as usize % 3];
     let (mut plain, mut paged) = (Store::new(0, u64::MAX), Store::new(page_size, LITTLE_MEMORY));
     let configure = format!("CONFIG SET stream-node-max-entries {}", 2 + seed % 4);
@@ -205,15 +207,14 @@ fn run(seed: u64) -> (Store, usize) {
     assert_eq!(paged.run("DEBUG DIGEST"), plain.run("DEBUG DIGEST"), "seed {seed}");
     paged.run("FLUSHALL");
     assert_eq!(paged.page_records(), 0, "seed {seed}");
-    (paged, paged_steps)
+    [paged.cold_stops, paged.long_calls, paged_steps]
 }
 
 #[test]
 fn pages_change_no_reply() {
     let (mut cold, mut long, mut paged_steps) = (0, 0, 0);
-    for (store, steps) in seeds(3).map(run) {
-        (cold, long) = (cold + store.cold_stops, long + store.long_calls);
-        paged_steps += steps;
+    for [stops, calls, steps] in seeds(3).map(|seed| sim::run(seed, || run(seed))) {
+        (cold, long, paged_steps) = (cold + stops, long + calls, paged_steps + steps);
     }
     assert!(paged_steps > STEPS / 4, "pending entries were in pages after {paged_steps} steps");
     assert!(cold > 0 && long > 0, "{cold} stops for the disk, {long} long calls");
