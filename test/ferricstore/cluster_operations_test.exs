@@ -97,15 +97,15 @@ defmodule FerricStore.ClusterOperationsTest do
   end
 
   test "--users-from is not silently ignored once the cluster is finalized" do
-    for upgraded <- [[cluster_version: 1, finalized: false], [cluster_version: 2]] do
-      assert Membership.users_source(status("a", upgraded), "b") == {:value, "b"}
-    end
-
-    assert Membership.users_source(status("a", []), nil) == {:value, nil}
-
+    first = status("a", cluster_version: 1, finalized: false)
+    assert Membership.users_source(first, "b") == {:value, {"b", ""}}
+    assert Membership.users_source(status("a", []), nil) == {:value, {nil, ""}}
     assert {:error, "d is not a member" <> _} = Membership.users_source(status("a", []), "d")
-    assert {:done, line} = Membership.users_source(status("a", []), "b")
-    assert line =~ "--users-from has no effect"
+
+    for later <- [[cluster_version: 2], []] do
+      assert {:value, {nil, remark}} = Membership.users_source(status("a", later), "b")
+      assert remark =~ "--users-from has no effect"
+    end
   end
 
   test "a cluster of version 2 is reported as not finalized" do

@@ -119,13 +119,13 @@ defmodule FerricStore.Cluster.Membership do
   def finalize(options) do
     {users_from, options} = Keyword.pop(options, :users_from)
 
-    with {:ok, name} <- drive(options, &users_source(&1, users_from)) do
+    with {:ok, {name, remark}} <- drive(options, &users_source(&1, users_from)) do
       drive(options, fn
         %{changing: true} ->
           {:not_yet, "waiting for the membership change to commit"}
 
         %{cluster_version: version, max_cluster_version: version} ->
-          {:done, "the cluster is finalized at version #{version}"}
+          {:done, "the cluster is finalized at version #{version}#{remark}"}
 
         # A leader of release 8adf7f8a would report success at its own version.
         leader when not is_map_key(leader, :max_cluster_version) ->
@@ -139,25 +139,16 @@ defmodule FerricStore.Cluster.Membership do
   end
 
   @doc """
-  Resolves `--users-from`. On a finalized cluster it says that the option has no effect, but does
-  not fail, because an interrupted command may be run again.
+  Resolves `--users-from`. Beyond cluster version 1, a remark for the outcome says that the option
+  has no effect. That is no error, because an interrupted command may be run again.
   """
   @spec users_source(map(), String.t() | nil) ::
-          {:value, String.t() | nil} | {:done | :error, String.t()}
+          {:value, {String.t() | nil, remark :: String.t()}} | {:error, String.t()}
   def users_source(leader, given) do
-    case member_name(leader, given) do
-      {:ok, name}
-      when name != nil and leader.cluster_version == leader.max_cluster_version and
-             not leader.changing ->
-        {:done,
-         "the cluster is finalized at version #{leader.cluster_version} already, " <>
-           "so --users-from has no effect"}
-
-      {:ok, name} ->
-        {:value, name}
-
-      error ->
-        error
+    with {:ok, name} <- member_name(leader, given) do
+      if name != nil and leader.finalized,
+        do: {:value, {nil, "; --users-from has no effect, since users were replicated already"}},
+        else: {:value, {name, ""}}
     end
   end
 
