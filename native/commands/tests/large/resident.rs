@@ -25,10 +25,18 @@ fn warnings_about(key: &str) -> usize {
     CapturedLog::start().lines_with(&format!("key \"{key}\"")).len()
 }
 
-/// Whether reading the hash has to wait for its object to be loaded.
+/// Writes and changes a JSON document of this many kilobytes. Unlike a hash, it never gets pages.
+fn add_document(store: &mut Store, key: &str, kilobytes: usize) {
+    let text = "x".repeat(1_000);
+    let members: Vec<String> = (0..kilobytes).map(|n| format!("\"m{n}\":\"{text}\"")).collect();
+    assert_eq!(store.run(&format!("JSON.SET {key} $ {{{}}}", members.join(","))), "+OK");
+    assert_eq!(store.run(&format!("JSON.SET {key} .m10 \"y\"")), "+OK");
+}
+
+/// Whether reading the document has to wait for its object to be loaded.
 fn is_loaded_again(store: &mut Store, key: &str) -> bool {
     let before = store.cold_calls;
-    assert_eq!(store.run(&format!("HEXISTS {key} 10")), ":1");
+    assert_eq!(store.run(&format!("JSON.STRLEN {key} .m10")), ":1");
     store.cold_calls > before
 }
 
@@ -42,10 +50,10 @@ fn use_others(store: &mut Store, round: usize) {
 }
 
 #[test]
-fn a_hash_over_the_budget_stays_while_it_is_used_and_is_reported_once() {
+fn a_document_over_the_budget_stays_while_it_is_used_and_is_reported_once() {
     let _shared = meter::shared();
     let (mut store, clock) = small_store();
-    store.fill("HSET", "large", 7_000, 1_000);
+    add_document(&mut store, "large", 7_000);
     store.engine().sweep_now();
     for round in 0..4 {
         use_others(&mut store, round);
@@ -65,7 +73,7 @@ fn a_value_whose_warning_has_to_wait_is_named_later() {
     let _shared = meter::shared();
     let (mut store, clock) = small_store();
     for key in ["first", "second"] {
-        store.fill("HSET", key, 7_000, 1_000);
+        add_document(&mut store, key, 7_000);
         store.engine().sweep_now();
     }
     store.run("DEL second");
@@ -86,11 +94,11 @@ fn a_list_that_is_about_to_get_pages_is_not_reported() {
 }
 
 #[test]
-fn hashes_that_compete_with_other_keys_are_loaded_again_at_most_once() {
+fn documents_that_compete_with_other_keys_are_loaded_again_at_most_once() {
     let _shared = meter::shared();
     let (mut store, _clock) = small_store();
     let keys = ["first", "second"];
-    keys.iter().for_each(|key| store.fill("HSET", key, 1_600, 1_000));
+    keys.iter().for_each(|key| add_document(&mut store, key, 1_600));
     let mut loads = [0; 2];
     for round in 0..6 {
         use_others(&mut store, round);
