@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use ferric_runtime::random::HashSet;
 
-use super::estimate::Estimate;
+use super::estimate::{Estimate, TOMBSTONE};
 use super::remote::coldest_of_log;
 use super::statistics::{SegmentInfo, SegmentStats};
 use crate::format::address::Region;
@@ -21,7 +21,7 @@ const MIN_DEAD: u64 = DEFAULT_GARBAGE_PERMILLE / 10;
 /// then.
 const MIN_DEAD_IDLE: u64 = 10;
 const MIN_BYTES_IDLE: u64 = 1 << 20;
-/// Share of all records that may be tombstones which compaction could not drop, in percent.
+/// Share of the store that may be tombstones which compaction could not drop, in percent.
 const MAX_PINNED: u64 = 3;
 /// Shares of garbage that differ by less than this many thousandths count as the same.
 const SIMILAR_PERMILLE: u64 = 20;
@@ -227,7 +227,9 @@ fn limited(stats: &SegmentStats, target: u64, candidates: Vec<SegmentInfo>) -> V
 
 /// The sequence of the youngest copied tombstone, if copied tombstones exceed their share.
 fn too_many_pinned(usable: &[SegmentInfo]) -> Option<u64> {
-    let records: u64 = usable.iter().map(|known| known.summary.records).sum();
+    // Dropping them can copy the whole store, so long records count by their size.
+    let weight = |known: &SegmentInfo| known.summary.records.max(known.summary.bytes / TOMBSTONE);
+    let records: u64 = usable.iter().map(weight).sum();
     let merged =
         |known: &&SegmentInfo| known.region == Region::Merged && known.summary.tombstones > 0;
     let with_tombstones = || usable.iter().filter(merged).map(|known| known.summary);

@@ -5,7 +5,7 @@ use crate::format::address::Region;
 use crate::format::record::frame::BLOCK;
 
 /// A tombstone is assumed to be no longer than this.
-const TOMBSTONE: u64 = 128;
+pub(super) const TOMBSTONE: u64 = 128;
 
 /// The effect of compacting one segment.
 #[derive(Clone, Copy, Debug)]

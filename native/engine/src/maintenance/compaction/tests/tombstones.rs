@@ -94,3 +94,21 @@ fn a_clock_that_goes_back_uncovers_nothing() {
     store.publish();
     assert_eq!(store.truth(false), Content::new());
 }
+
+/// Every rewritten page of a collection leaves a tombstone.
+#[test]
+fn a_few_tombstones_do_not_make_compaction_copy_many_long_values() {
+    for (len, left) in [(20, 0), (3000, 12)] {
+        let mut store = Store::new();
+        store.put_numbered(240, len);
+        store.seal();
+        store.merge();
+        (0..240).step_by(20).for_each(|n| store.delete(0, &[b'k', n]));
+        store.seal();
+        while store.round(Effort::Normal).expect("a round") {
+            store.publish();
+        }
+        store.check();
+        assert_eq!(store.count(Kind::Delete), left, "values of {len} bytes");
+    }
+}
