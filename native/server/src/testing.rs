@@ -1,5 +1,6 @@
 //! A server over a simulated disk, for tests.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -164,6 +165,11 @@ impl Fixture {
             outcome.expect("durable");
         }
     }
+}
+
+/// Keeps a slow machine from ending a call in the middle of a short pipeline.
+pub fn lift_time_limits(server: &Server) {
+    server.has_long_limits.store(true, Ordering::Relaxed);
 }
 
 fn asynchronous_options() -> ServerOptions {

@@ -1,5 +1,7 @@
 //! Connections that end, in every state that they can be in.
 
+use ferric_server::testing::lift_time_limits;
+
 use crate::client::Client;
 use crate::setup::{Setup, eventually};
 
@@ -141,6 +143,8 @@ fn closed_with_a_blocking_command_behind_unread_replies(setup: &Setup) {
 
 fn closed_while_blocked_and_waiting_for_the_disk(setup: &Setup) {
     let ((mut client, id), (mut producer, producer_id)) = (setup.identified(), setup.identified());
+    // If the call ended after SET, BLPOP would only run once the disk has answered.
+    lift_time_limits(&setup.node().server);
     let stopped = setup.node().stop_disk();
     client.send("SET a 1\nBLPOP jobs 0\n");
     setup.await_blocked(id);

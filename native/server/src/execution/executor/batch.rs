@@ -1,5 +1,6 @@
 //! The state of one call, and the loop over its commands.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ferric_commands::notifications::Events;
@@ -85,7 +86,8 @@ impl<'c> Batch<'c> {
     ) -> Batch<'c> {
         let mut buffer = std::mem::take(out);
         buffer.reserve(REPLY_RESERVE_BYTES);
-        let slice = match (long, session.has_own_thread()) {
+        let has_long_limits = long || server.has_long_limits.load(Ordering::Relaxed);
+        let slice = match (has_long_limits, session.has_own_thread()) {
             (true, _) => server.long_slice,
             (false, true) => OWN_SLICE,
             (false, false) => SLICE,
@@ -93,7 +95,7 @@ impl<'c> Batch<'c> {
         let mut access = server.engine().enter(now_us / 1000);
         access.set_blocking(long);
         access.set_caller_syncs(session.has_own_thread() && !server.config().is_async());
-        access.set_lock_timeout(if long { LONG_LOCK_TIMEOUT } else { LOCK_TIMEOUT });
+        access.set_lock_timeout(if has_long_limits { LONG_LOCK_TIMEOUT } else { LOCK_TIMEOUT });
         let events = Events::new(server.config().events());
         if leads {
             server.field_expiry().remove_due(&mut access, server.shards(), &events);

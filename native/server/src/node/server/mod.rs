@@ -5,8 +5,8 @@ pub(crate) mod permit;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
 use ferric_commands::field_expiry::FieldExpiry;
@@ -59,6 +59,8 @@ pub struct Server {
     shards: u16,
     /// The time slice on a dirty scheduler.
     pub(crate) long_slice: Duration,
+    /// For tests: every call gets the time slice and lock timeout of a dirty scheduler.
+    pub(crate) has_long_limits: AtomicBool,
 }
 
 /// The state that outlives the engine when a cluster node reopens its store; see
@@ -173,6 +175,7 @@ impl Server {
             field_expiry: FieldExpiry::default(),
             once_ids: Default::default(),
             long_slice: LONG_SLICE,
+            has_long_limits: AtomicBool::new(false),
         }
     }
 
