@@ -89,7 +89,17 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     let is_member = own.cluster != 0 && hello.cluster == own.cluster;
     let (name, key) = (hello.name.clone(), (hello.node, purpose));
     let supported = node.check_version(&hello, purpose);
-    node.notify(Event::HandshakeDone(Box::new(hello)));
+    // The state machine knows one node per name, so this one would cut the member off. A node that
+    // has lost its data is accepted once the connection to its predecessor has ended, which the
+    // leader's heartbeats reveal.
+    if !is_member && node.connected.lock().contains(&name) {
+        node.warnings.warn(&format!(
+            "ignored a node that is named {name} but is no member, because the connection to that \
+             member is still open; if it is a copy, stop it"
+        ));
+    } else {
+        node.notify(Event::HandshakeDone(Box::new(hello)));
+    }
     if !is_member && !purpose.admits(own.cluster) {
         return Ok(());
     }

@@ -223,6 +223,28 @@ fn three_nodes_lose_nothing_when_their_leaders_die() {
 }
 
 #[test]
+fn a_node_with_the_name_of_a_running_member_does_not_cut_it_off() {
+    let ports = ports(4);
+    let disks: Vec<SimIo> = (0..4).map(|_| SimIo::new()).collect();
+    let mut members: Vec<Option<Member>> =
+        (0..3).map(|n| Some(Member::start(n, &ports[..3], &disks[n]))).collect();
+    put(&members, b"key", b"1");
+    // Both of the others are needed from now on.
+    members[2].take().expect("it runs").kill(&disks[2]);
+    put(&members, b"key", b"2");
+    let namesake = Member::start(1, &[ports[0], ports[3], ports[2]], &disks[3]);
+    wait_for("it has reached the first node", || {
+        let waiting_for = namesake.node.wait_for_cluster(Duration::ZERO).expect_err("no member");
+        waiting_for.contains("already belongs to a cluster").then_some(())
+    });
+    (0..20u8).for_each(|n| put(&members, b"key", &[n]));
+    namesake.stop();
+    for (member, disk) in members.into_iter().flatten().zip(&disks) {
+        member.kill(disk);
+    }
+}
+
+#[test]
 fn a_stopping_leader_transfers_leadership() {
     let ports = ports(3);
     let disks: Vec<SimIo> = (0..3).map(|_| SimIo::new()).collect();
