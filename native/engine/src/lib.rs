@@ -48,7 +48,7 @@ pub use keyspace::paged::{
 pub use keyspace::usage::{Usage, Use};
 pub use log::counters::Counters;
 pub use log::expiry_hold::{ExpiryHold, SOURCE_KEY};
-pub use log::extent::{EXTENT_FILE, verify_backup_files};
+pub use log::extent::{EXTENT_FILE, record_backup_files, verify_backup_files};
 pub use log::remote_file::RemoteStorage;
 pub use log::remote_view::RemoteSegments;
 pub use log::settings::Durability;

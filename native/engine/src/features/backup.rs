@@ -27,10 +27,8 @@ use crate::engine::Engine;
 use crate::format::error::Corruption;
 use crate::format::names::{CHECKPOINT_PREFIX, LIST, MANIFEST_FILE, NEW_MANIFEST_FILE};
 use crate::format::record::frame::BLOCK;
-use crate::format::record::manifest::Manifest;
 use crate::format::record::segments_file::SegmentsFile;
-use crate::format::version::Format;
-use crate::log::extent::{EXTENT_FILE, Extent};
+use crate::log::extent::{EXTENT_FILE, Extent, flag_as_backup};
 use crate::log::remote_file::RemoteFile;
 use crate::log::remote_view::{RemoteSegments, remains_of, whole_file};
 use crate::log::{Files, SegmentState};
@@ -254,11 +252,7 @@ impl Backup {
             extent.files.push((name, self.files.open(path, OpenMode::Read)?.len()?));
         }
         self.write(EXTENT_FILE, &extent.encode())?;
-        let file = self.files.open(&unfinished, OpenMode::Write)?;
-        let mut bytes = vec![0; file.len()?.min(BLOCK) as usize];
-        file.read_exact_at(&mut bytes, 0)?;
-        let (manifest, version) = Manifest::decode(&bytes).map_err(std::io::Error::other)?;
-        file.write_durable(&manifest.encode_for_backup(Format::of_version(version)), 0)
+        flag_as_backup(&*self.files.open(&unfinished, OpenMode::Write)?).map(drop)
     }
 
     /// Links the files that can be linked, and opens those that must be copied. No file of the

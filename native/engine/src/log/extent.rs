@@ -9,13 +9,14 @@ use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
 use crate::Lsn;
-use crate::base::io::{Io, OpenMode, is_full, lacks_descriptors};
+use crate::base::io::{File, Io, OpenMode, is_full, lacks_descriptors};
 use crate::format::address::MERGED;
 use crate::format::error::OpenError;
 use crate::format::names::{CHECKPOINT_PREFIX, LIST, MANIFEST_FILE, MERGED_PREFIX, PREFIX};
 use crate::format::record::manifest::{LEN as MANIFEST_LEN, Manifest};
 use crate::format::record::segments_file::SegmentsFile;
 use crate::format::record::{u32_at, u64_at};
+use crate::format::version::Format;
 use crate::log::Files;
 
 /// The file's name.
@@ -209,6 +210,36 @@ fn read_file(io: &dyn Io, path: &Path, max_bytes: u64) -> Result<Vec<u8>> {
 /// Whether `dir` holds a backup that no server has opened.
 pub(crate) fn is_unopened_backup(io: &dyn Io, dir: &Path) -> Result<bool> {
     Ok(Manifest::is_backup(&read_file(io, &dir.join(MANIFEST_FILE), MANIFEST_LEN as u64)?))
+}
+
+/// Flags a manifest as that of a backup, which must have an extent.
+pub(crate) fn flag_as_backup(file: &dyn File) -> Result<Manifest> {
+    let mut bytes = vec![0; file.len()?.min(MANIFEST_LEN as u64) as usize];
+    file.read_exact_at(&mut bytes, 0)?;
+    let (manifest, version) = Manifest::decode(&bytes).map_err(std::io::Error::other)?;
+    file.write_durable(&manifest.encode_for_backup(Format::of_version(version)), 0)?;
+    Ok(manifest)
+}
+
+/// Turns the closed store in `dir` into a backup, which is refused if one of its present files, or
+/// of these `companions`, goes missing before it is next opened.
+///
+/// # Errors
+/// Any I/O error, after which the store may be unusable.
+pub fn record_backup_files(io: &dyn Io, dir: &Path, companions: &[&str]) -> Result<()> {
+    let manifest = flag_as_backup(&*io.open(&dir.join(MANIFEST_FILE), OpenMode::Write)?)?;
+    let mut extent = Extent { log_id: manifest.log_id, ..Extent::default() };
+    for path in io.list(dir)? {
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let is_companion = matches!(Role::of(&name, manifest.shift), Role::Companion);
+        if name == EXTENT_FILE {
+            io.remove(&path)?;
+        } else if !is_companion || companions.contains(&&*name) {
+            extent.files.push((name, io.open(&path, OpenMode::Read)?.len()?));
+        }
+    }
+    io.open(&dir.join(EXTENT_FILE), OpenMode::Create)?.write_durable(&extent.encode(), 0)?;
+    io.sync_dir(dir)
 }
 
 /// Verifies that a backup in `dir` has all its files, for a caller that is going to separate the

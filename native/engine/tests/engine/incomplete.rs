@@ -52,6 +52,18 @@ fn assert_refused(io: &SimIo, dir: &str, what: &str) {
 }
 
 #[test]
+fn a_copy_that_has_only_the_extent_does_not_become_an_empty_store() {
+    let _simulation = simulated();
+    let (io, extent) = (with_backup(), Path::new(BACKUP).join("EXTENT"));
+    let files = io.list(Path::new(BACKUP)).expect("listed");
+    files.iter().filter(|file| **file != extent).for_each(|file| io.remove(file).expect("gone"));
+    let refusal = open_in(&io, BACKUP).map(drop).expect_err("refused").to_string();
+    assert!(refusal.contains("empty the directory"), "{refusal}");
+    io.remove(&extent).expect("gone");
+    assert_eq!(open_in(&io, BACKUP).expect("a new store").stats().keys, 0);
+}
+
+#[test]
 fn a_backup_that_lacks_a_file_or_its_end_is_refused() {
     let _simulation = simulated();
     let whole = with_backup();

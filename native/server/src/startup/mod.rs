@@ -47,6 +47,10 @@ impl Server {
         let node = Node::new(observer, acl, disabled, files, archiving, commands::tables());
         let server = Server::new(Arc::new(node), engine, Opening::new(0, false));
         server.remove_unfinished_exports();
+        if is_single {
+            // Before the saved settings, which may change the password.
+            server.keep_cluster_users().map_err(OpenError::Config)?;
+        }
         server.config().restore(server.settings_file()).map_err(OpenError::Config)?;
         server.restore_functions()?;
         if is_single {

@@ -35,6 +35,7 @@ use crate::format::record::manifest::{Identity, LEN as MANIFEST_LEN, Manifest};
 use crate::format::version::{Format, write_manifest};
 use crate::keyspace::cache::chunks::Chunks;
 use crate::keyspace::chains::HeapGauge;
+use crate::log::extent::EXTENT_FILE;
 use crate::log::replication::LogEnd;
 use crate::log::{Buffer, Committer, Files, Listing, Log, Memory, Segments, Tail};
 use crate::maintenance::checkpoint::Checkpointer;
@@ -456,8 +457,8 @@ fn read_manifest(file: &dyn File, path: PathBuf) -> Result<(Manifest, u32), Open
     Manifest::decode(&bytes).map_err(|what| OpenError::Corrupt { file: path, offset: 0, what })
 }
 
-/// Writes the manifest of a new store. A directory that has segments but no manifest has lost it,
-/// and is refused.
+/// Writes the manifest of a new store. A directory that has segments or an extent but no manifest
+/// has lost it, and is refused.
 fn create_manifest(options: &Options, format: Format) -> Result<Manifest, OpenError> {
     let (io, dir) = (&*options.io, &options.dir);
     let new = || Manifest {
@@ -470,8 +471,18 @@ fn create_manifest(options: &Options, format: Format) -> Result<Manifest, OpenEr
     let path = dir.join(MANIFEST_FILE);
     let Listing { log, merged, list, .. } = files.listing().map_err(OpenError::io("list", dir))?;
     if list || !log.is_empty() || !merged.is_empty() {
-        let what = "the file is missing, but the directory has segments".into();
-        return Err(OpenError::Corrupt { file: path, offset: 0, what });
+        let what = "the file is missing, but the directory has segments; copy it again, or run \
+                    `ferricstore salvage`";
+        return Err(OpenError::Corrupt { file: path, offset: 0, what: what.into() });
+    }
+    // A cluster node notices a missing store by itself, and copies the leader's.
+    if options.replication.is_none() {
+        let extent = dir.join(EXTENT_FILE);
+        if io.list(dir).map_err(OpenError::io("list", dir))?.contains(&extent) {
+            let what = "the file is missing, and so are the segments that EXTENT lists; copy the \
+                        store again, or empty the directory for a new one";
+            return Err(OpenError::Corrupt { file: path, offset: 0, what: what.into() });
+        }
     }
     write_manifest(io, dir, &manifest, format).map_err(OpenError::io("create", &path))?;
     Ok(manifest)

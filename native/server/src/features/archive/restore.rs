@@ -18,7 +18,7 @@ use ferric_archive::restore::{Request, Restored, Target, download, is_store, rem
 use ferric_engine::history::{RESTORE_MARKER, TIMELINE_FILE};
 use ferric_engine::io::{Io, LockGuard, OpenMode};
 use ferric_engine::tools::Progress;
-use ferric_engine::{CloudTier, Engine, Options};
+use ferric_engine::{CloudTier, Engine, Options, record_backup_files};
 use ferric_runtime::channel::recv;
 use ferric_runtime::time;
 
@@ -163,6 +163,8 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
             file.write(&text)?;
         }
     }
+    // A copy without the users would otherwise start without a password.
+    record_backup_files(&**io, &dir, &[sidecars::USERS, sidecars::SETTINGS])?;
     // Each server started on this directory, or on a copy of it, gets its own timeline.
     match io.remove(&dir.join(TIMELINE_FILE)) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),

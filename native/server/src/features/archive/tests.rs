@@ -92,6 +92,21 @@ fn a_restore_keeps_files_created_just_before_its_lock() {
 }
 
 #[test]
+fn a_restored_store_that_has_lost_its_users_is_refused() {
+    let dir = ArchiveDir::new();
+    let mut fixture = start(SimIo::new(), dir.options(false));
+    fixture.run("ACL SETUSER default resetpass >secret");
+    fixture.run("ACL SAVE");
+    assert!(fixture.server.flush_archive(TIMEOUT));
+    let (disk, archive) = (SimIo::new(), fixture.server.archive().expect("an archive"));
+    let options = Options::new(DIR, Arc::new(disk.clone()));
+    at_start(&archive, Target::Latest, &options, 0).expect("restored");
+    disk.remove(&Path::new(DIR).join("users.acl")).expect("the restore has users");
+    let error = refusal(disk, ServerOptions::default());
+    assert!(error.contains("users.acl") && error.contains("the file is missing"), "{error}");
+}
+
+#[test]
 fn a_delta_on_a_value_that_compaction_has_moved_since_the_snapshot_is_restored() {
     let dir = ArchiveDir::new();
     let mut fixture = start(SimIo::new(), dir.options(false));

@@ -415,6 +415,22 @@ fn a_backup_carries_users_and_settings_to_a_single_server_and_to_a_new_cluster()
 }
 
 #[test]
+fn a_single_server_without_an_acl_file_keeps_the_users_of_its_stores_cluster() {
+    let mut leader = Node::leader(with_password("old"), "");
+    leader.ok(&["ACL SETUSER shop on >s"]);
+    leader.fixture.server.engine().close().expect("closed");
+    let disk = leader.fixture.disk;
+    disk.remove(Path::new("store/users.acl")).expect("removed");
+    // The second start finds no catalog.
+    for _ in 0..2 {
+        let single = Fixture::over(disk.clone(), ServerOptions::default());
+        assert!(single.server.needs_login());
+        assert!(admits(&single, "shop", "s") && admits(&single, "default", "old"));
+        single.server.engine().close().expect("closed");
+    }
+}
+
+#[test]
 fn the_history_is_bounded_and_errs_on_the_side_of_a_change() {
     let first = Catalog::import(&Items::from([(b"a".to_vec(), b"1".to_vec())]), wall_clock_us());
     let mut catalog = first.next();

@@ -318,6 +318,15 @@ impl Acl {
         self.replace(&text, password)
     }
 
+    /// Creates the file with `text`, and loads it as [`Acl::start`] would have.
+    ///
+    /// # Errors
+    /// The file cannot be written, or `text` is invalid.
+    pub(crate) fn restore_file(&self, text: &[u8], password: &[u8]) -> Result<(), String> {
+        self.file.write(text).map_err(|error| error.to_string())?;
+        self.replace(text, password)
+    }
+
     fn read_file(&self) -> Result<Vec<u8>, String> {
         self.file.read().map_err(|error| {
             let path = self.file.path().display();
