@@ -1,6 +1,7 @@
 //! Layer 1: files, the operating system, clocks and memory primitives. Nothing here knows a store.
 
 pub(crate) mod clock;
+pub(crate) mod crc;
 pub(crate) mod deferred_free;
 pub mod io;
 pub(crate) mod log_once;

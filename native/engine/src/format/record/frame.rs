@@ -1,6 +1,7 @@
 //! Frames: the atomic unit that one group commit writes.
 
 use super::{HEADER as RECORD_HEADER, View, align_up, u32_at, u64_at};
+use crate::base::crc;
 use crate::format::version::Format;
 
 /// Length of a frame's header; the first record follows it.
@@ -192,7 +193,7 @@ pub(crate) struct Body {
 
 impl Body {
     pub(crate) fn add(&mut self, record_checksum: u32) {
-        self.crc = crc32c::crc32c_append(self.crc, &record_checksum.to_le_bytes());
+        self.crc = crc::append(self.crc, &record_checksum.to_le_bytes());
     }
 
     pub(crate) fn finish(self) -> u32 {

@@ -12,6 +12,7 @@ pub(crate) mod segment_header;
 pub(crate) mod segments_file;
 pub(crate) mod summary;
 
+use crate::base::crc;
 use crate::format::address::{ALIGN, ChainLocation};
 
 /// Length of a record's header.
@@ -135,7 +136,7 @@ pub(crate) const fn align_up(n: u64, to: u64) -> u64 {
 /// all of `record` (header, key, value; no padding) but the checksum itself. Including the address
 /// rejects a record that is read from the wrong place or left over in a reused file.
 pub(crate) fn checksum(address: u64, record: &[u8]) -> u32 {
-    crc32c::crc32c_append(crc32c::crc32c(&address.to_le_bytes()), &record[4..])
+    crc::append(crc::append(0, &address.to_le_bytes()), &record[4..])
 }
 
 /// One record found in a byte range.
