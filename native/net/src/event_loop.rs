@@ -358,6 +358,9 @@ impl EventLoop {
     }
 
     fn fire_timers(&mut self) {
+        if self.timers.is_empty() && self.stop.is_none() {
+            return;
+        }
         let now = Instant::now();
         while let Some((at, key)) = self.timers.take(now) {
             let Some(connection) = self.get(key) else { continue };

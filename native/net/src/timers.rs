@@ -15,6 +15,10 @@ impl Timers {
         self.0.push(Reverse((at, key.slot, key.id)));
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// The time until the next timer, if there is one.
     pub(crate) fn next(&self) -> Option<Duration> {
         self.0.peek().map(|Reverse((at, ..))| at.saturating_duration_since(Instant::now()))

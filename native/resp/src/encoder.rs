@@ -214,7 +214,8 @@ impl Encoder {
         pool::grow(&mut self.buf, len);
         self.buf.reserve(bytes.len() + 32);
         match bytes.len() {
-            // Most strings are short, and this special case halves the time for them.
+            // Most strings are short, and these special cases halve the time for them.
+            len @ 0..10 => self.buf.extend_from_slice(&[b'$', b'0' + len as u8, b'\r', b'\n']),
             len @ 10..100 => {
                 let digits = [len / 10, len % 10].map(|digit| b'0' + digit as u8);
                 self.buf.extend_from_slice(&[b'$', digits[0], digits[1], b'\r', b'\n']);

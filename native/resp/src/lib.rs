@@ -20,6 +20,7 @@ mod line;
 #[cfg(test)]
 mod linearity_tests;
 mod multibulk;
+mod peek;
 pub mod pool;
 mod value;
 mod work;
@@ -31,4 +32,5 @@ pub use encoder::{DeferredLength, Encoder, Protocol};
 pub use error::ProtocolError;
 pub use inline::words;
 pub use limits::Limits;
+pub use peek::{Peeked, peek};
 pub use value::{MAX_DEPTH, ParseError, Value};

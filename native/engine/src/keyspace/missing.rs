@@ -26,6 +26,18 @@ pub enum Part {
 /// A list of data to fetch from disk; see [`crate::Engine::fetch`].
 #[derive(Debug, Default)]
 pub struct Missing {
+    /// Boxed, because every call of the executor returns a `Missing`, and most are empty.
+    lists: Option<Box<Lists>>,
+    /// The journal of a value that takes no changes until its conversion has caught up.
+    pub(crate) journal: Option<Arc<Journal>>,
+    /// How often the command has been run before.
+    attempts: u32,
+    /// While this is set, longer values are not noted.
+    pub(crate) max_len: Option<u32>,
+}
+
+#[derive(Debug, Default)]
+struct Lists {
     records: Vec<ColdRef>,
     /// Upper bound on the total length of `records`.
     bytes: u64,
@@ -36,38 +48,50 @@ pub struct Missing {
     value_bytes: u64,
     /// Values whose bases have to be rewritten first.
     base_rewrites: Vec<ColdValue>,
-    /// The journal of a value that takes no changes until its conversion has caught up.
-    pub(crate) journal: Option<Arc<Journal>>,
-    /// How often the command has been run before.
-    attempts: u32,
-    /// While this is set, longer values are not noted.
-    pub(crate) max_len: Option<u64>,
 }
 
+static NO_LISTS: Lists = Lists {
+    records: Vec::new(),
+    bytes: 0,
+    names: Vec::new(),
+    values: Vec::new(),
+    value_bytes: 0,
+    base_rewrites: Vec::new(),
+};
+
 impl Missing {
+    fn lists(&self) -> &Lists {
+        self.lists.as_deref().unwrap_or(&NO_LISTS)
+    }
+
+    fn lists_mut(&mut self) -> &mut Lists {
+        self.lists.get_or_insert_default()
+    }
+
     /// True when nothing is missing.
     pub fn is_empty(&self) -> bool {
-        !self.has_values() && self.names.is_empty()
+        !self.has_values() && self.lists().names.is_empty()
     }
 
     /// Whether more than names is missing.
     pub(crate) fn has_values(&self) -> bool {
-        !(self.records.is_empty() && self.values.is_empty() && self.base_rewrites.is_empty())
+        let Lists { records, values, base_rewrites, .. } = self.lists();
+        !(records.is_empty() && values.is_empty() && base_rewrites.is_empty())
             || self.journal.is_some()
     }
 
     /// How many names are missing.
     pub(crate) fn names(&self) -> usize {
-        self.names.len()
+        self.lists().names.len()
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.is_full_of_values() || self.names.len() >= MAX_NAMES
+        self.is_full_of_values() || self.lists().names.len() >= MAX_NAMES
     }
 
     fn is_full_of_values(&self) -> bool {
-        self.records.len() + self.values.len() >= MAX_MISSING
-            || self.bytes + self.value_bytes >= MAX_MISSING_BYTES
+        let Lists { records, values, bytes, value_bytes, .. } = self.lists();
+        records.len() + values.len() >= MAX_MISSING || bytes + value_bytes >= MAX_MISSING_BYTES
     }
 
     pub(crate) fn attempts(&self) -> u32 {
@@ -82,12 +106,12 @@ impl Missing {
 
     /// Extra bytes that the read cache needs for this fetch.
     pub(crate) fn boost(&self) -> u64 {
-        self.beyond(self.bytes)
+        self.beyond(self.lists().bytes)
     }
 
     /// Extra bytes that objects need for this fetch.
     pub(crate) fn object_boost(&self) -> u64 {
-        self.beyond(self.value_bytes)
+        self.beyond(self.lists().value_bytes)
     }
 
     fn beyond(&self, bytes: u64) -> u64 {
@@ -99,13 +123,13 @@ impl Missing {
 
     /// Takes the values whose bases have to be rewritten.
     pub(crate) fn take_rewrites(&mut self) -> Vec<ColdValue> {
-        std::mem::take(&mut self.base_rewrites)
+        std::mem::take(&mut self.lists_mut().base_rewrites)
     }
 
     /// The records to read, the records whose names to read, and the values to load as objects.
     /// Each appears once, although several commands of a pipeline may ask for a key.
     pub(crate) fn into_parts(self) -> (Vec<ColdRef>, Vec<ColdRef>, Vec<ColdValue>) {
-        let Missing { mut records, mut names, mut values, .. } = self;
+        let Lists { mut records, mut names, mut values, .. } = *self.lists.unwrap_or_default();
         for refs in [&mut records, &mut names] {
             refs.sort_unstable_by_key(|cold| cold.address);
             refs.dedup_by_key(|cold| cold.address);
@@ -119,9 +143,9 @@ impl Missing {
     /// Whether `len` more bytes fit. The first record always fits, however large, or its command
     /// could never run.
     fn fits(&self, len: u64) -> bool {
-        let bytes = self.bytes + self.value_bytes;
+        let bytes = self.lists().bytes + self.lists().value_bytes;
         let has_space = !self.is_full_of_values() && bytes + len <= MAX_MISSING_BYTES;
-        self.max_len.is_none_or(|max| len <= max) && (has_space || !self.has_values())
+        self.max_len.is_none_or(|max| len <= max.into()) && (has_space || !self.has_values())
     }
 
     /// Adds a part of the record that an entry leads to.
@@ -130,12 +154,12 @@ impl Missing {
         // Size classes end at 2^31.
         let cold = ColdRef::to_cache(slot.address(), len as u32, (shard, space, slot.hash()));
         match part {
-            Part::Name if self.names.len() < MAX_NAMES => {
-                self.names.push(ColdRef { to: Destination::Name, ..cold });
+            Part::Name if self.lists().names.len() < MAX_NAMES => {
+                self.lists_mut().names.push(ColdRef { to: Destination::Name, ..cold });
             }
             Part::Value if self.fits(len) => {
-                self.bytes += len;
-                self.records.push(cold);
+                self.lists_mut().bytes += len;
+                self.lists_mut().records.push(cold);
             }
             Part::Name | Part::Value => {}
         }
@@ -143,14 +167,14 @@ impl Missing {
 
     /// Adds a value whose base has to be rewritten.
     pub(crate) fn add_rewrite(&mut self, value: ColdValue) {
-        self.base_rewrites.push(value);
+        self.lists_mut().base_rewrites.push(value);
     }
 
     /// Adds a value with an image of about `len` bytes.
     pub(crate) fn add_value(&mut self, value: ColdValue, len: u64) {
         if self.fits(len) {
-            self.value_bytes += len;
-            self.values.push(value);
+            self.lists_mut().value_bytes += len;
+            self.lists_mut().values.push(value);
         }
     }
 }

@@ -13,7 +13,6 @@ use std::ops::ControlFlow;
 
 use ferric_runtime::sync::RwLockWriteGuard;
 
-use super::ROUND_INTERVAL;
 use super::unnamed::Unnamed;
 use crate::keyspace::index::{ACCESS_SPAN, Due, EXPIRY_UNIT_S};
 use crate::keyspace::shard::Shard;
@@ -29,10 +28,9 @@ const SLOTS_PER_ROUND: usize = 1 << 19;
 const EARLY_SLOTS_PER_ROUND: usize = 1 << 16;
 /// Tables whose due time is checked per lock hold: 64 KiB.
 const TABLES_PER_HOLD: usize = 1 << 14;
-/// Rounds within which every table is scanned for old access times: half the time that the oldest
+/// Seconds within which every table is scanned for old access times: half the time that the oldest
 /// retained access time needs to wrap around.
-const AGEING_ROUNDS: usize =
-    ((ACCESS_SPAN - OLDEST_ACCESS_S) as u128 * 500 / ROUND_INTERVAL.as_millis()) as usize;
+const AGEING_S: usize = (ACCESS_SPAN - OLDEST_ACCESS_S) as usize / 2;
 
 /// The position of the sweep.
 pub(super) struct Expiry {
@@ -40,6 +38,8 @@ pub(super) struct Expiry {
     parts: Vec<Cursors>,
     /// The part at which the next round begins.
     next: usize,
+    /// When access times were last aged.
+    aged_s: u32,
 }
 
 /// The tables of a part at which to continue.
@@ -67,7 +67,7 @@ pub(super) struct Round {
 impl Expiry {
     pub(super) fn new(core: &Core) -> Expiry {
         let parts = core.keyspace.shards().len() * usize::from(core.keyspace.spaces().count);
-        Expiry { parts: vec![Cursors::default(); parts], next: 0 }
+        Expiry { parts: vec![Cursors::default(); parts], next: 0, aged_s: core.time.now_s() }
     }
 
     pub(super) fn round(&mut self, core: &Core) -> Round {
@@ -87,8 +87,12 @@ impl Expiry {
         if core.expiry.marks().log_deferred(&core.log) || round.removed > 0 {
             core.log.kick();
         }
-        for number in 0..self.parts.len() {
-            self.age_part(core, number, core.time.now_s());
+        let now_s = core.time.now_s();
+        let passed_s = now_s.abs_diff(std::mem::replace(&mut self.aged_s, now_s)) as usize;
+        if passed_s > 0 {
+            for number in 0..self.parts.len() {
+                self.age_part(core, number, now_s, passed_s.min(AGEING_S));
+            }
         }
         round
     }
@@ -160,7 +164,7 @@ impl Expiry {
         ControlFlow::Continue(())
     }
 
-    fn age_part(&mut self, core: &Core, number: usize, now_s: u32) {
+    fn age_part(&mut self, core: &Core, number: usize, now_s: u32, passed_s: usize) {
         let cursor = &mut self.parts[number].age;
         let mut left = usize::MAX;
         while left > 0 {
@@ -169,7 +173,7 @@ impl Expiry {
             if index.len() == 0 {
                 return;
             }
-            left = left.min(index.tables().div_ceil(AGEING_ROUNDS));
+            left = left.min((index.tables() * passed_s).div_ceil(AGEING_S));
             *cursor = (*cursor + 1) % index.tables();
             index.retain_in_table(*cursor, |slot| {
                 slot.touch(core.keyspace.usage().aged(*slot, now_s));
@@ -337,7 +341,6 @@ mod tests {
         // Without expiry, too.
         core.expiry.set_sweeping(false);
         let mut expiry = Expiry::new(&core);
-        // As few rounds as if there were a thousand times the tables.
         for second in (0..=u64::from(ACCESS_SPAN) + 100).step_by(10) {
             clock.set(NOW_MS + second * 1000);
             expiry.round(&core);

@@ -15,7 +15,7 @@ use crate::keyspace::missing::{Missing, Part};
 use crate::keyspace::shard::{CorruptValue, Shard};
 
 /// Largest value that is read speculatively: it costs the disk little more than the smallest.
-const MAX_SPECULATIVE_BYTES: u64 = 16 << 10;
+const MAX_SPECULATIVE_BYTES: u32 = 16 << 10;
 
 /// An entry found in the index.
 #[derive(Clone, Copy)]

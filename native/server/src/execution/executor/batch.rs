@@ -36,6 +36,7 @@ pub(super) struct Batch<'c> {
     pub(super) events: Events<'c>,
     pub(super) now_us: u64,
     pub(super) long: bool,
+    has_long_limits: bool,
     /// The caller can send a reply in parts.
     pub(super) takes_streams: bool,
     /// Where this call's replies begin.
@@ -76,6 +77,9 @@ pub(super) struct Batch<'c> {
 }
 
 impl<'c> Batch<'c> {
+    /// Must be followed by [`Batch::begin`]. A batch is too large to be moved cheaply, so it is
+    /// built in place, and never passed by value.
+    #[inline]
     pub(super) fn new(
         server: &'c Server,
         session: &'c mut Session,
@@ -92,28 +96,20 @@ impl<'c> Batch<'c> {
             (false, true) => OWN_SLICE,
             (false, false) => SLICE,
         };
-        let mut access = server.engine().enter(now_us / 1000);
-        access.set_blocking(long);
-        access.set_caller_syncs(session.has_own_thread() && !server.config().is_async());
-        access.set_lock_timeout(if has_long_limits { LONG_LOCK_TIMEOUT } else { LOCK_TIMEOUT });
-        let events = Events::new(server.config().events());
-        if leads {
-            server.field_expiry().remove_due(&mut access, server.shards(), &events);
-        }
         let start = buffer.len();
         let mut reply = Encoder::with_buffer(buffer, session.protocol());
         reply.set_limit(start.saturating_add(server.largest_reply(session)));
         let measures = server.observation().wants_sizes(server.config().tunables());
         let is_timed =
             long || has_low_slowlog_threshold(server) || server.observation().key_profile.is_on();
-        let mut batch = Batch {
+        Batch {
             measures,
-            access,
+            has_long_limits,
             start,
             clocked: 0,
             reply,
             meter: Meter::new(server.stats(), slice, is_timed),
-            events,
+            events: Events::new(server.config().events()),
             failure: if leads { server.engine().failure() } else { None },
             audited: server.audit().is_on(),
             full: leads && server.engine().paused().is_some(),
@@ -135,19 +131,35 @@ impl<'c> Batch<'c> {
             unread: 0,
             reading: reads::Reading::No,
             follower_reads: 0,
-        };
-        if batch.access.has_changed() || !batch.events.is_empty() {
-            // Hash fields have expired, which no client caused.
-            batch.propagate_changes(None);
+            access: server.engine().enter(now_us / 1000),
         }
-        batch
+    }
+
+    /// Sets up the access, and removes hash fields that are due.
+    pub(super) fn begin(&mut self) {
+        let Batch { server, access, .. } = self;
+        access.set_blocking(self.long);
+        access.set_caller_syncs(self.session.has_own_thread() && !server.config().is_async());
+        access.set_lock_timeout(if self.has_long_limits {
+            LONG_LOCK_TIMEOUT
+        } else {
+            LOCK_TIMEOUT
+        });
+        if self.leads && server.field_expiry().remove_due(access, server.shards(), &self.events) {
+            // This time belongs to no command.
+            self.meter.restart();
+        }
+        if self.access.has_changed() || !self.events.is_empty() {
+            // Hash fields have expired, which no client caused.
+            self.propagate_changes(None);
+        }
     }
 
     /// Runs the commands of `feed` until the input, the time slice or the reply size is used up.
     pub(super) fn drain(
         &mut self,
         feed: &mut Feed<'_, '_>,
-        ahead: &mut Lookahead<'_, '_>,
+        ahead: &mut Lookahead<'_>,
         slices: &mut ArgSlices,
         mut limits: Limits,
     ) -> Next {
@@ -261,7 +273,7 @@ impl<'c> Batch<'c> {
     /// Returns the replies in `out`, with the log position that they depend on and the commands'
     /// timing.
     pub(super) fn finish(
-        mut self,
+        &mut self,
         next: &Next,
         out: &mut Vec<u8>,
         bytes_in: usize,
@@ -286,7 +298,7 @@ impl<'c> Batch<'c> {
         }
         let bytes_out = self.reply.len() - self.start;
         let wait = if self.waits() { self.access.depends_on() } else { 0 };
-        *out = self.reply.into_inner();
+        *out = self.reply.take();
         self.server.stats().batch(now_ms, commands, bytes_in, bytes_out);
         if self.follower_reads > 0 {
             self.server.stats().read_on_follower(self.follower_reads);

@@ -71,6 +71,7 @@ impl Server {
     ) -> (Progress, bool) {
         let (start, now_us) = (out.len(), wall_clock_us());
         let mut batch = Batch::new(self, session, permit, out, long, now_us);
+        batch.begin();
         let (next, stopped) = match batch.call_or_resume(args) {
             Ran::Done => (Next::Read, false),
             Ran::Streaming => unreachable!("a call takes only whole replies"),
@@ -87,6 +88,7 @@ impl Server {
         let bytes = if stopped { 0 } else { args.iter().map(|arg| arg.len()).sum() };
         let now_ms = steady_ms();
         let (wait, took, exclusive) = batch.finish(&next, out, bytes, now_ms);
+        drop(batch);
         session.touch(now_ms);
         if !stopped {
             session.freshness.end_call();

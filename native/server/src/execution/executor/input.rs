@@ -1,7 +1,6 @@
 //! The entry point for connections, which supply RESP bytes.
 
 use ferric_engine::Missing;
-use ferric_resp::Decoder;
 
 use super::batch::Batch;
 use super::limits::MAX_REPLY_BYTES;
@@ -107,46 +106,49 @@ impl Server {
         let mut input = std::mem::take(&mut session.input);
         let limits = self.limits(session);
         // The lookahead cannot decode input that starts in the middle of a command.
-        let mut ahead = Decoder::new();
         let fresh = if input.decoder.buffered() == 0 { bytes } else { &[] };
-        let mut ahead = Lookahead::new(ahead.feed(fresh, &limits), fresh);
-        let mut feed = input.decoder.feed(bytes, &limits);
-        let mut batch = Batch::new(self, session, &permit, out, long, now_us);
-        batch.takes_streams = true;
-        if pinned.is_some() && !batch.measures {
-            batch.reply.allow_gap();
+        let mut ahead = Lookahead::new(fresh);
+        let (mut progress, needs_lease, has_only_read, now_ms);
+        {
+            let mut feed = input.decoder.feed(bytes, &limits);
+            let mut batch = Batch::new(self, session, &permit, out, long, now_us);
+            batch.begin();
+            batch.takes_streams = true;
+            if pinned.is_some() && !batch.measures {
+                batch.reply.allow_gap();
+            }
+            // Deliver messages first, so that no reply overtakes an earlier message. The exception is
+            // the reply to a blocked command, which may precede the messages that it caused.
+            let waited = batch.session.blocked().is_some();
+            let flooded = !waited && !batch.take_mail(MAX_REPLY_BYTES);
+            let stopped = if flooded { Some(Next::Again) } else { batch.resume_blocked() };
+            let resumed = stopped.is_some();
+            let next = stopped
+                .unwrap_or_else(|| batch.drain(&mut feed, &mut ahead, &mut input.slices, limits));
+            drop(feed);
+            let next = match next {
+                Next::Control(Control::Close) => next,
+                next => batch.send_round().unwrap_or(next),
+            };
+            (needs_lease, has_only_read) = (batch.needs_lease, batch.unrepeatable == 0);
+            let missing = match next {
+                Next::Cold if resumed => batch.missing_of_resumed(),
+                Next::Cold => batch.missing_of(input.decoder.pending(), &mut input.slices),
+                _ => Missing::default(),
+            };
+            now_ms = steady_ms();
+            if let Some(pinned) = pinned {
+                *pinned = batch.take_pinned_reply(self);
+            }
+            let (wait, took, exclusive) = batch.finish(&next, out, bytes.len(), now_ms);
+            progress = Progress { wait, next, missing, took, exclusive };
         }
-        // Deliver messages first, so that no reply overtakes an earlier message. The exception is
-        // the reply to a blocked command, which may precede the messages that it caused.
-        let waited = batch.session.blocked().is_some();
-        let flooded = !waited && !batch.take_mail(MAX_REPLY_BYTES);
-        let stopped = if flooded { Some(Next::Again) } else { batch.resume_blocked() };
-        let resumed = stopped.is_some();
-        let next = stopped
-            .unwrap_or_else(|| batch.drain(&mut feed, &mut ahead, &mut input.slices, limits));
-        ahead.end();
-        drop(feed);
-        let next = match next {
-            Next::Control(Control::Close) => next,
-            next => batch.send_round().unwrap_or(next),
-        };
-        let (needs_lease, has_only_read) = (batch.needs_lease, batch.unrepeatable == 0);
-        let missing = match next {
-            Next::Cold if resumed => batch.missing_of_resumed(),
-            Next::Cold => batch.missing_of(input.decoder.pending(), &mut input.slices),
-            _ => Missing::default(),
-        };
-        let now_ms = steady_ms();
-        if let Some(pinned) = pinned {
-            *pinned = batch.take_pinned_reply(self);
-        }
-        let (wait, took, exclusive) = batch.finish(&next, out, bytes.len(), now_ms);
         session.restore(input);
-        let crowded = || self.after_growth(session.client(), now_ms);
-        let next = match next {
-            Next::Read => crowded().map_or(Next::Read, Next::Control),
-            other => other,
-        };
+        if matches!(progress.next, Next::Read)
+            && let Some(control) = self.after_growth(session.client(), now_ms)
+        {
+            progress.next = Next::Control(control);
+        }
         // A client that only gets messages is idle.
         if !bytes.is_empty() {
             session.touch(now_ms);
@@ -154,8 +156,8 @@ impl Server {
         let has_lapsed = needs_lease && !self.serves();
         // A stopped read is still in the input, behind the reads that are kept for repetition.
         if let Some(mut reads) = kept.filter(|_| has_only_read)
-            && matches!(next, Next::Read | Next::Again | Next::Cold | Next::Long)
-            && (has_lapsed || wait != 0 && !self.engine().is_durable(wait))
+            && matches!(progress.next, Next::Read | Next::Again | Next::Cold | Next::Long)
+            && (has_lapsed || progress.wait != 0 && !self.engine().is_durable(progress.wait))
             && bytes.len() <= MAX_REPEATED_BYTES
         {
             reads.extend_from_slice(bytes);
@@ -172,6 +174,6 @@ impl Server {
                 Progress::closed()
             };
         }
-        Progress { wait, next, missing, took, exclusive }
+        progress
     }
 }

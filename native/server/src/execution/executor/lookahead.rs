@@ -11,7 +11,7 @@
 
 use ferric_commands::{Args, slot};
 use ferric_engine::{Access, Hint, Upcoming};
-use ferric_resp::{ArgSlices, Decoder, Feed, Limits, Step};
+use ferric_resp::{ArgSlices, Decoder, Limits, Peeked, Step, peek};
 use smallvec::SmallVec;
 
 use super::find;
@@ -24,24 +24,22 @@ const MIN_INPUT: usize = 256;
 /// Keys and elements longer than this, in bytes, are not hashed twice.
 const MAX_KEY: usize = 256;
 
-/// Decodes the same input ahead of the executor. Its findings are only hints: an argument need not
+/// Reads the same input ahead of the executor. Its findings are only hints: an argument need not
 /// be a key, and an earlier command may still change everything.
-pub(super) struct Lookahead<'d, 'b> {
-    feed: Feed<'d, 'b>,
+pub(super) struct Lookahead<'b> {
     input: &'b [u8],
     /// Number of commands that the executor has begun.
     begun: usize,
     /// The value of `begun` at which to prefetch next.
     next_prefetch: usize,
-    /// There are no further keys, or the key space fits the processor's caches.
+    /// The key space fits the processor's caches.
     skips_keys: bool,
 }
 
-impl<'d, 'b> Lookahead<'d, 'b> {
-    /// `feed` decodes `input`.
-    pub(super) fn new(feed: Feed<'d, 'b>, input: &'b [u8]) -> Lookahead<'d, 'b> {
+impl<'b> Lookahead<'b> {
+    pub(super) fn new(input: &'b [u8]) -> Lookahead<'b> {
         let next_prefetch = if input.len() < MIN_INPUT { NEVER } else { 0 };
-        Lookahead { feed, input, begun: 0, next_prefetch, skips_keys: false }
+        Lookahead { input, begun: 0, next_prefetch, skips_keys: false }
     }
 
     /// To be called before each command, with the bytes of input that are left.
@@ -53,72 +51,40 @@ impl<'d, 'b> Lookahead<'d, 'b> {
         self.begun += 1;
     }
 
-    /// Ends the lookahead. The executor keeps the input that was not reached.
-    pub(super) fn end(self) {
-        self.feed.discard();
-    }
-
     /// Prefetches keys before the first command of a window, and elements after it: only then is it
     /// known whether the pipeline uses a large collection, and only then is that collection locked.
     fn prefetch(&mut self, access: &mut Access<'_>, db: u16, shards: u16, left: usize) {
+        let mut rest = &self.input[self.input.len().saturating_sub(left)..];
+        if rest.is_empty() {
+            return;
+        }
+        let commands = std::iter::from_fn(|| peek(&mut rest));
         if self.begun.is_multiple_of(WINDOW) {
             self.next_prefetch = self.begun + 1;
             self.skips_keys = self.skips_keys || !access.is_large(db);
             if !self.skips_keys {
-                self.prefetch_keys(access, db, shards);
+                let keys = commands.take(WINDOW).filter_map(upcoming).map(|command| command.key);
+                let hint = |key| Hint::from(access.key(db, slot::shard_of(key, shards), key));
+                let hints: SmallVec<[Hint; WINDOW]> = keys.map(hint).collect();
+                access.warm_up(&hints);
+                // Cold keys are recorded later, when a command stops for one, in the order in which
+                // they are needed.
+                drop(access.take_missing());
             }
         } else {
             self.next_prefetch = self.begun.next_multiple_of(WINDOW);
             if access.has_large_object() {
-                prefetch_elements(access, &self.input[self.input.len().saturating_sub(left)..]);
+                let commands = commands.take(WINDOW - 1).filter_map(upcoming);
+                access.prefetch_elements(&commands.collect::<SmallVec<[_; WINDOW]>>());
             }
         }
-    }
-
-    fn prefetch_keys(&mut self, access: &mut Access<'_>, db: u16, shards: u16) {
-        let mut hints: SmallVec<[Hint; WINDOW]> = SmallVec::new();
-        for _ in 0..WINDOW {
-            if !matches!(self.feed.next(), Step::Command) {
-                self.skips_keys = true;
-                break;
-            }
-            if let Some(key) = self.feed.args().get(1).filter(|key| key.len() <= MAX_KEY) {
-                hints.push(access.key(db, slot::shard_of(key, shards), key).into());
-            }
-        }
-        access.warm_up(&hints);
-        // Cold keys are recorded later, when a command stops for one, in the order in which they
-        // are needed.
-        drop(access.take_missing());
     }
 }
 
-/// Decodes the commands once more, so that pipelines on plain keys pay nothing for this.
-fn prefetch_elements(access: &Access<'_>, input: &[u8]) {
-    let mut decoder = Decoder::new();
-    let mut feed = decoder.feed(input, &Limits::authenticated());
-    let mut commands: SmallVec<[Upcoming<'_>; WINDOW]> = SmallVec::new();
-    for _ in 1..WINDOW {
-        if !matches!(feed.next(), Step::Command) {
-            break;
-        }
-        commands.extend(upcoming(feed.args(), input));
-    }
-    feed.discard();
-    access.prefetch_elements(&commands);
-}
-
-/// The arguments that may be a key and elements. An inline command has none: they are copies.
 #[inline]
-fn upcoming<'b>(args: ferric_resp::Args<'_>, input: &'b [u8]) -> Option<Upcoming<'b>> {
-    let argument = |at: usize| {
-        let argument = args.get(at).filter(|argument| argument.len() <= MAX_KEY)?;
-        let start = argument.as_ptr().addr().checked_sub(input.as_ptr().addr())?;
-        input.get(start..start + argument.len())
-    };
-    let key = argument(1)?;
-    let (first, last) = (argument(2), argument(args.len() - 1));
-    Some(Upcoming { key, first: first.unwrap_or_default(), last: last.unwrap_or_default() })
+fn upcoming<'b>(Peeked { leading: [key, first], last }: Peeked<'b>) -> Option<Upcoming<'b>> {
+    let short = |argument: &'b [u8]| if argument.len() <= MAX_KEY { argument } else { &[] };
+    (!short(key).is_empty()).then(|| Upcoming { key, first: short(first), last: short(last) })
 }
 
 /// Records in `access` which keys of the commands in `input` have to be fetched from disk. The

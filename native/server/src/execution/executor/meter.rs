@@ -24,6 +24,10 @@ pub(super) struct Meter<'c> {
     slice: Duration,
     started: Instant,
     read: Instant,
+    /// The time from `started` to the last reading. Subtracting instants is not cheap.
+    took: Duration,
+    /// `read` has been set back to when a command first stopped.
+    is_resumed: bool,
     index: usize,
     calls: u64,
     failed: u64,
@@ -31,6 +35,7 @@ pub(super) struct Meter<'c> {
 }
 
 impl<'c> Meter<'c> {
+    #[inline]
     pub(super) fn new(stats: &'c Stats, slice: Duration, exact: bool) -> Meter<'c> {
         let started = time::now();
         Meter {
@@ -40,11 +45,19 @@ impl<'c> Meter<'c> {
             slice,
             started,
             read: started,
+            took: Duration::ZERO,
+            is_resumed: false,
             index: 0,
             calls: 0,
             failed: 0,
             total: 0,
         }
+    }
+
+    /// Disregards the time so far. No command may have begun.
+    pub(super) fn restart(&mut self) {
+        self.started = time::now();
+        self.read = self.started;
     }
 
     /// Command `index` begins.
@@ -60,7 +73,7 @@ impl<'c> Meter<'c> {
     /// time.
     pub(super) fn resume(&mut self, stopped: Instant) {
         self.read_clock();
-        self.read = stopped;
+        (self.read, self.is_resumed) = (stopped, true);
     }
 
     /// Ends a command. Returns its duration if it was timed individually, as the first of a batch
@@ -73,9 +86,8 @@ impl<'c> Meter<'c> {
         if !alone && self.calls < MAX_RUN_CALLS {
             return None;
         }
-        let before = self.read;
-        self.read_clock();
-        alone.then(|| self.read - before)
+        let run = self.end_run();
+        alone.then_some(run)
     }
 
     /// The command has stopped and will be run again.
@@ -89,29 +101,37 @@ impl<'c> Meter<'c> {
     }
 
     /// Reads the clock and adds the calls since the last reading to the statistics.
+    #[inline]
     pub(super) fn read_clock(&mut self) {
-        if self.calls == 0 {
-            return;
+        if self.calls > 0 {
+            self.end_run();
         }
+    }
+
+    /// Returns the duration of the calls since the last reading.
+    fn end_run(&mut self) -> Duration {
         let now = time::now();
+        let run = now - self.read;
+        self.took = if self.is_resumed { now - self.started } else { self.took + run };
         let (hits, misses) = self.lookups.take();
         self.stats.lookups(hits, misses);
-        self.stats.executed(self.index, self.calls, self.failed, now - self.read);
+        self.stats.executed(self.index, self.calls, self.failed, run);
         self.total += self.calls;
         self.read = now;
         self.calls = 0;
         self.failed = 0;
+        run
     }
 
     /// Whether the slice had been used up at the last reading.
     #[inline]
     pub(super) fn is_used_up(&self) -> bool {
-        self.read - self.started > self.slice
+        self.took > self.slice
     }
 
     /// Records the remaining calls. Returns the total number of commands and their duration.
     pub(super) fn finish(&mut self) -> (u64, Duration) {
         self.read_clock();
-        (self.total, self.read - self.started)
+        (self.total, self.took)
     }
 }
