@@ -17,6 +17,8 @@ const MAX_COPIED: u64 = 4;
 const MAX_READ: u64 = 16;
 /// Share of a segment that must be garbage, in percent.
 const MIN_DEAD: u64 = DEFAULT_GARBAGE_PERMILLE / 10;
+/// The same for [`Effort::Sparing`]. Freeing a byte then copies at most one instead of three.
+const MIN_DEAD_SPARING: u64 = 50;
 /// The same while the store is idle and garbage takes memory, and the minimum bytes of garbage
 /// then.
 const MIN_DEAD_IDLE: u64 = 10;
@@ -35,6 +37,8 @@ pub(crate) enum Effort {
     Normal,
     /// Like `Normal`, but waits for segments that are turning into garbage quickly.
     Patient,
+    /// Like `Patient`, but leaves more garbage: it takes no memory, and the disk has ample space.
+    Sparing,
     /// Nothing is being written and all segments are in memory, so less garbage is worth a round.
     Idle,
     /// Any garbage that can be removed.
@@ -158,6 +162,7 @@ fn worth_unpinning(stats: &SegmentStats, is_blocked: bool) -> Option<u64> {
 fn by_benefit(stats: &SegmentStats, usable: &[SegmentInfo], effort: Effort) -> Vec<SegmentInfo> {
     let min_dead = |known: &SegmentInfo| match effort {
         Effort::Everything => 0,
+        Effort::Sparing => MIN_DEAD_SPARING,
         // The records of chains take no memory.
         Effort::Idle if !known.has_chains() => {
             (MIN_BYTES_IDLE * 100).div_ceil(known.size().max(1)).clamp(MIN_DEAD_IDLE, MIN_DEAD)

@@ -226,7 +226,7 @@ impl Compactor {
         stats.record_bytes.clone_from(&self.record_bytes);
         let is_tight = matches!(goal.effort, Effort::Tight { .. });
         let mut excluded = self.excluded();
-        if goal.effort == Effort::Patient {
+        if matches!(goal.effort, Effort::Patient | Effort::Sparing) {
             excluded.extend(self.decay.worth_waiting_for(&stats.known, time::now()));
         }
         excluded.extend(remote::left_in_bucket(&self.core, &stats, goal.effort));

@@ -24,6 +24,8 @@ use crate::store::seal::seal_corrupt;
 const SLACK_TO_WAIT: u64 = 8 << 30;
 /// A store whose log has not grown for this long is idle.
 const IDLE_MS: u64 = 2000;
+/// After this long without a write, compaction takes the garbage that it has spared.
+const SPARING_MS: u64 = 300_000;
 /// Some file systems show the space of removed files late. Nothing is refused for this long.
 const LATE_SPACE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The poll interval while writers wait for work that is in progress.
@@ -134,8 +136,12 @@ impl Worker {
         }
     }
 
+    fn idle_ms(&self) -> u64 {
+        self.shared.core.time.local_ms().saturating_sub(self.reclaim.end.1)
+    }
+
     fn is_idle(&self) -> bool {
-        self.shared.core.time.local_ms().saturating_sub(self.reclaim.end.1) >= IDLE_MS
+        self.idle_ms() >= IDLE_MS
     }
 
     fn step(&mut self, budget: &Budget) -> Progress {
@@ -160,11 +166,16 @@ impl Worker {
             return Progress::Prevented;
         }
         self.leave_large_garbage(budget);
-        let frees_memory =
-            self.is_idle() && self.shared.core.residency.memory().all_fits.load(Ordering::Relaxed);
+        let all_fits = self.shared.core.residency.memory().all_fits.load(Ordering::Relaxed);
+        let frees_memory = self.is_idle() && all_fits;
+        // Copying competes for the disk with the reads of data that is not in memory.
+        let may_spare = !all_fits
+            && self.idle_ms() < SPARING_MS
+            && budget.affords(SLACK_TO_WAIT.max(budget.measured.stored));
         let effort = match budget.blocked() {
             _ if !budget.is_tight() && demand.is_over_limit => Effort::Normal,
             _ if !budget.is_tight() && frees_memory => Effort::Idle,
+            _ if !budget.is_tight() && may_spare => Effort::Sparing,
             _ if !budget.is_tight() && budget.affords(SLACK_TO_WAIT) => Effort::Patient,
             _ if !budget.is_tight() => Effort::Normal,
             blocked => Effort::Tight {

@@ -133,3 +133,19 @@ fn a_record_larger_than_a_segment_moves_too() {
     store.merge();
     assert!(store.regions().1 <= 3, "{:?}", store.regions());
 }
+
+#[test]
+fn sparing_compaction_waits_until_half_of_a_segment_is_garbage() {
+    for (effort, deleted_thirds, is_compacted) in
+        [(Effort::Patient, 1, true), (Effort::Sparing, 1, false), (Effort::Sparing, 2, true)]
+    {
+        let mut store = Store::new();
+        // This makes one merged segment. Both efforts would postpone a new log segment.
+        store.put_numbered(24, 2500);
+        (0..24).filter(|n| n % 4 == 3).for_each(|n| store.delete(0, &[b'k', n]));
+        store.seal();
+        store.merge();
+        (0..24).filter(|n| n % 4 < deleted_thirds).for_each(|n| store.delete(0, &[b'k', n]));
+        assert_eq!(store.round(effort).expect("a round"), is_compacted, "{effort:?}");
+    }
+}
