@@ -85,12 +85,12 @@ impl Collections {
     }
 
     /// Appends the arguments that add an element.
-    fn addition(&self, number: u64, rng: &mut Rng, args: &mut Vec<Vec<u8>>) {
+    fn addition(&self, (number, score): (u64, u64), rng: &mut Rng, args: &mut Vec<Vec<u8>>) {
         match self.kind {
             Kind::Hash => args.extend([self.name(number), self.noise(rng.bits()).to_vec()]),
             Kind::Set => args.push(self.name(number)),
             Kind::SortedSet => {
-                args.extend([rng.below(self.elements).to_string().into(), self.name(number)]);
+                args.extend([score.to_string().into(), self.name(number)]);
             }
         }
     }
@@ -110,7 +110,8 @@ impl Collections {
             for batch in (loader..self.keys * batches).step_by(LOADERS as usize) {
                 let (mut args, first) = (self.start_addition(batch / batches), batch % batches);
                 let numbers = first * LOAD_BATCH..self.elements.min((first + 1) * LOAD_BATCH);
-                numbers.for_each(|number| self.addition(number, &mut rng, &mut args));
+                // Scores ascend, as in a schedule. Updates then scatter them.
+                numbers.for_each(|number| self.addition((number, number), &mut rng, &mut args));
                 check(client.call(&args)?, Operation::Update)?;
             }
             Ok(())
@@ -135,7 +136,7 @@ impl Collections {
             }
             Operation::Update => {
                 let mut args = self.start_addition(key);
-                self.addition(number, rng, &mut args);
+                self.addition((number, rng.below(self.elements)), rng, &mut args);
                 args
             }
             // By score, because Kvrocks finds a rank by counting from the first member.

@@ -3,7 +3,8 @@
 //! An expired field is invisible, but takes memory until a change of its hash removes it, and a
 //! hash whose fields have all expired still counts as a key. So each hash with field expiries is
 //! registered here with its earliest one. The executor's next call after that time removes the
-//! expired fields before it runs its commands, so that their replies are accurate.
+//! expired fields before it runs its commands, so that their replies are accurate. The background
+//! removes what calls have left: there may be none, or many fields.
 //!
 //! If all fields of a hash have an expiry, its metadata holds the latest one, and the engine
 //! expires the hash like any key (see `Meta::contents_expiry_ms`).
@@ -37,8 +38,18 @@ const RETRY_MS: u64 = 500;
 /// The same delay after pages have been requested from the disk.
 const FETCH_MS: u64 = 1;
 
+/// The background leaves a hash to the executor's calls for this long after it is due.
+const BACKGROUND_DELAY_MS: u64 = 1000;
+
 /// A key: its database and its name.
 type Name = (u16, Arc<[u8]>);
+
+/// The thread that removes fields.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Caller {
+    Executor,
+    Background,
+}
 
 /// The registry of hashes with expiring fields.
 pub struct FieldExpiry {
@@ -102,28 +113,60 @@ impl FieldExpiry {
         self.earliest_ms.store(earliest, Ordering::Relaxed);
     }
 
-    /// Removes the expired fields of some of the hashes that are due.
+    /// Removes the expired fields of some of the hashes that are due. False if none is.
     #[inline]
-    pub fn remove_due(&self, access: &mut Access<'_>, shards: u16, events: &Events<'_>) {
-        if self.earliest_ms.load(Ordering::Relaxed) < access.now_ms() && !access.is_expiry_held() {
-            self.remove_some(access, shards, events);
+    pub fn remove_due(&self, access: &mut Access<'_>, shards: u16, events: &Events<'_>) -> bool {
+        let is_due =
+            self.earliest_ms.load(Ordering::Relaxed) < access.now_ms() && !access.is_expiry_held();
+        if is_due {
+            self.remove_some(access, shards, events, Caller::Executor);
         }
+        is_due
     }
 
+    /// [`FieldExpiry::remove_due`] for a thread that may wait for the disk. False if nothing is
+    /// left to do for now.
+    pub fn remove_overdue(
+        &self,
+        access: &mut Access<'_>,
+        shards: u16,
+        events: &Events<'_>,
+    ) -> bool {
+        self.earliest_ms.load(Ordering::Relaxed) < access.now_ms()
+            && !access.is_expiry_held()
+            && self.remove_some(access, shards, events, Caller::Background)
+    }
+
+    /// True if it has stopped only because it has done its share.
     #[cold]
-    fn remove_some(&self, access: &mut Access<'_>, shards: u16, events: &Events<'_>) {
+    fn remove_some(
+        &self,
+        access: &mut Access<'_>,
+        shards: u16,
+        events: &Events<'_>,
+        caller: Caller,
+    ) -> bool {
         if !access.is_clock_steady() {
-            return;
+            return false;
         }
         let now_ms = access.now_ms();
-        for _ in 0..MAX_HASHES_PER_CALL {
-            let Some((database, key)) = self.take(now_ms) else { return };
-            match remove_expired_fields(access, (database, &key), shards, events) {
+        let (due_ms, max_hashes) = match caller {
+            Caller::Executor => (now_ms, MAX_HASHES_PER_CALL),
+            Caller::Background => (now_ms.saturating_sub(BACKGROUND_DELAY_MS), 1),
+        };
+        for _ in 0..max_hashes {
+            let Some((database, key)) = self.take(due_ms) else { return false };
+            match remove_expired_fields(access, (database, &key), shards, events, caller) {
                 Ok(Some(next_ms)) => self.note(database, &key, next_ms),
                 Ok(None) => {}
                 // A hash that is on disk only takes no memory, and is registered again when it is
                 // used.
                 Err(Fault::Rerun(Rerun::Cold)) => drop(access.take_missing()),
+                Err(Fault::Rerun(Rerun::Waiting)) if caller == Caller::Background => {
+                    access.wait_for_missing(0);
+                    // Behind the other hashes that are overdue.
+                    self.note(database, &key, due_ms.saturating_sub(1));
+                }
                 Err(Fault::Rerun(Rerun::Waiting)) => self.note(database, &key, now_ms + FETCH_MS),
                 Err(
                     Fault::Rerun(Rerun::Busy)
@@ -132,12 +175,14 @@ impl FieldExpiry {
                     | Fault::Rerun(Rerun::Contended)
                     | Fault::Failed,
                 ) => {
-                    return self.note(database, &key, now_ms + RETRY_MS);
+                    self.note(database, &key, now_ms + RETRY_MS);
+                    return false;
                 }
                 // The value is corrupt. A client that reads it gets the error.
                 Err(_) => {}
             }
         }
+        true
     }
 }
 
@@ -153,6 +198,7 @@ fn remove_expired_fields(
     (database, key): (u16, &[u8]),
     shards: u16,
     events: &Events<'_>,
+    caller: Caller,
 ) -> Result<Option<u64>, Fault> {
     let now_ms = access.now_ms();
     let key = access.key(database, slot::shard_of(key, shards), key);
@@ -160,27 +206,39 @@ fn remove_expired_fields(
     if locked.is_expiry_held() {
         return Err(Fault::Rerun(Rerun::Contended));
     }
-    let change = read_hash(&mut locked, &key, |held| match held.view.live(now_ms).is_empty() {
-        true => Ok(Some(ValueChange::Delete)),
-        false => Ok(Edit::new(Some(held), now_ms, 0).finish()?),
-    })?;
+    let mut plan = |is_single: bool| {
+        read_hash(&mut locked, &key, caller, |held| match held.view.live(now_ms).is_empty() {
+            true => Ok(Some(ValueChange::Delete)),
+            false if is_single => Ok(Edit::sweeping(Some(held), now_ms, 0, 1).finish()?),
+            false => Ok(Edit::new(Some(held), now_ms, 0).finish()?),
+        })
+    };
+    let change = match plan(false) {
+        // The pages of several long fields exceed what this thread may read.
+        Err(Fault::Rerun(Rerun::Long)) => plan(true),
+        planned => planned,
+    }?;
     if let Some(change) = change {
         commit_as(&mut locked, events, (Class::Hash, "hexpired"), key, change)?;
     }
-    read_hash(&mut locked, &key, |held| Ok(held.view.first_expiry()))
+    read_hash(&mut locked, &key, caller, |held| Ok(held.view.first_expiry()))
 }
 
-/// Calls `read` if the key holds a hash. Cold pages are fetched for the next attempt, since a hash
-/// with pages stays in memory without being used.
+/// Calls `read` if the key holds a hash. Cold pages are fetched for the next attempt, or noted as
+/// missing for the background, since a hash with pages stays in memory without being used.
 fn read_hash<R>(
     locked: &mut Locked<'_, '_>,
     key: &Key<'_>,
+    caller: Caller,
     read: impl FnOnce(StoredValue<'_, Hash>) -> Result<Option<R>, Fault>,
 ) -> Result<Option<R>, Fault> {
     let mut pages = locked.page_reader();
     let entry = locked.peek(key)?.filter(|entry| entry.meta.kind == Hash::KIND as u8);
     let result = with_elements(entry, &mut pages, |held| held.map_or(Ok(None), read));
-    pages.fetch_in_background();
+    match caller {
+        Caller::Executor => pages.fetch_in_background(),
+        Caller::Background => locked.note_pages(&pages),
+    }
     result.map_err(|fault| match fault {
         Fault::Rerun(Rerun::Cold) => Fault::Rerun(Rerun::Waiting),
         fault => fault,

@@ -1,7 +1,7 @@
 //! Machine-readable reports: one JSON object on one line. Numbers may be larger than 2^53.
 
 use ferric_engine::tools::{
-    ChangedKey, CheckReport, CorruptRange, SalvageReport, StatReport, Totals,
+    ChangedKey, CheckReport, CorruptRange, KeyLoss, SalvageReport, StatReport, Totals,
 };
 use serde_json::{Value, json};
 
@@ -69,7 +69,12 @@ fn findings(report: &CheckReport) -> Value {
 
 /// The name is escaped as in the text report, so that binary ones stay distinct.
 fn changed_key(ChangedKey { space, key, loss }: &ChangedKey) -> Value {
-    json!({ "db": space, "key": key.escape_ascii().to_string(), "loss": loss.name() })
+    let mut changed =
+        json!({ "db": space, "key": key.escape_ascii().to_string(), "loss": loss.name() });
+    if let KeyLoss::Shortened { lost } = loss {
+        changed["lost_elements"] = json!(lost);
+    }
+    changed
 }
 
 fn damage(damage: &CorruptRange) -> Value {

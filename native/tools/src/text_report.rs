@@ -2,7 +2,9 @@
 
 use std::fmt::Write;
 
-use ferric_engine::tools::{ChangedKey, CheckReport, CorruptRange, SalvageReport, StatReport};
+use ferric_engine::tools::{
+    ChangedKey, CheckReport, CorruptRange, KeyLoss, SalvageReport, StatReport,
+};
 
 /// The maximum number of corruptions that are listed individually.
 const MAX_LISTED: usize = 200;
@@ -65,7 +67,12 @@ pub(crate) fn salvage(report: &SalvageReport) -> String {
     loss(&mut out, &report.found);
     for ChangedKey { space, key, loss } in &report.changed {
         let place = space.map_or("of the server itself".into(), |it| format!("in database {it}"));
-        line(&mut out, format_args!("{}: key \"{}\" {place}", loss.name(), key.escape_ascii()));
+        let count = match loss {
+            KeyLoss::Shortened { lost } => format!(", elements lost: {lost}"),
+            KeyLoss::Dropped | KeyLoss::Reverted => String::new(),
+        };
+        let (loss, key) = (loss.name(), key.escape_ascii());
+        line(&mut out, format_args!("{loss}: key \"{key}\" {place}{count}"));
     }
     report.lost_files.iter().for_each(|lost| line(&mut out, format_args!("lost: {lost}")));
     if report.unnamed > 0 {
@@ -133,7 +140,7 @@ fn closed(clean: bool) -> &'static str {
     if clean {
         "cleanly"
     } else {
-        "not recorded (a crash, a store that is still open, or a cluster node)"
+        "not recorded (a backup, a cluster node, a store that is still open, or a crash)"
     }
 }
 

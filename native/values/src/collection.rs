@@ -138,6 +138,7 @@ impl<'l, T: Collection> StoredValue<'l, T> {
         StoredValue::new(entry, reader.map_or(&NoReader as &dyn Read, |reader| reader))
     }
 
+    #[inline]
     fn new(entry: Entry<'l>, reader: &'l dyn Read) -> Result<StoredValue<'l, T>, ValueError> {
         if entry.meta.kind != T::KIND as u8 {
             return Err(ValueError::WrongType);

@@ -7,6 +7,7 @@ use ferric_values::rng::SampleRng;
 
 use crate::arguments::parse_i64_or_fault;
 use crate::fault::{Fault, Outcome};
+use crate::stored::RESULT_TOO_LARGE;
 
 /// Up to this many elements are drawn one by one. For more, all elements may be collected first.
 const MAX_SINGLE_DRAWS: usize = 8;
@@ -66,6 +67,15 @@ pub trait Population<E> {
     /// Visits all elements.
     fn for_each(&self, visit: impl FnMut(E));
 
+    /// Asks `is_chosen` once for each element, and visits those that it accepts.
+    fn select(&self, mut is_chosen: impl FnMut() -> bool, mut visit: impl FnMut(E)) {
+        self.for_each(|element| {
+            if is_chosen() {
+                visit(element);
+            }
+        });
+    }
+
     /// The identity of an element.
     fn identity(element: &E) -> Self::Identity;
 }
@@ -82,19 +92,33 @@ pub fn sample<E: Copy, U: Population<E>>(
     urn: &U,
     count: Count,
     rng: &mut SampleRng,
+    visit: impl FnMut(E) -> usize,
+) -> Outcome {
+    sample_within(None, urn, count, rng, visit)
+}
+
+/// [`sample`] with a limit on the bytes of repeated elements. The reader of a value with pages
+/// cannot enforce that, because it copies each element only once.
+///
+/// # Errors
+/// The elements exceed `max_bytes`, or the maximum size of a reply.
+pub fn sample_within<E: Copy, U: Population<E>>(
+    max_bytes: Option<u64>,
+    urn: &U,
+    count: Count,
+    rng: &mut SampleRng,
     mut visit: impl FnMut(E) -> usize,
 ) -> Outcome {
     let len = urn.size();
     match count {
         Count::Distinct(count) if count.saturating_mul(3) > len => {
             let (mut wanted, mut left) = (count.min(len), len);
-            urn.for_each(|element| {
-                if rng.below(left) < wanted {
-                    wanted -= 1;
-                    visit(element);
-                }
-                left = left.saturating_sub(1);
-            });
+            let is_chosen = || {
+                let is_chosen = rng.below(left) < wanted;
+                (wanted, left) = (wanted - usize::from(is_chosen), left.saturating_sub(1));
+                is_chosen
+            };
+            urn.select(is_chosen, |element| _ = visit(element));
             Ok(())
         }
         Count::Distinct(count) => {
@@ -107,11 +131,12 @@ pub fn sample<E: Copy, U: Population<E>>(
             }
             Ok(())
         }
-        Count::Repeated(count) => repeat(urn, count, rng, visit),
+        Count::Repeated(count) => repeat(max_bytes, urn, count, rng, visit),
     }
 }
 
 fn repeat<E: Copy, U: Population<E>>(
+    max_bytes: Option<u64>,
     urn: &U,
     count: usize,
     rng: &mut SampleRng,
@@ -128,7 +153,14 @@ fn repeat<E: Copy, U: Population<E>>(
             len => all.get(rng.below(len)).copied(),
         };
         let Some(element) = element else { break };
-        written += visit(element);
+        match visit(element) {
+            // Its page cannot be read, or the reply is too large. Either fails the command.
+            0 => break,
+            bytes => written += bytes,
+        }
+        if max_bytes.is_some_and(|max| written as u64 > max) {
+            return Err(RESULT_TOO_LARGE);
+        }
         if written > MAX_REPEATED {
             return Err(Fault::error("ERR value is out of range"));
         }

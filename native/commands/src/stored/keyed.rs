@@ -3,7 +3,7 @@
 //! The view of a root cannot report a failure itself, so it exists only inside the closures here,
 //! which discard their result if a page could not be read.
 
-use ferric_engine::{Access, Draft, Entry, Keep, Key, Locked, Malformed, Meta, PageReader};
+use ferric_engine::{Access, Draft, Entry, Keep, Key, Locked, Malformed, Meta, PageReader, Paged};
 use ferric_values::keyed::{self, ElementReader, Root};
 use ferric_values::page::PAGED;
 use ferric_values::{Collection, StoredValue, ValueChange};
@@ -80,9 +80,11 @@ impl Lookup<'_> {
         key: &Key<'_>,
         plan: impl FnOnce(Option<StoredValue<'_, T>>) -> Result<R, Fault>,
     ) -> Result<R, Fault> {
+        // A thread that may block helps after the write. It needs no snapshot of the root for that.
+        let helps = self.is_long() || locked.is_blocking();
         self.with_pages(locked, key, Keep::Keys, |entry, pages| {
             let root = entry.filter(|it| keyed::is_root(it.meta)).and_then(|it| it.object);
-            if !self.is_long() && root.is_some_and(|root| pages.is_write_back_overdue(root)) {
+            if !helps && root.is_some_and(|root| pages.is_write_back_overdue(root)) {
                 return Err(Fault::Rerun(Rerun::Long));
             }
             with_elements(entry, pages, plan)
@@ -121,5 +123,5 @@ pub(crate) fn put_draft<T: Collection>(
     expiry_ms: u64,
 ) -> Result<(usize, ValueChange), Fault> {
     let root = Root::of(draft.root()).ok_or(Malformed)?;
-    Ok((root.element_count(), root.put(Meta { expiry_ms, ..root_meta::<T>() })))
+    Ok((root.element_count() as usize, root.put(Meta { expiry_ms, ..root_meta::<T>() })))
 }

@@ -44,7 +44,7 @@ impl Lookup<'_> {
         }
         let mut pages = access.page_reader();
         let result = self.view(access, key, |entry| use_entry(entry, &mut pages));
-        access.note_pages(pages);
+        access.note_pages(&pages);
         result
     }
 
@@ -99,7 +99,7 @@ impl Lookup<'_> {
             return locked.read_pages(key, keep, |entry, pages| use_entry(Some(entry), pages))?;
         }
         let result = use_entry(entry, &mut pages);
-        locked.note_pages(pages);
+        locked.note_pages(&pages);
         result
     }
 }

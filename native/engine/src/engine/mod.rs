@@ -176,6 +176,9 @@ impl Engine {
 
         let pages = Arc::clone(&self.pages);
         self.threads.start("ferric-pages", move || pages.run()).map_err(no_thread())?;
+        let pages = Arc::clone(&self.pages);
+        let convert = move || pages.run_conversions();
+        self.threads.start("ferric-convert", convert).map_err(no_thread())?;
 
         let (core, files) = (Arc::clone(&self.core), Arc::clone(&self.files));
         let scrub = scrub::Worker::new(core, files, Arc::clone(&self.maintainer), options);
@@ -223,7 +226,7 @@ impl Engine {
         self.core.residency.fetcher().stop();
         self.core.storage.remote().offload().inspect(|cloud| cloud.stop());
         self.core.collections.objects().stop();
-        self.core.collections.pages().wake();
+        self.core.collections.pages().stop();
         self.core.health.scrub().stop();
         self.maintainer.compaction.stop();
         self.core.log.stop();

@@ -96,13 +96,15 @@ pub struct NewPage {
     pub delta: Vec<u8>,
 }
 
-/// The memory that the changes take which a root has yet to write back, in bytes.
+/// The changes that have yet to reach a root's pages, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Dirty {
-    /// All of them.
+    /// The memory of all that it has yet to write back.
     pub total: usize,
     /// Those of the part of the value that has the most, plus the pages that they have emptied.
     pub densest: usize,
+    /// About how much of the pages holds elements that have been replaced or removed.
+    pub stale: u64,
 }
 
 /// The parameters of a step of writing changes back.
@@ -159,6 +161,9 @@ pub trait Paged {
     /// How the value is divided now. Must be cheap: it is called after every change.
     fn footprint(&self) -> Footprint;
 
+    /// The number of elements, including those in pages.
+    fn element_count(&self) -> u64;
+
     /// Appends the numbers of the pages that it names.
     fn page_numbers(&self, out: &mut Vec<u64>);
 
@@ -211,6 +216,19 @@ pub trait Paged {
     /// # Errors
     /// A page cannot be read.
     fn write_back(
+        &self,
+        _request: WriteBackRequest<'_>,
+        _pages: &mut dyn PageSource,
+    ) -> Result<Option<WriteBack>, PageError> {
+        Ok(None)
+    }
+
+    /// A step towards having no [stale](Dirty::stale) elements; `None` if there are none. It stops
+    /// after about [`WriteBackRequest::max_bytes`], and does not fail for its length.
+    ///
+    /// # Errors
+    /// A page cannot be read.
+    fn reclaim(
         &self,
         _request: WriteBackRequest<'_>,
         _pages: &mut dyn PageSource,

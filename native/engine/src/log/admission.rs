@@ -26,7 +26,7 @@ pub(crate) enum Tier {
     Write,
     /// A command that adds no data but logs more than tombstones: a pop, a trim, a new expiry.
     Shrink,
-    /// Only tombstones and flushes.
+    /// Tombstones and flushes, and rewritten pages while space is tight.
     Delete,
     /// A new base of a value, which turns its old records into garbage. Never waits.
     Image,
@@ -87,7 +87,6 @@ enum Decision {
 struct State {
     position: u64,
     ends: [u64; TIERS],
-    nearly_full: bool,
     obtainable: u64,
     demands: [Option<Demand>; WAITING.len()],
 }
@@ -113,6 +112,8 @@ pub(crate) struct Admission {
     compacts: bool,
     timeout_ms: u64,
     tight: AtomicBool,
+    /// See [`Grant::nearly_full`].
+    nearly_full: AtomicBool,
     /// A writer waits for the next grant.
     stalled: AtomicBool,
     /// All ordinary writes are refused.
@@ -131,7 +132,6 @@ impl Admission {
         let state = State {
             position: 0,
             ends: [u64::MAX; TIERS],
-            nearly_full: false,
             obtainable: u64::MAX,
             demands: Default::default(),
         };
@@ -144,6 +144,7 @@ impl Admission {
             compacts,
             timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
             tight: AtomicBool::new(false),
+            nearly_full: AtomicBool::new(false),
             stalled: AtomicBool::new(false),
             refusing: AtomicBool::new(false),
             stuck: AtomicBool::new(false),
@@ -213,7 +214,7 @@ impl Admission {
             is_refused = !is_only_paced && (!self.compacts || demand.timed_out || is_decided);
         }
         if is_refused {
-            if tier == Tier::Write && state.nearly_full {
+            if tier == Tier::Write && self.is_nearly_full() {
                 // Small writes must not trickle in between the refusals of larger ones.
                 self.refusing.store(true, Ordering::Release);
                 self.close_writes();
@@ -244,8 +245,9 @@ impl Admission {
         let refusing = is_stuck || self.is_refusing() && grant.nearly_full;
         self.refusing.store(refusing, Ordering::Release);
         self.tight.store(grant.tight, Ordering::Relaxed);
+        self.nearly_full.store(grant.nearly_full, Ordering::Relaxed);
         (state.position, state.ends) = (grant.position, grant.ends);
-        (state.nearly_full, state.obtainable) = (grant.nearly_full, grant.obtainable);
+        state.obtainable = grant.obtainable;
         if is_stuck {
             state.ends = [0; TIERS];
         } else if refusing {
@@ -322,6 +324,10 @@ impl Admission {
 
     pub(crate) fn is_tight(&self) -> bool {
         self.tight.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.nearly_full.load(Ordering::Relaxed)
     }
 
     pub(crate) fn is_stuck(&self) -> bool {

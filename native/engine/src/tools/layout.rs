@@ -280,21 +280,18 @@ impl Layout {
             }
             segment.listed.is_some() || is_new
         });
-        for number in listed.into_keys() {
+        for ListedSegment { number, span, summary } in listed.into_values() {
             let path = match number & merged_bit {
                 0 => segment_path(dir, number),
                 _ => merged_path(dir, number ^ merged_bit),
             };
             report.damage(&path, (0, 0), "the segment is missing", Impact::Records);
-            (report.loss.ranges, report.loss.records) =
-                (report.loss.ranges + 1, report.loss.records + self.records_listed(number));
+            let (start, size) = (number << self.shift, u64::from(span) << self.shift);
+            let bytes = summary.map_or(size, |it| it.end.saturating_sub(start));
+            report.loss.ranges += 1;
+            report.loss.bytes += bytes;
+            report.loss.records += summary.map_or(bytes / MIN_RECORD_BYTES, |it| it.records);
         }
-    }
-
-    fn records_listed(&self, number: u64) -> u64 {
-        let mut entries = self.list.iter().flat_map(|list| &list.segments);
-        let entry = entries.find(|entry| entry.number == number);
-        entry.and_then(|entry| entry.summary).map_or(0, |summary| summary.records)
     }
 
     /// Sets each segment's span, inferring it if the header is corrupt.

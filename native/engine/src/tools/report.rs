@@ -174,7 +174,10 @@ pub enum KeyLoss {
     /// No version of the key is intact.
     Dropped,
     /// The value lacks the elements of corrupt pages.
-    Shortened,
+    Shortened {
+        /// Their number. It is 0 if only an index or a stream's pending entries were affected.
+        lost: u64,
+    },
     /// The key has an earlier value, or is back after its deletion.
     Reverted,
 }
@@ -184,7 +187,7 @@ impl KeyLoss {
     pub fn name(self) -> &'static str {
         match self {
             KeyLoss::Dropped => "dropped",
-            KeyLoss::Shortened => "shortened",
+            KeyLoss::Shortened { .. } => "shortened",
             KeyLoss::Reverted => "reverted",
         }
     }

@@ -459,9 +459,12 @@ impl Copier<'_, '_> {
     fn write_shortened(&mut self, root: Root) -> Result<(), OpenError> {
         let Root { space, key, meta, object } = root;
         let mut pages = PageReader::new(self.engine.core(), true);
+        let count = |object: &dyn Object| object.paged().map_or(0, |it| it.element_count());
+        let before = count(&*object);
         let left = roots::shorten((meta.kind, object), self.inspection, &mut pages);
         drop(pages);
-        let loss = if left.is_some() { KeyLoss::Shortened } else { KeyLoss::Dropped };
+        let lost = left.as_deref().map(|left| before.saturating_sub(count(left)));
+        let loss = lost.map_or(KeyLoss::Dropped, |lost| KeyLoss::Shortened { lost });
         self.note_change(space, &key, loss);
         left.map_or(Ok(()), |object| self.write_image(&Root { space, key, meta, object }))
     }

@@ -339,7 +339,7 @@ fn a_missing_merged_segment_is_reported() {
     let report = check_it(&io);
     assert_eq!(report.corruptions[0].file, file, "{report:?}");
     assert_eq!(report.corruptions[0].impact, Impact::Records);
-    assert!(report.loss.records > 0 && report.live_keys.is_none());
+    assert!(report.loss.records > 0 && report.loss.bytes > 0 && report.live_keys.is_none());
     salvage_it(&io).expect("salvage");
     assert!(salvaged(&io, 1).remove(0).len() < content.len());
 }

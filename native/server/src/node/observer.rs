@@ -1,9 +1,12 @@
 //! Receives the engine's key changes and passes them on to clients.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use ferric_commands::field_expiry::FieldExpiry;
 use ferric_commands::notifications::{Class, EventFilter, Events};
 use ferric_engine::{Access, Change, Changed, Lsn, Observer};
+use ferric_runtime::time;
 
 use crate::node::gate::Gates;
 use crate::state::blocked::Blocked;
@@ -15,6 +18,9 @@ use crate::state::forward::mesh::Mesh;
 use crate::state::pubsub::PubSub;
 use crate::state::tracking::{Sending, Tracking, Written};
 use crate::state::transactions::watches::Watches;
+
+/// The time that one call of the engine's periodic task may spend on expired hash fields.
+const FIELD_EXPIRY_TIME: Duration = Duration::from_millis(25);
 
 /// Notifies watching, blocked, tracking and subscribed clients of the engine's changes.
 #[derive(Clone)]
@@ -29,6 +35,7 @@ pub(crate) struct KeyspaceObserver {
     pub(crate) gates: Gates,
     pub(crate) feed: Arc<Feed>,
     pub(crate) pause: Arc<Pause>,
+    pub(crate) field_expiry: Arc<FieldExpiry>,
 }
 
 impl KeyspaceObserver {
@@ -45,12 +52,18 @@ impl KeyspaceObserver {
             gates: Gates::default(),
             feed: Arc::default(),
             pause: Arc::default(),
+            field_expiry: Arc::default(),
         }
     }
 
-    /// Evicts keys in the background if the data exceeds `maxmemory`.
-    pub(crate) fn evict(&self, access: &mut Access<'_>) {
-        let events = Events::new(self.config.events());
+    /// Removes expired hash fields in the background, and then evicts keys if the data exceeds
+    /// `maxmemory`.
+    pub(crate) fn expire_and_evict(&self, access: &mut Access<'_>, shards: u16) {
+        let (events, began) = (Events::new(self.config.events()), time::now());
+        while self.gates.serves()
+            && self.field_expiry.remove_overdue(access, shards, &events)
+            && time::since(began) < FIELD_EXPIRY_TIME
+        {}
         self.config.eviction().in_background(access, &events);
         let changed = access.take_changed();
         if !changed.is_empty() || !events.is_empty() {

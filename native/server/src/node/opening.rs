@@ -211,11 +211,12 @@ impl Server {
         options.codec = Arc::new(ValueCodec { page_size });
         options.observer = Arc::clone(observer) as _;
         observer.feed.reopen();
+        let shards = options.shards;
         let (engine, regular) = (Engine::open(options)?, Arc::clone(observer));
         engine.set_periodic_task(Box::new(move |access| {
             // This also ends a pause whose time is up, so that keys expire without any command.
             if !regular.pause.is_in_effect(steady_ms()) {
-                regular.evict(access);
+                regular.expire_and_evict(access, shards);
             }
             regular.tracking.tidy();
         }));

@@ -39,12 +39,23 @@ impl<'h, 'a> Edit<'h, 'a> {
     /// Starts an edit of a key's value for a command that names `names` fields.
     #[inline]
     pub fn new(held: Option<StoredValue<'h, Hash>>, now_ms: u64, names: usize) -> Edit<'h, 'a> {
+        Edit::sweeping(held, now_ms, names, MAX_SWEPT_FIELDS)
+    }
+
+    /// [`Edit::new`] that removes at most `max_swept` expired fields of a large hash.
+    #[inline]
+    pub fn sweeping(
+        held: Option<StoredValue<'h, Hash>>,
+        now_ms: u64,
+        names: usize,
+        max_swept: usize,
+    ) -> Edit<'h, 'a> {
         let held = held.filter(|held| !held.view.live(now_ms).is_empty());
         let live = held.as_ref().map_or(Live::empty(now_ms), |held| held.view.live(now_ms));
         let may_expire = live.may_expire();
         let expiring = held.as_ref().filter(|_| may_expire);
         let first_expiry = expiring.and_then(|held| held.view.first_expiry());
-        let mut edit = Edit {
+        let edit = Edit {
             flags: held.as_ref().map_or(0, |held| held.meta.flags),
             held,
             live,
@@ -56,14 +67,13 @@ impl<'h, 'a> Edit<'h, 'a> {
             last_expiry: 0,
             first_expiry,
         };
-        if may_expire {
-            edit.sweep();
-        }
-        edit
+        if may_expire { edit.swept(max_swept) } else { edit }
     }
 
-    /// Counts the fields that have an expiry, and removes some expired ones.
-    fn sweep(&mut self) {
+    /// Counts the fields that have an expiry, and removes some expired ones. It takes the edit by
+    /// value, so that one without expiries is built in place.
+    #[cold]
+    fn swept(mut self, max: usize) -> Self {
         match self.live.form() {
             FormView::Packed(packed) if packed.is_expiring() => {
                 for (name, field) in packed.entries().filter(|(_, field)| field.expiry_ms != 0) {
@@ -78,7 +88,7 @@ impl<'h, 'a> Edit<'h, 'a> {
             FormView::Table(fields) => {
                 self.expiring = fields.expiring();
                 self.last_expiry = fields.last_expiry().unwrap_or(0);
-                for name in fields.expired_names(self.live.now_ms()).take(MAX_SWEPT_FIELDS) {
+                for name in fields.expired_names(self.live.now_ms()).take(max) {
                     self.drop_field(name, 1);
                     self.swept.push(name);
                 }
@@ -87,12 +97,14 @@ impl<'h, 'a> Edit<'h, 'a> {
                 self.expiring = fields.index_len();
                 self.last_expiry = paged::last_expiry(fields).unwrap_or(0);
                 if self.first_expiry.is_some_and(|first| first < self.live.now_ms()) {
-                    self.swept =
-                        paged::expired_names(fields, self.live.now_ms(), MAX_SWEPT_FIELDS).into();
+                    self.swept = paged::expired_names(fields, self.live.now_ms(), max).into();
+                    // Otherwise each cold page would restart the edit.
+                    fields.prefetch(&mut self.swept.iter().copied());
                     self.swept.clone().into_iter().for_each(|name| self.drop_field(name, 1));
                 }
             }
         }
+        self
     }
 
     /// See [`Live::prefetch`].
@@ -124,9 +136,18 @@ impl<'h, 'a> Edit<'h, 'a> {
         }
     }
 
+    /// [`Edit::get`] without the value: see [`Live::head`].
+    #[inline]
+    pub fn head(&self, name: &[u8]) -> Option<Field<'static>> {
+        match self.touched.get(name) {
+            None => self.live.head(name),
+            Some(state) => state.map(|expiry_ms| Field { value: &[], expiry_ms }),
+        }
+    }
+
     /// Gives a field a value and an expiry (0: none). True if the field is new.
     pub fn set(&mut self, name: &'a [u8], value: &[u8], expiry_ms: u64) -> bool {
-        let old = self.get(name);
+        let old: Option<Field<'h>> = self.head(name);
         // An expired field that has not been swept is invisible but still stored.
         let stored = old.or_else(|| self.stored_expired(name));
         if stored.is_none() {
@@ -152,7 +173,7 @@ impl<'h, 'a> Edit<'h, 'a> {
 
     /// Removes a field. False if it is not there.
     pub fn remove(&mut self, name: &'a [u8]) -> bool {
-        let Some(old) = self.get(name) else { return false };
+        let Some(old) = self.head(name) else { return false };
         self.drop_field(name, old.expiry_ms);
         self.note(name, None);
         true
@@ -173,7 +194,7 @@ impl<'h, 'a> Edit<'h, 'a> {
     /// # Errors
     /// The stored hash is malformed.
     #[inline]
-    pub fn finish(self) -> Result<Option<ValueChange>, Malformed> {
+    pub fn finish(&self) -> Result<Option<ValueChange>, Malformed> {
         if self.delta.is_empty() {
             return Ok(None);
         }
@@ -186,7 +207,7 @@ impl<'h, 'a> Edit<'h, 'a> {
             kind: Hash::KIND as u8,
             flags: self.flags,
         };
-        let Some(held) = self.held else {
+        let Some(held) = &self.held else {
             if left == 0 {
                 return Ok(Some(ValueChange::Delete));
             }
@@ -207,7 +228,7 @@ impl<'h, 'a> Edit<'h, 'a> {
                 fields.get(name)
             }
             FormView::Paged(fields) if fields.index_len() > 0 && !self.swept.contains(&name) => {
-                fields.get(name).map(paged::decode)
+                paged::head(fields, name)
             }
             _ => None,
         }

@@ -76,6 +76,16 @@ impl<'a> Live<'a> {
         (!field.is_expired(self.now_ms)).then_some(field)
     }
 
+    /// [`Live::get`] without the value, which would have to be copied out of a page.
+    #[inline]
+    pub fn head(&self, name: &[u8]) -> Option<Field<'static>> {
+        let field = match self.form {
+            FormView::Paged(fields) => paged::head(fields, name)?,
+            _ => Field { value: &[], expiry_ms: self.get(name)?.expiry_ms },
+        };
+        (!field.is_expired(self.now_ms)).then_some(field)
+    }
+
     /// Number of fields. Takes a time that grows with [`Live::count_expired`].
     pub fn len(&self) -> usize {
         match self.form {
@@ -113,6 +123,7 @@ impl<'a> Live<'a> {
 
     /// Number of stored expired fields, up to `limit`. Always 0 for a packed hash, where they are
     /// cheap to count.
+    #[inline]
     pub fn count_expired(&self, limit: usize) -> usize {
         match self.form {
             FormView::Packed(_) => 0,
@@ -158,6 +169,26 @@ impl<'a> Live<'a> {
                 }
             }),
             FormView::Paged(fields) => fields.each(0..fields.len(), self.unexpired(visit)),
+        }
+    }
+
+    /// [`Live::for_each`] of the fields that `is_chosen` accepts. Only those are copied out of
+    /// pages.
+    pub fn select(
+        &self,
+        mut is_chosen: impl FnMut() -> bool,
+        mut visit: impl FnMut(&'a [u8], Field<'a>),
+    ) {
+        match self.form {
+            FormView::Paged(fields) => fields.select(
+                |value| !paged::decode(value).is_expired(self.now_ms) && is_chosen(),
+                self.unexpired(visit),
+            ),
+            _ => self.for_each(|name, field| {
+                if is_chosen() {
+                    visit(name, field);
+                }
+            }),
         }
     }
 
@@ -217,12 +248,12 @@ impl<'a> Live<'a> {
             }
         }
         let (mut left, mut chosen) = (rng.below(self.len()), None);
-        self.for_each(|name, field| {
-            if left == 0 && chosen.is_none() {
-                chosen = Some((name, field));
-            }
-            left = left.saturating_sub(1);
-        });
+        let is_chosen = || {
+            let is_chosen = left == 0;
+            left = left.wrapping_sub(1);
+            is_chosen
+        };
+        self.select(is_chosen, |name, field| chosen = Some((name, field)));
         chosen
     }
 

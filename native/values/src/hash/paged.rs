@@ -25,6 +25,11 @@ pub(super) fn decode(value: &[u8]) -> Field<'_> {
     Field { expiry_ms: reader.number().unwrap_or(0), value: reader.rest() }
 }
 
+/// A stored field without its value.
+pub(super) fn head(fields: Elements<'_>, name: &[u8]) -> Option<Field<'static>> {
+    fields.find(name, |stored| Field { value: &[], expiry_ms: decode(stored).expiry_ms })
+}
+
 fn index(value: &[u8]) -> Option<Indexed> {
     Some((decode(value).expiry_ms, &[][..])).filter(|(expiry_ms, _)| *expiry_ms != 0)
 }
@@ -59,6 +64,7 @@ pub(super) fn last_expiry(fields: Elements<'_>) -> Option<u64> {
 }
 
 /// The number of fields that are expired at `now_ms`.
+#[inline(never)]
 pub(super) fn count_expired(fields: Elements<'_>, now_ms: u64) -> usize {
     if fields.index_len() == 0 { 0 } else { fields.index_rank(now_ms, &[]).min(fields.len()) }
 }

@@ -55,7 +55,8 @@ fn change<'a>(
     });
     let mut edit = Edit::new(held, NOW, names);
     make(&mut edit);
-    *stored = match edit.finish().expect("well-formed") {
+    let change = { edit }.finish().expect("well-formed");
+    *stored = match change {
         None => old,
         Some(ValueChange::Delete) => None,
         Some(ValueChange::Put { meta, image, .. }) => Some((meta, image)),

@@ -50,6 +50,9 @@ const INDEX_NAME: usize = 1 + size_of::<u64>();
 /// value gets pages, because a compact one has an order that pages do not keep.
 const LARGE_ENCODING: u8 = 1;
 
+/// A scan's count is only a hint, so a call stops after about this many bytes of elements.
+const MAX_SCAN_BYTES: usize = 2 << 20;
+
 type Key = SmallVec<[u8; 64]>;
 
 /// Whether this is one of the three types.
@@ -121,11 +124,6 @@ impl Root {
         Ok(Root { seed: u64::from_le_bytes(*seed), map: Map::decode(map)? })
     }
 
-    /// The number of fields or members.
-    pub fn element_count(&self) -> usize {
-        self.map.len(ELEMENTS)
-    }
-
     /// Replaces a key's value with this one, whose type and expiry are in `meta`.
     pub fn put(&self, meta: Meta) -> ValueChange {
         let meta = Meta { flags: meta.flags | PAGED | LARGE_ENCODING, ..meta };
@@ -162,6 +160,10 @@ impl Object for Root {
 }
 
 impl Paged for Root {
+    fn element_count(&self) -> u64 {
+        self.map.len(ELEMENTS) as u64
+    }
+
     fn footprint(&self) -> Footprint {
         self.map.footprint()
     }
@@ -189,6 +191,14 @@ impl Paged for Root {
         pages: &mut dyn PageSource,
     ) -> Result<Option<WriteBack>, PageError> {
         self.map.write_back(request, pages)
+    }
+
+    fn reclaim(
+        &self,
+        request: WriteBackRequest<'_>,
+        pages: &mut dyn PageSource,
+    ) -> Result<Option<WriteBack>, PageError> {
+        self.map.reclaim(request, pages)
     }
 
     fn element_pages(&self, element: &[u8], out: &mut Vec<PageId>) {
@@ -252,11 +262,14 @@ impl<'a> Elements<'a> {
         self.root.map.footprint().paged as usize + self.root.map.dirty().total
     }
 
+    fn average_bytes(self) -> usize {
+        self.bytes() / (self.len() + self.index_len()).max(1)
+    }
+
     /// Announces that this many elements will be read, so that too many are refused at once.
     pub fn expect(self, count: usize) {
-        let average = self.bytes() / (self.len() + self.index_len()).max(1);
         // One element can be read whatever its length.
-        self.reader.expect(average.saturating_mul(count.saturating_sub(1)));
+        self.reader.expect(self.average_bytes().saturating_mul(count.saturating_sub(1)));
     }
 
     /// See [`seed::fingerprint`].
@@ -333,6 +346,31 @@ impl<'a> Elements<'a> {
         });
     }
 
+    /// [`Elements::each`] of all elements whose values `is_chosen` accepts.
+    pub(crate) fn select(
+        self,
+        mut is_chosen: impl FnMut(&[u8]) -> bool,
+        mut visit: impl FnMut(&'a [u8], &'a [u8]),
+    ) {
+        let mut is_malformed = false;
+        let mut each = |key: &[u8], value: &[u8]| {
+            if !is_chosen(value) {
+                return ControlFlow::Continue(());
+            }
+            is_malformed = key.len() < ELEMENT_NAME;
+            let name = key.get(ELEMENT_NAME..).and_then(|name| self.reader.keep(name));
+            let element = name.zip(self.reader.keep(value));
+            element.map_or(ControlFlow::Break(()), |(name, value)| {
+                visit(name, value);
+                ControlFlow::Continue(())
+            })
+        };
+        self.read(|map, pages| map.visit(0..self.len(), false, pages, &mut each));
+        if is_malformed {
+            self.read(|_, _| Err::<(), _>(PageError::Damaged));
+        }
+    }
+
     /// The name and value of the element with this rank in scan order.
     pub(crate) fn nth(self, rank: usize) -> Option<(&'a [u8], &'a [u8])> {
         let mut found = None;
@@ -351,6 +389,7 @@ impl<'a> Elements<'a> {
         let from = key(ELEMENTS, &position.to_be_bytes(), &[]);
         let start = if position == 0 { Some(0) } else { self.read(|map, it| map.rank(&from, it)) };
         let Some(mut start) = start else { return 0 };
+        let count = count.min(MAX_SCAN_BYTES / self.average_bytes().max(1));
         let (mut left, mut last, mut next) = (count.max(1), None, None);
         while next.is_none() && start < self.len() && self.check().is_ok() {
             // One more, whose position is the next cursor.

@@ -174,6 +174,10 @@ fn new_page(id: PageId, at: usize, page: PageWriter) -> NewPage {
 }
 
 impl Paged for List {
+    fn element_count(&self) -> u64 {
+        self.directory.len() as u64
+    }
+
     #[inline]
     fn footprint(&self) -> Footprint {
         let (directory, slices) = (&self.directory, self.directory.slices());

@@ -28,8 +28,20 @@ pub(super) struct Leaf {
     pub page: PageRef,
     /// Its entries, with the effect of all patches and changes.
     pub len: u32,
+    /// The entries in its page and patches that later changes have replaced or removed.
+    pub stale: u32,
     /// Where its first key ends in [`Block::keys`].
     key_end: u32,
+}
+
+impl Leaf {
+    /// About how many bytes a rewrite would free, if its entries are of similar length.
+    pub(super) fn stale_bytes(&self) -> u64 {
+        match u64::from(self.stale) {
+            0 => 0,
+            stale => (u64::from(self.page.bytes) * stale).div_ceil(stale + u64::from(self.len)),
+        }
+    }
 }
 
 /// A leaf outside a block.
@@ -114,7 +126,7 @@ pub(super) struct Block {
 
 impl Block {
     pub(super) fn empty() -> Block {
-        let leaf = Leaf { page: PageRef::default(), len: 0, key_end: 0 };
+        let leaf = Leaf { page: PageRef::default(), len: 0, stale: 0, key_end: 0 };
         Block { leaves: vec![leaf], ..Block::default() }
     }
 
@@ -132,7 +144,7 @@ impl Block {
         for &LeafSpec { first_key, page, len } in specs {
             keys.extend_from_slice(first_key);
             let key_end = u32::try_from(keys.len()).map_err(|_| Malformed)?;
-            leaves.push(Leaf { page, len, key_end });
+            leaves.push(Leaf { page, len, stale: 0, key_end });
         }
         Ok(Block { leaves, keys, ..Block::default() })
     }
@@ -296,6 +308,7 @@ impl Block {
             block.patches.push(*patch);
         }
         for (new, old) in kept() {
+            block.leaves[new].stale = self.leaves[old].stale;
             let moved = |it: &Mark| Mark::new(new, it.hash(), positions[it.patch()], it.item());
             block.marks.extend(self.marks_of(old).iter().map(moved));
         }

@@ -118,17 +118,17 @@ impl Changes {
         later.take_while(move |change| end.is_none_or(|end| Item::of(change).key < end))
     }
 
-    /// Combines a change with the key's earlier one.
+    /// Combines a change with the key's earlier one. False if it had none.
     ///
     /// # Errors
     /// The two contradict each other.
-    pub(super) fn record(&mut self, item: Item<'_>) -> Result<(), Malformed> {
+    pub(super) fn record(&mut self, item: Item<'_>) -> Result<bool, Malformed> {
         if self.runs.is_empty() {
             self.push(item.encode());
-            return Ok(());
+            return Ok(false);
         }
         let (number, at) = self.locate(item.key);
-        let run = Arc::make_mut(&mut self.runs[number]);
+        let (run, was_changed) = (Arc::make_mut(&mut self.runs[number]), at.is_ok());
         let (at, state) = match at {
             Err(at) => (at, Some(item.state)),
             Ok(at) => {
@@ -154,7 +154,7 @@ impl Changes {
             run.shrink_to_fit();
             self.runs.insert(number + 1, Arc::new(upper));
         }
-        Ok(())
+        Ok(was_changed)
     }
 
     /// Appends a change whose key follows all others.

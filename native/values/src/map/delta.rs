@@ -113,14 +113,20 @@ impl Map {
             State::Updated => 0,
             State::Removed => -1,
         };
-        let Place { block, leaf } = self.place_of(item.key);
+        let Place { block: at, leaf } = self.place_of(item.key);
         let section = item.key.first().and_then(|&it| self.lens.get_mut(usize::from(it)));
-        let (section, slot) = (section.ok_or(Malformed)?, &mut self.blocks[block]);
+        let (section, slot) = (section.ok_or(Malformed)?, &mut self.blocks[at]);
+        let old = (slot.len, slot.density());
         let block = Arc::make_mut(&mut slot.block);
         let len = block.leaves[leaf].len.checked_add_signed(step.into()).ok_or(Malformed)?;
         *section = section.checked_add_signed(step.into()).ok_or(Malformed)?;
-        block.changes.record(item)?;
-        block.leaves[leaf].len = len;
+        let makes_stale = !block.changes.record(item)? && item.state != State::Added;
+        let leaf = &mut block.leaves[leaf];
+        let was_stale = leaf.stale_bytes();
+        (leaf.len, leaf.stale) = (len, leaf.stale.saturating_add(makes_stale.into()));
+        let stale = leaf.stale_bytes();
+        slot.stale = slot.stale - was_stale + stale;
+        self.dirty.stale = self.dirty.stale - was_stale + stale;
         slot.len = slot.len.wrapping_add_signed(step.into());
         let before = std::mem::replace(&mut slot.dirty, block.changes.weight());
         self.dirty.total = self.dirty.total - before + slot.dirty;
@@ -128,7 +134,8 @@ impl Map {
             slot.emptied = block.emptied_bytes();
         }
         // An upper bound until the next write-back.
-        self.dirty.densest = self.dirty.densest.max(slot.dirty + slot.emptied);
+        self.dirty.densest = self.dirty.densest.max(slot.density());
+        self.spans.update(&self.blocks, at, old);
         Ok(())
     }
 

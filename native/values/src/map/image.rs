@@ -11,6 +11,9 @@ use super::{Map, SECTIONS};
 use crate::page::{put_word, read_word};
 use crate::wire::{Reader, put_bytes, put_number};
 
+/// Introduces the counts of a block's stale entries. No block begins with it: each has a leaf.
+const STALE: u8 = 0;
+
 pub(super) fn put_leaf(out: &mut Vec<u8>, leaf: LeafSpec<'_>) {
     put_bytes(out, leaf.first_key);
     put_number(out, leaf.len.into());
@@ -55,6 +58,10 @@ fn put_block(out: &mut Vec<u8>, block: &Block) {
     out.extend(block.marks.iter().flat_map(|mark| mark.0.to_le_bytes()));
     put_number(out, block.changes.len() as u64);
     block.changes.iter().for_each(|change| put_bytes(out, change));
+    if block.leaves.iter().any(|leaf| leaf.stale > 0) {
+        out.push(STALE);
+        block.leaves.iter().for_each(|leaf| put_number(out, leaf.stale.into()));
+    }
 }
 
 /// `leaves` is a buffer.
@@ -85,6 +92,12 @@ fn read_block<'b>(
         }
         previous = Some(key);
         block.changes.push(bytes.into());
+    }
+    if reader.rest().first() == Some(&STALE) {
+        reader.byte()?;
+        for leaf in &mut block.leaves {
+            leaf.stale = read_short(reader)?;
+        }
     }
     Ok(block)
 }

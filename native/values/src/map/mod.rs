@@ -12,11 +12,15 @@
 //! A lookup therefore reads one page, or in rare cases up to one more per patch. A range reads its
 //! leaves and those patches that have changes for them.
 //!
+//! A replaced or removed entry is *stale*, and takes space until its leaf is rewritten. Each leaf
+//! counts those, so that the space can be reclaimed without waiting for further changes.
+//!
 //! A key's first byte is its *section*, 0 or 1. Each section's entries are counted.
 //!
 //! ```text
 //! image   = family count count { block }            the entries of each section
-//! block   = count { leaf } count { patch } count { mark } count { string: item }
+//! block   = count { leaf } count { patch } count { mark } count { string: item } [stale]
+//! stale   = 0 { count }                             the stale entries of each leaf, if any
 //! leaf    = string: first key · count · length [page]      length 0: empty, without a page
 //! patch   = page length
 //! mark    = 4 bytes: leaf (6 bits), hash (12), patch (4), item of the patch (10)
@@ -38,6 +42,7 @@ mod delta;
 mod image;
 mod read;
 mod salvage;
+mod spans;
 #[cfg(test)]
 pub(crate) mod tests;
 mod write_back;
@@ -47,8 +52,9 @@ use std::sync::Arc;
 
 use ferric_engine::{Dirty, Footprint};
 
-use block::{Block, Size};
+use block::{Block, Leaf, Size};
 pub use delta::Delta;
+use spans::Spans;
 
 /// Number of sections.
 const SECTIONS: usize = 2;
@@ -60,6 +66,7 @@ pub struct Map {
     family: u64,
     /// Never empty. The first key of the first one is empty.
     blocks: Vec<Slot>,
+    spans: Spans,
     lens: [usize; SECTIONS],
     /// The sum of the blocks' sizes.
     size: Size,
@@ -75,7 +82,16 @@ struct Slot {
     dirty: usize,
     /// See [`Block::emptied_bytes`].
     emptied: usize,
+    /// The sum of [`Leaf::stale_bytes`].
+    stale: u64,
     block: Arc<Block>,
+}
+
+impl Slot {
+    /// How much writing its changes back would free. 0 if it has none.
+    fn density(&self) -> usize {
+        self.dirty + self.emptied
+    }
 }
 
 /// The first bytes of a key, which decide most comparisons.
@@ -100,8 +116,8 @@ impl Default for Map {
 
 impl Map {
     fn of_blocks(family: u64, lens: [usize; SECTIONS], blocks: Vec<Block>) -> Map {
-        let (size, dirty) = Default::default();
-        let mut map = Map { family, blocks: Vec::new(), lens, size, dirty };
+        let (spans, size, dirty) = Default::default();
+        let mut map = Map { family, blocks: Vec::new(), spans, lens, size, dirty };
         map.replace_blocks(0..0, blocks);
         map
     }
@@ -155,17 +171,24 @@ impl Map {
         for slot in &self.blocks[range.clone()] {
             self.size = self.size - slot.block.size();
             self.dirty.total -= slot.dirty;
+            self.dirty.stale -= slot.stale;
         }
         let slots = blocks.into_iter().map(|block| {
             let (prefix, len) = (prefix(block.first_key(0)), block.len());
-            let dirty = block.changes.weight();
+            let (dirty, emptied) = (block.changes.weight(), block.emptied_bytes());
+            let stale = block.leaves.iter().map(Leaf::stale_bytes).sum();
             self.size = self.size + block.size();
             self.dirty.total += dirty;
-            Slot { prefix, len, dirty, emptied: block.emptied_bytes(), block: Arc::new(block) }
+            self.dirty.stale += stale;
+            Slot { prefix, len, dirty, emptied, stale, block: Arc::new(block) }
         });
         let slots: Vec<Slot> = slots.collect();
-        self.blocks.splice(range, slots);
-        self.dirty.densest =
-            self.blocks.iter().map(|slot| slot.dirty + slot.emptied).max().unwrap_or(0);
+        let (at, is_one_for_one) = (range.start, range.len() == 1 && slots.len() == 1);
+        let old = self.blocks.splice(range, slots).last();
+        match old.filter(|_| is_one_for_one) {
+            Some(old) => self.spans.update(&self.blocks, at, (old.len, old.density())),
+            None => self.spans.rebuild_from(&self.blocks, at),
+        }
+        self.dirty.densest = self.spans.max_density();
     }
 }

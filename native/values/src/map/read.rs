@@ -13,6 +13,9 @@ use crate::page::{Page, PageWriter};
 /// The range of the number of leaves that a visit fetches together. It starts small, because the
 /// visitor may stop early.
 const WINDOW: std::ops::RangeInclusive<usize> = 8..=64;
+/// A visit of at most this many entries starts with the largest window, since each cold one
+/// restarts its command.
+const SHORT_VISIT: usize = 256;
 
 /// Receives the keys and values of entries.
 pub type Visitor<'v> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'v;
@@ -161,7 +164,7 @@ impl Map {
     pub fn rank(&self, key: &[u8], pages: &mut dyn PageSource) -> Result<usize, PageError> {
         let place = self.place_of(key);
         let block = self.block(place);
-        let before = self.blocks[..place.block].iter().map(|slot| slot.len).sum::<usize>()
+        let before = self.spans.len_before(&self.blocks, place.block)
             + block.leaves[..place.leaf].iter().map(|leaf| leaf.len as usize).sum::<usize>();
         if block.leaves[place.leaf].len == 0 || block.first_key(place.leaf) == key {
             return Ok(before);
@@ -180,7 +183,7 @@ impl Map {
             first += if is_before { len } else { 0 };
             is_before
         };
-        let block = self.blocks.iter().position(|slot| !passes(slot.len))?;
+        let block = self.spans.position(&self.blocks, &mut passes)?;
         let leaf =
             self.blocks[block].block.leaves.iter().position(|it| !passes(it.len as usize))?;
         Some((Place { block, leaf }, first))
@@ -217,7 +220,8 @@ impl Map {
         let mut skipped = if reverse { first + len_of(start) - 1 - from } else { from - first };
         let places = std::iter::successors(Some(start), |&place| self.neighbour(place, reverse));
         let mut places = places.filter(|&place| len_of(place) > 0);
-        let (mut left, mut size) = (ranks.len(), *WINDOW.start());
+        let mut left = ranks.len();
+        let mut size = if left <= SHORT_VISIT { *WINDOW.end() } else { *WINDOW.start() };
         let mut entries = PageWriter::new(self.block(start).leaves[start.leaf].page.bytes as usize);
         while left > 0 {
             let (mut window, mut covered) = (Vec::new(), 0);

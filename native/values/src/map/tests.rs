@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::ControlFlow;
 
-use ferric_engine::{PageError, PageId, PageSource, WriteBackRequest};
+use ferric_engine::{PageError, PageId, PageSource, WriteBack, WriteBackRequest};
 use proptest::prelude::*;
 
 use super::{Delta, Map};
@@ -29,6 +29,14 @@ impl PageSource for TestPages {
 impl TestPages {
     /// Takes one step of writing back, and returns its delta.
     pub(crate) fn write_back(&mut self, map: &Map, len: usize) -> Option<Vec<u8>> {
+        self.step(len, |request, pages| map.write_back(request, pages))
+    }
+
+    fn step(
+        &mut self,
+        len: usize,
+        build: impl FnOnce(WriteBackRequest<'_>, &mut Self) -> Result<Option<WriteBack>, PageError>,
+    ) -> Option<Vec<u8>> {
         let mut number = self.last_number;
         let mut new_number = || {
             number += 1;
@@ -37,7 +45,7 @@ impl TestPages {
         let new_number = &mut new_number;
         let request =
             WriteBackRequest { family: 7, len, max_bytes: usize::MAX, choice: None, new_number };
-        let built = map.write_back(request, self).expect("readable")?;
+        let built = build(request, self).expect("readable")?;
         self.last_number = number;
         self.written_bytes += built.pages.iter().map(|(_, page)| page.len()).sum::<usize>();
         built.replaced.iter().for_each(|number| assert!(self.pages.remove(number).is_some()));
@@ -82,9 +90,20 @@ impl Checked {
     /// Writes changes back until they take at most `bytes`.
     fn settle(&mut self, len: usize, bytes: usize) {
         while self.map.dirty().total > bytes {
+            let Map { blocks, spans, .. } = &self.map;
+            let densest = (0..blocks.len()).max_by_key(|&at| blocks[at].density());
+            assert_eq!(spans.densest(blocks), densest);
             let delta = self.pages.write_back(&self.map, len).expect("there are changes");
             self.map.apply(&delta).expect("valid");
         }
+    }
+
+    /// Takes one step of reclaiming. False if nothing is stale.
+    fn reclaim(&mut self, len: usize) -> bool {
+        let delta = self.pages.step(len, |request, pages| {
+            self.map.reclaim(WriteBackRequest { max_bytes: 4 * len, ..request }, pages)
+        });
+        delta.map(|delta| self.map.apply(&delta).expect("valid")).is_some()
     }
 
     fn get(&mut self, key: &[u8]) -> Option<Vec<u8>> {
@@ -114,6 +133,7 @@ impl Checked {
         let decoded = Map::decode(&bytes).expect("its own image");
         assert!(image(&decoded) == bytes);
         assert_eq!(decoded.dirty().total, self.map.dirty().total);
+        assert_eq!(decoded.dirty().stale, self.map.dirty().stale);
         assert_eq!(decoded.footprint(), self.map.footprint());
         self.map = decoded;
     }
@@ -158,6 +178,9 @@ fn a_map_has_the_entries_of_its_model_whenever_it_is_written_back() {
                 most_patches = most_patches.max(patches.sum());
                 most_blocks = most_blocks.max(checked.map.blocks.len());
             }
+            if step % 211 == 0 {
+                checked.reclaim(len);
+            }
             if step % 1009 == 0 {
                 checked.reload();
                 checked.verify();
@@ -197,6 +220,21 @@ fn scattered_changes_share_pages_and_a_lookup_still_reads_one() {
         reads += checked.pages.read.len();
     }
     assert!(reads < 1010, "{reads} pages for 1,000 lookups");
+}
+
+#[test]
+fn stale_entries_are_counted_through_patches_and_images_until_they_are_reclaimed() {
+    let mut checked = large();
+    let before = checked.map.footprint().paged;
+    (0..20_000).step_by(10).for_each(|number| checked.set(&key(2 * number), None));
+    checked.settle(1500, 0);
+    checked.reload();
+    let stale = checked.map.dirty().stale;
+    assert!((before / 12..before / 9).contains(&stale), "{stale} of {before}");
+    while checked.reclaim(1500) {}
+    checked.verify();
+    assert_eq!(checked.map.dirty().stale, 0);
+    assert!(checked.map.footprint().paged < before - before / 11);
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Chooses and builds the pages that take changes out of a map's root.
+//! Chooses and builds the pages that take changes out of a map's root, and stale entries out of
+//! its leaves.
 
 use std::ops::Range;
 
@@ -15,6 +16,11 @@ const DENSE_PART: usize = 4;
 const SHORT_PART: usize = 4;
 /// A step rewrites leaves of about this many bytes at most. The shard is locked meanwhile.
 const MAX_STEP_BYTES: usize = 512 << 10;
+/// The root holds each leaf's separator. Keys with a longer common prefix than the minimum get
+/// leaves of this many separators, up to the maximum bytes.
+const PAGE_PER_SEPARATOR: usize = 32;
+const MIN_LONG_SEPARATOR: usize = 256;
+const MAX_STRETCHED: usize = 96 << 10;
 /// Allowance for the header and key of a page's record, which should fit the page's size class.
 const RECORD_BYTES: usize = 128;
 
@@ -26,15 +32,19 @@ struct Changed {
     bytes: usize,
 }
 
-/// Which of a block's leaves to rewrite; none if its changes should become a patch.
-fn choose_leaves(block: &Block, len: usize) -> Vec<Range<usize>> {
-    let count = block.leaves.len();
-    let mut changed = vec![Changed::default(); count];
+fn changes_per_leaf(block: &Block) -> Vec<Changed> {
+    let mut changed = vec![Changed::default(); block.leaves.len()];
     for (leaf, change) in block.changes_by_leaf() {
         changed[leaf].count += 1;
         changed[leaf].removals += usize::from(Item::of(change).state == State::Removed);
         changed[leaf].bytes += change.len();
     }
+    changed
+}
+
+/// Which of a block's leaves to rewrite; none if its changes should become a patch.
+fn choose_leaves(block: &Block, len: usize) -> Vec<Range<usize>> {
+    let (count, changed) = (block.leaves.len(), changes_per_leaf(block));
     // Its changes do not fit a patch well, or a rewrite frees space.
     let is_urgent = |at: usize| {
         let Changed { removals, bytes, .. } = changed[at];
@@ -58,13 +68,24 @@ fn choose_leaves(block: &Block, len: usize) -> Vec<Range<usize>> {
     } else {
         return Vec::new();
     };
+    runs_of((block, &changed), &wanted, len, MAX_STEP_BYTES)
+}
+
+/// The first wanted leaves, up to about `max_bytes`, each with its short neighbours.
+fn runs_of(
+    (block, changed): (&Block, &[Changed]),
+    wanted: &[bool],
+    len: usize,
+    max_bytes: usize,
+) -> Vec<Range<usize>> {
+    let count = block.leaves.len();
     let is_short = |at: usize| {
         let leaf = block.leaves[at];
         leaf.len == 0 || leaf.page.bytes as usize + changed[at].bytes < len / SHORT_PART
     };
     let (mut runs, mut bytes) = (Vec::<Range<usize>>::new(), 0);
     for at in (0..count).filter(|&at| wanted[at]) {
-        if bytes >= MAX_STEP_BYTES {
+        if bytes >= max_bytes {
             break;
         }
         bytes += block.leaves[at].page.bytes as usize + changed[at].bytes;
@@ -128,13 +149,13 @@ impl Map {
         mut request: WriteBackRequest<'_>,
         pages: &mut dyn PageSource,
     ) -> Result<Option<WriteBack>, PageError> {
-        let mut dirty = self.blocks.iter().enumerate().filter(|(_, slot)| slot.dirty > 0);
+        let mut dirty = (0..self.blocks.len()).filter(|&at| self.blocks[at].dirty > 0);
         let chosen = match request.choice {
-            None => dirty.max_by_key(|(_, slot)| slot.dirty + slot.emptied),
+            None => self.spans.densest(&self.blocks),
             Some(choice) => dirty.nth(choice as usize % dirty.clone().count().max(1)),
         };
-        let Some((at, slot)) = chosen else { return Ok(None) };
-        let (block, mut built) = (&*slot.block, WriteBack::default());
+        let Some(at) = chosen else { return Ok(None) };
+        let (block, mut built) = (&*self.blocks[at].block, WriteBack::default());
         let runs = choose_leaves(block, request.len);
         if !runs.is_empty() {
             self.rewrite((at, block), &runs, &mut request, pages, &mut built)?;
@@ -151,6 +172,30 @@ impl Map {
         let items = block.changes.iter().take(count).map(|change| &change[..]);
         let page = add_page(&mut built, &mut request, items)?;
         built.delta = delta::patch(request.family, at, count, page);
+        Ok(Some(built))
+    }
+
+    /// See [`ferric_engine::Paged::reclaim`].
+    ///
+    /// # Errors
+    /// A page cannot be read.
+    pub fn reclaim(
+        &self,
+        mut request: WriteBackRequest<'_>,
+        pages: &mut dyn PageSource,
+    ) -> Result<Option<WriteBack>, PageError> {
+        let mut stale = self.blocks.iter().enumerate().filter(|(_, slot)| slot.stale > 0);
+        let chosen = match request.choice {
+            // An emptied leaf is freed without a read or a write.
+            None => stale.max_by_key(|(_, slot)| (slot.emptied > 0, slot.stale)),
+            Some(choice) => stale.nth(choice as usize % stale.clone().count().max(1)),
+        };
+        let Some((at, slot)) = chosen else { return Ok(None) };
+        let (block, mut built) = (&*slot.block, WriteBack::default());
+        let wanted: Vec<bool> = block.leaves.iter().map(|leaf| leaf.stale > 0).collect();
+        let max_bytes = std::mem::replace(&mut request.max_bytes, usize::MAX);
+        let runs = runs_of((block, &changes_per_leaf(block)), &wanted, request.len, max_bytes);
+        self.rewrite((at, block), &runs, &mut request, pages, &mut built)?;
         Ok(Some(built))
     }
 
@@ -183,7 +228,12 @@ impl Map {
         let mut replacements: Vec<Run<'_>> = Vec::with_capacity(runs.len());
         for (run, entries) in runs.iter().zip(&contents) {
             let (key, mut specs) = (|at: usize| Item::of(entries.item(at)).key, Vec::new());
-            for items in divide(entries, request.len) {
+            let last = entries.count().checked_sub(1);
+            let shared = last.map_or(0, |last| separator(key(0), key(last)).len());
+            let len = request.len.max((PAGE_PER_SEPARATOR * shared).min(MAX_STRETCHED));
+            let len =
+                if shared < MIN_LONG_SEPARATOR || last == Some(0) { request.len } else { len };
+            for items in divide(entries, len) {
                 let first_key = match items.start {
                     0 => block.first_key(run.start),
                     start => separator(key(start - 1), key(start)),

@@ -186,6 +186,21 @@ impl<'a> View<'a> {
         }
     }
 
+    /// [`View::for_each_ordered`] of the members that `is_chosen` accepts. Only those are copied
+    /// out of pages.
+    pub fn select(&self, mut is_chosen: impl FnMut() -> bool, mut visit: impl FnMut(Member<'a>)) {
+        match self.form {
+            FormView::Paged(members) => {
+                members.select(|_| is_chosen(), |text, _| visit(Member::Text(text)));
+            }
+            _ => self.for_each_ordered(|member| {
+                if is_chosen() {
+                    visit(member);
+                }
+            }),
+        }
+    }
+
     /// Passes about `count` members to `visit` and returns the next cursor; see [`Table::scan`]. A
     /// small set, or one of integers, is visited as a whole.
     pub fn scan(&self, cursor: u64, count: usize, visit: &mut dyn FnMut(Member<'a>)) -> u64 {

@@ -261,6 +261,10 @@ impl Stream {
 }
 
 impl Paged for Stream {
+    fn element_count(&self) -> u64 {
+        self.state.length
+    }
+
     #[inline]
     fn footprint(&self) -> Footprint {
         let growing = self.chunks.last().map_or(0, |last| last.packed_len());
@@ -280,7 +284,7 @@ impl Paged for Stream {
 
     fn dirty(&self) -> Dirty {
         // No part is dense: resident entries cost a reader nothing, wherever they are.
-        Dirty { total: self.groups.dirty_bytes(), densest: 0 }
+        Dirty { total: self.groups.dirty_bytes(), ..Dirty::default() }
     }
 
     fn write_back(

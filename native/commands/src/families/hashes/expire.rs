@@ -117,7 +117,7 @@ fn expire(ctx: &mut Context<'_, '_>, args: Args<'_>, unit: Unit) -> Outcome {
         ctx.reply.array(fields.len());
         let mut done = FieldEffects::default();
         for name in fields {
-            let reply = match edit.get(name) {
+            let reply = match edit.head(name) {
                 None => NO_FIELD,
                 Some(old) if condition.is_some_and(|that| !that.holds(old.expiry_ms, at)) => UNMET,
                 Some(old) => set_expiry(edit, name, old, at, passed_ms),
@@ -190,7 +190,7 @@ pub fn hpersist(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         ctx.reply.array(fields.len());
         let mut done = FieldEffects::default();
         for name in fields {
-            let reply = match edit.get(name) {
+            let reply = match edit.head(name) {
                 None => NO_FIELD,
                 Some(Field { expiry_ms: 0, .. }) => NO_EXPIRY,
                 Some(old) => {
@@ -235,7 +235,7 @@ fn times(ctx: &mut Context<'_, '_>, args: Args<'_>, convert: impl Fn(u64) -> u64
         let fields = parse_fields(&args[2..], NO_NUMBER)?;
         reply.array(fields.len());
         for name in fields {
-            reply.integer(match live.get(name) {
+            reply.integer(match live.head(name) {
                 None => NO_FIELD,
                 Some(Field { expiry_ms: 0, .. }) => NO_EXPIRY,
                 Some(field) => convert(field.expiry_ms) as i64,
@@ -391,8 +391,9 @@ pub fn hsetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let pairs = options.fields.as_chunks().0;
     change(ctx, args[1], pairs.len(), |edit, ctx| {
         let mut names = pairs.iter().map(|[name, _]| name);
-        let met =
-            options.exist.is_none_or(|wanted| names.all(|name| edit.get(name).is_some() == wanted));
+        let met = options
+            .exist
+            .is_none_or(|wanted| names.all(|name| edit.head(name).is_some() == wanted));
         let met = met && options.key_exists.is_none_or(|wanted| edit.existed() == wanted);
         ctx.reply.integer(i64::from(met));
         if !met {
@@ -409,7 +410,7 @@ pub fn hsetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
                     edit.set(name, value, at);
                 }
                 None => {
-                    let kept = edit.get(name).filter(|_| options.is_flagged);
+                    let kept = edit.head(name).filter(|_| options.is_flagged);
                     edit.set(name, value, kept.map_or(0, |field| field.expiry_ms));
                 }
             }

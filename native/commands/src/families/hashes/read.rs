@@ -8,9 +8,9 @@ use super::streamed::{self, Columns};
 use super::view;
 use crate::context::{Args, Context};
 use crate::families::element_scan::{self, ElementScan};
-use crate::families::sampling::{Count, MAX_PAGED_DRAWS, Population, sample};
+use crate::families::sampling::{Count, MAX_PAGED_DRAWS, Population, sample_within};
 use crate::fault::{Fault, Outcome};
-use crate::stored::{Lookup, MAX_COPY, MAX_KEYS};
+use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, max_result_bytes};
 
 /// `HGET key field`
 pub fn hget(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -49,7 +49,7 @@ pub fn hmget(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `HEXISTS key field`
 pub fn hexists(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     view(ctx, args[1], |live, reply, _| {
-        reply.integer(i64::from(live.get(args[2]).is_some()));
+        reply.integer(i64::from(live.head(args[2]).is_some()));
         Ok(())
     })
 }
@@ -174,6 +174,7 @@ pub fn hrandfield(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
         [count, ref rest @ ..] => parse_count(count, rest)?,
     };
+    let max_bytes = max_result_bytes(&ctx.access.page_reader());
     view(ctx, args[1], |live, reply, lookup| {
         lookup.bound(live.count_expired(MAX_KEYS + 1), MAX_KEYS)?;
         let len = count.of(live.len());
@@ -181,17 +182,23 @@ pub fn hrandfield(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         lookup.bound(live.bytes().saturating_mul(len) / live.stored().max(1), MAX_COPY)?;
         let (pairs, resp3) = (with_values, reply.protocol() == ferric_resp::Protocol::Resp3);
         reply.array(if pairs && !resp3 { len.saturating_mul(2) } else { len });
-        sample(&live, count, &mut rng, |(name, field)| {
-            let start = reply.len();
-            if pairs && resp3 {
-                reply.array(2);
-            }
-            reply.bulk(name);
-            if pairs {
-                reply.bulk(field.value);
-            }
-            reply.len() - start
-        })
+        sample_within(
+            live.has_pages().then_some(max_bytes),
+            &live,
+            count,
+            &mut rng,
+            |(name, field)| {
+                let start = reply.len();
+                if pairs && resp3 {
+                    reply.array(2);
+                }
+                reply.bulk(name);
+                if pairs {
+                    reply.bulk(field.value);
+                }
+                reply.len() - start
+            },
+        )
     })
 }
 
@@ -224,6 +231,14 @@ impl<'a> Population<(&'a [u8], Field<'a>)> for Live<'a> {
 
     fn for_each(&self, mut visit: impl FnMut((&'a [u8], Field<'a>))) {
         Live::for_each(self, |name, field| visit((name, field)));
+    }
+
+    fn select(
+        &self,
+        is_chosen: impl FnMut() -> bool,
+        mut visit: impl FnMut((&'a [u8], Field<'a>)),
+    ) {
+        Live::select(self, is_chosen, |name, field| visit((name, field)));
     }
 
     fn identity((name, _): &(&'a [u8], Field<'a>)) -> &'a [u8] {

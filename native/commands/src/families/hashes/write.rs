@@ -58,7 +58,7 @@ fn set_pairs(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Result<i64, Fault> {
 pub fn hsetnx(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (name, value) = (args[2], args[3]);
     change(ctx, args[1], 1, |edit, ctx| {
-        let absent = edit.get(name).is_none();
+        let absent = edit.head(name).is_none();
         if absent {
             edit.set(name, value, 0);
             edit.outgrow(ctx.thresholds, name.len().max(value.len()));

@@ -4,12 +4,12 @@ use ferric_values::rng::SampleRng;
 use ferric_values::set::{Builder, Edit, Member, Set, View};
 use ferric_values::{StoredValue, ValueChange};
 
-use super::super::sampling::{Count, MAX_PAGED_DRAWS, Population, sample};
+use super::super::sampling::{Count, MAX_PAGED_DRAWS, Population, sample, sample_within};
 use crate::context::{Args, Context};
 use crate::families::lists::parse_at_least;
 use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
-use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as};
+use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as, max_result_bytes};
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 
@@ -25,6 +25,7 @@ pub fn srandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let mut rng = SampleRng::new(ctx.seed);
+    let max_bytes = max_result_bytes(&ctx.access.page_reader());
     let Context { access, reply, .. } = ctx;
     lookup.view_as::<Set, _>(access, &key, |held| {
         let Some(count) = count else {
@@ -41,7 +42,7 @@ pub fn srandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let view = held.view;
         check_size(&lookup, &held, count.of(view.len()))?;
         reply.array(count.of(view.len()));
-        sample(&view, count, &mut rng, |member| {
+        sample_within(held.is_root().then_some(max_bytes), &view, count, &mut rng, |member| {
             let start = reply.len();
             member.with(|bytes| reply.bulk(bytes));
             reply.len() - start
@@ -99,7 +100,8 @@ pub fn spop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         if left == 0 {
             return Ok(Some(ValueChange::Delete));
         }
-        if left * REBUILD_RATIO <= taken {
+        // Rebuilding would copy all members out of their pages again.
+        if left * REBUILD_RATIO <= taken && (!held.is_root() || view.bytes() <= MAX_COPY) {
             return Ok(Some(remaining(&held, &popped, Builder::new(thresholds))));
         }
         let mut edit = Edit::new(Some(held), thresholds, 1);
@@ -135,6 +137,10 @@ impl<'a> Population<Member<'a>> for View<'a> {
 
     fn for_each(&self, visit: impl FnMut(Member<'a>)) {
         self.for_each_ordered(visit);
+    }
+
+    fn select(&self, is_chosen: impl FnMut() -> bool, visit: impl FnMut(Member<'a>)) {
+        View::select(self, is_chosen, visit);
     }
 
     fn identity(member: &Member<'a>) -> Member<'a> {

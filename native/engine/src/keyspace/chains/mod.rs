@@ -61,7 +61,7 @@ pub(crate) struct Chain {
     pub is_being_written: bool,
     /// Its object is large and in use, and is not evicted.
     pub is_kept: bool,
-    /// Its object has been evicted before.
+    /// Its object has been evicted before, or chosen for that.
     pub was_evicted: bool,
     /// Seconds after an access for which its object counts as in use, if it had to be reloaded;
     /// else 0.

@@ -352,8 +352,9 @@ impl Chains {
     /// The least recently used chain whose object may be evicted. Few are skipped, since each of
     /// them is large.
     pub(crate) fn oldest_evictable(&self) -> Option<(u32, &Chain)> {
-        std::iter::successors(self.oldest(), |(handle, _)| self.next_newer(*handle))
-            .find(|(_, chain)| !chain.is_kept && !chain.is_being_written)
+        std::iter::successors(self.oldest(), |(handle, _)| self.next_newer(*handle)).find(
+            |(_, chain)| !chain.is_kept && !chain.is_being_written && chain.journal().is_none(),
+        )
     }
 
     /// The next newer chain in the LRU list.

@@ -147,7 +147,7 @@ impl Sweeper {
             if written.1 - bytes <= (written.0 - frames) * LARGE_FRAME_BYTES {
                 self.prepare_spare();
             }
-            self.core.enforce_budget(&mut uses, &|| *self.stopping.lock());
+            self.core.enforce_budget(&mut uses, trimmer.peak(), &|| *self.stopping.lock());
             self.free_retired();
             expiry.round(&self.core);
             trimmer.observe(

@@ -1,5 +1,7 @@
 //! Returns the memory of deleted keys: shrinks sparse index tables, then trims the C heap.
 
+use std::sync::atomic::Ordering;
+
 use ferric_runtime::sync::RwLockWriteGuard;
 
 use crate::base::platform::trim_memory;
@@ -18,7 +20,9 @@ const CHURN_DELAY_ROUNDS: u32 = 50;
 /// Does one round of shrinking, and returns the bytes that indexes and objects take afterwards.
 pub(super) fn shrink_indexes(core: &Core) -> u64 {
     let budget = TABLES_PER_ROUND.div_ceil(core.keyspace.shards().len());
-    let mut bytes = core.collections.objects().heap.bytes();
+    // Changes can copy all of the snapshot that a conversion reads.
+    let snapshot = core.collections.pages().converting_bytes.load(Ordering::Relaxed);
+    let mut bytes = core.collections.objects().heap.bytes() + snapshot;
     for shard in core.keyspace.shards() {
         for _ in 0..budget {
             if !shard.read().spaces.iter().any(|space| space.index.may_shrink()) {
@@ -56,6 +60,11 @@ impl HeapTrimmer {
         if self.is_due(used, released) {
             trim_memory();
         }
+    }
+
+    /// The bytes that may still be resident.
+    pub(super) fn peak(&self) -> u64 {
+        self.peak
     }
 
     fn is_due(&mut self, used: u64, released: u64) -> bool {

@@ -55,7 +55,7 @@ impl<'e> Access<'e> {
 
     /// Notes as missing the pages that a reader has found [cold](crate::PageError::Cold).
     #[inline]
-    pub fn note_pages(&mut self, reader: PageReader<'_>) {
+    pub fn note_pages(&mut self, reader: &PageReader<'_>) {
         for &(shard, slot) in &reader.missing {
             self.missing.add(shard, PAGES, slot, Part::Value);
         }
@@ -87,7 +87,7 @@ impl<'e> Access<'e> {
         });
         let mut reader = self.page_reader();
         pages.into_iter().for_each(|page| reader.look_for(page));
-        self.note_pages(reader);
+        self.note_pages(&reader);
     }
 
     /// Schedules a value to be spilled when the running command or transaction is done with its
@@ -150,9 +150,15 @@ impl<'e> Locked<'_, 'e> {
         self.access.page_reader()
     }
 
+    /// See [`Access::set_blocking`].
+    #[inline]
+    pub fn is_blocking(&self) -> bool {
+        self.access.blocking
+    }
+
     /// See [`Access::note_pages`].
     #[inline]
-    pub fn note_pages(&mut self, reader: PageReader<'_>) {
+    pub fn note_pages(&mut self, reader: &PageReader<'_>) {
         self.access.note_pages(reader);
     }
 
@@ -327,7 +333,7 @@ impl<'e> Locked<'_, 'e> {
             }
             Ok(paged.merge(request, &mut reader)?)
         });
-        self.note_pages(reader);
+        self.note_pages(&reader);
         self.access.spills.clear();
         let Some(len) = len? else { return Ok(false) };
         // The value holds as much as before, so its root does not show what was replaced.

@@ -286,6 +286,8 @@ impl<'e> Access<'e> {
                 attempts += 1;
             }
         })?;
+        // Dropping `locked` may write changes back, which waits for reservations.
+        drop(reserved);
         for (space, bytes) in &claimed {
             let shard = locked.access.core.shard_of(bytes);
             let key = locked.access.key(*space, shard, bytes);

@@ -11,10 +11,24 @@ use crate::keyspace::chains::Chain;
 use crate::keyspace::object::Object;
 use crate::keyspace::paged::{PageError, PageId, WriteBack, WriteBackRequest};
 use crate::log::Tier;
+use crate::store::core::Core;
 use crate::store::pages::{Draft, Due, Urgency, keys};
 
 /// Maximum bytes that a thread which may not block writes back after one command.
 const MAX_INLINE_BYTES: usize = 256 << 10;
+/// A step of reclaiming rewrites about this many bytes, and at most a segment divided by the part,
+/// so that it fits the reserve for deletions.
+const RECLAIM_BYTES: u64 = 512 << 10;
+const RECLAIM_SEGMENT_PART: u64 = 8;
+
+/// The purpose of a step that replaces pages.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// To take changes out of the root.
+    WriteBack,
+    /// To take stale elements out of the pages.
+    Reclaim,
+}
 
 impl<'e> Access<'e> {
     /// Locks a queued value. `None` if its key space has been flushed.
@@ -61,14 +75,19 @@ impl<'e> Locked<'_, 'e> {
         Ok(root.map_or(Urgency::None, |root| core.write_back_urgency(root)))
     }
 
+    fn is_reclaim_due(&mut self, key: &Key<'_>, is_idle: bool) -> Result<bool, ReadError> {
+        let core = self.access.core;
+        let root = self.chain_mut(key)?.and_then(|chain| chain.object.as_ref()?.paged());
+        Ok(root.is_some_and(|root| core.is_reclaim_due(root, is_idle)))
+    }
+
     /// Does the conversion or write-back that a change has made due, as far as that is quick, and
     /// leaves the rest to the background. True if that has fallen behind.
     pub(super) fn tend_pages(&mut self, key: &Key<'_>, due: &Due) -> bool {
         let (core, pages) = (self.access.core, self.access.core.collections.pages());
         let Ok(Some(chain)) = self.chain_mut(key) else { return false };
         if core.is_conversion_due(chain) {
-            pages.conversions.push(due.clone());
-            pages.wake();
+            pages.queue_conversion(due.clone());
             return false;
         }
         if !pages.write_backs.contains(due) {
@@ -78,6 +97,7 @@ impl<'e> Locked<'_, 'e> {
             self.access.missing = missing;
             if outcome != Err(WriteError::Full)
                 && self.urgency(key).is_ok_and(|it| it > Urgency::None)
+                || self.is_reclaim_due(key, false) == Ok(true)
             {
                 pages.write_backs.push(due.clone());
                 pages.wake();
@@ -97,16 +117,12 @@ impl<'e> Locked<'_, 'e> {
         max_bytes: usize,
         may_take_long: bool,
     ) -> Result<bool, WriteError> {
-        let max_step = if may_take_long { usize::MAX } else { max_bytes };
         let mut written = 0;
         while written < max_bytes && self.urgency(key)? > Urgency::None {
-            let mut outcome = self.write_back_step(key, max_step, None);
-            if may_take_long
-                && matches!(outcome, Err(WriteError::Damaged | WriteError::Unavailable))
-            {
-                // One unreadable page must not keep the changes of all others in memory.
-                outcome = self.write_back_step(key, max_step, Some(fastrand::u64(..)));
-            }
+            let outcome = match may_take_long {
+                true => self.blocking_step(key, Purpose::WriteBack, usize::MAX),
+                false => self.replace_pages(key, Purpose::WriteBack, max_bytes, None),
+            };
             match outcome {
                 Ok(bytes) => written += bytes,
                 Err(_) if written > 0 => break,
@@ -117,18 +133,59 @@ impl<'e> Locked<'_, 'e> {
         Ok(written > 0)
     }
 
-    /// Returns the bytes that it has logged.
-    fn write_back_step(
+    /// Rewrites some pages without their stale elements. False if that is not due.
+    ///
+    /// # Errors
+    /// As for [`Locked::write_back`].
+    pub(crate) fn reclaim(&mut self, key: &Key<'_>, is_idle: bool) -> Result<bool, WriteError> {
+        if !self.is_reclaim_due(key, is_idle)? {
+            return Ok(false);
+        }
+        let core = self.access.core;
+        let max_bytes = RECLAIM_BYTES.min(core.log.segments.size() / RECLAIM_SEGMENT_PART);
+        let outcome = self.blocking_step(key, Purpose::Reclaim, max_bytes as usize);
+        self.access.spills.clear();
+        outcome.map(|_| true)
+    }
+
+    /// [`Locked::replace_pages`] on a thread that may take long.
+    fn blocking_step(
         &mut self,
         key: &Key<'_>,
+        purpose: Purpose,
+        max_bytes: usize,
+    ) -> Result<usize, WriteError> {
+        let core = self.access.core;
+        let is_tight = core.log.admission.is_tight();
+        if is_tight && self.rewrite_if_scattered(key)? {
+            return Err(WriteError::Full);
+        }
+        let bytes = match self.replace_pages(key, purpose, max_bytes, None) {
+            // One unreadable page must not hold up the work on all others.
+            Err(WriteError::Damaged | WriteError::Unavailable) => {
+                self.replace_pages(key, purpose, max_bytes, Some(fastrand::u64(..)))
+            }
+            outcome => outcome,
+        }?;
+        if is_tight {
+            // Compaction gives up unless it finds the replaced pages deleted.
+            core.collections.pages().request_collection();
+        }
+        Ok(bytes)
+    }
+
+    /// Takes one step, and returns the bytes that it has logged.
+    fn replace_pages(
+        &mut self,
+        key: &Key<'_>,
+        purpose: Purpose,
         max_bytes: usize,
         choice: Option<u64>,
     ) -> Result<usize, WriteError> {
         let (core, mut reader) = (self.access.core, self.page_reader());
-        let free = |limit: u64| limit.saturating_sub(core.log.position());
         let chain = self.chain_mut(key)?.ok_or(WriteError::NoObject)?;
         let root = chain.object.as_ref().and_then(|it| it.paged()).ok_or(WriteError::NoObject)?;
-        let (footprint, meta) = (root.footprint(), chain.meta);
+        let (footprint, meta, image_len) = (root.footprint(), chain.meta, chain.image_len());
         let family = if footprint.family == 0 { fastrand::u64(1..) } else { footprint.family };
         let request = WriteBackRequest {
             family,
@@ -138,24 +195,24 @@ impl<'e> Locked<'_, 'e> {
             new_number: &mut || core.random_page(family, key.shard).map(|id| id.number),
         };
         reader.lift_limits();
-        let built = root.write_back(request, &mut reader);
-        self.note_pages(reader);
+        let built = match purpose {
+            Purpose::WriteBack => root.write_back(request, &mut reader),
+            Purpose::Reclaim => root.reclaim(request, &mut reader),
+        };
+        self.note_pages(&reader);
+        drop(reader);
         let WriteBack { pages, delta, replaced_bytes, .. } = built?.ok_or(WriteError::NoObject)?;
         let bytes = pages.iter().map(|(_, page)| page.len() as u64).sum::<u64>();
-        // Removed elements free no space until their pages are rewritten, so that may use the
-        // reserve that the removals themselves have left.
-        let (tier, limit) = match bytes < replaced_bytes / 4 * 3 {
-            true => (Tier::Image, core.log.admission.limit(Tier::Image)),
-            false => (Tier::Write, core.log.admission.spill_limit()),
-        };
-        // A refusal would stop the writes of clients that still fit.
-        if bytes > free(limit) / 2 {
+        let (tier, max_bytes) = allowance(core, purpose, (bytes, replaced_bytes), image_len);
+        if bytes > max_bytes {
             return Err(WriteError::Full);
         }
         let flags = meta.flags | core.collections.codec().paged_flag(meta.kind);
         self.write_pages((key, Meta { flags, ..meta }), family, &pages, &delta, tier)?;
         // The root's size shows only by how much the replaced pages exceeded the new ones.
         core.keyspace.sizes()[usize::from(key.shard)].release(replaced_bytes.min(bytes));
+        // Several threads write back, and each keeps the memory that it frees until a trim.
+        core.collections.objects().heap.note_released(bytes);
         Ok(bytes as usize + delta.len())
     }
 
@@ -217,6 +274,33 @@ impl<'e> Locked<'_, 'e> {
         root.snapshot().into_iter().for_each(|root| self.give_object(key, root));
         Ok(())
     }
+}
+
+/// The tier for `bytes` of pages that replace `replaced` bytes, and the most bytes that it has
+/// space for. `image_len` is the root's before the step.
+fn allowance(
+    core: &Core,
+    purpose: Purpose,
+    (bytes, replaced): (u64, u64),
+    image_len: u64,
+) -> (Tier, u64) {
+    let (admission, segment) = (&core.log.admission, core.log.segments.size());
+    let free = |limit: u64| limit.saturating_sub(core.log.position());
+    if purpose == Purpose::WriteBack && bytes < replaced / 4 * 3 {
+        // Removed elements free no space until their pages are rewritten, so that may use the
+        // reserve that the removals themselves have left.
+        return (Tier::Image, free(admission.limit(Tier::Image)) / 2);
+    }
+    if !admission.is_tight() {
+        // A refusal would stop the writes of clients that still fit.
+        return (Tier::Write, free(admission.spill_limit()) / 2);
+    }
+    // Pages now go before clients' writes, which would otherwise pile up in the root. They wait for
+    // compaction like a deletion, unless they exceed what deletions may get.
+    let tier = if bytes > segment / 2 { Tier::Image } else { Tier::Delete };
+    // Compaction cannot free these segments without a new base of what is left in the root.
+    let base = core.image_space(image_len.saturating_sub(bytes.saturating_sub(replaced)));
+    (tier, free(admission.limit(Tier::Image)).saturating_sub(base + segment / 4))
 }
 
 impl From<PageError> for WriteError {

@@ -38,6 +38,10 @@ const LARGE_DELTAS: u64 = 1 << 10;
 const BYTES_PER_DELTA: u64 = 128;
 /// The deltas of a value with pages may be three times as long as its image, up to this length.
 const ROOT_BYTES: u64 = 4 << 20;
+/// A large root that is no longer being changed gets a new base after this many deltas, plus one
+/// per so many bytes of image. Following that many after a restart takes as long as loading it.
+const IDLE_DELTAS: u64 = 256;
+const IDLE_BYTES_PER_DELTA: u64 = 16 << 10;
 /// After a failed rewrite, this many more deltas must arrive before the next attempt.
 const RETRY_AFTER_DELTAS: u32 = 64;
 /// A large value that has shrunk is written again when its records are this many eighths of its
@@ -67,6 +71,17 @@ impl Chain {
             || deltas.bytes >= longer.max(bytes)
             || self.has_shrunk(now, is_tight);
         (due && !self.is_rewriting && deltas.count >= self.rewrite_at).then_some(now)
+    }
+
+    /// Whether it is a large root whose deltas would dominate its next load.
+    pub(crate) fn is_slow_to_load(&self) -> bool {
+        let (count, image_len) = (self.records.deltas.count, self.image_len());
+        self.paged_bytes() > 0
+            && self.object.is_some()
+            && image_len > SMALL_IMAGE
+            && u64::from(count) >= IDLE_DELTAS + image_len / IDLE_BYTES_PER_DELTA
+            && !self.is_rewriting
+            && count >= self.rewrite_at
     }
 
     /// Whether the value, whose image is `now` bytes long, has lost much since its base.

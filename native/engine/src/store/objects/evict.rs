@@ -2,7 +2,10 @@
 //!
 //! A small object with enough deltas is first written as one record, and its chain is dropped with
 //! it. Other chains stay without their object: the rule for new bases bounds the cost of reloading
-//! them.
+//! them. A large hash, set or sorted set gets pages instead, so that its next command need not
+//! read all of it.
+
+use std::sync::atomic::Ordering;
 
 use super::base_rewrite::{SMALL_IMAGE, locate_chain};
 use crate::format::address::ChainLocation;
@@ -12,6 +15,7 @@ use crate::keyspace::index::Slot;
 use crate::keyspace::shard::{Shard, Space};
 use crate::log::counters::Counters;
 use crate::store::core::Core;
+use crate::store::pages::Due;
 
 /// Maximum objects evicted, and bytes written for them, per hold of a shard's lock.
 const BATCH: usize = 16;
@@ -70,7 +74,7 @@ impl Core {
     pub(crate) fn trim_objects(&self, bytes: u64) {
         loop {
             // Other threads change both values meanwhile.
-            let wanted = self.collections.objects().heap.used().saturating_add(bytes);
+            let wanted = self.remaining_object_bytes().saturating_add(bytes);
             let excess = wanted.saturating_sub(self.collections.objects().limit());
             if excess == 0 {
                 return;
@@ -78,13 +82,19 @@ impl Core {
             let Some((number, space, until_s)) = self.oldest_objects() else { return };
             let mut gone: Vec<Discarded> = Vec::new();
             let mut shard = self.keyspace.shards()[number].write();
-            self.evict_batch(&mut shard, space, until_s, excess, &mut gone);
+            self.evict_batch((number, &mut shard), space, until_s, excess, &mut gone);
             drop(shard);
             if gone.is_empty() {
                 return;
             }
             Counters::add(&self.log.counters.evicted, gone.len() as u64);
         }
+    }
+
+    /// The memory of the objects once the running conversion has ended.
+    fn remaining_object_bytes(&self) -> u64 {
+        let converting = self.collections.pages().converting_bytes.load(Ordering::Relaxed);
+        self.collections.objects().heap.used().saturating_sub(converting)
     }
 
     /// The shard and key space that have the least recently used object, and when the oldest object
@@ -112,7 +122,7 @@ impl Core {
     /// case, until `excess` bytes are freed.
     fn evict_batch(
         &self,
-        shard: &mut Shard,
+        (number, shard): (usize, &mut Shard),
         space: usize,
         until_s: u32,
         excess: u64,
@@ -126,6 +136,21 @@ impl Core {
             let is_last = chains.next_newer(handle).is_none();
             if !gone.is_empty() && chain.used_s() > until_s || is_spared(chain, is_last, now_s) {
                 return;
+            }
+            if self.can_convert(chain) && !self.log.follows() {
+                let (id, name) = (shard.spaces[space].id, chain.key.clone());
+                let objects = self.collections.objects();
+                self.collections.pages().queue_conversion(Due {
+                    space: id,
+                    shard: number as u16,
+                    name,
+                });
+                // Until the conversion, the read cache gives way. If even that is not enough, the
+                // object is evicted, and loaded again when its turn comes.
+                if objects.limit().saturating_add(excess - freed) <= objects.capacity() {
+                    let chain = shard.spaces[space].chains.get_mut(handle);
+                    return chain.into_iter().for_each(|chain| chain.was_evicted = true);
+                }
             }
             freed += chain.heap() as u64;
             let mut end =

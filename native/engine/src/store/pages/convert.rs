@@ -6,6 +6,7 @@
 //! whole.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::worker::{MAX_ATTEMPTS, retrying};
 use super::{Draft, Due};
@@ -61,9 +62,9 @@ impl<'e> Converter<'e> {
             let max_bytes = of_budget.min(1 << 30).max(bytes / VALUE_PER_JOURNAL) as usize;
             let journal = Arc::new(Journal::new(max_bytes));
             chain.set_journal(&journal);
-            Ok(Some((chain.meta, snapshot, bytes, journal)))
+            Ok(Some((chain.meta, snapshot, (bytes, chain.heap() as u64), journal)))
         })?;
-        let Some((meta, snapshot, bytes, journal)) = begun else { return Ok(None) };
+        let Some((meta, snapshot, (bytes, heap_bytes), journal)) = begun else { return Ok(None) };
         let started = core.collections.codec().conversion(meta, snapshot).and_then(|conversion| {
             Some((Draft::new(core, &value.name, conversion.empty_root(), bytes).ok()?, conversion))
         });
@@ -71,6 +72,7 @@ impl<'e> Converter<'e> {
             journal.release();
             return Err(WriteError::NoObject);
         };
+        core.collections.pages().converting_bytes.store(heap_bytes, Ordering::Relaxed);
         let (value, deltas) = (value.clone(), Default::default());
         Ok(Some(Converter { core, value, conversion, draft, journal, deltas }))
     }
@@ -144,6 +146,7 @@ impl<'e> Converter<'e> {
 
 impl Drop for Converter<'_> {
     fn drop(&mut self) {
+        self.core.collections.pages().converting_bytes.store(0, Ordering::Relaxed);
         self.journal.release();
     }
 }

@@ -70,7 +70,9 @@ pub(crate) struct Pages {
     pub readers: Mutex<Vec<Arc<dyn Object>>>,
     /// Values whose write-back needs the disk, and values that should get pages.
     pub write_backs: Queue,
-    pub conversions: Queue,
+    conversions: Queue,
+    /// The memory of the object that is being converted.
+    pub converting_bytes: AtomicU64,
     /// Addresses of pages that could not be fetched.
     pub suspects: Mutex<HashSet<u64>>,
     /// How often an unknown amount of garbage arose, and how many of those times the collector has
@@ -89,6 +91,7 @@ pub(crate) struct Pages {
     pub written: AtomicU64,
     sleep: Mutex<()>,
     wake: Condvar,
+    conversion_wanted: Condvar,
 }
 
 impl Pages {
@@ -100,6 +103,31 @@ impl Pages {
     pub(crate) fn wake(&self) {
         let _sleep = self.sleep.lock();
         self.wake.notify_one();
+    }
+
+    /// Makes the collector examine every family at once.
+    pub(crate) fn request_collection(&self) {
+        if !self.is_urgent.swap(true, Ordering::AcqRel) {
+            self.wake();
+        }
+    }
+
+    /// Whether other background work on pages should give way to the collector.
+    fn is_collection_requested(&self) -> bool {
+        self.is_urgent.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn queue_conversion(&self, value: Due) {
+        self.conversions.push(value);
+        let _sleep = self.sleep.lock();
+        self.conversion_wanted.notify_one();
+    }
+
+    /// Wakes both threads, once the store is closed.
+    pub(crate) fn stop(&self) {
+        let _sleep = self.sleep.lock();
+        self.wake.notify_one();
+        self.conversion_wanted.notify_one();
     }
 }
 
@@ -122,8 +150,8 @@ impl Core {
         let pages = self.collections.pages();
         let awaits =
             pages.dropped.load(Ordering::Acquire) != pages.collected.load(Ordering::Acquire);
-        if awaits && !self.log.follows() && !pages.is_urgent.swap(true, Ordering::AcqRel) {
-            pages.wake();
+        if awaits && !self.log.follows() {
+            pages.request_collection();
         }
         awaits
     }

@@ -1,5 +1,5 @@
-//! When a value that is searched by element gets pages, how long they are, and when the changes
-//! that its root holds are written back to them.
+//! When a value that is searched by element gets pages, how long they are, when the changes
+//! that its root holds are written back to them, and the space of stale elements is reclaimed.
 
 use crate::format::version::Format;
 use crate::keyspace::chains::Chain;
@@ -26,6 +26,10 @@ const PAGED_PER_DIRTY: u64 = 64;
 const DENSE_PAGES: usize = 8;
 /// A root may exceed its allowances by this many bytes, at least, before writers have to help.
 const OVERDUE_SLACK: usize = 1 << 20;
+/// Pages are rewritten while more than their size divided by this is stale: in a value that is
+/// being changed, where waiting saves writes, and in an idle one.
+const BUSY_STALE_PART: u64 = 4;
+const IDLE_STALE_PART: u64 = 16;
 
 /// How urgently the changes in a root should be written back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,32 +77,62 @@ impl Core {
         if dirty.total > allowed || dirty.densest > dense { Urgency::Due } else { Urgency::None }
     }
 
-    /// Whether a value without pages should get some. One that fits in memory is faster without.
+    /// Whether a root's pages should be rewritten for the space that their stale elements take.
     #[inline]
-    pub(crate) fn is_conversion_due(&self, chain: &Chain) -> bool {
+    pub(crate) fn is_reclaim_due(&self, root: &dyn Paged, is_idle: bool) -> bool {
+        let (stale, admission) = (root.dirty().stale, &self.log.admission);
+        if stale == 0 {
+            return false;
+        }
+        // Removals take space themselves, so on a full disk each has to free some at once. Before
+        // that, there may already be too little space to write them back.
+        if admission.is_nearly_full()
+            || admission.is_tight()
+                && (is_idle || self.write_back_urgency(root) == Urgency::Overdue)
+        {
+            return true;
+        }
+        let paged = root.footprint().paged;
+        let part = if is_idle { IDLE_STALE_PART } else { BUSY_STALE_PART };
+        stale > paged / part && stale > self.leaf_len(paged) as u64
+    }
+
+    /// Whether a value in memory has no pages, and is large enough for some.
+    #[inline]
+    pub(crate) fn can_convert(&self, chain: &Chain) -> bool {
         let codec = self.collections.codec();
         let Some(object) = chain.object.as_deref().filter(|_| codec.is_convertible(chain.meta))
         else {
             return false;
         };
-        let (bytes, objects) = (chain.heap() as u64, self.collections.objects());
-        let is_wanted = match codec.fixed_page_len() {
+        let is_large = match codec.fixed_page_len() {
             Some(len) => object.image_len() > len,
-            None if bytes < MIN_CONVERTED => false,
-            None => {
-                let budget = self.residency.memory().max();
-                // The open segments take their part only while clients write.
-                let open = (2 * self.log.segments.size()).min(budget / 2);
-                let capacity = objects.capacity().clamp(budget / 4, budget - open);
-                // A growing value converts while that is cheap, before any other has to.
-                let sixteenths = if bytes < CHEAP_CONVERSION { 11 } else { 13 };
-                // A conversion can double the value's memory while it is being changed.
-                bytes > MAX_UNCONVERTED.min(budget / 5 * 2)
-                    || chain.in_use_s > 0
-                    || objects.heap.used() > capacity / 16 * sixteenths
-            }
+            None => chain.heap() as u64 >= MIN_CONVERTED,
         };
-        is_wanted && self.log.format.get() >= Format::V6 && chain.journal().is_none()
+        is_large && self.log.format.get() >= Format::V6 && chain.journal().is_none()
+    }
+
+    /// Whether a value without pages should get some. One that fits in memory is faster without.
+    #[inline]
+    pub(crate) fn is_conversion_due(&self, chain: &Chain) -> bool {
+        self.can_convert(chain)
+            && (chain.was_evicted
+                || self.collections.codec().fixed_page_len().is_some()
+                || self.is_memory_short_for(chain.heap() as u64))
+    }
+
+    fn is_memory_short_for(&self, object_bytes: u64) -> bool {
+        let (budget, objects) = (self.residency.memory().max(), self.collections.objects());
+        // The open segments take their part only while clients write.
+        let open = (2 * self.log.segments.size()).min(budget / 2);
+        let capacity = objects.capacity().clamp(budget / 4, budget - open);
+        let max_used = match object_bytes < CHEAP_CONVERSION {
+            // A growing value converts while that is cheap, before any other has to.
+            true => capacity.min(objects.limit()) / 16 * 11,
+            false => capacity / 16 * 13,
+        };
+        // A conversion can double the value's memory while it is being changed.
+        object_bytes > MAX_UNCONVERTED.min(budget / 5 * 2) || objects.heap.used() > max_used
     }
 
     /// Whether a value needs any work on its pages after a change.
@@ -107,7 +141,9 @@ impl Core {
         let Some(object) = chain.object.as_deref() else { return false };
         match object.paged() {
             Some(root) => {
-                self.is_spill_due(object) || self.write_back_urgency(root) > Urgency::None
+                self.is_spill_due(object)
+                    || self.write_back_urgency(root) > Urgency::None
+                    || self.is_reclaim_due(root, false)
             }
             None => self.is_conversion_due(chain),
         }

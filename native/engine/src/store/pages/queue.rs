@@ -41,6 +41,10 @@ impl Queue {
         self.0.lock().front().cloned()
     }
 
+    pub(super) fn all(&self) -> Vec<Due> {
+        self.0.lock().iter().cloned().collect()
+    }
+
     pub(super) fn remove(&self, due: &Due) {
         self.0.lock().retain(|queued| queued != due);
     }

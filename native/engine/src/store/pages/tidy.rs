@@ -1,13 +1,16 @@
 //! Writes the pages that commands have not: those that need the disk first, and those of values
-//! that are not being changed, such as values that fitted while there was more memory.
+//! that are not being changed, such as values that fitted while there was more memory. Roots
+//! that are no longer being changed get a new base, and pages with stale elements are rewritten.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ferric_runtime::time;
 
 use super::worker::{Retry, limit_undurable, with_retries};
 use super::{Due, Urgency};
+use crate::format::error::WriteError;
 use crate::keyspace::chains::Chain;
+use crate::store::access::{Access, Key, Locked};
 use crate::store::core::Core;
 
 /// Chains examined per round, and per hold of a shard's lock.
@@ -17,6 +20,15 @@ const CHAINS_PER_LOCK: usize = 256;
 const MAX_WRITE_TIME: Duration = Duration::from_millis(200);
 /// Bytes of pages written per hold of a shard's lock.
 const STEP_BYTES: usize = 256 << 10;
+/// A value counts as idle once it has not changed for between one and two times this long.
+const IDLE_TIME: Duration = Duration::from_secs(3);
+
+/// The work that a value needs.
+enum Work {
+    Convert,
+    WritePages { is_idle: bool },
+    RewriteBase,
+}
 
 /// Walks through all chains of the store.
 #[derive(Default)]
@@ -24,6 +36,12 @@ pub(super) struct Cursor {
     /// A key space's part of a shard, counted through all shards.
     part: usize,
     handle: usize,
+    /// Values whose last change lies before this log position are idle.
+    idle_below: u64,
+    /// The next such position, and when the log had reached it.
+    sample: Option<(u64, Instant)>,
+    /// The idle value on which the last round stopped. Its new pages make it look changed.
+    interrupted: Option<Due>,
 }
 
 impl Cursor {
@@ -32,7 +50,25 @@ impl Cursor {
     pub(super) fn advance(&mut self, core: &Core, all: bool, convert: &mut dyn FnMut(Due)) -> bool {
         let (spaces, began) = (usize::from(core.reserved_space()), time::now());
         if all {
-            *self = Cursor::default();
+            (self.part, self.handle) = (0, 0);
+        }
+        if self.sample.is_none_or(|(_, at)| began - at >= IDLE_TIME) {
+            let previous = self.sample.replace((core.log.durable(), began));
+            self.idle_below = previous.map_or(0, |(position, _)| position);
+        }
+        // False if the round has to end first.
+        let write_pages = |value: &Due, is_idle: bool| {
+            while step(core, value, is_idle) {
+                let is_over = time::since(began) > MAX_WRITE_TIME;
+                if !all && (is_over || core.collections.pages().is_collection_requested()) {
+                    return false;
+                }
+            }
+            true
+        };
+        self.interrupted.take_if(|value| write_pages(value, true));
+        if self.interrupted.is_some() {
+            return true;
         }
         let (mut scanned, mut parts) = (0, 0);
         while parts < core.keyspace.shards().len() * spaces && (all || scanned < MAX_SCANNED_CHAINS)
@@ -45,20 +81,20 @@ impl Cursor {
             // A table has fewer than 2^32 chains.
             let found = handles.clone().filter_map(|handle| chains.get(handle as u32));
             let (id, mut due) = (shard.spaces[space].id, Vec::new());
-            for chain in found.filter(|it| is_due(core, it)) {
-                let value = Due { space: id, shard: number as u16, name: chain.key.clone() };
-                due.push((core.is_conversion_due(chain), value));
+            for (work, chain) in found.filter_map(|it| Some((self.work_for(core, it)?, it))) {
+                due.push((work, Due { space: id, shard: number as u16, name: chain.key.clone() }));
             }
             drop(shard);
-            for (converts, value) in due {
-                if converts {
-                    convert(value);
-                    continue;
-                }
-                // A value that cannot be written now has another turn later.
-                while step(core, &value, Urgency::Due).unwrap_or(false) {
-                    if !all && time::since(began) > MAX_WRITE_TIME {
-                        return true;
+            // A value that cannot be written now has another turn later.
+            for (work, value) in due {
+                match work {
+                    Work::Convert => convert(value),
+                    Work::RewriteBase => _ = shorten_chain(core, &value),
+                    Work::WritePages { is_idle } => {
+                        if !write_pages(&value, is_idle) {
+                            self.interrupted = is_idle.then_some(value);
+                            return true;
+                        }
                     }
                 }
             }
@@ -72,27 +108,66 @@ impl Cursor {
         }
         false
     }
+
+    fn work_for(&self, core: &Core, chain: &Chain) -> Option<Work> {
+        let Some(root) = chain.object.as_deref()?.paged() else {
+            return core.is_conversion_due(chain).then_some(Work::Convert);
+        };
+        let is_idle = chain.changed < self.idle_below;
+        if core.is_fragmented(&root.footprint())
+            || core.needs_pages(chain)
+            || core.is_reclaim_due(root, is_idle)
+        {
+            return Some(Work::WritePages { is_idle });
+        }
+        let is_slow = is_idle && !core.log.admission.is_tight() && chain.is_slow_to_load();
+        is_slow.then_some(Work::RewriteBase)
+    }
 }
 
-fn is_due(core: &Core, chain: &Chain) -> bool {
-    let Some(object) = chain.object.as_deref() else { return false };
-    let is_fragmented = object.paged().is_some_and(|it| core.is_fragmented(&it.footprint()));
-    is_fragmented || core.needs_pages(chain)
-}
-
-/// Writes some pages of a value; false if it needs none. Changes are written back only if that is
-/// at least as urgent as `urgency`.
-pub(super) fn step(core: &Core, value: &Due, urgency: Urgency) -> Result<bool, Retry> {
-    limit_undurable(core).map_err(|_| Retry)?;
-    with_retries(core, |access| {
-        let Some((mut locked, key)) = access.acquire_due(value)? else { return Ok(false) };
-        Ok(locked.spill(&key, STEP_BYTES)?
-            || locked.urgency(&key)? >= urgency && locked.write_back(&key, STEP_BYTES, true)?
-            || locked.merge_slices(&key)?)
+fn shorten_chain(core: &Core, value: &Due) -> Result<(), Retry> {
+    with_retries(core, |access| match access.acquire_due(value)? {
+        Some((mut locked, key)) => Ok(locked.shorten_chain(&key)?),
+        None => Ok(()),
     })
+}
+
+/// Writes some pages of a value. False if it needs none, or none can be written now.
+pub(super) fn step(core: &Core, value: &Due, is_idle: bool) -> bool {
+    let reclaim = || locked_step(core, value, |locked, key| locked.reclaim(key, is_idle));
+    match core.log.admission.is_tight() {
+        true => reclaim() || write_back(core, value, Urgency::Due),
+        false => write_back(core, value, Urgency::Due) || reclaim(),
+    }
 }
 
 /// Writes a value's changes back on a writer's thread, until the background can do the rest.
 pub(crate) fn help_write_back(core: &Core, value: &Due) {
-    while step(core, value, Urgency::Overdue).unwrap_or(false) {}
+    // On a tight disk, only pages that free space may fit.
+    let reclaim = |locked: &mut Locked<'_, '_>, key: &Key<'_>| {
+        Ok(locked.urgency(key)? == Urgency::Overdue && locked.reclaim(key, false)?)
+    };
+    while write_back(core, value, Urgency::Overdue) || locked_step(core, value, reclaim) {}
+}
+
+/// Moves some of a root to pages. Changes move only if that is at least as urgent as `urgency`.
+fn write_back(core: &Core, value: &Due, urgency: Urgency) -> bool {
+    locked_step(core, value, |locked, key| {
+        Ok(locked.spill(key, STEP_BYTES)?
+            || locked.urgency(key)? >= urgency && locked.write_back(key, STEP_BYTES, true)?
+            || locked.merge_slices(key)?)
+    })
+}
+
+/// Whether `write` has written anything. After a failure, the value has another turn later.
+fn locked_step(
+    core: &Core,
+    value: &Due,
+    write: impl Fn(&mut Locked<'_, '_>, &Key<'_>) -> Result<bool, WriteError>,
+) -> bool {
+    let step = |access: &mut Access<'_>| match access.acquire_due(value)? {
+        Some((mut locked, key)) => write(&mut locked, &key),
+        None => Ok(false),
+    };
+    limit_undurable(core).is_ok() && with_retries(core, step).unwrap_or(false)
 }

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::channel;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 
 use super::convert::Converter;
-use super::{Due, Urgency, collect, tidy};
+use super::{Due, collect, tidy};
 use crate::format::error::WriteError;
 use crate::store::access::Access;
 use crate::store::core::Core;
 
-/// The minimum and maximum pause between two rounds.
+/// The minimum and maximum pause between two collections.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 /// The pause is this many times as long as marking took, which bounds its share of a processor.
@@ -104,6 +104,8 @@ struct Progress {
     /// Whether this pass has left a family out, and how many in a row did so before it.
     has_failed: bool,
     failed_passes: u32,
+    /// An ordinary round collects nothing before this time.
+    next_collection: Option<Instant>,
     chains: tidy::Cursor,
 }
 
@@ -116,73 +118,92 @@ impl Worker {
         Worker { core, progress: Mutex::default(), converting: Mutex::default() }
     }
 
-    /// Works until the store is closed.
+    /// Writes changes back and collects pages until the store is closed.
     pub(crate) fn run(&self) {
         let (core, pages) = (&*self.core, self.core.collections.pages());
-        let (mut next_round, mut next_conversion) = (time::now() + MIN_PAUSE, time::now());
-        let mut serve = || {
+        let mut next_round = time::now() + MIN_PAUSE;
+        while !core.is_closed() {
             self.write_back();
-            if pages.is_urgent.load(Ordering::Acquire) || time::now() >= next_round {
+            if pages.is_collection_requested() || time::now() >= next_round {
                 let pause = self.round(false);
                 next_round = time::now() + pause;
             }
-            next_round
-        };
-        while !core.is_closed() {
-            let wake_at = serve();
-            let conversion =
-                || pages.conversions.first().filter(|_| time::now() >= next_conversion);
             let mut sleep = pages.sleep.lock();
-            if let Some(value) = conversion() {
-                drop(sleep);
-                if self.convert(&value, &mut || _ = serve()).is_err() {
-                    next_conversion = time::now() + CONVERSION_BACKOFF;
-                }
-                pages.conversions.remove(&value);
-            } else if !core.is_closed()
-                && !pages.is_urgent.load(Ordering::Acquire)
-                && pages.write_backs.is_empty()
+            if !core.is_closed() && !pages.is_collection_requested() && pages.write_backs.is_empty()
             {
-                pages.wake.wait_until(&mut sleep, wake_at);
+                pages.wake.wait_until(&mut sleep, next_round);
+            }
+        }
+    }
+
+    /// Converts the queued values until the store is closed. That needs a thread of its own: a
+    /// transaction can wait for a conversion with shards reserved, and [`Worker::run`] waits for
+    /// reserved shards.
+    pub(crate) fn run_conversions(&self) {
+        let (core, pages) = (&*self.core, self.core.collections.pages());
+        let mut next_conversion = time::now();
+        loop {
+            let mut sleep = pages.sleep.lock();
+            match pages.conversions.first() {
+                _ if core.is_closed() => return,
+                None => pages.conversion_wanted.wait(&mut sleep),
+                Some(_) if time::now() < next_conversion => {
+                    pages.conversion_wanted.wait_until(&mut sleep, next_conversion);
+                }
+                Some(value) => {
+                    drop(sleep);
+                    let outcome = self.convert(&value);
+                    pages.conversions.remove(&value);
+                    match outcome {
+                        // Eviction may have stopped at this value.
+                        Ok(true) => core.trim_objects(0),
+                        Ok(false) => {}
+                        Err(_) => next_conversion = time::now() + CONVERSION_BACKOFF,
+                    }
+                }
             }
         }
     }
 
     /// Takes some steps for the values that commands have queued, in turn.
     fn write_back(&self) {
-        let queue = &self.core.collections.pages().write_backs;
+        let pages = self.core.collections.pages();
+        let queue = &pages.write_backs;
         for _ in 0..WRITE_BACK_STEPS {
             let Some(value) = queue.first() else { return };
             // After a failure, the next change queues the value again.
-            let has_more = tidy::step(&self.core, &value, Urgency::Due).unwrap_or(false);
+            let has_more = tidy::step(&self.core, &value, false);
             queue.remove(&value);
             if has_more {
                 queue.push(value);
             }
+            if pages.is_collection_requested() {
+                return;
+            }
         }
     }
 
-    /// Converts a value if that is still due, and calls `between` after each step.
-    fn convert(&self, value: &Due, between: &mut dyn FnMut()) -> Result<(), WriteError> {
+    /// Converts a value if that is still due, and returns whether it was.
+    fn convert(&self, value: &Due) -> Result<bool, WriteError> {
         let _alone = self.converting.lock();
-        let Some(mut converter) = Converter::begin(&self.core, value)? else { return Ok(()) };
-        while converter.step()? {
-            between();
-        }
-        Ok(())
+        let Some(mut converter) = Converter::begin(&self.core, value)? else { return Ok(false) };
+        while converter.step()? {}
+        Ok(true)
     }
 
     /// Does all the work that is due.
     pub(crate) fn catch_up(&self) {
         let mut values = Vec::new();
         if self.core.knows_pages() && !self.core.log.follows() {
+            // The walk does not find those that have been evicted.
+            values = self.core.collections.pages().conversions.all();
             // Waits for a conversion that is under way.
             drop(self.converting.lock());
             tidy::Cursor::default().advance(&self.core, true, &mut |value| values.push(value));
         }
         for value in values {
             // The value is intact, and a later round tries again.
-            let _ = self.convert(&value, &mut || {});
+            let _ = self.convert(&value);
         }
         drop(self.converting.lock());
         self.round(true);
@@ -196,8 +217,17 @@ impl Worker {
         let is_urgent = pages.is_urgent.swap(false, Ordering::AcqRel);
         let follows = core.log.follows();
         let works = core.knows_pages() && !follows;
-        let convert = &mut |value| pages.conversions.push(value);
+        let convert = &mut |value| pages.queue_conversion(value);
         let has_more = works && (all || !is_urgent) && progress.chains.advance(core, all, convert);
+        let pause_until = |at: Instant| match has_more {
+            true => Duration::ZERO,
+            false => at.saturating_duration_since(time::now()),
+        };
+        // Rounds follow each other at once while changes are written back.
+        let is_paused = |at: &Instant| !all && !is_urgent && time::now() < *at;
+        if let Some(at) = progress.next_collection.filter(is_paused) {
+            return pause_until(at);
+        }
         let max = if all || is_urgent { usize::MAX } else { FAMILIES_PER_ROUND };
         if progress.family == 0 || max == usize::MAX {
             (progress.family, progress.dropped) = (0, pages.dropped.load(Ordering::Acquire));
@@ -231,6 +261,7 @@ impl Worker {
                 }
             }
         }
-        if has_more { Duration::ZERO } else { (marking * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE) }
+        let pause = (marking * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE);
+        pause_until(*progress.next_collection.insert(time::now() + pause))
     }
 }

@@ -16,8 +16,13 @@ const HYSTERESIS_DIVISOR: u64 = 16;
 
 /// Objects and records each get at least their joint budget divided by this, if they can use it.
 const MIN_SHARE_DIVISOR: u64 = 8;
-/// Objects may grow by their size divided by this before the next round, without evicting others.
+/// About twice what a page takes in its root, with its share of the changes.
+const ROOT_BYTES_PER_PAGE: u64 = 256;
+/// Objects, and each cache, may grow by their size divided by this before the next round, without
+/// evicting others.
 const GROWTH_DIVISOR: u64 = 8;
+/// A cache lends its equal part to the others, except for that part divided by this.
+const SPARE_DIVISOR: u64 = 16;
 /// Each round, the use counts decay by their value divided by this.
 const DECAY_DIVISOR: u64 = 16;
 
@@ -43,8 +48,13 @@ impl Uses {
 }
 
 /// Divides `bytes` between objects, which now take `objects`, and records, which have `stored`
-/// bytes on disk. Returns the limit for objects and the bytes left for records.
-pub(super) fn divide(bytes: u64, objects: u64, stored: u64, uses: Uses) -> (u64, u64) {
+/// bytes on disk, `pages` among them. Returns the limit for objects and the bytes left for records.
+pub(super) fn divide(
+    bytes: u64,
+    objects: u64,
+    (stored, pages): (u64, u64),
+    uses: Uses,
+) -> (u64, u64) {
     let wanted = objects.saturating_add(objects / GROWTH_DIVISOR);
     if wanted.saturating_add(stored) <= bytes {
         return (bytes - stored, bytes - wanted);
@@ -55,13 +65,32 @@ pub(super) fn divide(bytes: u64, objects: u64, stored: u64, uses: Uses) -> (u64,
         0 => bytes / 2,
         _ => (u128::from(bytes) * u128::from(uses.objects) / u128::from(all)) as u64,
     };
-    let part = by_use.clamp(min_share, bytes - min_share).max(bytes.saturating_sub(stored));
+    // Reading pages counts as using records, but is impossible without their roots.
+    let for_roots = (pages * ROOT_BYTES_PER_PAGE).min(bytes / 2);
+    let part =
+        by_use.max(for_roots).clamp(min_share, bytes - min_share).max(bytes.saturating_sub(stored));
     (part, bytes - part.min(wanted))
 }
 
 /// The bytes left for records beside `objects` that cannot be evicted.
 pub(super) fn beside(bytes: u64, objects: u64) -> u64 {
     bytes.saturating_sub(objects).max(bytes / MIN_SHARE_DIVISOR)
+}
+
+/// Divides `bytes` among the caches of the shards, which now take `used`. Each may take an equal
+/// part at any time, and those that fill it share what the others leave: all pages of a collection
+/// are in one shard.
+pub(super) fn cache_limits(bytes: u64, used: &[u64]) -> Vec<u64> {
+    let equal = bytes / used.len() as u64;
+    let mut order: Vec<usize> = (0..used.len()).collect();
+    order.sort_by_key(|&shard| used[shard]);
+    let (mut limits, mut left) = (vec![0; used.len()], bytes);
+    for (done, &shard) in order.iter().enumerate() {
+        let wanted = used[shard] + used[shard] / GROWTH_DIVISOR + equal / SPARE_DIVISOR;
+        let granted = wanted.min(left / (used.len() - done) as u64);
+        (limits[shard], left) = (granted.max(equal), left - granted);
+    }
+    limits
 }
 
 /// A sealed segment that may be kept in memory or evicted.
@@ -139,20 +168,44 @@ mod tests {
 
     #[test]
     fn objects_and_records_that_fit_are_left_alone() {
-        assert_eq!(divide(1000, 400, 500, uses(1, 100)), (500, 550));
-        assert_eq!(divide(u64::MAX, 400, 500, uses(0, 0)), (u64::MAX - 500, u64::MAX - 450));
+        assert_eq!(divide(1000, 400, (500, 0), uses(1, 100)), (500, 550));
+        assert_eq!(divide(u64::MAX, 400, (500, 0), uses(0, 0)), (u64::MAX - 500, u64::MAX - 450));
     }
 
     #[test]
     fn a_tight_budget_is_divided_by_use() {
-        assert_eq!(divide(1000, 900, 5000, uses(30, 10)), (750, 250));
-        assert_eq!(divide(1000, 900, 5000, uses(0, 10)), (125, 875));
-        assert_eq!(divide(1000, 900, 5000, uses(10, 0)), (875, 125));
-        assert_eq!(divide(1000, 900, 5000, uses(0, 0)), (500, 500));
+        assert_eq!(divide(1000, 900, (5000, 0), uses(30, 10)), (750, 250));
+        assert_eq!(divide(1000, 900, (5000, 0), uses(0, 10)), (125, 875));
+        assert_eq!(divide(1000, 900, (5000, 0), uses(10, 0)), (875, 125));
+        assert_eq!(divide(1000, 900, (5000, 0), uses(0, 0)), (500, 500));
         // Neither side gets more than it can use while the other has too little.
-        assert_eq!(divide(1000, 80, 5000, uses(10, 0)), (875, 910));
-        assert_eq!(divide(1000, 2000, 50, uses(0, 10)), (950, 50));
-        assert_eq!(divide(0, 2000, 50, uses(0, 10)), (0, 0));
+        assert_eq!(divide(1000, 80, (5000, 0), uses(10, 0)), (875, 910));
+        assert_eq!(divide(1000, 2000, (50, 0), uses(0, 10)), (950, 50));
+        assert_eq!(divide(0, 2000, (50, 0), uses(0, 10)), (0, 0));
+    }
+
+    #[test]
+    fn reads_of_pages_do_not_evict_their_roots() {
+        assert_eq!(divide(100_000, 20_000, (500_000, 100), uses(1, 100)), (25_600, 77_500));
+        assert_eq!(divide(100_000, 90_000, (500_000, 900), uses(1, 100)), (50_000, 50_000));
+    }
+
+    #[test]
+    fn a_busy_cache_gets_what_the_others_do_not_use() {
+        // The caches of these shards fill up to their limits in every round.
+        let settle = |mut used: Vec<u64>, busy: &[usize]| {
+            for _ in 0..30 {
+                let limits = cache_limits(6400, &used);
+                assert!(limits.iter().all(|&limit| limit >= 1600));
+                busy.iter().for_each(|&shard| used[shard] = limits[shard]);
+            }
+            used
+        };
+        let one = settle(vec![0; 4], &[2]);
+        assert_eq!(one, [0, 0, 6100, 0]);
+        let two = settle(one, &[0, 2]);
+        assert_eq!(two, [3100, 0, 3100, 0]);
+        assert_eq!(settle(two, &[0, 1, 2, 3]), [1600; 4]);
     }
 
     #[test]

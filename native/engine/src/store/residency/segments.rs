@@ -8,7 +8,7 @@ use crossbeam_epoch as epoch;
 use ferric_runtime::random::HashSet;
 use ferric_runtime::time;
 
-use super::balance::{Candidate, Plan, Uses, beside, divide, plan};
+use super::balance::{Candidate, Plan, Uses, beside, cache_limits, divide, plan};
 use crate::base::io::is_unreadable;
 use crate::format::address::is_in_log;
 use crate::format::record::hint::each_record;
@@ -21,6 +21,13 @@ use crate::store::core::{Core, open_segment_window};
 const TRIM_WORK: u64 = 64 << 10;
 /// Bytes needed besides index and segments: buffers for reads in flight, queues, stacks.
 const OVERHEAD_BYTES: u64 = 4 << 20;
+/// Memory per page that no gauge counts: the collector's lists, snapshots of roots, and the holes
+/// that changes leave in the heap.
+const PAGE_OVERHEAD_BYTES: u64 = 256;
+/// At most the memory for objects and records divided by this is set aside for that.
+const PAGE_OVERHEAD_DIVISOR: u64 = 4;
+/// Freed heap memory is counted from the budget divided by this.
+const UNTRIMMED_DIVISOR: u64 = 8;
 /// Minimum capacity of a shard's cache in chunks, however small the budget is.
 const MIN_CHUNKS: u64 = 4;
 /// Each round, the boost decays by its value divided by this.
@@ -32,9 +39,15 @@ const INDEX_TOO_LARGE: &str = "the index of the keys alone exceeds the memory bu
     keys may soon be refused. Raise FERRICSTORE_MAX_MEMORY or delete keys";
 
 impl Core {
-    /// Enforces the budget for one round. `uses` holds the counts of earlier rounds; `stopping` is
+    /// Enforces the budget for one round. `uses` holds the counts of earlier rounds, and `heap_peak`
+    /// the most that indexes and objects have taken since the heap was trimmed. `stopping` is
     /// polled between long steps.
-    pub(crate) fn enforce_budget(&self, uses: &mut Uses, stopping: &dyn Fn() -> bool) {
+    pub(crate) fn enforce_budget(
+        &self,
+        uses: &mut Uses,
+        heap_peak: u64,
+        stopping: &dyn Fn() -> bool,
+    ) {
         let durable = self.log.durable();
         let segments = self.log.segments.states();
         let (sealed, open): (Vec<_>, Vec<_>) = segments
@@ -61,6 +74,8 @@ impl Core {
             self.health.log_once().log(Level::Error, INDEX_TOO_LARGE);
         }
         let left = self.residency.memory().max().saturating_sub(index + open + OVERHEAD_BYTES);
+        let pages = self.count_pages();
+        let left = left - (pages * PAGE_OVERHEAD_BYTES).min(left / PAGE_OVERHEAD_DIVISOR);
         let shares = self.shares(&sealed);
         let read = sealed.iter().zip(&shares).filter(|(it, share)| is_read(share) && !it.is_remote);
         let candidates: Vec<Candidate> = read.map(|(it, _)| self.candidate(it)).collect();
@@ -69,13 +84,13 @@ impl Core {
         self.collections.objects().set_capacity(left);
         self.keep_objects_in_use();
         let used = self.collections.objects().heap.used();
-        let (objects, for_records) = divide(left, used, stored, *uses);
+        let (objects, for_records) = divide(left, used, (stored, pages), *uses);
         self.collections.objects().set_limit(objects);
-        let left = if self.collections.objects().kept() > 0 {
-            for_records.min(beside(left, used))
-        } else {
-            for_records
-        };
+        // Freed objects stay resident until the trim, and a conversion holds a snapshot, so records
+        // must not take their place.
+        let untrimmed = heap_peak.saturating_sub(index + used);
+        let is_untrimmed = untrimmed > (left / UNTRIMMED_DIVISOR).max(OVERHEAD_BYTES);
+        let left = for_records.min(beside(left, used + if is_untrimmed { untrimmed } else { 0 }));
         let count = candidates.len();
         let Plan { warm, cache } = plan(left, candidates);
         let warm: HashSet<u64> = warm.into_iter().collect();
@@ -85,6 +100,11 @@ impl Core {
         self.maintain_names();
         self.limit_cache(cache, stopping);
         self.load_segments(&sealed, &warm, stopping);
+    }
+
+    fn count_pages(&self) -> u64 {
+        let (shards, space) = (self.keyspace.shards().iter(), usize::from(self.page_space()));
+        shards.map(|shard| shard.read().spaces[space].index.len()).sum()
     }
 
     /// Whether all frames of a segment are on disk and no more will come.
@@ -216,8 +236,9 @@ impl Core {
     fn limit_cache(&self, bytes: u64, stopping: &dyn Fn() -> bool) {
         self.residency.chunks().set_budget(bytes);
         let boost = self.residency.memory().cache_boost.load(Ordering::Relaxed);
-        let shards = self.keyspace.shards().len() as u64;
-        let part = (bytes / shards).max(MIN_CHUNKS * self.residency.chunks().size() as u64);
+        let shards = self.keyspace.shards();
+        let used: Vec<u64> = shards.iter().map(|shard| shard.read().cache.bytes()).collect();
+        let min = MIN_CHUNKS * self.residency.chunks().size() as u64;
         // If a command has set a larger boost meanwhile, that one stays.
         let less = boost - boost.div_ceil(BOOST_DECAY);
         let _ = self.residency.memory().cache_boost.compare_exchange(
@@ -226,8 +247,8 @@ impl Core {
             Ordering::Relaxed,
             Ordering::Relaxed,
         );
-        for shard in self.keyspace.shards() {
-            shard.write().cache.set_limit(part + boost);
+        for (shard, limit) in shards.iter().zip(cache_limits(bytes, &used)) {
+            shard.write().cache.set_limit(limit.max(min).saturating_add(boost));
             while !stopping() {
                 let guard = epoch::pin();
                 let shard = &mut *shard.write();

@@ -200,7 +200,8 @@ impl World {
             17 => self.restart_follower(None),
             18 => {
                 self.sweep();
-                let work = self.pick(&[merge, checkpoint]);
+                let jobs = [merge, checkpoint];
+                let work = self.pick(&jobs);
                 self.pair.on_both(work);
             }
             _ => self.check_replicas(),

@@ -54,7 +54,7 @@ pub struct Server {
     node: Arc<Node>,
     engine: Arc<Engine>,
     opening: Opening,
-    field_expiry: FieldExpiry,
+    field_expiry: Arc<FieldExpiry>,
     pub(crate) once_ids: IdCount,
     shards: u16,
     /// The time slice on a dirty scheduler.
@@ -169,10 +169,10 @@ impl Server {
     pub(crate) fn new(node: Arc<Node>, engine: Arc<Engine>, opening: Opening) -> Server {
         Server {
             shards: u16::try_from(engine.shards()).unwrap_or(u16::MAX).max(1),
+            field_expiry: Arc::clone(&node.observer.field_expiry),
             node,
             engine,
             opening,
-            field_expiry: FieldExpiry::default(),
             once_ids: Default::default(),
             long_slice: LONG_SLICE,
             has_long_limits: AtomicBool::new(false),

@@ -171,6 +171,57 @@ fn spop_empties_a_cold_set_without_repeats() {
 }
 
 #[test]
+fn draws_are_limited_by_their_own_size() {
+    let mut store = Store::new(20_000, LITTLE_MEMORY);
+    add_long(&mut store, "SADD", "set", 0..5000);
+    add_long(&mut store, "HSET", "hash", 0..5000);
+    add_long(&mut store, "ZADD", "sorted", 0..100);
+    store.page_records();
+    for draw in ["SRANDMEMBER set 2000", "HRANDFIELD hash 2000", "SPOP set 2000"] {
+        assert_eq!(members(&store.run(draw)).len(), 2000, "{draw}");
+    }
+    assert_eq!(members(&store.run("SPOP set 2900")).len(), 2900);
+    assert!(store.run("ZRANDMEMBER sorted -9223372036854775807").starts_with("-ERR"));
+}
+
+#[test]
+fn repeated_draws_from_pages_are_limited_by_the_memory_budget() {
+    for (command, draw) in [("SADD", "SRANDMEMBER k"), ("HSET", "HRANDFIELD k")] {
+        // With little memory, a value that one command writes may stay a plain record until its
+        // next use.
+        let mut store = Store::new(20_000, u64::MAX);
+        add_long(&mut store, command, "k", 0..100);
+        assert!(store.page_records() > 0);
+        store.memory = LITTLE_MEMORY;
+        let mut store = store.reopened();
+        assert!(store.run(&format!("{draw} -200")).starts_with("*200\r\n"), "{draw}");
+        let reply = store.run(&format!("{draw} -9223372036854775807"));
+        assert!(reply.starts_with("-ERR the result would exceed the memory budget"), "{reply}");
+    }
+}
+
+#[test]
+fn commands_that_return_no_values_are_not_limited_by_them() {
+    let (mut store, value) = (Store::new(2000, LITTLE_MEMORY), "v".repeat(30_000));
+    let names: Vec<_> = (0..200).map(|n| format!("f{n}")).collect();
+    names.iter().for_each(|name| _ = store.number(&format!("HSET k {name} {value}")));
+    store.page_records();
+    let names = names[1..].join(" ");
+    for command in ["HTTL k", "HEXPIRE k 100", "HPERSIST k"] {
+        assert!(store.run(&format!("{command} FIELDS 199 {names}")).starts_with("*199"));
+    }
+    assert_eq!(store.number(&format!("HDEL k {names}")), 199);
+}
+
+#[test]
+fn members_with_a_long_common_prefix_keep_the_root_small() {
+    let mut store = Store::new(3000, u64::MAX);
+    (0..1000).for_each(|n| _ = store.number(&format!("ZADD k 0 m{n:x>999}")));
+    store.page_records();
+    assert!(store.stats().object_bytes < 200_000, "{}", store.stats().object_bytes);
+}
+
+#[test]
 fn a_stored_result_larger_than_memory_is_built_in_pages() {
     let mut store = Store::new(0, LITTLE_MEMORY);
     add_long(&mut store, "SADD", "a", 0..3000);
@@ -236,6 +287,21 @@ fn expired_fields_are_removed_from_cold_pages() {
 }
 
 #[test]
+fn expired_fields_are_removed_although_their_pages_are_long() {
+    let (mut store, value) = (Store::new(2000, u64::MAX), "v".repeat(100_000));
+    store.run("HSET k stays 1");
+    (0..40).for_each(|n| _ = store.run(&format!("HSETEX k PX 1000 FIELDS 1 {n} {value}")));
+    assert!(store.page_records() > 32);
+    let deadline = ferric_test_support::Deadline::start();
+    while store.page_records() > 8 {
+        assert!(!deadline.has_passed(), "{} pages", store.page_records());
+        store.pass_time(2000);
+        store.run("PING");
+    }
+    assert_eq!(store.run("HKEYS k"), "*1\r\n$5\r\nstays\r\n");
+}
+
+#[test]
 fn a_dump_restores_the_same_value() {
     for command in ADDITIONS {
         let mut store = with_pages(command, 500);
@@ -264,4 +330,13 @@ fn pipelined_lookups_fetch_their_pages_together() {
     store.cold_stops = 0;
     assert_eq!(store.send(lookups.as_bytes()), ":1\r\n".repeat(40).as_bytes());
     assert!((1..10).contains(&store.cold_stops), "{} stops", store.cold_stops);
+}
+
+#[test]
+fn a_scan_with_a_huge_count_returns_a_part_and_is_not_refused() {
+    let mut store = Store::new(0, LITTLE_MEMORY);
+    add_long(&mut store, "SADD", "k", 0..5000);
+    assert!(store.page_records() > 0);
+    let reply = store.run("SSCAN k 0 COUNT 1000000000");
+    assert!((1000..5000).contains(&members(&reply).len()), "{}", &reply[..50]);
 }

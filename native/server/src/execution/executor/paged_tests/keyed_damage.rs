@@ -88,9 +88,10 @@ fn a_salvage_keeps_all_but_the_corrupt_page() {
             tools::Settings { codec, ..tools::Settings::new(Arc::new(disk.clone())) };
         let report = tools::salvage("store".as_ref(), "salvaged".as_ref(), &mut settings);
         let changed = report.expect("salvaged").changed;
-        assert!(matches!(&changed[..], [it] if it.loss == KeyLoss::Shortened), "{changed:?}");
         let mut store = open(&disk, "salvaged");
         let left = members(&store.run(read)).len();
+        let loss = KeyLoss::Shortened { lost: (COUNT - left) as u64 };
+        assert!(matches!(&changed[..], [it] if it.loss == loss), "{changed:?}");
         // A sorted set has each member a second time, in its index.
         let expected = if command == "ZADD" { COUNT..COUNT + 1 } else { COUNT - 20..COUNT };
         assert!(expected.contains(&left), "{command}: {left}");

@@ -5,8 +5,8 @@ use fastrand::Rng;
 use ferric_runtime::sim;
 use ferric_test_support::seeds;
 
+use super::steps::{assert_same_reply, combine};
 use super::store::{LITTLE_MEMORY, Store};
-use crate::testing::encode;
 
 /// The values grow, and unoptimised code merges a page for each range, so later steps cost more.
 const STEPS: usize = 300;
@@ -143,17 +143,7 @@ impl Generator {
         let mut commands = vec!["ZADD lex 3 a 3 b".to_owned()];
         commands.extend((0..self.0.usize(1..5)).map(|_| self.command()));
         commands.dedup_by(|a, b| a.starts_with("BZ") && !b.starts_with("ZADD lex"));
-        let sent = |line: &str| encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
-        let plain = || commands.iter().flat_map(|command| sent(command)).collect();
-        match self.0.u32(..8) {
-            0 => [sent("MULTI"), plain(), sent("EXEC")].concat(),
-            1 => {
-                let call = |line: &String| format!("redis.pcall('{}')", line.replace(' ', "','"));
-                let calls: Vec<String> = commands.iter().map(call).collect();
-                sent(&format!("EVAL return{{{}}} 0", calls.join(",")))
-            }
-            _ => plain(),
-        }
+        combine(&mut self.0, &commands)
     }
 }
 
@@ -174,11 +164,7 @@ fn run(seed: u64) -> (usize, usize) {
     }
     let mut generator = Generator(Rng::with_seed(seed));
     for step in 0..STEPS {
-        let input = generator.step();
-        let [expected, actual] = [plain.send(&input), paged.send(&input)];
-        let [input, expected, actual] =
-            [&input, &expected, &actual].map(|it| it.escape_ascii().to_string());
-        assert_eq!(actual, expected, "seed {seed}, step {step}: {input}");
+        assert_same_reply([&mut plain, &mut paged], &generator.step(), seed, step);
         match generator.0.u32(..200) {
             0..20 => paged.engine().tidy_pages(),
             20..30 => paged.engine().sweep_now(),

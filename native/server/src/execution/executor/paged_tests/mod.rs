@@ -1,12 +1,16 @@
 //! Collections with pages. The tests here use lists and streams.
 
+mod background;
 mod groups;
 mod keyed;
 mod keyed_damage;
 mod keyed_model;
 mod keyed_space;
 mod model;
+mod reserved;
 mod size;
+mod stale;
+mod steps;
 mod store;
 mod streamed;
 

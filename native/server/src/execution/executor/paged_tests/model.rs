@@ -7,8 +7,8 @@ use fastrand::Rng;
 use ferric_runtime::sim;
 use ferric_test_support::seeds;
 
+use super::steps::{assert_same_reply, combine};
 use super::store::{LITTLE_MEMORY, Store};
-use crate::testing::encode;
 
 const STEPS: usize = 700;
 const LISTS: [&str; 3] = ["l0", "l1", "l2"];
@@ -155,17 +155,7 @@ impl Generator {
     /// A few commands: one after the other, in a transaction or in a script.
     fn step(&mut self) -> Vec<u8> {
         let commands: Vec<String> = (0..self.rng.usize(1..5)).map(|_| self.command()).collect();
-        let sent = |line: &str| encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
-        let plain = || commands.iter().flat_map(|command| sent(command)).collect();
-        match self.rng.u32(..8) {
-            0 => [sent("MULTI"), plain(), sent("EXEC")].concat(),
-            1 => {
-                let call = |line: &String| format!("redis.pcall('{}')", line.replace(' ', "','"));
-                let calls: Vec<String> = commands.iter().map(call).collect();
-                sent(&format!("EVAL return{{{}}} 0", calls.join(",")))
-            }
-            _ => plain(),
-        }
+        combine(&mut self.rng, &commands)
     }
 }
 
@@ -179,11 +169,7 @@ fn run(seed: u64) -> [usize; 3] {
     let mut generator = Generator { rng: Rng::with_seed(seed), newest: 0 };
     let mut paged_steps = 0;
     for step in 0..STEPS {
-        let input = generator.step();
-        let [expected, actual] = [plain.send(&input), paged.send(&input)];
-        let [input, expected, actual] =
-            [&input, &expected, &actual].map(|it| it.escape_ascii().to_string());
-        assert_eq!(actual, expected, "seed {seed}, step {step}: {input}");
+        assert_same_reply([&mut plain, &mut paged], &generator.step(), seed, step);
         paged_steps += usize::from(STREAMS.iter().any(|key| paged.paged_pending(key) > 0));
         if step % 16 == 0 {
             [&mut plain, &mut paged].into_iter().for_each(|store| store.pass_time(1));

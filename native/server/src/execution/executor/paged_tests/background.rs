@@ -1,0 +1,54 @@
+//! What happens to hashes, sets and sorted sets while no command uses them.
+
+use std::time::Duration;
+
+use ferric_runtime::{sim, thread};
+
+use super::keyed::{ADDITIONS, add, member};
+use super::store::Store;
+
+#[test]
+fn a_value_that_records_push_out_of_memory_gets_pages() {
+    for command in ADDITIONS {
+        sim::run(1, || {
+            let mut store = Store::new(0, 20 << 20);
+            add(&mut store, command, "k", 0..11_000);
+            store.pass_time(60_000);
+            thread::sleep(Duration::from_secs(10));
+            assert_eq!(store.page_records(), 0, "{command}: it fits");
+            let value = "v".repeat(30_000);
+            (0..800).for_each(|key| _ = store.run(&format!("SET {key} {value}")));
+            // Cold reads move the budget from objects to records.
+            (0..300).for_each(|key| _ = store.run(&format!("STRLEN {key}")));
+            thread::sleep(Duration::from_secs(5));
+            let stats = store.stats();
+            assert!(stats.page_records > 100 && stats.objects_loaded == 0, "{command}: {stats:?}");
+        });
+    }
+}
+
+#[test]
+fn an_idle_root_with_many_deltas_gets_one_new_base() {
+    sim::run(1, || {
+        // With such long pages, the root holds all of the later changes.
+        let mut store = Store::new(150_000, u64::MAX);
+        // Compaction would write a base for each of the small segments.
+        store.engine().pause_compaction(true);
+        add(&mut store, "HSET", "k", 0..1600);
+        assert!(store.page_records() > 0);
+        // The gauge also counts the table of chains, so only its growth shows the root's size.
+        let written_back = store.stats().object_bytes;
+        add(&mut store, "HSET", "k", 1600..2100);
+        assert!(store.stats().object_bytes > written_back + 100_000);
+        thread::sleep(Duration::from_secs(10));
+        let before = store.stats().base_rewrites;
+        for n in 0..400 {
+            store.run(&format!("HSET k {} {n}", member(0)));
+            thread::sleep(Duration::from_millis(50));
+        }
+        assert_eq!(store.stats().base_rewrites, before, "not while it changes");
+        thread::sleep(Duration::from_secs(30));
+        assert_eq!(store.stats().base_rewrites, before + 1);
+        assert_eq!(store.reopened().run(&format!("HGET k {}", member(0))), super::bulk("399"));
+    });
+}
