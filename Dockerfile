@@ -1,4 +1,4 @@
-# docker build -t ferricstore .
+# docker build --build-arg FERRIC_COMMIT="$(git rev-parse --short=8 HEAD)" -t ferricstore .
 # docs/operations/deployment.md says how to run it.
 
 FROM docker.io/library/node:22-bookworm-slim AS node
@@ -11,6 +11,7 @@ ENV PATH=$PATH:/opt/node/bin LC_ALL=C.UTF-8 FERRIC_OTP_DIR=/opt/otp
 WORKDIR /src
 COPY scripts/lib/setup scripts/lib/environment.sh scripts/lib/skips.sh scripts/lib/libraries \
     scripts/lib/otp scripts/lib/
+COPY scripts/lib/hex scripts/lib/hex
 # A supported Erlang/OTP and a current Cowboy, rather than Debian's.
 RUN scripts/lib/setup --no-erlang patchelf && scripts/lib/otp
 
@@ -21,6 +22,8 @@ RUN rustc --edition 2024 -O -C panic=abort -C strip=symbols -o /claim-volume mai
 
 FROM toolchain AS build
 COPY . .
+# The commit that the server reports. The build context has no .git.
+ARG FERRIC_COMMIT
 # A release does without the dashboard if that cannot be built; an image does not.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
     scripts/package --directory /opt/ferricstore \

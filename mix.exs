@@ -1,15 +1,22 @@
-# The Mix compiler that builds the Rust library has to exist before lib/ is compiled, so it lives beside this file.
+# These Mix compilers have to exist before lib/ is compiled.
 Code.require_file("cargo_compiler.exs", __DIR__)
+Code.require_file("compilers/stamp.exs", __DIR__)
 
 defmodule FerricStore.MixProject do
   use Mix.Project
 
-  @version "0.1.0"
+  @version ~r/^version = "(.+)"/m
+           |> Regex.run(File.read!(Path.join(__DIR__, "Cargo.toml")))
+           |> List.last()
 
   # The product crates. Cargo.toml names each of them, so the package must contain them all. Cargo
   # also insists on the crate that their tests depend on.
   @crates ~w(archive bucket cluster commands config consensus engine load lua net nif rdb resp
              runtime s3 server testing/support tools values volumes)
+
+  # scripts/release adds these to the package. A checkout has none, because its sources may differ
+  # from those of the precompiled libraries.
+  @release_files ~w(COMMIT NIF_URL checksum-Elixir.FerricStore.Native.exs)
 
   # Serving HTTP needs the first two. The others have adapters in lib/ferricstore/adapters, which
   # check the version themselves: a requirement here would also bind applications that use the
@@ -33,7 +40,7 @@ defmodule FerricStore.MixProject do
       start_permanent: Mix.env() == :prod,
       elixirc_paths: elixirc_paths(Mix.env()),
       # Before :elixir, because the module that loads the library runs while lib/ is being compiled.
-      compilers: [:cargo | Mix.compilers()],
+      compilers: [:cargo, :ferricstore_stamp | Mix.compilers()],
       # An application that depends on FerricStore has no use for the program that looks after stores.
       cargo_packages: if(dependency?(), do: ["ferric-nif"], else: ["ferric-nif", "ferric-tools"]),
       deps: deps(),
@@ -64,7 +71,7 @@ defmodule FerricStore.MixProject do
   defp elixirc_paths(:test), do: ["lib", "test/support"]
   defp elixirc_paths(_env), do: ["lib"]
 
-  # In a checkout, scripts/lib/libraries installs the libraries already compiled: Hex's current
+  # In a checkout, scripts/lib/libraries installs the libraries already compiled: Hex's locked
   # releases, or Debian's where Hex cannot be reached. `compile: "true"` runs the shell's `true`, which
   # leaves Mix with nothing to build. An application may have its own libraries, or none.
   defp deps do
@@ -110,11 +117,15 @@ defmodule FerricStore.MixProject do
 
   defp package do
     [
+      # On Hex, the application's name belongs to other software.
+      name: "ferricstore_embedded",
       licenses: ["Apache-2.0"],
       links: %{},
       files:
         ~w(lib mix.exs cargo_compiler.exs README.md CHANGELOG.md LICENSE Cargo.toml Cargo.lock .cargo) ++
           ~w(native/README.md native/testing/README.md bench/README.md native/consensus/plain) ++
+          ~w(compilers) ++
+          Enum.filter(@release_files, &File.exists?(Path.join(__DIR__, &1))) ++
           for(crate <- @crates, part <- ~w(src Cargo.toml), do: "native/#{crate}/#{part}")
     ]
   end
@@ -156,6 +167,8 @@ defmodule FerricStore.MixProject do
     [
       ferricstore: [
         include_executables_for: [:unix],
+        runtime_config_path: false,
+        config_providers: [{FerricStore.Config.Provider, nil}],
         strip_beams: true,
         steps: [:assemble, &adapt/1]
       ]

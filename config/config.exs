@@ -1,4 +1,5 @@
-# Settings that do not depend on where the release runs. What an operator chooses is read in runtime.exs.
+# Settings that do not depend on where the release runs.
+# FerricStore.Config.Provider reads what an operator chooses.
 import Config
 
 config :logger, :console, format: "$date $time [$level] $message\n"

@@ -2,9 +2,9 @@ defmodule FerricStore.Application do
   @moduledoc """
   The OTP application.
 
-  In a release, where `config/runtime.exs` sets `serve: true`, it runs one store with its health
-  port and listeners. Otherwise it only forwards the native log, and an application that embeds
-  FerricStore starts stores under its own supervisor (see `FerricStore`).
+  In a release, where `FerricStore.Config.Provider` sets `serve: true`, it runs one store with its
+  health port and listeners. Otherwise it only forwards the native log, and an application that
+  embeds FerricStore starts stores under its own supervisor (see `FerricStore`).
 
   Children stop in reverse order, which makes shutdown graceful: the listeners finish the commands
   that they have received, the health port closes, and the store syncs its log.
@@ -20,6 +20,7 @@ defmodule FerricStore.Application do
     :ok = FerricStore.Embedded.Turns.prepare()
     :ok = FerricStore.Embedded.Sandbox.prepare()
     serves? = Application.get_env(:ferricstore, :serve, false)
+    if serves?, do: preload()
     children = [FerricStore.NativeLog | if(serves?, do: serving(), else: [])]
 
     # If one of them dies, those that were started after it hold its sessions and have to go with it. Until its cluster
@@ -43,6 +44,18 @@ defmodule FerricStore.Application do
   end
 
   defp clustered?, do: Application.get_env(:ferricstore, :cluster) != nil
+
+  defp preload do
+    # Interactive mode would also look for modules in the working directory.
+    :code.del_path(~c".")
+    rest = Application.get_env(:ferricstore, :rest, [])
+    tracing = Application.get_env(:ferricstore, :tracing)
+    features = [server: true, http_api: rest[:port], https: rest[:tls], tracing: tracing]
+
+    for {feature, configured} <- features, configured do
+      with {:error, message} <- FerricStore.Preload.load(feature), do: abort(message)
+    end
+  end
 
   defp serving do
     for warning <- Application.get_env(:ferricstore, :warnings, []), do: Logger.warning(warning)

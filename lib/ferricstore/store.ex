@@ -579,8 +579,8 @@ defmodule FerricStore.Store do
         do: %{data_dir: "memory", io: :memory},
         else: %{data_dir: Path.expand(data_dir)}
 
-    version = to_string(Application.spec(:ferricstore, :vsn))
-    options |> Map.merge(place) |> Map.put(:version, version)
+    build = %{version: FerricStore.Build.version(), commit: FerricStore.Build.commit()}
+    options |> Map.merge(place) |> Map.merge(build)
   end
 
   defp archive_as_parameter(options) do

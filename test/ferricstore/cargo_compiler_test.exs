@@ -1,7 +1,11 @@
+Code.require_file("compilers/cargo/command.exs")
+Code.require_file("compilers/precompiled/archive.exs")
+
 defmodule Mix.Tasks.Compile.CargoTest do
   # Real Mix and cargo, on a crate of one line that puts a mark into its library.
   use ExUnit.Case, async: true
   import FerricStore.Test.Stores, only: [temporary_directory: 0]
+  alias FerricStore.Test.NifArchives
   alias Mix.Tasks.Compile.Cargo
 
   @long_ago 1_000_000_000
@@ -75,6 +79,40 @@ defmodule Mix.Tasks.Compile.CargoTest do
     assert compile(app) == "first"
   end
 
+  test "names the Rust version that it needs before it starts", %{top: top, app: app} do
+    rustc = write(top, "rustc", "#!/bin/sh\necho 'rustc 1.9.0 (e4e8b6668 2016-05-18)'\n")
+    File.chmod!(rustc, 0o755)
+    assert {output, 1} = mix(app, RUSTC: rustc)
+    assert output =~ "needs Rust 1.78 or later, but rustc is 1.9.0"
+  end
+
+  test "downloads a precompiled library once, and builds on request", %{top: top, app: app} do
+    environment = publish(top, app, &NifArchives.response/1)
+    assert compile(app, environment) == "precompiled"
+    assert_received {:request, _head}
+
+    File.rm_rf!(Path.join(top, "cache"))
+    assert compile(app, environment) == "precompiled"
+    assert compile(app, [FERRIC_BUILD: "1"] ++ environment) == "first"
+    refute_received {:request, _head}
+  end
+
+  test "builds if the archive is unavailable, and keeps that build", %{top: top, app: app} do
+    environment = publish(top, app, fn _archive -> NifArchives.response("", 404) end)
+    assert {output, 0} = mix(app, environment)
+    assert output =~ ~r/status 404.*needs Rust 1.78 or later.*Compiling/s
+    assert_received {:request, _head}
+
+    assert compile(app, environment) == "first"
+    refute_received {:request, _head}
+  end
+
+  test "a wrong checksum fails, though cargo could build", %{top: top, app: app} do
+    assert {output, 1} = mix(app, publish(top, app, &NifArchives.response(&1 <> "x")))
+    assert output =~ "does not match the checksum"
+    refute File.exists?(Path.join(app, "_build/dev/lib/tiny/priv/native"))
+  end
+
   test "leaves read-only sources alone, though the lock file is outdated", %{top: top, app: app} do
     File.rm_rf!(Path.join(app, "native/testing"))
     absent = ~s([[package]]\nname = "absent"\nversion = "0.1.0"\n)
@@ -136,9 +174,17 @@ defmodule Mix.Tasks.Compile.CargoTest do
     assert File.stat!(installed, time: :posix).mtime == @long_ago
   end
 
+  defp publish(top, app, respond) do
+    name = Cargo.Precompiled.archive_name("0.1.0", Cargo.Precompiled.target())
+    archive = NifArchives.register(app, name, "<<precompiled>>")
+    write(app, "NIF_URL", NifArchives.serve(fn _head -> respond.(archive) end) <> "\n")
+    [RUSTLER_PRECOMPILED_GLOBAL_CACHE_PATH: Path.join(top, "cache"), no_proxy: "*"]
+  end
+
   defp project(top, name) do
     app = Path.join(top, name)
     write(app, "cargo_compiler.exs", File.read!("cargo_compiler.exs"))
+    File.cp_r!("compilers", Path.join(app, "compilers"))
 
     write(app, "mix.exs", """
     cache = Path.expand("../../#{name}.modules", __DIR__)
@@ -147,7 +193,9 @@ defmodule Mix.Tasks.Compile.CargoTest do
       for {module, code} <- :erlang.binary_to_term(File.read!(cache)),
           do: :code.load_binary(module, [], code)
     else
-      File.write!(cache, :erlang.term_to_binary(Code.require_file("cargo_compiler.exs", __DIR__)))
+      parts = ~w(cargo/command cargo/sources cargo/build precompiled/download precompiled/archive)
+      files = ["cargo_compiler.exs" | Enum.map(parts, &("compilers/" <> &1 <> ".exs"))]
+      File.write!(cache, :erlang.term_to_binary(Enum.flat_map(files, &Code.require_file/1)))
     end
 
     defmodule Tiny.MixProject do
@@ -164,6 +212,7 @@ defmodule Mix.Tasks.Compile.CargoTest do
     write(app, "Cargo.toml", """
     [package]
     #{package}edition = "2021"
+    rust-version = "1.78"
     [lib]
     path = "native/lib.rs"
     crate-type = ["cdylib"]
@@ -196,7 +245,7 @@ defmodule Mix.Tasks.Compile.CargoTest do
   end
 
   defp mix(app, environment) do
-    inherited = ~w(FERRIC CARGO_TARGET CARGO_BUILD CARGO_TERM MIX_ RUSTFLAGS RUSTC)
+    inherited = ~w(FERRIC CARGO_TARGET CARGO_BUILD CARGO_TERM MIX_ RUSTFLAGS RUSTC RUSTLER_)
 
     unset =
       for {name, _} <- System.get_env(), String.starts_with?(name, inherited), do: {name, nil}

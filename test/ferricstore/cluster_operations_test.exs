@@ -72,15 +72,20 @@ defmodule FerricStore.ClusterOperationsTest do
     replica = %{silent: true, lag: 4}
     peers = [peer("a", replica: replica), peer("c", replica: replica)]
     leader = status("b", standing: :leader, leader: "b", peers: peers)
-    own = status("a", standing: :follower, leader: "b", last: 5, disk: :full)
+    own = status("a", standing: :follower, leader: "b", last: 5, disk: :full, commit: "0a1b2c3d")
 
-    assert Report.text(Report.overview(own, [{:ok, leader}, {:error, "refused"}])) == """
+    overview = Report.overview(own, [{:ok, leader}, {:error, "refused"}])
+    silent = "the leader does not hear from it"
+
+    assert Report.text(overview) == """
            follower; leader: b; term 2, frame 5, agreed 8
-           NAME  ROLE      VERSION  FRAME  LAG  DISK     SYNC    STATE
-           a     follower  1.0      5      4    full     1.5 ms  the leader does not hear from it
-           b     leader    1.0      9      -    healthy  1.5 ms  ready
-           c     unknown   -        -      4    -        -       UNREACHABLE: refused
+           NAME  ROLE      VERSION  COMMIT    FRAME  LAG  DISK     SYNC    STATE
+           a     follower  1.0      0a1b2c3d  5      4    full     1.5 ms  #{silent}
+           b     leader    1.0      -         9      -    healthy  1.5 ms  ready
+           c     unknown   -        -         -      4    -        -       UNREACHABLE: refused
            """
+
+    assert Enum.map(Report.summarize(overview).nodes, & &1.commit) == ["0a1b2c3d", nil, nil]
   end
 
   test "a leader that cannot be removed keeps its leadership" do

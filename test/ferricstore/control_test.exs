@@ -63,7 +63,7 @@ defmodule FerricStore.ControlTest do
   test "only health works without the token", %{name: name} do
     assert run(name, ["", "health"]) == {1, "recovering", ""}
 
-    for token <- ["", "secre", "secrets"],
+    for token <- ["", "secre", "secrets", "Secret", "secreT", "secrte"],
         command <- [~w(rpc 1), ~w(remote), ~w(cluster a), []] do
       assert run(name, [token | command]) == {1, "", "access denied"}
     end

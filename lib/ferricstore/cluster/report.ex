@@ -3,7 +3,7 @@ defmodule FerricStore.Cluster.Report do
   Collects the status of all nodes, and formats it for `cluster status` and the dashboard.
   """
 
-  alias FerricStore.{Cluster, Native}
+  alias FerricStore.{Build, Cluster, Native}
   alias FerricStore.Cluster.{ClockSkew, Peers}
 
   @typedoc """
@@ -22,14 +22,15 @@ defmodule FerricStore.Cluster.Report do
   @typedoc "This node's status, and all nodes, sorted by name."
   @type overview :: %{local: map(), nodes: [row()]}
 
-  @header ["NAME", "ROLE", "VERSION", "FRAME", "LAG", "DISK", "SYNC", "STATE"]
+  @header ["NAME", "ROLE", "VERSION", "COMMIT", "FRAME", "LAG", "DISK", "SYNC", "STATE"]
 
-  @doc "This node's status, with its release version and its clock."
+  @doc "This node's status, with its version, commit and clock."
   @spec local() :: map() | nil
   def local do
     with %{} = status <- Cluster.status() do
       Map.merge(status, %{
         version: Native.version(),
+        commit: Build.commit(),
         clock_ms: System.os_time(:millisecond),
         clock_offset_ms: ClockSkew.offset_ms()
       })
@@ -118,7 +119,9 @@ defmodule FerricStore.Cluster.Report do
 
   defp cells(%{status: status} = node) do
     sync = status[:sync_ms] && "#{:erlang.float_to_binary(status.sync_ms, decimals: 1)} ms"
-    cells = [node.name, node.role, status[:version], status[:last], node.lag, status[:disk], sync]
+    # Nodes of version 0.1.0 report no commit.
+    build = [status[:version], status[:commit]]
+    cells = [node.name, node.role] ++ build ++ [status[:last], node.lag, status[:disk], sync]
     Enum.map(cells, &to_string(&1 || "-")) ++ [state(node) <> clock(status)]
   end
 
@@ -149,6 +152,7 @@ defmodule FerricStore.Cluster.Report do
           lag: node.lag,
           id: status[:id],
           version: status[:version],
+          commit: status[:commit],
           term: status[:term],
           frame: status[:last],
           committed: status[:agreed],

@@ -23,7 +23,7 @@ defmodule FerricStore.Control.Session do
   def serve(socket, options) do
     with {:ok, request} <- :gen_tcp.recv(socket, 0, @request_timeout_ms) do
       [token | command] = :binary.split(request, <<0>>, [:global])
-      allowed? = command == ["health"] or digest(token) == digest(options.token)
+      allowed? = command == ["health"] or same_token?(token, options.token)
 
       case if(allowed?, do: run(command, socket, options), else: {:error, "access denied"}) do
         :ok -> :gen_tcp.send(socket, <<?x, 0>>)
@@ -35,8 +35,15 @@ defmodule FerricStore.Control.Session do
     :gen_tcp.close(socket)
   end
 
-  # Comparing digests takes a time that reveals nothing about the token.
-  defp digest(token), do: :crypto.hash(:sha256, token)
+  # The time reveals only the token's length. `:crypto` would load OpenSSL, which takes 5 MB.
+  defp same_token?(given, token) when byte_size(given) == byte_size(token) do
+    differences =
+      Enum.zip_with(:binary.bin_to_list(given), :binary.bin_to_list(token), &Bitwise.bxor/2)
+
+    Enum.sum(differences) == 0
+  end
+
+  defp same_token?(_given, _token), do: false
 
   defp truncate(message), do: binary_part(message, 0, min(byte_size(message), @max_message_bytes))
 

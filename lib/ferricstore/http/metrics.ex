@@ -193,6 +193,7 @@ defmodule FerricStore.HTTP.Metrics do
     labels =
       labels(
         version: stats.version,
+        commit: FerricStore.Build.commit(),
         io: stats.io,
         durability: stats.durability,
         otp: System.otp_release()

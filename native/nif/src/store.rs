@@ -119,6 +119,7 @@ struct OpenOptions {
     merge_rate: u64,
     scrub_interval: u32,
     version: String,
+    commit: String,
     messenger: LocalPid,
     cluster: Option<ResourceArc<ClusterNode>>,
 }
@@ -321,6 +322,7 @@ fn settings(options: OpenOptions) -> Result<(Options, ServerOptions), Refusal> {
         data_dir: options.data_dir,
         durability,
         version: options.version,
+        commit: options.commit,
     };
     Ok((engine, server))
 }

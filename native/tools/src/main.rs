@@ -24,6 +24,7 @@ mod start;
 mod text_report;
 mod variables;
 mod verify;
+mod version;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -60,6 +61,7 @@ fn main() -> ExitCode {
         "restore" => return ExitCode::from(restore::run(&args[1..])),
         "verify" => return ExitCode::from(verify::run(&args[1..])),
         "daemon" => start::daemon::run(),
+        "--version" | "-v" => Ok(print(&version::line(), EXIT_OK)),
         _ => return run_on_files(name, &args),
     };
     ExitCode::from(outcome.unwrap_or_else(|error| {

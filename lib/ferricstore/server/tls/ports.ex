@@ -5,7 +5,7 @@ defmodule FerricStore.Server.Tls.Ports do
   """
 
   require Logger
-  alias FerricStore.Native
+  alias FerricStore.{Native, Preload}
   alias FerricStore.Server.{Acceptor, Address, ListeningSocket, Tls}
   alias FerricStore.Server.Tls.Certifier
 
@@ -33,7 +33,8 @@ defmodule FerricStore.Server.Tls.Ports do
   def open(ports, settings) do
     stamp = Tls.stamp(settings)
 
-    with {:ok, credentials} <- read(settings) do
+    with :ok <- Preload.load(:certificates),
+         {:ok, credentials} <- read(settings) do
       native = Certifier.start(credentials)
 
       case listen(ports, settings.port, native) do

@@ -44,6 +44,9 @@ pub struct ServerOptions {
     pub durability: Durability,
     /// FerricStore's version.
     pub version: String,
+    /// The commit that FerricStore was built from. It is an option, because compiling it in would
+    /// rebuild this crate for every commit.
+    pub commit: String,
 }
 
 impl Default for ServerOptions {
@@ -64,6 +67,7 @@ impl Default for ServerOptions {
             data_dir: String::new(),
             durability: Durability::Quorum,
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            commit: "unknown".to_owned(),
         }
     }
 }

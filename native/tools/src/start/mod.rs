@@ -44,7 +44,9 @@ pub(crate) fn run(words: &[OsString]) -> u8 {
     let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let (command, arguments) = words.split_first().map_or(("", &[][..]), |(it, rest)| (it, rest));
     let arguments = if STARTING.contains(&command) { arguments } else { &[] };
-    let script = match help(arguments) {
+    // Mix's own `version` command does not know the commit.
+    let answer = if command == "version" { Some(crate::version::line()) } else { help(arguments) };
+    let script = match answer {
         Some(text) => Ok(then_exit(&text)),
         None => script(command, arguments, Environment::of_process()),
     };
@@ -69,7 +71,7 @@ fn report(line: &str) {
 pub(crate) fn help(arguments: &[String]) -> Option<String> {
     match arguments.first()?.as_str() {
         "--help" | "-h" | "help" => Some(format!("{USAGE}{}", reference::options())),
-        "--version" | "-v" => Some(format!("ferricstore {}\n", env!("CARGO_PKG_VERSION"))),
+        "--version" | "-v" => Some(crate::version::line()),
         _ => None,
     }
 }
@@ -159,7 +161,7 @@ fn server_variables(
             })?;
         options += &format!(" -kernel inet_dist_listen_min {port} inet_dist_listen_max {port}");
     }
-    // config/runtime.exs gives the user's HOME back once Erlang has read its cookie.
+    // FerricStore.Config.Provider gives the user's HOME back once Erlang has read its cookie.
     let user_home = ["RELEASE_USER_HOME", "HOME"].map(|name| env.raw(name));
     let user_home = user_home.into_iter().find(|home| !home.is_empty());
     set("RELEASE_USER_HOME", user_home.unwrap_or_default());
@@ -259,8 +261,8 @@ mod tests {
     #[test]
     fn a_command_fails_only_on_the_settings_it_needs() {
         let works = |command, variable| script(command, &[], environment(variable, "?")).is_ok();
-        assert!(!works("start", "DURABILITY") && works("version", "DURABILITY"));
-        assert!(works("version", "PORT") && Identity::of(&environment("PORT", "?")).is_err());
+        assert!(!works("start", "DURABILITY") && works("eval", "DURABILITY"));
+        assert!(works("eval", "PORT") && Identity::of(&environment("PORT", "?")).is_err());
         assert!(Identity::of(&environment("COOKIE_FILE", "?")).is_ok());
     }
 }

@@ -119,6 +119,7 @@ fn server(text: &mut Text, ctx: &mut Context<'_, '_>) {
     let executable = std::env::current_exe().unwrap_or_default();
     text.field("redis_version", ctx.caller.server.config().redis_version());
     text.field("ferricstore_version", server.version());
+    text.field("ferricstore_commit", &server.config().options().commit);
     text.field("redis_git_sha1", "00000000");
     text.field("redis_git_dirty", 0);
     text.field("redis_mode", ctx.caller.session.service.mode());

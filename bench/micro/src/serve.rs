@@ -1,5 +1,8 @@
 //! Runs the server without the Erlang VM, for profilers and performance counters: `cargo run
-//! --release -p ferric-net --example serve -- DIRECTORY PORT [async] [posix]`.
+//! --release -p ferric-bench --bin serve -- DIRECTORY PORT [async] [posix]`.
+//!
+//! It is not an example of ferric-net, because Cargo builds those with the features of the tests,
+//! and the simulation's checks would be counted.
 
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;

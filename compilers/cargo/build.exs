@@ -1,0 +1,174 @@
+Code.require_file("command.exs", __DIR__)
+Code.require_file("sources.exs", __DIR__)
+
+defmodule Mix.Tasks.Compile.Cargo.Build do
+  @moduledoc false
+  # Builds the native code from source.
+
+  alias Mix.Tasks.Compile.Cargo.{Command, Sources}
+
+  @typedoc "The name of the file that each Cargo package produces."
+  @type products :: %{String.t() => String.t()}
+  @type t :: %{
+          sources: Sources.t(),
+          products: products(),
+          inputs: binary(),
+          toolchain: String.t() | nil
+        }
+
+  @root Path.expand("../..", __DIR__)
+
+  @doc "Reads everything that determines the result of a build."
+  @spec plan(products(), String.t()) :: t()
+  def plan(products, settings) do
+    sources = Sources.read(@root)
+    inputs = digest({Enum.sort(sources), settings, configuration(), Map.values(products)})
+    %{sources: sources, products: products, inputs: inputs, toolchain: toolchain()}
+  end
+
+  @doc "Identifies the build in the compiler's manifest."
+  @spec stamp(t()) :: binary()
+  def stamp(plan), do: plan.inputs <> (plan.toolchain || "")
+
+  @doc """
+  Whether the build with `stamp` can be kept. An editor, or a later stage of an image, may have no
+  toolchain, and then uses the last build even when forced.
+  """
+  @spec current?(t(), binary(), boolean()) :: boolean()
+  def current?(%{toolchain: nil, inputs: inputs}, stamp, _force?),
+    do: match?(<<^inputs::binary-16, _toolchain::binary>>, stamp)
+
+  def current?(plan, stamp, force?), do: stamp == stamp(plan) and not force?
+
+  # Cargo reads the files of every folder above the workspace, and those in its home.
+  defp configuration do
+    home = System.get_env("CARGO_HOME") || Path.join(System.user_home() || "/", ".cargo")
+    above = @root |> Path.split() |> Enum.scan(&Path.join(&2, &1))
+
+    for folder <- [home | Enum.map(above, &Path.join(&1, ".cargo"))],
+        name <- ~w(config config.toml),
+        {:ok, text} <- [File.read(Path.join(folder, name))],
+        do: text
+  end
+
+  defp toolchain do
+    rustc = System.get_env("RUSTC") || System.get_env("CARGO_BUILD_RUSTC") || "rustc"
+
+    with path when path != nil <- System.find_executable(rustc),
+         {version, 0} <- System.cmd(path, ["-vV"], cd: @root) do
+      version
+    else
+      _missing -> nil
+    end
+  end
+
+  @doc "Runs cargo, and returns the name and path of each product."
+  @spec run(t()) :: {:ok, [{String.t(), Path.t()}]} | {:error, String.t()}
+  def run(%{sources: sources, products: products, toolchain: toolchain}) do
+    with {:ok, features} <- features(),
+         {:ok, cargo} <- find_cargo(toolchain),
+         {:ok, metadata} <- Command.run(cargo, ~w(metadata --no-deps --format-version 1), @root) do
+      writable? = Enum.all?(["." | Map.keys(sources)], &writable?(Path.join(@root, &1)))
+      {target, cache} = directories(metadata)
+      {workspace, locked} = workspace(sources, writable?)
+
+      arguments =
+        ~w(build --message-format json-render-diagnostics --profile #{profile()}) ++
+          ["--manifest-path", Path.join(workspace, "Cargo.toml"), "--target-dir", target] ++
+          locked ++ features ++ Enum.flat_map(Map.keys(products), &["-p", &1])
+
+      # Cargo and rustup find their configuration from the working directory.
+      build = fn -> Command.run(cargo, arguments, @root) end
+
+      with {:ok, messages} <- Sources.reveal_changes(sources, workspace, cache, build),
+           do: find_products(Command.strings(messages, "filenames"), Map.values(products))
+    end
+  end
+
+  # Cargo checks the version too, but an old one fails earlier, on the syntax of Cargo.toml.
+  defp find_cargo(toolchain) do
+    manifest = File.read!(Path.join(@root, "Cargo.toml"))
+    [_line, required] = Regex.run(~r/^rust-version = "(.+)"/m, manifest)
+    found = List.last(Regex.run(~r/^rustc ([\d.]+)/, toolchain || "") || [])
+    cargo = System.find_executable("cargo")
+    needs = "Building FerricStore from source needs Rust #{required} or later"
+
+    cond do
+      cargo == nil ->
+        {:error,
+         "#{needs}, but cargo is not in the PATH. Install Rust (rustup.rs), use a release's " <>
+           "precompiled package, or name a prebuilt library in FERRICSTORE_LIBRARY"}
+
+      found != nil and numbers(found) < numbers(required) ->
+        {:error, "#{needs}, but rustc is #{found}. Run `rustup update`, or see rustup.rs"}
+
+      true ->
+        Mix.shell().info(needs <> ". The first build takes several minutes")
+        {:ok, cargo}
+    end
+  end
+
+  defp numbers(version), do: version |> String.split(".") |> Enum.map(&String.to_integer/1)
+
+  defp features do
+    with {:ok, portable} <- feature("FERRIC_PORTABLE", "portable"),
+         {:ok, s3} <- feature("FERRIC_S3", "s3"),
+         do: {:ok, portable ++ s3}
+  end
+
+  defp feature(variable, name) do
+    case System.get_env(variable, "") do
+      "1" -> {:ok, ["--features", name]}
+      off when off in ["", "0"] -> {:ok, []}
+      other -> {:error, "#{variable} must be 1 or 0, not #{inspect(other)}"}
+    end
+  end
+
+  # Where cargo puts its products, and where it keeps what it needs to rebuild them.
+  defp directories(metadata) do
+    [target | _] = Command.strings(metadata, "target_directory")
+    cache = List.first(Command.strings(metadata, "build_directory"), target)
+    default? = [Path.dirname(target)] == Command.strings(metadata, "workspace_root")
+    usable = if default? and not writable?(target), do: scratch("target"), else: target
+    {usable, if(cache == target, do: usable, else: cache)}
+  end
+
+  # The package lacks the crates that only tests need, so cargo has to drop them from Cargo.lock.
+  # The other crates keep their locked versions.
+  defp workspace(sources, writable?) do
+    whole? = is_map_key(sources, "native/testing/harness/Cargo.toml")
+    workspace = if whole? and writable?, do: @root, else: scratch("source")
+    if workspace != @root, do: Sources.mirror(sources, @root, workspace)
+    {workspace, if(whole?, do: ["--locked"], else: [])}
+  end
+
+  # The mode counts too, so that root respects it. A missing path is as writable as its folder.
+  defp writable?(path) do
+    case File.stat(path) do
+      {:ok, stat} -> stat.access == :read_write and Bitwise.band(stat.mode, 0o222) != 0
+      {:error, _reason} -> writable?(Path.dirname(path))
+    end
+  end
+
+  # Shared by all Mix environments, unless only the folder of one is known to be ours.
+  defp scratch(name) do
+    build = Mix.Project.build_path()
+    folder = if System.get_env("MIX_BUILD_PATH"), do: build, else: Path.dirname(build)
+    Path.join([folder, "ferricstore-cargo", name])
+  end
+
+  defp find_products(files, products) do
+    Enum.reduce_while(products, {:ok, []}, fn product, {:ok, found} ->
+      names = [product, String.replace_suffix(product, ".so", ".dylib")]
+
+      case files |> Enum.filter(&(Path.basename(&1) in names)) |> Enum.uniq() do
+        [file] -> {:cont, {:ok, [{product, file} | found]}}
+        [] -> {:halt, {:error, "cargo built no #{product}: is its target Linux or macOS?"}}
+        _several -> {:halt, {:error, "cargo built #{product} for several targets: choose one"}}
+      end
+    end)
+  end
+
+  defp profile, do: if(System.get_env("FERRIC_PROFILE") == "quick", do: "quick", else: "release")
+  defp digest(term), do: :erlang.md5(:erlang.term_to_binary(term))
+end

@@ -1,0 +1,52 @@
+defmodule FerricStore.Config.Provider do
+  @moduledoc """
+  Configures a server from its environment. The table in `native/config` defines the variables.
+
+  The release calls this module instead of `config/runtime.exs`, because evaluating a script would
+  load Elixir's parser and evaluator, which then stay in memory.
+  """
+
+  @behaviour Config.Provider
+
+  @impl Config.Provider
+  @spec init(term()) :: nil
+  def init(_argument), do: nil
+
+  @impl Config.Provider
+  @spec load(keyword(), nil) :: keyword()
+  def load(config, nil), do: Config.Reader.merge(config, read())
+
+  @doc "Returns the configuration of each application, or halts the VM if a setting is invalid."
+  @spec read() :: keyword(keyword())
+  def read do
+    environment = System.get_env()
+    restore_home(environment)
+
+    case FerricStore.Config.Environment.parse(environment) do
+      {:ok, settings} ->
+        logger = if level = settings[:log_level], do: [logger: [level: level]], else: []
+        [ferricstore: Keyword.merge(control(environment), [{:serve, true} | settings])] ++ logger
+
+      {:error, message} ->
+        # Nothing has started yet: an exception would only bury the message under a stack trace.
+        IO.puts(:stderr, "FerricStore cannot start: #{message}")
+        System.halt(1)
+    end
+  end
+
+  # The start script has changed HOME for Erlang, which looks for its cookie there.
+  defp restore_home(%{"RELEASE_USER_HOME" => home}) when home != "",
+    do: System.put_env("HOME", home)
+
+  defp restore_home(_environment), do: :ok
+
+  defp control(%{"RELEASE_CONTROL_SOCKET" => name, "RELEASE_CONTROL_TOKEN" => token} = env) do
+    [
+      control: [name: name, token: token],
+      node_name: env["RELEASE_NODE"],
+      notify_socket: env["NOTIFY_SOCKET"]
+    ]
+  end
+
+  defp control(_env), do: []
+end
