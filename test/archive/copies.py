@@ -43,13 +43,12 @@ def guide(check):
     client = server.launch().connect()
     client("MSET", "a", 1, "b", 2, "c", 3)
     wait_for_archive(client)
-    script = GUIDE.read_text().split("```sh\n")[1].split("```")[0]
-    trial = f"{check.options.dir}/trial"
-    variables = {"ARCHIVE": archive, "TRIAL": trial, "PORT": str(free_port())}
+    script = "".join(part.split("```")[0] for part in GUIDE.read_text().split("```sh\n")[1:])
+    variables = {"ARCHIVE": archive, "TMPDIR": str(check.options.dir), "PORT": str(free_port())}
     done = subprocess.run(
         ["sh", "-ec", script],
         cwd=pathlib.Path(check.options.program).parents[1],
-        env={**os.environ, **variables, "RELEASE_TMP": f"{trial}.tmp"},
+        env={**os.environ, **variables, "RELEASE_TMP": f"{check.options.dir}/trial.tmp"},
         capture_output=True,
         text=True,
         timeout=TIMEOUT_S,

@@ -1,0 +1,67 @@
+"""Runs the scenarios and accounts for every example: `scripts/check manual`."""
+
+import contextlib
+import pathlib
+import shutil
+import sys
+import tempfile
+
+import cluster
+import getting_started
+import single_server
+from machines import CHECKOUT, Network
+from pages import Page
+
+FOLDERS = ("getting-started", "operations")
+UNCHECKED_PAGES = {
+    "deployment": "it needs Docker, Kubernetes and systemd; see the steps images and package",
+}
+SCENARIOS = (
+    getting_started.quickstart,
+    getting_started.first_cluster,
+    getting_started.elixir,
+    single_server.backup,
+    single_server.damage,
+    single_server.object_storage,
+    single_server.trial_restore,
+    single_server.security,
+    single_server.troubleshooting,
+    cluster.runbook,
+    cluster.version,
+    cluster.upgrade,
+)
+
+
+def main(selected: list[str]) -> None:
+    scenarios = {it.__name__: it for it in SCENARIOS}
+    if not set(selected) <= set(scenarios):
+        raise SystemExit(f"unknown scenario; choose from {', '.join(scenarios)}")
+    files = [file for folder in FOLDERS for file in (CHECKOUT / "docs" / folder).glob("*.md")]
+    pages = {it.stem: Page(it.read_text()) for it in files if it.stem not in UNCHECKED_PAGES}
+
+    for name in selected or scenarios:
+        directory = tempfile.mkdtemp(prefix="manual.", dir=CHECKOUT / "target/harness")
+        print(f"{name}, with logs and data in {directory}", flush=True)
+        with contextlib.closing(Network(pathlib.Path(directory))) as network:
+            scenarios[name](network, pages)
+        shutil.rmtree(directory)
+    if not selected:
+        account_for(pages)
+
+
+def account_for(pages: dict[str, Page]) -> None:
+    examples = [(name, it) for name, page in pages.items() for it in page.examples]
+    skipped = {f"{name}.md": reason for name, reason in UNCHECKED_PAGES.items()}
+    skipped |= {f"{name}.md:{it.line}": it.skip_reason for name, it in examples if it.skip_reason}
+    for place, reason in skipped.items():
+        print(f"not run: {place}: {reason}")
+    forgotten = [
+        f"{name}.md:{it.line}: {it.text}" for name, page in pages.items() for it in page.forgotten()
+    ]
+    if forgotten:
+        raise SystemExit("\n".join(["no scenario runs these (test/manual/README.md):", *forgotten]))
+    print(f"{sum(it.has_run for _, it in examples)} examples have run")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])

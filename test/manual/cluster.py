@@ -1,0 +1,181 @@
+"""Scenarios for the cluster's setup, its runbook and its upgrade."""
+
+import pathlib
+import re
+import shutil
+
+from machines import PREVIOUS_RELEASE, RELEASE, Network
+from pages import Page
+
+SECRET = "made-up-for-the-examples-of-the-manual"
+
+
+class Node:
+    """A machine with the settings that the manual gives for a node."""
+
+    def __init__(self, network: Network, pages: dict[str, Page]) -> None:
+        self.machine = network.add_machine()
+        self.name = f"store@{self.machine.address}"
+        self.server, self.shell = self.machine.terminal(), self.machine.terminal()
+        *settings, _status = pages["cluster"].section("Setup")
+        for setting in settings:
+            self.configure(f"export {setting.text.replace('…', SECRET)}")
+            setting.has_run = True
+        self.configure(f"export FERRICSTORE_NODE_NAME={self.name} REDISCLI_AUTH={SECRET}")
+
+    def configure(self, command: str) -> None:
+        self.server.run(command)
+        self.shell.run(command)
+
+    def start(self, release: pathlib.Path | str = RELEASE) -> None:
+        self.configure(f"cd '{release}'")
+        self.server.start("bin/ferricstore start")
+        self.shell.poll(http_get("/health/live"))
+
+    def stop(self) -> None:
+        self.shell.run('kill -TERM "$(bin/ferricstore pid)"')
+        status, log = self.server.wait()
+        assert status == 0, log
+
+    def erase(self) -> None:
+        self.stop()
+        self.shell.run("rm -r /data", "mkdir /data")
+
+    def lead(self) -> None:
+        self.shell.run(f"bin/ferricstore cluster transfer-leader {self.name}")
+
+
+def http_get(path: str) -> str:
+    return f"curl -fsS --noproxy '*' http://127.0.0.1:6380{path}"
+
+
+def await_ready(nodes: list[Node]) -> None:
+    for node in nodes:
+        node.shell.poll(http_get("/health/ready"))
+
+
+def start_all(nodes: list[Node], release: pathlib.Path | str = RELEASE) -> None:
+    for node in nodes:
+        node.start(release)
+    await_ready(nodes)
+
+
+def expect_service(nodes: list[Node]) -> None:
+    """Every node has the first write, and accepts another."""
+    await_ready(nodes)
+    for node in nodes:
+        node.shell.expect("redis-cli GET day", '"monday"')
+        node.shell.run("redis-cli -e INCR writes")
+
+
+def runbook(network: Network, pages: dict[str, Page]) -> None:
+    page = pages["cluster-repair"]
+    nodes = [Node(network, pages) for _ in range(3)]
+    shell = nodes[0].shell
+    start_all(nodes)
+    shell.run(pages["cluster"].section("Setup")[-1], "redis-cli -e SET day monday")
+
+    nodes[1].lead()
+    expect_service(nodes)
+    shell.run(*page.section("Check the cluster"))
+    await_ready(nodes)
+    shell.run(*page.section("Every node is corrupt"))
+
+    nodes[2].erase()
+    nodes[2].start()
+    shell.run(*page.section("Replace a node"))
+    expect_service(nodes)
+
+    add_and_remove(page, nodes[0], Node(network, pages))
+    restore_backup(page, nodes)
+    recover_majority(page, nodes)
+
+
+def add_and_remove(page: Page, member: Node, new: Node) -> None:
+    new.configure(f"FERRICSTORE_CLUSTER_NODES+=,{new.name}")
+    new.start()
+    member.shell.run(*page.section("Add a node"))
+    expect_service([new])
+    member.shell.run(*page.section("Remove a node"))
+    new.stop()
+    member.shell.poll(f"bin/ferricstore cluster status >/tmp/out && ! grep {new.name} /tmp/out")
+
+
+def restore_backup(page: Page, nodes: list[Node]) -> None:
+    leader, target = nodes[:2]
+    leader.lead()
+    leader.shell.run("redis-cli -e FERRICSTORE.BACKUP /backups/monday", "redis-cli -e DEL day")
+    for node in nodes:
+        node.erase()
+    shutil.copytree(leader.machine.root / "backups/monday", target.machine.root / "backups/monday")
+    target.shell.run(*page.section("Restore a backup"))
+    start_all(nodes)
+    expect_service(nodes)
+
+
+def recover_majority(page: Page, nodes: list[Node]) -> None:
+    survivor, *lost = nodes
+    for node in lost:
+        node.erase()
+    survivor.shell.poll("bin/ferricstore cluster status | grep 'leader: none'")
+    preview, force = page.section("Recover from a lost majority")
+    survivor.shell.expect(preview, "--force", status=1)
+    survivor.shell.run(force)
+    for node in lost:
+        node.start()
+        survivor.shell.run(f"bin/ferricstore cluster add {node.name}")
+    expect_service(nodes)
+
+
+def version(network: Network, pages: dict[str, Page]) -> None:
+    """All reports agree on the build, here in a cluster that is converted from one server."""
+    nodes = [Node(network, pages) for _ in range(3)]
+    shell, server = nodes[0].shell, nodes[0].server
+    server.serve("env -u FERRICSTORE_CLUSTER_NODES bin/ferricstore start")
+    shell.run("redis-cli -e SET day monday")
+    server.interrupt()
+    start_all(nodes)
+    expect_service(nodes)
+
+    line = shell.run(*pages["upgrading"].section("Releases"))
+    number, commit = re.fullmatch(r"ferricstore (\S+) \(commit (\S+)\)", line).groups()
+    for name, value in (("version", number), ("commit", commit)):
+        shell.expect("redis-cli INFO", f"ferricstore_{name}:{value}\n")
+        shell.expect(http_get("/metrics") + " | grep ^ferricstore_build_info", f'{name}="{value}"')
+    assert builds(nodes[0]) == [[number, commit]] * 3
+
+
+def builds(node: Node) -> list[list[str]]:
+    rows = node.shell.run("bin/ferricstore cluster status | grep ^store@").splitlines()
+    return [row.split()[2:4] for row in rows]
+
+
+def upgrade(network: Network, pages: dict[str, Page]) -> None:
+    [finalize] = pages["upgrading"].section("A cluster")
+    if not PREVIOUS_RELEASE:
+        finalize.skip_reason = "this checkout lacks the history of the previous release"
+        return
+    nodes = [Node(network, pages) for _ in range(3)]
+    first = nodes[0]
+
+    def restart(node: Node, release: pathlib.Path | str) -> None:
+        node.stop()
+        node.start(release)
+        expect_service(nodes)
+
+    start_all(nodes, PREVIOUS_RELEASE)
+    first.shell.run("redis-cli -e SET day monday")
+    nodes[2].lead()
+    restart(first, RELEASE)
+    assert builds(first)[1:] == [["0.1.0", "-"]] * 2
+    first.shell.run(finalize, status=1)
+    restart(first, PREVIOUS_RELEASE)
+
+    for node in nodes:
+        restart(node, RELEASE)
+    first.shell.expect(http_get("/metrics"), "\nferricstore_cluster_version 2\n")
+    first.shell.run(finalize)
+    first.shell.poll(http_get("/metrics") + " | grep -x 'ferricstore_cluster_version 3'")
+    expect_service(nodes)
+    first.stop()
+    first.server.expect(f"'{PREVIOUS_RELEASE}/bin/ferricstore' start", "cannot start", status=1)

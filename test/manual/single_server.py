@@ -1,0 +1,131 @@
+"""Scenarios for the procedures in docs/operations that need one server."""
+
+from machines import RELEASE, Network, Terminal
+from pages import Example, Page
+
+# `scripts/check archive` tests S3. A directory takes the same commands.
+BUCKET = "/backups/shop"
+
+
+def terminals(network: Network) -> tuple[Terminal, Terminal]:
+    machine = network.add_machine()
+    return machine.terminal(), machine.terminal()
+
+
+def substitute(examples: list[Example], placeholder: str, value: str) -> None:
+    assert any(placeholder in it.text for it in examples), f"no example has {placeholder}"
+    for example in examples:
+        example.text = example.text.replace(placeholder, value)
+
+
+def backup(network: Network, pages: dict[str, Page]) -> None:
+    page = pages["backup"]
+    server, shell = terminals(network)
+    server.serve()
+    substitute(page.examples, "elsewhere:", "/tmp")
+    shell.run("redis-cli -e SET day monday", *page.section("Back up"))
+    shell.run("redis-cli -e SET day tuesday", "bin/ferricstore check /tmp/backups/monday")
+    server.interrupt()
+
+    *restore, start = page.section("Restore")
+    server.run(*restore)
+    server.serve(start)
+    shell.expect("redis-cli GET day", '"monday"')
+
+
+def troubleshooting(network: Network, pages: dict[str, Page]) -> None:
+    server, shell = terminals(network)
+    server.serve()
+    health, doctor, info = pages["troubleshooting"].section("Troubleshooting")
+    shell.run(health, info)
+    # Its status judges the host, whose checkout may be on an overlay file system.
+    shell.start(doctor)
+    status, report = shell.wait()
+    assert status in (0, 1) and "running server" in report, report
+
+
+def damage(network: Network, pages: dict[str, Page]) -> None:
+    page = pages["damage"]
+    server, shell = terminals(network)
+    server.serve()
+    shell.run("redis-cli -e SET lost to-be-corrupted", "redis-cli -e SET kept intact")
+    shell.run(*page.section("The scrub"))
+    server.interrupt()
+    check, stat = page.section("Checking a store")
+    shell.run(check, stat)
+
+    shell.run("grep -rl to-be-corrupted /data | xargs sed -i s/to-be-corrupted/TO-BE-CORRUPTED/")
+    salvage, *move, start = page.section("Salvaging a store")
+    shell.run(check, salvage, status=1)
+    shell.run(*move)
+    server.serve(start)
+    shell.expect("redis-cli MGET lost kept", '1) (nil)\n2) "intact"')
+
+
+def object_storage(network: Network, pages: dict[str, Page]) -> None:
+    page = pages["object-storage"]
+    substitute(page.examples, "s3://bucket/shop", BUCKET)
+    server, shell = terminals(network)
+    server.serve(*page.section("Archive"))
+    shell.run("redis-cli -e SET state first", "redis-cli -e FERRICSTORE.ARCHIVE SNAPSHOT")
+    # `--to` takes whole seconds, so one has to begin between the two writes.
+    second = int(shell.run("date +%s")) + 1
+    shell.poll(f'[ "$(date +%s)" -gt {second} ]')
+    substitute(page.examples, "2026-11-20 14:30", shell.run(f"date -d @{second} '+%F %T'"))
+    for command in ("SET state second", "FLUSHALL", "SET state third"):
+        shell.run(f"redis-cli -e {command}")
+    server.interrupt()
+
+    listing, *restores = page.section("Restore")
+    shell.expect(listing, "the owner's")
+    for restore, state in zip(restores, ("third", "first", "second"), strict=True):
+        shell.run("rm -rf /data.new", restore)
+        server.serve("bin/ferricstore start --data-dir /data.new")
+        shell.expect("redis-cli GET state", state)
+        server.interrupt()
+
+    server.serve(f"bin/ferricstore start --data-dir /data.new --archive {BUCKET}")
+    shell.poll("redis-cli INFO | grep archive_role:copy")
+    shell.run(*page.section("Copies and taking over"))
+    shell.poll("redis-cli INFO | grep archive_role:owner")
+    server.interrupt()
+
+    *settings, start = page.section("Cloud tier")
+    server.run(f"rm -r /data/* {BUCKET}", *settings)
+    server.serve(start)
+    shell.poll("redis-cli INFO | grep cloud_tier_state:ok")
+
+
+def trial_restore(network: Network, pages: dict[str, Page]) -> None:
+    server, shell = terminals(network)
+    server.serve(f"bin/ferricstore start --archive {BUCKET}")
+    shell.run("redis-cli -e MSET a 1 b 2 c 3", "redis-cli -e FERRICSTORE.ARCHIVE SNAPSHOT")
+    shell.run(f"ARCHIVE={BUCKET} PORT=6400")
+    output = shell.run(*pages["test-a-restore"].section("Test a restore safely"))
+    assert "the owner's" in output and "(integer) 3" in output, output
+    shell.expect("redis-cli INFO", "archive_role:owner")
+
+
+def security(network: Network, pages: dict[str, Page]) -> None:
+    page = pages["security"]
+    server, shell = terminals(network)
+    # The certificates must not end up in the release.
+    server.run("cd /tmp", f"ln -s '{RELEASE}'/* .")
+    shell.run("cd /tmp")
+    *certificates, start, client = page.section("TLS")
+    shell.run(*certificates)
+    server.serve(start)
+    substitute([client], "store.example", "127.0.0.1")
+
+    def send(commands: str) -> list[str]:
+        return shell.run(f"{client.text} --raw <<'END' | cat\n{commands}\nEND").splitlines()
+
+    [users], [tokens] = page.section("Users"), page.section("Tokens")
+    created, refusal, saved = send(users.text)
+    assert created == saved == "OK" and "price:1" in refusal, (created, refusal, saved)
+    create, revoke = tokens.text.splitlines()
+    [token] = send(create)
+    assert send(f"AUTH {token}") == ["OK"]
+    send(revoke.replace("fst_…", token))
+    assert send(f"AUTH {token}")[0].startswith("WRONGPASS")
+    client.has_run = users.has_run = tokens.has_run = True
