@@ -32,29 +32,38 @@ defmodule FerricStore.Store.Audit do
   def start_link(store, sink), do: GenServer.start_link(__MODULE__, {store, sink})
 
   @impl GenServer
-  def init(state) do
+  def init({store, sink}) do
     Resident.await_reloads()
-    {:ok, state, {:continue, :await}}
-  end
-
-  @impl GenServer
-  def handle_continue(:await, {store, sink}) do
-    :ok = Store.await(store)
-    # Not before: nothing else would end this process while it waits.
+    # Commands can run, and the store be stopped, before this process is scheduled again.
     Process.flag(:trap_exit, true)
-    {:noreply, {Store.handle(store), sink}, @interval}
+    owner = Store.whereis(store)
+    # The reply wakes this process once the store is open. A call would delay a stop until then.
+    _request = :gen_server.send_request(owner, :await)
+    {:ok, attach(%{store: store, owner: owner, handle: nil, sink: sink}), @interval}
   end
 
   @impl GenServer
-  def handle_info(_timeout, state) do
+  def handle_info(_timeout_or_reply, state) do
+    state = attach(state)
     write(state)
     {:noreply, state, @interval}
   end
 
   @impl GenServer
-  def terminate(_reason, state), do: write(state)
+  def terminate(_reason, state), do: state |> attach() |> write()
 
-  defp write({handle, sink}) do
+  # The handle is kept, because an owner that stops first withdraws it. The name can also still
+  # hold that of a predecessor that was killed.
+  defp attach(%{owner: owner} = state) do
+    case Store.entry_or_nil(state.store) do
+      {handle, ^owner, _parts} -> %{state | handle: handle}
+      _not_open -> state
+    end
+  end
+
+  defp write(%{handle: nil}), do: :ok
+
+  defp write(%{handle: handle, sink: sink}) do
     case Native.audit(handle) do
       [] -> :ok
       events -> write(events, sink)

@@ -1,6 +1,7 @@
 defmodule FerricStore.Store.AuditTest do
   use ExUnit.Case, async: true
   import FerricStore.Test.Stores
+  alias FerricStore.Store
 
   test "what administrators do is written to a file, without passwords" do
     path = Path.join(temporary_directory(), "audit")
@@ -13,6 +14,26 @@ defmodule FerricStore.Store.AuditTest do
 
     assert line =~
              ~r/\A\d{4}-\d\d-\d\dT\S+Z ran config set "requirepass" \(redacted\) user="default" /
+  end
+
+  test "events are written at a stop that comes before the store has answered the auditor" do
+    path = Path.join(temporary_directory(), "audit")
+    store = __MODULE__.Brief
+    supervisor = start_supervised!({FerricStore, name: store, data_dir: :memory, audit: path})
+    :ok = Supervisor.terminate_child(supervisor, Store.Audit)
+    :ok = :sys.suspend(Store.owner(store), max_wait())
+    {:ok, _auditor} = Supervisor.restart_child(supervisor, Store.Audit)
+    :ok = FerricStore.command(store, ~w(CONFIG SET timeout 77))
+    stop_supervised!({Store, store})
+    assert File.read!(path) =~ ~s(ran config set "timeout")
+  end
+
+  test "a store that opens in the background is audited" do
+    path = Path.join(temporary_directory(), "audit")
+    store = start_store(audit: path, background: true)
+    :ok = Store.await(store)
+    :ok = FerricStore.command(store, ~w(CONFIG SET timeout 77))
+    wait_until(fn -> File.read!(path) =~ ~s(ran config set "timeout") end)
   end
 
   test "a store does not open when its audit file cannot be written" do
