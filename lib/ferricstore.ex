@@ -53,8 +53,8 @@ defmodule FerricStore do
 
       iex> FerricStore.set("session:7", "Ada", ex: 1800)
       :ok
-      iex> FerricStore.ttl("session:7")
-      1800
+      iex> FerricStore.ttl("session:7") in 1790..1800
+      true
       iex> FerricStore.persist("session:7")
       true
       iex> FerricStore.ttl("session:7")

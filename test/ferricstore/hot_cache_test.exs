@@ -118,6 +118,8 @@ defmodule FerricStore.HotCacheTest do
   test "nobody reads what was there before something that is known" do
     store = start_store(data_dir: :memory)
     server = start_server(store)
+    # A missing key is never cached, so readers that ran before the writers would have no hits.
+    :ok = FerricStore.mset(for(n <- 1..4, do: {"register:#{n}", 0}), store: store)
     known = :atomics.new(4, [])
     options = [store: store, cache: true]
     seed = ExUnit.configuration()[:seed]
@@ -167,7 +169,7 @@ defmodule FerricStore.HotCacheTest do
             register = :rand.uniform(4)
             least = :atomics.get(known, register)
             options = if :rand.uniform(4) == 1, do: [store: store], else: options
-            seen = String.to_integer(FerricStore.get("register:#{register}", options) || "0")
+            seen = String.to_integer(FerricStore.get("register:#{register}", options))
             assert seen >= least, "seed #{seed}: #{seen} after #{least}"
             raise_to(known, register, seen)
           end

@@ -137,14 +137,16 @@ defmodule FerricStore.WaitingTest do
 
   test "connections end when the store's process is killed, and the server serves the next ones" do
     store = start_store()
-    server = start_server(store)
+    test = self()
+    server = start_server(store, on_listening: fn _places -> send(test, :listening) end)
+    assert_receive :listening
     client = Client.connect(Server.port(server))
     :ok = :gen_tcp.send(client, Client.encode(["BLPOP", "nothing", "0"]))
     wait_until(fn -> blocked(store) == 1 end)
-    before = Process.whereis(server)
     kill(store)
     Client.assert_closed(client)
-    wait_until(fn -> Process.whereis(server) not in [nil, before] end)
+    # A new process is not enough: one that was started before the store exits again.
+    assert_receive :listening
     server |> Server.port() |> Client.connect() |> Client.assert_reply(["PING"], "+PONG\r\n")
   end
 end

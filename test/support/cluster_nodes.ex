@@ -7,6 +7,9 @@ defmodule FerricStore.Test.ClusterNodes do
   import FerricStore.Test.Stores, only: [free_port: 0, max_wait: 0, wait_until: 1]
   alias FerricStore.Test.FunctionTable
 
+  # With the default, a leader that is descheduled for a second is replaced in the middle of a test.
+  @election_ms 5_000
+
   @doc "Starts the nodes, which are linked to the caller, and waits until one leads."
   @spec start(Path.t()) :: [pid()]
   def start(directory) do
@@ -20,7 +23,8 @@ defmodule FerricStore.Test.ClusterNodes do
         {:ok, node, _} =
           :peer.start_link(%{connection: :standard_io, args: args, wait_boot: max_wait()})
 
-        cluster = [name: name, nodes: all, secret: "a secret for these tests only"]
+        secret = "a secret for these tests only"
+        cluster = [name: name, nodes: all, secret: secret, election_ms: @election_ms]
         options = [data_dir: Path.join(directory, name), max_memory: "64mb", background: true]
         call(node, __MODULE__, :open, [[cluster: cluster] ++ options])
         node

@@ -33,6 +33,7 @@ end
 # one, so all must be idle in that moment.
 Enum.each(pids, &:sys.suspend/1)
 await_function.(Store.Messenger.of(FerricStore), :loop)
+await_function.(:sys.get_state(server, max_wait()).secured.certifier, :loop)
 true = Code.delete_path(ebin)
 
 for module <- Application.spec(:ferricstore, :modules) -- [FerricStore.Test.Stores],

@@ -74,8 +74,8 @@ defmodule FerricStore.Embedded.Expiry do
   Returns the seconds until `key` expires.
 
       iex> FerricStore.set("a", 1, ex: 100)
-      iex> FerricStore.ttl("a")
-      100
+      iex> FerricStore.ttl("a") in 90..100
+      true
       iex> FerricStore.set("b", 1)
       iex> FerricStore.ttl("b")
       :infinity

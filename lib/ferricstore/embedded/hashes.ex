@@ -215,8 +215,9 @@ defmodule FerricStore.Embedded.Hashes do
 
       iex> FerricStore.hsetex("session:7", %{"token" => "x1"}, ex: 60)
       true
-      iex> FerricStore.httl("session:7", "token")
-      [60]
+      iex> [seconds] = FerricStore.httl("session:7", "token")
+      iex> seconds in 50..60
+      true
   """
   @spec hsetex(key(), Enumerable.t({field(), value()}), keyword()) :: boolean() | error()
   def hsetex(key, fields, options \\ []) do

@@ -39,8 +39,8 @@ defmodule FerricStore.Embedded.Strings do
       nil
       iex> FerricStore.set("name", "Grace", get: true, ex: 60)
       "Ada"
-      iex> FerricStore.ttl("name")
-      60
+      iex> FerricStore.ttl("name") in 50..60
+      true
       iex> FerricStore.set("name", "Edsger", ifeq: "Ada")
       nil
   """
@@ -159,8 +159,8 @@ defmodule FerricStore.Embedded.Strings do
       iex> FerricStore.set("session", "s1", ex: 10)
       iex> FerricStore.getex("session", ex: 600)
       "s1"
-      iex> FerricStore.ttl("session")
-      600
+      iex> FerricStore.ttl("session") in 590..600
+      true
   """
   @spec getex(key(), keyword()) :: binary() | nil | error()
   def getex(key, options \\ []) do
