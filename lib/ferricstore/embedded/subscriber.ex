@@ -82,6 +82,10 @@ defmodule FerricStore.Embedded.Subscriber do
   def handle_info(:resume, state), do: {:noreply, resume(state)}
   def handle_info(_other, state), do: {:noreply, state}
 
+  # The VM frees a process's session only some time after `stop/1` has returned.
+  @impl GenServer
+  def terminate(_reason, state), do: if(state.place, do: Session.close(state.place))
+
   # Stops at the first error. What was subscribed to before it stays.
   defp add_all(state, subscriptions) do
     with {:ok, state} <- connect(state) do

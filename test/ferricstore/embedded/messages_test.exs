@@ -21,6 +21,15 @@ defmodule FerricStore.Embedded.MessagesTest do
     refute_received {:ferric_message, _, _}
   end
 
+  test "unsubscribing takes effect before the session is garbage collected" do
+    store = start_store(data_dir: :memory)
+    :ok = FerricStore.subscribe("a", store: store)
+    forwarder = Process.get({FerricStore.Embedded.Subscriber, store})
+    Process.put(:keeps_the_session_alive, :sys.get_state(forwarder))
+    :ok = FerricStore.unsubscribe(store: store)
+    assert FerricStore.publish("a", 1, store: store) == 0
+  end
+
   test "who ends is subscribed no more" do
     store = start_store(data_dir: :memory)
     await(Task.async(fn -> FerricStore.subscribe("a", store: store) end))
