@@ -15,7 +15,7 @@ use ferric_runtime::sync::RwLockWriteGuard;
 
 use super::unnamed::Unnamed;
 use crate::keyspace::index::{ACCESS_SPAN, Due, EXPIRY_UNIT_S};
-use crate::keyspace::shard::Shard;
+use crate::keyspace::shard::{Shard, Space};
 use crate::keyspace::usage::OLDEST_ACCESS_S;
 use crate::maintenance::sweep::reset::follow_clock_back;
 use crate::maintenance::sweep::{Precision, sweep_table};
@@ -52,7 +52,7 @@ struct Cursors {
 /// Counters of one round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Round {
-    /// How often a shard's lock was taken to look for expired keys.
+    /// How often a shard's exclusive lock was taken to look for expired keys.
     pub holds: u64,
     /// Slots scanned for expired keys.
     pub slots: usize,
@@ -116,6 +116,10 @@ impl Expiry {
         round: &mut Round,
         unnamed: &mut Unnamed,
     ) -> ControlFlow<()> {
+        if read_part(core, number, |space| space.ends.all() == 0) {
+            self.parts[number].due = 0;
+            return ControlFlow::Continue(());
+        }
         // The current time in seconds, rounded up. Earlier expiry times are due.
         let past_s = u32::try_from(now_ms.div_ceil(1000)).unwrap_or(u32::MAX);
         let cursor = &mut self.parts[number].due;
@@ -165,6 +169,9 @@ impl Expiry {
     }
 
     fn age_part(&mut self, core: &Core, number: usize, now_s: u32, passed_s: usize) {
+        if read_part(core, number, |space| space.index.len() == 0) {
+            return;
+        }
         let cursor = &mut self.parts[number].age;
         let mut left = usize::MAX;
         while left > 0 {
@@ -194,6 +201,12 @@ fn describe_step(step_ms: i64) -> String {
         (step_ms.unsigned_abs() + 500) / 1000,
         CLOCK_SETTLING_MS / 1000,
     )
+}
+
+/// Most parts have no work, which must not keep readers waiting.
+fn read_part<T>(core: &Core, number: usize, read: impl FnOnce(&Space) -> T) -> T {
+    let spaces = usize::from(core.keyspace.spaces().count);
+    read(&core.keyspace.shards()[number / spaces].read().spaces[number % spaces])
 }
 
 fn lock_part(core: &Core, number: usize) -> (RwLockWriteGuard<'_, Shard>, usize) {
@@ -262,7 +275,7 @@ mod tests {
         let mut expiry = Expiry::new(&core);
         // Each of the two parts with keys is checked once; the others are known to have none.
         let idle = expiry.round(&core);
-        assert_eq!(idle, Round { holds: 8, ..Round::default() });
+        assert_eq!(idle, Round { holds: 2, ..Round::default() });
         clock.set(NOW_MS + 6_000);
         assert_eq!(expiry.round(&core).removed, 0, "not before the time is over");
 
