@@ -457,6 +457,12 @@ fn readers_without_a_lock_never_see_memory_used_again() {
             }
             held.iter().for_each(|&(key, address)| verify(key, address, &guard));
             reads.fetch_add(held.len() as u64, Ordering::Relaxed);
+            // On a busy machine a reader is otherwise always descheduled with its guard, and hardly
+            // any memory is used again.
+            drop(guard);
+            if key.is_multiple_of(101) {
+                thread::yield_now();
+            }
         }
     };
     let insert = |key: u32| {

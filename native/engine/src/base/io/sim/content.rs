@@ -3,14 +3,29 @@
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+
+use xxhash_rust::xxh3::xxh3_128;
 
 /// Bytes of a page.
 const PAGE: u64 = 4096;
 
-type Page = [u8; PAGE as usize];
+type PageBytes = [u8; PAGE as usize];
 
-const ZERO_PAGE: Page = [0; PAGE as usize];
+static ZERO_PAGE: PageBytes = [0; PAGE as usize];
+
+#[derive(Clone, Debug)]
+struct Page {
+    bytes: PageBytes,
+    /// Cached, because thousands of crash images share a page, and each image is hashed.
+    digest: OnceLock<u128>,
+}
+
+impl Hash for Page {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.digest.get_or_init(|| xxh3_128(&self.bytes)).hash(hasher);
+    }
+}
 
 /// A file's length and bytes. A clone costs nothing until one of the two is written to.
 #[derive(Clone, Debug, Default, Hash)]
@@ -46,7 +61,7 @@ impl Content {
             return false;
         }
         for (number, within, part) in split(offset, buf.len()) {
-            let page = self.pages.get(&number).map_or(&ZERO_PAGE, Arc::as_ref);
+            let page = self.pages.get(&number).map_or(&ZERO_PAGE, |page| &page.bytes);
             buf[part].copy_from_slice(&page[within]);
         }
         true
@@ -114,25 +129,27 @@ impl Content {
         let mut old = base.pages.iter().peekable();
         for (number, page) in self.pages.iter() {
             while let Some((gone, _)) = old.next_if(|(other, _)| *other < number) {
-                (gone, &ZERO_PAGE).hash(hasher);
+                (gone, None::<&Page>).hash(hasher);
             }
-            let unchanged = old.next_if(|(other, _)| *other == number).is_some_and(|(_, old)| {
-                Arc::ptr_eq(old, page) || old.as_slice() == page.as_slice()
-            });
+            let unchanged = old
+                .next_if(|(other, _)| *other == number)
+                .is_some_and(|(_, old)| Arc::ptr_eq(old, page) || old.bytes == page.bytes);
             if !unchanged {
-                (number, page).hash(hasher);
+                (number, Some(page)).hash(hasher);
             }
         }
         for (gone, _) in old {
-            (gone, &ZERO_PAGE).hash(hasher);
+            (gone, None::<&Page>).hash(hasher);
         }
     }
 
-    fn change_page(&mut self, number: u64, change: impl FnOnce(&mut Page)) {
+    fn change_page(&mut self, number: u64, change: impl FnOnce(&mut PageBytes)) {
         let pages = Arc::make_mut(&mut self.pages);
-        let page = pages.entry(number).or_insert_with(|| Arc::new(ZERO_PAGE));
-        change(Arc::make_mut(page));
-        if page.as_slice() == ZERO_PAGE {
+        let zeros = || Arc::new(Page { bytes: ZERO_PAGE, digest: OnceLock::new() });
+        let page = Arc::make_mut(pages.entry(number).or_insert_with(zeros));
+        page.digest.take();
+        change(&mut page.bytes);
+        if page.bytes == ZERO_PAGE {
             pages.remove(&number);
         }
     }
@@ -223,6 +240,15 @@ mod tests {
         assert!(Arc::ptr_eq(&content.pages[&0], &copy.pages[&0]));
         assert_eq!((bytes(&content)[5000], bytes(&copy)[5000]), (7, 0xF8));
         assert!(!copy.flip(3 * 4096, 1));
+    }
+
+    #[test]
+    fn a_page_that_was_hashed_hashes_differently_after_a_change() {
+        let (base, mut content) = (Content::default(), Content::default());
+        content.write(&[7; 10], 0);
+        let before = hash(&content, &base);
+        content.flip(3, 1);
+        assert_ne!(hash(&content, &base), before);
     }
 
     #[test]
