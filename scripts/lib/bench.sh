@@ -23,6 +23,26 @@ prepare_data() {
   trap 'exit 143' TERM HUP
 }
 
+# prepare_groups: after prepare_data, creates the memory control groups `ours` and `peer` below
+# `group`, and removes them when the script ends.
+prepare_groups() {
+  source scripts/lib/control_group.sh
+  source scripts/lib/waiting.sh
+  choose_control_group "ferricstore-bench-$$"
+  trap 'end; remove_groups' EXIT
+  mkdir "$group" "$group/ours" "$group/peer"
+  if [ "$limit_file" = memory.max ]; then echo +memory >"$group/cgroup.subtree_control"; fi
+}
+
+remove_group() { [ ! -d "$1" ] || rmdir "$1" 2>/dev/null; }
+
+remove_groups() {
+  local each
+  for each in "$group/ours" "$group/peer" "$group"; do
+    wait_until "$each is empty" remove_group "$each"
+  done
+}
+
 # measured <command> <argument>...: runs it; a signal for this script ends it.
 measured() {
   local status=0
@@ -34,8 +54,13 @@ measured() {
 }
 
 # built <program>: the path of a program of bench/servers, built if need be.
+# FERRIC_BENCH_PROGRAMS names a directory that already has the programs.
 built() {
-  cargo build --quiet --release --locked -p ferric-bench-servers --bin "$1" >&2
+  if [ -n "${FERRIC_BENCH_PROGRAMS:-}" ]; then
+    printf '%s\n' "$FERRIC_BENCH_PROGRAMS/$1"
+    return
+  fi
+  cargo build --quiet --release --locked -p ferric-bench-servers --bin "$1" >&2 || return
   printf '%s\n' "${CARGO_TARGET_DIR:-$ROOT/target}/release/$1"
 }
 

@@ -1,13 +1,13 @@
 //! Benchmarks hashes, sets and sorted sets against Kvrocks with the same memory, or against another
 //! release. `--help` lists the options; see bench/README.md.
 
-mod contender;
 mod work;
 
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use ferric_bench_servers::contender::{Contender, Process, ferricstore, group};
 use ferric_harness::large::picks::{Distribution, Picks};
 use ferric_harness::machine;
 use ferric_harness::memory::{Resident, Sampler};
@@ -15,12 +15,11 @@ use ferric_harness::options::{Options, program};
 use ferric_harness::report::{Report, median, paired_ratio, short, size};
 use ferric_harness::server::{Kvrocks, Scratch};
 
-use contender::{Contender, Process, ferricstore};
 use work::{Clients, Collections, Kind, Operation};
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-const HELP: &str = "bench-collections --kvrocks PATH | --baseline PATH
+const HELP: &str = "bench-collections --kvrocks PATH | --baseline PATH [--uniform]
         [--memory BYTES (256 MiB)] [--element BYTES (1000)] [--elements N (ten times the memory)]
         [--keys N (1)] [--only hash|set|zset] [--clients N (8)] [--pipeline N (8)] [--runs N (3)]
         [--milliseconds N (2000)] [--groups DIR] [--server PATH] [--dir DIR] [--out FILE]";
@@ -47,6 +46,7 @@ struct Plan {
     budget: u64,
     clients: Clients,
     runs: u64,
+    with_zipf: bool,
 }
 
 /// One server's runs of one workload.
@@ -64,14 +64,18 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Result<(), Failure> {
-    let options = Options::from_process(&OPTIONS, &[])?;
+    let options = Options::from_process(&OPTIONS, &["uniform"])?;
     let number = |name, default: u64| options.number(name).map(|it| it.unwrap_or(default).max(1));
     let (budget, element) = (number("memory", 256 << 20)?, number("element", 1000)?);
     let (keys, elements) = (number("keys", 1)?, number("elements", 10 * budget / element)?);
     let (connections, pipeline) = (number("clients", 8)?, number("pipeline", 8)?);
     let time = Duration::from_millis(number("milliseconds", 2000)?);
-    let plan =
-        Plan { budget, clients: Clients { connections, pipeline, time }, runs: number("runs", 3)? };
+    let plan = Plan {
+        budget,
+        clients: Clients { connections, pipeline, time },
+        runs: number("runs", 3)?,
+        with_zipf: !options.has("uniform"),
+    };
     let scratch = Scratch::new("collections")?;
     let base = options.text("dir").map_or(scratch.path(), Path::new);
     let (mut workloads, mut totals) = (Vec::new(), Vec::new());
@@ -117,8 +121,8 @@ fn start(options: &Options, dir: &Path, budget: u64) -> Result<[Contender; 2], F
         }
         (None, None) => return Err("give --kvrocks or --baseline".into()),
     };
-    let group = |name: &str| options.text("groups").map(|groups| Path::new(groups).join(name));
-    Ok([Contender::new(ours, group("ours"))?, Contender::new(peer, group("peer"))?])
+    let group = |name| group(options, name, budget);
+    Ok([Contender::new(ours, group("ours")?)?, Contender::new(peer, group("peer")?)?])
 }
 
 /// Adds a row to `rows` for each workload, and returns the row for the type.
@@ -141,10 +145,11 @@ fn compare(
     }
     let uniform = Picks::new(collections.elements, Distribution::Uniform);
     let zipf = Picks::new(collections.elements, Distribution::Zipf(0.99));
+    let skewed = plan.with_zipf.then_some(("Zipf 0.99", &zipf));
     let ranges = (collections.kind == Kind::SortedSet).then_some(Operation::Range);
     // Reads come after updates, which leave both servers more to merge.
     for operation in [Operation::Update, Operation::Read].into_iter().chain(ranges) {
-        for (distribution, picks) in [("uniform", &uniform), ("Zipf 0.99", &zipf)] {
+        for (distribution, picks) in [("uniform", &uniform)].into_iter().chain(skewed) {
             let [ours, theirs] = measure(plan, collections, &servers, (operation, picks))?;
             let pair = |of: &dyn Fn(&Runs) -> f64| {
                 format!("{} / {}", short(of(&ours)), short(of(&theirs)))
