@@ -1,4 +1,4 @@
-//! Counts a server's user-space instructions with callgrind(1).
+//! Counts the user-space instructions of a server's connection threads with callgrind(1).
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -36,6 +36,8 @@ impl ProfiledServer {
         let log = File::create(dir.join("log"))?;
         let process = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--", "valgrind", "--tool=callgrind"])
+            .arg("--collect-atstart=no")
+            .env("LD_PRELOAD", build_preload(dir)?)
             .arg(format!("--callgrind-out-file={}", counts.display()))
             .arg(program)
             .args(arguments(port, &data))
@@ -75,6 +77,9 @@ impl ProfiledServer {
         self.dump()?;
         work()?;
         let count = self.dump()?;
+        if count == 0.0 {
+            return Err("nothing was counted: no thread of the server calls epoll_wait".into());
+        }
         if let Some(dir) = &self.profiles {
             fs::copy(self.last_dump(), dir.join(name))?;
         }
@@ -97,6 +102,17 @@ impl ProfiledServer {
         let total = text.lines().find_map(|line| line.strip_prefix("totals: "));
         Ok(total.ok_or("callgrind has written no sum")?.trim().parse()?)
     }
+}
+
+/// Compiles the library that selects the counted threads and holds their clocks.
+fn build_preload(dir: &Path) -> Result<PathBuf, Failure> {
+    let (source, library) = (dir.join("event_loop.c"), dir.join("event_loop.so"));
+    fs::write(&source, include_str!("event_loop.c"))?;
+    let flags = ["-O2", "-shared", "-fPIC", "-ftls-model=initial-exec", "-o"];
+    if !Command::new("cc").args(flags).arg(&library).arg(source).status()?.success() {
+        return Err("cannot compile event_loop.c, which needs valgrind's headers".into());
+    }
+    Ok(library)
 }
 
 impl Drop for ProfiledServer {

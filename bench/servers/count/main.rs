@@ -1,11 +1,13 @@
 //! Measures the cost of a request in counts that do not depend on the machine's load. `--help`
 //! lists the options; see bench/README.md.
 
+mod budgets;
 mod instructions;
 mod kernel;
 mod requests;
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use ferric_harness::machine;
@@ -20,7 +22,7 @@ use requests::{Clients, Kind};
 type Failure = Box<dyn std::error::Error>;
 
 const HELP: &str = "count [--only kernel|instructions] [--requests N (5000)] [--runs N (3)] [--server PATH|redis] [--serve PATH] \
-    [--profiles DIRECTORY] [--out FILE]";
+    [--profiles DIRECTORY] [--out FILE] [--check | --update] [--budgets FILE]";
 
 /// Numbers of connections.
 const CLIENTS: [usize; 2] = [50, 1];
@@ -28,8 +30,11 @@ const CLIENTS: [usize; 2] = [50, 1];
 /// Divides the number of durable requests for a single client, because each waits for a disk sync.
 const DURABLE_SHARE: usize = 20;
 
-/// Number of requests run under valgrind.
-const PROFILED_REQUESTS: usize = 2000;
+/// Pipelines that are counted under valgrind, and the requests in each.
+const UNPIPELINED: (usize, usize) = (2000, 1);
+const PIPELINED: (usize, usize) = (1000, 16);
+
+const BUDGETS: &str = "bench/instruction-budgets.txt";
 
 fn main() -> ExitCode {
     program("count", HELP, run)
@@ -37,9 +42,12 @@ fn main() -> ExitCode {
 
 fn run() -> Result<(), Failure> {
     let options = Options::from_process(
-        &["only", "requests", "runs", "server", "serve", "profiles", "out"],
-        &[],
+        &["only", "requests", "runs", "server", "serve", "profiles", "out", "budgets"],
+        &["check", "update"],
     )?;
+    if options.has("check") || options.has("update") {
+        return check_or_update(&options);
+    }
     let mut report = Report::new("What a request costs");
     report.paragraph(&format!("{}; {}.", machine::date(), machine::description()));
     let wanted = |part| options.text("only").is_none_or(|only| only == part);
@@ -49,7 +57,7 @@ fn run() -> Result<(), Failure> {
         report.table(&heading, &kernel(&options)?);
     }
     if wanted("instructions") {
-        report.section("Instructions of the server in user space for a request");
+        report.section("Instructions of the connection threads in user space for a request");
         report.paragraph("Plain, one client; ours is the server without the virtual machine.");
         report.table(&["", "ours", "Redis's", "ratio"], &instructions(&options)?);
     }
@@ -119,53 +127,74 @@ fn count(
     })
 }
 
-/// A row for each kind of request.
+/// Counts FerricStore's pipelined requests, and checks or rewrites their budgets.
+fn check_or_update(options: &Options) -> Result<(), Failure> {
+    if options.has("check") && options.has("update") {
+        return Err("give either --check or --update".into());
+    }
+    let scratch = Scratch::new("instructions")?;
+    let mut server = start_ours(options, &scratch)?;
+    let mut counts = Vec::new();
+    for kind in Kind::PIPELINED {
+        counts.push((kind.name(), observe(&mut server, kind, PIPELINED)?));
+    }
+    let path = options.text("budgets").unwrap_or(BUDGETS);
+    if options.has("update") {
+        fs::write(path, budgets::render(&counts))?;
+    }
+    let file = fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?;
+    Ok(budgets::check(&file, &counts)?)
+}
+
+/// A row for each kind of request and pipeline depth.
 fn instructions(options: &Options) -> Result<Vec<Vec<String>>, Failure> {
     let scratch = Scratch::new("instructions")?;
-    let profiles = |server: &str| options.text("profiles").map(|dir| Path::new(dir).join(server));
-    let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
+    let mut ours = start_ours(options, &scratch)?;
     let mut theirs =
         ProfiledServer::start(&scratch.path().join("redis"), "redis-server", |port, data| {
             let (port, data) = (port.to_string(), data.display().to_string());
-            words(&["--port", &port, "--bind", "127.0.0.1", "--save", "", "--dir", &data])
+            let args = ["--port", &port, "--bind", "127.0.0.1", "--save", "", "--dir", &data];
+            args.map(str::to_owned).to_vec()
         })?;
-    let start = |program| {
-        ProfiledServer::start(&scratch.path().join("ours"), program, |port, data| {
-            words(&[&data.display().to_string(), &port.to_string(), "async", "posix"])
-        })
-    };
-    let mut ours = options.text("serve").map(start).transpose()?;
-    if let Some(ours) = &mut ours {
-        ours.keep_profiles(profiles("ours"))?;
-    }
-    theirs.keep_profiles(profiles("redis"))?;
+    theirs.keep_profiles(profiles(options, "redis"))?;
     let mut rows = Vec::new();
-    for kind in Kind::ALL {
-        let mine = ours.as_mut().map_or(Ok(f64::NAN), |server| observe(server, kind))?;
-        let other = observe(&mut theirs, kind)?;
-        rows.push(vec![
-            kind.name().to_owned(),
-            rounded(mine),
-            rounded(other),
-            format!("{:.2}", mine / other),
-        ]);
+    // Pipelines come first, so that they find the same data as in a check of the budgets.
+    for (kinds, load) in [(Kind::PIPELINED, PIPELINED), (Kind::ALL, UNPIPELINED)] {
+        for kind in kinds {
+            let (mine, other) =
+                (observe(&mut ours, kind, load)?, observe(&mut theirs, kind, load)?);
+            rows.push(vec![
+                format!("{}, pipeline {}", kind.name(), load.1),
+                format!("{mine:.0}"),
+                format!("{other:.0}"),
+                format!("{:.2}", mine / other),
+            ]);
+        }
     }
     Ok(rows)
 }
 
-fn observe(server: &mut ProfiledServer, kind: Kind) -> Result<f64, Failure> {
-    let mut clients = Clients::connect(server.port, 1, kind)?;
-    let count =
-        server.during(&format!("{kind:?}"), || clients.send(PROFILED_REQUESTS).map(|_| ()))?;
-    Ok(count / PROFILED_REQUESTS as f64)
+fn start_ours(options: &Options, scratch: &Scratch) -> Result<ProfiledServer, Failure> {
+    let program = options.text("serve").ok_or("--serve is missing")?;
+    let mut server = ProfiledServer::start(&scratch.path().join("ours"), program, |port, data| {
+        vec![data.display().to_string(), port.to_string(), "async".into(), "posix".into()]
+    })?;
+    server.keep_profiles(profiles(options, "ours"))?;
+    Ok(server)
 }
 
-/// Rounds to two significant digits: the third varies between runs, because servers also do
-/// timer-driven work.
-fn rounded(figure: f64) -> String {
-    if !figure.is_finite() {
-        return "–".to_owned();
-    }
-    let unit = 10f64.powf((figure.log10().floor() - 1.0).max(0.0));
-    format!("{:.0}", (figure / unit).round() * unit)
+fn profiles(options: &Options, server: &str) -> Option<PathBuf> {
+    options.text("profiles").map(|dir| Path::new(dir).join(server))
+}
+
+/// Instructions per request.
+fn observe(
+    server: &mut ProfiledServer,
+    kind: Kind,
+    (count, depth): (usize, usize),
+) -> Result<f64, Failure> {
+    let mut clients = Clients::connect(server.port, 1, kind)?;
+    let name = format!("{kind:?}-{depth}");
+    let total = server.during(&name, || clients.send_pipelines(count, depth))?;
+    Ok(total / (count * depth) as f64)
 }

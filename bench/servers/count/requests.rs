@@ -11,6 +11,9 @@ const KEYS: usize = 500;
 /// Number of distinct requests: each key alternates between two values.
 const REQUESTS: usize = 2 * KEYS;
 
+/// Further fields of the single hash, so that no server keeps it in an encoding for small ones.
+const EXTRA_FIELDS: usize = 10_000;
+
 /// SETs in a transaction.
 const TRANSACTION: usize = 10;
 
@@ -23,6 +26,9 @@ pub enum Kind {
     Set,
     Hset,
     Lpush,
+    /// Overwrites the fields of a single hash.
+    HsetOneKey,
+    LpushOneKey,
     Zadd,
     /// A SET and a GET.
     Eval,
@@ -34,12 +40,25 @@ impl Kind {
     pub const ALL: [Kind; 7] =
         [Kind::Get, Kind::Set, Kind::Hset, Kind::Lpush, Kind::Zadd, Kind::Eval, Kind::Multi];
 
+    /// The kinds that are also counted in pipelines, and have a budget.
+    pub const PIPELINED: [Kind; 7] = [
+        Kind::Get,
+        Kind::Set,
+        Kind::Hset,
+        Kind::HsetOneKey,
+        Kind::Lpush,
+        Kind::LpushOneKey,
+        Kind::Eval,
+    ];
+
     pub fn name(self) -> &'static str {
         match self {
             Kind::Get => "GET",
             Kind::Set => "SET",
             Kind::Hset => "HSET",
             Kind::Lpush => "LPUSH",
+            Kind::HsetOneKey => "HSET, one key",
+            Kind::LpushOneKey => "LPUSH, one key",
             Kind::Zadd => "ZADD",
             Kind::Eval => "EVAL of a SET and a GET",
             Kind::Multi => "MULTI, 10 SETs, EXEC",
@@ -59,6 +78,8 @@ impl Kind {
             Kind::Set => vec![command(&["SET", &key, &value])],
             Kind::Hset => vec![command(&["HSET", &key, "field", &value])],
             Kind::Lpush => vec![command(&["LPUSH", &key, &value])],
+            Kind::HsetOneKey => vec![command(&["HSET", "hash", &key, &format!("{value:0>16}")])],
+            Kind::LpushOneKey => vec![command(&["LPUSH", "list", &key])],
             Kind::Zadd => vec![command(&["ZADD", &key, &value, "member"])],
             Kind::Eval => vec![command(&["EVAL", SCRIPT, "1", &key, &value])],
             Kind::Multi => {
@@ -99,6 +120,12 @@ impl Clients {
             let args: Vec<String> = std::iter::once("MSET".to_owned()).chain(keys).collect();
             clients.clients[0].call(&args)?;
         }
+        if kind == Kind::HsetOneKey {
+            let fields = (0..EXTRA_FIELDS).flat_map(|number| [number.to_string(), "value".into()]);
+            let args: Vec<String> =
+                ["HSET".into(), "hash".into()].into_iter().chain(fields).collect();
+            clients.clients[0].call(&args)?;
+        }
         clients.requests.iter().for_each(|(bytes, _)| all.extend_from_slice(bytes));
         clients.clients[0].send(&all)?;
         (0..REQUESTS).try_for_each(|number| clients.await_replies(0, number))?;
@@ -121,6 +148,20 @@ impl Clients {
             sent += self.clients.len();
         }
         Ok(sent)
+    }
+
+    /// Sends `count` pipelines of `depth` requests on the first connection, one at a time.
+    pub fn send_pipelines(&mut self, count: usize, depth: usize) -> Result<(), Failure> {
+        for _ in 0..count {
+            let (mut numbers, mut bytes) = (self.next..self.next + depth, Vec::new());
+            self.next += depth;
+            for number in numbers.clone() {
+                bytes.extend_from_slice(&self.requests[number % REQUESTS].0);
+            }
+            self.clients[0].send(&bytes)?;
+            numbers.try_for_each(|number| self.await_replies(0, number))?;
+        }
+        Ok(())
     }
 
     /// Reads the replies to request `number`.
