@@ -1,11 +1,15 @@
-//! Benchmarks a server with far more data than memory, against redis-server with all data in memory
-//! and against fio's read rate on the same device. `--help` lists the options; see bench/README.md.
+//! Benchmarks a server with far more data than memory, against Kvrocks with the same memory,
+//! redis-server with all data in memory, and fio's read rate on the same device. `--help` lists the
+//! options; see bench/README.md.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use ferric_harness::dataset::{KEY_BYTES, Values};
+use ferric_bench_servers::contender::{Contender, Process, group};
+use ferric_bench_servers::is_selected;
+use ferric_harness::client::Client;
+use ferric_harness::dataset::{KEY_BYTES, Values, key};
 use ferric_harness::large::drive::{Outcome, Work, drive};
 use ferric_harness::large::fio::{self, Device};
 use ferric_harness::large::load::load;
@@ -16,11 +20,14 @@ use ferric_harness::memory::{Resident, Sampler};
 use ferric_harness::options::Options;
 use ferric_harness::report::{Report, short, size};
 use ferric_harness::rng::fresh_seed;
-use ferric_harness::server::{Durability, Product, Scratch, Server, Settings};
+use ferric_harness::server::{Durability, Kvrocks, Product, Scratch, Server, Settings};
+use ferric_resp::Value;
 
-type Failure = Box<dyn std::error::Error>;
+type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-const VALUED: [&str; 18] = [
+const VALUED: [&str; 20] = [
+    "kvrocks",
+    "groups",
     "keys",
     "redis-keys",
     "shortest",
@@ -41,8 +48,8 @@ const VALUED: [&str; 18] = [
     "durability",
 ];
 
-/// How long a server may take to stop: it may have gigabytes to sync.
-const STOP_TIMEOUT: Duration = Duration::from_secs(300);
+/// Keys per MSET while loading Kvrocks.
+const MSET_KEYS: u64 = 1000;
 
 /// The smallest memory limit that FerricStore accepts.
 const MIN_MEMORY: u64 = 16 << 20;
@@ -53,7 +60,8 @@ const REDIS_OVERHEAD: u64 = 110;
 const HELP: &str = "large [--keys N (20000000)] [--shortest N (100)] [--longest N (1000)]
       [--memory BYTES (a tenth of the data)] [--clients N (16)] [--pipeline N (16)]
       [--seconds N for each workload (30)] [--writes PERCENT of the mix (10)]
-      [--durability quorum|async (async)] [--only ferricstore|redis|fio] [--redis-keys N]
+      [--durability quorum|async (quorum)] [--only ferricstore,kvrocks,redis,fio]
+      [--kvrocks PATH] [--groups DIR] [--redis-keys N]
       [--memory-field NAME (tier_memory_reads)] [--cold-field NAME (tier_cold_reads)]
       [--fio-bytes N (4294967296)] [--seed N] [--server PATH|redis] [--dir DIR] [--out FILE]";
 
@@ -96,8 +104,8 @@ impl Plan {
             time: Duration::from_secs(number("seconds", 30)?.max(1)),
             writes: number("writes", 10)?.min(100),
             durability: match options.text("durability") {
-                Some("quorum") => Durability::Synced,
-                Some("async") | None => Durability::Soon,
+                Some("quorum") | None => Durability::Synced,
+                Some("async") => Durability::Soon,
                 Some(other) => return Err(format!("--durability {other}?").into()),
             },
             memory_field: text("memory-field", "tier_memory_reads"),
@@ -155,8 +163,6 @@ impl Row {
             short(self.outcome.rate()),
             milliseconds(0.5),
             milliseconds(0.99),
-            self.outcome.wrong.to_string(),
-            self.outcome.missing.to_string(),
             self.hit_rate().map_or_else(absent, |rate| format!("{:.1} %", rate * 100.0)),
             cold.map_or_else(absent, short),
             ratio.map_or_else(absent, |ratio| format!("{ratio:.2}")),
@@ -166,13 +172,11 @@ impl Row {
     }
 }
 
-const HEADING: [&str; 11] = [
+const HEADING: [&str; 9] = [
     "workload",
     "commands/s",
     "p50 ms",
     "p99 ms",
-    "wrong",
-    "missing",
     "from memory",
     "cold GET/s",
     "× fio",
@@ -202,7 +206,7 @@ fn main() -> ExitCode {
 fn run() -> Result<bool, Failure> {
     let options = Options::from_process(&VALUED, &[])?;
     let plan = Plan::from(&options)?;
-    let wanted = |what: &str| options.text("only").is_none_or(|only| only == what);
+    let wanted = |what: &str| is_selected(&options, "only", what);
     let mut report = Report::new("Larger than memory");
     report.paragraph(&setup(&plan));
     let mut device = None;
@@ -214,12 +218,22 @@ fn run() -> Result<bool, Failure> {
         let product = options.product("server");
         let mut settings = Settings::new(product, plan.durability, PathBuf::default());
         settings.more.push(("FERRICSTORE_MAX_MEMORY".to_owned(), plan.memory.to_string()));
-        right &= measure_server(&plan, settings, plan.keys, device, &mut report)?;
+        let group = group(&options, "ours", plan.memory)?;
+        let start = |dir: &Path| start(settings, dir, group);
+        right &= measure_server(&plan, start, plan.keys, device, &mut report)?;
+    }
+    if wanted("kvrocks") {
+        let program = Path::new(options.text("kvrocks").ok_or("--kvrocks is missing")?);
+        let start = |dir: &Path| {
+            let process = Process::Kvrocks(Kvrocks::start(program, dir, plan.memory)?);
+            Contender::new(process, group(&options, "peer", plan.memory)?)
+        };
+        right &= measure_server(&plan, start, plan.keys, None, &mut report)?;
     }
     if wanted("redis") {
         let settings = Settings::new(Product::Redis, Durability::Never, PathBuf::default());
         let keys = redis_keys(&plan, options.number("redis-keys")?, &mut report);
-        right &= measure_server(&plan, settings, keys, None, &mut report)?;
+        right &= measure_server(&plan, |dir| start(settings, dir, None), keys, None, &mut report)?;
     }
     report.publish(options.text("out"))?;
     Ok(right)
@@ -279,37 +293,62 @@ fn redis_keys(plan: &Plan, asked: Option<u64>, report: &mut Report) -> u64 {
     keys
 }
 
+fn start(settings: Settings, dir: &Path, group: Option<PathBuf>) -> Result<Contender, Failure> {
+    let server = Server::start(Settings { data_dir: dir.to_owned(), ..settings })?;
+    Contender::new(Process::Server(Box::new(server)), group)
+}
+
+/// Loads with MSET, because Kvrocks syncs each command of a pipeline separately.
+fn load_kvrocks(port: u16, keys: u64, values: Values) -> Result<Duration, Failure> {
+    let (mut client, started) = (Client::connect(port)?, Instant::now());
+    for first in (0..keys).step_by(MSET_KEYS as usize) {
+        let mut args = vec![b"MSET".to_vec()];
+        for number in first..keys.min(first + MSET_KEYS) {
+            args.extend([key(number).to_vec(), values.value(number, 0)]);
+        }
+        if let Value::Error(text) = client.call(&args)? {
+            return Err(format!("MSET: {}", String::from_utf8_lossy(&text)).into());
+        }
+    }
+    Ok(started.elapsed())
+}
+
 /// Starts a server in its own directory, loads it, runs all workloads and adds a section to the
 /// report. Returns whether every value was correct.
 fn measure_server(
     plan: &Plan,
-    mut settings: Settings,
+    start: impl FnOnce(&Path) -> Result<Contender, Failure>,
     keys: u64,
     device: Option<Device>,
     report: &mut Report,
 ) -> Result<bool, Failure> {
     let scratch = Scratch::below(&plan.base, "large")?;
-    settings.data_dir = scratch.path().join("data");
-    let server = Server::start(settings)?;
-    let name = machine::server(&server)?;
+    let dir = scratch.path().join("data");
+    let server = start(&dir)?;
+    let name = server.server().map_or(Ok("Kvrocks".to_owned()), machine::server)?;
+    let settings = server.server().map(Server::settings);
     println!("{name}: loading {keys} keys");
     let empty = Resident::of(server.pid())?;
     let sampler = Sampler::start(server.pid());
-    let took = load(server.port(), keys, plan.values)?;
+    let took = match settings {
+        Some(_) => load(server.port(), keys, plan.values)?,
+        None => load_kvrocks(server.port(), keys, plan.values)?,
+    };
     let peak = sampler.finish();
-    let disk = machine::disk_usage(&server.settings().data_dir)?;
+    let disk = machine::disk_usage(&dir)?;
     let versions = Versions::new(keys);
     let mut rows = Vec::new();
     for (name, distribution, writes) in plan.workloads() {
         let picks = Picks::new(keys, distribution);
         let row = measure(plan, &server, name, (&picks, &versions), writes)?;
-        println!("{}", row.cells(device).join("  "));
+        let Outcome { wrong, missing, .. } = row.outcome;
+        println!("{}; {wrong} wrong, {missing} missing", row.cells(device).join("  "));
         rows.push(row);
     }
     report.section(&name);
-    let limit = match server.settings().product {
-        Product::Release(_) => format!("Memory limit {}. ", size(plan.memory)),
-        Product::Redis => String::new(),
+    let limit = match settings.map(|settings| &settings.product) {
+        Some(Product::Redis) => String::new(),
+        _ => format!("Memory limit {}. ", size(plan.memory)),
     };
     report.paragraph(&format!(
         "{limit}{keys} keys loaded in {:.1} s ({} a second), {} on disk then; most memory while loading: {} \
@@ -320,25 +359,21 @@ fn measure_server(
         size(peak.anonymous),
         size(peak.file),
         size(empty.anonymous),
-        match server.settings().durability {
+        match settings.map_or(Durability::Synced, |settings| settings.durability) {
             Durability::Synced => "when synced",
             Durability::Soon => "before it is synced",
             Durability::Never => "and never written to disk",
         }
     ));
     report.table(&HEADING, &rows.iter().map(|row| row.cells(device)).collect::<Vec<_>>());
-    server.terminate();
-    let (status, output) = server.wait(STOP_TIMEOUT)?;
-    if !status.success() {
-        return Err(format!("the server ended with {status}\n{output}").into());
-    }
+    server.stop()?;
     Ok(rows.iter().all(|row| row.outcome.wrong + row.outcome.missing == 0))
 }
 
 /// Runs one workload after an unmeasured warm-up.
 fn measure(
     plan: &Plan,
-    server: &Server,
+    server: &Contender,
     name: String,
     (picks, versions): (&Picks, &Versions),
     write_percent: u64,
@@ -358,12 +393,13 @@ fn measure(
     work.time = plan.time;
     work.seed = plan.seed ^ 1;
     let sampler = Sampler::start(server.pid());
-    let before = Info::of(server)?;
+    let before = server.server().map(Info::of).transpose()?;
     let mut outcome = drive(&work)?;
-    let after = Info::of(server)?;
+    let after = server.server().map(Info::of).transpose()?;
     outcome.wrong += before_counted.wrong;
     outcome.missing += before_counted.missing;
-    let grown = |field: &str| Some(after.number(field)? - before.number(field)?);
+    let grown =
+        |field: &str| Some(after.as_ref()?.number(field)? - before.as_ref()?.number(field)?);
     Ok(Row {
         name,
         outcome,

@@ -1,11 +1,12 @@
-//! Measures memory per key, compared with redis-server. `--help` lists the options; see
-//! bench/README.md.
+//! Measures the memory of an empty server and per key, compared with Redis and Valkey. `--help`
+//! lists the options; see bench/README.md.
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use ferric_bench_servers::peers;
 use ferric_harness::dataset::{KEY_BYTES, Values};
 use ferric_harness::elements::{self, Kind, Shape};
 use ferric_harness::large::load::load;
@@ -13,7 +14,7 @@ use ferric_harness::machine::{self, Info};
 use ferric_harness::memory::Resident;
 use ferric_harness::options::{Options, program};
 use ferric_harness::report::{Report, size};
-use ferric_harness::server::{Durability, Product, Scratch, Server, Settings};
+use ferric_harness::server::{Durability, Scratch, Server, Settings};
 use ferric_load::{Length, Load};
 
 type Failure = Box<dyn std::error::Error>;
@@ -21,10 +22,14 @@ type Failure = Box<dyn std::error::Error>;
 const HELP: &str = "memory [--keys N,N… (1000000,10000000)] [--value BYTES (64)]
        [--overwrites N (0): then N SETs of random keys for each key]
        | --elements N (1000000): memory for an element of each type of collection, or of --type NAME
-       [--limit BYTES (none)] [--server PATH|redis] [--dir DIR] [--out FILE]";
+       [--limit BYTES (none)] [--server PATH|redis] [--dir DIR] [--out FILE]
+       [--peers PROGRAM,PROGRAM…]";
 
 /// Pause before measuring, so that pending writes reach the disk and deferred frees complete.
 const SETTLE: Duration = Duration::from_secs(3);
+
+/// Pause before measuring the empty server, so that it has freed what only its start needed.
+const STARTUP_PAUSE: Duration = Duration::from_secs(1);
 
 /// Additional pause after overwrites, for compaction.
 const COMPACT: Duration = Duration::from_secs(7);
@@ -38,7 +43,18 @@ fn main() -> ExitCode {
 
 fn run() -> Result<(), Failure> {
     let options = Options::from_process(
-        &["keys", "elements", "type", "value", "overwrites", "limit", "server", "dir", "out"],
+        &[
+            "keys",
+            "elements",
+            "type",
+            "value",
+            "overwrites",
+            "limit",
+            "server",
+            "dir",
+            "out",
+            "peers",
+        ],
         &[],
     )?;
     let value = Values::of(options.number("value")?.unwrap_or(64) as usize);
@@ -52,26 +68,20 @@ fn run() -> Result<(), Failure> {
     }
     let overwrites = options.number("overwrites")?.unwrap_or(0);
     let mut rows = Vec::new();
-    let mut names = Vec::new();
     for keys in options.text("keys").unwrap_or("1000000,10000000").split(',') {
         let keys: u64 = keys.parse().map_err(|_| format!("--keys {keys}?"))?;
-        let [ours, theirs] = contestants(limit, &options).map(|settings| {
-            measure(settings, &base, |port| {
+        for settings in contestants(limit, &options) {
+            let growth = measure(settings, &base, |port| {
                 load(port, keys, value)?;
                 overwrite(port, keys, value, overwrites)
-            })
-        });
-        let (ours, theirs) = (ours?, theirs?);
-        let payload = KEY_BYTES as u64 + value.mean();
-        rows.push(ours.cells(keys, payload));
-        rows.push(theirs.cells(keys, payload));
-        rows.push(ours.ratio(&theirs, keys));
-        names = vec![ours.name, theirs.name];
+            })?;
+            rows.push(growth.cells(keys));
+        }
     }
     let mut report = Report::new("Memory for a key");
-    report.paragraph(&setup(&names.join(" (async) and "), value, limit));
+    report.paragraph(&setup("FerricStore (async) and its peers", value, limit));
     report.table(
-        &["server", "keys", "RSS", "anonymous", "used_memory", "more than key and value"],
+        &["server", "empty, MB", "keys", "resident, B/key", "anonymous", "`used_memory`"],
         &rows,
     );
     report.publish(options.text("out"))?;
@@ -92,11 +102,11 @@ fn overwrite(port: u16, keys: u64, values: Values, times: u64) -> Result<(), Fai
     Ok(())
 }
 
-/// FerricStore, and redis-server without persistence.
-fn contestants(limit: Option<u64>, options: &Options) -> [Settings; 2] {
+/// FerricStore, then the peers without persistence.
+fn contestants(limit: Option<u64>, options: &Options) -> Vec<Settings> {
     let mut ours = Settings::new(options.product("server"), Durability::Soon, PathBuf::default());
     ours.more.extend(limit.map(|limit| ("FERRICSTORE_MAX_MEMORY".into(), limit.to_string())));
-    [ours, Settings::new(Product::Redis, Durability::Never, PathBuf::default())]
+    [vec![ours], peers(options, Durability::Never)].concat()
 }
 
 /// Measures memory per element of each type, in small collections and in one large collection.
@@ -112,26 +122,29 @@ fn collections(
         let is_wanted = |kind: &Kind| options.text("type").is_none_or(|name| name == kind.name());
         for kind in Kind::ALL.into_iter().filter(is_wanted) {
             let fill = |port| Ok(elements::load(port, kind, shape, elements)?);
-            let [ours, theirs] =
-                contestants(limit, options).map(|settings| measure(settings, base, fill));
-            let (ours, theirs) = (ours?, theirs?);
+            let all = contestants(limit, options).into_iter().map(|it| measure(it, base, fill));
+            let all = all.collect::<Result<Vec<_>, _>>()?;
+            let (ours, resident) = (&all[0], |growth: &Growth| growth.per_key(elements)[0]);
+            let theirs = all[1..].iter().min_by(|a, b| resident(a).total_cmp(&resident(b)));
+            let theirs = theirs.ok_or("--peers is empty")?;
             let mut cells = vec![kind.name().to_owned(), shape.name().to_owned()];
             for pair in ours.per_key(elements).into_iter().zip(theirs.per_key(elements)) {
                 cells.push(format!("{:.1} / {:.1} ({:.2})", pair.0, pair.1, pair.0 / pair.1));
             }
             println!("{}", cells.join(", "));
             rows.push(cells);
-            names = vec![ours.name, theirs.name];
+            names = all.into_iter().map(|growth| growth.name).collect();
         }
     }
     let mut report = Report::new("Memory for an element");
     report.paragraph(&format!(
-        "{}; {}. {} (no persistence). {elements} elements of each type, in collections of {} or all in one. \
-         Elements, fields and members are `element:` and 9 digits, values 16 B, integers have 9 digits. \
-         Bytes for an element, FerricStore / Redis (ratio): how much each figure has grown, {} s after loading.",
+        "{}; {}. {}; async against no persistence. {elements} elements of each type, in \
+         collections of {} or all in one. Elements, fields and members are `element:` and 9 \
+         digits, values 16 B, integers have 9 digits. Growth in bytes per element {} s after \
+         loading, FerricStore / the smallest peer (ratio).",
         machine::date(),
         machine::description(),
-        names.join(" (async) and "),
+        names.join(", "),
         elements::SMALL,
         SETTLE.as_secs()
     ));
@@ -183,19 +196,10 @@ impl Growth {
         [grown(|f| f.resident.total()), grown(|f| f.resident.anonymous), grown(|f| f.used)]
     }
 
-    fn cells(&self, keys: u64, payload: u64) -> Vec<String> {
-        let figures = self.per_key(keys);
-        let mut cells = vec![self.name.clone(), keys.to_string()];
-        cells.extend(figures.map(|figure| format!("{figure:.1}")));
-        cells.push(format!("{:.1}", figures[0] - payload as f64));
-        cells
-    }
-
-    fn ratio(&self, other: &Growth, keys: u64) -> Vec<String> {
-        let mut cells = vec!["ratio".to_owned(), keys.to_string()];
-        let pairs = self.per_key(keys).into_iter().zip(other.per_key(keys));
-        cells.extend(pairs.map(|(mine, theirs)| format!("{:.2}", mine / theirs)));
-        cells.push(String::new());
+    fn cells(&self, keys: u64) -> Vec<String> {
+        let empty = format!("{:.0}", self.before.resident.total() as f64 / 1e6);
+        let mut cells = vec![self.name.clone(), empty, keys.to_string()];
+        cells.extend(self.per_key(keys).map(|bytes| format!("{bytes:.1}")));
         cells
     }
 }
@@ -209,6 +213,7 @@ fn measure(
     settings.data_dir = scratch.path().join("data");
     let server = Server::start(settings)?;
     let name = machine::server(&server)?;
+    std::thread::sleep(STARTUP_PAUSE);
     let before = MemoryUsage::of(&server)?;
     fill(server.port())?;
     std::thread::sleep(SETTLE);

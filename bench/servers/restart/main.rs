@@ -19,7 +19,8 @@ type Failure = Box<dyn std::error::Error>;
 
 const HELP: &str =
     "restart [--keys N (10000000)] [--value BYTES (64)] [--tail KEYS (100000)] [--runs N (3)]
-        [--memory BYTES (none)] [--only ferricstore|redis] [--server PATH|redis] [--dir DIR] [--out FILE]";
+        [--memory BYTES (none)] [--only ferricstore|redis] [--server PATH|redis]
+        [--rdb-only] [--dir DIR] [--out FILE]";
 
 /// How long a server may take to start, to stop, to save or to rewrite its files.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(600);
@@ -51,7 +52,7 @@ fn main() -> ExitCode {
 fn run() -> Result<(), Failure> {
     let options = Options::from_process(
         &["keys", "value", "tail", "runs", "memory", "only", "server", "dir", "out"],
-        &[],
+        &["rdb-only"],
     )?;
     let number = |name: &str, default: u64| -> Result<u64, String> {
         Ok(options.number(name)?.unwrap_or(default))
@@ -73,7 +74,7 @@ fn run() -> Result<(), Failure> {
         rows.extend(ours(&plan, options.product("server"), memory)?);
     }
     if options.text("only") != Some("ferricstore") {
-        rows.extend(redis(&plan)?);
+        rows.extend(if options.has("rdb-only") { vec![redis_rdb(&plan)?] } else { redis(&plan)? });
     }
     publish(&plan, &rows, options.text("out"))
 }
@@ -115,7 +116,7 @@ fn ours(plan: &Plan, product: Product, memory: Option<u64>) -> Result<Vec<Row>, 
     let mut rows = vec![row("empty store", vec![empty])];
     std::thread::sleep(SETTLE);
     let (mut server, time) = after_kill(plan, server)?;
-    rows.push(row("kill -9 right after loading", vec![time]));
+    rows.push(row("kill -9 after loading", vec![time]));
     let mut times = Vec::new();
     for _ in 0..plan.runs {
         let (next, time) = after_stop(plan, server)?;
@@ -168,6 +169,17 @@ fn redis(plan: &Plan) -> Result<Vec<Row>, Failure> {
     rows.push(row("RDB", times));
     stop(server)?;
     Ok(rows)
+}
+
+/// One start of redis-server from a snapshot, which is its fastest format.
+fn redis_rdb(plan: &Plan) -> Result<Row, Failure> {
+    let scratch = Scratch::below(&plan.base, "restart")?;
+    let settings = Settings::new(Product::Redis, Durability::Never, scratch.path().join("data"));
+    let server = Server::start(settings)?;
+    let name = format!("{}, RDB", machine::server(&server)?);
+    load(server.port(), plan.keys, plan.values)?;
+    save(&server)?;
+    Ok(Row { name, times: vec![after_kill(plan, server)?.1] })
 }
 
 /// Stops the server and starts it with `settings`, once per run.
