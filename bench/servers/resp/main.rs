@@ -2,13 +2,12 @@
 //!
 //! ```text
 //! bench-resp [--quick | --types] [--light | --tls] [--runs N] [--milliseconds N] [--only durable|everysec|memory]
-//!            [--command NAME,NAME…] [--pipeline N,N…] [--clients N] [--out FILE]
+//!            [--command NAME,NAME…] [--pipeline N,N…] [--clients N,N…] [--value N,N…] [--out FILE]
 //!            [--server PATH|redis] [--io uring|posix] [--shards N] [--peers PROGRAM,PROGRAM…]
 //! ```
 //!
-//! The client is redis-benchmark, or a lighter one (`--light`). The compared servers run at the
-//! same time and are measured in turn, so that background load affects all of them alike. See the
-//! folder's README.
+//! The client is redis-benchmark, or a lighter one (`--light`). The compared servers are measured
+//! in turn, so that background load affects all of them alike. See the folder's README.
 
 mod matrix;
 mod measure;
@@ -20,12 +19,13 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use ferric_bench_servers::{is_selected, suspend, take_turn};
 use ferric_harness::contest::{self, Contestants};
 use ferric_harness::machine;
 use ferric_harness::options::Options;
 use ferric_harness::report::paired_ratio;
 use matrix::{Client, Contest, Workload};
-use measure::{Measured, fill, measure};
+use measure::{Measured, fill, measure, run_length};
 use table::{Report, Row};
 
 type Failure = Box<dyn std::error::Error>;
@@ -49,7 +49,7 @@ fn main() -> ExitCode {
 fn run() -> Result<(), Failure> {
     let options = Options::from_process(
         &[
-            &["runs", "milliseconds", "only", "command", "pipeline", "clients", "out"],
+            &["runs", "milliseconds", "only", "command", "pipeline", "clients", "value", "out"],
             contest::OPTIONS,
         ]
         .concat(),
@@ -63,7 +63,7 @@ fn run() -> Result<(), Failure> {
     let client = if options.has("light") { Client::Light } else { Client::RedisBenchmark };
     let mut report = Report::new(client, runs, time);
     for contest in Contest::ALL {
-        if options.text("only").is_none_or(|only| only == contest.name()) {
+        if is_selected(&options, "only", contest.name()) {
             let workloads = match options.has("large") {
                 true => matrix::large(contest),
                 false => matrix::workloads(contest, options.has("quick"), options.has("types")),
@@ -88,12 +88,10 @@ fn run() -> Result<(), Failure> {
 
 /// Whether the options select a workload. Without a filter, all are selected.
 fn is_wanted(workload: &Workload, options: &Options) -> bool {
-    let depth = workload.pipeline.to_string();
-    options
-        .text("command")
-        .is_none_or(|names| names.split(',').any(|it| it == workload.command.name))
-        && options.text("clients").is_none_or(|wanted| wanted == workload.clients.to_string())
-        && options.text("pipeline").is_none_or(|wanted| wanted.split(',').any(|it| it == depth))
+    is_selected(options, "command", workload.command.name)
+        && is_selected(options, "clients", &workload.clients.to_string())
+        && is_selected(options, "pipeline", &workload.pipeline.to_string())
+        && is_selected(options, "value", &workload.value.to_string())
 }
 
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
@@ -115,11 +113,14 @@ fn run_contest(
     let (ours, theirs) = contest.durabilities();
     let servers = Contestants::start(options, ours, theirs)?;
     report.begin(contest, servers.describe()?);
+    servers.all().iter().try_for_each(suspend)?;
     let mut filled = None;
     for workload in workloads {
         let needed = Some((workload.command.fill, workload.value));
         if filled != needed && !workload.command.consumes {
-            servers.all().iter().try_for_each(|server| fill(server, workload))?;
+            for server in servers.all() {
+                take_turn(server, || fill(server, workload))?;
+            }
             filled = needed;
         }
         let row = compare(workload, &servers, report.runs, report.time)?;
@@ -138,15 +139,23 @@ fn compare(
 ) -> Result<Row, Failure> {
     let on = |at| Workload { tls_port: servers.tls_port(at), ..*workload };
     let all = servers.all().iter().enumerate();
-    let requests = all.map(|(at, server)| measure::requests_for(server, &on(at), time));
-    let requests = requests.collect::<Result<Vec<_>, _>>()?;
-    let results = servers.in_turn(runs, |at, server| measure(server, &on(at), requests[at]))?;
+    let lengths = all.map(|(at, server)| take_turn(server, || run_length(server, &on(at), time)));
+    let lengths = lengths.collect::<Result<Vec<_>, _>>()?;
+    let results = servers
+        .in_turn(runs, |at, server| take_turn(server, || measure(server, &on(at), lengths[at])))?;
+    let lowest = |of: fn(Measured) -> f64| {
+        of(Measured::median(results.best_peer(|runs| -of(Measured::median(runs)))))
+    };
     let theirs = results.best_peer(|runs| Measured::median(runs).rate);
     let rate = |run: &Measured| run.rate;
     Ok(Row {
         workload: *workload,
         ours: Measured::median(&results.ours),
-        theirs: Measured::median(theirs),
+        theirs: Measured {
+            rate: Measured::median(theirs).rate,
+            p99: lowest(|run| run.p99),
+            cpu: lowest(|run| run.cpu),
+        },
         ratio: paired_ratio(results.ours.iter().map(rate), theirs.iter().map(rate)),
     })
 }

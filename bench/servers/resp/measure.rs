@@ -15,6 +15,9 @@ use crate::matrix::{Client, Workload};
 /// Pipelines per client in the calibration run, which estimates a server's speed.
 const CALIBRATION_PIPELINES: u64 = 20;
 
+/// Duration of the unmeasured run that replaces calibration when runs end by time.
+const WARM_UP: Duration = Duration::from_millis(100);
+
 /// Minimum and maximum number of requests in a run.
 const REQUESTS: std::ops::RangeInclusive<u64> = 200..=50_000_000;
 
@@ -45,15 +48,23 @@ impl Measured {
     }
 }
 
-/// How many requests take about `time`.
-pub fn requests_for(server: &Server, load: &Workload, time: Duration) -> Result<u64, Failure> {
+/// The length of a run that takes about `time`.
+pub fn run_length(server: &Server, load: &Workload, time: Duration) -> Result<Length, Failure> {
+    if load.client == Client::Light && !load.command.consumes {
+        measure(server, load, Length::Time(WARM_UP.min(time)))?;
+        return Ok(Length::Time(time));
+    }
     let trial = u64::from(load.clients) * u64::from(load.pipeline) * CALIBRATION_PIPELINES;
     // Handshakes would dominate a short calibration over TLS and so make the runs too short. They
     // take the same time at any depth, so the minimum is counted in pipelines.
-    let fewest = if load.tls_port.is_some() { 20_000 * u64::from(load.pipeline) } else { 2_000 };
-    let measured = measure(server, load, trial.max(fewest))?;
+    let fewest = if load.tls_port.is_some() {
+        20_000 * u64::from(load.pipeline)
+    } else {
+        load.keys().min(2_000)
+    };
+    let measured = measure(server, load, Length::Requests(trial.max(fewest)))?;
     let wanted = measured.rate * time.as_secs_f64();
-    Ok((wanted as u64).clamp(*REQUESTS.start(), *REQUESTS.end()))
+    Ok(Length::Requests((wanted as u64).clamp(*REQUESTS.start(), *REQUESTS.end())))
 }
 
 /// Creates the data that a workload needs: each of its keys is written three times, on average.
@@ -63,32 +74,36 @@ pub fn fill(server: &Server, load: &Workload) -> Result<(), Failure> {
 
 fn fill_with(server: &Server, load: &Workload, requests: u64) -> Result<(), Failure> {
     for words in load.command.fill {
-        let filling = Workload { pipeline: 64, clients: 50, ..*load };
-        benchmark(server, &filling, words, requests)?;
+        // Every client sends a whole pipeline, which with large values would be gigabytes.
+        let pipeline = (requests / 1000).clamp(1, 64) as u32;
+        let filling = Workload { pipeline, clients: 50, ..*load };
+        benchmark(server, &filling, words, Length::Requests(requests))?;
     }
     Ok(())
 }
 
-/// Runs a workload of `requests` requests.
-pub fn measure(server: &Server, load: &Workload, requests: u64) -> Result<Measured, Failure> {
-    if load.command.consumes {
+/// Runs a workload once.
+pub fn measure(server: &Server, load: &Workload, length: Length) -> Result<Measured, Failure> {
+    if load.command.consumes
+        && let Length::Requests(requests) = length
+    {
         fill_with(server, load, requests)?;
     }
     let before = cpu_seconds(server.pid())?;
-    let [rate, p99] = benchmark(server, load, load.command.words, requests)?;
+    let (requests, [rate, p99]) = benchmark(server, load, load.command.words, length)?;
     let cpu = (cpu_seconds(server.pid())? - before) * 1e6 / requests as f64;
     Ok(Measured { rate, p99, cpu })
 }
 
-/// Sends `words`. Returns requests per second and the p99 latency.
+/// Sends `words`. Returns the number of requests, their rate and the p99 latency.
 fn benchmark(
     server: &Server,
     load: &Workload,
     words: &[&str],
-    requests: u64,
-) -> Result<[f64; 2], Failure> {
-    if load.client == Client::RedisBenchmark {
-        return redis_benchmark(server, load, words, requests);
+    length: Length,
+) -> Result<(u64, [f64; 2]), Failure> {
+    if let (Client::RedisBenchmark, Length::Requests(requests)) = (load.client, length) {
+        return Ok((requests, redis_benchmark(server, load, words, requests)?));
     }
     let Workload { value, pipeline: depth, clients, .. } = *load;
     let load = Load { words, closing: &[], value, numbers: load.keys(), depth };
@@ -97,9 +112,9 @@ fn benchmark(
         stream.set_nodelay(true).map(|()| stream.into())
     };
     let sockets = (0..clients).map(connect).collect::<Result<_, _>>()?;
-    let outcome = ferric_load::run(sockets, &load, Length::Requests(requests))?;
+    let outcome = ferric_load::run(sockets, &load, length)?;
     let milliseconds = |quantile| outcome.latency.quantile(quantile).as_secs_f64() * 1e3;
-    Ok([outcome.rate, milliseconds(0.99)])
+    Ok((outcome.requests, [outcome.rate, milliseconds(0.99)]))
 }
 
 fn redis_benchmark(

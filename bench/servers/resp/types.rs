@@ -44,6 +44,8 @@ const BITMAP: &[&[&str]] = &[&["SETRANGE", "bitmap", "12484", "__data__"]];
 const GEO: &[&[&str]] =
     &[&["GEOADD", "geo", "__rand_int__e-4", "__rand_int__e-4", "place:__rand_int__"]];
 
+const SCRIPT: &str = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])";
+
 const COMMANDS: &[Command] = &[
     write("lpush", &["LPUSH", "pushed", "element:__rand_int__"]),
     Command {
@@ -75,6 +77,7 @@ const COMMANDS: &[Command] = &[
         &["GEOSEARCH", "geo", "FROMLONLAT", "5", "5", "BYRADIUS", "20", "km", "COUNT", "10", "ANY"],
         GEO,
     ),
+    write("eval", &["EVAL", SCRIPT, "1", "key:__rand_int__", "__data__"]),
     MSET,
     GET,
     SET,
