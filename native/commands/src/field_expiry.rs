@@ -248,7 +248,7 @@ fn read_hash<R>(
 #[cfg(test)]
 mod tests {
     use ferric_server::executor::Next;
-    use ferric_server::testing::{Fixture, encode, local_peer};
+    use ferric_server::testing::{Fixture, encode, lift_time_limits, local_peer};
 
     /// Runs a command at a time, in milliseconds since 1970.
     fn at(fixture: &mut Fixture, now_ms: u64, command: &str) -> String {
@@ -256,9 +256,10 @@ mod tests {
         let Fixture { server, session, .. } = fixture;
         let mut out = Vec::new();
         let input = encode(&args);
+        // A descheduled thread may hold the hash's shard, and a lock timeout postpones the removal.
+        lift_time_limits(server);
         let mut progress = server.execute_at(session, &input, &mut out, false, now_ms * 1000);
         if progress.next == Next::Long {
-            // The hash's shard is locked by a thread that is currently descheduled.
             progress = server.execute_at(session, &[], &mut out, true, now_ms * 1000);
         }
         assert_eq!(progress.next, Next::Read, "{command}");
@@ -366,16 +367,9 @@ mod tests {
             read.expect("in memory")
         };
         let before = stored(&mut fixture);
-        // One call processes the hash until no expired field is left. If the shard is locked at
-        // that moment, a later call does.
-        let mut after = before;
-        for later in (501..60_000).step_by(600) {
-            assert_eq!(at(&mut fixture, NOW + later, "PING"), "+PONG\r\n");
-            after = stored(&mut fixture);
-            if after < before {
-                break;
-            }
-        }
+        // One call processes the hash until no expired field is left.
+        assert_eq!(at(&mut fixture, NOW + 501, "PING"), "+PONG\r\n");
+        let after = stored(&mut fixture);
         assert!(after < before / 10, "{before} {after}");
         assert_eq!(at(&mut fixture, NOW + 501, "HLEN h"), ":1\r\n");
         assert_eq!(at(&mut fixture, NOW + 501, "TTL h"), ":-1\r\n");
