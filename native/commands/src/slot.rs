@@ -48,7 +48,7 @@ fn crc16(bytes: &[u8]) -> (u16, bool) {
     let begin = match bytes.first_chunk() {
         _ if first.is_empty() => 0,
         Some(chunk) => u64::from_be_bytes(*chunk) >> (8 * (STEP - first.len())),
-        None => first.iter().fold(0, |number, &byte| number << 8 | u64::from(byte)),
+        None => short_number(first),
     };
     let (steps, _) = rest.as_chunks::<STEP>();
     let begin = (if first.is_empty() { 0 } else { step(begin) }, has_brace(begin));
@@ -56,6 +56,17 @@ fn crc16(bytes: &[u8]) -> (u16, bool) {
         let bytes = u64::from_be_bytes(*chunk);
         (step(bytes ^ u64::from(crc) << 48), found | has_brace(bytes))
     })
+}
+
+/// Up to eight bytes as a big-endian number.
+#[inline]
+fn short_number(bytes: &[u8]) -> u64 {
+    let word = |bytes: &[u8; 4]| u64::from(u32::from_be_bytes(*bytes));
+    match bytes.first_chunk().zip(bytes.last_chunk()) {
+        // Where the two words overlap, they have the same bits.
+        Some((first, last)) => word(first) << (8 * (bytes.len() - 4)) | word(last),
+        None => bytes.iter().fold(0, |number, &byte| number << 8 | u64::from(byte)),
+    }
 }
 
 /// The CRC of eight bytes. Written out, it takes far fewer instructions than a loop over the

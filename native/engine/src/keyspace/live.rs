@@ -112,6 +112,12 @@ impl Account {
     }
 }
 
+/// Makes space for the account with this index.
+#[cold]
+fn grow(accounts: &mut Vec<Account>, at: usize) {
+    accounts.resize((at + 1).next_power_of_two(), Account::default());
+}
+
 /// One shard's live records by segment; changes with each entry of the shard's index.
 ///
 /// The record counts are exact, which compaction relies on. A [`Share`] counts stored bytes by size
@@ -139,7 +145,7 @@ impl Live {
         let accounts = &mut self.regions[usize::from(region(address) != Region::Log)];
         let at = (position(address) >> self.shift) as usize;
         if at >= accounts.len() {
-            accounts.resize((at + 1).next_power_of_two(), Account::default());
+            grow(accounts, at);
         }
         &mut accounts[at]
     }

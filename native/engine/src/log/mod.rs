@@ -376,6 +376,7 @@ impl Log {
     /// Replaces the value of the record at `address` by one of the same padded length, or by a
     /// longer one if it is the last record, unless it has been handed to the committer. The caller
     /// has the record's `shard` locked exclusively.
+    #[inline(always)]
     pub(crate) fn update_in_place(
         &self,
         (shard, address): (u16, u64),
@@ -403,6 +404,7 @@ impl Log {
     }
 
     /// Memory of the open frame.
+    #[inline(always)]
     fn writable(&self, address: u64, guard: &Guard) -> *mut u8 {
         self.segments.at(address, guard).expect("the tail's segment has its buffer")
     }
@@ -762,6 +764,7 @@ impl Drop for HeldTail<'_> {
 /// # Safety
 /// `to` is valid for reads and writes of `from.len()` bytes, they are initialised, and no other
 /// thread accesses them.
+#[inline]
 unsafe fn copy_sparsely(from: &[u8], to: *mut u8) {
     static ZEROS: [u8; BLOCK as usize] = [0; BLOCK as usize];
     // SAFETY: as the caller promises.
@@ -782,19 +785,20 @@ unsafe fn copy_sparsely(from: &[u8], to: *mut u8) {
 /// # Safety
 /// `at` is valid for writes of the record's padded length. No other thread accesses that range,
 /// except readers that a lock held by the caller keeps out.
+#[inline(always)]
 unsafe fn fill_record(at: *mut u8, write: &Write<'_>, sequence: u64) {
     let header = write.header(sequence).encode();
-    let content = HEADER + write.key.len() + write.value_len();
-    let padding = write.total_len() as usize - content;
+    let last_word = (write.total_len() - ALIGN) as usize;
     // SAFETY: all these ranges lie within the padded length promised by the caller; the sources are
     // Rust slices and do not overlap the log's memory being written.
     unsafe {
+        // The padding is part of the last word, and the rest of that is overwritten below.
+        std::ptr::write_bytes(at.add(last_word), 0, ALIGN as usize);
         std::ptr::copy_nonoverlapping(header[4..].as_ptr(), at.add(4), HEADER - 4);
         std::ptr::copy_nonoverlapping(write.key.as_ptr(), at.add(HEADER), write.key.len());
         let lead = at.add(HEADER + write.key.len());
         std::ptr::copy_nonoverlapping(write.lead.as_ptr(), lead, write.lead.len());
         let value = lead.add(write.lead.len());
         copy_sparsely(write.value, value);
-        std::ptr::write_bytes(at.add(content), 0, padding);
     }
 }

@@ -204,6 +204,7 @@ impl Segments {
     /// The address must be that of a record (or of a frame or segment header) of the log or of a
     /// merged segment; then everything up to the end of that record can be reached from the
     /// pointer.
+    #[inline(always)]
     pub(crate) fn at(&self, address: u64, guard: &Guard) -> Option<*mut u8> {
         let bases = self.bases_of(address, guard);
         let granule = (position(address) >> self.granule_shift) as usize;

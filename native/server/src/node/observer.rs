@@ -71,6 +71,20 @@ impl KeyspaceObserver {
         }
     }
 
+    /// See [`Observer::changed`]. Not inlined, so that an unobserved write saves no registers.
+    #[inline(never)]
+    fn report(&self, space: u16, key: &[u8], change: Change) -> bool {
+        let is_published = has_event(self.config.events(), change);
+        if change == Change::Tended {
+            return self.blocked.waits_for(space, key);
+        }
+        // A watch checks its key for expiry, so it needs no notification.
+        if !matches!(change, Change::Expired | Change::Emptied) {
+            self.watches.changed(space, key);
+        }
+        is_published || self.blocked.waits_for(space, key) || self.tracking.concerns(key)
+    }
+
     /// Notifies clients of key changes that no client caused.
     fn notify(&self, events: &Events<'_>, changed: &[Changed]) {
         // Every replica drops expired keys, but only the leader notifies clients.
@@ -89,17 +103,12 @@ impl KeyspaceObserver {
 }
 
 impl Observer for KeyspaceObserver {
-    #[inline]
     fn changed(&self, space: u16, key: &[u8], change: Change) -> bool {
-        let is_published = has_event(self.config.events(), change);
-        if change == Change::Tended {
-            return self.blocked.waits_for(space, key);
-        }
-        // A watch checks its key for expiry, so it needs no notification.
-        if !matches!(change, Change::Expired | Change::Emptied) {
-            self.watches.changed(space, key);
-        }
-        is_published || self.blocked.waits_for(space, key) || self.tracking.concerns(key)
+        let is_observed = self.config.events().are_any()
+            || self.watches.are_any()
+            || self.blocked.len() > 0
+            || self.tracking.is_wanted();
+        is_observed && self.report(space, key, change)
     }
 
     fn rearranged(&self, after: &[Option<u16>], has_key: &dyn Fn(u16, &[u8]) -> bool) {

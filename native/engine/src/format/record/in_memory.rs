@@ -23,6 +23,7 @@ impl RecordRef {
         prefetch(self.0);
     }
 
+    #[inline(always)]
     pub(crate) fn header(self) -> Header {
         let mut bytes = [0u8; HEADER];
         // SAFETY: `new` guarantees that a header is here. The checksum, which the committer may be
@@ -40,6 +41,7 @@ impl RecordRef {
     }
 
     /// Whether the record has this key. Reads as few bytes as possible.
+    #[inline]
     pub(crate) fn has_key(self, key: &[u8]) -> bool {
         // SAFETY: `new` guarantees that a record is here. Its key length is at offset 4, and its
         // key follows the header.

@@ -106,6 +106,7 @@ impl Header {
     }
 
     /// Decodes a header; `None` if it is invalid.
+    #[inline]
     pub(crate) fn decode(bytes: &[u8; HEADER]) -> Option<Header> {
         let word = u64_at(bytes, KIND_AT);
         let header = Header {

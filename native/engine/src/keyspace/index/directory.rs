@@ -144,7 +144,7 @@ impl IndexReader {
     /// under the lock, is authoritative. `None` means that the key had no entry at some moment
     /// during the call. If a batch of writes changes the key twice, the intermediate state is
     /// visible too.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn find(
         &self,
         hash: u32,

@@ -180,7 +180,11 @@ impl Slot {
 }
 
 /// The upper half of the second word.
+#[inline]
 fn coarse(End { at_ms, of_contents }: End) -> u64 {
+    if at_ms == 0 && !of_contents {
+        return 0;
+    }
     let units = at_ms.div_ceil(u64::from(EXPIRY_UNIT_S) * 1000).min(LATEST.into());
     units << EXPIRY_SHIFT | if of_contents { OF_CONTENTS } else { 0 }
 }

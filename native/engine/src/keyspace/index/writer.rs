@@ -139,7 +139,7 @@ impl Index {
     }
 
     /// [`Index::find`] with the entry.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn find_slot(
         &self,
         hash: u32,

@@ -18,12 +18,17 @@ impl Access<'_> {
     }
 
     /// Reports a change of a key to the observer. The key's shard is locked.
-    #[inline]
+    #[inline(always)]
     pub(super) fn note_change(&mut self, key: &Key<'_>, change: Change) {
         let is_seen = key.space < self.core.reserved_space();
         if is_seen && self.core.expiry.observer().changed(key.space, key.bytes, change) {
-            self.changed.push(Changed { space: key.space, key: key.bytes.into(), change });
+            self.record_change(key, change);
         }
+    }
+
+    #[inline(never)]
+    fn record_change(&mut self, key: &Key<'_>, change: Change) {
+        self.changed.push(Changed { space: key.space, key: key.bytes.into(), change });
     }
 
     /// Reports that a key has expired, unless an earlier leader has.
@@ -35,7 +40,7 @@ impl Access<'_> {
 
     /// Reports that a key was given a value. `old` is the expiry of the entry that it replaced, if
     /// there was one; `update` is how replacing a live value is reported.
-    #[inline]
+    #[inline(always)]
     pub(super) fn note_put(&mut self, key: &Key<'_>, old: Option<End>, update: Change) {
         let expired = old.filter(|end| end.is_over(self.now_ms));
         if let Some(end) = expired {

@@ -49,7 +49,7 @@ impl Found {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn record(place: SlotPosition, slot: Slot, record: RecordRef) -> Found {
         let (meta, value) = (Meta::of(&record.header()), Location::Record(record));
         Found { place, slot, meta, value, changed: slot.address() }
@@ -172,20 +172,42 @@ impl Access<'_> {
 
     /// Finds a key's entry, expired or not. Its value may be [`Location::Disk`] if only the name is
     /// wanted, or if it has expired.
-    #[inline]
     pub(super) fn find(
         &mut self,
         shard: &Shard,
         key: &Key<'_>,
         part: Part,
     ) -> Result<Option<Found>, ReadError> {
-        let space = &shard.spaces[usize::from(key.space)];
-        match self.recent.and_then(|recent| recent.find(space, key)) {
-            Some((place, slot, chain)) => Ok(Some(Found::chain(place, slot, chain))),
-            None => self.search(shard, key, part),
-        }
+        self.find_inline(shard, key, part)
     }
 
+    /// [`Access::find`] for the paths of most requests, which keep the result in registers.
+    #[inline(always)]
+    pub(super) fn find_inline(
+        &mut self,
+        shard: &Shard,
+        key: &Key<'_>,
+        part: Part,
+    ) -> Result<Option<Found>, ReadError> {
+        let space = &shard.spaces[usize::from(key.space)];
+        if let Some((place, slot)) = self.recent.as_ref().and_then(|it| it.candidate(space, key)) {
+            match self.core.record(slot.address(), &self.guard) {
+                Some(record) if record.has_key(key.bytes) => {
+                    return Ok(Some(Found::record(place, slot, record)));
+                }
+                Some(_) => {}
+                None => {
+                    let chain = space.chains.of_slot(slot);
+                    if let Some(chain) = chain.filter(|(_, chain)| *chain.key == *key.bytes) {
+                        return Ok(Some(Found::chain(place, slot, chain)));
+                    }
+                }
+            }
+        }
+        self.search(shard, key, part)
+    }
+
+    #[inline(always)]
     fn search(
         &mut self,
         shard: &Shard,
@@ -213,12 +235,10 @@ impl Access<'_> {
             chain.is_some_and(|(_, chain)| *chain.key == *key.bytes)
         };
         if let Some((place, slot)) = space.index.find_slot(key.hash, is_key) {
-            return Ok(match (record, chain) {
-                (Some(record), _) => Some(Found::record(place, slot, record)),
-                (None, chain) => {
-                    self.recent = Some(Recent::new(key, place));
-                    chain.map(|chain| Found::chain(place, slot, chain))
-                }
+            self.recent = Some(Recent::new(key, place));
+            return Ok(match record {
+                Some(record) => Some(Found::record(place, slot, record)),
+                None => chain.map(|chain| Found::chain(place, slot, chain)),
             });
         }
         if cold.is_empty() {

@@ -48,6 +48,14 @@ pub struct LockUsage {
     pub missed: u64,
 }
 
+impl LockUsage {
+    #[inline]
+    fn add(&mut self, numbers: &[u16]) {
+        self.times += 1;
+        self.missed |= !numbers.iter().fold(0u64, |bits, number| bits | 1 << (number % 64));
+    }
+}
+
 /// The lock that a command has kept for the next one.
 #[derive(Default)]
 pub(super) enum KeptLock<'e> {
@@ -94,7 +102,7 @@ impl<'e> Access<'e> {
     /// The shard stayed locked past the timeout.
     #[inline]
     pub fn acquire(&mut self, key: &Key<'_>) -> Result<Locked<'_, 'e>, Contended> {
-        let shards = self.take_locks(&[key.shard])?;
+        let shards = self.take_lock(key.shard)?;
         Ok(Locked { access: self, shards })
     }
 
@@ -149,41 +157,61 @@ impl<'e> Access<'e> {
     #[inline]
     pub fn keep_locked(&mut self, keep: bool) {
         self.keeps = keep;
+        self.continue_locked();
+    }
+
+    /// [`Access::keep_locked`] with the same choice as for the previous command.
+    #[inline]
+    pub fn continue_locked(&mut self) {
         self.run += 1;
-        if !keep || self.run > MAX_LOCK_REUSES {
+        if !self.keeps || self.run > MAX_LOCK_REUSES {
             self.release_kept();
             self.run = 0;
         }
     }
 
     /// Releases the lock that the last command kept.
+    #[inline]
     pub(super) fn release_kept(&mut self) {
-        self.kept = KeptLock::Nothing;
+        if !matches!(self.kept, KeptLock::Nothing) {
+            self.kept = KeptLock::Nothing;
+        }
     }
 
     /// Locks these shards, given in ascending order. Borrows them from the transaction if there is
     /// one, and reuses a lock that the last command kept.
-    #[inline]
     pub(super) fn take_locks(&mut self, numbers: &[u16]) -> Result<LockedShards<'e>, Contended> {
+        if let [number] = *numbers {
+            return self.take_lock(number);
+        }
         if let Some(transaction) = &mut self.transaction {
             return transaction.lend(numbers);
         }
-        self.locking.times += 1;
-        self.locking.missed |= !numbers.iter().fold(0u64, |bits, number| bits | 1 << (number % 64));
-        if let [number] = *numbers {
-            if let Some(kept) = self.take_kept(number) {
-                return Ok(kept);
-            }
-            let shard = self.wait_for(number)?;
-            if !shard.is_reserved() {
-                return Ok(SmallVec::from_buf([(number, shard)]));
-            }
-        }
+        self.locking.add(numbers);
         self.release_kept();
         self.take_unreserved(numbers)
     }
 
+    /// [`Access::take_locks`] for one shard.
+    fn take_lock(&mut self, number: u16) -> Result<LockedShards<'e>, Contended> {
+        if let Some(transaction) = &mut self.transaction {
+            return transaction.lend(&[number]);
+        }
+        self.locking.add(&[number]);
+        if let Some(kept) = self.take_kept(number) {
+            return Ok(kept);
+        }
+        match self.core.keyspace.shards()[usize::from(number)].try_write() {
+            Some(shard) if !shard.is_reserved() => {
+                return Ok(SmallVec::from_buf([(number, shard)]));
+            }
+            _ => {}
+        }
+        self.take_unreserved(&[number])
+    }
+
     /// Locks the shards once no transaction has them reserved, waiting up to the lock timeout.
+    #[inline(never)]
     fn take_unreserved(&mut self, numbers: &[u16]) -> Result<LockedShards<'e>, Contended> {
         let (mut shards, mut deadline) = (LockedShards::new(), None);
         while let Some(&number) = numbers.get(shards.len()) {
@@ -231,6 +259,9 @@ impl<'e> Access<'e> {
     /// locks are taken in order.
     #[inline]
     fn take_kept(&mut self, shard: u16) -> Option<LockedShards<'e>> {
+        if matches!(self.kept, KeptLock::Nothing) {
+            return None;
+        }
         match std::mem::take(&mut self.kept) {
             KeptLock::Exclusive(kept) if kept.first().is_some_and(|it| it.0 == shard) => Some(kept),
             _ => None,

@@ -2,7 +2,7 @@
 
 use super::find::{Found, Location};
 use super::transaction::Newest;
-use super::{Entry, Key, Locked, ValueInfo};
+use super::{Access, Entry, Key, Locked, ValueInfo};
 use crate::Lsn;
 use crate::format::address::is_in_log;
 use crate::format::error::ReadError;
@@ -15,7 +15,7 @@ use crate::keyspace::shard::{Shard, Space};
 use crate::keyspace::usage::Use;
 use crate::log::Tier;
 
-impl Locked<'_, '_> {
+impl<'e> Locked<'_, 'e> {
     /// [`Access::key`](crate::Access::key), for keys that are found while shards are locked. Their
     /// own shards must be among these.
     pub fn key<'k>(&self, space: u16, shard: u16, bytes: &'k [u8]) -> Key<'k> {
@@ -26,6 +26,7 @@ impl Locked<'_, '_> {
     ///
     /// # Errors
     /// The key is not in memory, or damaged.
+    #[inline]
     pub fn get(&mut self, key: &Key<'_>) -> Result<Option<Entry<'_>>, ReadError> {
         self.look_up(key, true)
     }
@@ -34,12 +35,25 @@ impl Locked<'_, '_> {
     ///
     /// # Errors
     /// The key is not in memory, or damaged.
+    #[inline]
     pub fn peek(&mut self, key: &Key<'_>) -> Result<Option<Entry<'_>>, ReadError> {
         self.look_up(key, false)
     }
 
     #[inline]
     fn look_up(&mut self, key: &Key<'_>, touch: bool) -> Result<Option<Entry<'_>>, ReadError> {
+        match self.access.is_in_transaction() {
+            true => self.get_in_transaction(key, touch),
+            false => self.get_stored(key, touch),
+        }
+    }
+
+    #[inline(never)]
+    fn get_in_transaction(
+        &mut self,
+        key: &Key<'_>,
+        touch: bool,
+    ) -> Result<Option<Entry<'_>>, ReadError> {
         match self.newest(key) {
             Newest::Stored(key) => self.get_stored(&key, touch),
             Newest::Pending(place) => self.get_pending(key, place),
@@ -53,29 +67,45 @@ impl Locked<'_, '_> {
         key: &Key<'_>,
         touch: bool,
     ) -> Result<Option<Entry<'_>>, ReadError> {
-        let Some(found) = self.read(key, Part::Value)? else { return Ok(None) };
-        let found = self.with_object(key, found)?;
+        let (access, shard) = self.parts(key);
+        let found = access.find_inline(shard, key, Part::Value);
+        let space = &mut shard.spaces[usize::from(key.space)];
+        let found = match found {
+            Ok(Some(found)) if access.is_ready(space, &found) => found,
+            _ => match self.prepare(key, found)? {
+                Some(found) => return Ok(Some(self.use_entry(key, &found, touch))),
+                None => return Ok(None),
+            },
+        };
+        access.depend_on_position(space.lsn);
+        access.depend_on(found.changed);
         if touch {
-            self.note_use(key, &found);
+            access.note_use(space, &found);
         }
         Ok(Some(self.entry(key, &found)))
     }
 
-    /// Notes an access to an entry.
+    /// Removes an entry that has expired, or makes the value of a live one usable.
+    #[inline(never)]
+    fn prepare(
+        &mut self,
+        key: &Key<'_>,
+        found: Result<Option<Found>, ReadError>,
+    ) -> Result<Option<Found>, ReadError> {
+        self.if_live(key, found)?.map(|found| self.with_object(key, found)).transpose()
+    }
+
+    #[inline(never)]
+    fn use_entry(&mut self, key: &Key<'_>, found: &Found, touch: bool) -> Entry<'_> {
+        if touch {
+            self.note_use(key, found);
+        }
+        self.entry(key, found)
+    }
+
     fn note_use(&mut self, key: &Key<'_>, found: &Found) {
-        let now_s = self.access.now_s;
-        let stamp = self.access.core.keyspace.usage().next(found.slot, now_s);
-        if stamp != found.slot.stamp() {
-            self.index(key).touch(found.place, stamp);
-        }
-        match found.value {
-            Location::Record(..) => self.access.count_read(found.slot.address()),
-            Location::Chain(handle) => {
-                self.access.uses += 1;
-                self.space_mut(key).chains.touch(handle, now_s);
-            }
-            Location::Disk | Location::Lost(_) => {}
-        }
+        let (access, shard) = self.parts(key);
+        access.note_use(&mut shard.spaces[usize::from(key.space)], found);
     }
 
     /// The metadata of the key's live value. Only its name must be in memory. Notes no access.
@@ -143,9 +173,20 @@ impl Locked<'_, '_> {
 
     /// Finds the live entry, removing it when it has expired, and notes what the answer depends on.
     pub(super) fn read(&mut self, key: &Key<'_>, part: Part) -> Result<Option<Found>, ReadError> {
+        let found = self.locate_part(key, part);
+        self.if_live(key, found)
+    }
+
+    /// [`Locked::read`], given the result of the search.
+    #[inline]
+    fn if_live(
+        &mut self,
+        key: &Key<'_>,
+        found: Result<Option<Found>, ReadError>,
+    ) -> Result<Option<Found>, ReadError> {
         let space_lsn = self.space(key).lsn;
         self.access.depends = self.access.depends.max(space_lsn);
-        let Some(found) = self.locate_part(key, part)? else {
+        let Some(found) = found? else {
             self.depend_on_absence(key);
             return Ok(None);
         };
@@ -165,6 +206,7 @@ impl Locked<'_, '_> {
     }
 
     /// Removes an entry that has expired, if that can be logged.
+    #[cold]
     fn expire(&mut self, key: &Key<'_>, found: &Found) {
         let (core, end) = (self.access.core, found.meta.end());
         // On a follower, later frames may still change the key: the leader's clock decides.
@@ -207,7 +249,7 @@ impl Locked<'_, '_> {
         self.access.depends = self.access.depends.max(lsn);
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn entry(&self, key: &Key<'_>, found: &Found) -> Entry<'_> {
         let idle_seconds = found.slot.idle_s(self.access.now_s);
         let (value, object) = match found.value {
@@ -241,6 +283,13 @@ impl Locked<'_, '_> {
     ) -> Result<Option<Found>, ReadError> {
         let position = self.position(key);
         self.access.find(&self.shards[position].1, key, part)
+    }
+
+    /// The batch and the key's shard, for paths that would otherwise look the shard up often.
+    #[inline(always)]
+    pub(super) fn parts(&mut self, key: &Key<'_>) -> (&mut Access<'e>, &mut Shard) {
+        let position = self.position(key);
+        (self.access, &mut self.shards[position].1)
     }
 
     #[inline]
@@ -278,5 +327,38 @@ impl Locked<'_, '_> {
     #[inline]
     pub(super) fn space_id(&self, key: &Key<'_>) -> u32 {
         self.space(key).id
+    }
+}
+
+impl Access<'_> {
+    /// Whether an entry is live, and its value needs neither loading nor decoding.
+    #[inline(always)]
+    fn is_ready(&self, space: &Space, found: &Found) -> bool {
+        !found.meta.end().is_over(self.now_ms)
+            && match found.value {
+                Location::Chain(handle) => space.chains.object(handle).is_some(),
+                Location::Record(record) => {
+                    let len = record.header().value_len as usize;
+                    !self.core.collections.codec().is_object(found.meta, len)
+                }
+                Location::Disk | Location::Lost(_) => false,
+            }
+    }
+
+    /// Notes an access to an entry.
+    #[inline(always)]
+    fn note_use(&mut self, space: &mut Space, found: &Found) {
+        let stamp = self.core.keyspace.usage().next(found.slot, self.now_s);
+        if stamp != found.slot.stamp() {
+            space.index.touch(found.place, stamp);
+        }
+        match found.value {
+            Location::Record(..) => self.count_read(found.slot.address()),
+            Location::Chain(handle) => {
+                self.uses += 1;
+                space.chains.touch(handle, self.now_s);
+            }
+            Location::Disk | Location::Lost(_) => {}
+        }
     }
 }

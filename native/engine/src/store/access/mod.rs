@@ -75,10 +75,27 @@ impl Key<'_> {
     pub(crate) fn in_space(self, space: u16) -> Self {
         Key { space, ..self }
     }
+
+    /// The key for `bytes` in key space `space`, if they are the very slice that this key was made
+    /// of. That saves hashing them again.
+    #[inline]
+    pub fn reuse<'k>(&self, space: u16, bytes: &'k [u8]) -> Option<Key<'k>> {
+        let Key { shard, hash, .. } = *self;
+        std::ptr::eq(self.bytes, bytes).then_some(Key { space, shard, hash, bytes })
+    }
+
+    /// Like [`Key::reuse`], for any slice with the same contents.
+    #[inline]
+    pub fn reuse_equal<'k>(&self, bytes: &'k [u8]) -> Option<Key<'k>> {
+        let Key { space, shard, hash, .. } = *self;
+        // Different keys mostly differ at their end.
+        let is_equal = self.bytes.last() == bytes.last() && self.bytes == bytes;
+        is_equal.then_some(Key { space, shard, hash, bytes })
+    }
 }
 
 /// A key's location in the index, for prefetching; see [`Access::warm_up`].
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Hint {
     space: u16,
     shard: u16,

@@ -204,7 +204,7 @@ impl Access<'_> {
     }
 
     /// Looks a key up without the lock. Also returns the log position that the answer depends on.
-    #[inline]
+    #[inline(always)]
     fn look_up_unlocked(
         &self,
         key: &Key<'_>,

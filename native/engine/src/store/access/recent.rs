@@ -1,5 +1,5 @@
-//! The object that a batch used last. A command finds its key once to decide and once to write, and
-//! a pipeline often changes one collection many times, so the place in the index is remembered.
+//! The key that a batch found last. A command finds its key once to decide and once to write, and a
+//! pipeline often uses one key many times, so the place in the index is remembered.
 
 use super::locks::KeptLock;
 use super::{Access, Key};
@@ -26,19 +26,13 @@ impl Recent {
         Recent { space: key.space, shard: key.shard, hash: key.hash, place }
     }
 
-    /// The key's entry in `space`, if it is still at the remembered place and leads to a chain.
+    /// The entry at the remembered place, if it may be the key's.
     #[inline]
-    pub(super) fn find<'s>(
-        self,
-        space: &'s Space,
-        key: &Key<'_>,
-    ) -> Option<(SlotPosition, Slot, (u32, &'s Chain))> {
+    pub(super) fn candidate(&self, space: &Space, key: &Key<'_>) -> Option<(SlotPosition, Slot)> {
         if self.hash != key.hash {
             return None;
         }
-        let slot = space.index.live_slot(self.place)?;
-        let chain = space.chains.of_slot(slot).filter(|(_, chain)| *chain.key == *key.bytes)?;
-        Some((self.place, slot, chain))
+        Some((self.place, space.index.live_slot(self.place)?))
     }
 }
 

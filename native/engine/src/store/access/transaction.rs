@@ -234,6 +234,7 @@ impl<'e> Access<'e> {
     }
 
     /// Whether a transaction is open.
+    #[inline]
     pub fn is_in_transaction(&self) -> bool {
         self.transaction.is_some()
     }

@@ -6,14 +6,16 @@ use smallvec::SmallVec;
 
 use super::find::{Found, Location};
 use super::flush_swap::{Arrangement, Arranging};
-use super::{Key, Locked};
-use crate::format::address::is_in_log;
+use super::{Access, Key, Locked};
+use crate::format::address::{CACHE, is_in_log};
 use crate::format::error::WriteError;
 use crate::format::meta::{Change, End, Meta};
 use crate::format::record::delta::LEAD_LEN;
 use crate::format::record::{self, Kind, MAX_KEY, MAX_VALUE};
 use crate::format::spaces::Flush;
 use crate::keyspace::index::{Slot, SlotPosition};
+use crate::keyspace::missing::Part;
+use crate::keyspace::shard::Shard;
 use crate::log::{Tier, Write};
 use crate::store::pages::keys::UNCHANGED;
 
@@ -94,6 +96,7 @@ impl Locked<'_, '_> {
     ///
     /// # Errors
     /// See [`WriteError`]; nothing has happened then.
+    #[inline]
     pub fn put(&mut self, key: &Key<'_>, meta: Meta, value: &[u8]) -> Result<(), WriteError> {
         if self.access.is_in_transaction() {
             return self.buffer(&[Op::Put { key: *key, meta, value }]);
@@ -102,49 +105,37 @@ impl Locked<'_, '_> {
     }
 
     /// Writes one value to the store.
-    #[inline]
+    #[inline(never)]
     fn put_one(&mut self, key: &Key<'_>, meta: Meta, value: &[u8]) -> Result<(), WriteError> {
         check_sizes(key.bytes, value.len())?;
-        let write = self.record(key, Kind::Put, meta, &[], value, None);
-        let old = self.locate(key)?;
-        let (core, len) = (self.access.core, write.total_len());
-        // The change feed may skip a root's record, so a change must not take its place.
-        if let Some(Found { place, slot, value: Location::Record(record), .. }) =
-            old.as_ref().filter(|old| !core.is_root(old.meta))
-        {
-            let (address, header) = (slot.address(), record.header());
-            if core.log.update_in_place((key.shard, address), &header, &write, &self.access.guard) {
-                let position = self.position(key);
-                self.shards[position].1.live.lengthen(address, len - header.total_len());
-                self.point(key, Some((*place, *slot)), address, meta.end(), len);
-                self.access.note_put(key, Some(header.end()), self.access.update());
-                return Ok(());
+        let (access, shard) = self.parts(key);
+        let (core, old) = (access.core, access.find_inline(shard, key, Part::Name)?);
+        let space = shard.spaces[usize::from(key.space)].id;
+        let write = record_in(space, key, Kind::Put, meta, &[], value);
+        let (len, guard) = (write.total_len(), &access.guard);
+        let (mut address, mut replaced_len) = (0, None);
+        if let Some(Found { slot, meta, value: Location::Record(record), .. }) = old {
+            let header = record.header();
+            replaced_len = Some(header.total_len());
+            // The change feed may skip a root's record, so a change must not take its place.
+            if !core.is_root(meta)
+                && core.log.update_in_place((key.shard, slot.address()), &header, &write, guard)
+            {
+                (address, replaced_len) = (slot.address(), Some(len));
+                shard.live.lengthen(address, len - header.total_len());
             }
         }
-        if old.is_none() {
-            self.admit_key(key)?;
+        if address == 0 {
+            if old.is_none() {
+                access.admit_key(key)?;
+            }
+            let writer = (key.shard, access.tier);
+            core.log.append_in(writer, &[write], guard, |_, at| address = at)?;
         }
-        let mut address = 0;
-        core.log.append_in(
-            (key.shard, self.access.tier),
-            &[write],
-            &self.access.guard,
-            |_, at| address = at,
-        )?;
-        let end = old.as_ref().map(|found| found.meta.end());
-        self.point(key, old.map(|found| (found.place, found.slot)), address, meta.end(), len);
-        self.access.note_put(key, end, self.access.update());
+        let entry = old.map(|found| (found.place, found.slot));
+        access.point(shard, key, (entry, replaced_len), address, meta.end(), len);
+        access.note_put(key, old.map(|found| found.meta.end()), access.update());
         Ok(())
-    }
-
-    /// Refuses a new key of a command that adds data, if the index is as large as it may get.
-    #[inline]
-    fn admit_key(&self, key: &Key<'_>) -> Result<(), WriteError> {
-        let core = self.access.core;
-        let is_refused = core.residency.memory().is_index_full()
-            && self.access.tier == Tier::Write
-            && key.space < core.reserved_space();
-        if is_refused { Err(WriteError::IndexFull) } else { Ok(()) }
     }
 
     /// [`Locked::write`] for data that belongs to a value but is not read with it. Reported as
@@ -254,7 +245,7 @@ impl Locked<'_, '_> {
         let adds_key =
             |(op, old): &(&Op<'_>, &PriorState)| matches!(op, Op::Put { .. }) && old.address == 0;
         if let Some((op, _)) = effective.iter().find(|it| adds_key(it)).filter(|_| plan.is_none()) {
-            self.admit_key(op.key())?;
+            self.access.admit_key(op.key())?;
         }
         let mut append = |tier| {
             core.log
@@ -388,8 +379,7 @@ impl Locked<'_, '_> {
         arranging: Option<&Arranging<'_>>,
     ) -> Write<'w> {
         let space = arranging.map_or_else(|| self.space_id(key), |it| it.id(key.space));
-        let (tag, expiry_ms) = (meta.tag(), meta.end_ms());
-        Write { kind, space, tag, expiry_ms, key: key.bytes, lead, value }
+        record_in(space, key, kind, meta, lead, value)
     }
 
     /// Updates the index for the record at `address`, in a batch that begins at `first`. The key's
@@ -429,26 +419,8 @@ impl Locked<'_, '_> {
         end: End,
         len: u64,
     ) {
-        debug_assert!(is_in_log(address));
-        self.access.depend_on(address);
-        self.access.wrote = true;
-        let (now_s, usage) = (self.access.now_s, self.access.core.keyspace.usage());
-        let stamp = old.map_or_else(|| usage.first(now_s), |(_, old)| usage.next(old, now_s));
-        let slot = Slot::new(key.hash, address, len, end, stamp);
-        let (position, core) = (self.position(key), self.access.core);
-        let shard = &mut *self.shards[position].1;
-        let space = &mut shard.spaces[usize::from(key.space)];
-        space.ends.add(slot);
-        shard.live.add(address, slot, len);
-        match old {
-            Some((place, old)) => {
-                space.ends.remove(old);
-                core.leave(&mut shard.live, &mut space.chains, old, &self.access.guard);
-                shard.corrupt_values.forget(old.address());
-                space.index.set(place, slot);
-            }
-            None => space.index.insert(slot),
-        }
+        let (access, shard) = self.parts(key);
+        access.point(shard, key, (old, None), address, end, len);
     }
 
     pub(super) fn remove(&mut self, key: &Key<'_>, place: SlotPosition, slot: Slot) {
@@ -460,6 +432,71 @@ impl Locked<'_, '_> {
         core.leave(&mut shard.live, &mut space.chains, slot, &self.access.guard);
         shard.corrupt_values.forget(slot.address());
     }
+}
+
+impl Access<'_> {
+    /// Refuses a new key of a command that adds data, if the index is as large as it may get.
+    #[inline]
+    fn admit_key(&self, key: &Key<'_>) -> Result<(), WriteError> {
+        let core = self.core;
+        let is_refused = core.residency.memory().is_index_full()
+            && self.tier == Tier::Write
+            && key.space < core.reserved_space();
+        if is_refused { Err(WriteError::IndexFull) } else { Ok(()) }
+    }
+
+    /// [`Locked::point`]. `old_len` is the length of the old entry's record, if that is known.
+    #[inline(always)]
+    fn point(
+        &mut self,
+        shard: &mut Shard,
+        key: &Key<'_>,
+        (old, old_len): (Option<(SlotPosition, Slot)>, Option<u64>),
+        address: u64,
+        end: End,
+        len: u64,
+    ) {
+        debug_assert!(is_in_log(address));
+        self.depend_on(address);
+        self.wrote = true;
+        let (now_s, usage) = (self.now_s, self.core.keyspace.usage());
+        let stamp = old.map_or_else(|| usage.first(now_s), |(_, old)| usage.next(old, now_s));
+        let slot = Slot::new(key.hash, address, len, end, stamp);
+        let core = self.core;
+        let space = &mut shard.spaces[usize::from(key.space)];
+        let Some((place, old)) = old else {
+            space.ends.add(slot);
+            shard.live.add(address, slot, len);
+            return space.index.insert(slot);
+        };
+        shard.corrupt_values.forget(old.address());
+        if slot == old {
+            // The record was updated in place.
+            return;
+        }
+        if slot.expiry_s() != 0 || old.expiry_s() != 0 {
+            space.ends.add(slot);
+            space.ends.remove(old);
+        }
+        shard.live.add(address, slot, len);
+        match old_len.filter(|_| old.address() < CACHE) {
+            Some(old_len) => _ = shard.live.remove(old.address(), old, Some(old_len)),
+            None => core.leave(&mut shard.live, &mut space.chains, old, &self.guard),
+        }
+        space.index.set(place, slot);
+    }
+}
+
+#[inline(always)]
+fn record_in<'w>(
+    space: u32,
+    key: &Key<'w>,
+    kind: Kind,
+    meta: Meta,
+    lead: &'w [u8],
+    value: &'w [u8],
+) -> Write<'w> {
+    Write { kind, space, tag: meta.tag(), expiry_ms: meta.end_ms(), key: key.bytes, lead, value }
 }
 
 /// The record that lists the generation of each key space.

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crossbeam_epoch::Guard;
 
-use crate::format::address::{ChainLocation, Region, region};
+use crate::format::address::{CACHE, CHAIN, ChainLocation, Region, region};
 use crate::format::record::in_memory::RecordRef;
 use crate::format::record::manifest::Manifest;
 use crate::format::spaces::PAGES;
@@ -120,7 +120,7 @@ impl Core {
 
     /// The record at an address found in an index whose lock the caller holds; `None` when it is on
     /// disk only, or has to be decompressed first.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn record(&self, address: u64, guard: &Guard) -> Option<RecordRef> {
         let at = self.at(address, guard)?;
         // SAFETY: index slots point to whole records of present segments, and `guard` keeps the
@@ -130,11 +130,12 @@ impl Core {
     }
 
     /// The memory at `address`; `None` when it is on disk only.
+    #[inline(always)]
     pub(crate) fn at(&self, address: u64, guard: &Guard) -> Option<*const u8> {
-        let at = match region(address) {
-            Region::Cache => Some(self.residency.chunks().at(address, guard)),
-            Region::Log | Region::Merged => self.log.segments.at(address, guard),
-            Region::Chain => None,
+        let at = match address {
+            ..CACHE => self.log.segments.at(address, guard),
+            CACHE..CHAIN => Some(self.residency.chunks().at(address, guard)),
+            CHAIN.. => None,
         };
         at.map(<*mut u8>::cast_const)
     }
