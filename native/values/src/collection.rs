@@ -7,7 +7,9 @@
 
 use std::any::Any;
 
-use ferric_engine::{Entry, Key, Locked, MAX_REWRITTEN_FOR_META, Malformed, Meta, Object, Op};
+use ferric_engine::{
+    Entry, Key, Locked, MAX_REWRITTEN_FOR_META, Malformed, Meta, Object, Op, WriteError,
+};
 use smallvec::SmallVec;
 
 use super::Kind;
@@ -192,6 +194,7 @@ impl<'l, T: Collection> StoredValue<'l, T> {
     ///
     /// # Errors
     /// The stored value is malformed.
+    #[inline(always)]
     pub fn change(&self, meta: Meta, delta: &[u8], left: usize) -> Result<ValueChange, Malformed> {
         if left == 0 {
             return Ok(ValueChange::Delete);
@@ -206,6 +209,11 @@ impl<'l, T: Collection> StoredValue<'l, T> {
         {
             return Ok(ValueChange::put_image(meta, image));
         }
+        StoredValue::<T>::change_decoded(image, meta, delta)
+    }
+
+    #[inline(never)]
+    fn change_decoded(image: &[u8], meta: Meta, delta: &[u8]) -> Result<ValueChange, Malformed> {
         let mut value = T::of_image(image)?;
         value.apply(delta)?;
         Ok(ValueChange::put_as(&value, meta))
@@ -253,6 +261,20 @@ impl ValueChange {
     /// Replaces the key's value with this image.
     pub fn put_image(meta: Meta, image: Vec<u8>) -> ValueChange {
         ValueChange::Put { meta, image, object: None }
+    }
+
+    /// Makes the change. The last thing a command does.
+    ///
+    /// # Errors
+    /// See [`WriteError`]; nothing has happened then.
+    #[inline]
+    pub fn write(&self, locked: &mut Locked<'_, '_>, key: &Key<'_>) -> Result<(), WriteError> {
+        match self {
+            ValueChange::Put { meta, image, .. } => locked.put(key, *meta, image)?,
+            _ => locked.write(&[self.op(*key)])?,
+        }
+        self.give_object(locked, key);
+        Ok(())
     }
 
     /// Passes the key's new object, if there is one, to the engine.

@@ -24,6 +24,7 @@ pub mod registry;
 pub mod rng;
 pub mod seed;
 pub mod set;
+mod short_bytes;
 pub mod sorted;
 pub mod stream;
 pub mod string;

@@ -14,6 +14,18 @@ pub struct PendingEdits<'a, T> {
     linear: SmallVec<[(&'a [u8], T); 1]>,
     hashed: HashMap<&'a [u8], T, Keyed>,
     names: usize,
+    /// The [`filter_bit`] of each name in `linear`, which spares most searches.
+    filter: u64,
+}
+
+/// One of 64 bits, chosen by the end of a name, where similar names usually differ.
+#[inline]
+fn filter_bit(name: &[u8]) -> u64 {
+    let end = match name.last_chunk() {
+        Some(end) => u32::from_le_bytes(*end),
+        None => name.iter().fold(0, |end, &byte| end << 8 | u32::from(byte)),
+    };
+    1 << (end.wrapping_mul(0x9e37_79b1) >> 26)
 }
 
 impl<'a, T: Copy> PendingEdits<'a, T> {
@@ -25,17 +37,19 @@ impl<'a, T: Copy> PendingEdits<'a, T> {
         } else {
             SmallVec::new()
         };
-        PendingEdits { linear, hashed: HashMap::default(), names }
+        PendingEdits { linear, hashed: HashMap::default(), names, filter: 0 }
     }
 
     /// The state of an element that has been touched.
     #[inline]
     pub fn get(&self, name: &[u8]) -> Option<T> {
-        let mut linear = self.linear.iter();
-        linear
-            .find(|(other, _)| *other == name)
-            .map(|(_, state)| *state)
-            .or_else(|| if self.hashed.is_empty() { None } else { self.hashed.get(name).copied() })
+        if self.names > MAX_LINEAR_SEARCH {
+            return self.hashed.get(name).copied();
+        }
+        if self.filter == 0 || self.filter & filter_bit(name) == 0 {
+            return None;
+        }
+        self.linear.iter().find(|(other, _)| *other == name).map(|(_, state)| *state)
     }
 
     /// Notes the state of an element.
@@ -48,7 +62,10 @@ impl<'a, T: Copy> PendingEdits<'a, T> {
             self.hashed.insert(name, state);
             return;
         }
-        match self.linear.iter_mut().find(|(other, _)| *other == name) {
+        let bit = filter_bit(name);
+        let searched = if self.filter & bit == 0 { &mut [] } else { &mut self.linear[..] };
+        self.filter |= bit;
+        match searched.iter_mut().find(|(other, _)| *other == name) {
             Some((_, old)) => *old = state,
             None => self.linear.push((name, state)),
         }

@@ -11,12 +11,18 @@ pub const MAX_NUMBER: usize = 10;
 
 /// Appends a number.
 #[inline]
-pub fn put_number(out: &mut Vec<u8>, mut number: u64) {
+pub fn put_number(out: &mut Vec<u8>, number: u64) {
+    for_each_byte(number, |byte| out.push(byte));
+}
+
+/// Passes the bytes of a number to `put`.
+#[inline]
+pub(crate) fn for_each_byte(mut number: u64, mut put: impl FnMut(u8)) {
     while number >= 0x80 {
-        out.push(number as u8 | 0x80);
+        put(number as u8 | 0x80);
         number >>= 7;
     }
-    out.push(number as u8);
+    put(number as u8);
 }
 
 /// Appends a signed number.

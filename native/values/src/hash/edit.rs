@@ -4,23 +4,19 @@ use ferric_engine::{Malformed, Meta};
 use smallvec::SmallVec;
 
 use super::{EXPIRING, Field, FormView, HASHTABLE, Hash, Live, Object, op, paged};
-use crate::collection::SHORT_DELTA;
 use crate::pending_edits::PendingEdits;
+use crate::short_bytes::ShortBytes;
 use crate::thresholds::Thresholds;
-use crate::wire::{put_bytes, put_number};
 use crate::{Collection, StoredValue, ValueChange};
 
 /// Maximum number of expired fields that an edit of a large hash removes as a side effect.
 const MAX_SWEPT_FIELDS: usize = 32;
 
-/// Maximum number of fields for which delta space is preallocated.
-const MAX_RESERVED_FIELDS: usize = 16;
-
 /// An edit in progress.
 pub struct Edit<'h, 'a> {
     held: Option<StoredValue<'h, Hash>>,
     live: Live<'h>,
-    delta: Vec<u8>,
+    delta: ShortBytes,
     /// The new expiry of each field that this edit touched; `None` if it was removed.
     touched: PendingEdits<'a, Option<u64>>,
     /// Expired fields of a large hash that this edit removes.
@@ -37,29 +33,34 @@ pub struct Edit<'h, 'a> {
 
 impl<'h, 'a> Edit<'h, 'a> {
     /// Starts an edit of a key's value for a command that names `names` fields.
-    #[inline]
+    #[inline(always)]
     pub fn new(held: Option<StoredValue<'h, Hash>>, now_ms: u64, names: usize) -> Edit<'h, 'a> {
         Edit::sweeping(held, now_ms, names, MAX_SWEPT_FIELDS)
     }
 
     /// [`Edit::new`] that removes at most `max_swept` expired fields of a large hash.
-    #[inline]
+    #[inline(always)]
     pub fn sweeping(
         held: Option<StoredValue<'h, Hash>>,
         now_ms: u64,
         names: usize,
         max_swept: usize,
     ) -> Edit<'h, 'a> {
-        let held = held.filter(|held| !held.view.live(now_ms).is_empty());
-        let live = held.as_ref().map_or(Live::empty(now_ms), |held| held.view.live(now_ms));
+        let (held, live) = match held {
+            Some(held) if !held.view.live(now_ms).is_empty() => {
+                let live = held.view.live(now_ms);
+                (Some(held), live)
+            }
+            _ => (None, Live::empty(now_ms)),
+        };
         let may_expire = live.may_expire();
         let expiring = held.as_ref().filter(|_| may_expire);
         let first_expiry = expiring.and_then(|held| held.view.first_expiry());
-        let edit = Edit {
+        let mut edit = Edit {
             flags: held.as_ref().map_or(0, |held| held.meta.flags),
             held,
             live,
-            delta: Vec::with_capacity(SHORT_DELTA * names.clamp(1, MAX_RESERVED_FIELDS)),
+            delta: ShortBytes::default(),
             touched: PendingEdits::new(names),
             swept: SmallVec::new(),
             len: live.stored(),
@@ -67,13 +68,15 @@ impl<'h, 'a> Edit<'h, 'a> {
             last_expiry: 0,
             first_expiry,
         };
-        if may_expire { edit.swept(max_swept) } else { edit }
+        if may_expire {
+            edit.sweep(max_swept);
+        }
+        edit
     }
 
-    /// Counts the fields that have an expiry, and removes some expired ones. It takes the edit by
-    /// value, so that one without expiries is built in place.
+    /// Counts the fields that have an expiry, and removes some expired ones.
     #[cold]
-    fn swept(mut self, max: usize) -> Self {
+    fn sweep(&mut self, max: usize) {
         match self.live.form() {
             FormView::Packed(packed) if packed.is_expiring() => {
                 for (name, field) in packed.entries().filter(|(_, field)| field.expiry_ms != 0) {
@@ -104,7 +107,6 @@ impl<'h, 'a> Edit<'h, 'a> {
                 }
             }
         }
-        self
     }
 
     /// See [`Live::prefetch`].
@@ -137,7 +139,7 @@ impl<'h, 'a> Edit<'h, 'a> {
     }
 
     /// [`Edit::get`] without the value: see [`Live::head`].
-    #[inline]
+    #[inline(always)]
     pub fn head(&self, name: &[u8]) -> Option<Field<'static>> {
         match self.touched.get(name) {
             None => self.live.head(name),
@@ -155,9 +157,9 @@ impl<'h, 'a> Edit<'h, 'a> {
         }
         self.count_expiry(stored.map_or(0, |field| field.expiry_ms), expiry_ms);
         self.put(if expiry_ms == 0 { op::SET } else { op::SET_EXPIRING }, name);
-        put_bytes(&mut self.delta, value);
+        self.delta.put_bytes(value);
         if expiry_ms != 0 {
-            put_number(&mut self.delta, expiry_ms);
+            self.delta.put_number(expiry_ms);
         }
         self.note(name, Some(expiry_ms));
         old.is_none()
@@ -167,7 +169,7 @@ impl<'h, 'a> Edit<'h, 'a> {
     pub fn set_expiry(&mut self, name: &'a [u8], old: Field<'_>, expiry_ms: u64) {
         self.count_expiry(old.expiry_ms, expiry_ms);
         self.put(op::EXPIRE, name);
-        put_number(&mut self.delta, expiry_ms);
+        self.delta.put_number(expiry_ms);
         self.note(name, Some(expiry_ms));
     }
 
@@ -181,6 +183,7 @@ impl<'h, 'a> Edit<'h, 'a> {
 
     /// Sets the hash table flag if Redis would convert the hash: `longest` (a name or value length)
     /// or the number of fields exceeds its threshold.
+    #[inline]
     pub fn outgrow(&mut self, thresholds: &Thresholds, longest: usize) {
         let (entries, value) =
             (thresholds.hash_max_entries.size(), thresholds.hash_max_value.size());
@@ -193,7 +196,7 @@ impl<'h, 'a> Edit<'h, 'a> {
     ///
     /// # Errors
     /// The stored hash is malformed.
-    #[inline]
+    #[inline(always)]
     pub fn finish(&self) -> Result<Option<ValueChange>, Malformed> {
         if self.delta.is_empty() {
             return Ok(None);
@@ -211,14 +214,19 @@ impl<'h, 'a> Edit<'h, 'a> {
             if left == 0 {
                 return Ok(Some(ValueChange::Delete));
             }
-            let mut hash = Hash::with_capacity(self.delta.len());
-            hash.apply(&self.delta)?;
-            return Ok(Some(match hash.into_short_image() {
-                Ok(image) => ValueChange::put_image(meta, image),
-                Err(hash) => ValueChange::put_as(&hash, meta),
-            }));
+            return self.created(meta).map(Some);
         };
-        Ok(Some(held.change(meta, &self.delta, left)?))
+        Ok(Some(held.change(meta, self.delta.as_slice(), left)?))
+    }
+
+    /// The change that creates the hash.
+    fn created(&self, meta: Meta) -> Result<ValueChange, Malformed> {
+        let mut hash = Hash::with_capacity(self.delta.as_slice().len());
+        hash.apply(self.delta.as_slice())?;
+        Ok(match hash.into_short_image() {
+            Ok(image) => ValueChange::put_image(meta, image),
+            Err(hash) => ValueChange::put_as(&hash, meta),
+        })
     }
 
     /// An expired field of a large hash that stays stored unless it is overwritten.
@@ -240,6 +248,7 @@ impl<'h, 'a> Edit<'h, 'a> {
         self.put(op::REMOVE, name);
     }
 
+    #[inline]
     fn count_expiry(&mut self, old: u64, new: u64) {
         self.expiring = self.expiring + usize::from(new != 0) - usize::from(old != 0);
         self.last_expiry = self.last_expiry.max(new);
@@ -249,11 +258,13 @@ impl<'h, 'a> Edit<'h, 'a> {
         }
     }
 
+    #[inline(always)]
     fn put(&mut self, op: u8, name: &[u8]) {
         self.delta.push(op);
-        put_bytes(&mut self.delta, name);
+        self.delta.put_bytes(name);
     }
 
+    #[inline]
     fn note(&mut self, name: &'a [u8], state: Option<u64>) {
         self.touched.set(name, state);
     }

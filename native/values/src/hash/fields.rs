@@ -1,11 +1,11 @@
 //! A large hash: a table, and an index of the expiries.
 
 use ferric_engine::{Image, Malformed};
-use smallvec::SmallVec;
 
 use super::Field;
 use super::order::{MAX_ORDERED, Ranks};
 use super::packed::{self, MAX_NUMBERS, Packed};
+use crate::short_bytes::ShortBytes;
 use crate::stream::{Id, Runs};
 use crate::table::Table;
 
@@ -151,19 +151,17 @@ impl Fields {
     /// Stores a field whose earlier deadline, if any, has been removed.
     #[inline]
     fn store(&mut self, name: &[u8], field: Field<'_>, rank: Option<u16>) {
-        let mut payload: SmallVec<[u8; 64]> = SmallVec::new();
-        payload.push(0);
+        let (mut payload, expires) = (ShortBytes::default(), field.expiry_ms != 0);
+        payload.push(u8::from(rank.is_some()) * RANKED + u8::from(expires) * EXPIRES);
         if let Some(rank) = rank {
-            payload[0] |= RANKED;
-            payload.extend_from_slice(&rank.to_le_bytes());
+            payload.extend(&rank.to_le_bytes());
         }
-        if field.expiry_ms != 0 {
-            payload[0] |= EXPIRES;
-            payload.extend_from_slice(&field.expiry_ms.to_le_bytes());
+        if expires {
+            payload.extend(&field.expiry_ms.to_le_bytes());
             self.deadlines.insert(deadline(field.expiry_ms, name));
         }
-        payload.extend_from_slice(field.value);
-        self.table.insert(name, &payload);
+        payload.extend(field.value);
+        self.table.insert(name, payload.as_slice());
     }
 
     pub(super) fn remove(&mut self, name: &[u8]) {

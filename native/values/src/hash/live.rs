@@ -97,6 +97,7 @@ impl<'a> Live<'a> {
     }
 
     /// Whether there are no fields.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         match self.form {
             FormView::Packed(packed) if !packed.is_expiring() => packed.len() == 0,
@@ -113,6 +114,7 @@ impl<'a> Live<'a> {
     }
 
     /// Number of stored fields, including expired ones, or slightly more: the cost of a full scan.
+    #[inline]
     pub fn stored(&self) -> usize {
         match self.form {
             FormView::Packed(packed) => packed.len(),

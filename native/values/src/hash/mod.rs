@@ -147,11 +147,18 @@ impl Hash {
     }
 
     /// The image, or the hash itself if it is too large to be stored as an image.
+    #[inline]
     fn into_short_image(self) -> Result<Vec<u8>, Hash> {
         match self.form {
             Form::Packed(packed) => Ok(packed.into_image()),
             form @ Form::Table(_) => Err(Hash { form }),
         }
+    }
+}
+
+impl Target for Hash {
+    fn set(&mut self, name: &[u8], field: Field<'_>) {
+        Hash::set(self, name, field);
     }
 
     fn remove(&mut self, name: &[u8]) {
@@ -177,15 +184,21 @@ mod op {
     pub(super) const EXPIRE: u8 = 4;
 }
 
-impl Object for Hash {
-    fn apply(&mut self, delta: &[u8]) -> Result<(), Malformed> {
+/// What a delta can be applied to.
+trait Target {
+    fn set(&mut self, name: &[u8], field: Field<'_>);
+    fn remove(&mut self, name: &[u8]);
+    fn set_expiry(&mut self, name: &[u8], expiry_ms: u64);
+
+    #[inline]
+    fn apply_delta(&mut self, delta: &[u8]) -> Result<(), Malformed> {
         let mut reader = wire::Reader::new(delta);
         while !reader.is_empty() {
             let (op, name) = (reader.byte()?, reader.bytes()?);
             match op {
-                op::SET => self.set(name, Field { value: reader.bytes()?, expiry_ms: 0 }),
-                op::SET_EXPIRING => {
-                    let (value, expiry_ms) = (reader.bytes()?, reader.number()?);
+                op::SET | op::SET_EXPIRING => {
+                    let value = reader.bytes()?;
+                    let expiry_ms = if op == op::SET { 0 } else { reader.number()? };
                     self.set(name, Field { value, expiry_ms });
                 }
                 op::REMOVE => self.remove(name),
@@ -194,6 +207,12 @@ impl Object for Hash {
             }
         }
         Ok(())
+    }
+}
+
+impl Object for Hash {
+    fn apply(&mut self, delta: &[u8]) -> Result<(), Malformed> {
+        self.apply_delta(delta)
     }
 
     fn heap_bytes(&self) -> usize {
@@ -281,9 +300,9 @@ impl Collection for Hash {
         if image.len() + delta.len() > MAX_PACKED {
             return Ok(None);
         }
-        let mut hash = Hash { form: Form::Packed(Draft::of(image, delta.len())) };
-        hash.apply(delta)?;
-        Ok(hash.into_short_image().ok())
+        let mut draft = Draft::of(image, delta.len());
+        draft.apply_delta(delta)?;
+        Ok((draft.image_len() <= MAX_PACKED).then(|| draft.into_image()))
     }
 
     fn encode(&self) -> Vec<u8> {

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use ferric_engine::Malformed;
 
-use super::Field;
+use super::{Field, Target};
 use crate::wire::{self, Reader, put_bytes, put_number};
 
 /// Maximum bytes for a field's three numbers: name length, value length and expiry.
@@ -84,7 +84,7 @@ impl<'a> Packed<'a> {
     }
 
     /// The field and its byte range.
-    #[inline]
+    #[inline(always)]
     fn find(self, name: &[u8]) -> Option<(Range<usize>, Field<'a>)> {
         let mut reader = Reader::new(self.entries);
         loop {
@@ -132,6 +132,7 @@ impl Draft {
     }
 
     /// Copies an image, with spare capacity for `more` bytes.
+    #[inline(always)]
     pub(super) fn of(image: &[u8], more: usize) -> Draft {
         let Packed { len, expiring, entries } = Packed::of(image);
         let mut copy = Vec::with_capacity(image.len() + more + MAX_NUMBERS);
@@ -153,6 +154,7 @@ impl Draft {
     }
 
     /// The image.
+    #[inline(always)]
     pub(super) fn into_image(mut self) -> Vec<u8> {
         match u8::try_from(self.header()) {
             Ok(header @ ..0x80) if self.start == 1 => self.image[0] = header,
@@ -165,8 +167,27 @@ impl Draft {
         self.image
     }
 
+    /// Replaces the range `old` with the bytes that `add` appends to the image.
+    fn replace(&mut self, old: Range<usize>, add: impl FnOnce(&mut Vec<u8>)) {
+        let before = self.image.len();
+        add(&mut self.image);
+        let new = self.image.len() - before;
+        self.image[old.start..].rotate_right(new);
+        self.image.drain(old.start + new..old.end + new);
+    }
+
+    fn forget_expiry(&mut self) {
+        if self.expiring {
+            let any = self.as_ref().entries().any(|(_, field)| field.expiry_ms != 0);
+            self.expiring = any;
+        }
+    }
+}
+
+impl Target for Draft {
     /// An existing field keeps its position, as in Redis's listpacks.
-    pub(super) fn set(&mut self, name: &[u8], field: Field<'_>) {
+    #[inline]
+    fn set(&mut self, name: &[u8], field: Field<'_>) {
         self.expiring |= field.expiry_ms != 0;
         let Some((Range { start, end }, old)) = self.as_ref().find(name) else {
             self.len += 1;
@@ -185,17 +206,8 @@ impl Draft {
         }
     }
 
-    /// Replaces the range `old` with the bytes that `add` appends to the image.
-    fn replace(&mut self, old: Range<usize>, add: impl FnOnce(&mut Vec<u8>)) {
-        let before = self.image.len();
-        add(&mut self.image);
-        let new = self.image.len() - before;
-        self.image[old.start..].rotate_right(new);
-        self.image.drain(old.start + new..old.end + new);
-    }
-
     /// Removes a field, if it is there.
-    pub(super) fn remove(&mut self, name: &[u8]) {
+    fn remove(&mut self, name: &[u8]) {
         if let Some((range, _)) = self.as_ref().find(name) {
             self.image.drain(self.start + range.start..self.start + range.end);
             self.len -= 1;
@@ -204,18 +216,11 @@ impl Draft {
     }
 
     /// Changes the expiry of a field, if it is there.
-    pub(super) fn set_expiry(&mut self, name: &[u8], expiry_ms: u64) {
+    fn set_expiry(&mut self, name: &[u8], expiry_ms: u64) {
         if let Some(field) = self.as_ref().get(name) {
             let value = field.value.to_vec();
             self.set(name, Field { value: &value, expiry_ms });
         }
         self.forget_expiry();
-    }
-
-    fn forget_expiry(&mut self) {
-        if self.expiring {
-            let any = self.as_ref().entries().any(|(_, field)| field.expiry_ms != 0);
-            self.expiring = any;
-        }
     }
 }

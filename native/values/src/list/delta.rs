@@ -18,7 +18,8 @@ use ferric_engine::Malformed;
 use super::End;
 use super::slice::Slice;
 use crate::page::{put_word, read_word};
-use crate::wire::{Reader, bytes_len, put_bytes, put_number};
+use crate::short_bytes::ShortBytes;
+use crate::wire::Reader;
 
 const PUSH_BACK: u8 = 1;
 const PUSH_FRONT: u8 = 2;
@@ -28,40 +29,42 @@ const INSERT: u8 = 5;
 const REMOVE: u8 = 6;
 const PAGE: u8 = 7;
 
-/// Bytes reserved for a step's numbers, most of which are short.
-const STEP: usize = 8;
-
 /// A change under construction.
 #[derive(Default)]
-pub struct Delta(Vec<u8>);
+pub struct Delta(ShortBytes);
 
 impl Delta {
     /// No change.
+    #[inline]
     pub fn new() -> Delta {
         Delta::default()
     }
 
     /// Its bytes.
+    #[inline]
     pub fn bytes(&self) -> &[u8] {
-        &self.0
+        self.0.as_slice()
     }
 
     /// Adds elements at an end, one after the other.
     pub fn push(mut self, end: End, elements: &[&[u8]]) -> Delta {
-        let len: usize = elements.iter().map(|element| bytes_len(element)).sum();
-        self.0.reserve(STEP + len);
-        self.0.push(if end == End::Left { PUSH_FRONT } else { PUSH_BACK });
-        put_number(&mut self.0, elements.len() as u64);
-        elements.iter().for_each(|element| put_bytes(&mut self.0, element));
+        self.add_push(end, elements);
         self
+    }
+
+    /// [`Delta::push`] in place.
+    #[inline]
+    pub fn add_push(&mut self, end: End, elements: &[&[u8]]) {
+        self.0.push(if end == End::Left { PUSH_FRONT } else { PUSH_BACK });
+        self.0.put_number(elements.len() as u64);
+        elements.iter().for_each(|element| self.0.put_bytes(element));
     }
 
     /// Removes elements from both ends.
     pub fn trim(mut self, front: usize, back: usize) -> Delta {
-        self.0.reserve(STEP);
         self.0.push(TRIM);
-        put_number(&mut self.0, front as u64);
-        put_number(&mut self.0, back as u64);
+        self.0.put_number(front as u64);
+        self.0.put_number(back as u64);
         self
     }
 
@@ -81,30 +84,30 @@ impl Delta {
     }
 
     fn at(mut self, step: u8, at: usize, element: &[u8]) -> Delta {
-        self.0.reserve(STEP + bytes_len(element));
         self.0.push(step);
-        put_number(&mut self.0, at as u64);
-        put_bytes(&mut self.0, element);
+        self.0.put_number(at as u64);
+        self.0.put_bytes(element);
         self
     }
 
     /// Replaces the `len` elements from position `at` on with a slice of a page.
     pub(super) fn page(mut self, at: usize, family: u64, slice: Slice, len: usize) -> Delta {
         self.0.push(PAGE);
-        put_number(&mut self.0, at as u64);
-        put_word(&mut self.0, family);
-        slice.put(&mut self.0, len);
+        self.0.put_number(at as u64);
+        let mut rest = Vec::new();
+        put_word(&mut rest, family);
+        slice.put(&mut rest, len);
+        self.0.extend(&rest);
         self
     }
 
     /// Removes the elements at these ascending positions.
     pub fn remove(mut self, positions: &[usize]) -> Delta {
-        self.0.reserve(STEP + positions.len());
         self.0.push(REMOVE);
-        put_number(&mut self.0, positions.len() as u64);
+        self.0.put_number(positions.len() as u64);
         let mut next = 0;
         for &position in positions {
-            put_number(&mut self.0, (position - next) as u64);
+            self.0.put_number((position - next) as u64);
             next = position + 1;
         }
         self
@@ -133,6 +136,7 @@ impl<'d> Step<'d> {
     ///
     /// # Errors
     /// The step is truncated or malformed.
+    #[inline(always)]
     pub(super) fn read(reader: &mut Reader<'d>) -> Result<Step<'d>, Malformed> {
         Ok(match reader.byte()? {
             PUSH_BACK => Step::Push(End::Right, read_count(reader)?),

@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use ferric_engine::Malformed;
 
+use super::End;
 use super::delta::Step;
-use super::{End, image_of};
-use crate::wire::{Reader, number_len};
+use crate::wire::{MAX_NUMBER, Reader, for_each_byte, number_len};
 
 /// The image after a delta, identical to the encoding of the changed list.
 ///
@@ -16,18 +16,22 @@ use crate::wire::{Reader, number_len};
 pub(super) fn changed(image: &[u8], delta: &[u8]) -> Result<Vec<u8>, Malformed> {
     let mut reader = Reader::new(image);
     let len = reader.size()?;
-    let mut bytes = Vec::with_capacity(reader.rest().len() + delta.len());
-    bytes.extend_from_slice(reader.rest());
-    let (mut entries, mut delta) = (Entries { len, bytes }, Reader::new(delta));
+    let mut bytes = Vec::with_capacity(image.len() + delta.len() + MAX_NUMBER);
+    bytes.extend_from_slice(image);
+    let start = image.len() - reader.rest().len();
+    let (mut entries, mut delta) = (Entries { len, start, bytes }, Reader::new(delta));
     while !delta.is_empty() {
         entries.step(&mut delta)?;
     }
-    Ok(image_of(entries.len, &entries.bytes))
+    entries.put(0..start, entries.len, &[]);
+    Ok(entries.bytes)
 }
 
-/// The length-prefixed elements that follow the count in an image.
+/// An image whose count is updated only at the end.
 struct Entries {
     len: usize,
+    /// Where the length-prefixed elements begin.
+    start: usize,
     bytes: Vec<u8>,
 }
 
@@ -37,27 +41,28 @@ impl Entries {
         match Step::read(delta)? {
             Step::Push(end, count) => {
                 for _ in 0..count {
-                    let at = if end == End::Left { 0 } else { self.bytes.len() };
-                    self.put(at..at, delta.bytes()?);
+                    let at = if end == End::Left { self.start } else { self.bytes.len() };
+                    self.put_element(at..at, delta.bytes()?);
                 }
                 self.len += count;
             }
             Step::Trim(front, back) => {
                 let kept = front.checked_add(back).and_then(|count| self.len.checked_sub(count));
                 let kept = kept.ok_or(Malformed)?;
-                let from = self.after(0, front)?;
+                let from = self.after(self.start, front)?;
                 let to = if back == 0 { self.bytes.len() } else { self.after(from, kept)? };
                 self.bytes.truncate(to);
-                self.bytes.drain(..from);
+                self.bytes.drain(self.start..from);
                 self.len = kept;
             }
             Step::Set(at, element) => {
-                let from = self.after(0, at)?;
-                self.put(from..self.after(from, 1)?, element);
+                let from = self.after(self.start, at)?;
+                self.put_element(from..self.after(from, 1)?, element);
             }
             Step::Insert(at, element) => {
-                let at = if at == self.len { self.bytes.len() } else { self.after(0, at)? };
-                self.put(at..at, element);
+                let at =
+                    if at == self.len { self.bytes.len() } else { self.after(self.start, at)? };
+                self.put_element(at..at, element);
                 self.len += 1;
             }
             Step::Remove(positions) => self.remove(&positions)?,
@@ -76,26 +81,32 @@ impl Entries {
     }
 
     /// Replaces a byte range with an element.
-    fn put(&mut self, place: Range<usize>, element: &[u8]) {
-        let head = number_len(element.len() as u64);
-        let (from, to) = (place.start, place.start + head + element.len());
-        let (before, after) = (self.bytes.len(), self.bytes.len() - place.len() + (to - from));
-        self.bytes.resize(before.max(after), 0);
-        self.bytes.copy_within(place.end..before, to);
-        self.bytes.truncate(after);
-        let mut number = element.len();
-        for byte in &mut self.bytes[from..from + head] {
-            *byte = number as u8 | 0x80;
-            number >>= 7;
+    #[inline(never)]
+    fn put_element(&mut self, place: Range<usize>, element: &[u8]) {
+        self.put(place, element.len(), element);
+    }
+
+    /// Replaces a byte range with a number and the bytes after it.
+    #[inline(always)]
+    fn put(&mut self, place: Range<usize>, number: usize, bytes: &[u8]) {
+        let (mut at, len) = (place.start, number_len(number as u64) + bytes.len());
+        if len != place.len() {
+            let (before, after) = (self.bytes.len(), self.bytes.len() - place.len() + len);
+            self.bytes.resize(before.max(after), 0);
+            self.bytes.copy_within(place.end..before, at + len);
+            self.bytes.truncate(after);
         }
-        self.bytes[from + head - 1] &= 0x7f;
-        self.bytes[from + head..to].copy_from_slice(element);
+        for_each_byte(number as u64, |byte| {
+            self.bytes[at] = byte;
+            at += 1;
+        });
+        self.bytes[at..][..bytes.len()].copy_from_slice(bytes);
     }
 
     /// Removes the elements at these ascending positions.
     fn remove(&mut self, positions: &[usize]) -> Result<(), Malformed> {
         // `seen` is the read offset and `kept` the write offset.
-        let (mut seen, mut kept, mut next) = (0, 0, 0);
+        let (mut seen, mut kept, mut next) = (self.start, self.start, 0);
         for &at in positions {
             let from = self.after(seen, at - next)?;
             let end = self.after(from, 1)?;

@@ -3,9 +3,9 @@
 use ferric_engine::{Malformed, Meta};
 
 use super::{Collection, HASHTABLE, Object, Set, View, op};
-use crate::collection::SHORT_DELTA;
 use crate::numbers::parse_i64;
 use crate::pending_edits::PendingEdits;
+use crate::short_bytes::ShortBytes;
 use crate::thresholds::Thresholds;
 use crate::wire::put_bytes;
 use crate::{StoredValue, ValueChange};
@@ -13,7 +13,7 @@ use crate::{StoredValue, ValueChange};
 /// An edit in progress.
 pub struct Edit<'h, 'a> {
     held: Option<StoredValue<'h, Set>>,
-    delta: Vec<u8>,
+    delta: ShortBytes,
     /// Whether each member that this edit touched is present afterwards.
     touched: PendingEdits<'a, bool>,
     len: usize,
@@ -23,13 +23,14 @@ pub struct Edit<'h, 'a> {
 
 impl<'h, 'a> Edit<'h, 'a> {
     /// Starts an edit of a key's value for a command that names `names` members.
+    #[inline]
     pub fn new(
         held: Option<StoredValue<'h, Set>>,
         thresholds: &Thresholds,
         names: usize,
     ) -> Edit<'h, 'a> {
         Edit {
-            delta: Vec::new(),
+            delta: ShortBytes::default(),
             touched: PendingEdits::new(names),
             len: held.as_ref().map_or(0, |held| held.view.len()),
             flags: held.as_ref().map_or(0, |held| held.meta.flags),
@@ -78,27 +79,26 @@ impl<'h, 'a> Edit<'h, 'a> {
     ///
     /// # Errors
     /// The stored set is malformed.
-    pub fn finish(self) -> Result<Option<ValueChange>, Malformed> {
+    pub fn finish(&self) -> Result<Option<ValueChange>, Malformed> {
         if self.delta.is_empty() {
             return Ok(None);
         }
-        match self.held {
+        match &self.held {
             Some(held) => {
                 let meta = Meta { flags: self.flags, ..held.meta };
-                held.change(meta, &self.delta, self.len).map(Some)
+                held.change(meta, self.delta.as_slice(), self.len).map(Some)
             }
             None => {
                 let mut set = Set::default();
-                set.apply(&self.delta)?;
+                set.apply(self.delta.as_slice())?;
                 Ok(Some(ValueChange::put(&set, self.flags, 0)))
             }
         }
     }
 
     fn put(&mut self, op: u8, member: &[u8]) {
-        self.delta.reserve(SHORT_DELTA);
         self.delta.push(op);
-        put_bytes(&mut self.delta, member);
+        self.delta.put_bytes(member);
     }
 }
 
