@@ -320,18 +320,23 @@ impl EventLoop {
     }
 
     fn execute(&mut self, key: ConnectionKey, bytes: &[u8]) {
-        let server = Arc::clone(&self.server);
-        let mut replies = std::mem::take(&mut self.replies);
-        let Some(connection) = self.get(key) else { return };
+        // The server is borrowed, because all threads would write the count of a cloned `Arc`.
+        let (server, connections) = (&*self.server, &mut self.connections);
+        let Some(connection) = find(connections, key) else { return };
         let Some(session) = &mut connection.session else { return };
+        let mut replies = std::mem::take(&mut self.replies);
         (connection.mail, connection.woken, connection.deadlock_at) = (false, false, None);
         connection.executed += bytes.len();
-        match unless_panicked(|| server.execute_pinning(session, bytes, &mut replies)) {
-            Some((progress, pinned)) => {
-                if let Some(pinned) = pinned {
-                    let is_due = progress.wait == 0 || server.engine().is_durable(progress.wait);
-                    connection.fill_in(&mut replies, &pinned, is_due);
-                }
+        let executed = unless_panicked(|| server.execute_pinning(session, bytes, &mut replies));
+        let progress = executed.map(|(progress, pinned)| {
+            if let Some(pinned) = pinned {
+                let is_due = progress.wait == 0 || server.engine().is_durable(progress.wait);
+                connection.fill_in(&mut replies, &pinned, is_due);
+            }
+            progress
+        });
+        match progress {
+            Some(progress) => {
                 self.load.add(progress.exclusive);
                 self.handle_progress(key, progress, &mut replies);
             }

@@ -10,3 +10,4 @@ pub mod options;
 pub mod platform;
 pub(crate) mod progress;
 pub(crate) mod redaction;
+pub(crate) mod striped;

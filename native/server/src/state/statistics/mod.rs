@@ -12,12 +12,15 @@ pub mod slowlog;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use ferric_commands::table;
 use ferric_runtime::sync::Mutex;
+
+use crate::base::striped::Striped;
 
 /// Number of latency buckets: four to an octave from 1 µs to 2²² µs (4 s), one below, one above.
 pub const BUCKETS: usize = 22 * 4 + 2;
@@ -55,7 +58,7 @@ fn bucket_of(nanos: u64) -> usize {
 }
 
 /// The buckets by the power of two, in microseconds, that bounds them.
-fn octaves(buckets: &[AtomicU64; BUCKETS]) -> impl Iterator<Item = &[AtomicU64]> {
+fn octaves(buckets: &[u64; BUCKETS]) -> impl Iterator<Item = &[u64]> {
     let (first, others) = buckets.split_at(1);
     std::iter::once(first).chain(others.chunks(4))
 }
@@ -164,36 +167,35 @@ struct Samples {
     next: usize,
 }
 
-/// A counter that every command adds to. Each thread adds to one of several cache lines, so that
-/// schedulers do not contend for one.
-struct Striped([Stripe; STRIPES]);
+/// The counters that every call adds to.
+#[derive(Default)]
+struct CallCounters {
+    /// By [`table::CommandEntry::index`]. Allocated on first use: most threads run no commands, and
+    /// the others few different ones.
+    by_command: OnceLock<Box<[OnceLock<Box<CommandCounters>>]>>,
+    commands: AtomicU64,
+    bytes_in: AtomicU64,
+    bytes_out: AtomicU64,
+    reads: AtomicU64,
+    follower_reads: AtomicU64,
+    hits: AtomicU64,
+    misses: AtomicU64,
+}
 
-/// One cache line; 128 bytes because processors fetch them in pairs.
-#[repr(align(128))]
-struct Stripe(AtomicU64);
-
-const STRIPES: usize = 8;
-
-impl Striped {
-    const fn new() -> Striped {
-        Striped([const { Stripe(AtomicU64::new(0)) }; STRIPES])
-    }
-
+impl CallCounters {
     #[inline]
-    fn add(&self, count: u64) {
-        static NEXT: AtomicUsize = AtomicUsize::new(0);
-        thread_local! {
-            static OWN: usize = NEXT.fetch_add(1, Relaxed) % STRIPES;
-        }
-        OWN.with(|own| self.0[*own].0.fetch_add(count, Relaxed));
-    }
-
-    fn sum(&self) -> u64 {
-        self.0.iter().map(|stripe| stripe.0.load(Relaxed)).sum()
+    fn command(&self, index: usize) -> &CommandCounters {
+        let unused = || table::entries().iter().map(|_| OnceLock::new()).collect();
+        self.by_command.get_or_init(unused)[index].get_or_init(|| Box::new(CommandCounters::new()))
     }
 
     fn reset(&self) {
-        self.0.iter().for_each(|stripe| stripe.0.store(0, Relaxed));
+        let by_command = self.by_command.get().into_iter().flatten();
+        by_command.filter_map(OnceLock::get).for_each(|counters| counters.reset());
+        let CallCounters { commands, bytes_in, bytes_out, reads, hits, misses, .. } = self;
+        for counter in [commands, bytes_in, bytes_out, reads, &self.follower_reads, hits, misses] {
+            counter.store(0, Relaxed);
+        }
     }
 }
 
@@ -209,53 +211,45 @@ pub struct ExternalCounters {
 }
 
 /// All counters of a server.
+#[derive(Default)]
 pub struct Stats {
-    by_command: Box<[CommandCounters]>,
+    calls: Box<Striped<CallCounters>>,
     errors_by_kind: Mutex<BTreeMap<String, u64>>,
-    commands: AtomicU64,
     connections: AtomicU64,
     refused: AtomicU64,
     evicted_clients: AtomicU64,
-    bytes_in: AtomicU64,
-    bytes_out: AtomicU64,
-    reads: AtomicU64,
     errors: AtomicU64,
-    follower_reads: AtomicU64,
-    hits: Striped,
-    misses: Striped,
     sampled_ms: AtomicU64,
     samples: Mutex<Samples>,
     /// The values of other components' counters at the last reset.
     others: Mutex<ExternalCounters>,
 }
 
-impl Default for Stats {
-    fn default() -> Stats {
-        Stats::new()
-    }
-}
-
 impl Stats {
     /// Creates zeroed counters.
     pub fn new() -> Stats {
-        Stats {
-            by_command: table::entries().iter().map(|_| CommandCounters::new()).collect(),
-            errors_by_kind: Mutex::default(),
-            commands: AtomicU64::new(0),
-            connections: AtomicU64::new(0),
-            refused: AtomicU64::new(0),
-            evicted_clients: AtomicU64::new(0),
-            bytes_in: AtomicU64::new(0),
-            bytes_out: AtomicU64::new(0),
-            reads: AtomicU64::new(0),
-            errors: AtomicU64::new(0),
-            follower_reads: AtomicU64::new(0),
-            hits: Striped::new(),
-            misses: Striped::new(),
-            sampled_ms: AtomicU64::new(0),
-            samples: Mutex::default(),
-            others: Mutex::default(),
+        Stats::default()
+    }
+
+    /// One counter's sum over all threads.
+    fn sum(&self, counter: impl Fn(&CallCounters) -> &AtomicU64) -> u64 {
+        self.calls.all().map(|calls| counter(calls).load(Relaxed)).sum()
+    }
+
+    /// A command's counters in the threads that have counted it.
+    fn of_command(&self, index: usize) -> impl Iterator<Item = &CommandCounters> {
+        self.calls.all().filter_map(move |calls| Some(&**calls.by_command.get()?[index].get()?))
+    }
+
+    /// The executions of these commands, by bucket.
+    fn buckets(&self, commands: std::ops::Range<usize>) -> [u64; BUCKETS] {
+        let mut buckets = [0; BUCKETS];
+        for counters in commands.flat_map(|index| self.of_command(index)) {
+            for (sum, bucket) in buckets.iter_mut().zip(&counters.latency) {
+                *sum += bucket.load(Relaxed);
+            }
         }
+        buckets
     }
 
     /// Converts `now`, the counts since startup, to the counts since CONFIG RESETSTAT.
@@ -275,23 +269,14 @@ impl Stats {
 
     /// Resets the counters (CONFIG RESETSTAT).
     pub fn reset(&self) {
-        for counters in &self.by_command {
-            counters.reset();
-        }
-        self.hits.reset();
-        self.misses.reset();
+        self.calls.all().for_each(CallCounters::reset);
         self.errors_by_kind.lock().clear();
         *self.samples.lock() = Samples::default();
         for counter in [
-            &self.commands,
             &self.connections,
             &self.refused,
             &self.evicted_clients,
-            &self.bytes_in,
-            &self.bytes_out,
-            &self.reads,
             &self.errors,
-            &self.follower_reads,
             &self.sampled_ms,
         ] {
             counter.store(0, Relaxed);
@@ -300,16 +285,16 @@ impl Stats {
 
     /// Counts commands that this node has answered as a follower.
     pub(crate) fn read_on_follower(&self, commands: u64) {
-        self.follower_reads.fetch_add(commands, Relaxed);
+        self.calls.own().follower_reads.fetch_add(commands, Relaxed);
     }
 
     pub(crate) fn follower_reads(&self) -> u64 {
-        self.follower_reads.load(Relaxed)
+        self.sum(|calls| &calls.follower_reads)
     }
 
     /// Counts `calls` executions of command `index` that took `elapsed` together.
     pub(crate) fn executed(&self, index: usize, calls: u64, failed: u64, elapsed: Duration) {
-        let counters = &self.by_command[index];
+        let counters = self.calls.own().command(index);
         let nanos = u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX);
         counters.calls.fetch_add(calls, Relaxed);
         counters.nanos.fetch_add(nanos, Relaxed);
@@ -321,12 +306,12 @@ impl Stats {
 
     /// Counts a command refused before execution.
     pub(crate) fn rejected(&self, index: usize) {
-        self.by_command[index].rejected.fetch_add(1, Relaxed);
+        self.calls.own().command(index).rejected.fetch_add(1, Relaxed);
     }
 
     /// Counts the error reply to a command that was already counted when it began to wait.
     pub(crate) fn failed_late(&self, index: usize, text: &[u8]) {
-        self.by_command[index].failed.fetch_add(1, Relaxed);
+        self.calls.own().command(index).failed.fetch_add(1, Relaxed);
         self.error(text);
     }
 
@@ -344,10 +329,11 @@ impl Stats {
 
     /// Counts one chunk of input, which is empty when a suspended command resumes, and its results.
     pub(crate) fn batch(&self, now_ms: u64, commands: u64, bytes_in: usize, bytes_out: usize) {
-        self.commands.fetch_add(commands, Relaxed);
-        self.bytes_in.fetch_add(bytes_in as u64, Relaxed);
-        self.bytes_out.fetch_add(bytes_out as u64, Relaxed);
-        self.reads.fetch_add(u64::from(bytes_in > 0), Relaxed);
+        let calls = self.calls.own();
+        calls.commands.fetch_add(commands, Relaxed);
+        calls.bytes_in.fetch_add(bytes_in as u64, Relaxed);
+        calls.bytes_out.fetch_add(bytes_out as u64, Relaxed);
+        calls.reads.fetch_add(u64::from(bytes_in > 0), Relaxed);
         if now_ms.saturating_sub(self.sampled_ms.load(Relaxed)) >= RATE_INTERVAL_MS {
             self.sample(now_ms);
         }
@@ -355,7 +341,7 @@ impl Stats {
 
     /// Counts bytes of a reply that were not in its batch's buffer.
     pub(crate) fn sent(&self, bytes: usize) {
-        self.bytes_out.fetch_add(bytes as u64, Relaxed);
+        self.calls.own().bytes_out.fetch_add(bytes as u64, Relaxed);
     }
 
     fn sample(&self, now_ms: u64) {
@@ -370,9 +356,9 @@ impl Stats {
     fn sample_at(&self, at_ms: u64) -> Sample {
         Sample {
             at_ms,
-            commands: self.commands.load(Relaxed),
-            bytes_in: self.bytes_in.load(Relaxed),
-            bytes_out: self.bytes_out.load(Relaxed),
+            commands: self.sum(|calls| &calls.commands),
+            bytes_in: self.sum(|calls| &calls.bytes_in),
+            bytes_out: self.sum(|calls| &calls.bytes_out),
         }
     }
 
@@ -410,39 +396,41 @@ impl Stats {
     /// Counts key lookups of reading commands, for `keyspace_hits` and `keyspace_misses`.
     pub(crate) fn lookups(&self, hits: u64, misses: u64) {
         if hits > 0 {
-            self.hits.add(hits);
+            self.calls.own().hits.fetch_add(hits, Relaxed);
         }
         if misses > 0 {
-            self.misses.add(misses);
+            self.calls.own().misses.fetch_add(misses, Relaxed);
         }
     }
 
     /// The totals.
     pub fn totals(&self) -> Totals {
         Totals {
-            commands: self.commands.load(Relaxed),
+            commands: self.sum(|calls| &calls.commands),
             connections: self.connections.load(Relaxed),
             refused: self.refused.load(Relaxed),
             evicted_clients: self.evicted_clients.load(Relaxed),
-            bytes_in: self.bytes_in.load(Relaxed),
-            bytes_out: self.bytes_out.load(Relaxed),
-            reads: self.reads.load(Relaxed),
+            bytes_in: self.sum(|calls| &calls.bytes_in),
+            bytes_out: self.sum(|calls| &calls.bytes_out),
+            reads: self.sum(|calls| &calls.reads),
             errors: self.errors.load(Relaxed),
-            hits: self.hits.sum(),
-            misses: self.misses.sum(),
+            hits: self.sum(|calls| &calls.hits),
+            misses: self.sum(|calls| &calls.misses),
         }
     }
 
     /// The statistics of every command that was called or refused at least once.
     pub fn commands(&self) -> Vec<CommandStats> {
-        let statistics =
-            table::entries().iter().zip(&self.by_command).map(|(entry, c)| CommandStats {
-                name: &entry.full_name,
-                calls: c.calls.load(Relaxed),
-                nanos: c.nanos.load(Relaxed),
-                failed: c.failed.load(Relaxed),
-                rejected: c.rejected.load(Relaxed),
-            });
+        let statistics = table::entries().iter().map(|entry| {
+            let mut sum = CommandStats { name: &entry.full_name, ..CommandStats::default() };
+            for counters in self.of_command(entry.index) {
+                sum.calls += counters.calls.load(Relaxed);
+                sum.nanos += counters.nanos.load(Relaxed);
+                sum.failed += counters.failed.load(Relaxed);
+                sum.rejected += counters.rejected.load(Relaxed);
+            }
+            sum
+        });
         statistics.filter(|f| f.calls + f.rejected > 0).collect()
     }
 
@@ -456,8 +444,8 @@ impl Stats {
     /// omitted.
     pub fn histogram(&self, index: usize) -> Vec<(u64, u64)> {
         let (mut reached, mut histogram) = (0, Vec::new());
-        for (octave, buckets) in octaves(&self.by_command[index].latency).enumerate() {
-            let count: u64 = buckets.iter().map(|bucket| bucket.load(Relaxed)).sum();
+        for (octave, buckets) in octaves(&self.buckets(index..index + 1)).enumerate() {
+            let count: u64 = buckets.iter().sum();
             if count > 0 {
                 reached += count;
                 histogram.push((1 << octave, reached));
@@ -471,8 +459,8 @@ impl Stats {
     pub fn latency(&self) -> Vec<(Option<u64>, u64)> {
         let mut merged: Vec<(Option<u64>, u64)> = Vec::new();
         let mut count = 0;
-        for bucket in 0..BUCKETS {
-            count += self.by_command.iter().map(|c| c.latency[bucket].load(Relaxed)).sum::<u64>();
+        for (bucket, calls) in self.buckets(0..table::entries().len()).into_iter().enumerate() {
+            count += calls;
             let ends_octave = bucket % 4 == 0 || bucket == BUCKETS - 1;
             if ends_octave {
                 merged.push((bucket_limit(bucket).map(|nanos| nanos / 1_000), count));
@@ -485,8 +473,7 @@ impl Stats {
     /// Durations in nanoseconds below which the given percentages of a command's executions stayed,
     /// to the resolution of the buckets; `None` without executions.
     pub fn percentiles(&self, index: usize, percentages: &[f64]) -> Option<Vec<u64>> {
-        let buckets = self.by_command[index].latency.iter().map(|c| c.load(Relaxed));
-        let counts: Vec<u64> = buckets.collect();
+        let counts = self.buckets(index..index + 1);
         let total: u64 = counts.iter().sum();
         if total == 0 {
             return None;
@@ -538,6 +525,30 @@ mod tests {
         assert_eq!(stats.percentiles(0, &[50.0]), Some(vec![12_000]));
         stats.reset();
         assert!(stats.commands().is_empty());
+    }
+
+    #[test]
+    fn counters_of_all_threads_are_summed_and_reset() {
+        let stats = std::sync::Arc::new(Stats::new());
+        for _ in 0..40 {
+            let stats = std::sync::Arc::clone(&stats);
+            let thread = ferric_runtime::thread::spawn(move || {
+                stats.executed(1, 2, 1, Duration::from_micros(6));
+                stats.lookups(3, 4);
+                stats.batch(0, 2, 10, 20);
+            });
+            thread.join().expect("it counts");
+        }
+        let Totals { commands, bytes_in, bytes_out, reads, hits, misses, .. } = stats.totals();
+        assert_eq!(
+            [commands, bytes_in, bytes_out, reads, hits, misses],
+            [80, 400, 800, 40, 120, 160]
+        );
+        assert_eq!((stats.commands()[0].calls, stats.commands()[0].failed), (80, 40));
+        assert_eq!(stats.histogram(1), [(4, 80)]);
+        assert_eq!(stats.latency()[2], (Some(4), 80));
+        stats.reset();
+        assert_eq!((stats.totals(), stats.histogram(1)), (Totals::default(), vec![]));
     }
 
     #[test]
