@@ -100,6 +100,41 @@ pub enum TimeoutReply {
     NoChanges,
 }
 
+/// The work that a command shares with others of its pipeline.
+#[derive(Clone, Copy, Default)]
+pub struct Prepared<'c> {
+    /// An argument that is presumably the command's first key, if it has been hashed already.
+    pub first_key: Option<Key<'c>>,
+    /// The arguments of this call and of those merged with it, one after another, or nothing.
+    pub merged: Args<'c>,
+}
+
+/// See [`Context::calls`]. Unlike `chunks_exact`, it needs no division.
+#[derive(Clone)]
+pub struct Calls<'a> {
+    rest: Args<'a>,
+    len: usize,
+}
+
+impl Calls<'_> {
+    /// The number of arguments that follow the key, in all calls together.
+    #[inline]
+    pub fn operands(&self) -> usize {
+        self.clone().map(|args| args.len() - 2).sum()
+    }
+}
+
+impl<'a> Iterator for Calls<'a> {
+    type Item = Args<'a>;
+
+    #[inline]
+    fn next(&mut self) -> Option<Args<'a>> {
+        let (args, rest) = self.rest.split_at_checked(self.len)?;
+        self.rest = rest;
+        Some(args)
+    }
+}
+
 /// Everything a command may use. `'e` is the engine's lifetime, `'c` that of the running batch, and
 /// `C` the interface to the caller.
 pub struct Context<'c, 'e, C: ?Sized + 'c = dyn Caller + 'c> {
@@ -131,11 +166,25 @@ pub struct Context<'c, 'e, C: ?Sized + 'c = dyn Caller + 'c> {
     pub now_us: u64,
     /// Seed for all random choices of this command.
     pub seed: u64,
+    /// What the caller has found out by reading ahead in a pipeline.
+    pub prepared: Prepared<'c>,
     /// The command's caller.
     pub caller: &'c mut C,
 }
 
-impl<C: ?Sized> Context<'_, '_, C> {
+impl<'c, C: ?Sized> Context<'c, '_, C> {
+    /// The calls that a command with [`Trait::MergesCalls`](crate::table::Trait) has to answer, in
+    /// order: `args`, and perhaps a few short ones with the same key and argument count. If it
+    /// returns a fault, they are run again one by one.
+    #[inline]
+    pub fn calls<'a>(&self, args: Args<'a>) -> Calls<'a>
+    where
+        'c: 'a,
+    {
+        let rest = if self.prepared.merged.is_empty() { args } else { self.prepared.merged };
+        Calls { rest, len: args.len() }
+    }
+
     /// Wall clock of the batch, milliseconds since 1970.
     pub fn now_ms(&self) -> u64 {
         self.access.depend_on_clock();
@@ -148,12 +197,20 @@ impl<C: ?Sized> Context<'_, '_, C> {
     }
 
     /// Addresses `bytes` in the selected database.
+    #[inline]
     pub fn key<'k>(&self, bytes: &'k [u8]) -> Key<'k> {
         self.key_in(self.db, bytes)
     }
 
     /// Addresses `bytes` in database `db`.
+    #[inline]
     pub fn key_in<'k>(&self, db: u16, bytes: &'k [u8]) -> Key<'k> {
+        let known = self.prepared.first_key.as_ref().and_then(|key| key.reuse(db, bytes));
+        known.unwrap_or_else(|| self.hash_key(db, bytes))
+    }
+
+    #[inline(never)]
+    fn hash_key<'k>(&self, db: u16, bytes: &'k [u8]) -> Key<'k> {
         self.access.key(db, slot::shard_of(bytes, self.shards), bytes)
     }
 

@@ -17,5 +17,5 @@ pub mod stored;
 pub mod streaming;
 pub mod table;
 
-pub use context::{Args, BlockRequest, Caller, Context};
+pub use context::{Args, BlockRequest, Caller, Context, Prepared};
 pub use fault::{Fault, Outcome, Rerun};

@@ -155,6 +155,12 @@ impl<'s> Events<'s> {
         }
     }
 
+    /// Whether [`Events::note`] records events of this class.
+    #[inline]
+    pub fn wants(&self, class: Class) -> bool {
+        self.wanted.has(class)
+    }
+
     #[cold]
     fn add(&self, name: &'static str, key: &Key<'_>) {
         let event = Notification::Event { name, db: key.space, key: key.bytes.into() };

@@ -5,6 +5,7 @@ use crate::error::ProtocolError;
 use crate::inline::{InlineLine, find_inline, split_words};
 use crate::limits::Limits;
 use crate::multibulk::{self, Outcome, Progress};
+use crate::window::Window;
 use crate::{pool, work};
 
 /// Maximum capacity that an empty buffer keeps, in bytes.
@@ -222,10 +223,7 @@ impl Feed<'_, '_> {
         if let Some(error) = self.decoder.failed {
             return Step::Error(error);
         }
-        if self.last.source != Source::None {
-            self.last.source = Source::None;
-            self.decoder.clear_args();
-        }
+        self.forget_last();
         if self.decoder.buffer.is_empty() { self.next_in_input() } else { self.next_in_buffer() }
     }
 
@@ -342,7 +340,31 @@ impl Feed<'_, '_> {
     }
 }
 
-impl Feed<'_, '_> {
+impl<'b> Feed<'_, 'b> {
+    /// Decodes the next commands into `window` without consuming them. It stays empty if the next
+    /// command needs [`Feed::next`].
+    #[inline]
+    pub fn peek(&self, window: &mut Window<'b>) {
+        let is_in_place = self.decoder.buffered() == 0 && self.decoder.failed.is_none();
+        window.decode(if is_in_place { &self.input[self.at..] } else { &[] }, &self.limits);
+    }
+
+    /// Consumes commands that [`Feed::peek`] has decoded, given their length in bytes. They cannot
+    /// be put back.
+    #[inline]
+    pub fn skip(&mut self, bytes: usize) {
+        self.forget_last();
+        self.at += bytes;
+    }
+
+    #[inline]
+    fn forget_last(&mut self) {
+        if self.last.source != Source::None {
+            self.last.source = Source::None;
+            self.decoder.clear_args();
+        }
+    }
+
     /// Drops the undecoded input instead of keeping it. For callers that only inspect a stream that
     /// another decoder consumes.
     pub fn discard(mut self) {

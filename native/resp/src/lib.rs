@@ -20,9 +20,9 @@ mod line;
 #[cfg(test)]
 mod linearity_tests;
 mod multibulk;
-mod peek;
 pub mod pool;
 mod value;
+mod window;
 mod work;
 
 pub use args::{ArgSlices, Args};
@@ -32,5 +32,5 @@ pub use encoder::{DeferredLength, Encoder, Protocol};
 pub use error::ProtocolError;
 pub use inline::words;
 pub use limits::Limits;
-pub use peek::{Peeked, peek};
 pub use value::{MAX_DEPTH, ParseError, Value};
+pub use window::Window;

@@ -45,8 +45,7 @@ pub fn commit_as(
     change: ValueChange,
 ) -> Outcome {
     let gone = matches!(change, ValueChange::Delete);
-    locked.write(&[change.op(key)])?;
-    change.give_object(locked, &key);
+    change.write(locked, &key)?;
     events.note_change(class, name, &key, gone);
     Ok(())
 }

@@ -29,6 +29,7 @@ pub struct Lookup<'c> {
 
 impl<'c> Lookup<'c> {
     /// The rules for the running command.
+    #[inline]
     pub fn new<C: ?Sized>(ctx: &Context<'c, '_, C>) -> Lookup<'c> {
         let touch = ctx.touches;
         let format = ctx.access.format();
@@ -264,7 +265,7 @@ impl<'c> Lookup<'c> {
     ///
     /// # Errors
     /// WRONGTYPE when the key holds something else; the key is not in memory, or damaged.
-    #[inline]
+    #[inline(always)]
     pub fn modify_as<'l, T: Collection>(
         &self,
         locked: &'l mut Locked<'_, '_>,

@@ -102,6 +102,8 @@ pub enum Trait {
     ChangesExpiry,
     /// Runs the command that its arguments end with; see [`super::wrapped`].
     Wraps,
+    /// Its handler answers all of [`Context::calls`](crate::Context::calls) with one write.
+    MergesCalls,
 }
 
 /// A command's flag, spelled as in COMMAND INFO.

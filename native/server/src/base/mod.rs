@@ -10,4 +10,5 @@ pub mod options;
 pub mod platform;
 pub(crate) mod progress;
 pub(crate) mod redaction;
+pub(crate) mod seeds;
 pub(crate) mod striped;

@@ -50,6 +50,7 @@ pub(crate) fn nested(
                 now_us: ctx.now_us,
                 long: ctx.long,
                 in_script: ctx.in_script || of_script,
+                prepared: Default::default(),
             },
             &mut Invocation { server, session, entry, functions },
             args,
@@ -70,7 +71,7 @@ pub(crate) fn nested(
         ctx.access.wait_for_missing(attempts);
         attempts += 1;
     };
-    session.next_seed();
+    session.skip_seeds(1);
     let (text, counted) = match outcome {
         Ok(()) => (None, false),
         Err(Fault::Error(text)) => (Some(text.into_owned().into_bytes()), false),

@@ -5,7 +5,7 @@ use ferric_commands::limits::Limits;
 use ferric_commands::lookup_counters::LookupCounters;
 use ferric_commands::notifications::Events;
 use ferric_commands::table::Flag;
-use ferric_commands::{Args, Outcome};
+use ferric_commands::{Args, Outcome, Prepared};
 use ferric_engine::Access;
 use ferric_resp::Encoder;
 
@@ -20,14 +20,28 @@ pub(crate) struct ExecutionEnv<'c, 'e> {
     pub(crate) now_us: u64,
     pub(crate) long: bool,
     pub(crate) in_script: bool,
+    pub(crate) prepared: Prepared<'c>,
 }
 
-/// The only place that calls a command's handler.
+/// Runs one command.
 #[inline]
 pub(crate) fn run<'c>(
     env: ExecutionEnv<'c, '_>,
     caller: &'c mut Invocation<'c>,
     args: Args<'_>,
+) -> Outcome {
+    run_each(env, caller, args, |_, _| None)
+}
+
+/// The only place that calls a command's handler. After each call of a data command, `next` is
+/// told whether it has succeeded, and may return the arguments of a further call, which then shares
+/// the context. Returns the outcome of the last call.
+#[inline]
+pub(crate) fn run_each<'c, 'e, 'a>(
+    env: ExecutionEnv<'c, 'e>,
+    caller: &'c mut Invocation<'c>,
+    mut args: Args<'a>,
+    mut next: impl FnMut(&mut ferric_commands::Context<'c, 'e>, bool) -> Option<Args<'a>>,
 ) -> Outcome {
     // On a full disk a transaction is refused if any of its commands may add data. A script's host
     // decides for the script.
@@ -41,7 +55,12 @@ pub(crate) fn run<'c>(
     }
     if let Some(handler) = caller.entry.command.handler {
         let info = CallerInfo::of(caller);
-        return handler(&mut env.context(info, caller), args);
+        let mut ctx: ferric_commands::Context<'c, 'e> = env.context(info, caller);
+        loop {
+            let outcome = handler(&mut ctx, args);
+            let Some(following) = next(&mut ctx, outcome.is_ok()) else { return outcome };
+            args = following;
+        }
     }
     match caller.functions.get(caller.entry.index).copied().flatten() {
         Some(handler) => handler(&mut env.of(caller), args),
@@ -72,7 +91,7 @@ impl<'c> CallerInfo<'c> {
             db: session.db(),
             shards: server.shards(),
             touches: !session.no_touch(),
-            seed: session.seed(),
+            seed: session.seeds().current(),
         }
     }
 }
@@ -91,7 +110,8 @@ impl<'c, 'e> ExecutionEnv<'c, 'e> {
         info: CallerInfo<'c>,
         caller: &'c mut C,
     ) -> ferric_commands::Context<'c, 'e, C> {
-        let ExecutionEnv { access, reply, lookups, events, now_us, long, in_script } = self;
+        let ExecutionEnv { access, reply, lookups, events, now_us, long, in_script, prepared } =
+            self;
         let CallerInfo { name, limits, field_expiry, db, shards, touches, seed } = info;
         ferric_commands::Context {
             access,
@@ -108,6 +128,7 @@ impl<'c, 'e> ExecutionEnv<'c, 'e> {
             in_script,
             now_us,
             seed,
+            prepared,
             caller,
         }
     }

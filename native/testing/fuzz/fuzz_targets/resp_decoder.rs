@@ -1,15 +1,15 @@
 //! The request decoder: no panic, memory proportional to the input, and the same commands and error
-//! however the input is split.
+//! however the input is split, and whether or not it is decoded in windows.
 
 #![no_main]
 
-use ferric_resp::{Decoder, Limits, ProtocolError, Step};
+use ferric_resp::{Decoder, Limits, ProtocolError, Step, Window};
 use libfuzzer_sys::fuzz_target;
 
 type Decoded = (Vec<Vec<Vec<u8>>>, Option<ProtocolError>);
 
 /// Decodes `stream` in chunks. With `hesitant`, every command is unread once and the caller stops
-/// after each.
+/// after each. Otherwise the commands that fit into a window are taken from there.
 fn decode(stream: &[u8], chunk_len: usize, limits: &Limits, hesitant: bool) -> Decoded {
     let mut decoder = Decoder::new();
     let mut commands = Vec::new();
@@ -18,7 +18,15 @@ fn decode(stream: &[u8], chunk_len: usize, limits: &Limits, hesitant: bool) -> D
         while again {
             let mut feed = decoder.feed(std::mem::take(&mut bytes), limits);
             again = false;
+            let mut window = Window::default();
             loop {
+                feed.peek(&mut window);
+                if !hesitant && !window.is_empty() {
+                    let owned = |at| window.args(at).iter().map(|arg| arg.to_vec()).collect();
+                    commands.extend((0..window.len()).map(owned));
+                    feed.skip(window.bytes(window.len()));
+                    continue;
+                }
                 match feed.next() {
                     Step::Incomplete { .. } => break,
                     Step::Error(error) => return (commands, Some(error)),

@@ -125,7 +125,7 @@ fn expire(ctx: &mut Context<'_, '_>, args: Args<'_>, unit: Unit) -> Outcome {
             done.add(reply);
             ctx.reply.integer(reply);
         }
-        ctx.events.extend(if done.deleted { Some("hdel") } else { done.event("hexpire") });
+        ctx.note(if done.deleted { Some("hdel") } else { done.event("hexpire") });
         Ok(())
     })
 }
@@ -201,7 +201,7 @@ pub fn hpersist(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             done.add(reply);
             ctx.reply.integer(reply);
         }
-        ctx.events.extend(done.event("hpersist"));
+        ctx.note(done.event("hpersist"));
         Ok(())
     })
 }
@@ -252,13 +252,13 @@ pub fn hgetdel(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let fields = parse_fields(&args[2..], NO_NUMBER)?;
         ctx.reply.array(fields.len());
         let start = ctx.reply.len();
+        let mut has_removed = false;
         for name in fields {
             ctx.reply_value(edit.get(name))?;
             ctx.lookup.bound(ctx.reply.len() - start, MAX_COPY)?;
-            if edit.remove(name) && ctx.events.is_empty() {
-                ctx.events.push("hdel");
-            }
+            has_removed |= edit.remove(name);
         }
+        ctx.note(has_removed.then_some("hdel"));
         Ok(())
     })
 }
@@ -377,7 +377,7 @@ pub fn hgetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
                 (Some(old), Some(at)) => done.add(set_expiry(edit, name, old, at, passed_ms)),
             }
         }
-        ctx.events.extend(done.event(if expiry == Some(0) { "hpersist" } else { "hexpire" }));
+        ctx.note(done.event(if expiry == Some(0) { "hpersist" } else { "hexpire" }));
         Ok(())
     })
 }
@@ -416,9 +416,9 @@ pub fn hsetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             }
         }
         edit.outgrow(ctx.thresholds, longest);
-        ctx.events.push("hset");
+        ctx.note("hset");
         let expired = |at| if at <= passed_ms { "hdel" } else { "hexpire" };
-        ctx.events.extend(options.expiry_ms.map(expired));
+        ctx.note(options.expiry_ms.map(expired));
         Ok(())
     })
 }

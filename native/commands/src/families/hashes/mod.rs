@@ -11,13 +11,12 @@ use ferric_resp::Encoder;
 use ferric_values::ValueChange;
 use ferric_values::hash::{Edit, Field, Hash, Live};
 use ferric_values::thresholds::Thresholds;
-use smallvec::SmallVec;
 
 use crate::context::Context;
 use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY};
-use crate::table::{Begin, Command, Find, Flag, KeySpec};
+use crate::table::{Begin, Command, Find, Flag, KeySpec, Trait};
 
 /// Calls `read` with a hash's unexpired fields. A missing key has none.
 fn view(
@@ -42,11 +41,19 @@ struct ChangeContext<'c> {
     reply: &'c mut Encoder,
     lookup: Lookup<'c>,
     thresholds: &'c Thresholds,
-    /// The keyspace events for the change.
-    events: SmallVec<[&'static str; 2]>,
+    /// The keyspace events for the change, if they are published.
+    events: Option<Vec<&'static str>>,
 }
 
 impl ChangeContext<'_> {
+    /// Records a keyspace event, if given. It counts once the change is written.
+    #[inline]
+    fn note(&mut self, event: impl Into<Option<&'static str>>) {
+        if let Some(events) = &mut self.events {
+            events.extend(event.into());
+        }
+    }
+
     /// Replies with the value of a field, or with nil.
     fn reply_value(&mut self, field: Option<Field<'_>>) -> Outcome {
         match field {
@@ -71,24 +78,29 @@ fn change<'a>(
     let thresholds = &ctx.limits.thresholds;
     let (field_expiry, database) = (ctx.field_expiry, ctx.db);
     let mut locked = ctx.access.acquire(&key)?;
-    let events = SmallVec::new();
+    let events = ctx.events.wants(Class::Hash).then(Vec::new);
     let mut changing = ChangeContext { reply: &mut *ctx.reply, lookup, thresholds, events };
-    let (first_expiry, change) = lookup.edit_as::<Hash, _>(&mut locked, &key, |held| {
+    // The change is too large to be returned cheaply through several calls.
+    let (mut change, mut first_expiry) = (None, None);
+    lookup.edit_as::<Hash, _>(&mut locked, &key, |held| {
         let mut edit = Edit::new(held, now_ms, names);
         make(&mut edit, &mut changing)?;
-        Ok((edit.first_expiry(), edit.finish()?))
+        first_expiry = edit.first_expiry();
+        if let Some(made) = edit.finish()? {
+            change.get_or_insert(made);
+        }
+        Ok(())
     })?;
-    let events = changing.events;
-    let gone = matches!(change, Some(ValueChange::Delete));
-    if let Some(change) = change {
-        locked.write(&[change.op(key)])?;
-        change.give_object(&mut locked, &key);
+    if let Some(change) = &change {
+        change.write(&mut locked, &key)?;
         if let Some(at_ms) = first_expiry {
             field_expiry.note(database, key.bytes, at_ms);
         }
     }
-    events.iter().for_each(|name| ctx.events.note(Class::Hash, name, &key));
-    if gone {
+    if let Some(events) = &changing.events {
+        events.iter().for_each(|name| ctx.events.note(Class::Hash, name, &key));
+    }
+    if matches!(change, Some(ValueChange::Delete)) {
         ctx.events.note(Class::Generic, "del", &key);
     }
     Ok(())
@@ -107,6 +119,7 @@ pub static COMMANDS: &[Command] = &[
         summary: "Gives fields of a hash values; returns how many of the fields are new.",
         complexity: "O(N) for N fields",
         handler: Some(write::hset),
+        traits: &[Trait::MergesCalls],
         ..SET
     },
     Command {
@@ -123,6 +136,7 @@ pub static COMMANDS: &[Command] = &[
         summary: "Gives fields of a hash values; the old form of HSET.",
         complexity: "O(N) for N fields",
         handler: Some(write::hmset),
+        traits: &[Trait::MergesCalls],
         ..SET
     },
     Command {

@@ -1,5 +1,6 @@
 //! Setting and removing fields.
 
+use ferric_resp::Encoder;
 use ferric_values::numbers::{Extended, parse_i64};
 
 use super::{change, wrong_number_of_arguments};
@@ -20,38 +21,38 @@ const MAX_BITS: usize = 4096;
 
 /// `HSET key field value [field value ...]`
 pub fn hset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let added = set_pairs(ctx, args)?;
-    ctx.reply.integer(added);
-    Ok(())
+    set_pairs(ctx, args, Encoder::integer)
 }
 
 /// `HMSET key field value [field value ...]`
 pub fn hmset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    set_pairs(ctx, args)?;
-    ctx.reply.ok();
-    Ok(())
+    set_pairs(ctx, args, |reply, _| reply.ok())
 }
 
-/// Sets fields and returns how many are new.
-fn set_pairs(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Result<i64, Fault> {
-    let (pairs, rest) = args[2..].as_chunks::<2>();
-    if !rest.is_empty() {
+/// Sets fields. `reply` answers a call, given how many of its fields are new.
+#[inline]
+fn set_pairs(ctx: &mut Context<'_, '_>, args: Args<'_>, reply: fn(&mut Encoder, i64)) -> Outcome {
+    if !args.len().is_multiple_of(2) {
         return Err(wrong_number_of_arguments(ctx));
     }
-    ctx.bound(pairs.len(), MAX_KEYS)?;
-    let mut added = 0;
-    change(ctx, args[1], pairs.len(), |edit, ctx| {
-        edit.prefetch(pairs.iter().map(|[name, _]| *name));
+    let calls = ctx.calls(args);
+    let names = calls.operands() / 2;
+    ctx.bound(names, MAX_KEYS)?;
+    change(ctx, args[1], names, |edit, ctx| {
         let mut longest = 0;
-        for [name, value] in pairs {
-            added += i64::from(edit.set(name, value, 0));
-            longest = longest.max(name.len()).max(value.len());
+        for args in calls {
+            let (pairs, mut added) = (args[2..].as_chunks::<2>().0, 0);
+            edit.prefetch(pairs.iter().map(|[name, _]| *name));
+            for [name, value] in pairs {
+                added += i64::from(edit.set(name, value, 0));
+                longest = longest.max(name.len()).max(value.len());
+            }
+            reply(ctx.reply, added);
         }
         edit.outgrow(ctx.thresholds, longest);
-        ctx.events.push("hset");
+        ctx.note("hset");
         Ok(())
-    })?;
-    Ok(added)
+    })
 }
 
 /// `HSETNX key field value`
@@ -62,7 +63,7 @@ pub fn hsetnx(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         if absent {
             edit.set(name, value, 0);
             edit.outgrow(ctx.thresholds, name.len().max(value.len()));
-            ctx.events.push("hset");
+            ctx.note("hset");
         }
         ctx.reply.integer(i64::from(absent));
         Ok(())
@@ -77,7 +78,7 @@ pub fn hdel(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let removed = args[2..].iter().filter(|name| edit.remove(name)).count();
         ctx.reply.integer(removed as i64);
         if removed > 0 {
-            ctx.events.push("hdel");
+            ctx.note("hdel");
         }
         Ok(())
     })
@@ -95,7 +96,7 @@ pub fn hincrby(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         edit.set(args[2], text, old.map_or(0, |field| field.expiry_ms));
         edit.outgrow(ctx.thresholds, args[2].len().max(text.len()));
         ctx.reply.integer(sum);
-        ctx.events.push("hincrby");
+        ctx.note("hincrby");
         Ok(())
     })
 }
@@ -115,7 +116,7 @@ pub fn hincrbyfloat(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         edit.set(args[2], text.as_bytes(), old.map_or(0, |field| field.expiry_ms));
         edit.outgrow(ctx.thresholds, args[2].len().max(text.len()));
         ctx.reply.bulk_str(&text);
-        ctx.events.push("hincrbyfloat");
+        ctx.note("hincrbyfloat");
         Ok(())
     })
 }

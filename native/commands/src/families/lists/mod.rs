@@ -17,7 +17,7 @@ use ferric_values::pattern::is_option;
 
 use crate::fault::Fault;
 use crate::notifications::Class;
-use crate::table::{Begin, Command, Find, Flag, KeySpec};
+use crate::table::{Begin, Command, Find, Flag, KeySpec, Trait};
 
 /// The keyspace event for popping from an end.
 fn popping(end: End) -> (Class, &'static str) {
@@ -35,12 +35,14 @@ pub static COMMANDS: &[Command] = &[
         name: "lpush",
         summary: "Adds elements before the first one of a list, which is made if there is none.",
         handler: Some(push::lpush),
+        traits: &[Trait::MergesCalls],
         ..PUSH
     },
     Command {
         name: "rpush",
         summary: "Adds elements after the last one of a list, which is made if there is none.",
         handler: Some(push::rpush),
+        traits: &[Trait::MergesCalls],
         ..PUSH
     },
     Command {
@@ -48,6 +50,7 @@ pub static COMMANDS: &[Command] = &[
         since: "2.2.0",
         summary: "Adds elements before the first one of a list that exists.",
         handler: Some(push::lpushx),
+        traits: &[Trait::MergesCalls],
         ..PUSH
     },
     Command {
@@ -55,6 +58,7 @@ pub static COMMANDS: &[Command] = &[
         since: "2.2.0",
         summary: "Adds elements after the last one of a list that exists.",
         handler: Some(push::rpushx),
+        traits: &[Trait::MergesCalls],
         ..PUSH
     },
     Command {

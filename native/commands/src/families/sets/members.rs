@@ -23,24 +23,30 @@ pub fn srem(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 /// Applies `make` to each named member, and replies with the number of changes.
-fn change<'a>(
-    ctx: &mut Context<'_, '_>,
+fn change<'a, 'c: 'a>(
+    ctx: &mut Context<'c, '_>,
     args: Args<'a>,
     make: impl Fn(&mut Edit<'_, 'a>, &'a [u8]) -> bool,
 ) -> Outcome {
-    let members = &args[2..];
-    ctx.bound(members.len(), MAX_KEYS)?;
+    let calls = ctx.calls(args);
+    let names = calls.operands();
+    ctx.bound(names, MAX_KEYS)?;
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
-    let thresholds = &ctx.limits.thresholds;
-    let plan = |held: Option<StoredValue<'_, Set>>| {
-        held.iter().for_each(|held| held.prefetch(members.iter().copied()));
-        let mut edit = Edit::new(held, thresholds, members.len());
-        let changed = members.iter().filter(|member| make(&mut edit, member)).count();
-        Ok::<_, Fault>((changed, edit.finish()?))
+    let (thresholds, mark) = (&ctx.limits.thresholds, ctx.reply.len());
+    let mut plan = |held: Option<StoredValue<'_, Set>>| {
+        held.iter().for_each(|held| held.prefetch(args[2..].iter().copied()));
+        let mut edit = Edit::new(held, thresholds, names);
+        // An earlier plan may have been discarded.
+        ctx.reply.truncate(mark);
+        for args in calls.clone() {
+            let changed = args[2..].iter().filter(|member| make(&mut edit, member)).count();
+            ctx.reply.integer(changed as i64);
+        }
+        Ok::<_, Fault>(edit.finish()?)
     };
     let mut locked = ctx.access.acquire(&key)?;
     let mut planned = None;
-    if members.len() > MAX_KEYS && locked.value_info(&key)?.is_none() {
+    if names > MAX_KEYS && locked.value_info(&key)?.is_none() {
         // Build a large new set without holding the shard's lock.
         drop(locked);
         planned = Some(plan(None)?);
@@ -49,11 +55,10 @@ fn change<'a>(
             planned = None;
         }
     }
-    let (changed, change) = match planned {
+    let change = match planned {
         Some(planned) => planned,
         None => lookup.edit_as(&mut locked, &key, plan)?,
     };
-    ctx.reply.integer(changed as i64);
     let event = (Class::Set, ctx.name);
     match change {
         Some(change) => commit_as(&mut locked, ctx.events, event, key, change),

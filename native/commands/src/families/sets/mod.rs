@@ -7,7 +7,7 @@ mod streamed;
 #[cfg(test)]
 mod tests;
 
-use crate::table::{Begin, Command, Find, Flag, KeySpec};
+use crate::table::{Begin, Command, Find, Flag, KeySpec, Trait};
 
 /// The family's part of the command table.
 pub static COMMANDS: &[Command] = &[
@@ -19,6 +19,7 @@ pub static COMMANDS: &[Command] = &[
         summary: "Adds members to a set, which is made if there is none.",
         complexity: "O(N) for N members",
         handler: Some(members::sadd),
+        traits: &[Trait::MergesCalls],
         ..CHANGE
     },
     Command {
@@ -28,6 +29,7 @@ pub static COMMANDS: &[Command] = &[
         summary: "Removes members of a set, and the set with the last of them.",
         complexity: "O(N) for N members",
         handler: Some(members::srem),
+        traits: &[Trait::MergesCalls],
         ..CHANGE
     },
     Command {

@@ -83,7 +83,15 @@ impl<'a> Options<'a> {
 /// `SET key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET]
 /// [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL]`
 pub fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let is_replaying = args.len() > 3 && ctx.caller.is_replaying();
+    let [_, key, value] = *args else { return set_with_options(ctx, args) };
+    store(ctx, key, value, 0)?;
+    ctx.reply.ok();
+    Ok(())
+}
+
+#[inline(never)]
+fn set_with_options(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let is_replaying = ctx.caller.is_replaying();
     let options = Options::parse(&args[3..], is_replaying)?;
     let keep = options.expiry == Some(Expiry::Keep);
     let expiry_ms = match options.expiry {
@@ -165,6 +173,7 @@ fn store_for(ctx: &mut Context<'_, '_>, args: Args<'_>, unit: Unit) -> Outcome {
 }
 
 /// Stores a string without reading the old value. The expiry is absolute, 0 for none.
+#[inline(always)]
 fn store(ctx: &mut Context<'_, '_>, key: &[u8], value: &[u8], expiry_ms: u64) -> Outcome {
     ctx.bound(value.len(), MAX_COPY)?;
     let key = ctx.key(key);

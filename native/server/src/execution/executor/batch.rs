@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ferric_commands::notifications::Events;
-use ferric_engine::{Access, Lsn};
+use ferric_commands::table::CommandEntry;
+use ferric_engine::{Access, Key, Lsn};
 use ferric_resp::{ArgSlices, Encoder, Feed, Limits, Step};
 
 use super::limits::{
@@ -74,6 +75,12 @@ pub(super) struct Batch<'c> {
     pub(super) unread: usize,
     pub(super) reading: reads::Reading,
     pub(super) follower_reads: u64,
+    /// The first key of a recent command, hashed by the lookahead.
+    pub(super) first_key: Option<Key<'c>>,
+    /// The number of commands that shared the lock and the write of an earlier one.
+    pub(super) merged: u64,
+    /// The previous command, if it was executed here without a fault.
+    pub(super) succeeded: Option<&'static CommandEntry>,
 }
 
 impl<'c> Batch<'c> {
@@ -131,6 +138,9 @@ impl<'c> Batch<'c> {
             unread: 0,
             reading: reads::Reading::No,
             follower_reads: 0,
+            first_key: None,
+            merged: 0,
+            succeeded: None,
             access: server.engine().enter(now_us / 1000),
         }
     }
@@ -156,50 +166,78 @@ impl<'c> Batch<'c> {
     }
 
     /// Runs the commands of `feed` until the input, the time slice or the reply size is used up.
-    pub(super) fn drain(
+    pub(super) fn drain<'b: 'c>(
         &mut self,
-        feed: &mut Feed<'_, '_>,
-        ahead: &mut Lookahead<'_>,
+        feed: &mut Feed<'_, 'b>,
         slices: &mut ArgSlices,
         mut limits: Limits,
     ) -> Next {
         let offered = feed.remaining();
+        let mut ahead = Lookahead::default();
         loop {
-            ahead.step(&mut self.access, self.session.db(), self.server.shards(), feed.remaining());
-            match feed.next() {
-                Step::Command => {}
-                Step::Incomplete { .. } => return Next::Read,
-                // The decoder reports it again after the leader's replies.
-                Step::Error(_) if self.session.forward.is_collecting() => {
-                    self.session.forward.is_malformed = true;
-                    return Next::Waiting;
-                }
-                Step::Error(error) => {
-                    error.write_reply(&mut self.reply);
-                    self.server.stats().error(b"ERR");
-                    return Next::Control(Control::Close);
-                }
-            }
-            self.unread = feed.remaining();
-            match slices.with(feed.args(), |args| self.dispatch(args)) {
+            let keyspace = self.keyspace();
+            let ran = match ahead.step(feed, &mut self.access, keyspace) {
+                true => self.run_decoded(feed, &mut ahead),
+                false => self.decode_and_run(feed, slices),
+            };
+            match ran {
                 Ran::Done if self.reply.is_overflown() => return Next::Control(Control::Close),
                 Ran::Done => {}
                 Ran::Streaming => return Next::Again,
                 Ran::Control(control) => return Next::Control(control),
-                Ran::Stopped(next) => {
-                    feed.unread();
-                    return next;
-                }
+                Ran::Stopped(next) => return next,
             }
             if self.session.is_authenticated() != limits.authenticated {
                 limits = self.server.limits(self.session);
                 feed.set_limits(&limits);
+                ahead.clear();
             }
             let left = feed.remaining();
-            if left > 0 && (self.reply.gap().is_some() || self.is_used_up(offered - left)) {
+            if left == 0 {
+                return Next::Read;
+            }
+            if self.reply.gap().is_some() || self.is_used_up(offered - left) {
                 return Next::Again;
             }
         }
+    }
+
+    /// Runs the next command or run of the lookahead, and consumes the commands that have finished.
+    #[inline]
+    fn run_decoded<'b: 'c>(&mut self, feed: &mut Feed<'_, 'b>, ahead: &mut Lookahead<'b>) -> Ran {
+        self.first_key = ahead.key(ahead.next);
+        self.unread = feed.remaining() - ahead.bytes(1);
+        let repeated = self.succeeded.take().filter(|_| ahead.window.is_repeat(ahead.next));
+        let (succeeded, ran) = match repeated {
+            Some(entry) if self.may_repeat(entry) => self.repeat(entry, ahead),
+            _ => (0, self.dispatch(ahead.window.args(ahead.next))),
+        };
+        ahead.consume(feed, succeeded + usize::from(!matches!(ran, Ran::Stopped(_))));
+        ran
+    }
+
+    /// Runs a command that the lookahead has left to the decoder. Stops if there is none.
+    fn decode_and_run(&mut self, feed: &mut Feed<'_, '_>, slices: &mut ArgSlices) -> Ran {
+        match feed.next() {
+            Step::Command => {}
+            Step::Incomplete { .. } => return Ran::Stopped(Next::Read),
+            // The decoder reports it again after the leader's replies.
+            Step::Error(_) if self.session.forward.is_collecting() => {
+                self.session.forward.is_malformed = true;
+                return Ran::Stopped(Next::Waiting);
+            }
+            Step::Error(error) => {
+                error.write_reply(&mut self.reply);
+                self.server.stats().error(b"ERR");
+                return Ran::Control(Control::Close);
+            }
+        }
+        self.unread = feed.remaining();
+        let ran = slices.with(feed.args(), |args| self.dispatch(args));
+        if matches!(ran, Ran::Stopped(_)) {
+            feed.unread();
+        }
+        ran
     }
 
     /// Looks up, admits and runs a command, and applies the reply mode.
@@ -309,7 +347,7 @@ impl<'c> Batch<'c> {
             0 if bytes_out == 0 => 0,
             position => self.server.engine().hold_reply(position),
         };
-        (wait, took, Exclusive::of(self.access.locking(), commands, took))
+        (wait, took, Exclusive::of(self.access.locking(), commands - self.merged, took))
     }
 
     /// Takes the pinned value for the gap in the replies. `server` is the batch's own, with a

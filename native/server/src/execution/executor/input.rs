@@ -4,7 +4,6 @@ use ferric_engine::Missing;
 
 use super::batch::Batch;
 use super::limits::MAX_REPLY_BYTES;
-use super::lookahead::Lookahead;
 use super::not_leader;
 use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::base::control::Control;
@@ -105,9 +104,6 @@ impl Server {
         // change the session.
         let mut input = std::mem::take(&mut session.input);
         let limits = self.limits(session);
-        // The lookahead cannot decode input that starts in the middle of a command.
-        let fresh = if input.decoder.buffered() == 0 { bytes } else { &[] };
-        let mut ahead = Lookahead::new(fresh);
         let (mut progress, needs_lease, has_only_read, now_ms);
         {
             let mut feed = input.decoder.feed(bytes, &limits);
@@ -123,8 +119,7 @@ impl Server {
             let flooded = !waited && !batch.take_mail(MAX_REPLY_BYTES);
             let stopped = if flooded { Some(Next::Again) } else { batch.resume_blocked() };
             let resumed = stopped.is_some();
-            let next = stopped
-                .unwrap_or_else(|| batch.drain(&mut feed, &mut ahead, &mut input.slices, limits));
+            let next = stopped.unwrap_or_else(|| batch.drain(&mut feed, &mut input.slices, limits));
             drop(feed);
             let next = match next {
                 Next::Control(Control::Close) => next,

@@ -2,19 +2,21 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use ferric_commands::Prepared;
 use ferric_commands::table::{self, CommandEntry, Flag};
 
 use super::batch::Batch;
 use super::limits::MAX_QUICK_ARGS;
+use super::repeat::Run;
 use super::{Ran, reads};
 use crate::base::control::Control;
 use crate::base::progress::Next;
-use crate::execution::run::{ExecutionEnv, run};
+use crate::execution::run::{ExecutionEnv, run_each};
 use crate::node::context::{Args, Fault, Invocation, Outcome, Rerun};
 use crate::state::refusal::{self, Refusal};
 use crate::state::scripts::Kind;
 
-impl Batch<'_> {
+impl<'c> Batch<'c> {
     /// Whether a command would pop something for a client that has hung up.
     #[inline]
     pub(super) fn pops_for_closed_client(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
@@ -26,6 +28,17 @@ impl Batch<'_> {
 
     /// Runs an admitted command.
     pub(super) fn execute(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
+        self.execute_run(entry, args, None)
+    }
+
+    /// Runs an admitted command, and the repeats of it that `run` supplies. Returns the result of
+    /// the last one.
+    pub(super) fn execute_run<'a>(
+        &mut self,
+        entry: &'static CommandEntry,
+        mut args: Args<'a>,
+        mut run: Option<&mut Run<'a, 'c>>,
+    ) -> Ran {
         if !self.long && self.server.may_take_long(entry, args) {
             return Ran::Stopped(Next::Long);
         }
@@ -45,7 +58,7 @@ impl Batch<'_> {
         if tracks {
             self.server.track(self.session.client(), (entry, args), None);
         }
-        let mark = self.reply.len();
+        let mut mark = self.reply.len();
         let (mut outcome, mut control) = (Err(Fault::Rerun(Rerun::Long)), None);
         let read =
             (self.reading == reads::Reading::Here).then(|| self.access.begin_follower_read());
@@ -53,7 +66,12 @@ impl Batch<'_> {
         // snapshots of what they read.
         if !entry.command.long {
             self.access.keep_locked(entry.is_quick && args.len() <= MAX_QUICK_ARGS);
-            (outcome, control) = self.invoke(entry, args, false);
+            (outcome, control) = self.invoke(entry, args, false, run.as_deref_mut());
+        }
+        if let Some(run) = run {
+            (args, mark) = run.last();
+            self.meter.add_calls(run.succeeded());
+            self.session.skip_seeds(run.succeeded());
         }
         if self.long && outcome == Err(Fault::Rerun(Rerun::Long)) {
             self.access.keep_locked(false);
@@ -63,12 +81,13 @@ impl Batch<'_> {
             let forward = &self.session.forward;
             let may_stream = self.takes_streams && (!forward.is_remote || forward.takes_streams);
             self.session.may_stream = may_stream.then_some(entry.index);
-            (outcome, control) = self.invoke(entry, args, true);
+            (outcome, control) = self.invoke(entry, args, true, None);
             self.session.may_stream = None;
         }
         if let Some(read) = read {
             outcome = self.validate(read, outcome);
         }
+        self.succeeded = outcome.is_ok().then_some(entry);
         let ran = match outcome {
             Ok(()) => control.map_or(Ran::Done, Ran::Control),
             Err(fault) => {
@@ -115,11 +134,12 @@ impl Batch<'_> {
 
     /// Calls a command's handler. Unless `long`, the handler must ask for a rerun instead of taking
     /// long. A panic becomes a fault.
-    pub(super) fn invoke(
+    fn invoke<'a>(
         &mut self,
         entry: &'static CommandEntry,
-        args: Args<'_>,
+        args: Args<'a>,
         long: bool,
+        mut run: Option<&mut Run<'a, 'c>>,
     ) -> (Outcome, Option<Control>) {
         self.access.set_replaying(self.session.is_replaying());
         // A handler changes nothing after its single write, so a panic leaves consistent state: the
@@ -134,10 +154,16 @@ impl Batch<'_> {
                 now_us: self.now_us,
                 long,
                 in_script: false,
+                prepared: run
+                    .as_mut()
+                    .map_or(Prepared { first_key: self.first_key, merged: &[] }, |run| {
+                        run.prepare()
+                    }),
             };
             let (server, functions) = (self.server, self.functions);
             let session = &mut *self.session;
-            run(env, &mut Invocation { server, session, entry, functions }, args)
+            let caller = &mut Invocation { server, session, entry, functions };
+            run_each(env, caller, args, |ctx, succeeded| run.as_mut()?.advance(ctx, succeeded))
         }));
         self.access.set_replaying(false);
         let running = &mut self.session.running;

@@ -1,4 +1,4 @@
-//! Prefetches the keys of a pipeline before its commands run.
+//! Decodes the next commands of a pipeline, and hashes and prefetches their keys.
 //!
 //! A lookup in a large store has two cache misses: the index slot and the record. The commands of a
 //! pipeline run one after another, so these stalls would add up. Touching the keys of the next
@@ -9,82 +9,139 @@
 //! [`note_keys`] finds what it and the following commands need, so that all of it is fetched at
 //! once.
 
+use ferric_commands::table::{self, Trait};
 use ferric_commands::{Args, slot};
-use ferric_engine::{Access, Hint, Upcoming};
-use ferric_resp::{ArgSlices, Decoder, Limits, Peeked, Step, peek};
+use ferric_engine::{Access, Hint, Key, Upcoming};
+use ferric_resp::{ArgSlices, Decoder, Feed, Limits, Step, Window};
 use smallvec::SmallVec;
 
 use super::find;
 use crate::execution::cold::{self, Keyspace, MAX_COMMANDS, MAX_KEYS};
 
-const WINDOW: usize = Upcoming::WINDOW;
-const NEVER: usize = usize::MAX;
-/// Minimum input size for lookahead, in bytes.
-const MIN_INPUT: usize = 256;
-/// Keys and elements longer than this, in bytes, are not hashed twice.
+const WINDOW: usize = Window::MAX_COMMANDS;
+const _: () = assert!(WINDOW <= Upcoming::WINDOW);
+/// Minimum number of keys or elements for which prefetching pays.
+const MIN_PREFETCHED: usize = 4;
+/// Longer arguments, in bytes, are not hashed in advance: they are rarely keys or elements.
 const MAX_KEY: usize = 256;
 
-/// Reads the same input ahead of the executor. Its findings are only hints: an argument need not
-/// be a key, and an earlier command may still change everything.
+/// The commands that have been decoded ahead of the executor.
+#[derive(Default)]
 pub(super) struct Lookahead<'b> {
-    input: &'b [u8],
-    /// Number of commands that the executor has begun.
-    begun: usize,
-    /// The value of `begun` at which to prefetch next.
-    next_prefetch: usize,
-    /// The key space fits the processor's caches.
-    skips_keys: bool,
+    pub(super) window: Window<'b>,
+    /// The presumed first key of each command.
+    keys: [Option<Key<'b>>; WINDOW],
+    /// One bit for each command that repeats the previous one with the same key.
+    same_key: u32,
+    /// The number of the first command that has not finished.
+    pub(super) next: usize,
 }
 
 impl<'b> Lookahead<'b> {
-    pub(super) fn new(input: &'b [u8]) -> Lookahead<'b> {
-        let next_prefetch = if input.len() < MIN_INPUT { NEVER } else { 0 };
-        Lookahead { input, begun: 0, next_prefetch, skips_keys: false }
-    }
-
-    /// To be called before each command, with the bytes of input that are left.
+    /// To be called before each command or run. Returns false if the next command is not in the
+    /// window, and has to be taken from `feed`.
     #[inline]
-    pub(super) fn step(&mut self, access: &mut Access<'_>, db: u16, shards: u16, left: usize) {
-        if self.begun == self.next_prefetch {
-            self.prefetch(access, db, shards, left);
+    pub(super) fn step(
+        &mut self,
+        feed: &Feed<'_, 'b>,
+        access: &mut Access<'_>,
+        keyspace: Keyspace,
+    ) -> bool {
+        if self.next >= self.window.len() {
+            feed.peek(&mut self.window);
+            (self.next, self.keys[0], self.same_key) = (0, None, 0);
+            if self.window.len() > 1 {
+                self.prepare_keys(access, keyspace);
+            }
+        } else if self.next == 1 && self.window.len() > MIN_PREFETCHED {
+            // Only after a command is it known whether the pipeline uses a large collection, and
+            // only then is that collection locked.
+            self.prefetch_elements(access);
         }
-        self.begun += 1;
+        !self.window.is_empty()
     }
 
-    /// Prefetches keys before the first command of a window, and elements after it: only then is it
-    /// known whether the pipeline uses a large collection, and only then is that collection locked.
-    fn prefetch(&mut self, access: &mut Access<'_>, db: u16, shards: u16, left: usize) {
-        let mut rest = &self.input[self.input.len().saturating_sub(left)..];
-        if rest.is_empty() {
-            return;
-        }
-        let commands = std::iter::from_fn(|| peek(&mut rest));
-        if self.begun.is_multiple_of(WINDOW) {
-            self.next_prefetch = self.begun + 1;
-            self.skips_keys = self.skips_keys || !access.is_large(db);
-            if !self.skips_keys {
-                let keys = commands.take(WINDOW).filter_map(upcoming).map(|command| command.key);
-                let hint = |key| Hint::from(access.key(db, slot::shard_of(key, shards), key));
-                let hints: SmallVec<[Hint; WINDOW]> = keys.map(hint).collect();
-                access.warm_up(&hints);
-                // Cold keys are recorded later, when a command stops for one, in the order in which
-                // they are needed.
-                drop(access.take_missing());
+    /// The presumed first key of a command, if it has been hashed.
+    #[inline]
+    pub(super) fn key(&self, number: usize) -> Option<Key<'b>> {
+        self.keys[number]
+    }
+
+    /// How many commands after this one repeat it with the same key.
+    #[inline]
+    pub(super) fn repeats_on_key(&self, number: usize) -> usize {
+        (self.same_key >> (number + 1)).trailing_ones() as usize
+    }
+
+    /// Consumes the input of the next `count` commands.
+    #[inline]
+    pub(super) fn consume(&mut self, feed: &mut Feed<'_, 'b>, count: usize) {
+        feed.skip(self.bytes(count));
+        self.next += count;
+    }
+
+    /// Bytes of input that the next `count` commands take.
+    #[inline]
+    pub(super) fn bytes(&self, count: usize) -> usize {
+        self.window.bytes(self.next + count) - self.window.bytes(self.next)
+    }
+
+    /// Forgets the commands that have not been consumed.
+    pub(super) fn clear(&mut self) {
+        self.next = self.window.len();
+    }
+
+    fn prepare_keys(&mut self, access: &mut Access<'_>, Keyspace { db, shards }: Keyspace) {
+        let (mut hints, mut distinct) = ([Hint::default(); WINDOW], 0);
+        let (mut previous, mut position): (Option<Key<'b>>, usize) = (None, 1);
+        for (number, key) in self.keys[..self.window.len()].iter_mut().enumerate() {
+            let args = self.window.args(number);
+            if !self.window.is_repeat(number) {
+                position = key_position(args);
             }
-        } else {
-            self.next_prefetch = self.begun.next_multiple_of(WINDOW);
-            if access.has_large_object() {
-                let commands = commands.take(WINDOW - 1).filter_map(upcoming);
-                access.prefetch_elements(&commands.collect::<SmallVec<[_; WINDOW]>>());
-            }
+            let bytes = args.get(position).filter(|bytes| bytes.len() <= MAX_KEY);
+            *key = bytes.map(|bytes| match previous.and_then(|key| key.reuse_equal(bytes)) {
+                Some(key) => {
+                    self.same_key |= u32::from(self.window.is_repeat(number)) << number;
+                    key
+                }
+                None => {
+                    let key = access.key(db, slot::shard_of(bytes, shards), bytes);
+                    (hints[distinct], distinct) = (key.into(), distinct + 1);
+                    key
+                }
+            });
+            previous = *key;
         }
+        if distinct >= MIN_PREFETCHED && access.is_large(db) {
+            access.warm_up(&hints[..distinct]);
+        }
+    }
+
+    fn prefetch_elements(&self, access: &Access<'_>) {
+        if access.has_large_object() {
+            let commands = (self.next..self.window.len()).map(|number| self.window.args(number));
+            let commands: SmallVec<[_; WINDOW]> = commands.filter_map(upcoming).collect();
+            access.prefetch_elements(&commands);
+        }
+    }
+}
+
+/// The argument that is most likely a command's first key. A script's follows the number of keys.
+#[inline]
+fn key_position(args: Args<'_>) -> usize {
+    let is_script = |name| table::lookup(name).is_some_and(|entry| entry.is(Trait::RunsScript));
+    match args {
+        [name, _, [b'1'..=b'9'] | [b'1'..=b'9', _], _, ..] if is_script(name) => 3,
+        _ => 1,
     }
 }
 
 #[inline]
-fn upcoming<'b>(Peeked { leading: [key, first], last }: Peeked<'b>) -> Option<Upcoming<'b>> {
+fn upcoming<'b>(args: &[&'b [u8]]) -> Option<Upcoming<'b>> {
     let short = |argument: &'b [u8]| if argument.len() <= MAX_KEY { argument } else { &[] };
-    (!short(key).is_empty()).then(|| Upcoming { key, first: short(first), last: short(last) })
+    let (key, first, last) = (*args.get(1)?, *args.get(2)?, *args.last()?);
+    Some(Upcoming { key, first: short(first), last: short(last) })
 }
 
 /// Records in `access` which keys of the commands in `input` have to be fetched from disk. The

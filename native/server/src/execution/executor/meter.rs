@@ -90,6 +90,21 @@ impl<'c> Meter<'c> {
         alone.then_some(run)
     }
 
+    /// Whether each call is timed individually.
+    pub(super) fn is_exact(&self) -> bool {
+        self.exact
+    }
+
+    /// How many more calls may share the next reading; at least one.
+    pub(super) fn calls_left(&self) -> usize {
+        (MAX_RUN_CALLS - self.calls) as usize
+    }
+
+    /// Counts calls that have succeeded since the command began, besides the one that will end it.
+    pub(super) fn add_calls(&mut self, calls: usize) {
+        self.calls += calls as u64;
+    }
+
     /// The command has stopped and will be run again.
     pub(super) fn stopped(&self) {
         self.lookups.forget();

@@ -32,6 +32,9 @@ mod postpone;
 #[cfg(test)]
 mod read_tests;
 mod reads;
+mod repeat;
+#[cfg(test)]
+mod repeat_tests;
 mod resume;
 mod route;
 mod serve;

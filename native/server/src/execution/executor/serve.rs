@@ -150,6 +150,7 @@ impl Batch<'_> {
             now_us: self.now_us,
             long: self.long,
             in_script: false,
+            prepared: Default::default(),
         };
         let (server, functions) = (self.server, self.functions);
         let mut invocation = Invocation { server, session: &mut session, entry, functions };

@@ -195,6 +195,7 @@ fn capture(
         now_us: ctx.now_us,
         long: ctx.long,
         in_script: false,
+        prepared: Default::default(),
     };
     run(&mut env.of(&mut Invocation { server, session, entry, functions }))?;
     if reply.is_overflown() || reply.len() > MAX_REPLY_BYTES {

@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use ferric_engine::ExpiryHold;
 use ferric_resp::{ArgSlices, Decoder, Protocol};
 
+use crate::base::seeds::Seeds;
 use crate::node::catalog::changes::Undo;
 use crate::node::discovery::Service;
 use crate::node::forward::round::Forward;
@@ -68,7 +69,7 @@ pub struct Session {
     own_thread: bool,
     /// See [`Session::set_http`].
     pub(crate) max_exec_reply: usize,
-    random: u64,
+    seeds: Seeds,
     /// The state of the running command.
     pub(crate) running: Running,
     /// The commands since MULTI.
@@ -140,7 +141,7 @@ impl Session {
             closing: false,
             own_thread: false,
             max_exec_reply: usize::MAX,
-            random,
+            seeds: Seeds(random),
             running: Running::default(),
             multi: None,
             watch: None,

@@ -8,15 +8,13 @@ use ferric_runtime::time;
 use super::Session;
 use crate::base::control::Control;
 use crate::base::job::{Job, Waker};
+use crate::base::seeds::Seeds;
 use crate::node::forward::round::Answer;
 use crate::node::once;
 use crate::state::clients::pause::Turn;
 use crate::state::export::queue::Transfer;
 use crate::state::feed::Fetch;
 use crate::state::migrate::Migration;
-
-/// The step of SplitMix64 from one state to the next.
-const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The state of the running command, kept across its reruns.
 #[derive(Default)]
@@ -117,13 +115,11 @@ impl Session {
         self.running.asleep.is_some()
     }
 
-    /// The random seed of the running command (SplitMix64). A rerun gets the same seed: with a new
-    /// one it might need a different key from disk each time, forever.
-    pub(crate) fn seed(&self) -> u64 {
-        let mut mixed = self.random.wrapping_add(GOLDEN_GAMMA);
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+    /// The random seeds, from that of the running command on. A rerun gets the same seed: with a
+    /// new one it might need a different key from disk each time, forever.
+    #[inline]
+    pub(crate) fn seeds(&self) -> Seeds {
+        self.seeds
     }
 
     /// Counts a stop for keys on disk, and returns the previous count.
@@ -171,12 +167,12 @@ impl Session {
     #[inline]
     pub(crate) fn command_done(&mut self) {
         self.running = Running::default();
-        self.next_seed();
+        self.skip_seeds(1);
     }
 
-    /// Advances the seed for the next command, which may be a nested one.
+    /// Advances the seed by `count` commands, which may be nested ones.
     #[inline]
-    pub(crate) fn next_seed(&mut self) {
-        self.random = self.random.wrapping_add(GOLDEN_GAMMA);
+    pub(crate) fn skip_seeds(&mut self, count: usize) {
+        self.seeds.skip(count);
     }
 }

@@ -7,6 +7,7 @@ use ferric_engine::Access;
 use ferric_resp::Protocol;
 
 use super::Session;
+use crate::base::seeds::Seeds;
 use crate::state::clients::Transport;
 use crate::state::forward::wire::RemoteWatch;
 use crate::state::scripts::{Libraries, Scripts};
@@ -18,7 +19,7 @@ use crate::state::transactions::watches::{Watch, Watches};
 pub(crate) struct Checkpoint {
     db: u16,
     protocol: Protocol,
-    random: u64,
+    seeds: Seeds,
 }
 
 impl Session {
@@ -121,14 +122,14 @@ impl Session {
     /// Saves the session state that a transaction's commands may change, and that its rerun must
     /// start from.
     pub(crate) fn checkpoint(&self) -> Checkpoint {
-        Checkpoint { db: self.db, protocol: self.protocol, random: self.random }
+        Checkpoint { db: self.db, protocol: self.protocol, seeds: self.seeds }
     }
 
     /// Restores the state saved by `checkpoint`.
     pub(crate) fn restore_checkpoint(&mut self, before: Checkpoint) {
         self.select(before.db);
         self.set_protocol(before.protocol);
-        self.random = before.random;
+        self.seeds = before.seeds;
         self.roll_back();
     }
 }

@@ -69,7 +69,7 @@ impl Session {
             client: Arc::clone(&self.client),
             db: self.db,
             protocol: self.protocol,
-            seed: self.seed(),
+            seed: self.seeds().current(),
             silent,
             before: self.resumed(),
             since_us: self.running.since_us,

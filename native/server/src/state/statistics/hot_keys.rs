@@ -42,10 +42,16 @@ struct Samples {
 }
 
 impl HotKeys {
+    /// Whether commands are sampled.
+    #[inline]
+    pub(crate) fn is_on(&self) -> bool {
+        self.on.load(Relaxed)
+    }
+
     /// Whether to pass the current command to [`HotKeys::count`].
     #[inline]
     pub(crate) fn wants_sample(&self) -> bool {
-        self.on.load(Relaxed) && fastrand::u8(..SAMPLE_RATIO) == 0
+        self.is_on() && fastrand::u8(..SAMPLE_RATIO) == 0
     }
 
     /// Counts a command's keys. It never waits: the caller may have a shard locked.

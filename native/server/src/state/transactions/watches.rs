@@ -151,11 +151,16 @@ impl Watches {
         self.active.load(Ordering::Acquire) > 0
     }
 
+    /// Whether [`Watches::before_command`] acts on this command.
+    pub(crate) fn looks_at(name: &str) -> bool {
+        matches!(name, "del" | "unlink" | "getdel" | "flushdb" | "flushall")
+    }
+
     /// Breaks the strict watches on the keys that a command is about to delete. The client's `own`
     /// is spared, because its EXEC may have to run again.
     #[cold]
     pub(crate) fn before_command(&self, db: u16, name: &str, args: Args<'_>, own: Option<&Watch>) {
-        if !matches!(name, "del" | "unlink" | "getdel" | "flushdb" | "flushall") {
+        if !Watches::looks_at(name) {
             return;
         }
         let applies = |watcher: &&Arc<Watcher>| {
