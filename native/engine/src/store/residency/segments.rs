@@ -194,25 +194,25 @@ impl Core {
     /// Loads a sealed segment whose frames end at `end`, and verifies all of them, because
     /// checksums are not checked in memory.
     fn load(&self, segment: &SegmentState, end: u64) -> std::io::Result<Memory> {
-        let memory = self.bytes_of(segment)?;
         let start = self.log.segments.start(segment.number);
+        let memory = self.bytes_of(segment, end - start)?;
         // SAFETY: a sealed segment.
         let bytes = unsafe { memory.bytes() };
         let intact = each_record(bytes, self.storage.log_id(), start, |_, _| {}).end == end;
         if intact { Ok(memory) } else { Err(ErrorKind::InvalidData.into()) }
     }
 
-    /// A copy of a segment's bytes. Its file is not mapped: a page fault would stall a scheduler,
-    /// and an unreadable page would kill the process.
-    fn bytes_of(&self, segment: &SegmentState) -> std::io::Result<Memory> {
+    /// A copy of a segment's first `len` bytes. Its file is not mapped: a page fault would stall a
+    /// scheduler, and an unreadable page would kill the process.
+    fn bytes_of(&self, segment: &SegmentState, len: u64) -> std::io::Result<Memory> {
         let file = self.log.segments.file(segment.number).ok_or(ErrorKind::NotFound)?;
         if RemoteFile::of(&*file).is_some() {
             // The segment has moved to the cloud tier since it was chosen.
             return Err(ErrorKind::NotFound.into());
         }
-        let range = u64::from(segment.span) * self.log.segments.size();
-        let len = file.len()?.min(range);
-        let buffer = Buffer::new(range as usize)?;
+        // The file may continue with up to a segment of zeros, which the budget does not count.
+        let len = len.min(u64::from(segment.span) * self.log.segments.size());
+        let buffer = Buffer::new(len as usize)?;
         for offset in (0..len).step_by(CHUNK_BYTES) {
             let chunk = CHUNK_BYTES.min((len - offset) as usize);
             // SAFETY: the range is within the buffer, which no other code has yet, and whose bytes
