@@ -238,13 +238,14 @@ groups:
             latency and CPU quotas.
 
       - alert: FerricStoreIndexFillsMemory
-        expr: ferricstore_index_bytes / ferricstore_max_memory_bytes > 0.8
+        expr: ferricstore_index_bytes / ferricstore_max_memory_bytes > 0.6
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: The index uses more than 80 % of the memory budget.
+          summary: The index uses more than 60 % of the memory budget.
           description: >-
-            Little memory is left to cache values. Raise FERRICSTORE_MAX_MEMORY.
+            Little memory is left to cache values, and new keys may soon be refused. Raise
+            FERRICSTORE_MAX_MEMORY.
 
       - alert: FerricStoreCompactionBehind
         expr: ferricstore_dead_bytes > 3 * ferricstore_live_bytes + 4e9

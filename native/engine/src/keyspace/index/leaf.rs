@@ -6,6 +6,12 @@ use super::size::{MAX_BITS, MIN_BITS};
 use super::slot::{HASH_BITS, Slot};
 use super::table::Table;
 
+/// Slots for `entries` in a packed table. It is 13/16 full, and so has space for 7 % more. A search
+/// then reads three slots on average, and fifteen for a missing key.
+pub(super) fn packed_slots(entries: u64) -> u64 {
+    (entries * 16).div_ceil(13)
+}
+
 /// A table and its bookkeeping, which only the holder of the shard's lock uses.
 pub(crate) struct Leaf {
     table: Arc<Table>,
@@ -28,10 +34,10 @@ pub(crate) enum Capacity {
 }
 
 impl Leaf {
-    /// A leaf without entries, of `2^bits` slots.
-    pub(crate) fn new(number: u32, depth: u32, bits: u32) -> Leaf {
+    /// A leaf without entries.
+    pub(crate) fn new(number: u32, depth: u32, slots: usize) -> Leaf {
         Leaf {
-            table: Arc::new(Table::new(number, depth, bits)),
+            table: Arc::new(Table::new(number, depth, slots)),
             live: 0,
             used: 0,
             is_listed: false,
@@ -42,7 +48,7 @@ impl Leaf {
     pub(crate) fn with(number: u32, depth: u32, min_bits: u32, slots: &[Slot]) -> Leaf {
         // One more entry must fit: see `capacity_action`.
         let fitting = ((slots.len() + 1) * 8).div_ceil(7).next_power_of_two().trailing_zeros();
-        let mut leaf = Leaf::new(number, depth, fitting.max(min_bits).max(MIN_BITS));
+        let mut leaf = Leaf::new(number, depth, 1 << fitting.max(min_bits).max(MIN_BITS));
         slots.iter().for_each(|&slot| leaf.insert(slot));
         leaf
     }
@@ -82,7 +88,7 @@ impl Leaf {
         let bits = self.table.bits();
         if (used + 1) * 8 <= capacity * 7 {
             Capacity::Free
-        } else if live * 4 <= capacity * 3 {
+        } else if live * 4 <= capacity * 3 || !capacity.is_power_of_two() {
             Capacity::Rebuild(bits)
         } else if bits < MAX_BITS {
             Capacity::Rebuild(bits + 1)
@@ -98,9 +104,19 @@ impl Leaf {
         (bits < self.table.bits()).then_some(bits)
     }
 
-    /// The same entries in a new table.
+    /// The same entries in a table that just fits them, if that saves a sixteenth of the memory.
+    pub(crate) fn packed(&self) -> Option<Leaf> {
+        let slots = (packed_slots(self.live.into()) as usize).max(1 << MIN_BITS);
+        (slots * 16 <= self.table.cells().len() * 15).then(|| self.resized(slots))
+    }
+
+    /// The same entries in a new table of `2^bits` slots.
     pub(crate) fn rebuilt(&self, bits: u32) -> Leaf {
-        let mut leaf = Leaf::new(self.table.number(), self.table.depth(), bits);
+        self.resized(1 << bits)
+    }
+
+    fn resized(&self, slots: usize) -> Leaf {
+        let mut leaf = Leaf::new(self.table.number(), self.table.depth(), slots);
         self.table.entries().for_each(|slot| leaf.insert(slot));
         leaf
     }

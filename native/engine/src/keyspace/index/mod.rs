@@ -4,7 +4,9 @@
 //! a directory, indexed by the leading bits of the hash, of tables that are split one at a time. So
 //! growing never moves more than one table's 4,096 slots, however many keys there are. Keys are not
 //! in the index; each slot keeps 31 bits of the key's hash, all that a split needs. A table that
-//! has lost most of its keys is replaced by a smaller one in the background.
+//! has lost most of its keys is replaced by a smaller one in the background. Sizes are powers of
+//! two while the index grows, which leaves up to half of the slots empty, so the background also
+//! *packs* the tables of an index that has stopped growing.
 //!
 //! One writer at a time, the holder of the shard's lock, changes an [`Index`]. Lock-free readers
 //! search it through its [`IndexReader`], under an epoch (crossbeam-epoch). `cell.rs`, `table.rs`

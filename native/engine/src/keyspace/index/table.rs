@@ -15,6 +15,8 @@ use super::slot::Slot;
 /// sees its state at that time.
 pub(crate) struct Table {
     cells: Box<[Cell]>,
+    /// The number of low hash bits that select a home slot: log2 of the slots, rounded up.
+    bits: u32,
     depth: u32,
     number: u32,
 }
@@ -24,9 +26,10 @@ pub(crate) struct Table {
 pub(crate) const UNITS: usize = 1 << MAX_BITS;
 
 impl Table {
-    /// An empty table of `2^bits` slots, the `number`-th of its index.
-    pub(crate) fn new(number: u32, depth: u32, bits: u32) -> Table {
-        Table { cells: (0..1usize << bits).map(|_| Cell::empty()).collect(), depth, number }
+    /// An empty table, the `number`-th of its index.
+    pub(crate) fn new(number: u32, depth: u32, slots: usize) -> Table {
+        let bits = slots.next_power_of_two().trailing_zeros();
+        Table { cells: (0..slots).map(|_| Cell::empty()).collect(), bits, depth, number }
     }
 
     /// How many leading hash bits the keys of this table share.
@@ -43,20 +46,31 @@ impl Table {
         &self.cells
     }
 
-    /// log2 of the number of slots.
+    /// log2 of the number of slots, rounded up.
     pub(crate) fn bits(&self) -> u32 {
-        self.cells.len().trailing_zeros()
+        self.bits
     }
 
     #[inline]
-    fn mask(&self) -> usize {
-        self.cells.len() - 1
+    fn low_bits(&self, hash: u32) -> u32 {
+        hash & ((1 << self.bits) - 1)
+    }
+
+    /// Scales the low bits to the number of slots, which a packed table has fewer of.
+    #[inline]
+    fn home_position(&self, hash: u32) -> usize {
+        ((u64::from(self.low_bits(hash)) * self.cells.len() as u64) >> self.bits) as usize
+    }
+
+    #[inline]
+    fn after(&self, at: usize) -> usize {
+        if at + 1 < self.cells.len() { at + 1 } else { 0 }
     }
 
     /// The slot where a search for `hash` begins.
     #[inline]
     pub(crate) fn home(&self, hash: u32) -> &Cell {
-        &self.cells[hash as usize & self.mask()]
+        &self.cells[self.home_position(hash)]
     }
 
     /// Finds the entry with this hash for which `is_key` holds, and where it is.
@@ -66,15 +80,14 @@ impl Table {
         hash: u32,
         mut is_key: impl FnMut(Slot) -> bool,
     ) -> Option<(usize, Slot)> {
-        let mask = self.mask();
-        let mut at = hash as usize & mask;
+        let mut at = self.home_position(hash);
         // Bounded because a concurrent writer may keep a lock-free reader from meeting an empty
         // slot.
         for _ in 0..self.cells.len() {
             match self.cells[at].probe(hash) {
                 Probe::Match(slot) if is_key(slot) => return Some((at, slot)),
                 Probe::End => return None,
-                Probe::Match(_) | Probe::Other => at = (at + 1) & mask,
+                Probe::Match(_) | Probe::Other => at = self.after(at),
             }
         }
         None
@@ -82,17 +95,16 @@ impl Table {
 
     /// The slot for a new entry with this hash: the first free one in its probe sequence.
     pub(crate) fn vacancy(&self, hash: u32) -> usize {
-        let mask = self.mask();
-        let mut at = hash as usize & mask;
+        let mut at = self.home_position(hash);
         while self.cells[at].load().is_live() {
-            at = (at + 1) & mask;
+            at = self.after(at);
         }
         at
     }
 
     /// Whether the slot after `at` was never used.
     pub(crate) fn is_next_empty(&self, at: usize) -> bool {
-        self.cells[(at + 1) & self.mask()].load().is_empty()
+        self.cells[self.after(at)].load().is_empty()
     }
 
     /// All entries.
@@ -102,25 +114,31 @@ impl Table {
 
     /// Number of units a scan divides the table into.
     pub(crate) fn units(&self) -> usize {
-        self.cells.len().min(UNITS)
+        UNITS.min(1 << self.bits)
     }
 
     /// The entries of one unit: those whose hash has these low bits.
     pub(crate) fn in_unit(&self, unit: usize) -> impl Iterator<Item = Slot> + '_ {
-        (unit..self.cells.len()).step_by(UNITS).flat_map(|home| self.with_home(home))
+        (unit as u32..1 << self.bits).step_by(UNITS).flat_map(|low| self.with_low_bits(low))
     }
 
-    /// Entries whose probe begins at `home`.
-    fn with_home(&self, home: usize) -> impl Iterator<Item = Slot> + '_ {
-        let mask = self.mask();
-        (0..self.cells.len())
-            .map(move |step| self.cells[(home + step) & mask].load())
+    fn with_low_bits(&self, low: u32) -> impl Iterator<Item = Slot> + '_ {
+        let (before, from_home) = self.cells.split_at(self.home_position(low));
+        from_home
+            .iter()
+            .chain(before)
+            .map(Cell::load)
             .take_while(|slot| !slot.is_empty())
-            .filter(move |slot| slot.is_live() && slot.hash() as usize & mask == home)
+            .filter(move |slot| slot.is_live() && self.low_bits(slot.hash()) == low)
     }
 
     /// Bytes of memory.
     pub(crate) fn bytes(&self) -> u64 {
         size_of_val(&*self.cells) as u64
+    }
+
+    /// Bytes that it would take more if its size were a power of two.
+    pub(crate) fn saved_bytes(&self) -> u64 {
+        ((size_of::<Cell>() as u64) << self.bits) - self.bytes()
     }
 }

@@ -124,6 +124,68 @@ fn a_scan_visits_each_remaining_entry_once_when_its_table_shrinks() {
     }
 }
 
+fn pack(index: &mut Index) {
+    index.start_packing();
+    while index.is_packing() {
+        index.pack_one();
+    }
+    assert!(!index.is_worth_packing());
+}
+
+#[test]
+fn a_packed_index_takes_twenty_bytes_per_key_and_grows_again() {
+    for keys in [500, 2_000, 15_000, 40_000] {
+        let mut index = index_of(0..keys);
+        let unpacked = index.bytes();
+        assert!(index.is_worth_packing());
+        pack(&mut index);
+        assert!(index.bytes() <= keys * 20, "{} bytes for {keys} keys", index.bytes());
+        assert_eq!(index.bytes() + index.saved_bytes(), unpacked);
+        assert!((0..2 * keys).all(|n| find(&index, n).is_some() == (n < keys)));
+        (keys..3 * keys).for_each(|n| index.insert(slot(n)));
+        assert!((0..3 * keys).all(|n| find(&index, n).is_some()));
+        assert_eq!((index.bytes(), index.saved_bytes()), (index_of(0..3 * keys).bytes(), 0));
+    }
+}
+
+#[test]
+fn a_scan_visits_each_entry_once_when_its_table_is_packed() {
+    for budget in [1, 100, 7_000] {
+        let (mut index, mut seen) = (index_of(0..15_000), Vec::new());
+        let mut note = |slot: Slot| seen.push(slot.address() / 8 - 1);
+        let (mut cursor, _) = index.scan(0, budget, &mut note);
+        pack(&mut index);
+        while cursor != 0 {
+            (cursor, _) = index.scan(cursor, budget, &mut note);
+        }
+        seen.sort_unstable();
+        assert!(seen.into_iter().eq(0..15_000), "budget {budget}");
+    }
+}
+
+#[test]
+fn an_index_that_is_packed_between_changes_behaves_like_a_set() {
+    let (mut index, mut model, mut rng) = (Index::new(nowhere()), HashSet::default(), 1);
+    for step in 0..100_000 {
+        // The range of keys narrows and widens, so that tables of many sizes are packed.
+        let n = (next(&mut rng) >> 40) % [20, 300, 9_000][step / 5_000 % 3];
+        match find(&index, n) {
+            Some(place) => {
+                assert!(model.remove(&n));
+                index.remove(place);
+            }
+            None => {
+                assert!(model.insert(n));
+                index.insert(slot(n));
+            }
+        }
+        if step % 500 == 0 {
+            pack(&mut index);
+            assert_eq!(scan_all(&index, 100).len(), model.len());
+        }
+    }
+}
+
 fn scan_all(index: &Index, budget: usize) -> Vec<u64> {
     let (mut cursor, mut all) = (0, Vec::new());
     loop {

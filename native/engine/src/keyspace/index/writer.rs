@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::cell::Cell;
 use super::directory::{Directory, IndexReader};
-use super::leaf::{Capacity, Leaf};
+use super::leaf::{Capacity, Leaf, packed_slots};
 use super::size::MIN_BITS;
 use super::slot::{HASH_BITS, Slot};
 use super::table::Table;
@@ -33,9 +33,14 @@ pub(crate) struct Index {
     due: Vec<u32>,
     /// A hash in each table that has become sparse.
     sparse: Vec<u32>,
+    /// The tables below this number are still to be packed.
+    unpacked: usize,
     len: u64,
-    /// Memory of the tables.
+    /// Keys that have ever been added.
+    insertions: u64,
+    /// Memory of the tables, and how much more they would take if none were packed.
     bytes: u64,
+    saved_bytes: u64,
     deferred_free: DeferredFree,
 }
 
@@ -56,8 +61,11 @@ impl Index {
             leaves: Vec::new(),
             due: Vec::new(),
             sparse: Vec::new(),
+            unpacked: 0,
             len: 0,
+            insertions: 0,
             bytes: 0,
+            saved_bytes: 0,
             deferred_free,
         }
     }
@@ -81,8 +89,11 @@ impl Index {
             leaves,
             due,
             sparse: Vec::new(),
+            unpacked: 0,
             len,
+            insertions: 0,
             bytes,
+            saved_bytes: 0,
             deferred_free,
         }
     }
@@ -101,6 +112,16 @@ impl Index {
     pub(crate) fn bytes(&self) -> u64 {
         let due = self.due.capacity() * size_of::<u32>();
         self.bytes + due as u64 + self.directory.as_ref().map_or(0, Directory::bytes)
+    }
+
+    /// Bytes of memory that packing saves.
+    pub(crate) fn saved_bytes(&self) -> u64 {
+        self.saved_bytes
+    }
+
+    /// Keys that have been added since the index was created or loaded.
+    pub(crate) fn insertions(&self) -> u64 {
+        self.insertions
     }
 
     /// Number of tables; they are numbered from 0.
@@ -191,6 +212,7 @@ impl Index {
         self.note_expiry(number, slot);
         self.leaves[number as usize].insert(slot);
         self.len += 1;
+        self.insertions += 1;
     }
 
     pub(crate) fn remove(&mut self, place: SlotPosition) {
@@ -211,6 +233,19 @@ impl Index {
         }
     }
 
+    /// Whether the tables take an eighth more memory than packed ones would. That is false once all
+    /// have been packed.
+    pub(crate) fn is_worth_packing(&self) -> bool {
+        let slots = packed_slots(self.len) + ((self.leaves.len() as u64) << MIN_BITS);
+        self.bytes * 8 > slots * size_of::<Cell>() as u64 * 9
+    }
+
+    /// Queues all tables for [`Index::pack_one`], which gives each just the size that it needs.
+    /// A packed table that fills up grows to a power of two again.
+    pub(crate) fn start_packing(&mut self) {
+        self.unpacked = self.leaves.len();
+    }
+
     /// Whether [`Index::shrink_one`] has anything to do.
     pub(crate) fn may_shrink(&self) -> bool {
         !self.sparse.is_empty()
@@ -228,6 +263,22 @@ impl Index {
         if let Some(bits) = leaf.shrunk_bits() {
             let smaller = leaf.rebuilt(bits);
             self.replace(smaller, hash);
+        }
+    }
+
+    /// Whether [`Index::pack_one`] has anything to do.
+    pub(crate) fn is_packing(&self) -> bool {
+        self.unpacked > 0
+    }
+
+    /// Packs the next queued table.
+    pub(crate) fn pack_one(&mut self) {
+        let Some(number) = self.unpacked.checked_sub(1) else { return };
+        self.unpacked = number;
+        // An empty table has already been shrunk to the minimum.
+        let Some(entry) = self.entries(number).next() else { return };
+        if let Some(packed) = self.leaves[number].packed() {
+            self.replace(packed, entry.hash());
         }
     }
 
@@ -254,7 +305,7 @@ impl Index {
 
     /// Makes the first table.
     fn begin(&mut self) {
-        let leaf = Leaf::new(0, 0, MIN_BITS);
+        let leaf = Leaf::new(0, 0, 1 << MIN_BITS);
         self.bytes = leaf.table().bytes();
         self.publish(Directory::new(leaf.table()));
         self.leaves.push(leaf);
@@ -268,8 +319,10 @@ impl Index {
         }
         let number = leaf.table().number() as usize;
         self.bytes += leaf.table().bytes();
+        self.saved_bytes += leaf.table().saved_bytes();
         let old = std::mem::replace(&mut self.leaves[number], leaf);
         self.bytes -= old.table().bytes();
+        self.saved_bytes -= old.table().saved_bytes();
         self.retire(old.into_table());
     }
 

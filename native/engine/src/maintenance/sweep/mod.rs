@@ -25,7 +25,7 @@ use crate::store::options::Options;
 use crate::store::residency::Uses;
 use expiry::Expiry;
 pub(crate) use reset::reset_horizon;
-use shrink::{HeapTrimmer, shrink_indexes};
+use shrink::{HeapTrimmer, IndexPacker, shrink_indexes};
 pub(crate) use table::{Precision, sweep_table};
 use watchdog::Watchdog;
 
@@ -139,7 +139,8 @@ impl Sweeper {
         // Prepare the first spare at once: a new store's first segment may use it.
         while !self.prepare_spare() {}
         let mut written = self.frames_written();
-        let mut trimmer = HeapTrimmer::default();
+        let (mut trimmer, mut packer) = (HeapTrimmer::default(), IndexPacker::default());
+        let mut prefaulter = Prefaulter::default();
         let mut watchdog = self.watches_files.then(|| Watchdog::new(&self.core));
         loop {
             let mut rounds = self.rounds.lock();
@@ -150,6 +151,7 @@ impl Sweeper {
             self.core.enforce_budget(&mut uses, trimmer.peak(), &|| *self.stopping.lock());
             self.free_retired();
             expiry.round(&self.core);
+            packer.round(&self.core);
             trimmer.observe(
                 shrink_indexes(&self.core),
                 self.core.collections.objects().heap.released(),

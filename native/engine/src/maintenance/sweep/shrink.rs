@@ -1,10 +1,11 @@
-//! Returns the memory of deleted keys: shrinks sparse index tables, then trims the C heap.
+//! Returns unused memory: shrinks and packs index tables, then trims the C heap.
 
 use std::sync::atomic::Ordering;
 
 use ferric_runtime::sync::RwLockWriteGuard;
 
 use crate::base::platform::trim_memory;
+use crate::keyspace::shard::Space;
 use crate::store::core::Core;
 
 /// Tables that are shrunk in one round, over all shards: at most about 10 ms of work.
@@ -16,6 +17,82 @@ const TRIM_DELAY_ROUNDS: u32 = 10;
 /// The delay if as much has been freed but use has not fallen, as when objects replace each other.
 /// That may continue indefinitely, and trimmed pages are faulted in again.
 const CHURN_DELAY_ROUNDS: u32 = 50;
+
+/// Rounds over which the growth of the indexes is measured.
+const GROWTH_ROUNDS: u32 = 10;
+/// Indexes are packed only if their insertions in that time are at most their keys divided by this.
+/// Faster growth would soon undo it.
+const SLOW_GROWTH_DIVISOR: u64 = 512;
+
+/// Tables that are packed in one round: about 5 MiB of new memory, and 10 ms of work.
+const PACKED_PER_ROUND: u64 = 128;
+/// The heap is trimmed about this often while all tables are packed. The old ones stay resident
+/// until then, and the budget has no space for both.
+const TRIMS_PER_PACKING: u64 = 16;
+
+/// Packs the indexes when they have stopped growing.
+#[derive(Default)]
+pub(super) struct IndexPacker {
+    /// Rounds since the last check, and the insertions into all indexes until then.
+    rounds: u32,
+    insertions: u64,
+    /// The number of tables at that check, and of those packed since the heap was trimmed.
+    tables: u64,
+    untrimmed: u64,
+}
+
+impl IndexPacker {
+    /// Called once per round, after the tables that the last one retired have been freed.
+    pub(super) fn round(&mut self, core: &Core) {
+        self.rounds = (self.rounds + 1) % GROWTH_ROUNDS;
+        if self.rounds == 0 {
+            self.start_if_due(core);
+        }
+        if self.untrimmed > self.tables / TRIMS_PER_PACKING {
+            self.untrimmed = 0;
+            trim_memory();
+        }
+        let mut left = PACKED_PER_ROUND;
+        for shard in core.keyspace.shards() {
+            while left > 0 && shard.read().spaces.iter().any(|space| space.index.is_packing()) {
+                let mut shard = shard.write();
+                if let Some(space) = shard.spaces.iter_mut().find(|it| it.index.is_packing()) {
+                    space.index.pack_one();
+                }
+                RwLockWriteGuard::unlock_fair(shard);
+                left -= 1;
+            }
+        }
+        self.untrimmed += PACKED_PER_ROUND - left;
+    }
+
+    fn start_if_due(&mut self, core: &Core) {
+        self.tables = 0;
+        let (mut insertions, mut keys, mut bytes) = (0, 0, 0);
+        for shard in core.keyspace.shards() {
+            for Space { index, .. } in &shard.read().spaces {
+                insertions += index.insertions();
+                self.tables += index.tables() as u64;
+                keys += index.len();
+                bytes += index.bytes();
+            }
+        }
+        // The total falls when a keyspace is flushed.
+        let added = insertions.abs_diff(std::mem::replace(&mut self.insertions, insertions));
+        // Smaller indexes stay as they are, because the heap would keep their memory.
+        if added > keys / SLOW_GROWTH_DIVISOR || bytes < MIN_TRIM_BYTES {
+            return;
+        }
+        let is_due = |space: &Space| space.index.is_worth_packing() && !space.index.is_packing();
+        for shard in core.keyspace.shards() {
+            if shard.read().spaces.iter().any(is_due) {
+                let mut shard = shard.write();
+                let due = shard.spaces.iter_mut().filter(|space| is_due(space));
+                due.for_each(|space| space.index.start_packing());
+            }
+        }
+    }
+}
 
 /// Does one round of shrinking, and returns the bytes that indexes and objects take afterwards.
 pub(super) fn shrink_indexes(core: &Core) -> u64 {

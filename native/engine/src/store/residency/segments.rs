@@ -127,16 +127,19 @@ impl Core {
     /// been fetched.
     fn measure_shards(&self) -> (u64, u64, u64) {
         let (mut bytes, mut fetched, mut keys) = (self.residency.naming().bytes(), 0, 0);
+        let mut saved = 0;
         for shard in self.keyspace.shards() {
             let shard = shard.read();
             bytes += shard.cache.ghost_bytes() + shard.names.bytes();
             fetched += shard.cache.counts().insertions;
             for space in &shard.spaces {
                 bytes += space.index.bytes() + space.chains.table_bytes();
+                saved += space.index.saved_bytes();
                 keys += space.index.len();
             }
         }
-        self.residency.memory().note_index(bytes, keys);
+        // Recovery builds unpacked tables, so packing must not admit more keys.
+        self.residency.memory().note_index(bytes + saved, keys);
         (bytes, self.collections.objects().uses.load(Ordering::Relaxed), fetched)
     }
 

@@ -16,7 +16,7 @@ impl DeferredFree {
             table.cells().iter().for_each(|cell| cell.clear(true));
         }
         if let Some(directory) = thing.downcast_ref::<Directory>() {
-            let nowhere = Arc::new(Table::new(0, 0, 3));
+            let nowhere = Arc::new(Table::new(0, 0, 8));
             directory.point(0, &nowhere);
             self.keep(nowhere);
         }
