@@ -104,10 +104,24 @@ impl Platform for Linux {
 
     fn trim_memory() {
         #[cfg(target_env = "gnu")]
-        // SAFETY: the function may be called at any time and from any thread.
-        unsafe {
-            libc::malloc_trim(0);
-        }
+        trim_arenas();
+    }
+}
+
+/// `malloc_trim` skips the free end of a thread's arena, where glibc keeps up to 64 MiB after large
+/// buffers have been freed. A block is placed behind that end of the caller's arena meanwhile,
+/// which makes it an ordinary free chunk.
+#[cfg(target_env = "gnu")]
+fn trim_arenas() {
+    // SAFETY: these functions may be called at any time and from any thread. The blocks are not
+    // accessed, and each is freed once; `free` ignores the null pointer of a failed allocation.
+    unsafe {
+        let blocks: [_; 64] = std::array::from_fn(|_| libc::malloc(1 << 20));
+        // Otherwise the compiler removes the unused allocations.
+        let [fillers @ .., last] = std::hint::black_box(blocks);
+        fillers.into_iter().for_each(|block| libc::free(block));
+        libc::malloc_trim(0);
+        libc::free(last);
     }
 }
 
@@ -137,6 +151,29 @@ mod tests {
         for errno in [libc::EIO, libc::ENOSPC, libc::EDQUOT] {
             assert!(outcome(errno).is_err(), "{errno}");
         }
+    }
+
+    #[test]
+    #[cfg(target_env = "gnu")]
+    fn trimming_releases_the_free_end_of_the_threads_arena() {
+        use std::os::unix::fs::FileExt;
+
+        let Ok(pages) = File::open("/proc/self/pagemap") else {
+            return ferric_test_support::skip("pagemap", "the kernel has no /proc/self/pagemap");
+        };
+        // SAFETY: sysconf takes no pointer.
+        let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
+        let fill_and_free = |len: usize| {
+            let buffer = std::hint::black_box(vec![1u8; len]);
+            buffer.as_ptr().addr()
+        };
+        // After the first buffer, glibc takes shorter ones from the arena and keeps their memory.
+        fill_and_free(24 << 20);
+        let middle = fill_and_free(16 << 20) + (8 << 20);
+        Linux::trim_memory();
+        let mut entry = [0; 8];
+        pages.read_exact_at(&mut entry, (middle / page * 8) as u64).expect("a page's entry");
+        assert_eq!(u64::from_ne_bytes(entry) >> 63, 0, "the page is present");
     }
 
     #[test]

@@ -429,6 +429,7 @@ impl Worker {
                     continue;
                 }
             }
+            self.reclaim.needs_trim = true;
             let provide = |bytes| self.disk.provide_for_hint(bytes);
             match seal(&self.shared.core, self.log_id, number, provide) {
                 Ok(true) => {}

@@ -60,8 +60,8 @@ pub(super) struct Reclaim {
     horizon: u64,
     /// The end of the log, and when it was first seen there.
     end: (u64, u64),
-    /// Rounds have run since the heap was last trimmed.
-    has_compacted: bool,
+    /// Segments have been sealed or compacted since the heap was last trimmed.
+    pub needs_trim: bool,
     /// Consecutive checks that found nothing while clients wrote, and so may have missed a
     /// deletion.
     disturbed: u32,
@@ -96,9 +96,9 @@ impl Worker {
         }
         let budget = self.current_budget();
         let mut progress = self.step(&budget);
-        if progress == Progress::Finished && self.is_idle() && self.reclaim.has_compacted {
+        if progress == Progress::Finished && self.is_idle() && self.reclaim.needs_trim {
             // The allocator keeps the buffers of past rounds: tens of megabytes.
-            self.reclaim.has_compacted = false;
+            self.reclaim.needs_trim = false;
             trim_memory();
         }
         if matches!(progress, Progress::Prevented | Progress::Finished) {
@@ -313,7 +313,7 @@ impl Worker {
     fn run_round(&mut self, plan: Plan, budget: &Budget) -> Result<(), CompactionError> {
         self.disk.begin_round(budget.with_hints(plan.copy_bytes));
         self.shared.in_round.store(true, Ordering::Relaxed);
-        self.reclaim.has_compacted = true;
+        self.reclaim.needs_trim = true;
         self.inform_cloud(true);
         let outcome = self.compactor.run(plan, &self.checkpointer, budget.is_tight());
         self.shared.in_round.store(false, Ordering::Relaxed);
