@@ -4,10 +4,13 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 
 use ferric_engine::io::sim::SimIo;
-use ferric_engine::{Access, Engine, ManualClock, Meta, Options, WriteError};
+use ferric_engine::{Access, Clock, Engine, ManualClock, Meta, Options, WriteError};
 use ferric_test_support::Receive;
 
-use crate::common::{NOW, get, get_at, key, quiet, run, simulated, wait, wait_for_space, write};
+use crate::common::{
+    NOW, await_state, eventually, get, get_at, key, put, quiet, run, simulated, wait,
+    wait_for_space, write,
+};
 
 /// Bytes that an eight-byte key costs besides its value: header, key and index entry.
 const OVERHEAD: u64 = 32 + 8 + 21;
@@ -96,6 +99,49 @@ fn the_index_shrinks_when_keys_expire() {
     (0..2).for_each(|_| engine.sweep_now());
     assert!(engine.stats().index_bytes < full / 50, "{:?}", engine.stats());
     assert!((30_000..30_020).all(|n| get(&engine, &name(n)).is_some()));
+}
+
+#[test]
+fn the_index_is_packed_when_it_stops_growing_and_admits_no_more_keys_for_that() {
+    let _simulation = simulated();
+    const KEYS: u64 = 125_000;
+    let io = SimIo::new();
+    let options = || Options { shards: 1, segment_size: 8 << 20, ..quiet(Arc::new(io.clone())) };
+    let engine = Engine::open(options()).expect("it opens");
+    fill(&engine, 0..KEYS, 1, 0);
+    engine.close().expect("it closes");
+    let limited = Options { max_index_memory: Some(KEYS * 30), ..options() };
+    let engine = Engine::open(limited).expect("it opens");
+    await_state(&engine, |engine| engine.stats().index_bytes <= KEYS * 20);
+    engine.sweep_now();
+    assert_eq!(put(&engine, b"new", b"v"), Err(WriteError::IndexFull));
+    assert!((0..KEYS).step_by(7).all(|n| get(&engine, &name(n)).is_some()));
+}
+
+#[test]
+fn an_idle_store_frees_the_garbage_in_its_open_segment() {
+    let _simulation = simulated();
+    let clock = Arc::new(ManualClock::new(NOW));
+    let mut options = quiet(Arc::new(SimIo::new()));
+    (options.maintenance, options.segment_size, options.clock) = (true, 8 << 20, clock.clone());
+    let engine = Engine::open(options).expect("it opens");
+    let write_garbage = || (0..3).for_each(|_| fill(&engine, 0..20, 70_000, 0));
+    let is_compact = || engine.stats().buffer_bytes < 2 << 20;
+    write_garbage();
+    assert!(!is_compact());
+    eventually("the garbage is freed", || {
+        clock.step(1000);
+        is_compact()
+    });
+    // Each new segment costs a file, so the next one has to wait.
+    let freed_at = clock.now_ms();
+    write_garbage();
+    eventually("the garbage is freed again", || {
+        clock.step(1000);
+        is_compact()
+    });
+    assert!(clock.now_ms() - freed_at > 60_000);
+    assert!((0..20).all(|n| get(&engine, &name(n)) == Some(vec![n as u8; 70_000])));
 }
 
 #[test]

@@ -6,6 +6,7 @@
 
 mod demote;
 mod gather;
+mod idle;
 mod reclaim;
 mod release_pins;
 
@@ -122,8 +123,12 @@ pub(crate) struct Worker {
     files: Arc<Files>,
     /// Whether the next compaction round may begin at once.
     more_to_compact: bool,
+    /// When [`Worker::seal_idle_garbage`] last started a segment, in Unix milliseconds.
+    early_seal_ms: u64,
     /// The last checkpoint.
     last: TakenCheckpoint,
+    /// Records that had been appended when it began.
+    covered_records: u64,
     taken_at: Instant,
     /// A checkpoint is due regardless of writes, because there is no usable one.
     urgent: bool,
@@ -304,7 +309,9 @@ impl Worker {
             awaited_pin: None,
             files: start.files,
             more_to_compact: false,
+            early_seal_ms: 0,
             last: TakenCheckpoint { begin, sequence, bytes: 0, left_over: None },
+            covered_records: 0,
             taken_at: time::now(),
             urgent: start.rebuilt,
             failed: 0,

@@ -168,6 +168,10 @@ impl Worker {
         self.leave_large_garbage(budget);
         let all_fits = self.shared.core.residency.memory().all_fits.load(Ordering::Relaxed);
         let frees_memory = self.is_idle() && all_fits;
+        if frees_memory && !budget.is_tight() && self.seal_idle_garbage() {
+            // The log has moved on, but the store is still idle.
+            self.reclaim.end.0 = self.shared.core.log.position();
+        }
         // Copying competes for the disk with the reads of data that is not in memory.
         let may_spare = !all_fits
             && self.idle_ms() < SPARING_MS
