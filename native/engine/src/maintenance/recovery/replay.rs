@@ -1,8 +1,9 @@
 //! Applies the end of the log to the index of a checkpoint.
 //!
-//! One thread reads and verifies the frames. Each worker owns some shards, finds the last record of
-//! each key and indexes it. Checkpoint entries with the same hash are distinguished by comparing
-//! keys: those in the end of the log are in memory, and the others are read from disk in batches.
+//! One thread reads and verifies the frames. Each worker owns some shards and indexes their
+//! records. Entries with the same hash are distinguished by comparing keys: those in the end of the
+//! log are in memory, and the others are read from disk in batches, once for the last record of
+//! each key.
 
 use std::hash::{Hash, Hasher};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -33,6 +34,8 @@ const MAX_QUEUED_BATCHES: usize = 8;
 /// With fewer records, the reading thread runs the workers itself at the end. It is less than a
 /// batch, so that no queue fills before they start.
 const MIN_PARALLEL_RECORDS: usize = BATCH_RECORDS / 4;
+/// Records whose index slots are prefetched together.
+const PREFETCH_RECORDS: usize = 16;
 /// Bounds on the keys that a worker collects before it indexes them. Within these, it takes as many
 /// as fit in its share of half the memory budget, at `WINNER_BYTES` each.
 const MIN_WINNERS: u64 = 1 << 12;
@@ -56,6 +59,25 @@ impl Tail<'_> {
         let after = self.segments.partition_point(|(segment, _)| segment.start <= address);
         let (segment, mapping) = self.segments.get(after.checked_sub(1)?)?;
         mapping.as_slice().get((address - segment.start) as usize..)
+    }
+
+    /// The entry of `key`, if its record is in the tail. Calls `on_disk` with the addresses of
+    /// other records that may have the key.
+    fn find(
+        &self,
+        index: &Index,
+        hash: u32,
+        key: &[u8],
+        mut on_disk: impl FnMut(u64),
+    ) -> Option<SlotPosition> {
+        index.find(hash, |slot| {
+            let address = disk_record(slot.address());
+            let record = self.at(address);
+            if record.is_none() {
+                on_disk(address);
+            }
+            record.is_some_and(|record| has_key(record, key))
+        })
     }
 }
 
@@ -104,7 +126,7 @@ pub(crate) fn replay(
             unstarted.push(move || worker.run(receiver));
         }
         let start_workers = &mut || handles.extend(unstarted.drain(..).map(|run| scope.spawn(run)));
-        let batches = HashMap::default();
+        let batches = (0..workers).map(|_| Vec::new()).collect();
         let mut dispatch = Dispatch { senders, batches, records: 0, start_workers, state };
         let outcome = read_tail(context, tail, chain, &mut dispatch);
         dispatch.flush();
@@ -172,7 +194,8 @@ fn verify_before(
 /// Distributes records to the workers.
 struct Dispatch<'a, 's> {
     senders: Vec<SyncSender<Vec<KeyRecord<'a>>>>,
-    batches: HashMap<usize, Vec<KeyRecord<'a>>>,
+    /// The next batch of each worker.
+    batches: Vec<Vec<KeyRecord<'a>>>,
     /// Records passed to the workers.
     records: usize,
     start_workers: &'s mut dyn FnMut(),
@@ -209,18 +232,18 @@ impl<'a> Dispatch<'a, '_> {
             (self.start_workers)();
         }
         let worker = usize::from(shard) % self.senders.len();
-        let batch = self.batches.entry(worker).or_default();
+        let batch = &mut self.batches[worker];
         batch.push(seen);
         if batch.len() >= BATCH_RECORDS {
-            let batch = std::mem::take(batch);
+            let batch = std::mem::replace(batch, Vec::with_capacity(BATCH_RECORDS));
             // A worker that has exited reports its error when it is joined.
             drop(channel::send(&self.senders[worker], batch));
         }
     }
 
     fn flush(&mut self) {
-        for (worker, batch) in self.batches.drain() {
-            drop(channel::send(&self.senders[worker], batch));
+        for (sender, batch) in self.senders.iter().zip(self.batches.drain(..)) {
+            drop(channel::send(sender, batch));
         }
     }
 }
@@ -267,8 +290,12 @@ impl<'t> Worker<'_, 't> {
         let stamp = options.usage.first((options.clock.steady_ms() / 1000) as u32);
         let share = options.max_memory / 2 / threads(options.shards.into()) as u64;
         let limit = (share / WINNER_BYTES).clamp(MIN_WINNERS, MAX_WINNERS) as usize;
-        while let Ok(batch) = channel::recv(&batches) {
-            batch.into_iter().for_each(|seen| self.see(seen, stamp));
+        while let Ok(mut batch) = channel::recv(&batches) {
+            // The sort is stable, so each key's records keep their order.
+            batch.sort_by_key(|record| (record.shard, record.space));
+            for run in batch.chunk_by(|a, b| (a.shard, a.space) == (b.shard, b.space)) {
+                self.index_run(run, stamp);
+            }
             if self.winners.len() >= limit {
                 self.enter()?;
             }
@@ -277,15 +304,34 @@ impl<'t> Worker<'_, 't> {
         Ok(self.shards)
     }
 
-    fn see(&mut self, seen: KeyRecord<'t>, stamp: u32) {
-        let long = long_hash(self.context.hash_seed, seen.key);
-        let shard = self.shards.iter().position(|(shard, _)| *shard == usize::from(seen.shard));
+    /// Indexes records of one shard and keyspace, except those whose hash matches an entry outside
+    /// the tail. Only [`Worker::enter`] changes such an entry, so until then all later records of
+    /// the key are postponed too.
+    fn index_run(&mut self, run: &[KeyRecord<'t>], stamp: u32) {
+        let (Context { hash_seed, deferred_free, .. }, space) = (self.context, run[0].space);
+        let shard = self.shards.iter().position(|(shard, _)| *shard == usize::from(run[0].shard));
         let shard = shard.expect("records go to the worker that has their shard") as u16;
-        let (address, put) = (seen.address, seen.kind != Kind::Delete);
-        let (to, len) = (seen.kind.entry_address(address), u64::from(seen.len));
-        let slot = Slot::new(index_hash(long), to, len, seen.end, stamp);
-        let key = Hashed { hash: long, space: seen.space, key: seen.key };
-        self.winners.insert(key, Winner { shard, address, put, slot });
+        let index = index_of(deferred_free, &mut self.shards, shard, space);
+        for group in run.chunks(PREFETCH_RECORDS) {
+            let mut hashes = [0; PREFETCH_RECORDS];
+            for (record, hash) in group.iter().zip(&mut hashes) {
+                *hash = long_hash(hash_seed, record.key);
+                index.prefetch(index_hash(*hash));
+            }
+            for (&KeyRecord { address, kind, len, end, key, .. }, hash) in group.iter().zip(hashes)
+            {
+                let to = kind.entry_address(address);
+                let slot = Slot::new(index_hash(hash), to, len.into(), end, stamp);
+                let winner = Winner { shard, address, put: kind != Kind::Delete, slot };
+                let mut needs_disk = false;
+                match self.tail.find(index, slot.hash(), key, |_| needs_disk = true) {
+                    None if needs_disk => {
+                        _ = self.winners.insert(Hashed { hash, space, key }, winner)
+                    }
+                    place => apply(index, place, &winner),
+                }
+            }
+        }
     }
 
     /// Adds the winners collected so far to the index.
@@ -294,18 +340,10 @@ impl<'t> Worker<'_, 't> {
         let (tail, shards) = (self.tail, &mut self.shards);
         let mut questions: Vec<KeyCheck> = Vec::new();
         for (number, (key, winner)) in winners.iter().enumerate() {
-            let index = index_of(self.context.deferred_free, shards, key, winner);
+            let index = index_of(self.context.deferred_free, shards, winner.shard, key.space);
             let before = questions.len();
-            let place = index.find(winner.slot.hash(), |slot| {
-                let address = disk_record(slot.address());
-                match tail.at(address) {
-                    Some(record) => has_key(record, key.key),
-                    None => {
-                        questions.push(KeyCheck { address, winner: number });
-                        false
-                    }
-                }
-            });
+            let ask = |address| questions.push(KeyCheck { address, winner: number });
+            let place = tail.find(index, winner.slot.hash(), key.key, ask);
             if place.is_some() {
                 questions.truncate(before);
             }
@@ -324,7 +362,7 @@ impl<'t> Worker<'_, 't> {
             // One winner may have several consecutive questions.
             if last.replace(number) != Some(number) {
                 let (key, winner) = &winners[number];
-                let index = index_of(self.context.deferred_free, shards, key, winner);
+                let index = index_of(self.context.deferred_free, shards, winner.shard, key.space);
                 let place = found.get(&number).and_then(|address| {
                     let is_it = |slot: Slot| disk_record(slot.address()) == *address;
                     index.find(winner.slot.hash(), is_it)
@@ -339,16 +377,13 @@ impl<'t> Worker<'_, 't> {
 fn index_of<'i>(
     deferred_free: &DeferredFree,
     shards: &'i mut [(usize, Parts)],
-    key: &Hashed<'_>,
-    winner: &Winner,
+    shard: u16,
+    space: u32,
 ) -> &'i mut Index {
-    shards[usize::from(winner.shard)]
-        .1
-        .entry(key.space)
-        .or_insert_with(|| Index::new(deferred_free.clone()))
+    shards[usize::from(shard)].1.entry(space).or_insert_with(|| Index::new(deferred_free.clone()))
 }
 
-/// Indexes the last record of a key whose entry is at `place`, unless the checkpoint has a later
+/// Indexes a record of a key whose entry is at `place`, unless the checkpoint has a later
 /// one.
 fn apply(index: &mut Index, place: Option<SlotPosition>, winner: &Winner) {
     match place {

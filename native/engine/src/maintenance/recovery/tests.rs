@@ -278,6 +278,50 @@ fn a_segment_in_use_is_not_dropped() {
     assert_eq!(get(&engine, "a").as_deref(), Some("first"));
 }
 
+#[test]
+fn a_loaded_segment_takes_only_the_memory_of_its_frames() {
+    let io = SimIo::new();
+    let engine = open(&io);
+    // The hint follows the segment's address range, so the file is longer than a segment.
+    write_merged(&io, 0, &[Record { sequence: 1, kind: Kind::Put, key: "a", value: "1" }], true);
+    let (number, core) = (register(&engine, &io, 0), engine.core());
+    let _held = engine.hold_sweeper();
+    core.warm(number);
+    let memory = core.log.segments.memory(number);
+    let Some(Memory::Buffer(buffer)) = memory.as_deref() else { panic!("it is not loaded") };
+    assert_eq!(buffer.len() as u64, 2 * BLOCK);
+}
+
+#[test]
+fn replay_keeps_keys_with_the_same_hash_apart() {
+    let io = SimIo::new();
+    let engine = open(&io);
+    let mut names = (0u32..).map(|n| n.to_string());
+    let mut seen = ferric_runtime::random::HashMap::<_, _>::default();
+    let with_twin = |name: String| {
+        Some([seen.insert(engine.core().hash(name.as_bytes()), name.clone())?, name])
+    };
+    let twins = names.find_map(with_twin).expect("the hash has 31 bits");
+    drop(engine.close());
+    // Each step puts or deletes one of the keys. Two steps precede the checkpoint.
+    for steps in 0..4u32.pow(4) {
+        let (io, mut expected) = (io.snapshot(), [None, None]);
+        let engine = open(&io);
+        for step in 0..5 {
+            let choice = steps << 2 >> (2 * step);
+            let twin = choice as usize & 1;
+            expected[twin] = (choice & 2 == 0).then(|| step.to_string());
+            put(&engine, &twins[twin], expected[twin].as_deref());
+            if step == 1 {
+                checkpoint(&engine);
+            }
+        }
+        let engine = open(&io.snapshot());
+        assert_eq!(twins.each_ref().map(|name| get(&engine, name)), expected, "{steps:#b}");
+        assert_eq!(engine.stats().keys as usize, expected.iter().flatten().count());
+    }
+}
+
 /// Points a key's entry to a copy of its record.
 fn repoint(core: &crate::store::core::Core, name: &str, address: u64) {
     let hash = core.hash(name.as_bytes());
