@@ -296,6 +296,11 @@ impl Log {
         self.reservation.counts().1
     }
 
+    /// Records appended since the store was opened, without those received from a leader.
+    pub(crate) fn records(&self) -> u64 {
+        self.reservation.counts().0
+    }
+
     /// All writes since the store was opened.
     pub(crate) fn writes(&self) -> u64 {
         let (appended, updated) = self.reservation.counts();

@@ -52,8 +52,8 @@ pub struct Options {
     /// Whether segments are sealed and checkpoints taken in the background. Else only when asked
     /// for by [`crate::Engine::checkpoint`], and when the store is closed.
     pub maintenance: bool,
-    /// A checkpoint is taken when this many bytes have been logged since the last one, and twice as
-    /// many as the index has.
+    /// A checkpoint is taken when this many bytes have been logged since the last one, and
+    /// replaying them would take long compared with loading it.
     pub checkpoint_bytes: u64,
     /// A checkpoint is taken when this time has passed since the last one and anything was written.
     pub checkpoint_interval: Duration,

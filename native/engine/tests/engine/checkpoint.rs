@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use ferric_engine::io::sim::{Fault, SimIo};
 use ferric_engine::io::{Io, OpenMode};
-use ferric_engine::{Access, Engine, OpenError, Options, ReadError};
+use ferric_engine::{Access, Engine, ManualClock, OpenError, Options, ReadError};
+use ferric_runtime::sim::Simulation;
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::thread;
 use ferric_test_support::{Deadline, Receive};
@@ -17,8 +19,8 @@ use crate::common::images::OpenedImages;
 use crate::common::model::{Model, Step, execute, random_step, value};
 use crate::common::rng::Rng;
 use crate::common::{
-    disk, dump, first_seed, get, key, one_processor, options, put, quiet, rounds, simulated, wait,
-    write,
+    NOW, await_state, disk, dump, first_seed, get, key, one_processor, options, put, quiet, rounds,
+    simulated, wait, write,
 };
 
 fn open(io: &SimIo) -> Arc<Engine> {
@@ -624,6 +626,44 @@ fn a_checkpoint_is_taken_when_enough_was_logged() {
     assert_eq!(engine.stats().recovery, "checkpoint");
     assert!(engine.stats().replayed < number);
     assert!(dump(&engine, 0) == filled(number));
+}
+
+/// A store with a checkpoint of 20,000 short records, and a function that overwrites some.
+fn with_short_records(clock: &Arc<ManualClock>) -> (Arc<Engine>, impl Fn(u32) + use<>) {
+    let mut options = options(Arc::new(SimIo::new()));
+    (options.checkpoint_bytes, options.segment_size) = (10_000, 4 << 20);
+    options.clock = Arc::clone(clock) as _;
+    let engine = Engine::open(options).expect("open");
+    let writer = Arc::clone(&engine);
+    let set = move |count: u32| {
+        (0..count).for_each(|n| _ = put(&writer, &n.to_le_bytes(), b"v").expect("put"));
+        assert!(wait(&writer, writer.written()));
+    };
+    set(20_000);
+    checkpoint(&engine).expect("checkpoint");
+    (engine, set)
+}
+
+#[test]
+fn a_checkpoint_is_taken_when_many_short_records_were_logged() {
+    let _simulation = simulated();
+    let (engine, set) = with_short_records(&Arc::new(ManualClock::new(NOW)));
+    // Their bytes alone are about the size of a checkpoint.
+    set(8_000);
+    await_state(&engine, |engine| engine.stats().records_since_checkpoint < 1_000);
+}
+
+#[test]
+fn a_checkpoint_is_taken_earlier_when_writes_pause() {
+    let _simulation = Simulation::start(first_seed());
+    let clock = Arc::new(ManualClock::new(NOW));
+    let (engine, set) = with_short_records(&clock);
+    set(3_000);
+    // Simulated time, during which the store's own clock stands still.
+    thread::sleep(Duration::from_secs(5));
+    assert_eq!(engine.stats().records_since_checkpoint, 3_000);
+    clock.set(NOW + 1_000);
+    await_state(&engine, |engine| engine.stats().records_since_checkpoint == 0);
 }
 
 #[test]

@@ -52,6 +52,12 @@ const CHECKPOINT_IDLE_DELAY: Duration = Duration::from_secs(10);
 const CHECKPOINT_ENTRY: u64 = 16;
 const CHECKPOINT_TABLE: u64 = 32;
 const CHECKPOINT_SEGMENT: u64 = 8;
+/// Replaying a record takes at least as long as reading this many bytes of the log.
+const RECORD_REPLAY_BYTES: u64 = 128;
+/// A checkpoint is due when the log to replay is this many times its size. Once writes have paused
+/// for `PAUSE_MS` it delays none of them, and its own size is enough.
+const BUSY_REPLAY_RATIO: u64 = 3;
+const PAUSE_MS: u64 = 500;
 const NO_SPACE_FOR_CHECKPOINT: &str =
     "not enough disk space for a checkpoint; all acknowledged writes are in the log";
 
@@ -500,7 +506,7 @@ impl Worker {
         self.disk.provide(self.checkpoint_size() + self.disk.budget().margin());
         let removed = self.compactor.retired().to_vec();
         // Writes made while the checkpoint is taken may not be in it.
-        let covered = self.shared.core.log.writes();
+        let (covered, records) = (self.shared.core.log.writes(), self.shared.core.log.records());
         let taken = self.checkpointer.publish(&removed);
         let taken = taken.inspect_err(|error| self.note_failure(error.clone()))?;
         self.note_released(&removed, taken.left_over.clone());
@@ -510,6 +516,7 @@ impl Worker {
         let now_s = self.shared.core.time.now_ms() / 1000;
         self.shared.last_checkpoint_s.store(now_s, Ordering::Relaxed);
         self.shared.covered.store(covered, Ordering::Relaxed);
+        self.covered_records = records;
         (self.last, self.taken_at, self.urgent) = (taken, time::now(), false);
         if self.failed_seals.is_empty() {
             (self.failed, self.retry_at) = (0, None);
@@ -529,20 +536,19 @@ impl Worker {
     fn is_due(&self) -> bool {
         let core = &*self.shared.core;
         let logged = core.log.written().saturating_sub(self.last.begin);
-        let index = || -> u64 {
-            let shards = core.keyspace.shards().iter().map(|shard| shard.read());
-            shards.map(|shard| shard.spaces.iter().map(|it| it.index.bytes()).sum::<u64>()).sum()
-        };
+        let records = core.log.records() - self.covered_records;
+        let replay = logged.max(records * RECORD_REPLAY_BYTES);
+        let ratio = if self.idle_ms() >= PAUSE_MS { 1 } else { BUSY_REPLAY_RATIO };
         let waiting = self.compactor.retired_bytes();
         self.urgent
-            || logged > self.checkpoint_bytes && logged > 2 * index()
+            || logged > self.checkpoint_bytes && replay > ratio * self.checkpoint_size()
             || self
                 .reclaim
                 .without_checkpoint
                 .is_some_and(|at| time::since(at) > CHECKPOINT_IDLE_DELAY)
             || waiting > self.checkpoint_bytes / 4
                 && waiting > 4 * core.log.segments.size()
-                && waiting > index()
+                && waiting > 2 * self.checkpoint_size()
             || time::since(self.taken_at) > self.checkpoint_interval
                 && core.log.sequence() != self.last.sequence
     }

@@ -136,7 +136,7 @@ impl Worker {
         }
     }
 
-    fn idle_ms(&self) -> u64 {
+    pub(super) fn idle_ms(&self) -> u64 {
         self.shared.core.time.local_ms().saturating_sub(self.reclaim.end.1)
     }
 
