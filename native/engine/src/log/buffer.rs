@@ -58,6 +58,11 @@ impl Buffer {
         self.map().as_mut_ptr()
     }
 
+    /// Allocates the pages of `range`, which other threads may be writing.
+    pub(super) fn prefault(&self, range: Range<usize>) {
+        Os::prefault(self.map(), range);
+    }
+
     /// Returns the pages that lie entirely within `range` to the system.
     ///
     /// # Safety

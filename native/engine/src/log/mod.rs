@@ -17,6 +17,7 @@ mod extend;
 pub(crate) mod extent;
 pub(crate) mod files;
 mod follow;
+mod prefault;
 mod publish;
 mod recycling;
 pub(crate) mod remote_file;
@@ -55,6 +56,7 @@ pub(crate) use files::{Files, Listing};
 #[cfg(test)]
 pub(crate) use files::{merged_path, segment_path};
 pub(crate) use follow::Received;
+pub(crate) use prefault::Prefaulter;
 pub(crate) use publish::UncommittedFrames;
 use publish::{Advanced, Pending};
 use recycling::BufferPool;

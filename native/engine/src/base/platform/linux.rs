@@ -86,6 +86,11 @@ impl Platform for Linux {
         let _ = map.advise(Advice::HugePage);
     }
 
+    fn prefault(map: &MmapRaw, range: Range<usize>) {
+        // Kernels before 5.14 refuse the advice.
+        let _ = map.advise_range(Advice::PopulateWrite, range.start, range.len());
+    }
+
     fn avoid_huge_pages(map: &MmapMut) {
         // A kernel without huge pages refuses the advice.
         let _ = map.advise(Advice::NoHugePage);

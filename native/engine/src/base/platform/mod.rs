@@ -56,6 +56,9 @@ pub(crate) trait Platform {
     /// Asks for huge pages. A system that has none uses small ones.
     fn prefer_huge_pages(map: &MmapMut);
 
+    /// Allocates the pages of a range for writing, without changing its bytes, if the system can.
+    fn prefault(map: &MmapRaw, range: Range<usize>);
+
     /// Asks for small pages, so that writing one byte takes little memory.
     fn avoid_huge_pages(map: &MmapMut);
 

@@ -87,6 +87,8 @@ impl Platform for Portable {
 
     fn prefer_huge_pages(_map: &MmapMut) {}
 
+    fn prefault(_map: &MmapRaw, _range: Range<usize>) {}
+
     fn avoid_huge_pages(_map: &MmapMut) {}
 
     fn grow_mapping(_map: &mut MmapMut, _len: usize) -> bool {

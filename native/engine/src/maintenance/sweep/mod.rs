@@ -1,5 +1,5 @@
-//! The background thread that removes expired keys, enforces the memory budget, prepares the next
-//! segment file, and frees large allocations.
+//! The background thread that removes expired keys, enforces the memory budget, prepares the log's
+//! next pages and segment file, and frees large allocations.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -16,11 +16,11 @@ mod unnamed;
 mod watchdog;
 
 use crate::base::deferred_free::DeferredFreeQueue;
-use crate::log::Files;
 use crate::log::settings::Durability;
+use crate::log::{Files, Prefaulter};
 use crate::maintenance::disk::Disk;
 use crate::store::access::Access;
-use crate::store::core::Core;
+use crate::store::core::{Core, open_segment_window};
 use crate::store::options::Options;
 use crate::store::residency::Uses;
 use expiry::Expiry;
@@ -144,6 +144,11 @@ impl Sweeper {
         let mut watchdog = self.watches_files.then(|| Watchdog::new(&self.core));
         loop {
             let mut rounds = self.rounds.lock();
+            let (log, budget) = (&self.core.log, self.core.residency.memory().max());
+            // Only then does the budget count all of the open segment.
+            if open_segment_window(budget, log.segments.size()).is_none() {
+                prefaulter.round(log);
+            }
             let (frames, bytes) = std::mem::replace(&mut written, self.frames_written());
             if written.1 - bytes <= (written.0 - frames) * LARGE_FRAME_BYTES {
                 self.prepare_spare();
