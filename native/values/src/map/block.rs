@@ -84,7 +84,7 @@ impl Mark {
     }
 }
 
-/// Bytes of blocks without their changes: in pages, in memory and in an image.
+/// Bytes of blocks: in pages, in memory without their changes, and in an image.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Size {
     pub paged: u64,
@@ -190,7 +190,9 @@ impl Block {
         Size {
             paged: self.page_refs().map(|page| u64::from(page.bytes)).sum(),
             heap: size_of::<Block>() + common + arrays,
-            image: common + IMAGE_BYTES * (self.leaves.len() + self.patches.len()),
+            image: common
+                + self.changes.image_len()
+                + IMAGE_BYTES * (self.leaves.len() + self.patches.len()),
         }
     }
 

@@ -9,6 +9,8 @@ use crate::wire::Reader;
 
 /// Memory of a change apart from its bytes.
 const OVERHEAD: usize = 40;
+/// Typical bytes of a change's length in an image.
+const LENGTH_BYTES: usize = 2;
 /// Maximum changes of a run. A change copies one run if a snapshot shares it.
 const MAX_RUN: usize = 64;
 
@@ -78,17 +80,23 @@ pub(super) type Change = Arc<[u8]>;
 pub(super) struct Changes {
     /// None is empty.
     runs: Vec<Arc<Vec<Change>>>,
-    weight: usize,
+    len: usize,
+    bytes: usize,
 }
 
 impl Changes {
     /// Their memory in bytes.
     pub(super) fn weight(&self) -> usize {
-        self.weight
+        self.bytes + OVERHEAD * self.len
+    }
+
+    /// About their length in an image.
+    pub(super) fn image_len(&self) -> usize {
+        self.bytes + LENGTH_BYTES * self.len
     }
 
     pub(super) fn len(&self) -> usize {
-        self.runs.iter().map(|run| run.len()).sum()
+        self.len
     }
 
     /// The run that a key belongs to, and where it is or would be in that.
@@ -139,12 +147,12 @@ impl Changes {
                     (State::Updated, State::Updated | State::Removed) => Some(item.state),
                     _ => return Err(Malformed),
                 };
-                self.weight -= OVERHEAD + run.remove(at).len();
+                (self.len, self.bytes) = (self.len - 1, self.bytes - run.remove(at).len());
                 (at, state)
             }
         };
         if let Some(change) = state.map(|state| Item { state, ..item }.encode()) {
-            self.weight += OVERHEAD + change.len();
+            (self.len, self.bytes) = (self.len + 1, self.bytes + change.len());
             run.insert(at, change);
         }
         if run.is_empty() {
@@ -159,7 +167,7 @@ impl Changes {
 
     /// Appends a change whose key follows all others.
     pub(super) fn push(&mut self, change: Change) {
-        self.weight += OVERHEAD + change.len();
+        (self.len, self.bytes) = (self.len + 1, self.bytes + change.len());
         match self.runs.last_mut().filter(|run| run.len() < MAX_RUN) {
             Some(run) => Arc::make_mut(run).push(change),
             None => self.runs.push(Arc::new(vec![change])),

@@ -120,7 +120,9 @@ impl Map {
         let block = Arc::make_mut(&mut slot.block);
         let len = block.leaves[leaf].len.checked_add_signed(step.into()).ok_or(Malformed)?;
         *section = section.checked_add_signed(step.into()).ok_or(Malformed)?;
+        let image_len = block.changes.image_len();
         let makes_stale = !block.changes.record(item)? && item.state != State::Added;
+        self.size.image = self.size.image - image_len + block.changes.image_len();
         let leaf = &mut block.leaves[leaf];
         let was_stale = leaf.stale_bytes();
         (leaf.len, leaf.stale) = (len, leaf.stale.saturating_add(makes_stale.into()));
@@ -157,6 +159,14 @@ impl Map {
             blocks.clear();
         }
         self.family = family;
+        let (old, shift) = (self.rewritten.clone(), |it: usize| it + blocks.len() - 1);
+        if old.contains(&at) {
+            self.rewritten = old.start..shift(old.end);
+        } else if code == REWRITE && blocks.iter().any(|block| !block.patches.is_empty()) {
+            self.rewritten = at..at + blocks.len();
+        } else if at < old.start {
+            self.rewritten = shift(old.start)..shift(old.end);
+        }
         self.replace_blocks(at..at + 1, blocks);
         Ok(())
     }

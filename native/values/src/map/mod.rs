@@ -13,7 +13,9 @@
 //! leaves and those patches that have changes for them.
 //!
 //! A replaced or removed entry is *stale*, and takes space until its leaf is rewritten. Each leaf
-//! counts those, so that the space can be reclaimed without waiting for further changes.
+//! counts those, so that the space can be reclaimed without waiting for further changes. That also
+//! rewrites the other leaves that the block's patches have changes for: until a patch is freed,
+//! the changes that leaves have taken from it are stored twice, which can outweigh the gain.
 //!
 //! A key's first byte is its *section*, 0 or 1. Each section's entries are counted.
 //!
@@ -71,6 +73,9 @@ pub struct Map {
     /// The sum of the blocks' sizes.
     size: Size,
     dirty: Dirty,
+    /// The last block that kept patches when some of its leaves were rewritten, or the blocks that
+    /// it has been split into.
+    rewritten: Range<usize>,
 }
 
 /// A block, with what searches of all blocks need.
@@ -116,8 +121,8 @@ impl Default for Map {
 
 impl Map {
     fn of_blocks(family: u64, lens: [usize; SECTIONS], blocks: Vec<Block>) -> Map {
-        let (spans, size, dirty) = Default::default();
-        let mut map = Map { family, blocks: Vec::new(), spans, lens, size, dirty };
+        let (spans, size, dirty, rewritten) = Default::default();
+        let mut map = Map { family, blocks: Vec::new(), spans, lens, size, dirty, rewritten };
         map.replace_blocks(0..0, blocks);
         map
     }
@@ -145,7 +150,7 @@ impl Map {
 
     /// About the length of the root's image.
     pub fn image_len(&self) -> usize {
-        self.size.image + self.dirty.total
+        self.size.image
     }
 
     /// Appends the numbers of its pages. A patch may occur more than once.

@@ -308,3 +308,26 @@ proptest! {
         let _ = sample().map.apply(&delta);
     }
 }
+
+#[test]
+fn reclaiming_few_entries_makes_a_map_with_patches_smaller() {
+    let mut checked = large();
+    for number in (0..20_000).step_by(997) {
+        checked.set(&key(2 * number), None);
+    }
+    (0..20_000).step_by(10).for_each(|number| checked.set(&key(2 * number + 1), Some(vec![1; 20])));
+    checked.settle(1500, 0);
+    assert!(checked.map.blocks.iter().any(|slot| !slot.block.patches.is_empty()));
+    let before = checked.map.footprint().paged;
+    while checked.reclaim(1500) {}
+    checked.verify();
+    assert!(checked.map.footprint().paged < before);
+}
+
+#[test]
+fn the_image_length_of_short_changes_is_close_to_the_image() {
+    let mut checked = large();
+    (0..5000).for_each(|number| checked.set(&key(2 * number), None));
+    let (estimate, len) = (checked.map.image_len(), image(&checked.map).len());
+    assert!((len - len / 8..len + len / 4).contains(&estimate), "{estimate} for {len}");
+}

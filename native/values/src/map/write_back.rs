@@ -71,6 +71,12 @@ fn choose_leaves(block: &Block, len: usize) -> Vec<Range<usize>> {
     runs_of((block, &changed), &wanted, len, MAX_STEP_BYTES)
 }
 
+/// For each leaf, whether it has changes in patches, but no stale entries.
+fn only_patched(block: &Block) -> impl Iterator<Item = bool> {
+    let leaves = block.leaves.iter().enumerate();
+    leaves.map(|(at, leaf)| leaf.stale == 0 && !block.marks_of(at).is_empty())
+}
+
 /// The first wanted leaves, up to about `max_bytes`, each with its short neighbours.
 fn runs_of(
     (block, changed): (&Block, &[Changed]),
@@ -184,19 +190,35 @@ impl Map {
         mut request: WriteBackRequest<'_>,
         pages: &mut dyn PageSource,
     ) -> Result<Option<WriteBack>, PageError> {
-        let mut stale = self.blocks.iter().enumerate().filter(|(_, slot)| slot.stale > 0);
+        let mut stale = (0..self.blocks.len()).filter(|&at| self.blocks[at].stale > 0);
         let chosen = match request.choice {
-            // An emptied leaf is freed without a read or a write.
-            None => stale.max_by_key(|(_, slot)| (slot.emptied > 0, slot.stale)),
+            _ if self.dirty.stale == 0 => None,
+            None => {
+                // An emptied leaf is freed without a read or a write.
+                let gain = |&at: &usize| (self.blocks[at].emptied > 0, self.blocks[at].stale);
+                let best = stale.max_by_key(gain);
+                best.filter(|at| gain(at).0).or_else(|| self.unfinished_block()).or(best)
+            }
             Some(choice) => stale.nth(choice as usize % stale.clone().count().max(1)),
         };
-        let Some((at, slot)) = chosen else { return Ok(None) };
-        let (block, mut built) = (&*slot.block, WriteBack::default());
-        let wanted: Vec<bool> = block.leaves.iter().map(|leaf| leaf.stale > 0).collect();
+        let Some(at) = chosen else { return Ok(None) };
+        let (block, mut built) = (&*self.blocks[at].block, WriteBack::default());
+        // The stale leaves come last, so that reclaiming stays due until the patches are freed.
+        let mut wanted: Vec<bool> = only_patched(block).collect();
+        if !wanted.contains(&true) {
+            wanted = block.leaves.iter().map(|leaf| leaf.stale > 0).collect();
+        }
         let max_bytes = std::mem::replace(&mut request.max_bytes, usize::MAX);
         let runs = runs_of((block, &changes_per_leaf(block)), &wanted, request.len, max_bytes);
         self.rewrite((at, block), &runs, &mut request, pages, &mut built)?;
         Ok(Some(built))
+    }
+
+    /// A block that still has patches after the last rewrite of some of its leaves.
+    fn unfinished_block(&self) -> Option<usize> {
+        let block = |at: usize| &*self.blocks[at].block;
+        let patched = self.rewritten.clone().filter(|&at| !block(at).patches.is_empty());
+        patched.max_by_key(|&at| only_patched(block(at)).any(|it| it))
     }
 
     fn rewrite(
