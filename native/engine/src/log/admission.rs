@@ -4,6 +4,7 @@
 //! with one atomic load. A writer that would pass it must wait while compaction can free space, and
 //! is refused when compaction cannot, or has taken too long.
 
+use std::ops::RangeInclusive;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -26,7 +27,12 @@ pub(crate) enum Tier {
     Write,
     /// A command that adds no data but logs more than tombstones: a pop, a trim, a new expiry.
     Shrink,
-    /// Tombstones and flushes, and rewritten pages while space is tight.
+    /// A removal from a value with pages, which takes space until those are rewritten. While space
+    /// is tight, also the pages that take changes out of a root, so that both stop together.
+    Remove,
+    /// Pages that are rewritten without their stale elements while space is tight.
+    Reclaim,
+    /// Tombstones and flushes.
     Delete,
     /// A new base of a value, which turns its old records into garbage. Never waits.
     Image,
@@ -36,9 +42,9 @@ pub(crate) enum Tier {
     Flush,
 }
 
-pub(crate) const TIERS: usize = 6;
+pub(crate) const TIERS: usize = 8;
 /// The tiers that wait for space.
-const WAITING: [Tier; 3] = [Tier::Write, Tier::Shrink, Tier::Delete];
+const WAITING: [Tier; 5] = [Tier::Write, Tier::Shrink, Tier::Remove, Tier::Reclaim, Tier::Delete];
 
 /// The result of one measurement of the disk.
 pub(crate) struct Grant {
@@ -260,6 +266,10 @@ impl Admission {
             slot.take_if(|demand| !was_stalled && time::since(demand.asked_at) > DEMAND_LIFETIME);
             let Some(demand) = slot else { continue };
             if is_blocked && !grant.is_offloading {
+                if tier == Tier::Reclaim {
+                    // No client waits for this write, and giving up would free nothing.
+                    continue;
+                }
                 let since_ms = *demand.blocked_since_ms.get_or_insert(grant.now_ms);
                 demand.timed_out = grant.now_ms.saturating_sub(since_ms) >= self.timeout_ms;
             } else {
@@ -285,17 +295,23 @@ impl Admission {
         WAITING.into_iter().rev().find(|&tier| state.is_blocked(tier))
     }
 
+    /// Whether this tier has a write which does not fit.
+    pub(crate) fn is_blocked(&self, tier: Tier) -> bool {
+        self.state.lock().is_blocked(tier)
+    }
+
     /// Bytes of the log that the largest waiting write needs.
     pub(crate) fn wanted(&self) -> u64 {
         self.state.lock().demands.iter().flatten().map(|demand| demand.need).max().unwrap_or(0)
     }
 
-    /// Records that compaction found no space for the tiers up to `last`. `writes` is the clients'
-    /// write count when the search began; `None` if they keep writing.
-    pub(crate) fn refuse(&self, last: Tier, writes: Option<u64>) {
+    /// Records that compaction found no space for these tiers. `writes` is the clients' write count
+    /// when the search began; `None` if they keep writing.
+    pub(crate) fn refuse(&self, tiers: RangeInclusive<Tier>, writes: Option<u64>) {
         let decision = writes.map_or(Decision::Regardless, Decision::After);
         let mut state = self.state.lock();
-        for demand in state.demands[..=last as usize].iter_mut().flatten() {
+        let tiers = *tiers.start() as usize..=*tiers.end() as usize;
+        for demand in state.demands[tiers].iter_mut().flatten() {
             demand.decision = Some(decision);
         }
     }
@@ -370,7 +386,7 @@ mod tests {
 
     /// Ordinary writes may take `free` bytes after address 1000, deletions 500 more.
     fn grant(free: u64, now_ms: u64) -> Grant {
-        let ends = [0, 250, 500, 500, 600, 650].map(|more| 1000 + free + more);
+        let ends = [0, 250, 300, 400, 500, 500, 600, 650].map(|more| 1000 + free + more);
         let nearly_full = free < 100;
         Grant {
             position: 1000,
@@ -395,7 +411,7 @@ mod tests {
         admission.grant(&grant(10, 0));
         assert_eq!(ask(&admission, Tier::Write, 50, 7), Err(WriteError::Busy));
         assert_eq!(admission.blocked(), Some(Tier::Write));
-        admission.refuse(Tier::Write, Some(7));
+        admission.refuse(Tier::Write..=Tier::Write, Some(7));
         assert_eq!(ask(&admission, Tier::Write, 50, 7), Err(WriteError::Full));
         assert_eq!(ask(&admission, Tier::Write, 5, 7), Err(WriteError::Full));
         assert!(admission.is_refusing());

@@ -41,6 +41,16 @@ impl Log {
         self.position() + len <= self.admission.limit(Tier::Image)
     }
 
+    /// Whether the disk has space for `len` bytes that will be appended in several writes.
+    ///
+    /// # Errors
+    /// As if they were appended now. Compaction works for them as it would then.
+    pub(crate) fn request_space(&self, tier: Tier, len: u64) -> Result<(), WriteError> {
+        let tail = self.lock_tail();
+        let span = (tail.address, self.end_of(&tail, len));
+        self.admission.admit(tier, len, span, || self.client_writes())
+    }
+
     /// Where the log would end after `len` more bytes of records.
     pub(super) fn end_of(&self, tail: &Tail, len: u64) -> u64 {
         if tail.fits(len) || self.next_segment(tail, len).0 == tail.segment {

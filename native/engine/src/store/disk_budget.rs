@@ -1,14 +1,18 @@
 //! Divides the space that is left among the tiers of writes. Arithmetic only.
 //!
 //! ```text
-//!  ◀────────────────────────── space that is left ──────────────────────────▶
-//!  │ slack: all writes │ pops, trims │ tombstones │ new bases │ compaction │
-//!                      ◀──────── one unit ────────▶ see below   three units
+//!  ◀──────────────────────────────── space that is left ───────────────────────────────▶
+//!  │ slack: all writes │ pops, trims │ tombstones │   pages   │ new bases │ compaction │
+//!                      ◀──────── one unit ────────▶ two units   see below   three units
 //! ```
 //!
 //! A unit is a segment, or less on a disk that holds only a few. Compaction gets three: one for its
 //! output, one because the log takes its space a whole segment at a time, and one for hints. Their
 //! size is only known afterwards, and that of tombstones can be almost as large as the records.
+//!
+//! Removing elements from a value with pages takes space, and frees it only when the pages have
+//! been rewritten. A store with pages therefore keeps one more unit for such removals, and one that
+//! they leave to the rewritten pages. Tombstones may use both.
 //!
 //! New bases get the size of the largest value, or more if many values have to be rewritten before
 //! a segment is released (`compaction/scatter.rs`).
@@ -23,6 +27,8 @@ use crate::log::{TIERS, Tier};
 const UNIT_PART: u64 = 16;
 /// Units of the reserve that only compaction may use.
 const COMPACTION_UNITS: u64 = 3;
+/// Units of the reserve for removing elements from pages.
+const PAGE_UNITS: u64 = 2;
 /// Space is tight when the slack is less than this fraction (1/n) of the capacity, or than this
 /// many units.
 const COMFORTABLE_PART: u64 = 32;
@@ -64,6 +70,8 @@ pub(crate) struct Measurement {
     /// Space for new bases of all values with deltas, and how much of that is needed at a time.
     pub changed: u64,
     pub peak: u64,
+    /// Whether any value may have pages.
+    pub has_pages: bool,
     /// All writes but deletions wait while those bases are written.
     pub holds_writes: bool,
     /// The disk is measured again as soon as a writer reaches its limit.
@@ -87,6 +95,7 @@ pub(crate) struct Budget {
     /// The parts of the reserve.
     compaction: u64,
     images: u64,
+    pages: u64,
     /// The part of `images` that is needed because values share segments.
     scattered: u64,
     /// The slack above which space needs no attention.
@@ -109,6 +118,7 @@ impl Budget {
         budget.compaction = COMPACTION_UNITS * unit + budget.margin();
         budget.scattered = budget.beyond_largest(measured.peak);
         budget.images = measured.image.map_or(0, |image| image + unit) + budget.scattered;
+        budget.pages = if measured.has_pages { PAGE_UNITS * unit } else { 0 };
         let share = if measured.probed { 0 } else { capacity / COMFORTABLE_PART };
         budget.comfortable = share.max(COMFORTABLE_UNITS * unit).min(capacity / 4);
         budget
@@ -165,7 +175,7 @@ impl Budget {
 
     /// The space that ordinary writes must leave free.
     pub(crate) fn reserve(&self) -> u64 {
-        self.compaction + self.images + self.unit
+        self.compaction + self.images + self.pages + self.unit
     }
 
     /// The space that ordinary writes may still use; negative if the reserve is incomplete.
@@ -290,7 +300,7 @@ impl Budget {
     /// stay small, and the runway no more than writes may still use.
     pub(crate) fn reserve_files(&self) -> u64 {
         let Measurement { segment_size: size, used, runway, .. } = self.measured;
-        match ((self.compaction + self.unit).min(used) + size / 2) / size {
+        match ((self.compaction + self.pages + self.unit).min(used) + size / 2) / size {
             0 => 0,
             // One for tombstones, and one for the compaction that they allow.
             files => files.max(2) + runway.min(self.slack().max(0) as u64).div_ceil(size),
@@ -324,12 +334,20 @@ impl Budget {
             }
             _ => slack,
         };
+        let pages = self.pages as i64;
+        let beside_bases = slack + unit + pages;
+        let (remove, reclaim) = match self.measured.holds_writes {
+            true => (0, 0),
+            // A removal is a delta too. Replaced pages are of no use without their tombstones.
+            false => ((beside_bases - pages / 2) / 2, beside_bases - unit / 4),
+        };
         // Deleting values only lessens what has to be rewritten.
-        let delete = slack + unit + self.scattered as i64;
+        let delete = beside_bases + self.scattered as i64;
         // Without writers, compaction can lend a little: the padding of new bases comes back late.
         let image =
             self.beside_compaction() + if self.measured.holds_writes { unit / 2 } else { 0 };
-        let allowances = [write, write + unit / 2, delete, image, MAX_SPACE_BYTES as i64];
+        let allowances =
+            [write, write + unit / 2, remove, reclaim, delete, image, MAX_SPACE_BYTES as i64];
         std::array::from_fn(|tier| {
             if tier == Tier::Flush as usize {
                 return self.physical_end();
@@ -345,12 +363,13 @@ impl Budget {
     /// How far deletions may go when compaction has nothing left to do. The reserve is then
     /// incomplete, because something else has filled the disk, and keeping it has no benefit. A
     /// follower cannot distinguish deletions from other writes, so it leaves most of the reserve
-    /// alone.
+    /// alone. [`Tier::Remove`] gets nothing: it would take the space that rewriting pages needs.
     pub(crate) fn last_resort(&self, follows: bool) -> [u64; TIERS] {
         let (beside, unit) = (self.beside_compaction(), self.unit as i64);
         let delete = if follows { beside + unit / 4 } else { beside.max(self.left / 2) };
         let mut floors = [0; TIERS];
         floors[Tier::Shrink as usize] = self.end_after((beside - unit / 2).min(unit / 4));
+        floors[Tier::Reclaim as usize] = self.end_after((beside - unit / 4).min(unit / 2));
         floors[Tier::Delete as usize] = self.end_after(delete.min(unit));
         floors
     }
@@ -388,7 +407,8 @@ mod tests {
             let measured = with_pool(pool);
             let budget = Budget::of(measured);
             let ends = budget.ends([0; TIERS]);
-            assert!(ends.is_sorted(), "{ends:?}");
+            let (waiting, others) = ends.split_at(Tier::Delete as usize);
+            assert!(waiting.iter().all(|&end| end <= others[0]) && others.is_sorted(), "{ends:?}");
             let written = ends[Tier::Delete as usize] - measured.position;
             let taken = written.next_multiple_of(SEGMENT) + written / 4;
             assert!(pool - taken >= budget.with_hints(SEGMENT), "pool {pool}");
@@ -409,6 +429,25 @@ mod tests {
             let hint = SEGMENT * 9 / 10;
             let after = Measurement { pool, position, allocated_end, hint, ..before };
             assert!(Budget::of(after).copy_limits().1 >= SEGMENT, "pool {pool}");
+        }
+    }
+
+    #[test]
+    fn removals_leave_the_space_to_rewrite_pages_and_then_the_root() {
+        for pool in (10 * SEGMENT..40 * SEGMENT).step_by(70_001) {
+            let image = 3 * SEGMENT;
+            let before =
+                Measurement { image: Some(image), has_pages: true, hint: 0, ..with_pool(pool) };
+            let budget = Budget::of(before);
+            let position = budget.ends(budget.last_resort(false))[Tier::Remove as usize];
+            let allocated_end = position.next_multiple_of(SEGMENT);
+            let (pool, image) =
+                (pool - (allocated_end - before.position), image + position - before.position);
+            let after = Measurement { pool, position, allocated_end, image: Some(image), ..before };
+            let ends = Budget::of(after).ends([0; TIERS]);
+            let pages_end = ends[Tier::Reclaim as usize];
+            assert!(pages_end >= position + SEGMENT / 2, "pool {pool}");
+            assert!(ends[Tier::Image as usize] >= pages_end + image, "pool {pool}");
         }
     }
 

@@ -14,6 +14,8 @@ use crate::stored::{Lookup, MAX_KEYS, commit_as, edit_draft, put_draft};
 
 /// Members that are removed from a draft at a time.
 const BATCH: usize = 256;
+/// Removing members from a draft writes at least their share of the pages divided by this.
+const WRITTEN_PART: u64 = 4;
 
 /// `ZREM key member [member ...]`
 pub fn zrem(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -98,7 +100,10 @@ fn draft_without<'e>(
 ) -> Result<(Draft<'e>, u64), Fault> {
     let entry = locked.peek(key)?.ok_or(Malformed)?;
     let (root, expiry_ms) = (entry.object.and_then(Object::snapshot), entry.meta.expiry_ms);
-    let mut draft = locked.draft(key, root.ok_or(Malformed)?)?;
+    let root = root.ok_or(Malformed)?;
+    let paged = root.paged().ok_or(Malformed)?;
+    let share = paged.footprint().paged / paged.element_count().max(1) * ranks.len() as u64;
+    let mut draft = locked.removal_draft(key, root, share / WRITTEN_PART)?;
     locked.suspend(&[*key], Keep::Keys, || {
         for start in ranks.clone().step_by(BATCH).rev() {
             let delta = range_delta(start..ranks.end.min(start + BATCH));

@@ -254,6 +254,7 @@ impl Disk {
             image: self.core.largest_image().filter(|_| !log.follows()),
             changed,
             peak: peak.min(changed),
+            has_pages: self.core.collections.pages().may_exist(),
             holds_writes: state.holds_writes,
             is_watched: self.holds_reserve,
             round: state.round.map_or((0, 0), |(planned, from)| (planned, merged_bytes - from)),
@@ -435,7 +436,11 @@ impl Disk {
             let mut state = self.state.lock();
             state.floors = self.measure(&mut state).last_resort(log.follows());
         }
-        log.admission.refuse(last, writes);
+        // Rewriting pages can continue in the reserve, and may then free space for earlier tiers.
+        let continues =
+            is_finished && last >= Tier::Reclaim && self.core.collections.pages().is_reclaiming();
+        let first = if continues { Tier::Reclaim } else { Tier::Write };
+        log.admission.refuse(first..=last, writes);
         self.refresh();
     }
 

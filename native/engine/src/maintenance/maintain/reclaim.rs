@@ -157,7 +157,7 @@ impl Worker {
         // Checked before the segment statistics, which miss garbage that arises while they are
         // collected.
         let is_pending =
-            (budget.blocked().is_some() || self.is_gathering()) && self.expects_space();
+            (budget.blocked().is_some() || self.is_gathering()) && self.expects_space(budget);
         let demand = self.cloud_demand(budget);
         if (budget.is_tight() || demand.wants_release) && !self.compactor.retired().is_empty() {
             return self.release().map_or(Progress::Prevented, |()| Progress::Worked);
@@ -238,7 +238,7 @@ impl Worker {
     }
 
     /// Whether work in progress elsewhere will produce garbage or free space.
-    fn expects_space(&mut self) -> bool {
+    fn expects_space(&mut self, budget: &Budget) -> bool {
         let core = &*self.shared.core;
         // A flush that has been logged holds every shard until its garbage is announced.
         drop(core.keyspace.shards()[0].read());
@@ -253,6 +253,7 @@ impl Worker {
             || self.reclaim.awaited.is_some()
             || core.keyspace.spaces().uncounted.load(Ordering::Relaxed) > 0
             || core.collections.objects().rewriting_from() != u64::MAX
+            || budget.blocked().is_some_and(|tier| core.expects_page_garbage(tier))
             || self.compactor.retired_bytes() > 0
             || self.expects_uploads();
         is_expected && !log.admission.is_stuck()

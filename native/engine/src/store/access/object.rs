@@ -2,7 +2,7 @@
 
 use super::find::{Found, Location};
 use super::{Access, Key, Locked};
-use crate::format::address::{ChainLocation, disk_record, is_in_log};
+use crate::format::address::{ChainLocation, disk_record};
 use crate::format::error::{ReadError, WriteError};
 use crate::format::meta::Meta;
 use crate::format::record::delta::{DeltaHead, LEAD_LEN, Member, change_head, change_len};
@@ -414,28 +414,6 @@ impl Locked<'_, '_> {
             self.rewrite_later(key, handle);
         }
         Ok(())
-    }
-
-    /// Has the base of a root rewritten if its deltas are spread over much of the log. They hide
-    /// the garbage around them from compaction, which a full disk cannot afford. True until the new
-    /// base is written.
-    pub(super) fn rewrite_if_scattered(&mut self, key: &Key<'_>) -> Result<bool, ReadError> {
-        let log = &self.access.core.log;
-        let recent = log.position().saturating_sub(log.segments.size() / 2);
-        let Some(handle) = self.locate(key)?.and_then(|it| it.handle()) else { return Ok(false) };
-        let Some(chain) = self.space(key).chains.get(handle) else { return Ok(false) };
-        if chain.is_rewriting {
-            return Ok(true);
-        }
-        // Every base would be due at once for the deltas that it carries, which precede it.
-        let base = Some(chain.records.members()[0].address()).filter(|&it| is_in_log(it));
-        let mut deltas = chain.records.deltas().iter().map(|delta| delta.address());
-        let is_due = deltas.find(|&it| Some(it) > base).is_some_and(|first| first < recent)
-            && log.has_space_for_image(self.access.core.image_space(chain.image_len()));
-        if is_due {
-            self.rewrite_later(key, handle);
-        }
-        Ok(is_due)
     }
 
     fn rewrite_later(&mut self, key: &Key<'_>, handle: u32) {

@@ -242,6 +242,8 @@ impl Locked<'_, '_> {
         let shard = self.shards[0].0;
         let only_deletes = writes.iter().all(|it| matches!(it.kind, Kind::Delete | Kind::Spaces));
         let tier = self.access.tier.max(if only_deletes { Tier::Delete } else { Tier::Write });
+        let changes_root = tier == Tier::Shrink && old.iter().any(|old| old.is_root);
+        let tier = if changes_root { self.removal_tier(ops) } else { tier };
         let adds_key =
             |(op, old): &(&Op<'_>, &PriorState)| matches!(op, Op::Put { .. }) && old.address == 0;
         if let Some((op, _)) = effective.iter().find(|it| adds_key(it)).filter(|_| plan.is_none()) {

@@ -17,9 +17,11 @@ use crate::store::pages::{Draft, Due, Urgency, keys};
 /// Maximum bytes that a thread which may not block writes back after one command.
 const MAX_INLINE_BYTES: usize = 256 << 10;
 /// A step of reclaiming rewrites about this many bytes, and at most a segment divided by the part,
-/// so that it fits the reserve for deletions.
+/// so that it fits the reserve for pages.
 const RECLAIM_BYTES: u64 = 512 << 10;
 const RECLAIM_SEGMENT_PART: u64 = 8;
+/// A removal that is longer than a segment divided by this exceeds the last resort of a full disk.
+const SHORT_REMOVAL_SEGMENT_PART: u64 = 4;
 
 /// The purpose of a step that replaces pages.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -62,6 +64,56 @@ impl<'e> Locked<'_, 'e> {
         Ok(draft)
     }
 
+    /// A [draft](Locked::draft) that removes elements from `root`, and will write at least `bytes`.
+    /// Its shard is reserved while it is built, so the command waits for that space beforehand.
+    ///
+    /// # Errors
+    /// The disk lacks the space, or as for `draft`.
+    pub fn removal_draft(
+        &mut self,
+        key: &Key<'_>,
+        root: Box<dyn Object>,
+        bytes: u64,
+    ) -> Result<Draft<'e>, WriteError> {
+        if self.access.tier == Tier::Shrink {
+            // Also for the write of the new root.
+            self.access.tier = Tier::Remove;
+        }
+        let log = &self.access.core.log;
+        log.request_space(self.access.tier, bytes + root.image_len() as u64).inspect_err(|_| {
+            self.hasten_reclaim(key);
+        })?;
+        Ok(self.draft(key, root)?.with_bounded_wait())
+    }
+
+    /// The tier for a batch that adds no data and changes a root. Removals from pages free nothing
+    /// until those are rewritten, so only the first may use the last resort of [`Tier::Shrink`].
+    pub(super) fn removal_tier(&mut self, ops: &[Op<'_>]) -> Tier {
+        let log = &self.access.core.log;
+        let mut tier = Tier::Shrink;
+        for op in ops.iter().filter(|_| log.admission.is_tight()) {
+            if let Op::Patch { key, delta: delta @ [_, ..], .. } = op
+                && (self.hasten_reclaim(key)
+                    || delta.len() as u64 > log.segments.size() / SHORT_REMOVAL_SEGMENT_PART)
+            {
+                tier = Tier::Remove;
+            }
+        }
+        tier
+    }
+
+    /// Queues the value if its stale elements should be reclaimed. True if it has any.
+    fn hasten_reclaim(&mut self, key: &Key<'_>) -> bool {
+        let (core, space) = (self.access.core, self.space(key).id);
+        let chain = self.chain_mut(key).ok().flatten();
+        let Some(root) = chain.and_then(|it| it.object.as_ref()?.paged()) else { return false };
+        if core.is_reclaim_due(root, false) {
+            let due = Due { space, shard: key.shard, name: key.bytes.into() };
+            core.collections.pages().queue_reclaim(due);
+        }
+        root.dirty().stale > 0
+    }
+
     /// The chain of a key that has not expired.
     pub(crate) fn chain_mut(&mut self, key: &Key<'_>) -> Result<Option<&mut Chain>, ReadError> {
         let found = self.locate(key)?.filter(|it| !it.meta.end().is_over(self.access.now_ms));
@@ -90,7 +142,9 @@ impl<'e> Locked<'_, 'e> {
             pages.queue_conversion(due.clone());
             return false;
         }
-        if !pages.write_backs.contains(due) {
+        if core.log.admission.is_tight() && self.is_reclaim_due(key, false) == Ok(true) {
+            pages.queue_reclaim(due.clone());
+        } else if !pages.write_backs.contains(due) {
             // The command must not appear to wait for the pages that this finds cold.
             let missing = std::mem::take(&mut self.access.missing);
             let outcome = self.write_back(key, MAX_INLINE_BYTES, false);
@@ -138,10 +192,14 @@ impl<'e> Locked<'_, 'e> {
     /// # Errors
     /// As for [`Locked::write_back`].
     pub(crate) fn reclaim(&mut self, key: &Key<'_>, is_idle: bool) -> Result<bool, WriteError> {
+        let core = self.access.core;
+        if core.log.admission.is_tight() {
+            // Loads a root that has been evicted since it was queued: writes may wait for it.
+            self.peek(key)?;
+        }
         if !self.is_reclaim_due(key, is_idle)? {
             return Ok(false);
         }
-        let core = self.access.core;
         let max_bytes = RECLAIM_BYTES.min(core.log.segments.size() / RECLAIM_SEGMENT_PART);
         let outcome = self.blocking_step(key, Purpose::Reclaim, max_bytes as usize);
         self.access.spills.clear();
@@ -156,18 +214,14 @@ impl<'e> Locked<'_, 'e> {
         max_bytes: usize,
     ) -> Result<usize, WriteError> {
         let core = self.access.core;
-        let is_tight = core.log.admission.is_tight();
-        if is_tight && self.rewrite_if_scattered(key)? {
-            return Err(WriteError::Full);
-        }
         let bytes = match self.replace_pages(key, purpose, max_bytes, None) {
-            // One unreadable page must not hold up the work on all others.
-            Err(WriteError::Damaged | WriteError::Unavailable) => {
+            // One unreadable or very long page must not hold up the work on all others.
+            Err(WriteError::Damaged | WriteError::Unavailable | WriteError::TooLarge) => {
                 self.replace_pages(key, purpose, max_bytes, Some(fastrand::u64(..)))
             }
             outcome => outcome,
         }?;
-        if is_tight {
+        if core.log.admission.is_tight() {
             // Compaction gives up unless it finds the replaced pages deleted.
             core.collections.pages().request_collection();
         }
@@ -185,7 +239,7 @@ impl<'e> Locked<'_, 'e> {
         let (core, mut reader) = (self.access.core, self.page_reader());
         let chain = self.chain_mut(key)?.ok_or(WriteError::NoObject)?;
         let root = chain.object.as_ref().and_then(|it| it.paged()).ok_or(WriteError::NoObject)?;
-        let (footprint, meta, image_len) = (root.footprint(), chain.meta, chain.image_len());
+        let (footprint, meta) = (root.footprint(), chain.meta);
         let family = if footprint.family == 0 { fastrand::u64(1..) } else { footprint.family };
         let request = WriteBackRequest {
             family,
@@ -203,12 +257,14 @@ impl<'e> Locked<'_, 'e> {
         drop(reader);
         let WriteBack { pages, delta, replaced_bytes, .. } = built?.ok_or(WriteError::NoObject)?;
         let bytes = pages.iter().map(|(_, page)| page.len() as u64).sum::<u64>();
-        let (tier, max_bytes) = allowance(core, purpose, (bytes, replaced_bytes), image_len);
-        if bytes > max_bytes {
-            return Err(WriteError::Full);
-        }
+        let tier = tier_of_pages(core, purpose, bytes);
         let flags = meta.flags | core.collections.codec().paged_flag(meta.kind);
-        self.write_pages((key, Meta { flags, ..meta }), family, &pages, &delta, tier)?;
+        match self.write_pages((key, Meta { flags, ..meta }), family, &pages, &delta, tier) {
+            Err(WriteError::Full) if bytes > core.log.segments.size() / 2 => {
+                Err(WriteError::TooLarge)
+            }
+            outcome => outcome,
+        }?;
         // The root's size shows only by how much the replaced pages exceeded the new ones.
         core.keyspace.sizes()[usize::from(key.shard)].release(replaced_bytes.min(bytes));
         // Several threads write back, and each keeps the memory that it frees until a trim.
@@ -276,31 +332,17 @@ impl<'e> Locked<'_, 'e> {
     }
 }
 
-/// The tier for `bytes` of pages that replace `replaced` bytes, and the most bytes that it has
-/// space for. `image_len` is the root's before the step.
-fn allowance(
-    core: &Core,
-    purpose: Purpose,
-    (bytes, replaced): (u64, u64),
-    image_len: u64,
-) -> (Tier, u64) {
-    let (admission, segment) = (&core.log.admission, core.log.segments.size());
-    let free = |limit: u64| limit.saturating_sub(core.log.position());
-    if purpose == Purpose::WriteBack && bytes < replaced / 4 * 3 {
-        // Removed elements free no space until their pages are rewritten, so that may use the
-        // reserve that the removals themselves have left.
-        return (Tier::Image, free(admission.limit(Tier::Image)) / 2);
+/// The tier for `bytes` of new pages.
+fn tier_of_pages(core: &Core, purpose: Purpose, bytes: u64) -> Tier {
+    let admission = &core.log.admission;
+    let free = admission.spill_limit().saturating_sub(core.log.position());
+    match purpose {
+        // A refusal in this tier would stop the writes of clients that still fit.
+        _ if !admission.is_tight() && bytes <= free / 2 => Tier::Write,
+        // These go before clients' writes, which would otherwise pile up in the root.
+        Purpose::WriteBack => Tier::Remove,
+        Purpose::Reclaim => Tier::Reclaim,
     }
-    if !admission.is_tight() {
-        // A refusal would stop the writes of clients that still fit.
-        return (Tier::Write, free(admission.spill_limit()) / 2);
-    }
-    // Pages now go before clients' writes, which would otherwise pile up in the root. They wait for
-    // compaction like a deletion, unless they exceed what deletions may get.
-    let tier = if bytes > segment / 2 { Tier::Image } else { Tier::Delete };
-    // Compaction cannot free these segments without a new base of what is left in the root.
-    let base = core.image_space(image_len.saturating_sub(bytes.saturating_sub(replaced)));
-    (tier, free(admission.limit(Tier::Image)).saturating_sub(base + segment / 4))
 }
 
 impl From<PageError> for WriteError {

@@ -5,8 +5,10 @@
 
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use ferric_runtime::random::HashSet;
+use ferric_runtime::time;
 
 use super::policy::Urgency;
 use super::worker::{limit_undurable, retrying};
@@ -16,11 +18,13 @@ use crate::format::meta::Meta;
 use crate::keyspace::object::Object;
 use crate::keyspace::paged::{PageId, WriteBack, WriteBackRequest};
 use crate::log::Tier;
-use crate::store::access::Op;
+use crate::store::access::{Access, Op};
 use crate::store::core::Core;
 
 /// Bytes of pages that are logged per hold of the shard's lock.
 const BATCH_BYTES: usize = 256 << 10;
+/// See [`Draft::with_bounded_wait`].
+const MAX_SPACE_WAIT: Duration = Duration::from_millis(500);
 
 /// A root that no key has yet. Its methods wait for the disk, so the calling thread must be one
 /// that may block, and hold no shard's lock: see [`crate::Locked::suspend`].
@@ -42,6 +46,8 @@ pub struct Draft<'e> {
     logged_bytes: Cell<u64>,
     /// How much of the disk's reserve its pages may use.
     pub(crate) tier: Tier,
+    /// How much longer it may wait for compaction to free space; `None` for as long as any write.
+    wait_left: Cell<Option<Duration>>,
 }
 
 impl<'e> Draft<'e> {
@@ -69,7 +75,15 @@ impl<'e> Draft<'e> {
             has_written,
             logged_bytes: Cell::new(0),
             tier,
+            wait_left: Cell::new(None),
         })
+    }
+
+    /// Makes it fail soon when the disk lacks space. The space of a removal comes from rewriting
+    /// the value's own pages, which cannot happen while its shard is reserved.
+    pub(crate) fn with_bounded_wait(self) -> Draft<'e> {
+        self.wait_left.set(Some(MAX_SPACE_WAIT));
+        self
     }
 
     /// The value so far.
@@ -107,6 +121,11 @@ impl<'e> Draft<'e> {
         let core = self.core;
         while self.root.paged().is_some_and(|root| core.write_back_urgency(root) > Urgency::None) {
             self.write_back()?;
+        }
+        if self.wait_left.get().is_some() {
+            // If the root had to wait, the command would begin again, and might never end.
+            let len = self.root.image_len() as u64;
+            self.retrying(|_| core.log.request_space(self.tier, len))?;
         }
         // So that the log has space for the root.
         limit_undurable(core)
@@ -167,11 +186,31 @@ impl<'e> Draft<'e> {
         self.core.collections.pages().draft_bytes.fetch_add(difference, Ordering::AcqRel);
     }
 
+    /// Repeats `write` while it has to wait.
+    fn retrying(
+        &self,
+        mut write: impl FnMut(&mut Access<'_>) -> Result<(), WriteError>,
+    ) -> Result<(), WriteError> {
+        let mut blocked_at = None;
+        retrying(self.core, u32::MAX, |access| {
+            let waited = blocked_at.take().map_or(Duration::ZERO, time::since);
+            self.wait_left.set(self.wait_left.get().map(|left| left.saturating_sub(waited)));
+            match write(access) {
+                Err(WriteError::Busy) if self.core.log.admission.is_blocked(self.tier) => {
+                    blocked_at = Some(time::now());
+                    let is_late = self.wait_left.get() == Some(Duration::ZERO);
+                    Err(if is_late { WriteError::Full } else { WriteError::Busy })
+                }
+                outcome => outcome,
+            }
+        })
+    }
+
     /// Puts keys of the page key space, or deletes those without a value.
     fn log(&self, records: &[(&[u8], Option<&[u8]>)]) -> Result<(), WriteError> {
         let core = self.core;
         limit_undurable(core)?;
-        retrying(core, u32::MAX, |access| {
+        self.retrying(|access| {
             access.tier = self.tier;
             let op = |&(name, value)| {
                 let key = access.key(core.page_space(), self.shard, name);

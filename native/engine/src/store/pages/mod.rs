@@ -43,6 +43,7 @@ use crate::format::meta::Meta;
 use crate::format::version::Format;
 use crate::keyspace::object::Object;
 use crate::keyspace::paged::Footprint;
+use crate::log::Tier;
 use crate::store::core::Core;
 
 /// The bounds of a page's length. Each is three quarters of a power of two, which is the estimated
@@ -71,6 +72,8 @@ pub(crate) struct Pages {
     /// Values whose write-back needs the disk, and values that should get pages.
     pub write_backs: Queue,
     conversions: Queue,
+    /// Values whose stale elements are being reclaimed because disk space is tight.
+    reclaims: Queue,
     /// The memory of the object that is being converted.
     pub converting_bytes: AtomicU64,
     /// Addresses of pages that could not be fetched.
@@ -81,6 +84,8 @@ pub(crate) struct Pages {
     collected: AtomicU64,
     /// A caller is waiting for the collector.
     is_urgent: AtomicBool,
+    /// The collector is serving such a caller.
+    is_collecting: AtomicBool,
     /// How many of the bytes that roots have released the collector has dealt with.
     collected_bytes: AtomicU64,
     /// Bytes of the pages of drafts. They are no key's data yet, so nothing is evicted for them.
@@ -98,6 +103,24 @@ impl Pages {
     /// Records that an unknown amount of garbage may exist.
     pub(crate) fn note_dropped(&self) {
         self.dropped.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Whether the store may have pages. After opening, the registry does not list them yet.
+    pub(crate) fn may_exist(&self) -> bool {
+        self.has_unknown_garbage() || !self.registry.lock().is_empty()
+    }
+
+    fn has_unknown_garbage(&self) -> bool {
+        self.dropped.load(Ordering::Acquire) != self.collected.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_reclaiming(&self) -> bool {
+        !self.reclaims.is_empty()
+    }
+
+    pub(crate) fn queue_reclaim(&self, value: Due) {
+        self.reclaims.push(value);
+        self.wake();
     }
 
     pub(crate) fn wake(&self) {
@@ -148,12 +171,24 @@ impl Core {
     /// at once, since the caller cannot tell how much to evict until then.
     pub(crate) fn awaits_collection(&self) -> bool {
         let pages = self.collections.pages();
-        let awaits =
-            pages.dropped.load(Ordering::Acquire) != pages.collected.load(Ordering::Acquire);
+        let awaits = pages.has_unknown_garbage();
         if awaits && !self.log.follows() {
             pages.request_collection();
         }
         awaits
+    }
+
+    /// Whether work on pages is about to give compaction garbage, while writes up to the tier
+    /// `blocked` wait for space. Work that may itself be waiting does not count.
+    pub(crate) fn expects_page_garbage(&self, blocked: Tier) -> bool {
+        let pages = self.collections.pages();
+        if blocked >= Tier::Delete || !self.knows_pages() || self.log.follows() {
+            return false;
+        }
+        blocked < Tier::Reclaim && pages.is_reclaiming()
+            || self.awaits_collection()
+            || pages.is_collection_requested()
+            || pages.is_collecting.load(Ordering::Acquire)
     }
 
     /// The number of the key space of pages: the last one.

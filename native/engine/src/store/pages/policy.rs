@@ -4,6 +4,7 @@
 use crate::format::version::Format;
 use crate::keyspace::chains::Chain;
 use crate::keyspace::paged::Paged;
+use crate::log::Tier;
 use crate::store::core::Core;
 
 /// A point read fetches a whole page, so these pages are as short as the root's size allows. Like
@@ -85,10 +86,9 @@ impl Core {
             return false;
         }
         // Removals take space themselves, so on a full disk each has to free some at once. Before
-        // that, there may already be too little space to write them back.
+        // that, there may already be too little space for a large one, or to write them back.
         if admission.is_nearly_full()
-            || admission.is_tight()
-                && (is_idle || self.write_back_urgency(root) == Urgency::Overdue)
+            || admission.is_tight() && (is_idle || admission.is_blocked(Tier::Remove))
         {
             return true;
         }

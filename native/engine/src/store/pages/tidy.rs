@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 
 use ferric_runtime::time;
 
-use super::worker::{Retry, limit_undurable, with_retries};
+use super::worker::{MAX_ATTEMPTS, Retry, limit_undurable, retrying, with_retries};
 use super::{Due, Urgency};
 use crate::format::error::WriteError;
 use crate::keyspace::chains::Chain;
+use crate::log::Tier;
 use crate::store::access::{Access, Key, Locked};
 use crate::store::core::Core;
 
@@ -134,29 +135,45 @@ fn shorten_chain(core: &Core, value: &Due) -> Result<(), Retry> {
 
 /// Writes some pages of a value. False if it needs none, or none can be written now.
 pub(super) fn step(core: &Core, value: &Due, is_idle: bool) -> bool {
-    let reclaim = || locked_step(core, value, |locked, key| locked.reclaim(key, is_idle));
+    let reclaim = || reclaim(core, value, is_idle);
     match core.log.admission.is_tight() {
         true => reclaim() || write_back(core, value, Urgency::Due),
         false => write_back(core, value, Urgency::Due) || reclaim(),
     }
 }
 
-/// Writes a value's changes back on a writer's thread, until the background can do the rest.
+/// Rewrites some pages without their stale elements. False if that is not due, or not possible now.
+/// On a tight disk the value stays queued until it is done, so that writes wait for its space.
+pub(super) fn reclaim(core: &Core, value: &Due, is_idle: bool) -> bool {
+    let outcome = locked_step(core, value, |locked, key| locked.reclaim(key, is_idle));
+    let pages = core.collections.pages();
+    match outcome {
+        Ok(true) | Err(WriteError::Busy) if core.log.admission.is_tight() => {
+            pages.queue_reclaim(value.clone());
+        }
+        _ => pages.reclaims.remove(value),
+    }
+    outcome == Ok(true)
+}
+
+/// Writes a value's changes back on a writer's thread, until the background can do the rest. If
+/// that lacks disk space, so do further changes: see [`Tier::Remove`].
 pub(crate) fn help_write_back(core: &Core, value: &Due) {
-    // On a tight disk, only pages that free space may fit.
-    let reclaim = |locked: &mut Locked<'_, '_>, key: &Key<'_>| {
-        Ok(locked.urgency(key)? == Urgency::Overdue && locked.reclaim(key, false)?)
-    };
-    while write_back(core, value, Urgency::Overdue) || locked_step(core, value, reclaim) {}
+    while write_back(core, value, Urgency::Overdue) {}
 }
 
 /// Moves some of a root to pages. Changes move only if that is at least as urgent as `urgency`.
 fn write_back(core: &Core, value: &Due, urgency: Urgency) -> bool {
-    locked_step(core, value, |locked, key| {
+    let outcome = locked_step(core, value, |locked, key| {
+        // A writer's reply must not wait for compaction once its change has been made.
+        if urgency == Urgency::Overdue && core.log.admission.is_blocked(Tier::Remove) {
+            return Ok(false);
+        }
         Ok(locked.spill(key, STEP_BYTES)?
             || locked.urgency(key)? >= urgency && locked.write_back(key, STEP_BYTES, true)?
             || locked.merge_slices(key)?)
-    })
+    });
+    outcome == Ok(true)
 }
 
 /// Whether `write` has written anything. After a failure, the value has another turn later.
@@ -164,10 +181,11 @@ fn locked_step(
     core: &Core,
     value: &Due,
     write: impl Fn(&mut Locked<'_, '_>, &Key<'_>) -> Result<bool, WriteError>,
-) -> bool {
+) -> Result<bool, WriteError> {
     let step = |access: &mut Access<'_>| match access.acquire_due(value)? {
         Some((mut locked, key)) => write(&mut locked, &key),
         None => Ok(false),
     };
-    limit_undurable(core).is_ok() && with_retries(core, step).unwrap_or(false)
+    limit_undurable(core)?;
+    retrying(core, MAX_ATTEMPTS, step)
 }

@@ -125,12 +125,14 @@ impl Worker {
         while !core.is_closed() {
             self.write_back();
             if pages.is_collection_requested() || time::now() >= next_round {
+                pages.is_collecting.store(pages.is_collection_requested(), Ordering::Release);
                 let pause = self.round(false);
+                pages.is_collecting.store(false, Ordering::Release);
                 next_round = time::now() + pause;
             }
             let mut sleep = pages.sleep.lock();
-            if !core.is_closed() && !pages.is_collection_requested() && pages.write_backs.is_empty()
-            {
+            let has_work = pages.is_reclaiming() || !pages.write_backs.is_empty();
+            if !core.is_closed() && !pages.is_collection_requested() && !has_work {
                 pages.wake.wait_until(&mut sleep, next_round);
             }
         }
@@ -170,12 +172,16 @@ impl Worker {
         let pages = self.core.collections.pages();
         let queue = &pages.write_backs;
         for _ in 0..WRITE_BACK_STEPS {
-            let Some(value) = queue.first() else { return };
-            // After a failure, the next change queues the value again.
-            let has_more = tidy::step(&self.core, &value, false);
-            queue.remove(&value);
-            if has_more {
-                queue.push(value);
+            if let Some(value) = pages.reclaims.first() {
+                tidy::reclaim(&self.core, &value, false);
+            } else {
+                let Some(value) = queue.first() else { return };
+                // After a failure, the next change queues the value again.
+                let has_more = tidy::step(&self.core, &value, false);
+                queue.remove(&value);
+                if has_more {
+                    queue.push(value);
+                }
             }
             if pages.is_collection_requested() {
                 return;

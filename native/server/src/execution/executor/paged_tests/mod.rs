@@ -1,6 +1,7 @@
 //! Collections with pages. The tests here use lists and streams.
 
 mod background;
+mod full_disk;
 mod groups;
 mod keyed;
 mod keyed_damage;

@@ -88,7 +88,7 @@ fn replaced_and_expired_fields_stop_counting_as_data() {
 }
 
 #[test]
-fn removing_elements_leads_out_of_a_full_disk() {
+fn removing_elements_leads_out_of_a_full_disk_with_tiny_segments() {
     const BATCH: usize = 10;
     for command in ADDITIONS {
         sim::run(1, || {
@@ -99,12 +99,8 @@ fn removing_elements_leads_out_of_a_full_disk() {
             let batches = (0..).find(is_refused).expect("a refusal");
             assert!(batches > 50, "{command}: only {batches} batches fit");
             for n in 0..batches / 4 {
-                // As the manual says, a removal is refused while compaction is behind.
-                let is_removed = (0..10).any(|pause_s| {
-                    thread::sleep(Duration::from_secs(pause_s));
-                    !store.run(&removals(command, batch(n))).starts_with('-')
-                });
-                assert!(is_removed, "{command}: stuck at batch {n} of {batches}");
+                let reply = store.run(&removals(command, batch(n)));
+                assert!(!reply.starts_with('-'), "{command}: batch {n} of {batches}: {reply}");
             }
             thread::sleep(Duration::from_secs(15));
             let reply = store.run(&format!("SET a {}", noise(0)));

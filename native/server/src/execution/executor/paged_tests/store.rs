@@ -3,7 +3,7 @@
 use std::sync::{Arc, mpsc};
 
 use ferric_engine::io::sim::SimIo;
-use ferric_engine::{Engine, ManualClock, Stats};
+use ferric_engine::{Engine, ManualClock, Options, Stats};
 use ferric_test_support::{Deadline, Receive};
 use ferric_values::StoredValue;
 use ferric_values::stream::Stream;
@@ -20,7 +20,11 @@ pub(super) struct Store {
     page_size: usize,
     /// The memory budget after the next reopening.
     pub memory: u64,
+    /// The capacity of the disk after the next crash.
+    pub disk_bytes: Option<u64>,
     clock: Arc<ManualClock>,
+    /// Changes the engine's options at each opening.
+    configure: fn(&mut Options),
     pub now_ms: u64,
     /// How often commands stopped for the disk, and moved to a thread that may block.
     pub cold_stops: usize,
@@ -33,6 +37,16 @@ impl Store {
     }
 
     pub fn open(disk: SimIo, dir: &str, page_size: usize, memory: u64, now_ms: u64) -> Store {
+        Store::open_with((disk, dir), page_size, memory, now_ms, |_| {})
+    }
+
+    pub fn open_with(
+        (disk, dir): (SimIo, &str),
+        page_size: usize,
+        memory: u64,
+        now_ms: u64,
+        configure: fn(&mut Options),
+    ) -> Store {
         let clock = Arc::new(ManualClock::new(now_ms));
         let parameters = vec![("page-size".to_owned(), page_size.to_string())];
         let options = ServerOptions { parameters, ..ServerOptions::default() };
@@ -40,12 +54,24 @@ impl Store {
             (engine.dir, engine.clock) = (dir.into(), Arc::clone(&clock) as _);
             (engine.segment_size, engine.max_memory) = (64 << 10, memory);
             engine.merge_rate = 0;
+            configure(engine);
         });
-        Store { fixture, page_size, memory, clock, now_ms, cold_stops: 0, long_calls: 0 }
+        Store {
+            fixture,
+            page_size,
+            memory,
+            disk_bytes: None,
+            clock,
+            configure,
+            now_ms,
+            cold_stops: 0,
+            long_calls: 0,
+        }
     }
 
     fn over(&self, disk: SimIo) -> Store {
-        let store = Store::open(disk, "store", self.page_size, self.memory, self.now_ms);
+        let Store { page_size, memory, now_ms, configure, .. } = *self;
+        let store = Store::open_with((disk, "store"), page_size, memory, now_ms, configure);
         Store { cold_stops: self.cold_stops, long_calls: self.long_calls, ..store }
     }
 
@@ -57,7 +83,9 @@ impl Store {
     /// Another server, over what a power cut might leave now.
     pub fn crashed(&self, seed: u64) -> Store {
         let mut images = self.fixture.disk.crash_images(seed, 4);
-        self.over(images.swap_remove(seed as usize % images.len()))
+        let disk = images.swap_remove(seed as usize % images.len());
+        self.disk_bytes.into_iter().for_each(|bytes| disk.disk_full_after(bytes));
+        Store { disk_bytes: self.disk_bytes, ..self.over(disk) }
     }
 
     pub fn engine(&self) -> &Arc<Engine> {

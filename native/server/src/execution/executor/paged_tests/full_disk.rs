@@ -1,0 +1,137 @@
+//! Removing elements from a value with pages that has filled the disk.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferric_engine::SystemClock;
+use ferric_engine::io::sim::SimIo;
+use ferric_runtime::{sim, thread};
+use ferric_test_support::seeds;
+
+use super::store::Store;
+use crate::base::clock::wall_clock_us;
+
+const DISK_BYTES: u64 = 6 << 20;
+/// Elements per command.
+const ADDED: usize = 200;
+const LONG_REMOVAL: usize = 150;
+const SHORT_REMOVAL: usize = 40;
+
+/// A name that does not compress. Removing it logs about as much as the element takes in a page.
+fn name(n: usize) -> String {
+    let mut rng = fastrand::Rng::with_seed(n as u64);
+    std::iter::repeat_with(|| rng.alphanumeric()).take(200).collect()
+}
+
+fn addition(removal: &str, numbers: Range<usize>) -> String {
+    let (command, element): (_, fn(usize) -> String) = match &removal[..1] {
+        "H" => ("HSET", |n| format!(" {} {n}", name(n))),
+        "Z" => ("ZADD", |n| format!(" {n} {}", name(n))),
+        _ => ("SADD", |n| format!(" {}", name(n))),
+    };
+    format!("{command} k{}", numbers.map(element).collect::<String>())
+}
+
+/// The command that removes these elements, or as many. All earlier ones have been removed.
+fn removal(command: &str, numbers: Range<usize>) -> String {
+    match command {
+        "ZREMRANGEBYRANK" => format!("{command} k 0 {}", numbers.len() - 1),
+        "ZPOPMIN" | "SPOP" => format!("{command} k {}", numbers.len()),
+        _ => format!("{command} k {}", numbers.map(name).collect::<Vec<_>>().join(" ")),
+    }
+}
+
+/// Runs a command at the simulation's time, and returns whether it was accepted.
+fn accepts(store: &mut Store, command: &str) -> bool {
+    store.now_ms = wall_clock_us() / 1000;
+    let reply = store.run(command);
+    assert!(!reply.starts_with('-') || reply.starts_with("-MISCONF"), "{reply}");
+    !reply.starts_with('-')
+}
+
+/// A store whose disk is full of elements, and their number.
+fn filled(addition: impl Fn(Range<usize>) -> String) -> (Store, usize) {
+    let disk = SimIo::new();
+    disk.disk_full_after(DISK_BYTES);
+    let mut store = Store::open_with((disk, "store"), 0, 4 << 20, 0, |engine| {
+        // Waits for space must be able to time out.
+        (engine.segment_size, engine.clock) = (256 << 10, Arc::new(SystemClock));
+    });
+    store.disk_bytes = Some(DISK_BYTES);
+    let is_refused = |&count: &usize| !accepts(&mut store, &addition(count..count + ADDED));
+    let count = (0..).step_by(ADDED).find(is_refused).expect("a refusal");
+    assert!(store.stats().page_records > 400, "{:?}", store.stats());
+    (store, count)
+}
+
+/// Removes a fifth of the elements with each command. Long removals come first: they use up the
+/// reserve fastest, and may be refused. Short ones follow after a power cut, and must not be.
+fn assert_removals_free_the_disk(commands: &[&str]) {
+    for (command, seed) in commands.iter().cycle().zip(seeds(commands.len() as u64)) {
+        sim::run(seed, || {
+            let (mut store, count) = filled(|numbers| addition(command, numbers));
+            let mut removed = 0;
+            while removed < count / 10
+                && accepts(&mut store, &removal(command, removed..removed + LONG_REMOVAL))
+            {
+                removed += LONG_REMOVAL;
+            }
+            let mut store = store.crashed(seed);
+            for first in (removed..count / 5).step_by(SHORT_REMOVAL) {
+                let is_accepted =
+                    accepts(&mut store, &removal(command, first..first + SHORT_REMOVAL));
+                assert!(is_accepted, "{command}, seed {seed}, at {first}: {:?}", store.stats());
+            }
+            assert!(accepts(&mut store, "SET a 1"), "{command}, seed {seed}: {:?}", store.stats());
+        });
+    }
+}
+
+#[test]
+fn removing_from_a_sorted_set_leads_out_of_a_full_disk() {
+    assert_removals_free_the_disk(&["ZREMRANGEBYRANK", "ZREM", "ZPOPMIN"]);
+}
+
+#[test]
+fn removing_from_a_hash_leads_out_of_a_full_disk() {
+    assert_removals_free_the_disk(&["HDEL"]);
+}
+
+#[test]
+fn removing_from_a_set_leads_out_of_a_full_disk() {
+    assert_removals_free_the_disk(&["SREM", "SPOP"]);
+}
+
+#[test]
+fn expiring_fields_lead_out_of_a_full_disk() {
+    for seed in seeds(1) {
+        sim::run(seed, || {
+            let (mut store, count) = filled(|numbers| {
+                let command = addition("HDEL", numbers.clone());
+                match numbers.start / ADDED % 4 {
+                    0 => command.replacen("HSET k", &format!("HSETEX k EX 60 FIELDS {ADDED}"), 1),
+                    _ => command,
+                }
+            });
+            thread::sleep(Duration::from_secs(90));
+            // The root may have been evicted, and then its fields are removed only after a use.
+            store.now_ms = wall_clock_us() / 1000;
+            assert!(store.number("HLEN k") <= count as u64 / 4 * 3);
+            thread::sleep(Duration::from_secs(60));
+            assert!(accepts(&mut store, "SET a 1"), "seed {seed}: {:?}", store.stats());
+        });
+    }
+}
+
+#[test]
+fn a_long_range_that_does_not_fit_is_refused_before_it_writes_pages() {
+    sim::run(1, || {
+        let (mut store, count) = filled(|numbers| addition("ZREM", numbers));
+        store.page_records();
+        let written = store.stats().pages_written;
+        assert!(!accepts(&mut store, &removal("ZREMRANGEBYRANK", 0..count / 2)));
+        assert_eq!(store.stats().pages_written, written);
+        assert_eq!(store.number("ZCARD k"), count as u64);
+    });
+}
