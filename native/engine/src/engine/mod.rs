@@ -189,11 +189,13 @@ impl Engine {
     }
 
     /// Stops taking writes, makes everything durable, takes a checkpoint if there is anything new,
-    /// stops the threads and releases the directory. Closing again does nothing.
+    /// stops the threads and releases the directory. Closing again does nothing. Roots that would
+    /// be slow to load get new bases first.
     ///
     /// # Errors
     /// The log had failed, or fails now.
     pub fn close(&self) -> Result<(), CloseError> {
+        pages::shorten_chains(&self.core);
         self.stop();
         self.history.wait_for_writer();
         self.threads.join();

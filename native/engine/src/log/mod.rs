@@ -671,7 +671,7 @@ impl Log {
         Ok(place)
     }
 
-    fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         self.handover.is_stopping()
     }
 

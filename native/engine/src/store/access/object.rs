@@ -409,7 +409,11 @@ impl Locked<'_, '_> {
     /// Has the base of a root rewritten if it [is slow to load](Chain::is_slow_to_load).
     pub(crate) fn shorten_chain(&mut self, key: &Key<'_>) -> Result<(), ReadError> {
         if let Some(handle) = self.locate(key)?.and_then(|found| found.handle())
-            && self.space(key).chains.get(handle).is_some_and(Chain::is_slow_to_load)
+            && self
+                .space(key)
+                .chains
+                .get(handle)
+                .is_some_and(|it| it.is_slow_to_load() && !it.is_rewriting)
         {
             self.rewrite_later(key, handle);
         }

@@ -77,10 +77,8 @@ impl Chain {
     pub(crate) fn is_slow_to_load(&self) -> bool {
         let (count, image_len) = (self.records.deltas.count, self.image_len());
         self.paged_bytes() > 0
-            && self.object.is_some()
             && image_len > SMALL_IMAGE
             && u64::from(count) >= IDLE_DELTAS + image_len / IDLE_BYTES_PER_DELTA
-            && !self.is_rewriting
             && count >= self.rewrite_at
     }
 

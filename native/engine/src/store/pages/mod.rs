@@ -36,7 +36,7 @@ use queue::Queue;
 pub(crate) use reader::LoadedPage;
 pub use reader::PageReader;
 pub(crate) use registry::Registry;
-pub(crate) use tidy::help_write_back;
+pub(crate) use tidy::{help_write_back, shorten_chains};
 pub(crate) use worker::Worker;
 
 use crate::format::meta::Meta;

@@ -2,14 +2,18 @@
 //! that are not being changed, such as values that fitted while there was more memory. Roots
 //! that are no longer being changed get a new base, and pages with stale elements are rewritten.
 
+use std::cmp::Reverse;
+use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
+use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::time;
 
 use super::worker::{MAX_ATTEMPTS, Retry, limit_undurable, retrying, with_retries};
 use super::{Due, Urgency};
+use crate::format::address::ChainLocation;
 use crate::format::error::WriteError;
-use crate::keyspace::chains::Chain;
+use crate::keyspace::chains::{Chain, ColdValue};
 use crate::log::Tier;
 use crate::store::access::{Access, Key, Locked};
 use crate::store::core::Core;
@@ -23,6 +27,8 @@ const MAX_WRITE_TIME: Duration = Duration::from_millis(200);
 const STEP_BYTES: usize = 256 << 10;
 /// A value counts as idle once it has not changed for between one and two times this long.
 const IDLE_TIME: Duration = Duration::from_secs(3);
+/// Time limit for new bases while the store closes.
+const CLOSE_REWRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The work that a value needs.
 enum Work {
@@ -131,6 +137,45 @@ fn shorten_chain(core: &Core, value: &Due) -> Result<(), Retry> {
         Some((mut locked, key)) => Ok(locked.shorten_chain(&key)?),
         None => Ok(()),
     })
+}
+
+/// Writes new bases of the roots that are slow to load, before the store closes. After opening,
+/// their deltas would be found one read at a time, since each names only the previous one.
+pub(crate) fn shorten_chains(core: &Core) {
+    let log = &core.log;
+    // In a cluster, other nodes would have to commit the bases.
+    if log.is_stopping()
+        || log.is_shared()
+        || log.admission.is_tight()
+        || !core.collections.pages().may_exist()
+    {
+        return;
+    }
+    let (began, mut values) = (time::now(), Vec::new());
+    let time_left = || CLOSE_REWRITE_TIMEOUT.saturating_sub(time::since(began));
+    for (shard, number) in core.keyspace.shards().iter().zip(0..) {
+        let Some(shard) = shard.try_read_until(began + CLOSE_REWRITE_TIMEOUT) else { return };
+        for space in &shard.spaces {
+            // A table has fewer than 2^32 chains.
+            for handle in 0..space.chains.handles() as u32 {
+                let Some(chain) = space.chains.get(handle).filter(|it| it.is_slow_to_load()) else {
+                    continue;
+                };
+                let (hash, stamp) = (chain.hash, chain.stamp());
+                let address = ChainLocation::Handle(handle).address();
+                let value = ColdValue { shard: number, space: space.id, hash, address, stamp };
+                values.push((Reverse(chain.records.deltas.count), value));
+            }
+        }
+    }
+    values.sort_unstable();
+    for (_, value) in values {
+        let (sender, done) = channel();
+        core.collections.objects().request_rewrite(value, Box::new(move |_| _ = sender.send(())));
+        if recv_timeout(&done, time_left()).is_err() {
+            return;
+        }
+    }
 }
 
 /// Writes some pages of a value. False if it needs none, or none can be written now.

@@ -52,3 +52,25 @@ fn an_idle_root_with_many_deltas_gets_one_new_base() {
         assert_eq!(store.reopened().run(&format!("HGET k {}", member(0))), super::bulk("399"));
     });
 }
+
+#[test]
+fn a_root_that_was_busy_until_the_store_closed_loads_with_few_reads() {
+    const DELTAS: u64 = 1200;
+    sim::run(1, || {
+        // With such long pages, the root holds all of the later changes.
+        let mut store = Store::new(150_000, u64::MAX);
+        // Compaction would write a base for each of the small segments.
+        store.engine().pause_compaction(true);
+        add(&mut store, "HSET", "k", 0..1600);
+        assert!(store.page_records() > 0);
+        add(&mut store, "HSET", "k", 1600..2100);
+        thread::sleep(Duration::from_secs(10));
+        (1..=DELTAS).for_each(|n| _ = store.run(&format!("HSET k {} {n}", member(0))));
+        store.engine().close().expect("it closes");
+        let before = store.fixture.disk.calls();
+        let mut store = store.reopened();
+        assert_eq!(store.run(&format!("HGET k {}", member(0))), super::bulk(&DELTAS.to_string()));
+        let calls = store.fixture.disk.calls() - before;
+        assert!(calls < DELTAS, "{calls} calls of the disk");
+    });
+}
