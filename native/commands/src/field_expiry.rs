@@ -16,9 +16,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ferric_engine::{Access, Key, Locked, Meta};
+use ferric_engine::{Access, Key, Locked, Meta, ReadError};
 use ferric_values::hash::{EXPIRING, Edit, Hash};
-use ferric_values::{Collection, StoredValue, ValueChange};
+use ferric_values::{Collection, StoredValue, ValueChange, keyed};
 use parking_lot::Mutex;
 
 use crate::fault::{Fault, Rerun};
@@ -37,6 +37,11 @@ const RETRY_MS: u64 = 500;
 
 /// The same delay after pages have been requested from the disk.
 const FETCH_MS: u64 = 1;
+
+/// The same delay for a hash with pages whose root is on disk: while the root is being loaded, and
+/// while it is left there.
+const LOAD_MS: u64 = 50;
+const EVICTED_ROOT_MS: u64 = 5000;
 
 /// The background leaves a hash to the executor's calls for this long after it is due.
 const BACKGROUND_DELAY_MS: u64 = 1000;
@@ -159,9 +164,11 @@ impl FieldExpiry {
             match remove_expired_fields(access, (database, &key), shards, events, caller) {
                 Ok(Some(next_ms)) => self.note(database, &key, next_ms),
                 Ok(None) => {}
-                // A hash that is on disk only takes no memory, and is registered again when it is
-                // used.
-                Err(Fault::Rerun(Rerun::Cold)) => drop(access.take_missing()),
+                Err(Fault::Rerun(Rerun::Cold)) => {
+                    if let Some(delay_ms) = handle_cold(access, (database, &key), shards) {
+                        self.note(database, &key, now_ms + delay_ms);
+                    }
+                }
                 Err(Fault::Rerun(Rerun::Waiting)) if caller == Caller::Background => {
                     access.wait_for_missing(0);
                     // Behind the other hashes that are overdue.
@@ -189,6 +196,23 @@ impl FieldExpiry {
 /// Whether a value is a hash whose fields may have expiries.
 pub(crate) fn has_field_expiry(meta: Meta) -> bool {
     meta.kind == Hash::KIND as u8 && meta.flags & EXPIRING != 0
+}
+
+/// Returns when to look at a hash again that is on disk only, in milliseconds. It takes no memory,
+/// and its next use registers it anyway. But the expired fields of one with pages may be most of
+/// the disk, so its root is loaded once space is tight.
+fn handle_cold(access: &mut Access<'_>, (database, key): (u16, &[u8]), shards: u16) -> Option<u64> {
+    let key = access.key(database, slot::shard_of(key, shards), key);
+    let may_have_pages = match access.value_info(&key) {
+        Ok(info) => info.is_some_and(|info| keyed::is_root(info.meta)),
+        Err(error) => error == ReadError::Contended,
+    };
+    if may_have_pages && access.is_disk_tight() {
+        access.fetch_missing_in_background();
+        return Some(LOAD_MS);
+    }
+    drop(access.take_missing());
+    may_have_pages.then_some(EVICTED_ROOT_MS)
 }
 
 /// Removes a hash's expired fields, and the key with the last of them. Returns the earliest

@@ -95,6 +95,12 @@ impl Access<'_> {
         }
     }
 
+    /// Requests everything missing, without waiting for it.
+    pub fn fetch_missing_in_background(&mut self) {
+        self.release_kept();
+        self.core.fetch(self.take_missing(), Box::new(|| {}));
+    }
+
     /// [`Access::wait_for_missing`] while no shard is locked.
     pub(super) fn wait_unlocked(&mut self, attempts: u32) {
         self.release_kept();

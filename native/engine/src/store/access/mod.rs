@@ -238,6 +238,11 @@ impl<'e> Access<'e> {
         self.core.time.is_steady()
     }
 
+    /// Whether disk space is so short that freeing some is worth reading cold data.
+    pub fn is_disk_tight(&self) -> bool {
+        self.core.log.admission.is_tight()
+    }
+
     /// Whether expired data must be kept because a log is being replayed.
     pub fn is_expiry_held(&self) -> bool {
         self.core.log.expiry_holds.any()

@@ -114,12 +114,10 @@ fn expiring_fields_lead_out_of_a_full_disk() {
                     _ => command,
                 }
             });
-            thread::sleep(Duration::from_secs(90));
-            // The root may have been evicted, and then its fields are removed only after a use.
-            store.now_ms = wall_clock_us() / 1000;
-            assert!(store.number("HLEN k") <= count as u64 / 4 * 3);
-            thread::sleep(Duration::from_secs(60));
+            // No command uses the hash meanwhile, so its root is evicted.
+            thread::sleep(Duration::from_secs(150));
             assert!(accepts(&mut store, "SET a 1"), "seed {seed}: {:?}", store.stats());
+            assert!(store.number("HLEN k") <= count as u64 / 4 * 3);
         });
     }
 }
