@@ -75,11 +75,28 @@ impl Collections {
         match (reply, self.expected[number]) {
             (Some(Value::Integer(1)), Some(true) | None)
             | (Some(Value::Integer(0)), Some(false) | None) => Ok(()),
+            (Some(Value::Integer(0)), Some(true)) => Err(format!(
+                "element {number} of the collections of client {} was acknowledged, and is missing",
+                self.client
+            )),
             (reply, expected) => Err(format!(
                 "element {number} of the collections of client {} was answered {reply:?}; whether \
                  it was written: {expected:?}",
                 self.client
             )),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The lifecycle check loses writes on purpose, and recognises that by these words.
+    #[test]
+    fn only_a_lost_element_is_reported_as_acknowledged() {
+        let collections = Collections { client: 0, expected: vec![Some(true)] };
+        let error = |reply| collections.check(0, Some(&Value::Integer(reply))).expect_err("wrong");
+        assert!(error(0).contains("was acknowledged") && !error(-1).contains("was acknowledged"));
     }
 }
