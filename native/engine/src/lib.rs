@@ -46,6 +46,7 @@ pub use keyspace::paged::{
     WriteBack, WriteBackRequest,
 };
 pub use keyspace::usage::{Usage, Use};
+pub use log::SlowWrite;
 pub use log::counters::Counters;
 pub use log::expiry_hold::{ExpiryHold, SOURCE_KEY};
 pub use log::extent::{EXTENT_FILE, record_backup_files, verify_backup_files};

@@ -21,7 +21,7 @@ use crate::format::version::Format;
 use crate::keyspace::missing::Missing;
 use crate::log::replication::LogEnd;
 use crate::log::settings::Durability;
-use crate::log::{Committer, Files, Waiter, run_committer, sync_here};
+use crate::log::{Committer, Files, SlowWrite, Waiter, run_committer, sync_here};
 use crate::maintenance::disk::Disk;
 use crate::maintenance::maintain::{LogEnded, Maintainer, Start, Worker};
 use crate::maintenance::recovery::{Recovered, Report};
@@ -325,6 +325,12 @@ impl Engine {
     /// may be retried. Returns it uncalled if the write may be retried at once.
     pub fn wait_for_space(&self, waiter: Waiter) -> Option<Waiter> {
         self.core.log.wait_for_space(waiter)
+    }
+
+    /// For a writer that was refused as [`crate::WriteError::Busy`], and may need more than a second
+    /// to repeat the work before its write. It keeps the result until it has finished.
+    pub fn begin_slow_write(&self) -> SlowWrite {
+        self.core.log.admission.begin_slow_write()
     }
 
     /// Pauses or resumes compaction. A running round is abandoned within a fraction of a second.

@@ -5,8 +5,8 @@
 //! is refused when compaction cannot, or has taken too long.
 
 use std::ops::RangeInclusive;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use ferric_runtime::sync::Mutex;
@@ -15,7 +15,8 @@ use ferric_runtime::time;
 use crate::format::error::WriteError;
 use crate::log::counters::Counters;
 
-/// A write that has not been tried again for this long is no longer waiting.
+/// A write that has not been tried again for this long is no longer waiting, unless there is a
+/// [`SlowWrite`].
 const DEMAND_LIFETIME: Duration = Duration::from_secs(1);
 /// While writers are paced, each grant covers their usable space divided by this.
 const PACED_PART: u64 = 4;
@@ -66,6 +67,13 @@ pub(crate) struct Grant {
     pub obtainable: u64,
     /// Steady time in milliseconds.
     pub now_ms: u64,
+}
+
+/// Tells the disk budget that a waiting write needs long for each attempt. Until it is dropped, the
+/// budget keeps the timeouts and the space of waiting writes, however long ago they were tried.
+#[must_use = "waiting writes may be forgotten once it is dropped"]
+pub struct SlowWrite {
+    _counted: Arc<()>,
 }
 
 /// The largest write of a tier that was recently delayed or refused.
@@ -126,6 +134,8 @@ pub(crate) struct Admission {
     refusing: AtomicBool,
     /// A frame that was admitted cannot be written for lack of space.
     stuck: AtomicBool,
+    /// Each [`SlowWrite`] has a clone.
+    slow_writes: Arc<()>,
     wake_compaction: OnceLock<Box<dyn Fn() + Send + Sync>>,
     /// How often a write was delayed, and how often one was refused.
     pub delayed: AtomicU64,
@@ -154,6 +164,7 @@ impl Admission {
             stalled: AtomicBool::new(false),
             refusing: AtomicBool::new(false),
             stuck: AtomicBool::new(false),
+            slow_writes: Arc::new(()),
             wake_compaction: OnceLock::new(),
             delayed: AtomicU64::new(0),
             refused: AtomicU64::new(0),
@@ -164,6 +175,15 @@ impl Admission {
     /// counts.
     pub(crate) fn on_demand(&self, wake: Box<dyn Fn() + Send + Sync>) {
         let _ = self.wake_compaction.set(wake);
+    }
+
+    pub(crate) fn begin_slow_write(&self) -> SlowWrite {
+        SlowWrite { _counted: Arc::clone(&self.slow_writes) }
+    }
+
+    /// Whether a write that was last tried at `asked_at` is taken to wait no longer.
+    pub(crate) fn is_abandoned(&self, asked_at: Instant) -> bool {
+        Arc::strong_count(&self.slow_writes) == 1 && time::since(asked_at) > DEMAND_LIFETIME
     }
 
     /// The address that the tier's records may reach.
@@ -212,7 +232,7 @@ impl Admission {
         let need = to - from;
         let mut is_refused = self.is_stuck() || need > state.obtainable;
         if !is_refused {
-            let demand = note_demand(&mut state.demands[tier as usize], len, need);
+            let demand = self.note_demand(&mut state.demands[tier as usize], len, need);
             let is_decided = match demand.decision {
                 Some(Decision::After(count)) => count == writes(),
                 decision => decision.is_some(),
@@ -236,6 +256,27 @@ impl Admission {
             self.wake();
         }
         Err(WriteError::Busy)
+    }
+
+    /// Remembers a write that was not admitted, unless a larger one is waiting.
+    fn note_demand(&self, slot: &mut Option<Demand>, len: u64, need: u64) -> Demand {
+        let asked_at = time::now();
+        let new = Demand {
+            len,
+            need,
+            asked_at,
+            blocked_since_ms: None,
+            timed_out: false,
+            decision: None,
+        };
+        let demand = slot.get_or_insert(new);
+        if len >= demand.len || self.is_abandoned(demand.asked_at) {
+            (demand.len, demand.need, demand.asked_at) = (len, need, asked_at);
+        } else if demand.blocked_since_ms.is_none() {
+            // A shorter record can need more of the log: it may have to begin a new segment.
+            demand.need = demand.need.max(need);
+        }
+        *demand
     }
 
     pub(super) fn wake(&self) {
@@ -263,7 +304,7 @@ impl Admission {
         for tier in WAITING {
             let is_blocked = state.is_blocked(tier);
             let slot = &mut state.demands[tier as usize];
-            slot.take_if(|demand| !was_stalled && time::since(demand.asked_at) > DEMAND_LIFETIME);
+            slot.take_if(|demand| !was_stalled && self.is_abandoned(demand.asked_at));
             let Some(demand) = slot else { continue };
             if is_blocked && !grant.is_offloading {
                 if tier == Tier::Reclaim {
@@ -357,21 +398,6 @@ impl Admission {
     pub(super) fn is_stalled(&self) -> bool {
         self.stalled.load(Ordering::Acquire)
     }
-}
-
-/// Remembers a write that was not admitted, unless a larger one is waiting.
-fn note_demand(slot: &mut Option<Demand>, len: u64, need: u64) -> Demand {
-    let asked_at = time::now();
-    let new =
-        Demand { len, need, asked_at, blocked_since_ms: None, timed_out: false, decision: None };
-    let demand = slot.get_or_insert(new);
-    if len >= demand.len || asked_at - demand.asked_at > DEMAND_LIFETIME {
-        (demand.len, demand.need, demand.asked_at) = (len, need, asked_at);
-    } else if demand.blocked_since_ms.is_none() {
-        // A shorter record can need more of the log: it may have to begin a new segment.
-        demand.need = demand.need.max(need);
-    }
-    *demand
 }
 
 #[cfg(test)]

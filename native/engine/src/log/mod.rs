@@ -45,6 +45,7 @@ use ferric_runtime::sync::{Mutex, MutexGuard};
 
 use crate::log::replication::Replication;
 use admission::Admission;
+pub use admission::SlowWrite;
 pub(crate) use admission::{Grant, TIERS, Tier};
 use barrier::Barriers;
 pub(crate) use buffer::Buffer;

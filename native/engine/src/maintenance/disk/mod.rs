@@ -35,8 +35,6 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const QUOTA_TTL: Duration = Duration::from_secs(60);
 /// Maximum files held for the default runway. A cluster's segments need this many.
 const RUNWAY_FILES: u64 = 4;
-/// How long the runway stays extended after the last write that exceeded the default runway.
-const LONG_RUNWAY: Duration = Duration::from_secs(1);
 /// How long a measurement waits for a segment's allocation. After that it may find too little.
 const ALLOCATION_TIMEOUT: Duration = Duration::from_millis(50);
 
@@ -167,7 +165,7 @@ impl Disk {
         let log = &self.core.log;
         let longest = log.runway.take_longest();
         let is_unused = || self.layout().allocated_end >= log.position();
-        state.long_runway.take_if(|(_, at)| time::since(*at) > LONG_RUNWAY && is_unused());
+        state.long_runway.take_if(|(_, at)| log.admission.is_abandoned(*at) && is_unused());
         let before = state.long_runway.map_or(0, |(len, _)| len);
         if longest > default_runway(&state.volume, log.segments.size()) && longest >= before {
             state.long_runway = Some((longest, time::now()));

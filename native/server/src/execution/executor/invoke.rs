@@ -40,6 +40,7 @@ impl<'c> Batch<'c> {
         mut run: Option<&mut Run<'a, 'c>>,
     ) -> Ran {
         if !self.long && self.server.may_take_long(entry, args) {
+            self.session.begin_attempt();
             return Ran::Stopped(Next::Long);
         }
         if self.pops_for_closed_client(entry, args) {
@@ -95,10 +96,10 @@ impl<'c> Batch<'c> {
                 self.handle_fault(fault, control, mark)
             }
         };
-        if matches!(ran, Ran::Stopped(_)) {
+        if let Ran::Stopped(next) = &ran {
             self.access.keep_locked(false);
             self.meter.stopped();
-            self.session.note_stop();
+            self.session.note_stop(next, self.server.engine());
             self.events.truncate(0);
         } else {
             let took = self.meter.end();

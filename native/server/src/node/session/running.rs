@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ferric_engine::{Engine, SlowWrite};
 use ferric_runtime::time;
 
 use super::Session;
 use crate::base::control::Control;
 use crate::base::job::{Job, Waker};
+use crate::base::progress::Next;
 use crate::base::seeds::Seeds;
 use crate::node::forward::round::Answer;
 use crate::node::once;
@@ -15,6 +17,9 @@ use crate::state::clients::pause::Turn;
 use crate::state::export::queue::Transfer;
 use crate::state::feed::Fetch;
 use crate::state::migrate::Migration;
+
+/// An attempt to write that takes this long is slow. The engine waits a second for the next one.
+const SLOW_ATTEMPT: Duration = Duration::from_millis(250);
 
 /// The state of the running command, kept across its reruns.
 #[derive(Default)]
@@ -39,6 +44,10 @@ pub(crate) struct Running {
     pub(super) monitor_lines: Vec<Arc<[u8]>>,
     /// When the command first stopped to be run again.
     stopped: Option<Instant>,
+    /// When the command began slow work, if it has since it last waited for the log.
+    attempt_began: Option<Instant>,
+    /// Held from a slow attempt that the log has delayed until the command is done.
+    slow_write: Option<SlowWrite>,
     /// How long the command, or a nested one, has slept.
     slept: Duration,
     /// The command's queue position during CLIENT PAUSE.
@@ -77,8 +86,20 @@ impl Session {
     }
 
     /// Records that the running command has stopped and will be run again.
-    pub(crate) fn note_stop(&mut self) {
+    pub(crate) fn note_stop(&mut self, next: &Next, engine: &Engine) {
         self.running.stopped.get_or_insert_with(time::now);
+        if matches!(next, Next::Long | Next::Cold) {
+            self.begin_attempt();
+        } else if *next == Next::Busy
+            && self.running.attempt_began.take().is_some_and(|at| time::since(at) >= SLOW_ATTEMPT)
+        {
+            self.running.slow_write = Some(engine.begin_slow_write());
+        }
+    }
+
+    /// Records that the running command is about to do work that may take long.
+    pub(crate) fn begin_attempt(&mut self) {
+        self.running.attempt_began.get_or_insert_with(time::now);
     }
 
     /// When the running command first stopped, if it has.

@@ -50,15 +50,20 @@ fn accepts(store: &mut Store, command: &str) -> bool {
     !reply.starts_with('-')
 }
 
-/// A store whose disk is full of elements, and their number.
-fn filled(addition: impl Fn(Range<usize>) -> String) -> (Store, usize) {
+fn small_disk(memory: u64) -> Store {
     let disk = SimIo::new();
     disk.disk_full_after(DISK_BYTES);
-    let mut store = Store::open_with((disk, "store"), 0, 4 << 20, 0, |engine| {
+    let mut store = Store::open_with((disk, "store"), 0, memory, 0, |engine| {
         // Waits for space must be able to time out.
         (engine.segment_size, engine.clock) = (256 << 10, Arc::new(SystemClock));
     });
     store.disk_bytes = Some(DISK_BYTES);
+    store
+}
+
+/// A store whose disk is full of elements, and their number.
+fn filled(addition: impl Fn(Range<usize>) -> String) -> (Store, usize) {
+    let mut store = small_disk(4 << 20);
     let is_refused = |&count: &usize| !accepts(&mut store, &addition(count..count + ADDED));
     let count = (0..).step_by(ADDED).find(is_refused).expect("a refusal");
     assert!(store.stats().page_records > 400, "{:?}", store.stats());
@@ -131,5 +136,35 @@ fn a_long_range_that_does_not_fit_is_refused_before_it_writes_pages() {
         assert!(!accepts(&mut store, &removal("ZREMRANGEBYRANK", 0..count / 2)));
         assert_eq!(store.stats().pages_written, written);
         assert_eq!(store.number("ZCARD k"), count as u64);
+    });
+}
+
+/// Pops members, with attempts that take longer than the log remembers an ordinary waiting write.
+fn accepts_slow_pop(store: &mut Store, count: usize) -> bool {
+    store.page_records();
+    (store.long_calls, store.long_call_time) = (0, Some(Duration::from_secs(3)));
+    let is_accepted = accepts(store, &removal("SPOP", 0..count));
+    assert!(store.long_calls > 1, "the command did not wait");
+    is_accepted
+}
+
+#[test]
+fn a_slow_command_that_does_not_fit_is_refused() {
+    sim::run(1, || {
+        let (mut store, count) = filled(|numbers| addition("SPOP", numbers));
+        assert!(!accepts_slow_pop(&mut store, count / 2));
+        assert_eq!(store.number("SCARD k"), count as u64);
+    });
+}
+
+#[test]
+fn a_slow_command_that_writes_several_segments_succeeds() {
+    sim::run(1, || {
+        let mut store = small_disk(64 << 20);
+        for first in (0..4000).step_by(ADDED) {
+            assert!(accepts(&mut store, &addition("SPOP", first..first + ADDED)));
+        }
+        assert!(accepts_slow_pop(&mut store, 1500));
+        assert_eq!(store.number("SCARD k"), 2500);
     });
 }

@@ -1,9 +1,11 @@
 //! A server with a manual clock, driven as a connection drives it.
 
 use std::sync::{Arc, mpsc};
+use std::time::Duration;
 
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Engine, ManualClock, Options, Stats};
+use ferric_runtime::thread;
 use ferric_test_support::{Deadline, Receive};
 use ferric_values::StoredValue;
 use ferric_values::stream::Stream;
@@ -14,6 +16,8 @@ use crate::testing::{Fixture, encode};
 
 /// Memory for the open segment, and little more.
 pub(super) const LITTLE_MEMORY: u64 = (4 << 20) + (64 << 10) + (256 << 10);
+
+const MAX_SLOW_CALLS: usize = 20;
 
 pub(super) struct Store {
     pub fixture: Fixture,
@@ -29,6 +33,8 @@ pub(super) struct Store {
     /// How often commands stopped for the disk, and moved to a thread that may block.
     pub cold_stops: usize,
     pub long_calls: usize,
+    /// In a simulation: how long such a thread takes.
+    pub long_call_time: Option<Duration>,
 }
 
 impl Store {
@@ -66,6 +72,7 @@ impl Store {
             now_ms,
             cold_stops: 0,
             long_calls: 0,
+            long_call_time: None,
         }
     }
 
@@ -148,7 +155,13 @@ impl Store {
             match progress.next {
                 Next::Read => break,
                 Next::Again => {}
-                Next::Long => self.long_calls += 1,
+                Next::Long => {
+                    self.long_calls += 1;
+                    if let Some(time) = self.long_call_time {
+                        assert!(self.long_calls < MAX_SLOW_CALLS, "the command never ends");
+                        thread::sleep(time);
+                    }
+                }
                 Next::Cold => {
                     self.cold_stops += 1;
                     self.fixture.fetch(progress.missing);
