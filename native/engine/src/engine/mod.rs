@@ -197,6 +197,7 @@ impl Engine {
     pub fn close(&self) -> Result<(), CloseError> {
         pages::shorten_chains(&self.core);
         self.stop();
+        self.core.expiry.observer().closing();
         self.history.wait_for_writer();
         self.threads.join();
         match self.core.log.failure() {
@@ -461,6 +462,17 @@ impl Engine {
     /// Changes the memory budget. The log's buffers keep the size chosen for the initial budget.
     pub fn set_max_memory(&self, bytes: u64) {
         self.core.residency.memory().set_max(bytes);
+    }
+
+    /// Sets how much of the memory budget the caller's own structures use. The store's caches
+    /// shrink by as much.
+    pub fn set_external_memory(&self, bytes: u64) {
+        self.core.residency.memory().external.store(bytes, Ordering::Relaxed);
+    }
+
+    /// The time of [`Options::clock`], in Unix milliseconds.
+    pub fn clock_ms(&self) -> u64 {
+        self.core.time.local_ms()
     }
 }
 

@@ -21,6 +21,11 @@ pub trait Observer: Send + Sync {
     /// writer by [`crate::Access::take_changed`], or else to [`Observer::expired`].
     fn changed(&self, space: u16, key: &[u8], change: Change) -> bool;
 
+    /// Called instead of [`Observer::changed`] when a follower has applied a record of this key,
+    /// also in the reserved key space. The record may be uncommitted, and may leave the value as it
+    /// was.
+    fn replicated(&self, _space: u16, _key: &[u8]) {}
+
     /// Called before key spaces are emptied or exchanged, with all shards locked. `after` gives the
     /// old number of the space that each number will stand for; `None` if it will be empty.
     /// `has_key` returns whether a key exists, unexpired, in the space with this old number. A key
@@ -47,6 +52,10 @@ pub trait Observer: Send + Sync {
     fn needs_log_from(&self, _access: &mut Access<'_>) -> Option<Lsn> {
         None
     }
+
+    /// Called by [`Engine::close`](crate::Engine::close) once the store takes no more writes, with
+    /// nothing locked. The log can still be read, and the call may wait for the disk.
+    fn closing(&self) {}
 }
 
 /// An observer that ignores all changes.

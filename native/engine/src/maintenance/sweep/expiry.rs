@@ -82,6 +82,8 @@ impl Expiry {
             let mut unnamed = Unnamed::new();
             self.expire(core, now_ms, &mut round, &mut unnamed);
             round.removed += unnamed.resolve(core, now_ms);
+        }
+        if may_remove {
             core.notify_expired();
         }
         if core.expiry.marks().log_deferred(&core.log) || round.removed > 0 {

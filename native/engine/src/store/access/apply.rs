@@ -77,6 +77,7 @@ impl Access<'_> {
             let Some(space) = locked.space_with(record.header.space) else { return Ok(()) };
             match locked.enter(&key.in_space(space), address, record) {
                 Ok(ApplyOutcome::Done) => {
+                    locked.access.note_replicated(space, record.key);
                     if space == locked.access.core.reserved_space()
                         && record.key == retained_segments::KEY
                     {
@@ -141,6 +142,7 @@ impl Access<'_> {
             match locked.locate(&key) {
                 Ok(found) => {
                     locked.replace(&key, found, header, records);
+                    locked.access.note_replicated(space, bytes);
                     return Ok(());
                 }
                 Err(ReadError::Cold) => {

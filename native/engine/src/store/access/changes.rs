@@ -17,6 +17,22 @@ impl Access<'_> {
         std::mem::take(&mut self.changed)
     }
 
+    /// Leaves the changes to [`crate::Observer::expired`], which the next sweep calls. For a
+    /// background reader, whose only changes are the expired keys that its lookups have removed.
+    pub fn defer_changed(&mut self) {
+        if self.has_changed() {
+            let changed = self.take_changed();
+            self.core.defer_expired(changed);
+        }
+    }
+
+    /// Reports a record that a follower has applied. The key's shard is locked.
+    pub(super) fn note_replicated(&self, space: u16, key: &[u8]) {
+        if space <= self.core.reserved_space() {
+            self.core.expiry.observer().replicated(space, key);
+        }
+    }
+
     /// Reports a change of a key to the observer. The key's shard is locked.
     #[inline(always)]
     pub(super) fn note_change(&mut self, key: &Key<'_>, change: Change) {

@@ -330,6 +330,15 @@ impl<'e> Access<'e> {
         self.changes_of(space).map(|change| change.key().bytes.into()).collect()
     }
 
+    /// The keys of a key space that the open transaction has written or deleted; none outside a
+    /// transaction. `None` if it has flushed the space or exchanged it with another.
+    pub fn written_keys(&self, space: u16) -> Option<impl Iterator<Item = &[u8]>> {
+        let is_rearranged = self.transaction.as_ref().is_some_and(|transaction| {
+            transaction.space_before(space) != space || transaction.empties(space)
+        });
+        (!is_rearranged).then(|| self.changes_of(space).map(|change| change.key().bytes))
+    }
+
     /// Whether there is a pending write for this key.
     pub(super) fn is_pending(&self, space: u16, key: &[u8]) -> bool {
         let key = self.key(space, 0, key);

@@ -11,6 +11,8 @@ pub(crate) struct Budget {
     max: AtomicU64,
     /// Extra bytes for the read cache, for commands that need more at once. Decays over time.
     pub cache_boost: AtomicU64,
+    /// See [`Engine::set_external_memory`](crate::Engine::set_external_memory).
+    pub external: AtomicU64,
     /// Whether all segments fit in memory.
     pub all_fits: AtomicBool,
     /// See [`Options::max_index_memory`](crate::Options::max_index_memory).
@@ -26,6 +28,7 @@ impl Budget {
         Budget {
             max: AtomicU64::new(max),
             cache_boost: AtomicU64::new(0),
+            external: AtomicU64::new(0),
             all_fits,
             max_index,
             max_keys: AtomicU64::new(u64::MAX),

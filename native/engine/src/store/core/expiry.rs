@@ -86,6 +86,11 @@ impl Core {
         }
     }
 
+    /// Adds expired keys to those that [`Core::notify_expired`] reports.
+    pub(crate) fn defer_expired(&self, keys: Vec<Changed>) {
+        self.expiry.unreported.lock().extend(keys);
+    }
+
     /// Counts a key that is removed because it has expired.
     pub(crate) fn count_expired(&self, end: End) {
         Counters::add(&self.log.counters.expired, u64::from(!end.of_contents));

@@ -74,6 +74,7 @@ impl Core {
             self.health.log_once().log(Level::Error, INDEX_TOO_LARGE);
         }
         let left = self.residency.memory().max().saturating_sub(index + open + OVERHEAD_BYTES);
+        let left = left.saturating_sub(self.residency.memory().external.load(Ordering::Relaxed));
         let pages = self.count_pages();
         let left = left - (pages * PAGE_OVERHEAD_BYTES).min(left / PAGE_OVERHEAD_DIVISOR);
         let shares = self.shares(&sealed);
