@@ -9,6 +9,7 @@ use ferric_consensus::member::Member;
 use ferric_consensus::{Change, FrameId, Members};
 use ferric_engine::Format;
 use ferric_engine::replica::Identity;
+use sha2::{Digest, Sha256};
 
 use crate::codec::{Reader, Writer};
 
@@ -16,7 +17,7 @@ use crate::codec::{Reader, Writer};
 pub const FIRST_VERSION: u32 = 1;
 /// The cluster version of release 8adf7f8a, which has added membership changes and disk format 5.
 pub const SECOND_VERSION: u32 = 2;
-/// The highest cluster version that this build supports. It has added disk format 6.
+/// The highest cluster version that this build supports. It has added disk format 6, and forks.
 pub const VERSION: u32 = 3;
 /// The maximum size of a cluster, including learners.
 pub const MAX_NODES: usize = 15;
@@ -53,6 +54,23 @@ pub struct Roster {
     pub version: u32,
     /// All members.
     pub nodes: Vec<Entry>,
+    /// Set from the change that forks the cluster, until all of those learners have been removed.
+    pub fork: Option<Fork>,
+}
+
+/// Learners that leave with the log to form a cluster of their own; see `machine/fork.rs`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fork {
+    /// The ID of that cluster.
+    pub cluster: u128,
+    /// Its members.
+    pub voters: Vec<u64>,
+}
+
+/// A short name of a cluster that anyone may learn, unlike its ID, which contains the hash seed.
+#[must_use]
+pub fn tag_of(cluster: u128) -> u64 {
+    Sha256::digest(cluster.to_le_bytes()).first_chunk().copied().map_or(0, u64::from_le_bytes)
 }
 
 impl Roster {
@@ -61,7 +79,15 @@ impl Roster {
         out.number(self.version.into()).list(&self.nodes, |out, node| {
             out.number(node.id).bytes(node.name.as_bytes()).bytes(node.address.as_bytes());
         });
+        if let Some(Fork { cluster, voters }) = &self.fork {
+            out.bytes(&cluster.to_le_bytes()).list(voters, |out, id| _ = out.number(*id));
+        }
         out.finish()
+    }
+
+    /// Whether the member `id` leaves with a fork.
+    pub(crate) fn forks(&self, id: u64) -> bool {
+        self.fork.as_ref().is_some_and(|fork| fork.voters.contains(&id))
     }
 
     /// The roster in a `Change::Begin`, or `None` for any other change.
@@ -76,7 +102,12 @@ impl Roster {
         let nodes = input.list(|input| {
             Some(Entry { id: input.number()?, name: input.text()?, address: input.text()? })
         })?;
-        Some(Roster { version, nodes })
+        let mut fork = None;
+        if !input.0.is_empty() {
+            let cluster = u128::from_le_bytes(input.bytes()?.try_into().ok()?);
+            fork = Some(Fork { cluster, voters: input.list(Reader::number)? });
+        }
+        Some(Roster { version, nodes, fork })
     }
 }
 
@@ -145,6 +176,7 @@ impl Membership {
             self.roster = roster;
         }
         self.roster.nodes.retain(|node| members.contains(node.id));
+        self.roster.fork.take_if(|fork| !fork.voters.iter().any(|id| members.contains(*id)));
         while let Some((oldest, _)) = self.changes.first()
             && oldest.number <= last
             && (self.changes.len() > MAX_RETAINED_CHANGES
@@ -222,7 +254,7 @@ mod tests {
     fn roster(ids: impl IntoIterator<Item = u64>) -> Roster {
         let long = "n".repeat(MAX_NAME);
         let entry = |id| Entry { id, name: long.clone(), address: long.clone() };
-        Roster { version: VERSION, nodes: ids.into_iter().map(entry).collect() }
+        Roster { version: VERSION, nodes: ids.into_iter().map(entry).collect(), fork: None }
     }
 
     fn adding(id: u64, roster: &Roster) -> Change {

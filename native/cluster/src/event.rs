@@ -87,6 +87,9 @@ pub enum Command {
     Finalize,
     /// Makes this node the only member of a new cluster, with its own log.
     Recover,
+    /// Has these learners leave with the log as it is now, and form a cluster of their own. Does
+    /// nothing until the learners of an earlier fork have been removed.
+    Fork(Vec<String>),
 }
 
 impl std::fmt::Display for Command {
@@ -100,6 +103,7 @@ impl std::fmt::Display for Command {
             Command::Transfer(None) => f.write_str("transfer leadership"),
             Command::CheckFinalize | Command::Finalize => f.write_str("finalize"),
             Command::Recover => f.write_str("recover"),
+            Command::Fork(names) => write!(f, "fork a group of {}", names.join(", ")),
         }
     }
 }

@@ -23,21 +23,25 @@ pub(crate) enum Purpose {
     Request,
     /// Clients' commands and their replies; see [`crate::Channel`].
     Forward,
+    /// Like `Forward`, between nodes that may belong to different groups. Their hosts check that.
+    Group,
 }
 
 impl Purpose {
-    const NAMES: [(Purpose, &str); 6] = [
+    const NAMES: [(Purpose, &str); 7] = [
         (Purpose::Control, "control"),
         (Purpose::Frames, "frames"),
         (Purpose::Copy, "copy"),
         (Purpose::Snapshot, "snapshot"),
         (Purpose::Request, "request"),
         (Purpose::Forward, "forward"),
+        (Purpose::Group, "group"),
     ];
 
     /// Whether the accepting node may belong to `cluster` although the connecting one does not.
     pub(crate) fn admits(self, cluster: u128) -> bool {
-        self == Purpose::Request || self == Purpose::Snapshot && cluster == 0
+        matches!(self, Purpose::Request | Purpose::Group)
+            || self == Purpose::Snapshot && cluster == 0
     }
 }
 

@@ -31,6 +31,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_THRESHOLD: Duration = Duration::from_millis(5);
 /// Interval between connection attempts, and between hello messages while there is no cluster.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// The same just after a fork, while clients wait for the first election.
+const FORK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The outgoing connections to one peer.
 pub(crate) struct Link {
@@ -123,9 +125,11 @@ fn maintain(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiv
         let Some(node) = shared.upgrade() else { return };
         let connected = connect(&node, peer, purpose);
         let is_blank = node.own.read().cluster == 0;
+        let is_forking = node.is_forking(platform::now_ms());
         // Before bootstrap, the node already logs which peers it is waiting for.
         if let Err(error) = &connected
             && purpose == Purpose::Control
+            && !is_forking
             && (!is_blank || error.kind() == ErrorKind::PermissionDenied)
             // With a roster, the state machine distinguishes a joining peer from a lost one.
             && (error.kind() != ErrorKind::NotConnected || node.own.read().ids.is_empty())
@@ -151,7 +155,7 @@ fn maintain(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiv
         }
         unsent = None;
         // Messages queued meanwhile are stale. They are dropped here and after the next handshake.
-        let ends = Instant::now() + RETRY_INTERVAL;
+        let ends = Instant::now() + if is_forking { FORK_RETRY_INTERVAL } else { RETRY_INTERVAL };
         while let Some(left) = ends.checked_duration_since(Instant::now()) {
             if matches!(queue.recv_timeout(left), Err(RecvTimeoutError::Disconnected)) {
                 return;
@@ -221,7 +225,9 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
     } else {
         Err(refused("it belongs to another cluster"))
     };
-    shared.notify(Event::HandshakeDone(Box::new(hello)));
+    if purpose != Purpose::Group {
+        shared.notify(Event::HandshakeDone(Box::new(hello)));
+    }
     outcome
 }
 

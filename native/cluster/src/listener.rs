@@ -14,6 +14,7 @@ use crate::channel::Channel;
 use crate::event::{Event, Received};
 use crate::handshake::Handshake;
 use crate::hello::{Hello, Purpose};
+use crate::platform::now_ms;
 use crate::shared::Shared;
 use crate::stream::Stream;
 use crate::{request, snapshot_transfer};
@@ -92,7 +93,9 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     // The state machine knows one node per name, so this one would cut the member off. A node that
     // has lost its data is accepted once the connection to its predecessor has ended, which the
     // leader's heartbeats reveal.
-    if !is_member && node.connected.lock().contains(&name) {
+    if purpose == Purpose::Group || !is_member && node.is_forking(now_ms()) {
+        // The state machine has nothing to learn from another group.
+    } else if !is_member && node.connected.lock().contains(&name) {
         node.warnings.warn(&format!(
             "ignored a node that is named {name} but is no member, because the connection to that \
              member is still open; if it is a copy, stop it"
@@ -107,7 +110,7 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     if purpose == Purpose::Request {
         return request::serve(&mut stream, &node);
     }
-    if purpose == Purpose::Forward {
+    if matches!(purpose, Purpose::Forward | Purpose::Group) {
         let host = Arc::clone(&node.host);
         drop(node);
         host.serve(&name, Channel::new(stream)?);

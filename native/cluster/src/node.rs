@@ -172,6 +172,20 @@ impl Node {
         Channel::new(links::connect(&self.shared, peer, Purpose::Forward)?)
     }
 
+    /// Like [`Node::open_channel`], for a node that may belong to another cluster with this secret.
+    ///
+    /// # Errors
+    /// The peer cannot be reached.
+    pub fn open_group_channel(&self, peer: &Peer) -> std::io::Result<Channel> {
+        Channel::new(links::connect(&self.shared, peer, Purpose::Group)?)
+    }
+
+    /// The [tag](crate::configuration::tag_of) of this node's cluster.
+    #[must_use]
+    pub fn tag(&self) -> u64 {
+        self.shared.tag()
+    }
+
     /// Sends an event and waits for the reply. `None` if the node's thread is blocked or has
     /// exited.
     fn ask<T>(&self, event: impl FnOnce(SyncSender<T>) -> Event) -> Option<T> {

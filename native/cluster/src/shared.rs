@@ -11,7 +11,6 @@ use ferric_engine::io::Io;
 use ferric_engine::replica::{FrameInfo, Replication};
 use ferric_engine::{Engine, Format};
 use parking_lot::{Mutex, RwLock};
-use sha2::{Digest, Sha256};
 
 use crate::backlog::Backlog;
 use crate::event::Event;
@@ -118,9 +117,7 @@ impl Replication for Shared {
     }
 
     fn timeline(&self) -> Timeline {
-        // The cluster's ID contains the hash seed, and clients see the timeline.
-        let digest = Sha256::digest(self.own.read().cluster.to_le_bytes());
-        Timeline(digest.first_chunk().copied().map_or(0, u64::from_le_bytes))
+        Timeline(self.tag())
     }
 
     fn confirms_reads(&self) -> bool {

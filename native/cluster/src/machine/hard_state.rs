@@ -7,7 +7,7 @@ use ferric_consensus::member::{Member, MemberError};
 use ferric_consensus::{FrameId, TermAndVote};
 
 use super::{Environment, Machine, Store};
-use crate::configuration::{Configuration, Membership, SECOND_VERSION};
+use crate::configuration::{Configuration, Membership, SECOND_VERSION, tag_of};
 use crate::ownership;
 
 /// Time between two attempts to resume.
@@ -43,6 +43,7 @@ impl<E: Environment> Machine<E> {
             configuration.as_ref().map(Configuration::encode).unwrap_or_default();
         self.published.awaits_second_voter.store(self.awaits_second_voter(), Ordering::Release);
         self.published.store.write().clone_from(&member.store);
+        self.published.tag.store(tag_of(member.cluster), Ordering::Release);
         let mut own = self.published.own.write();
         (own.node, own.cluster) = (member.node, member.cluster);
         own.seed =

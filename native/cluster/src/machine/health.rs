@@ -6,6 +6,7 @@ use ferric_consensus::Disk;
 
 use super::peers::KnownPeer;
 use super::{Environment, Machine, OpenStore, Peer, Store};
+use crate::configuration::tag_of;
 use crate::replicas::Replica;
 use crate::status::{MemberStatus, NodeRole, PeerStatus, ReplicaStatus};
 
@@ -80,6 +81,7 @@ impl<E: Environment> Machine<E> {
         (status.peers, status.problem, status.disk) = (peers, problem, self.logged.disk);
         (status.members, status.is_changing) =
             (members.collect(), !self.is_removed() && self.is_changing());
+        status.fork = self.fork().map(|fork| tag_of(fork.cluster));
         status.can_vote = self.open.as_ref().is_some_and(|open| !open.set.is_lossy());
         (status.is_removed, status.syncs) = (self.is_removed(), self.syncs);
         status.version = if member.cluster == 0 { 0 } else { self.version() };

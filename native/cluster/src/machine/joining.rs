@@ -166,7 +166,7 @@ impl<E: Environment> Machine<E> {
             address: address.clone(),
         });
         let version = own.nodes.iter().map(|name| hello(name).version).fold(VERSION, u32::min);
-        let roster = Roster { version, nodes: nodes.collect() };
+        let roster = Roster { version, nodes: nodes.collect(), fork: None };
         let mut ids: Vec<u64> = roster.nodes.iter().map(|node| node.id).collect();
         ids.sort_unstable();
         if ids.windows(2).any(|pair| pair[0] == pair[1]) {

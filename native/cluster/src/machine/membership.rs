@@ -53,7 +53,7 @@ impl<E: Environment> Machine<E> {
         let member = self.member.member().clone();
         changes.retain(|(frame, _)| frame.number >= from.max(member.members_of.number + 1));
         let mut membership = self.membership.clone().unwrap_or_else(|| {
-            let roster = Roster { version: FIRST_VERSION, nodes: Vec::new() };
+            let roster = Roster { version: FIRST_VERSION, ..Roster::default() };
             Membership::new(bootstrap::identity(member.cluster), roster)
         });
         membership.changes.extend(changes);

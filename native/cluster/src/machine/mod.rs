@@ -4,6 +4,7 @@
 mod barriers;
 mod commands;
 mod environment;
+mod fork;
 mod hard_state;
 mod health;
 mod joining;
@@ -122,6 +123,7 @@ impl<E: Environment> Machine<E> {
         if !self.is_removed() || now < self.needed_until {
             self.step(|set| Some(set.tick(now)));
         }
+        self.leave_at_fork();
         self.expire_barriers(now);
         self.lower_promise(now);
         self.record_witnessed(now);
@@ -142,13 +144,17 @@ impl<E: Environment> Machine<E> {
             Event::HandshakeDone(hello) => self.handle_hello(*hello),
             Event::Message(received) => {
                 self.receive(*received);
+                self.leave_at_fork();
                 self.publish_replicas(self.env.now_ms());
             }
             Event::ConfirmationWanted => self.begin_confirmation(),
             Event::BarrierWanted => self.begin_barrier(),
             Event::Disconnected(id) => self.disconnected(id),
             Event::Sealed(frame) => self.sealed(frame),
-            Event::Written(number, term) => self.written(FrameId { number, term: term.into() }),
+            Event::Written(number, term) => {
+                self.written(FrameId { number, term: term.into() });
+                self.leave_at_fork();
+            }
             Event::Prepared(term) => {
                 if let Some(open) = &mut self.open {
                     open.prepared = term.into();

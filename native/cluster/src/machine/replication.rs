@@ -19,6 +19,11 @@ impl<E: Environment> Machine<E> {
         if let Err(reason) = loaded {
             return self.suspend(&reason);
         }
+        self.replicate(store, log);
+    }
+
+    /// Starts the replica set with the configuration in MEMBER.
+    pub(super) fn replicate(&mut self, store: E::Store, mut log: Log) {
         let member = self.member.member();
         log.expected = member.end.unwrap_or_default();
         let settings = ferric_consensus::Settings {
@@ -68,7 +73,8 @@ impl<E: Environment> Machine<E> {
     }
 
     pub(super) fn receive(&mut self, received: Received) {
-        let Received { cluster, message, frames: mut bytes, charge } = received;
+        let Received { cluster, mut message, frames: mut bytes, charge } = received;
+        self.stop_at_fork(&mut message, &mut bytes);
         // A connection can outlast a forced recovery, which makes a new cluster.
         let is_current = cluster == self.member.member().cluster;
         let now = self.env.now_ms();

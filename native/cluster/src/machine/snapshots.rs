@@ -119,6 +119,13 @@ impl<E: Environment> Machine<E> {
     pub(super) fn install_snapshot(&mut self, snapshot: Snapshot) -> bool {
         let Snapshot { last, store, header } = snapshot;
         let sent = Configuration::decode(&header);
+        if sent.as_ref().is_some_and(|sent| sent.membership.roster.forks(self.id())) {
+            self.published.warnings.warn(
+                "this node is too far behind to join its new group; empty its data directory, and \
+                 run `cluster replace` there",
+            );
+            return false;
+        }
         let is_blank = self.member.member().cluster == 0;
         let member = if is_blank { self.joined(last, sent) } else { self.updated(last, sent) };
         let Some(member) = member else { return false };

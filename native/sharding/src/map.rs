@@ -1,0 +1,214 @@
+//! What a node knows of all groups. Nodes exchange whole maps and keep the newer entry of each
+//! group, so a stale map costs a redirect and never a wrong answer.
+
+use crate::codec::{Reader, Writer};
+use crate::slots::{SLOTS, SlotSet};
+
+/// The first field of the encoding.
+const FORMAT: u64 = 1;
+const NO_OWNER: u16 = u16::MAX;
+
+/// A group is named after its lowest slot, which it keeps forever. So IDs need no coordinator, and a
+/// group's ID is higher than its parent's.
+pub type GroupId = u16;
+
+/// A node of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Member {
+    /// Its name.
+    pub name: String,
+    /// Where it listens for its peers, `host:port`.
+    pub address: String,
+    /// Its addresses for clients.
+    pub announced: String,
+    /// Its ID for Redis Cluster clients. Empty for a node that they are not told of.
+    pub id: String,
+    /// Whether its leader is in contact with it.
+    pub is_reachable: bool,
+}
+
+/// One group, as its leader has last described it. Of two entries, the greater one is kept.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Group {
+    /// See [`crate::Record::epoch`].
+    pub epoch: u64,
+    /// Orders the descriptions of one epoch.
+    pub version: u64,
+    /// Its slots in that epoch. Never empty.
+    pub slots: SlotSet,
+    /// The tag of its Raft cluster, by which its leader is recognized on a link.
+    pub cluster: u64,
+    /// The name of its leader, or empty.
+    pub leader: String,
+    /// Its voters and learners.
+    pub members: Vec<Member>,
+}
+
+impl Group {
+    /// Its ID.
+    pub fn id(&self) -> GroupId {
+        self.slots.first().unwrap_or(0)
+    }
+}
+
+/// The groups of a cluster. Empty until its first split is planned.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Map {
+    /// See [`crate::Record::family`].
+    pub family: u64,
+    /// Sorted by ID.
+    groups: Vec<Group>,
+}
+
+/// For each slot, the position of its owner in [`Map::groups`].
+#[derive(Clone, Debug)]
+pub struct Owners(Box<[u16]>);
+
+impl Owners {
+    /// `None` if the map has no group with this slot.
+    #[inline]
+    pub fn of(&self, slot: u16) -> Option<usize> {
+        self.0.get(usize::from(slot)).filter(|at| **at != NO_OWNER).map(|at| usize::from(*at))
+    }
+
+    /// The slots of the group at this position. They are fewer than its entry says if a later group
+    /// has taken some.
+    pub fn slots_of(&self, position: usize) -> SlotSet {
+        (0..SLOTS).filter(|slot| self.of(*slot) == Some(position)).collect()
+    }
+}
+
+impl Map {
+    /// The groups, sorted by ID.
+    pub fn groups(&self) -> &[Group] {
+        &self.groups
+    }
+
+    /// The group with this ID.
+    pub fn group(&self, id: GroupId) -> Option<&Group> {
+        self.groups.binary_search_by_key(&id, Group::id).ok().map(|at| &self.groups[at])
+    }
+
+    /// Whether a split has handed over slots.
+    pub fn is_sharded(&self) -> bool {
+        self.groups.iter().any(|group| group.epoch > 0)
+    }
+
+    /// Resolves overlaps: an entry that is older than a split has a lower epoch than the new group.
+    pub fn owners(&self) -> Owners {
+        let mut positions: Vec<usize> = (0..self.groups.len()).collect();
+        positions.sort_by_key(|at| self.groups[*at].epoch);
+        let mut owners = vec![NO_OWNER; usize::from(SLOTS)];
+        for at in positions {
+            self.groups[at].slots.iter().for_each(|slot| owners[usize::from(slot)] = at as u16);
+        }
+        Owners(owners.into())
+    }
+
+    /// Takes the newer entries of another map, and returns whether this one has changed. `None` if
+    /// it is the map of another cluster.
+    pub fn merge(&mut self, other: &Map) -> Option<bool> {
+        if self.family != other.family && !self.groups.is_empty() {
+            return other.groups.is_empty().then_some(false);
+        }
+        self.family = other.family;
+        Some(other.groups.iter().fold(false, |has_changed, group| self.offer(group) | has_changed))
+    }
+
+    /// Takes an entry if it is newer, and returns whether it was.
+    pub fn offer(&mut self, group: &Group) -> bool {
+        match self.groups.binary_search_by_key(&group.id(), Group::id) {
+            Ok(at) if self.groups[at] >= *group => return false,
+            Ok(at) => self.groups[at] = group.clone(),
+            Err(at) => self.groups.insert(at, group.clone()),
+        }
+        true
+    }
+
+    /// Stores a serving leader's description of its own group, under a version that replaces any
+    /// other of that epoch. Returns whether the map has changed.
+    pub fn describe(&mut self, family: u64, mut group: Group) -> bool {
+        // The log is the authority: the map is left from another cluster in this directory.
+        if self.family != family {
+            *self = Map { family, groups: Vec::new() };
+        }
+        let known = self.group(group.id()).filter(|known| known.epoch == group.epoch);
+        group.version = known.map_or(0, |known| known.version);
+        if known == Some(&group) {
+            return false;
+        }
+        group.version += 1;
+        self.offer(&group)
+    }
+
+    /// The map as nodes send and store it.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Writer::default();
+        out.number(FORMAT).number(self.family).list(&self.groups, |out, group| {
+            out.number(group.epoch).number(group.version).number(group.cluster).text(&group.leader);
+            group.slots.write(out);
+            out.list(&group.members, |out, member| {
+                out.text(&member.name).text(&member.address).text(&member.announced);
+                out.text(&member.id).number(member.is_reachable);
+            });
+        });
+        out.finish()
+    }
+
+    /// `None` if the bytes are not a map of this version.
+    pub fn decode(bytes: &[u8]) -> Option<Map> {
+        let mut input = Reader(bytes);
+        input.number().filter(|format: &u64| *format == FORMAT)?;
+        let family = input.number()?;
+        let groups = input.list(|input| {
+            let (epoch, version, cluster) = (input.number()?, input.number()?, input.number()?);
+            let (leader, slots) = (input.text()?, SlotSet::read(input)?);
+            let members = input.list(|it| {
+                let (name, address, announced) = (it.text()?, it.text()?, it.text()?);
+                Some(Member { name, address, announced, id: it.text()?, is_reachable: it.flag()? })
+            })?;
+            Some(Group { epoch, version, slots, cluster, leader, members })
+        })?;
+        groups.is_sorted_by(|a, b| a.id() < b.id()).then_some(Map { family, groups })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn group(epoch: u64, slots: &str) -> Group {
+        let (slots, members) = (slots.parse().expect("slots"), vec![Member::default()]);
+        Group { epoch, version: 0, slots, cluster: 1, leader: "a".into(), members }
+    }
+
+    fn map(family: u64, groups: &[Group]) -> Map {
+        Map { family, groups: groups.to_vec() }
+    }
+
+    #[test]
+    fn a_new_group_overrides_the_stale_entry_of_its_parent() {
+        let mut stale = map(1, &[group(0, "0-16383")]);
+        assert_eq!(stale.merge(&map(1, &[group(1, "100-199")])), Some(true));
+        let owners = stale.owners();
+        assert_eq!([99, 100, 200].map(|slot| owners.of(slot)), [Some(0), Some(1), Some(0)]);
+        assert_eq!(stale.merge(&map(1, &[group(0, "0-16383")])), Some(false));
+        assert_eq!(Map::decode(&stale.encode()), Some(stale));
+    }
+
+    #[test]
+    fn the_map_of_another_cluster_is_refused() {
+        let mut own = map(1, &[group(1, "0-99")]);
+        assert_eq!(own.merge(&map(2, &[group(5, "0-9")])), None);
+        assert_eq!(own.merge(&Map::default()), Some(false));
+        assert_eq!(own.owners().of(100), None);
+    }
+
+    #[test]
+    fn a_leader_replaces_any_description_of_its_epoch() {
+        let mut own = map(1, &[Group { version: 70, ..group(1, "0-99") }]);
+        let restored = Group { cluster: 0, ..group(1, "0-99") };
+        assert!(own.describe(1, restored.clone()) && !own.describe(1, restored));
+        assert_eq!(own.group(0).map(|it| (it.version, it.cluster)), Some((71, 0)));
+    }
+}

@@ -1,0 +1,348 @@
+//! What a group's own log says about its slots. Every other account of them is a cache.
+
+use crate::codec::{Reader, Writer};
+use crate::map::{GroupId, Map};
+use crate::slots::SlotSet;
+
+/// The first field of the encoding.
+const FORMAT: u64 = 1;
+
+/// The state of one group. A store without a record has the default: all slots.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// Shared by all groups of a cluster, and drawn at its first split. Before that it is 0.
+    pub family: u64,
+    /// Grows whenever the group loses slots. A new group begins with its parent's new epoch.
+    pub epoch: u64,
+    /// The slots that the group owns. It never gives away the lowest one.
+    pub slots: SlotSet,
+    /// Commands that span slots are refused, although there may be only one group.
+    pub is_strict: bool,
+    /// The split in progress.
+    pub split: Option<Split>,
+    /// Set while the store may hold keys of other groups.
+    pub trim: Option<Trim>,
+}
+
+/// A node of a new group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    /// Its name.
+    pub name: String,
+    /// Where it listens for its peers, `host:port`.
+    pub address: String,
+}
+
+/// A split, as its parent has logged it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Split {
+    /// Random, and never 0.
+    pub id: u64,
+    /// The slots of the new group.
+    pub slots: SlotSet,
+    /// Its members.
+    pub nodes: Vec<Node>,
+    /// See [`Trim::keys_per_second`].
+    pub trim_rate: u64,
+    /// How far it has come.
+    pub phase: Phase,
+}
+
+/// The phases of a split.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// The new nodes are learners of the parent, which serves all its slots.
+    Copying,
+    /// No group serves the slots. The new nodes leave the parent and elect a leader.
+    Frozen,
+    /// The slots belong to the new group, whose cluster has this tag. There is no way back.
+    HandedOver(u64),
+    /// The parent serves all its slots again, and removes the new nodes.
+    Aborting,
+}
+
+/// How far a group has come in deleting the keys of other groups.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Trim {
+    /// The database that is being scanned.
+    pub database: u16,
+    /// The scan's cursor.
+    pub cursor: u64,
+    /// The number of keys deleted so far.
+    pub deleted: u64,
+    /// The most keys to delete per second, or 0 for no limit.
+    pub keys_per_second: u64,
+}
+
+/// A change of a record. Those of a split name its ID, so that a late one changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Turns strict mode on or off.
+    Strict(bool),
+    /// Begins a split, whose phase must be [`Phase::Copying`].
+    Plan(Split),
+    /// Stops serving the split's slots. No command on them may be running.
+    Freeze(u64),
+    /// Gives the slots to the new group, whose cluster has this tag.
+    HandOver(u64, u64),
+    /// On the new group, once the handover is committed: takes the slots.
+    Activate(u64),
+    /// Gives up a split that has not handed over its slots.
+    Abort,
+    /// Forgets a split that has been handed over or aborted.
+    Finish(u64),
+    /// Stores the progress of the trim. `None` ends it.
+    Trimmed(Option<Trim>),
+}
+
+impl Default for Record {
+    fn default() -> Record {
+        let slots = SlotSet::all();
+        Record { family: 0, epoch: 0, slots, is_strict: false, split: None, trim: None }
+    }
+}
+
+impl Record {
+    /// The group's ID.
+    pub fn id(&self) -> GroupId {
+        self.slots.first().unwrap_or(0)
+    }
+
+    /// Whether the cluster has several groups.
+    pub fn is_sharded(&self) -> bool {
+        self.epoch > 0
+    }
+
+    /// Whether commands that span slots are refused.
+    pub fn refuses_several_slots(&self) -> bool {
+        self.is_strict || self.is_sharded() || self.frozen().is_some()
+    }
+
+    /// The slots that no group serves at the moment.
+    pub fn frozen(&self) -> Option<&SlotSet> {
+        self.split.as_ref().filter(|split| split.phase == Phase::Frozen).map(|split| &split.slots)
+    }
+
+    /// Whether this is the parent's record, as the new node `name` has copied it.
+    pub fn is_inherited_by(&self, name: &str) -> bool {
+        self.split.iter().flat_map(|split| &split.nodes).any(|node| node.name == name)
+    }
+
+    /// The slots for which the node `name` may answer from a store with this record.
+    pub fn served_by(&self, name: &str) -> SlotSet {
+        match self.frozen() {
+            _ if self.is_inherited_by(name) => SlotSet::default(),
+            Some(frozen) => self.slots.without(frozen),
+            None => self.slots.clone(),
+        }
+    }
+
+    /// The record after a change on the leader `name`. A change that has been made already returns
+    /// an equal record.
+    ///
+    /// # Errors
+    /// Why the change is not allowed.
+    pub fn apply(&self, change: Change, name: &str) -> Result<Record, String> {
+        let mut next = self.clone();
+        if let Change::Activate(id) = change {
+            return self.activate(id, name);
+        } else if self.is_inherited_by(name) {
+            return Err("this group has not received its slots yet".into());
+        }
+        match (change, &mut next.split) {
+            (Change::Strict(false), split) if self.is_sharded() || split.is_some() => {
+                return Err("strict mode cannot be turned off during or after a split".into());
+            }
+            (Change::Strict(is_strict), _) => next.is_strict = is_strict,
+            (Change::Plan(split), _) => {
+                self.check_plan(&split)?;
+                next.family = if self.family == 0 { split.id } else { self.family };
+                next.split = Some(split);
+            }
+            (Change::Trimmed(trim), _) => next.trim = self.trim.and(trim),
+            (Change::Abort, Some(Split { phase: Phase::HandedOver(_), .. })) => {
+                return Err("the new group already owns its slots".into());
+            }
+            (Change::Abort, Some(split)) => split.phase = Phase::Aborting,
+            (Change::Freeze(id), Some(split))
+                if id == split.id && matches!(split.phase, Phase::Copying | Phase::Frozen) =>
+            {
+                split.phase = Phase::Frozen;
+            }
+            (Change::HandOver(id, cluster), Some(split))
+                if id == split.id && split.phase == Phase::Frozen =>
+            {
+                split.phase = Phase::HandedOver(cluster);
+                (next.epoch, next.slots) = (self.epoch + 1, self.slots.without(&split.slots));
+                next.trim = Some(Trim { keys_per_second: split.trim_rate, ..Trim::default() });
+            }
+            (Change::Finish(id), Some(split))
+                if id == split.id
+                    && matches!(split.phase, Phase::HandedOver(_) | Phase::Aborting) =>
+            {
+                next.split = None;
+            }
+            (_, None) => return Err("no split is in progress".into()),
+            (_, Some(_)) => return Err("the split has moved on".into()),
+        }
+        Ok(next)
+    }
+
+    /// Checks that this group can begin a split.
+    ///
+    /// # Errors
+    /// Why it cannot.
+    pub fn check_plan(&self, split: &Split) -> Result<(), String> {
+        let (id, foreign) = (self.id(), split.slots.without(&self.slots));
+        let mut names: Vec<&str> = split.nodes.iter().map(|node| node.name.as_str()).collect();
+        names.sort_unstable();
+        Err(if self.split.is_some() {
+            format!("group {id} is already being split")
+        } else if self.trim.is_some() {
+            format!("group {id} is still deleting the keys that its last split has moved")
+        } else if !foreign.is_empty() {
+            format!("group {id} has the slots {}, and not {foreign}", self.slots)
+        } else if split.slots.contains(id) {
+            format!("a group keeps its lowest slot, so slot {id} cannot move; move the others")
+        } else if split.slots.is_empty() || names.is_empty() || split.id == 0 {
+            "a new group needs slots and nodes".into()
+        } else if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
+            format!("{} is named twice", pair[0])
+        } else {
+            return Ok(());
+        })
+    }
+
+    fn activate(&self, id: u64, name: &str) -> Result<Record, String> {
+        match &self.split {
+            Some(split) if self.is_inherited_by(name) => {
+                if split.id != id || split.phase != Phase::Frozen {
+                    return Err("this group comes from another split".into());
+                }
+                let trim = Some(Trim { keys_per_second: split.trim_rate, ..Trim::default() });
+                let (epoch, slots) = (self.epoch + 1, split.slots.clone());
+                Ok(Record { epoch, slots, split: None, trim, ..self.clone() })
+            }
+            _ => Ok(self.clone()),
+        }
+    }
+
+    /// The record that accounts for a handover which this log has lost, in a forced recovery or a
+    /// restore, but which the other groups know of. `None` if there is none.
+    pub fn corrected_by(&self, map: &Map) -> Option<Record> {
+        let known = map.group(self.id()).filter(|_| map.family == self.family)?;
+        (known.epoch > self.epoch).then(|| Record {
+            epoch: known.epoch,
+            slots: known.slots.clone(),
+            split: self.split.clone().map(|split| Split { phase: Phase::Aborting, ..split }),
+            trim: Some(Trim::default()),
+            ..self.clone()
+        })
+    }
+
+    /// The value of the record's key.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Writer::default();
+        out.number(FORMAT).number(self.family).number(self.epoch).number(self.is_strict);
+        self.slots.write(&mut out);
+        out.list(self.split.as_slice(), |out, split| {
+            let (phase, cluster): (u64, u64) = match split.phase {
+                Phase::Copying => (0, 0),
+                Phase::Frozen => (1, 0),
+                Phase::HandedOver(cluster) => (2, cluster),
+                Phase::Aborting => (3, 0),
+            };
+            out.number(split.id).number(phase).number(cluster).number(split.trim_rate);
+            split.slots.write(out);
+            out.list(&split.nodes, |out, node| _ = out.text(&node.name).text(&node.address));
+        });
+        out.list(self.trim.as_slice(), |out, trim| {
+            out.number(trim.database).number(trim.cursor);
+            out.number(trim.deleted).number(trim.keys_per_second);
+        });
+        out.finish()
+    }
+
+    /// `None` if the bytes are not a record of this version.
+    pub fn decode(bytes: &[u8]) -> Option<Record> {
+        let mut input = Reader(bytes);
+        input.number().filter(|format: &u64| *format == FORMAT)?;
+        let (family, epoch, is_strict) = (input.number()?, input.number()?, input.flag()?);
+        let slots = SlotSet::read(&mut input)?;
+        let split = input.list(|input| {
+            let id = input.number()?;
+            let phase = match (input.number::<u64>()?, input.number()?) {
+                (0, _) => Phase::Copying,
+                (1, _) => Phase::Frozen,
+                (2, cluster) => Phase::HandedOver(cluster),
+                (3, _) => Phase::Aborting,
+                _ => return None,
+            };
+            let (trim_rate, slots) = (input.number()?, SlotSet::read(input)?);
+            let nodes = input.list(|it| Some(Node { name: it.text()?, address: it.text()? }))?;
+            Some(Split { id, slots, nodes, trim_rate, phase })
+        });
+        let split = split?.pop();
+        let trim = input.list(|input| {
+            let (database, cursor) = (input.number()?, input.number()?);
+            Some(Trim {
+                database,
+                cursor,
+                deleted: input.number()?,
+                keys_per_second: input.number()?,
+            })
+        });
+        Some(Record { family, epoch, slots, is_strict, split, trim: trim?.pop() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn split(slots: &str) -> Split {
+        let nodes = vec![Node { name: "new".into(), address: "host:1".into() }];
+        let slots = slots.parse().expect("slots");
+        Split { id: 7, slots, nodes, trim_rate: 5, phase: Phase::Copying }
+    }
+
+    fn after(changes: &[Change]) -> Record {
+        let apply = |it: Record, change: &Change| it.apply(change.clone(), "old").expect("allowed");
+        changes.iter().fold(Record::default(), apply)
+    }
+
+    #[test]
+    fn no_slot_is_served_twice_during_a_split() {
+        let steps = [Change::Plan(split("100-16383")), Change::Freeze(7), Change::HandOver(7, 9)];
+        assert_eq!(after(&steps[..1]).served_by("old"), SlotSet::all());
+        assert!(after(&steps[..1]).apply(Change::Activate(7), "new").is_err());
+        let frozen = after(&steps[..2]);
+        assert_eq!(frozen.served_by("old").to_string(), "0-99");
+        assert!(frozen.served_by("new").is_empty());
+        let (parent, child) = (after(&steps), frozen.apply(Change::Activate(7), "new"));
+        let child = child.expect("allowed");
+        assert_eq!((parent.id(), parent.epoch, child.id(), child.epoch), (0, 1, 100, 1));
+        assert_eq!(child.served_by("new"), SlotSet::all().without(&parent.served_by("old")));
+        assert!(parent.apply(Change::Abort, "old").is_err());
+        for record in [frozen, parent, child] {
+            let bytes = record.encode();
+            assert!((0..bytes.len()).all(|len| Record::decode(&bytes[..len]).is_none()));
+            assert_eq!(Record::decode(&bytes), Some(record));
+        }
+    }
+
+    #[test]
+    fn an_aborted_split_hands_nothing_over() {
+        let aborted = after(&[Change::Plan(split("1")), Change::Freeze(7), Change::Abort]);
+        assert_eq!(aborted.served_by("old"), SlotSet::all());
+        for late in [Change::HandOver(7, 9), Change::Freeze(7)] {
+            assert!(aborted.apply(late, "old").is_err());
+        }
+    }
+
+    #[test]
+    fn a_group_keeps_its_lowest_slot() {
+        let refusal = Record::default().apply(Change::Plan(split("0-5")), "old");
+        assert!(refusal.is_err_and(|why| why.contains("slot 0 cannot move")));
+    }
+}
