@@ -1,0 +1,137 @@
+//! The syntax of expressions, parsed by precedence climbing.
+
+use std::cmp::Ordering;
+
+use ferric_values::numbers::parse_f64;
+
+use super::ColumnLookup;
+use super::expression::{Expression, Operator};
+use super::function::Function;
+use crate::error::{Result, excerpt, invalid};
+use crate::limits::{MAX_EXPRESSION_TERMS, MAX_NESTING, MAX_QUERY_BYTES};
+use crate::query::QueryOptions;
+use crate::query::scanner::{Scanner, unescape};
+use crate::results::Cell;
+
+/// The precedence of `^`, which alone groups to the right and binds tighter than a sign.
+const POWER: u8 = 6;
+
+/// Symbols with their precedence. A symbol comes before those that are a prefix of it.
+const OPERATORS: &[(&str, u8, Operator)] = &[
+    ("||", 1, Operator::Or),
+    ("&&", 2, Operator::And),
+    ("==", 3, Operator::Compare(|order| order == Some(Ordering::Equal))),
+    ("!=", 3, Operator::Compare(|order| order != Some(Ordering::Equal))),
+    ("<=", 3, Operator::Compare(|order| order.is_some_and(Ordering::is_le))),
+    (">=", 3, Operator::Compare(|order| order.is_some_and(Ordering::is_ge))),
+    ("<", 3, Operator::Compare(|order| order.is_some_and(Ordering::is_lt))),
+    (">", 3, Operator::Compare(|order| order.is_some_and(Ordering::is_gt))),
+    ("+", 4, Operator::Arithmetic(|a, b| a + b)),
+    ("-", 4, SUBTRACT),
+    ("*", 5, Operator::Arithmetic(|a, b| a * b)),
+    ("/", 5, Operator::Arithmetic(|a, b| a / b)),
+    ("%", 5, Operator::Arithmetic(|a, b| a % b)),
+    ("^", POWER, Operator::Arithmetic(f64::powf)),
+];
+
+const SUBTRACT: Operator = Operator::Arithmetic(|a, b| a - b);
+
+struct Parser<'a, 'c> {
+    scanner: Scanner<'a>,
+    options: &'a QueryOptions<'a>,
+    column: ColumnLookup<'c>,
+    term_count: usize,
+    /// Length of the expression and of the parameters that were copied into it.
+    byte_count: usize,
+}
+
+impl Expression {
+    pub fn parse(
+        text: &[u8],
+        options: &QueryOptions<'_>,
+        column: ColumnLookup<'_>,
+    ) -> Result<Expression> {
+        let scanner = Scanner::new(text);
+        let mut parser = Parser { scanner, options, column, term_count: 0, byte_count: 0 };
+        parser.count_bytes(text.len())?;
+        let expression = parser.binary(0, 0)?;
+        parser.scanner.skip_spaces();
+        if parser.scanner.peek().is_some() { Err(parser.scanner.error()) } else { Ok(expression) }
+    }
+}
+
+impl Parser<'_, '_> {
+    fn count_bytes(&mut self, bytes: usize) -> Result<()> {
+        self.byte_count += bytes;
+        if self.byte_count > MAX_QUERY_BYTES {
+            return Err(invalid!("The expression is longer than {MAX_QUERY_BYTES} bytes"));
+        }
+        Ok(())
+    }
+
+    /// Parses operands joined by operators of at least `min_precedence`.
+    fn binary(&mut self, min_precedence: u8, depth: usize) -> Result<Expression> {
+        let mut left = self.operand(depth)?;
+        while let Some((_, precedence, operator)) =
+            (OPERATORS.iter()).find(|(symbol, precedence, _)| {
+                *precedence >= min_precedence && self.scanner.accept(symbol)
+            })
+        {
+            let right = self.binary(POWER.min(precedence + 1), depth + 1)?;
+            left = Expression::Binary(*operator, Box::new([left, right]));
+        }
+        Ok(left)
+    }
+
+    fn operand(&mut self, depth: usize) -> Result<Expression> {
+        self.term_count += 1;
+        if self.term_count > MAX_EXPRESSION_TERMS {
+            return Err(invalid!("The expression has more than {MAX_EXPRESSION_TERMS} terms"));
+        }
+        if depth > MAX_NESTING {
+            return Err(invalid!("The expression is nested more than {MAX_NESTING} levels deep"));
+        }
+        Ok(if self.scanner.accept("(") {
+            let inner = self.binary(0, depth + 1)?;
+            self.scanner.expect(")")?;
+            inner
+        } else if self.scanner.accept("!") {
+            Expression::Not(Box::new(self.operand(depth + 1)?))
+        } else if self.scanner.accept("-") {
+            let zero = Expression::Constant(Cell::Computed(0.0));
+            Expression::Binary(SUBTRACT, Box::new([zero, self.binary(POWER, depth + 1)?]))
+        } else if self.scanner.accept("@") {
+            Expression::Column((self.column)(&self.scanner.word()?)?)
+        } else if self.scanner.accept("$") {
+            let value = self.options.parameter(&self.scanner.word()?)?;
+            self.count_bytes(value.len())?;
+            Expression::Constant(Cell::Text(value.into()))
+        } else if let Some(b'"' | b'\'') = self.scanner.peek() {
+            Expression::Constant(Cell::Text(unescape(self.scanner.quoted()?).into()))
+        } else if let len @ 1.. = self.scanner.number_len() {
+            let number = parse_f64(self.scanner.advance(len));
+            Expression::Constant(Cell::Computed(number.ok_or_else(|| self.scanner.error())?))
+        } else if self.scanner.accept_keyword("inf") {
+            Expression::Constant(Cell::Computed(f64::INFINITY))
+        } else if self.scanner.accept_keyword("null") {
+            Expression::Constant(Cell::Null)
+        } else {
+            self.call(depth)?
+        })
+    }
+
+    fn call(&mut self, depth: usize) -> Result<Expression> {
+        let name = self.scanner.word()?;
+        if !self.scanner.accept("(") {
+            return Err(invalid!("Unknown symbol `{}`: a property needs `@`", excerpt(&name)));
+        }
+        let function = Function::named(&name)?;
+        let mut arguments = vec![self.binary(0, depth + 1)?];
+        while arguments.len() < function.arity() {
+            self.scanner.expect(",")?;
+            arguments.push(self.binary(0, depth + 1)?);
+        }
+        self.scanner.expect(")")?;
+        Ok(Expression::Call(function, arguments))
+    }
+}

@@ -1,0 +1,239 @@
+//! Extraction of the indexed fields from a hash or a JSON document.
+//!
+//! This is the part of indexing that needs no index, so it can run outside the index's lock.
+
+use std::sync::Arc;
+
+use ferric_values::json::Json;
+use ferric_values::json::path::{Budget, Path};
+use ferric_values::numbers::parse_f64;
+use xxhash_rust::xxh3::Xxh3Default;
+
+use crate::error::{Error, Result, excerpt, invalid};
+use crate::geo::Point;
+use crate::limits::MAX_FIELD_VALUES;
+use crate::schema::{Definition, Field, FieldType, KeyType, VectorOptions};
+use crate::vector::{self, Vector};
+use crate::words::{self, StopWords};
+
+/// Positions between the strings of an array, so that no phrase spans two of them.
+const POSITIONS_BETWEEN_VALUES: u32 = 100;
+
+/// The value of a key.
+#[derive(Clone, Copy)]
+pub enum Source<'a> {
+    /// The unexpired fields of a hash, with their values.
+    Hash(&'a [(&'a [u8], &'a [u8])]),
+    /// A JSON document.
+    Json(&'a Json),
+}
+
+/// The indexed fields of one value.
+pub struct Document {
+    /// One for each field of the schema, or the reason why the key is not indexed.
+    pub(crate) values: Result<Vec<Option<Value>>>,
+    /// A hash of `values`, by which an index recognizes an unchanged document.
+    pub(crate) fingerprint: u128,
+}
+
+/// The contents of one field.
+pub(crate) enum Value {
+    /// Tags or words, each with its position.
+    Terms {
+        terms: Vec<(Vec<u8>, u32)>,
+        sort_key: Option<Arc<[u8]>>,
+    },
+    Numbers(Vec<f64>),
+    Points(Vec<Point>),
+    Vector(Vector),
+}
+
+impl Definition {
+    /// Reads the indexed fields of a value. If one does not fit its field, the document records
+    /// the failure, and [`Index::put`](crate::Index::put) leaves the key out and counts it.
+    pub fn extract(&self, source: Source<'_>) -> Document {
+        let values: Result<Vec<_>> = (self.fields.iter())
+            .map(|field| {
+                self.extract_field(field, source)
+                    .map_err(|cause| invalid!("Field `{}`: {cause}", excerpt(&field.name)))
+            })
+            .collect();
+        Document { fingerprint: fingerprint(&values), values }
+    }
+
+    fn extract_field(&self, field: &Field, source: Source<'_>) -> Result<Option<Value>> {
+        match (source, &field.path) {
+            (Source::Hash(pairs), None) => hash_field(pairs, &field.identifier)
+                .map(|value| from_strings(field, &[value], &self.stop_words))
+                .transpose(),
+            (Source::Json(root), Some(path)) => {
+                from_json(field, find(path, root)?, &self.stop_words)
+            }
+            _ if self.key_type() == KeyType::Hash => Err(invalid!("the key is not a hash")),
+            _ => Err(invalid!("the key is not a JSON document")),
+        }
+    }
+}
+
+pub(crate) fn hash_field<'a>(pairs: &[(&[u8], &'a [u8])], name: &[u8]) -> Option<&'a [u8]> {
+    pairs.iter().find(|(field, _)| *field == name).map(|(_, value)| *value)
+}
+
+/// The values that a path selects.
+pub(crate) fn find<'j>(path: &Path, root: &'j Json) -> Result<Vec<&'j Json>> {
+    match path.find(root, &mut Budget::long()) {
+        Ok(matches) => Ok(matches.values().collect()),
+        Err(_) => Err(invalid!("the JSONPath takes too many steps")),
+    }
+}
+
+fn from_json(field: &Field, found: Vec<&Json>, stop_words: &StopWords) -> Result<Option<Value>> {
+    let mut values = match (&field.kind, found.as_slice()) {
+        (_, [] | [Json::Null]) => return Ok(None),
+        (FieldType::Vector(options), _) => return json_vector(options, &found).map(Some),
+        (_, [Json::Array(elements)]) => elements.iter().collect(),
+        _ => found,
+    };
+    values.retain(|value| !matches!(value, Json::Null));
+    check_count(values.len())?;
+    let mismatch =
+        |value: &Json| invalid!("a JSON {} is not {}", value.type_name(), field.kind.name());
+    if let FieldType::Numeric = field.kind {
+        let numbers = values.iter().map(|value| json_number(value).ok_or_else(|| mismatch(value)));
+        return Ok(Some(Value::Numbers(numbers.collect::<Result<_>>()?)));
+    }
+    let strings = values.iter().map(|value| match (value, &field.kind) {
+        (Json::String(text), _) => Ok(text.as_bytes()),
+        (Json::Boolean(true), FieldType::Tag { .. }) => Ok(&b"true"[..]),
+        (Json::Boolean(false), FieldType::Tag { .. }) => Ok(&b"false"[..]),
+        _ => Err(mismatch(value)),
+    });
+    from_strings(field, &strings.collect::<Result<Vec<_>>>()?, stop_words).map(Some)
+}
+
+fn json_number(value: &Json) -> Option<f64> {
+    match value {
+        Json::Integer(number) => Some(*number as f64),
+        Json::Unsigned(number) => Some(*number as f64),
+        Json::Double(number) => Some(*number),
+        _ => None,
+    }
+}
+
+fn json_vector(options: &VectorOptions, found: &[&Json]) -> Result<Value> {
+    let elements = match found {
+        [Json::Array(elements)] if elements.len() == options.dimensions => {
+            elements.iter().map(|element| Some(json_number(element)? as f32)).collect()
+        }
+        _ => None,
+    };
+    let elements =
+        elements.ok_or_else(|| invalid!("expected one array of {} numbers", options.dimensions))?;
+    vector::prepare(options, elements).map(Value::Vector)
+}
+
+/// A hash field has one string, and a JSON path any number.
+fn from_strings(field: &Field, strings: &[&[u8]], stop_words: &StopWords) -> Result<Value> {
+    let first = strings.first().copied();
+    let sort_key = || match field.folds_sort_key() {
+        true => first.map(|text| words::fold(text).into()),
+        false => first.map(Arc::from),
+    };
+    let expected = |what: &str, text: &[u8]| -> Error {
+        invalid!("expected {what}, found `{}`", excerpt(text))
+    };
+    Ok(match &field.kind {
+        FieldType::Tag { separator, case_sensitive } => {
+            let terms = tags(strings, *separator, *case_sensitive, field.index_empty)?;
+            Value::Terms { terms, sort_key: sort_key() }
+        }
+        FieldType::Text { .. } => {
+            let terms = positioned_words(strings, stop_words, field.index_empty)?;
+            Value::Terms { terms, sort_key: field.sortable.then(sort_key).flatten() }
+        }
+        FieldType::Numeric => {
+            let parse = |text: &&[u8]| parse_f64(text).ok_or_else(|| expected("a number", text));
+            Value::Numbers(strings.iter().map(parse).collect::<Result<_>>()?)
+        }
+        FieldType::Geo => {
+            let parse = |text: &&[u8]| {
+                Point::parse(text).ok_or_else(|| expected("a longitude and a latitude", text))
+            };
+            Value::Points(strings.iter().map(parse).collect::<Result<_>>()?)
+        }
+        FieldType::Vector(options) => {
+            Value::Vector(vector::decode(options, first.unwrap_or_default())?)
+        }
+    })
+}
+
+fn tags(
+    strings: &[&[u8]],
+    separator: Option<u8>,
+    case_sensitive: bool,
+    index_empty: bool,
+) -> Result<Vec<(Vec<u8>, u32)>> {
+    let mut tags = Vec::new();
+    for tag in strings.iter().flat_map(|text| text.split(|byte| Some(*byte) == separator)) {
+        let tag = if separator.is_some() { tag.trim_ascii() } else { tag };
+        if index_empty || !tag.is_empty() {
+            tags.push((if case_sensitive { tag.to_vec() } else { words::fold(tag) }, 0));
+            check_count(tags.len())?;
+        }
+    }
+    Ok(tags)
+}
+
+fn positioned_words(
+    strings: &[&[u8]],
+    stop_words: &StopWords,
+    index_empty: bool,
+) -> Result<Vec<(Vec<u8>, u32)>> {
+    let (mut terms, mut position) = (Vec::new(), 0);
+    for text in strings {
+        let empty = (index_empty && text.is_empty()).then(Vec::new);
+        for word in words::split(text).filter(|word| !stop_words.contains(word)).chain(empty) {
+            terms.push((word, position));
+            position += 1;
+            check_count(terms.len())?;
+        }
+        position += POSITIONS_BETWEEN_VALUES;
+    }
+    Ok(terms)
+}
+
+fn check_count(count: usize) -> Result<()> {
+    if count > MAX_FIELD_VALUES {
+        return Err(invalid!("more than {MAX_FIELD_VALUES} values or words"));
+    }
+    Ok(())
+}
+
+fn fingerprint(values: &Result<Vec<Option<Value>>>) -> u128 {
+    let mut hasher = Xxh3Default::new();
+    // Lengths and a marker after each field keep different documents from having equal bytes.
+    let mut add = |marker: u32, bytes: &[u8]| {
+        hasher.update(&(u64::from(marker) << 32 | bytes.len() as u64).to_le_bytes());
+        hasher.update(bytes);
+    };
+    let values = values.as_deref().unwrap_or_else(|cause| {
+        add(0, cause.to_string().as_bytes());
+        &[]
+    });
+    for value in values {
+        match value {
+            None => (),
+            Some(Value::Terms { terms, sort_key }) => {
+                terms.iter().for_each(|(term, position)| add(*position, term));
+                sort_key.iter().for_each(|key| add(u32::MAX - 1, key));
+            }
+            Some(Value::Numbers(numbers)) => add(0, bytemuck::cast_slice(numbers)),
+            Some(Value::Points(points)) => points.iter().for_each(|point| {
+                add(0, bytemuck::cast_slice(&[point.longitude, point.latitude]));
+            }),
+            Some(Value::Vector(vector)) => add(0, bytemuck::cast_slice(vector)),
+        }
+        add(u32::MAX, &[u8::from(value.is_some())]);
+    }
+    hasher.digest128()
+}

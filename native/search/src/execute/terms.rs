@@ -1,0 +1,100 @@
+//! Finding the indexed tags and words that a pattern stands for.
+
+use ferric_values::pattern;
+use memchr::memmem::Finder;
+use roaring::RoaringBitmap;
+
+use super::Execution;
+use crate::error::{Result, invalid};
+use crate::index::{Postings, TermId};
+use crate::limits::MAX_EXPANSIONS;
+use crate::query::Pattern;
+use crate::words::is_within_edits;
+
+/// Bytes of a term, or documents of a bitmap, whose processing counts as one unit of work.
+const SIZE_PER_WORK: usize = 64;
+
+#[derive(Clone, Copy)]
+pub(super) struct FieldTerm {
+    pub field: usize,
+    pub term: TermId,
+}
+
+impl<'a> Execution<'a> {
+    pub(super) fn find_term(&self, field: usize, text: &[u8]) -> Option<FieldTerm> {
+        Some(FieldTerm { field, term: self.index.fields[field].terms()?.dictionary.find(text)? })
+    }
+
+    pub(super) fn postings(&self, term: FieldTerm) -> &'a Postings {
+        let terms = self.index.fields[term.field].terms();
+        terms.map_or(&Postings::None, |terms| terms.dictionary.postings(term.term))
+    }
+
+    /// Appends the terms of a field that match.
+    pub(super) fn expand(
+        &self,
+        field: usize,
+        pattern: &Pattern,
+        found: &mut Vec<FieldTerm>,
+    ) -> Result<()> {
+        let Some(terms) = self.index.fields[field].terms() else { return Ok(()) };
+        self.meter.spend(1)?;
+        let mut scan = |prefix: &[u8], accepts: &dyn Fn(&[u8]) -> bool| {
+            for (text, term) in terms.dictionary.with_prefix(prefix) {
+                self.meter.spend(1 + text.len() / SIZE_PER_WORK)?;
+                if accepts(text) {
+                    self.count_expansion()?;
+                    found.push(FieldTerm { field, term });
+                }
+            }
+            Ok(())
+        };
+        match pattern {
+            Pattern::Prefix(prefix) => scan(prefix, &|_| true),
+            Pattern::Suffix(suffix) => scan(b"", &|text| text.ends_with(suffix)),
+            Pattern::Infix(infix) => {
+                let finder = Finder::new(infix);
+                scan(b"", &|text| finder.find(text).is_some())
+            }
+            Pattern::Wildcard(glob) => {
+                let literal = glob.iter().take_while(|byte| !b"*?\\".contains(byte)).count();
+                scan(&glob[..literal], &|text| pattern::matches(glob, text))
+            }
+            Pattern::Fuzzy(word, edits) => scan(b"", &|text| is_within_edits(word, text, *edits)),
+            Pattern::Exact(text) => {
+                found.extend(self.find_term(field, text));
+                Ok(())
+            }
+            Pattern::Stemmed(word) => {
+                let forms = terms.dictionary.forms(word).into_iter();
+                found.extend(forms.map(|term| FieldTerm { field, term }));
+                Ok(())
+            }
+        }
+    }
+
+    fn count_expansion(&self) -> Result<()> {
+        self.expansions.set(self.expansions.get() + 1);
+        if self.expansions.get() > MAX_EXPANSIONS {
+            return Err(invalid!("The query's patterns match more than {MAX_EXPANSIONS} terms"));
+        }
+        Ok(())
+    }
+
+    /// The documents of `within` that have any of the terms.
+    pub(super) fn documents_with(
+        &self,
+        terms: &[FieldTerm],
+        within: &RoaringBitmap,
+    ) -> Result<RoaringBitmap> {
+        if let [term] = terms {
+            return Ok(self.postings(*term).within(within));
+        }
+        let mut union = RoaringBitmap::new();
+        for postings in terms.iter().map(|term| self.postings(*term)) {
+            self.meter.spend(1 + postings.len() / SIZE_PER_WORK)?;
+            postings.add_to(&mut union);
+        }
+        Ok(union & within)
+    }
+}

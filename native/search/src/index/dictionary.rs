@@ -1,0 +1,190 @@
+//! The distinct tags or words of a field, each with the documents that contain it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use roaring::RoaringBitmap;
+
+use super::column::Column;
+use super::{ALLOCATION_BYTES, DocId, SHARED_BYTES};
+use crate::words::stem;
+
+/// The number of a term in its dictionary. Numbers of removed terms are used again.
+pub(crate) type TermId = u32;
+
+/// Estimated bytes per term beyond its text: its slot, and its share of a tree node.
+const TERM_BYTES: usize = Column::<Term>::SLOT_BYTES + SHARED_BYTES + 36;
+
+/// Estimated bytes per stem beyond its text.
+const STEM_BYTES: usize = ALLOCATION_BYTES + 44;
+
+/// Estimated bytes of a bitmap with few documents.
+const BITMAP_BYTES: usize = 3 * ALLOCATION_BYTES + 160;
+
+/// Estimated bytes per document in a bitmap.
+const POSTING_BYTES: usize = 3;
+
+/// The documents that contain a term. Identifiers occur in one each, and need no bitmap.
+#[derive(Default)]
+pub(crate) enum Postings {
+    #[default]
+    None,
+    One(DocId),
+    Many(Box<RoaringBitmap>),
+}
+
+impl Postings {
+    pub fn len(&self) -> usize {
+        match self {
+            Postings::None => 0,
+            Postings::One(_) => 1,
+            Postings::Many(ids) => ids.len() as usize,
+        }
+    }
+
+    /// Its documents that are also in `others`.
+    pub fn within(&self, others: &RoaringBitmap) -> RoaringBitmap {
+        match self {
+            Postings::One(id) if others.contains(*id) => RoaringBitmap::from([*id]),
+            Postings::Many(ids) => &**ids & others,
+            _ => RoaringBitmap::new(),
+        }
+    }
+
+    pub fn add_to(&self, union: &mut RoaringBitmap) {
+        match self {
+            Postings::None => (),
+            Postings::One(id) => _ = union.insert(*id),
+            Postings::Many(ids) => *union |= &**ids,
+        }
+    }
+}
+
+#[derive(Default)]
+struct Term {
+    text: Arc<[u8]>,
+    postings: Postings,
+}
+
+#[derive(Default)]
+pub(crate) struct Dictionary {
+    terms: Column<Term>,
+    ids: BTreeMap<Arc<[u8]>, TermId>,
+    free: Vec<TermId>,
+    /// In a stemmed field, the terms that differ from their stem. Stems have no postings of their
+    /// own: a query takes the union of their terms.
+    stems: Option<BTreeSet<(Box<[u8]>, TermId)>>,
+    posting_count: usize,
+    /// Excluding the postings.
+    bytes: usize,
+}
+
+impl Dictionary {
+    pub fn new(stemmed: bool) -> Dictionary {
+        Dictionary { stems: stemmed.then(BTreeSet::new), ..Dictionary::default() }
+    }
+
+    pub fn len(&self) -> usize {
+        self.ids.len()
+    }
+
+    pub fn posting_count(&self) -> usize {
+        self.posting_count
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes + self.posting_count * POSTING_BYTES
+    }
+
+    pub fn find(&self, text: &[u8]) -> Option<TermId> {
+        self.ids.get(text).copied()
+    }
+
+    pub fn text(&self, term: TermId) -> &Arc<[u8]> {
+        &self.terms.get(term).text
+    }
+
+    pub fn postings(&self, term: TermId) -> &Postings {
+        &self.terms.get(term).postings
+    }
+
+    /// The terms that begin with `prefix`, in order.
+    pub fn with_prefix<'d>(&'d self, prefix: &'d [u8]) -> impl Iterator<Item = (&'d [u8], TermId)> {
+        (self.ids.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded)))
+            .map(|(text, term)| (&**text, *term))
+            .take_while(move |(text, _)| text.starts_with(prefix))
+    }
+
+    /// The word itself and, in a stemmed field, its other forms.
+    pub fn forms(&self, word: &[u8]) -> Vec<TermId> {
+        let mut forms = Vec::from_iter(self.find(word));
+        if let Some(stems) = &self.stems {
+            let stem: Box<[u8]> = stem(word).map_or_else(|| word.into(), Box::from);
+            forms.extend(self.find(&stem));
+            let range = (stem.clone(), 0)..=(stem, TermId::MAX);
+            forms.extend(stems.range(range).map(|(_, term)| *term));
+            forms.sort_unstable();
+            forms.dedup();
+        }
+        forms
+    }
+
+    /// Finds or adds a term. A new one must then be given a document.
+    pub fn intern(&mut self, text: &[u8]) -> TermId {
+        self.find(text).unwrap_or_else(|| {
+            let term = self.free.pop().unwrap_or(self.ids.len() as TermId);
+            let text = Arc::<[u8]>::from(text);
+            self.bytes += TERM_BYTES + text.len();
+            if let Some(stems) = &mut self.stems
+                && let Some(stem) = stem(&text)
+            {
+                self.bytes += STEM_BYTES + stem.len();
+                stems.insert((stem.into(), term));
+            }
+            self.ids.insert(text.clone(), term);
+            self.terms.set(term, Term { text, postings: Postings::None });
+            term
+        })
+    }
+
+    /// Adds ascending documents that do not have the term yet.
+    pub fn add_documents(&mut self, term: TermId, ids: &[DocId]) {
+        let postings = &mut self.terms.get_mut(term).postings;
+        self.posting_count += ids.len();
+        match (&mut *postings, ids) {
+            (Postings::Many(bitmap), [id]) => _ = bitmap.insert(*id),
+            (Postings::None, [id]) => *postings = Postings::One(*id),
+            (old, _) => {
+                let mut bitmap = RoaringBitmap::from_iter(ids);
+                old.add_to(&mut bitmap);
+                self.bytes += if let Postings::Many(_) = old { 0 } else { BITMAP_BYTES };
+                *postings = Postings::Many(Box::new(bitmap));
+            }
+        }
+    }
+
+    /// Removes a document that has the term, and the term with its last document.
+    pub fn remove_document(&mut self, term: TermId, id: DocId) {
+        self.posting_count -= 1;
+        let postings = &mut self.terms.get_mut(term).postings;
+        if let Postings::Many(bitmap) = postings {
+            bitmap.remove(id);
+            if let (1, Some(last)) = (bitmap.len(), bitmap.min()) {
+                *postings = Postings::One(last);
+                self.bytes -= BITMAP_BYTES;
+            }
+            return;
+        }
+        let text = self.terms.take(term).text;
+        self.ids.remove(&text);
+        self.free.push(term);
+        self.bytes -= TERM_BYTES + text.len();
+        if let Some(stems) = &mut self.stems
+            && let Some(stem) = stem(&text)
+        {
+            self.bytes -= STEM_BYTES + stem.len();
+            stems.remove(&(stem.into(), term));
+        }
+    }
+}

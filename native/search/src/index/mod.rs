@@ -1,0 +1,153 @@
+//! An index: a table that numbers the documents, and a structure for each field.
+//!
+//! Every field keeps each document's values as well as the inverted index. A document can thus be
+//! removed without its old contents, and a saved index holds only the values.
+
+pub(crate) mod column;
+mod dictionary;
+mod field;
+mod info;
+mod ordered;
+mod save;
+mod table;
+mod terms;
+
+use std::sync::Arc;
+
+use crate::document::Document;
+use crate::schema::Definition;
+pub(crate) use dictionary::{Postings, TermId};
+pub(crate) use field::{FieldData, FieldIndex};
+pub use info::Progress;
+pub(crate) use ordered::OrderedIndex;
+pub use table::Stamp;
+use table::Table;
+pub(crate) use terms::TermIndex;
+
+/// The number of a document in its index. Numbers of removed documents are used again.
+pub(crate) type DocId = u32;
+
+/// Estimated bytes that the allocator adds to an allocation.
+pub(crate) const ALLOCATION_BYTES: usize = 16;
+
+/// Estimated bytes of an `Arc` beyond its contents.
+pub(crate) const SHARED_BYTES: usize = ALLOCATION_BYTES + 2 * size_of::<usize>();
+
+/// The documents of one definition.
+pub struct Index {
+    definition: Arc<Definition>,
+    pub(crate) table: Table,
+    /// In the order of the schema.
+    pub(crate) fields: Vec<FieldIndex>,
+    failures: Failures,
+}
+
+/// The documents that were left out because a value did not fit its field.
+#[derive(Default)]
+struct Failures {
+    count: u64,
+    last_cause: Vec<u8>,
+    last_key: Vec<u8>,
+}
+
+impl Index {
+    /// An empty index.
+    pub fn new(definition: Arc<Definition>) -> Index {
+        let fields = definition.fields.iter().map(|field| FieldIndex::new(&field.kind)).collect();
+        Index { definition, table: Table::default(), fields, failures: Failures::default() }
+    }
+
+    /// Its definition.
+    pub fn definition(&self) -> &Arc<Definition> {
+        &self.definition
+    }
+
+    /// Adds or replaces a key's document, which must come from this index's definition. If the
+    /// indexed fields are unchanged, only the stamp is updated.
+    pub fn put(&mut self, key: &[u8], document: Document, stamp: Stamp) {
+        let Some(id) = self.table.put(key, document.fingerprint, stamp) else { return };
+        match document.values {
+            Ok(values) => {
+                self.table.indexed.insert(id);
+                self.fields.iter_mut().zip(values).for_each(|(field, value)| field.set(id, value));
+            }
+            Err(cause) => {
+                self.table.indexed.remove(id);
+                self.fields.iter_mut().for_each(|field| field.set(id, None));
+                self.failures = Failures {
+                    count: self.failures.count + 1,
+                    last_cause: cause.to_string().into_bytes(),
+                    last_key: key.to_vec(),
+                };
+            }
+        }
+    }
+
+    /// Removes a key. Returns whether it was present.
+    pub fn remove(&mut self, key: &[u8]) -> bool {
+        let Some(id) = self.table.remove(key) else { return false };
+        self.fields.iter_mut().for_each(|field| field.set(id, None));
+        if self.table.is_empty() {
+            // Releases the slots, which are otherwise kept for reuse.
+            let failures = std::mem::take(&mut self.failures);
+            *self = Index { failures, ..Index::new(self.definition.clone()) };
+        }
+        true
+    }
+
+    /// The stamp of a key, also if its document failed.
+    pub fn stamp(&self, key: &[u8]) -> Option<Stamp> {
+        self.table.stamp(key)
+    }
+
+    /// All keys with their versions, including those whose document failed.
+    pub fn versions(&self) -> impl Iterator<Item = (&[u8], u64)> {
+        self.table.entries_from(0).map(|(_, entry)| (&*entry.key, entry.stamp.version))
+    }
+
+    /// The keys at `position` and after it with their positions, including those whose document
+    /// failed. A key keeps its position until it is removed, so the keys can be listed in steps.
+    pub fn keys_from(&self, position: usize) -> impl Iterator<Item = (usize, &[u8])> {
+        self.table.entries_from(position).map(|(id, entry)| (id as usize, &*entry.key))
+    }
+
+    /// The keys of the indexed documents, for `FT.DROPINDEX DD`.
+    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.table.indexed.iter().map(|id| &*self.table.entry(id).key)
+    }
+
+    /// The keys whose [`Stamp::refresh_at_ms`] is at or before `now_ms`.
+    pub fn due(&self, now_ms: u64) -> impl Iterator<Item = &[u8]> {
+        self.table.due(now_ms).map(|id| &*self.table.entry(id).key)
+    }
+
+    /// Number of indexed documents, including expired ones that have not been removed.
+    pub fn document_count(&self) -> usize {
+        self.table.indexed.len() as usize
+    }
+
+    /// Estimated heap memory in bytes. The cost does not depend on the number of documents.
+    ///
+    /// The slots of removed documents count as free, because later documents take them. A vector
+    /// that a graph still uses counts until [`Index::maintain`] has rebuilt the graph.
+    pub fn memory_bytes(&self) -> usize {
+        let field_bytes = |field: &FieldIndex| field.memory_bytes(self.table.len());
+        self.table.memory_bytes() + self.fields.iter().map(field_bytes).sum::<usize>()
+    }
+
+    /// Whether [`Index::maintain`] has work to do.
+    pub fn needs_maintenance(&self) -> bool {
+        self.fields.iter().filter_map(FieldIndex::vectors).any(|index| index.needs_maintenance())
+    }
+
+    /// Links up to `steps` vectors of each field into its graph, at about a millisecond each.
+    /// Returns whether work remains. Queries compare unlinked vectors exactly.
+    pub fn maintain(&mut self, steps: usize) -> bool {
+        for field in &mut self.fields {
+            if let FieldData::Vectors(vectors) = &mut field.data {
+                vectors.maintain(steps, &field.present);
+            }
+        }
+        self.needs_maintenance()
+    }
+}

@@ -1,0 +1,61 @@
+//! Saving and loading an index.
+//!
+//! The stream of [blocks](crate::blocks) holds a header, the definition's arguments, the failures,
+//! the table and each field. Inverted indexes are rebuilt from the fields' values; graphs are not.
+
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+
+use super::{Failures, Index, Table};
+use crate::blocks::{BlockReader, BlockWriter, ensure};
+use crate::schema::Definition;
+
+const MAGIC: [u8; 8] = *b"FERRICFT";
+
+/// Increment this when the layout or the extraction of documents changes. An index of another
+/// version is refused, and the caller builds it again from the keys.
+const FORMAT_VERSION: u32 = 1;
+
+impl Index {
+    /// Writes the index in checksummed blocks.
+    ///
+    /// # Errors
+    /// Those of `out`.
+    pub fn save(&self, out: &mut dyn Write) -> io::Result<()> {
+        let mut out = BlockWriter::new(out);
+        out.write_all(&MAGIC)?;
+        out.u32(FORMAT_VERSION)?;
+        out.count(self.definition.arguments().len())?;
+        self.definition.arguments().iter().try_for_each(|argument| out.string(argument))?;
+        out.u64(self.failures.count)?;
+        out.string(&self.failures.last_cause)?;
+        out.string(&self.failures.last_key)?;
+        self.table.save(&mut out)?;
+        self.fields.iter().try_for_each(|field| field.save(&mut out))?;
+        out.finish()
+    }
+
+    /// Reads a saved index, and nothing after it.
+    ///
+    /// # Errors
+    /// Those of `input`, and `InvalidData` if the bytes are corrupt, or are of another format
+    /// version or definition.
+    pub fn load(definition: Arc<Definition>, input: &mut dyn Read) -> io::Result<Index> {
+        let mut input = BlockReader::new(input);
+        ensure(input.array()? == MAGIC, "unknown format")?;
+        ensure(input.u32()? == FORMAT_VERSION, "another format version")?;
+        ensure(input.list(BlockReader::string)? == definition.arguments(), "another definition")?;
+        let mut index = Index::new(definition);
+        index.failures = Failures {
+            count: input.u64()?,
+            last_cause: input.string()?,
+            last_key: input.string()?,
+        };
+        index.table = Table::load(&mut input)?;
+        for field in &mut index.fields {
+            field.load(&index.table.indexed, &mut input)?;
+        }
+        input.finish()?;
+        Ok(index)
+    }
+}

@@ -1,0 +1,49 @@
+//! The limits of definitions and requests. Exceeding one is an error, never a partial result.
+
+/// Total bytes of the arguments of `FT.CREATE`.
+pub const MAX_DEFINITION_BYTES: usize = 256 << 10;
+
+/// Fields in a schema.
+pub const MAX_FIELDS: usize = 1024;
+
+/// Dimensions of a vector.
+pub const MAX_DIMENSIONS: usize = 32_768;
+
+/// `M` of a graph.
+pub const MAX_GRAPH_DEGREE: usize = 512;
+
+/// `EF_CONSTRUCTION` of a graph, which bounds one step of maintenance.
+pub const MAX_EF_CONSTRUCTION: usize = 4096;
+
+/// Words, tags, numbers or locations in one field of a document.
+pub const MAX_FIELD_VALUES: usize = 1 << 20;
+
+/// Bytes of a query, and of the parameters that it uses as words and tags.
+pub const MAX_QUERY_BYTES: usize = 1 << 20;
+
+/// Nesting of parentheses and operators in a query or an expression.
+pub const MAX_NESTING: usize = 64;
+
+/// Words and field conditions in a query. The alternatives of a tag condition count as one.
+pub const MAX_CLAUSES: usize = 4096;
+
+/// `KNN` and `VECTOR_RANGE` clauses in a query.
+pub const MAX_VECTOR_CLAUSES: usize = 16;
+
+/// Indexed words and tags that the prefixes and other patterns of one query may match.
+pub const MAX_EXPANSIONS: usize = 100_000;
+
+/// Bytes of a fuzzy word or a wildcard pattern, whose cost per indexed word grows with its length.
+pub const MAX_PATTERN_BYTES: usize = 256;
+
+/// Offset plus count of `LIMIT`, `K` of `KNN`, and documents that enter an aggregation.
+pub const MAX_RESULTS: usize = 1_000_000;
+
+/// Memory of the rows of one reply.
+pub const MAX_RESULT_BYTES: usize = 512 << 20;
+
+/// Parameters, returned fields, columns of an aggregation, and its steps.
+pub const MAX_LIST_ITEMS: usize = 1024;
+
+/// Operands in an expression of `APPLY` or `FILTER`.
+pub const MAX_EXPRESSION_TERMS: usize = 256;

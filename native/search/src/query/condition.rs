@@ -1,0 +1,232 @@
+//! Conditions on a named field: `@f:word`, `@f:{tag}`, `@f:[1 2]`, `@f>=1` and `ismissing(@f)`.
+
+use ferric_values::numbers::parse_f64;
+
+use super::parse::Parser;
+use super::scanner::unescape;
+use super::text::empty_not_indexed;
+use super::{Clause, Pattern};
+use crate::error::{Result, excerpt, invalid};
+use crate::geo::{Point, unit_meters};
+use crate::schema::FieldType;
+use crate::words::fold;
+
+/// Operands between the brackets of a radius, which has the most.
+const MAX_OPERANDS: usize = 4;
+
+/// A field's name, and where it is in the query.
+pub(super) struct FieldName {
+    name: Vec<u8>,
+    offset: usize,
+}
+
+impl Parser<'_> {
+    pub fn field_name(&mut self) -> Result<FieldName> {
+        self.scanner.skip_spaces();
+        let offset = self.scanner.offset();
+        self.scanner.expect("@")?;
+        Ok(FieldName { name: self.scanner.word()?, offset })
+    }
+
+    /// The position of an indexed field of the given type, or of any type.
+    pub fn require(&self, field: &FieldName, kind: Option<&str>) -> Result<usize> {
+        let (name, offset) = (|| excerpt(&field.name), field.offset);
+        let found = self.definition.field_named(&field.name);
+        let at =
+            found.ok_or_else(|| invalid!("Unknown field at offset {offset} near {}", name()))?;
+        match (&self.definition.fields[at], kind) {
+            (found, Some(kind)) if found.kind.name() != kind => {
+                Err(invalid!("Expected a {kind} field at offset {offset} near {}", name()))
+            }
+            (found, _) if !found.indexed => Err(invalid!("Field `{}` is NOINDEX", name())),
+            _ => Ok(at),
+        }
+    }
+
+    /// As in Redis, a condition that does not fit the schema matches nothing in dialect 1.
+    fn resolve(&self, field: &FieldName, kind: &str) -> Result<Option<usize>> {
+        match self.require(field, Some(kind)) {
+            Err(_) if self.options.dialect == 1 => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    /// Parses what begins with `@`.
+    pub fn condition(&mut self) -> Result<Option<Clause>> {
+        let first = self.field_name()?;
+        let mut others = Vec::new();
+        while self.scanner.accept("|") {
+            self.count_clause()?;
+            self.scanner.skip_spaces();
+            others.push(FieldName { offset: self.scanner.offset(), name: self.scanner.word()? });
+        }
+        if others.is_empty() && self.options.dialect > 1 && self.scanner.peek() != Some(b':') {
+            return self.comparison(&first).map(Some);
+        }
+        self.scanner.expect(":")?;
+        if others.is_empty() && self.scanner.accept("{") {
+            return self.tags(&first).map(Some);
+        }
+        if others.is_empty() && self.scanner.accept("[") {
+            return self.bracketed(&first).map(Some);
+        }
+        let mut fields = Vec::new();
+        for name in std::iter::once(&first).chain(&others) {
+            fields.extend(self.resolve(name, "TEXT")?);
+        }
+        fields.sort_unstable();
+        fields.dedup();
+        self.scanner.skip_spaces();
+        let ends_with_operand = self.options.dialect > 1 || self.scanner.peek() == Some(b'(');
+        let outer = std::mem::replace(&mut self.scope, fields.into());
+        let outer_in_field = std::mem::replace(&mut self.in_field, true);
+        let clause = self.unary()?;
+        self.in_field = outer_in_field;
+        if ends_with_operand {
+            self.scope = outer;
+        }
+        Ok(clause)
+    }
+
+    /// Parses what follows `ismissing(`.
+    pub fn missing(&mut self) -> Result<Clause> {
+        let name = self.field_name()?;
+        self.scanner.expect(")")?;
+        let field = self.require(&name, None)?;
+        if !self.definition.fields[field].index_missing {
+            let name = excerpt(&name.name);
+            return Err(invalid!(
+                "'ismissing' requires field '{name}' to be defined with 'INDEXMISSING'"
+            ));
+        }
+        Ok(Clause::Missing(field))
+    }
+
+    fn tags(&mut self, name: &FieldName) -> Result<Clause> {
+        let at = self.resolve(name, "TAG")?;
+        let field = at.map(|at| &self.definition.fields[at]);
+        let keeps_case = field
+            .is_some_and(|field| matches!(field.kind, FieldType::Tag { case_sensitive: true, .. }));
+        let mut patterns = Vec::new();
+        loop {
+            let pattern = self.tag(if keeps_case { <[u8]>::to_vec } else { fold })?;
+            let is_empty = matches!(&pattern, Pattern::Exact(tag) if tag.is_empty());
+            if is_empty && field.is_some_and(|field| !field.index_empty) {
+                return Err(empty_not_indexed());
+            }
+            patterns.push(pattern);
+            if !self.scanner.accept("|") {
+                self.scanner.expect("}")?;
+                return Ok(at.map_or(Clause::Nothing, |at| Clause::Tags(at, patterns)));
+            }
+        }
+    }
+
+    fn tag(&mut self, normalize: fn(&[u8]) -> Vec<u8>) -> Result<Pattern> {
+        self.scanner.skip_spaces();
+        if let Some(glob) = self.wildcard()? {
+            return Ok(Pattern::Wildcard(normalize(&glob)));
+        }
+        let star_before = self.scanner.accept_adjacent("*");
+        let tag = if let Some(value) = self.parameter()? {
+            self.count_bytes(value.len())?;
+            value.to_vec()
+        } else if self.options.dialect > 1 && matches!(self.scanner.peek(), Some(b'"' | b'\'')) {
+            unescape(self.scanner.quoted()?)
+        } else {
+            match without_trailing_spaces(self.scanner.until(b"|{}*")?) {
+                [] => return Err(self.scanner.error()),
+                text => unescape(text),
+            }
+        };
+        Ok(Pattern::affixed(star_before, normalize(&tag), self.scanner.accept_adjacent("*")))
+    }
+
+    /// Parses what follows `[`: a numeric range, a radius or a vector range.
+    fn bracketed(&mut self, name: &FieldName) -> Result<Clause> {
+        if self.options.dialect > 1 && self.scanner.accept_keyword("VECTOR_RANGE") {
+            return self.vector_range(name);
+        }
+        let start = self.scanner;
+        let mut operands = Vec::new();
+        while !self.scanner.accept("]") && operands.len() <= MAX_OPERANDS {
+            operands.push((self.scanner.accept("("), self.signed_operand()?));
+            self.scanner.accept(",");
+        }
+        let (min, max) = match operands.as_slice() {
+            [(false, value)] => (number(value)?, number(value)?),
+            [(open_min, min), (open_max, max)] => {
+                (bound(min, *open_min, f64::next_up)?, bound(max, *open_max, f64::next_down)?)
+            }
+            [(false, longitude), (false, latitude), (false, radius), (false, unit)] => {
+                let center = Point::new(number(longitude)?, number(latitude)?);
+                let center = center.ok_or_else(|| invalid!("Invalid GeoFilter lat/lon"))?;
+                let unit = unit_meters(unit).ok_or_else(|| invalid!("Invalid GeoFilter unit"))?;
+                let meters = number(radius)? * unit;
+                if meters < 0.0 {
+                    return Err(invalid!("Invalid GeoFilter radius"));
+                }
+                let field = self.resolve(name, "GEO")?;
+                return Ok(field.map_or(Clause::Nothing, |field| Clause::Radius {
+                    field,
+                    center,
+                    meters,
+                }));
+            }
+            _ => return Err(start.error()),
+        };
+        Ok(self.resolve(name, "NUMERIC")?.map_or(Clause::Nothing, |field| range(field, min, max)))
+    }
+
+    fn comparison(&mut self, name: &FieldName) -> Result<Clause> {
+        let operators = ["==", "!=", ">=", "<=", ">", "<"];
+        let operator = operators.into_iter().find(|operator| self.scanner.accept(operator));
+        let operator = operator.ok_or_else(|| self.scanner.error())?;
+        let (field, value) = (self.require(name, Some("NUMERIC"))?, self.signed_operand()?);
+        let exact = number(&value)?;
+        Ok(match operator {
+            "==" => range(field, exact, exact),
+            "!=" => Clause::Not(Box::new(range(field, exact, exact))),
+            ">=" | ">" => {
+                range(field, bound(&value, operator == ">", f64::next_up)?, f64::INFINITY)
+            }
+            _ => range(field, f64::NEG_INFINITY, bound(&value, operator == "<", f64::next_down)?),
+        })
+    }
+
+    /// An operand, which may be a parameter with a sign before it.
+    fn signed_operand(&mut self) -> Result<Vec<u8>> {
+        self.scanner.skip_spaces();
+        let [sign @ (b'-' | b'+'), b'$', ..] = *self.scanner.rest else { return self.operand() };
+        self.scanner.advance(1);
+        let value = number(&self.operand()?)?;
+        Ok(if sign == b'-' { -value } else { value }.to_string().into_bytes())
+    }
+}
+
+fn number(text: &[u8]) -> Result<f64> {
+    parse_f64(text).ok_or_else(|| invalid!("Syntax error: `{}` is not a number", excerpt(text)))
+}
+
+/// The last number inside a bound. NaN if an open bound at infinity leaves none.
+fn bound(text: &[u8], open: bool, inward: fn(f64) -> f64) -> Result<f64> {
+    // A parameter may carry the parenthesis itself.
+    let (text, open) = text.strip_prefix(b"(").map_or((text, open), |rest| (rest, true));
+    let value = number(text)?;
+    Ok(match open {
+        false => value,
+        true if inward(value) == value => f64::NAN,
+        true => inward(value),
+    })
+}
+
+fn range(field: usize, min: f64, max: f64) -> Clause {
+    if min <= max { Clause::Range { field, min, max } } else { Clause::Nothing }
+}
+
+/// Keeps a trailing space that is escaped.
+fn without_trailing_spaces(text: &[u8]) -> &[u8] {
+    let trimmed = text.trim_ascii_end();
+    let backslashes = trimmed.iter().rev().take_while(|byte| **byte == b'\\').count();
+    &text[..text.len().min(trimmed.len() + backslashes % 2)]
+}

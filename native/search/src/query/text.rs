@@ -1,0 +1,147 @@
+//! Words, phrases and patterns in a query.
+
+use super::parse::Parser;
+use super::{Clause, Pattern, Proximity};
+use crate::error::{Error, Result, invalid};
+use crate::limits::MAX_PATTERN_BYTES;
+use crate::words::{self, fold, is_word_byte};
+
+/// The maximum edit distance of a fuzzy word, which is written as that many `%` on each side.
+const MAX_EDITS: usize = 3;
+
+impl Parser<'_> {
+    /// Parses a phrase, a word, a pattern or `*`.
+    pub fn text(&mut self) -> Result<Option<Clause>> {
+        if let Some(glob) = self.wildcard()? {
+            return Ok(Some(self.word_clause(Pattern::Wildcard(fold(&glob)))));
+        }
+        match self.scanner.peek() {
+            Some(b'"' | b'\'') => return self.phrase(),
+            Some(b'%') => return self.fuzzy().map(Some),
+            _ => (),
+        }
+        let star_before = self.scanner.accept_adjacent("*");
+        let begins_word = |byte| is_word_byte(byte) || b"\\$".contains(&byte);
+        if star_before && !self.scanner.peek().is_some_and(begins_word) {
+            // Within a field, a lone star would seem to ask for the documents that have it.
+            return if self.in_field { Err(self.scanner.error()) } else { Ok(Some(Clause::All)) };
+        }
+        let parameter = self.parameter()?;
+        let word = match parameter {
+            Some(value) => self.count_bytes(value.len()).map(|()| fold(value))?,
+            None => self.word_or_number()?,
+        };
+        let star_after = self.scanner.accept_adjacent("*");
+        if star_before || star_after {
+            return Ok(Some(self.word_clause(Pattern::affixed(star_before, word, star_after))));
+        }
+        if parameter.is_none() {
+            return Ok((!self.is_stop_word(&word)).then(|| self.stemmed(word)));
+        }
+        // A parameter is split as a document is, so its punctuation is never syntax.
+        let words = self.words_of(&word)?;
+        let clauses = words.into_iter().map(|word| self.stemmed(word)).collect();
+        Ok(self.all_of(clauses).or(Some(Clause::Nothing)))
+    }
+
+    /// Parses `w'...'` if it comes next, and returns it as a glob pattern.
+    pub fn wildcard(&mut self) -> Result<Option<Vec<u8>>> {
+        if self.options.dialect == 1 || !self.scanner.rest.starts_with(b"w'") {
+            return Ok(None);
+        }
+        self.scanner.advance(1);
+        let text = match self.scanner.quoted()? {
+            [b'$', name @ ..] => self.options.parameter(name)?,
+            text => text,
+        };
+        check_pattern_length(text)?;
+        self.count_bytes(text.len())?;
+        // Only `*` and `?` are special here, whereas a glob pattern also has classes.
+        let (mut glob, mut escaped) = (Vec::new(), false);
+        for byte in text {
+            glob.extend((*byte == b'[' && !escaped).then_some(b'\\'));
+            glob.push(*byte);
+            escaped = *byte == b'\\' && !escaped;
+        }
+        Ok(Some(glob))
+    }
+
+    fn word_or_number(&mut self) -> Result<Vec<u8>> {
+        let mut as_number = self.scanner;
+        let number = as_number.advance(as_number.number_len());
+        let word = self.scanner.word();
+        if as_number.offset() > self.scanner.offset() {
+            self.scanner = as_number;
+            return Ok(fold(number));
+        }
+        word.map(|word| fold(&word))
+    }
+
+    fn phrase(&mut self) -> Result<Option<Clause>> {
+        let text = self.scanner.quoted()?;
+        if text.is_empty() {
+            if !self.scope.iter().any(|field| self.definition.fields[*field].index_empty) {
+                return Err(empty_not_indexed());
+            }
+            return Ok(Some(self.word_clause(Pattern::Exact(Vec::new()))));
+        }
+        let words = self.words_of(text)?.into_iter();
+        let mut clauses: Vec<_> =
+            words.map(|word| self.word_clause(Pattern::Exact(word))).collect();
+        if clauses.len() > 1 {
+            return Ok(Some(Clause::And(clauses, Proximity { slop: Some(0), in_order: true })));
+        }
+        // A filter on a phrase of stop words must not widen the query by disappearing.
+        Ok(clauses.pop().or(Some(Clause::Nothing)))
+    }
+
+    fn fuzzy(&mut self) -> Result<Clause> {
+        let edits = self.scanner.take_while(|byte| byte == b'%').len();
+        let word = match self.parameter()? {
+            Some(value) => value.to_vec(),
+            None => self.scanner.word()?,
+        };
+        if edits > MAX_EDITS || !self.scanner.accept_adjacent(&"%".repeat(edits)) {
+            return Err(self.scanner.error());
+        }
+        check_pattern_length(&word)?;
+        let characters = String::from_utf8_lossy(&fold(&word)).chars().collect();
+        Ok(self.word_clause(Pattern::Fuzzy(characters, edits)))
+    }
+
+    fn words_of(&mut self, text: &[u8]) -> Result<Vec<Vec<u8>>> {
+        let mut words = Vec::new();
+        for word in words::split(text) {
+            if !self.is_stop_word(&word) {
+                self.count_clause()?;
+                words.push(word);
+            }
+        }
+        Ok(words)
+    }
+
+    fn is_stop_word(&self, word: &[u8]) -> bool {
+        !self.options.keeps_stop_words && self.definition.stop_words.contains(word)
+    }
+
+    fn stemmed(&mut self, word: Vec<u8>) -> Clause {
+        let pattern = if self.options.verbatim { Pattern::Exact } else { Pattern::Stemmed };
+        self.word_clause(pattern(word))
+    }
+
+    fn word_clause(&mut self, pattern: Pattern) -> Clause {
+        self.has_words = true;
+        Clause::Word(self.scope.clone(), pattern)
+    }
+}
+
+fn check_pattern_length(text: &[u8]) -> Result<()> {
+    if text.len() > MAX_PATTERN_BYTES {
+        return Err(invalid!("A fuzzy word or pattern is longer than {MAX_PATTERN_BYTES} bytes"));
+    }
+    Ok(())
+}
+
+pub(super) fn empty_not_indexed() -> Error {
+    invalid!("Use `INDEXEMPTY` in field creation in order to index and query for empty strings")
+}

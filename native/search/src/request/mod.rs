@@ -1,0 +1,135 @@
+//! A parsed `FT.SEARCH` or `FT.AGGREGATE`.
+
+mod aggregate;
+mod column;
+mod common;
+mod search;
+
+use std::sync::Arc;
+
+use crate::aggregate::Step;
+use crate::error::Error;
+use crate::execute::Scorer;
+use crate::query::Query;
+use crate::results::Order;
+use crate::schema::Definition;
+pub(crate) use column::{Column, Loader, Origin, json_text};
+
+/// The options of `WITHCURSOR`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CursorOptions {
+    /// Rows per reply.
+    pub count: usize,
+    /// `MAXIDLE`, if given.
+    pub max_idle_ms: Option<u64>,
+}
+
+/// A parsed `FT.SEARCH` or `FT.AGGREGATE`. Clones share their data.
+#[derive(Clone)]
+pub struct Request {
+    pub(crate) plan: Arc<Plan>,
+}
+
+impl Request {
+    /// Parses the arguments of `FT.SEARCH` after the index's name.
+    ///
+    /// # Errors
+    /// An argument is invalid or unsupported, or a limit is exceeded.
+    pub fn search(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result<Request, Error> {
+        Ok(Request { plan: Arc::new(search::parse(definition, arguments)?) })
+    }
+
+    /// Parses the arguments of `FT.AGGREGATE` after the index's name.
+    ///
+    /// # Errors
+    /// An argument is invalid or unsupported, or a limit is exceeded.
+    pub fn aggregate(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result<Request, Error> {
+        Ok(Request { plan: Arc::new(aggregate::parse(definition, arguments)?) })
+    }
+
+    /// The request's `TIMEOUT`, which the caller enforces. Zero asks for no timeout.
+    pub fn timeout_ms(&self) -> Option<u64> {
+        self.plan.timeout_ms
+    }
+
+    /// The request's `WITHCURSOR`. The caller keeps the [`Reply`](crate::Reply) between reads.
+    pub fn cursor(&self) -> Option<CursorOptions> {
+        match self.plan.output {
+            Output::Rows { cursor, .. } => cursor,
+            Output::Documents { .. } => None,
+        }
+    }
+}
+
+pub(crate) struct Plan {
+    pub definition: Arc<Definition>,
+    pub query: Query,
+    pub scorer: Scorer,
+    /// `WITHSCORES` or `ADDSCORES`.
+    pub returns_scores: bool,
+    pub timeout_ms: Option<u64>,
+    /// `SORTBY` of a search. An aggregation sorts in its steps.
+    pub sort: Option<Sort>,
+    /// The values that are taken from each hit and its document.
+    pub columns: Vec<Column>,
+    /// Whether the rest of the document is returned after the columns.
+    pub loads_all: bool,
+    /// Dialect 3: a JSON path yields the array of its matches instead of the first.
+    pub wraps_json: bool,
+    pub output: Output,
+}
+
+pub(crate) enum Output {
+    /// Of `FT.SEARCH`.
+    Documents { offset: usize, count: usize, with_content: bool },
+    /// Of `FT.AGGREGATE`, with the names of the columns after the last step.
+    Rows { steps: Vec<Step>, names: Vec<Vec<u8>>, cursor: Option<CursorOptions> },
+}
+
+pub(crate) struct Sort {
+    pub source: SortSource,
+    pub descending: bool,
+}
+
+pub(crate) enum SortSource {
+    /// By the position of the vector clause.
+    Distance(usize),
+    /// A field whose values the index holds.
+    Index(usize),
+    /// Any other field. All matches are loaded before they are sorted.
+    Document(Loader),
+}
+
+impl Plan {
+    /// The loader of the sort key, if only the documents have it.
+    pub fn sort_loader(&self) -> Option<&Loader> {
+        match (&self.sort, &self.output) {
+            (_, Output::Documents { count: 0, .. }) => None,
+            (Some(Sort { source: SortSource::Document(loader), .. }), _) => Some(loader),
+            _ => None,
+        }
+    }
+
+    /// How many of the first matches an index must return. `None` for all.
+    pub fn hits_wanted(&self) -> Option<usize> {
+        match self.output {
+            // Merging needs every neighbor, to choose the nearest before sorting them.
+            _ if self.query.nearest.is_some() || self.sort_loader().is_some() => None,
+            Output::Documents { count: 0, .. } => Some(0),
+            Output::Documents { offset, count, .. } => Some(offset + count),
+            Output::Rows { .. } => None,
+        }
+    }
+
+    pub fn needs_scores(&self) -> bool {
+        self.query.has_words && (self.returns_scores || matches!(self.order(), Order::Relevance))
+    }
+
+    pub fn order(&self) -> Order {
+        match (&self.sort, &self.output) {
+            (Some(sort), _) => Order::SortKey { descending: sort.descending },
+            (None, Output::Documents { .. }) => Order::Relevance,
+            (None, Output::Rows { .. }) => Order::Distance,
+        }
+    }
+}

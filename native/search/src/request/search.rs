@@ -1,0 +1,113 @@
+//! The arguments of `FT.SEARCH`.
+
+use std::sync::Arc;
+
+use super::common::{CommonOptions, aliased, parse_limit, property};
+use super::{Column, Loader, Origin, Output, Plan, Sort, SortSource};
+use crate::arguments::{Arguments, keyword, unexpected};
+use crate::error::{Result, excerpt, invalid};
+use crate::limits::MAX_LIST_ITEMS;
+use crate::schema::{Definition, FieldType, KeyType};
+
+const DEFAULT_COUNT: usize = 10;
+
+const UNSUPPORTED_OPTIONS: &[&str] = &[
+    "EXPANDER",
+    "EXPLAINSCORE",
+    "FILTER",
+    "FORMAT",
+    "GEOFILTER",
+    "HIGHLIGHT",
+    "INKEYS",
+    "PAYLOAD",
+    "SUMMARIZE",
+    "WITHOUTCOUNT",
+    "WITHPAYLOADS",
+    "WITHSORTKEYS",
+];
+
+pub(super) fn parse(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result<Plan> {
+    let mut arguments = Arguments::new(arguments);
+    let mut common = CommonOptions::new(definition, &mut arguments)?;
+    let (mut offset, mut count) = (0, DEFAULT_COUNT);
+    let (mut with_content, mut with_scores) = (true, false);
+    let (mut returned, mut sort) = (None, None);
+    while let Some(argument) = arguments.next() {
+        match keyword(argument).as_str() {
+            "LIMIT" => (offset, count) = parse_limit(&mut arguments)?,
+            "NOCONTENT" => with_content = false,
+            "WITHSCORES" => with_scores = true,
+            // The total is always exact.
+            "WITHCOUNT" => (),
+            "RETURN" => returned = Some(aliased(arguments.list("RETURN", MAX_LIST_ITEMS)?)?),
+            "SORTBY" if sort.is_some() => return Err(invalid!("Multiple SORTBY are not allowed")),
+            "SORTBY" => {
+                let name = property(arguments.value("SORTBY")?);
+                sort = Some((name, !arguments.accept("ASC") && arguments.accept("DESC")));
+            }
+            option if common.parse(option, &mut arguments)? => (),
+            _ => return Err(unexpected(argument, UNSUPPORTED_OPTIONS)),
+        }
+    }
+    with_content &= returned.as_ref().is_none_or(|list| !list.is_empty());
+    let mut plan = common.plan(Output::Documents { offset, count, with_content })?;
+    plan.returns_scores = with_scores;
+    if let Some((name, descending)) = sort {
+        plan.sort = Some(Sort { source: sort_source(&plan, name)?, descending });
+    }
+    let sorted_field = sort.and_then(|(name, _)| definition.field_named(name));
+    match returned {
+        _ if !with_content => plan.columns.clear(),
+        Some(list) => plan.columns = returned_columns(&plan, list, sort.map(|(name, _)| name))?,
+        None => {
+            plan.loads_all = true;
+            // Redis returns the sort key beside a JSON document. A hash has it already.
+            if let Some(field) = sorted_field.filter(|_| definition.key_type() == KeyType::Json) {
+                let field = &definition.fields[field];
+                let origin = Origin::Document(Loader::of_field(field));
+                plan.columns.push(Column { name: field.name.clone(), origin });
+            }
+        }
+    }
+    Ok(plan)
+}
+
+fn distance_named(plan: &Plan, name: &[u8]) -> Option<usize> {
+    plan.query.vectors.iter().position(|clause| clause.alias.as_deref() == Some(name))
+}
+
+fn sort_source(plan: &Plan, name: &[u8]) -> Result<SortSource> {
+    if let Some(clause) = distance_named(plan, name) {
+        return Ok(SortSource::Distance(clause));
+    }
+    let at = plan.definition.field_named(name);
+    let at = at.ok_or_else(|| invalid!("Property `{}` not loaded nor in schema", excerpt(name)))?;
+    let field = &plan.definition.fields[at];
+    Ok(match field.kind {
+        FieldType::Tag { .. } | FieldType::Numeric => SortSource::Index(at),
+        FieldType::Text { .. } if field.sortable => SortSource::Index(at),
+        _ => SortSource::Document(Loader::of_sort_key(field)),
+    })
+}
+
+/// In Redis's order: distances, the sort key and the rest.
+fn returned_columns(
+    plan: &Plan,
+    mut list: Vec<(&[u8], &[u8])>,
+    sorted_by: Option<&[u8]>,
+) -> Result<Vec<Column>> {
+    list.sort_by_key(|(source, _)| {
+        (distance_named(plan, source).is_none(), sorted_by != Some(source))
+    });
+    let mut columns: Vec<Column> = Vec::new();
+    for (source, name) in list {
+        if columns.iter().all(|column| column.name != name) {
+            let origin = match distance_named(plan, source) {
+                Some(clause) => Origin::Distance(clause),
+                None => Origin::Document(Loader::named(&plan.definition, source)?),
+            };
+            columns.push(Column { name: name.to_vec(), origin });
+        }
+    }
+    Ok(columns)
+}

@@ -1,0 +1,95 @@
+//! The matches of a query, before their documents are read.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use super::{Order, Page, Rank, SortKey};
+use crate::request::{Output, Plan, Request};
+
+/// A matching document.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Hit {
+    /// Its key.
+    pub key: Arc<[u8]>,
+    /// [`Stamp::version`](crate::Stamp::version) when it matched.
+    pub version: u64,
+    /// Its relevance, if the request needs it.
+    pub score: f64,
+    /// Its distance for each vector clause of the query, unless it is outside the radius.
+    pub distances: Vec<Option<f32>>,
+    /// Its value of the `SORTBY` field, if the index holds that.
+    pub sort_key: Option<SortKey>,
+    /// Its place in the order in which its index received the documents, which breaks ties.
+    pub sequence: u64,
+}
+
+impl Hit {
+    pub(super) fn compare(&self, other: &Hit, order: Order, plan: &Plan) -> Ordering {
+        order.compare(&self.rank(plan), &other.rank(plan)).then_with(|| self.key.cmp(&other.key))
+    }
+
+    fn rank(&self, plan: &Plan) -> Rank<'_> {
+        let nearest = plan.query.nearest.as_ref();
+        Rank {
+            sort_value: self.sort_key.as_ref().map(SortKey::value),
+            score: self.score,
+            distance: nearest.and_then(|nearest| *self.distances.get(nearest.clause)?),
+            sequence: self.sequence,
+        }
+    }
+}
+
+/// The best matches in one or more indexes, before `LIMIT`'s offset is applied.
+pub struct Hits {
+    request: Request,
+    total: usize,
+    hits: Vec<Hit>,
+}
+
+impl Hits {
+    /// The hits of a request out of `total` matches, for example as another node has sent them.
+    pub fn new(request: Request, total: usize, hits: Vec<Hit>) -> Hits {
+        Hits { request, total, hits }
+    }
+
+    /// The number of matches.
+    pub fn total(&self) -> usize {
+        self.total
+    }
+
+    /// The matches that can appear in the reply, in no order.
+    pub fn hits(&self) -> &[Hit] {
+        &self.hits
+    }
+
+    /// Adds the hits of the same request in an index with other keys. Each index computes its
+    /// scores from its own word statistics.
+    pub fn merge(&mut self, other: Hits) {
+        self.total += other.total;
+        self.hits.extend(other.hits);
+        let plan = &*self.request.plan;
+        if let Some(nearest) = &plan.query.nearest {
+            self.hits.sort_unstable_by(|a, b| a.compare(b, Order::Distance, plan));
+            self.hits.truncate(nearest.count);
+            self.total = self.hits.len();
+        }
+    }
+
+    /// Selects the hits that the reply is made of.
+    pub fn into_page(mut self) -> Page {
+        let plan = &*self.request.plan;
+        if plan.sort_loader().is_none() {
+            self.hits.sort_unstable_by(|a, b| a.compare(b, plan.order(), plan));
+            if let Output::Documents { offset, count, .. } = plan.output {
+                keep_range(&mut self.hits, offset, count);
+            }
+        }
+        Page::new(self.request, self.total, self.hits)
+    }
+}
+
+/// Applies a `LIMIT`.
+pub(crate) fn keep_range<T>(items: &mut Vec<T>, offset: usize, count: usize) {
+    items.truncate(offset + count);
+    items.drain(..offset.min(items.len()));
+}

@@ -1,0 +1,124 @@
+//! Joining hits with their documents.
+
+use super::{Cell, Hit, Reply, ResultSize, Row, SortKey, keep_range};
+use crate::aggregate;
+use crate::context::{Context, WorkMeter};
+use crate::document::Source;
+use crate::error::{Error, invalid};
+use crate::request::{Origin, Output, Plan, Request, json_text};
+
+/// The hits of a reply, to which the caller adds their documents.
+pub struct Page {
+    request: Request,
+    total: usize,
+    hits: Vec<Hit>,
+    /// By hit, once it is loaded.
+    rows: Vec<Option<Row>>,
+    size: ResultSize,
+}
+
+impl Page {
+    pub(super) fn new(request: Request, total: usize, hits: Vec<Hit>) -> Page {
+        let rows = hits.iter().map(|_| None).collect();
+        Page { request, total, hits, rows, size: ResultSize::default() }
+    }
+
+    /// The hits, in order unless their sort keys are only in their documents.
+    pub fn hits(&self) -> &[Hit] {
+        &self.hits
+    }
+
+    /// Whether [`Page::load`] must be called for each hit.
+    pub fn needs_documents(&self) -> bool {
+        let plan = &*self.request.plan;
+        plan.loads_all
+            || plan.sort_loader().is_some()
+            || plan.columns.iter().any(|column| matches!(column.origin, Origin::Document(_)))
+    }
+
+    /// Copies the requested fields of the hit at `position`. Repeating a call replaces them.
+    ///
+    /// # Errors
+    /// The result exceeds its size limit, or a path is too expensive.
+    ///
+    /// # Panics
+    /// There is no hit at `position`.
+    pub fn load(&mut self, position: usize, source: Source<'_>) -> Result<(), Error> {
+        let (plan, hit) = (&*self.request.plan, &mut self.hits[position]);
+        self.size.subtract(self.rows[position].take().map_or(0, |old| old.memory_bytes()));
+        if let Some(loader) = plan.sort_loader() {
+            let key = loader.load(source, false)?;
+            self.size.add(if hit.sort_key.is_none() { key.memory_bytes() } else { 0 })?;
+            hit.sort_key = key.sort_value().map(SortKey::from);
+        }
+        self.rows[position] = Some(row(plan, hit, Some(source), &mut self.size)?);
+        Ok(())
+    }
+
+    /// Runs the steps of an aggregation, if any, and returns the reply.
+    ///
+    /// # Errors
+    /// It was interrupted, exceeds the size limit or fails to evaluate an expression, or a needed
+    /// document was not loaded.
+    pub fn finish(mut self, context: &Context<'_>) -> Result<Reply, Error> {
+        let needs_documents = self.needs_documents();
+        let (plan, meter) = (&*self.request.plan, WorkMeter::new(context));
+        let mut results = Vec::with_capacity(self.hits.len());
+        for (hit, loaded) in self.hits.into_iter().zip(self.rows) {
+            meter.spend(1)?;
+            let row = match loaded {
+                Some(row) => row,
+                None if needs_documents => return Err(invalid!("A document was not loaded")),
+                None => row(plan, &hit, None, &mut self.size)?,
+            };
+            results.push((hit, row));
+        }
+        if let (Some(_), Output::Documents { offset, count, .. }) =
+            (plan.sort_loader(), &plan.output)
+        {
+            results.sort_unstable_by(|a, b| a.0.compare(&b.0, plan.order(), plan));
+            keep_range(&mut results, *offset, *count);
+        }
+        let (mut hits, mut rows): (Vec<_>, Vec<_>) = results.into_iter().unzip();
+        if let Output::Rows { steps, .. } = &plan.output {
+            hits = Vec::new();
+            self.total = aggregate::run(steps, &mut rows, self.size, &meter)?;
+        }
+        Ok(Reply::new(self.request, self.total, hits, rows))
+    }
+}
+
+fn row(
+    plan: &Plan,
+    hit: &Hit,
+    source: Option<Source<'_>>,
+    size: &mut ResultSize,
+) -> Result<Row, Error> {
+    let mut row = Row::default();
+    match source.filter(|_| plan.loads_all) {
+        Some(Source::Json(root)) => {
+            row.rest.push((Box::from(*b"$"), json_text(&[root], plan.wraps_json)?));
+        }
+        Some(Source::Hash(pairs)) => {
+            let is_column = |name: &[u8]| plan.columns.iter().any(|column| column.name == name);
+            let rest = pairs.iter().filter(|(name, _)| !is_column(name));
+            row.rest.extend(rest.map(|(name, value)| (Box::from(*name), Box::from(*value))));
+        }
+        None => (),
+    }
+    size.add(row.memory_bytes())?;
+    row.cells.reserve_exact(plan.columns.len());
+    for column in &plan.columns {
+        let cell = match (&column.origin, source) {
+            (Origin::Key, _) => Cell::Text(Box::from(&*hit.key)),
+            (Origin::Score, _) => Cell::Computed(hit.score),
+            (Origin::Distance(clause), _) => (hit.distances.get(*clause).copied().flatten())
+                .map_or(Cell::Missing, |distance| Cell::Computed(distance.into())),
+            (Origin::Document(loader), Some(source)) => loader.load(source, plan.wraps_json)?,
+            (Origin::Document(_) | Origin::Computed, _) => Cell::Missing,
+        };
+        size.add(cell.memory_bytes())?;
+        row.cells.push(cell);
+    }
+    Ok(row)
+}

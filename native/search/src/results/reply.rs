@@ -1,0 +1,119 @@
+//! The replies of `FT.SEARCH` and `FT.AGGREGATE`, in RESP2 and RESP3.
+
+use std::collections::VecDeque;
+
+use ferric_resp::{Encoder, Protocol};
+
+use super::{Cell, Hit, Row};
+use crate::request::{Output, Request};
+
+/// The result of a request.
+pub struct Reply {
+    request: Request,
+    total: usize,
+    /// One for each row of a search, and none for an aggregation.
+    hits: VecDeque<Hit>,
+    rows: VecDeque<Row>,
+}
+
+impl Reply {
+    pub(super) fn new(request: Request, total: usize, hits: Vec<Hit>, rows: Vec<Row>) -> Reply {
+        Reply { request, total, hits: hits.into(), rows: rows.into() }
+    }
+
+    /// Removes the first `count` rows and returns them as a reply, for a cursor.
+    pub fn take_rows(&mut self, count: usize) -> Reply {
+        Reply {
+            request: self.request.clone(),
+            total: self.total,
+            hits: self.hits.drain(..count.min(self.hits.len())).collect(),
+            rows: self.rows.drain(..count.min(self.rows.len())).collect(),
+        }
+    }
+
+    /// Number of rows.
+    pub fn row_count(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Estimated heap memory in bytes. This visits every row.
+    pub fn memory_bytes(&self) -> usize {
+        self.hits.len() * size_of::<Hit>() + self.rows.iter().map(Row::memory_bytes).sum::<usize>()
+    }
+
+    /// Writes the reply in the encoder's protocol.
+    pub fn write(&self, out: &mut Encoder) {
+        let plan = &*self.request.plan;
+        let (names, with_key, with_content): (Vec<&[u8]>, _, _) = match &plan.output {
+            Output::Documents { with_content, .. } => {
+                (plan.columns.iter().map(|column| &column.name[..]).collect(), true, *with_content)
+            }
+            Output::Rows { names, .. } => (names.iter().map(Vec::as_slice).collect(), false, true),
+        };
+        let with_score = with_key && plan.returns_scores;
+        let parts = usize::from(with_key) + usize::from(with_score) + usize::from(with_content);
+        let is_resp3 = out.protocol() == Protocol::Resp3;
+        let label = |out: &mut Encoder, label: &str| {
+            if is_resp3 {
+                out.simple(label);
+            }
+        };
+        self.write_head(parts, out);
+        for (position, row) in self.rows.iter().enumerate() {
+            if is_resp3 {
+                out.map(parts + 1);
+            }
+            if let Some(hit) = self.hits.get(position) {
+                label(out, "id");
+                out.bulk(&hit.key);
+                if with_score {
+                    label(out, "score");
+                    out.double(hit.score);
+                }
+            }
+            if with_content {
+                label(out, "extra_attributes");
+                write_fields(&names, row, out);
+            }
+            if is_resp3 {
+                write_empty_list("values", out);
+            }
+        }
+        if is_resp3 {
+            write_empty_list("warning", out);
+        }
+    }
+
+    fn write_head(&self, parts_per_row: usize, out: &mut Encoder) {
+        if out.protocol() == Protocol::Resp2 {
+            out.array(1 + parts_per_row * self.rows.len());
+            return out.integer(self.total as i64);
+        }
+        out.map(5);
+        write_empty_list("attributes", out);
+        out.simple("total_results");
+        out.integer(self.total as i64);
+        out.simple("format");
+        out.simple("STRING");
+        out.simple("results");
+        out.array(self.rows.len());
+    }
+}
+
+fn write_empty_list(label: &str, out: &mut Encoder) {
+    out.simple(label);
+    out.array(0);
+}
+
+fn write_fields(names: &[&[u8]], row: &Row, out: &mut Encoder) {
+    let cells = names.iter().zip(&row.cells).filter(|(_, cell)| !matches!(cell, Cell::Missing));
+    out.map(cells.clone().count() + row.rest.len());
+    for (name, cell) in cells {
+        out.bulk(name);
+        cell.write(out);
+    }
+    for (name, value) in &row.rest {
+        out.bulk(name);
+        out.bulk(value);
+    }
+}

@@ -1,0 +1,63 @@
+//! Distances between vectors, with the widest SIMD instructions that the processor has.
+
+use diskann_vector::distance::{InnerProduct, SquaredL2};
+use diskann_wide::arch::dispatch2;
+
+use crate::arguments::keyword;
+use crate::error::{Result, unsupported};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Metric {
+    /// One minus the inner product of vectors that were normalized when they were read.
+    Cosine,
+    /// One minus the inner product.
+    InnerProduct,
+    /// The square of the Euclidean distance, as in Redis.
+    Euclidean,
+}
+
+impl Metric {
+    pub fn parse(name: &[u8]) -> Result<Metric> {
+        let all = [Metric::Cosine, Metric::InnerProduct, Metric::Euclidean];
+        let found = all.into_iter().find(|metric| metric.name() == keyword(name));
+        found.ok_or_else(|| unsupported("Distance metric", name))
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Metric::Cosine => "COSINE",
+            Metric::InnerProduct => "IP",
+            Metric::Euclidean => "L2",
+        }
+    }
+
+    /// The distance between vectors of equal length. Never NaN.
+    pub fn distance(self, a: &[f32], b: &[f32]) -> f32 {
+        let raw = self.raw_distance(a, b);
+        match self {
+            // Rounding can leave the range by a few units in the last place.
+            Metric::Cosine => raw.clamp(0.0, 2.0),
+            Metric::InnerProduct => 1.0 + raw,
+            Metric::Euclidean => raw,
+        }
+    }
+
+    /// The distance as the graph's pruning needs it: the negated inner product, or else a positive
+    /// number. At a distance of zero, it would drop the links between equal vectors.
+    #[inline]
+    pub fn graph_distance(self, a: &[f32], b: &[f32]) -> f32 {
+        let raw = self.raw_distance(a, b);
+        if self == Metric::InnerProduct { raw } else { raw.max(f32::MIN_POSITIVE) }
+    }
+
+    fn raw_distance(self, a: &[f32], b: &[f32]) -> f32 {
+        let negated_product = || -> f32 { dispatch2(InnerProduct {}, a, b) };
+        let distance = match self {
+            Metric::Cosine => 1.0 + negated_product(),
+            Metric::InnerProduct => negated_product(),
+            Metric::Euclidean => dispatch2(SquaredL2 {}, a, b),
+        };
+        // Products can overflow in both directions.
+        if distance.is_nan() { f32::INFINITY } else { distance }
+    }
+}

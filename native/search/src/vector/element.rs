@@ -1,0 +1,80 @@
+//! The element types in which clients send vectors. All are held as `f32`.
+
+use half::{bf16, f16};
+
+use super::{Metric, Vector};
+use crate::arguments::keyword;
+use crate::error::{Result, invalid, unsupported};
+use crate::schema::VectorOptions;
+
+#[derive(Clone, Copy)]
+pub(crate) enum ElementType {
+    Float32,
+    Float64,
+    Float16,
+    BFloat16,
+    Int8,
+    Uint8,
+}
+
+impl ElementType {
+    pub fn parse(name: &[u8]) -> Result<ElementType> {
+        use ElementType::*;
+        let all = [Float32, Float64, Float16, BFloat16, Int8, Uint8];
+        let found = all.into_iter().find(|element| element.name() == keyword(name));
+        found.ok_or_else(|| unsupported("Vector type", name))
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            ElementType::Float32 => "FLOAT32",
+            ElementType::Float64 => "FLOAT64",
+            ElementType::Float16 => "FLOAT16",
+            ElementType::BFloat16 => "BFLOAT16",
+            ElementType::Int8 => "INT8",
+            ElementType::Uint8 => "UINT8",
+        }
+    }
+}
+
+/// Reads a vector of little-endian elements.
+pub(crate) fn decode(options: &VectorOptions, blob: &[u8]) -> Result<Vector> {
+    let count = options.dimensions;
+    let elements = match options.element {
+        ElementType::Float32 => convert(blob, count, f32::from_le_bytes),
+        ElementType::Float64 => convert(blob, count, |bytes| f64::from_le_bytes(bytes) as f32),
+        ElementType::Float16 => convert(blob, count, |bytes| f16::from_le_bytes(bytes).to_f32()),
+        ElementType::BFloat16 => convert(blob, count, |bytes| bf16::from_le_bytes(bytes).to_f32()),
+        ElementType::Int8 => convert(blob, count, |bytes| i8::from_le_bytes(bytes).into()),
+        ElementType::Uint8 => convert(blob, count, |[byte]| byte.into()),
+    };
+    prepare(options, elements?)
+}
+
+fn convert<const N: usize>(
+    blob: &[u8],
+    count: usize,
+    element: impl Fn([u8; N]) -> f32,
+) -> Result<Vec<f32>> {
+    let (size, expected) = (blob.len(), count * N);
+    if size != expected {
+        return Err(invalid!(
+            "vector blob size ({size}) does not match index's expected size ({expected})."
+        ));
+    }
+    Ok(blob.as_chunks().0.iter().map(|bytes| element(*bytes)).collect())
+}
+
+/// Checks the elements, and normalizes them for the cosine distance. A vector of zeros stays as it
+/// is, at distance 1 from every vector.
+pub(crate) fn prepare(options: &VectorOptions, mut elements: Vec<f32>) -> Result<Vector> {
+    let norm = elements.iter().map(|element| f64::from(*element).powi(2)).sum::<f64>().sqrt();
+    if !norm.is_finite() {
+        return Err(invalid!("vector has an element that is not a finite 32-bit number"));
+    }
+    if options.metric == Metric::Cosine && norm > 0.0 {
+        let factor = norm.recip();
+        elements.iter_mut().for_each(|element| *element = (f64::from(*element) * factor) as f32);
+    }
+    Ok(elements.into())
+}

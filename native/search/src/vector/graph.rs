@@ -1,0 +1,167 @@
+//! A hierarchical graph over some of a field's vectors, as in HNSW.
+//!
+//! The lowest layer has every node. One of every `M` nodes of a layer is also in the next, and a
+//! search descends through the layers to find where to begin on the lowest.
+//!
+//! Nodes are only appended. The node of a removed or replaced vector is *dead*: searches pass
+//! through it, but do not return it. [`super::VectorIndex`] replaces a graph with many dead nodes.
+
+use std::io;
+
+use diskann::ANNResult;
+use roaring::RoaringBitmap;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::layer::Layer;
+use super::storage::Node;
+use super::{Metric, Vector, load_vector, save_vector, vector_bytes};
+use crate::blocks::{BlockReader, BlockWriter, corrupt, ensure};
+use crate::index::DocId;
+use crate::index::column::Column;
+use crate::schema::GraphOptions;
+
+/// The document of a dead node.
+const DEAD: DocId = DocId::MAX;
+
+/// The width of a search on the upper layers.
+const DESCENT_WIDTH: usize = 4;
+
+pub(super) struct Graph {
+    metric: Metric,
+    options: GraphOptions,
+    /// From the lowest. None is empty.
+    layers: Vec<Layer>,
+    /// By node of the lowest layer.
+    documents: Vec<DocId>,
+    node_of: Column<Option<Node>>,
+    dead_count: usize,
+    /// The documents whose vectors have no node yet.
+    pub unlinked: RoaringBitmap,
+}
+
+impl Graph {
+    /// A graph without nodes, into which `unlinked` are to be linked.
+    pub fn new(metric: Metric, options: GraphOptions, unlinked: RoaringBitmap) -> Graph {
+        Graph {
+            metric,
+            options,
+            layers: Vec::new(),
+            documents: Vec::new(),
+            node_of: Column::default(),
+            dead_count: 0,
+            unlinked,
+        }
+    }
+
+    /// Nodes, including dead ones.
+    pub fn node_count(&self) -> usize {
+        self.documents.len()
+    }
+
+    pub fn dead_count(&self) -> usize {
+        self.dead_count
+    }
+
+    /// Excluding the vectors of live nodes.
+    pub fn memory_bytes(&self, dimensions: usize) -> usize {
+        self.layers.iter().map(|layer| layer.storage().memory_bytes()).sum::<usize>()
+            + self.node_count() * (Column::<DocId>::SLOT_BYTES + Column::<Option<Node>>::SLOT_BYTES)
+            + self.dead_count * vector_bytes(dimensions)
+    }
+
+    pub fn remove(&mut self, id: DocId) {
+        self.unlinked.remove(id);
+        if let Some(node) = self.node_of.take(id) {
+            self.documents[node as usize] = DEAD;
+            self.dead_count += 1;
+        }
+    }
+
+    /// Links one of the unlinked vectors, if there is any. After an error the graph is unusable.
+    pub fn link_next(&mut self, vectors: &Column<Vector>) -> ANNResult<()> {
+        let Some(id) = self.unlinked.min() else { return Ok(()) };
+        self.unlinked.remove(id);
+        let starts = self.starts(vectors.get(id))?;
+        let height = self.append(id, vectors.get(id))?;
+        // A layer that the node has just begun has no start, and nothing to link to.
+        let mut layers = self.layers[..height].iter_mut().zip(starts);
+        layers.try_for_each(|(layer, start)| layer.link_last(start))
+    }
+
+    /// The documents of about the `width` nearest nodes, nearest first.
+    pub fn search(&self, query: &[f32], width: usize) -> ANNResult<Vec<DocId>> {
+        let Some(start) = self.starts(query)?.first().copied() else { return Ok(Vec::new()) };
+        let nodes = self.layers[0].search(query, width, start)?.into_iter();
+        Ok(nodes.map(|node| self.documents[node as usize]).filter(|id| *id != DEAD).collect())
+    }
+
+    /// For each layer, a node near `vector`.
+    fn starts(&self, vector: &[f32]) -> ANNResult<Vec<Node>> {
+        let mut starts = vec![0; self.layers.len()];
+        for (level, layer) in self.layers.iter().enumerate().skip(1).rev() {
+            let nearest = layer.search(vector, DESCENT_WIDTH, starts[level])?;
+            starts[level - 1] = self.node_below(nearest.first().copied().unwrap_or(starts[level]));
+        }
+        Ok(starts)
+    }
+
+    /// Node `n` of a layer is one of the `n`th `M` nodes of the layer below. Which one varies, so
+    /// that a period in the order of the vectors does not keep some kinds off the upper layers. It
+    /// is never the first, or the first node would be in infinitely many layers.
+    fn node_below(&self, node: Node) -> Node {
+        let degree = self.options.degree as u64;
+        (u64::from(node) * degree + 1 + xxh3_64(&node.to_le_bytes()) % (degree - 1)) as Node
+    }
+
+    /// Adds a node without links. Returns the number of layers that it is in.
+    fn append(&mut self, id: DocId, vector: &Vector) -> ANNResult<usize> {
+        let GraphOptions { degree, ef_construction, .. } = self.options;
+        match id {
+            DEAD => self.dead_count += 1,
+            _ => self.node_of.set(id, Some(self.node_count() as Node)),
+        }
+        self.documents.push(id);
+        let mut level = 0;
+        loop {
+            if level == self.layers.len() {
+                let degree = if level == 0 { 2 * degree } else { degree };
+                self.layers.push(Layer::new(self.metric, degree, ef_construction)?);
+            }
+            let storage = self.layers[level].storage_mut();
+            let node = storage.len() as Node;
+            storage.push(vector.clone());
+            level += 1;
+            if self.node_below(node / degree as Node) != node {
+                return Ok(level);
+            }
+        }
+    }
+
+    pub fn save(&self, out: &mut BlockWriter<'_>) -> io::Result<()> {
+        out.count(self.node_count())?;
+        for (node, id) in (0..).zip(&self.documents) {
+            out.u32(*id)?;
+            if *id == DEAD {
+                save_vector(self.layers[0].storage().vector(node), out)?;
+            }
+        }
+        self.layers.iter().try_for_each(|layer| layer.storage().save_links(out))
+    }
+
+    /// Fills a graph without nodes.
+    pub fn load(
+        &mut self,
+        dimensions: usize,
+        vectors: &Column<Vector>,
+        input: &mut BlockReader<'_>,
+    ) -> io::Result<()> {
+        for _ in 0..input.u32()? {
+            let id = input.u32()?;
+            ensure(id == DEAD || self.unlinked.remove(id), "a node has no vector")?;
+            let vector =
+                if id == DEAD { &load_vector(dimensions, input)? } else { vectors.get(id) };
+            self.append(id, vector).map_err(corrupt)?;
+        }
+        self.layers.iter().try_for_each(|layer| layer.storage().load_links(input))
+    }
+}

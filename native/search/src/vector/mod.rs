@@ -1,0 +1,182 @@
+//! The index of a VECTOR field.
+//!
+//! Adding a vector only stores it. With HNSW, maintenance links it into the graph later, and until
+//! then queries compare it exactly. When a third of the nodes are dead, maintenance builds a second
+//! graph beside the first and then switches to it, so recall does not decay with updates.
+
+mod distance;
+mod element;
+mod graph;
+mod layer;
+mod search;
+mod storage;
+
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+
+use roaring::RoaringBitmap;
+
+use crate::blocks::{BlockReader, BlockWriter};
+use crate::index::column::Column;
+use crate::index::{DocId, SHARED_BYTES};
+use crate::schema::VectorOptions;
+pub(crate) use distance::Metric;
+pub(crate) use element::{ElementType, decode, prepare};
+use graph::Graph;
+pub(crate) use search::Candidates;
+
+/// Up to this many vectors, exact search is about as fast as a graph.
+const MAX_EXACT_VECTORS: usize = 1000;
+
+/// While a graph is rebuilt, one in this many steps goes to the graph that serves the queries.
+const STEPS_PER_SERVING_STEP: u64 = 4;
+
+/// The elements of a vector. They are finite.
+pub(crate) type Vector = Arc<[f32]>;
+
+pub(crate) struct VectorIndex {
+    options: VectorOptions,
+    /// Empty for a document without a vector.
+    vectors: Column<Vector>,
+    count: usize,
+    graph: Option<Box<Graph>>,
+    /// The graph that will replace `graph`.
+    successor: Option<Box<Graph>>,
+    steps: u64,
+    /// Why the graph was given up. All queries are then exact.
+    graph_error: Option<String>,
+}
+
+impl VectorIndex {
+    pub fn new(options: VectorOptions) -> VectorIndex {
+        VectorIndex {
+            options,
+            vectors: Column::default(),
+            count: 0,
+            graph: None,
+            successor: None,
+            steps: 0,
+            graph_error: None,
+        }
+    }
+
+    pub fn graph_error(&self) -> Option<&str> {
+        self.graph_error.as_deref()
+    }
+
+    pub fn memory_bytes(&self, slots: usize) -> usize {
+        let graphs = self.graph.iter().chain(&self.successor);
+        slots * Column::<Vector>::SLOT_BYTES
+            + self.count * vector_bytes(self.options.dimensions)
+            + graphs.map(|graph| graph.memory_bytes(self.options.dimensions)).sum::<usize>()
+    }
+
+    pub fn set(&mut self, id: DocId, vector: Vector) {
+        if *self.vectors.get(id) == vector {
+            return;
+        }
+        self.remove(id);
+        self.vectors.set(id, vector);
+        self.count += 1;
+        for graph in self.graph.iter_mut().chain(&mut self.successor) {
+            graph.unlinked.insert(id);
+        }
+    }
+
+    pub fn remove(&mut self, id: DocId) {
+        if self.vectors.take(id).is_empty() {
+            return;
+        }
+        self.count -= 1;
+        self.graph.iter_mut().chain(&mut self.successor).for_each(|graph| graph.remove(id));
+        // Half of the threshold, so that a count near it does not build the graph repeatedly.
+        if self.count < MAX_EXACT_VECTORS / 2 {
+            (self.graph, self.successor) = (None, None);
+        }
+    }
+
+    /// The number of steps that maintenance has left.
+    pub fn backlog(&self) -> u64 {
+        let unlinked = |graph: &Graph| graph.unlinked.len();
+        let rebuild = if self.needs_new_graph() { self.count as u64 } else { 0 };
+        rebuild
+            + self.graph.as_deref().map_or(0, unlinked)
+            + self.successor.as_deref().map_or(0, unlinked)
+    }
+
+    pub fn needs_maintenance(&self) -> bool {
+        self.successor.is_some() || self.backlog() > 0
+    }
+
+    fn needs_new_graph(&self) -> bool {
+        match (&self.graph, &self.successor) {
+            _ if self.options.graph.is_none() || self.graph_error.is_some() => false,
+            (None, _) => self.count > MAX_EXACT_VECTORS,
+            (Some(graph), None) => 3 * graph.dead_count() > graph.node_count(),
+            (Some(_), Some(_)) => false,
+        }
+    }
+
+    pub fn maintain(&mut self, steps: usize, present: &RoaringBitmap) {
+        for _ in 0..steps {
+            if !self.needs_maintenance() {
+                return;
+            }
+            if let Err(error) = self.step(present) {
+                (self.graph, self.successor) = (None, None);
+                self.graph_error = Some(error.to_string());
+            }
+        }
+    }
+
+    fn step(&mut self, present: &RoaringBitmap) -> diskann::ANNResult<()> {
+        if let Some(options) = self.options.graph.filter(|_| self.needs_new_graph()) {
+            self.successor = Some(Graph::new(self.options.metric, options, present.clone()).into());
+        }
+        // The successor takes over as soon as it leaves no more vectors to exact comparison.
+        let unlinked = self.graph.as_ref().map_or(u64::MAX, |graph| graph.unlinked.len());
+        if let Some(successor) = self.successor.take_if(|next| next.unlinked.len() <= unlinked) {
+            self.graph = Some(successor);
+        }
+        self.steps += 1;
+        let serving_turn = unlinked > 0 && self.steps.is_multiple_of(STEPS_PER_SERVING_STEP);
+        let successor = self.successor.as_mut().filter(|_| !serving_turn);
+        successor.or(self.graph.as_mut()).map_or(Ok(()), |graph| graph.link_next(&self.vectors))
+    }
+
+    /// An unfinished successor is not saved. Maintenance begins it again after loading.
+    pub fn save(&self, present: &RoaringBitmap, out: &mut BlockWriter<'_>) -> io::Result<()> {
+        present.iter().try_for_each(|id| save_vector(self.vectors.get(id), out))?;
+        out.count(self.graph.iter().len())?;
+        self.graph.iter().try_for_each(|graph| graph.save(out))
+    }
+
+    pub fn load(&mut self, present: &RoaringBitmap, input: &mut BlockReader<'_>) -> io::Result<()> {
+        for id in present {
+            self.vectors.set(id, load_vector(self.options.dimensions, input)?);
+            self.count += 1;
+        }
+        if let (1, Some(options)) = (input.u32()?, self.options.graph) {
+            let mut graph = Graph::new(self.options.metric, options, present.clone());
+            graph.load(self.options.dimensions, &self.vectors, input)?;
+            self.graph = Some(graph.into());
+        }
+        Ok(())
+    }
+}
+
+fn vector_bytes(dimensions: usize) -> usize {
+    SHARED_BYTES + dimensions * size_of::<f32>()
+}
+
+const _: () = assert!(cfg!(target_endian = "little"), "vectors are saved as they are in memory");
+
+fn save_vector(vector: &[f32], out: &mut BlockWriter<'_>) -> io::Result<()> {
+    out.write_all(bytemuck::cast_slice(vector))
+}
+
+fn load_vector(dimensions: usize, input: &mut BlockReader<'_>) -> io::Result<Vector> {
+    let mut vector: Vector = std::iter::repeat_n(0.0, dimensions).collect();
+    input.read_exact(bytemuck::cast_slice_mut(Arc::make_mut(&mut vector)))?;
+    Ok(vector)
+}

@@ -1,0 +1,167 @@
+//! Nearest-neighbor and range searches, and the choice between the graph and exact comparison.
+
+use roaring::RoaringBitmap;
+
+use super::{MAX_EXACT_VECTORS, VectorIndex};
+use crate::context::WorkMeter;
+use crate::error::{Result, invalid};
+use crate::index::DocId;
+
+/// Roughly how many exact comparisons cost as much as one unit of a graph search's width.
+const COMPARISONS_PER_WIDTH: usize = 24;
+
+/// A search of the graph cannot be interrupted, so a wider one is replaced by exact comparison.
+const MAX_SEARCH_WIDTH: usize = 8192;
+
+/// The width with which a range search begins. It doubles until it reaches beyond the radius.
+const FIRST_RANGE_WIDTH: usize = 64;
+
+/// Dimensions whose comparison counts as one unit of work.
+const DIMENSIONS_PER_WORK: usize = 128;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Neighbor {
+    pub id: DocId,
+    pub distance: f32,
+}
+
+/// The documents that a search may return.
+#[derive(Clone, Copy)]
+pub(crate) struct Candidates<'a> {
+    /// All have a vector.
+    pub ids: &'a RoaringBitmap,
+    pub visible: &'a dyn Fn(DocId) -> bool,
+    pub meter: &'a WorkMeter<'a>,
+}
+
+impl VectorIndex {
+    /// The distance of a document's vector from `query`, if it has one.
+    pub fn distance(&self, id: DocId, query: &[f32]) -> Option<f32> {
+        let vector = self.vectors.get(id);
+        (!vector.is_empty()).then(|| self.options.metric.distance(query, vector))
+    }
+
+    /// The `count` nearest candidates, in no order. With a `width`, the graph may be used. Of
+    /// equally distant candidates, those with the lowest `tie_break` are taken.
+    pub fn nearest(
+        &self,
+        query: &[f32],
+        (count, width): (usize, Option<usize>),
+        candidates: Candidates<'_>,
+        tie_break: impl Fn(DocId) -> u64,
+    ) -> Result<Vec<Neighbor>> {
+        if count == 0 {
+            return Ok(Vec::new());
+        }
+        let searched = match width {
+            Some(width) => self.search_graph(query, width.max(count), candidates)?,
+            None => None,
+        };
+        let (found, unsearched) = searched.unzip();
+        let mut found = found.unwrap_or_default();
+        let prune = |found: &mut Vec<Neighbor>| {
+            let order = |a: &Neighbor, b: &Neighbor| {
+                (a.distance.total_cmp(&b.distance))
+                    .then_with(|| tie_break(a.id).cmp(&tie_break(b.id)))
+            };
+            let farthest = found.select_nth_unstable_by(count - 1, order).1.distance;
+            found.truncate(count);
+            farthest
+        };
+        let mut bound = f32::INFINITY;
+        let ids = unsearched.as_ref().unwrap_or(candidates.ids);
+        self.compare(query, Candidates { ids, ..candidates }, |neighbor| {
+            if neighbor.distance <= bound {
+                found.push(neighbor);
+                if found.len() >= 2 * count {
+                    bound = prune(&mut found);
+                }
+            }
+        })?;
+        if found.len() > count {
+            prune(&mut found);
+        }
+        Ok(found)
+    }
+
+    /// The candidates within `radius`. With an `epsilon`, the graph may be used.
+    pub fn within(
+        &self,
+        query: &[f32],
+        (radius, epsilon): (f32, Option<f64>),
+        candidates: Candidates<'_>,
+    ) -> Result<RoaringBitmap> {
+        let mut found = RoaringBitmap::new();
+        let mut add = |neighbor: Neighbor| {
+            if neighbor.distance <= radius {
+                found.insert(neighbor.id);
+            }
+        };
+        let mut unsearched = None;
+        let mut width = FIRST_RANGE_WIDTH;
+        while let Some(epsilon) = epsilon
+            && let Some((nearest, unlinked)) = self.search_graph(query, width, candidates)?
+        {
+            // A search is least reliable at its far end, so half of it must be outside.
+            if f64::from(nearest[width / 2].distance) > f64::from(radius) * (1.0 + epsilon) {
+                nearest.into_iter().for_each(&mut add);
+                unsearched = Some(unlinked);
+                break;
+            }
+            width *= 2;
+        }
+        let ids = unsearched.as_ref().unwrap_or(candidates.ids);
+        self.compare(query, Candidates { ids, ..candidates }, add)?;
+        Ok(found)
+    }
+
+    /// About the `width` nearest of the linked candidates, nearest first, and the candidates that
+    /// are not linked. `None` if comparing all candidates is cheaper.
+    ///
+    /// The graph is searched without the filter. The fewer of its nodes are candidates, the wider
+    /// that search must be.
+    fn search_graph(
+        &self,
+        query: &[f32],
+        width: usize,
+        candidates: Candidates<'_>,
+    ) -> Result<Option<(Vec<Neighbor>, RoaringBitmap)>> {
+        let Some(graph) = &self.graph else { return Ok(None) };
+        let linked = candidates.ids.difference_len(&graph.unlinked) as usize;
+        if linked <= MAX_EXACT_VECTORS {
+            return Ok(None);
+        }
+        // Half as much again for the excluded nodes, so that one search is usually enough.
+        let mut unfiltered =
+            width + (3 * width * (graph.node_count() - linked)).div_ceil(2 * linked);
+        while unfiltered <= MAX_SEARCH_WIDTH && unfiltered * COMPARISONS_PER_WIDTH < linked {
+            candidates.meter.spend(unfiltered * COMPARISONS_PER_WIDTH)?;
+            let found = graph.search(query, unfiltered);
+            let mut found = found.map_err(|error| invalid!("The vector graph failed: {error}"))?;
+            found.retain(|id| candidates.ids.contains(*id) && (candidates.visible)(*id));
+            if found.len() >= width {
+                let neighbor = |id| Some(Neighbor { id, distance: self.distance(id, query)? });
+                let nearest = found.into_iter().take(width).filter_map(neighbor).collect();
+                return Ok(Some((nearest, &graph.unlinked & candidates.ids)));
+            }
+            unfiltered *= 2;
+        }
+        Ok(None)
+    }
+
+    fn compare(
+        &self,
+        query: &[f32],
+        candidates: Candidates<'_>,
+        mut add: impl FnMut(Neighbor),
+    ) -> Result<()> {
+        for id in candidates.ids {
+            candidates.meter.spend(1 + query.len() / DIMENSIONS_PER_WORK)?;
+            if (candidates.visible)(id) {
+                let distance = self.options.metric.distance(query, self.vectors.get(id));
+                add(Neighbor { id, distance });
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,141 @@
+//! Approximate search, compared with exact search of the same vectors.
+
+use fastrand::Rng;
+use ferric_search::{Context, Stamp};
+use ferric_test_support::first_seed;
+
+use crate::support::{CONTEXT, Fixture, assert_contains, vector_argument};
+
+/// Enough that a filter on half of them still uses the graph.
+const DOCUMENTS: usize = 2400;
+const QUERIES: usize = 30;
+
+struct Graphs {
+    fixture: Fixture,
+    random: Rng,
+}
+
+impl Graphs {
+    /// Field `v` has a graph, and `exact` has the same vectors without one.
+    fn new(metric: &str) -> Graphs {
+        let common = format!("TYPE FLOAT32 DIM 6 DISTANCE_METRIC {metric}");
+        let schema = format!(
+            "SCHEMA g TAG v VECTOR HNSW 10 {common} M 6 EF_CONSTRUCTION 24 \
+             v AS exact VECTOR FLAT 6 {common}"
+        );
+        let fixture = Fixture::new(&schema, &[]);
+        let mut graphs = Graphs { fixture, random: Rng::with_seed(first_seed()) };
+        graphs.write(0..DOCUMENTS);
+        graphs.link_all();
+        graphs
+    }
+
+    fn vector(&mut self) -> String {
+        vector_argument(&[(); 6].map(|()| self.random.f32() - 0.5))
+    }
+
+    fn write(&mut self, keys: std::ops::Range<usize>) {
+        for key in keys {
+            let document = format!("{key} g {} v {}", key % 2, self.vector());
+            self.fixture.put(&document, Stamp::default());
+        }
+    }
+
+    fn link_all(&mut self) {
+        assert!(!self.fixture.index.maintain(4 * DOCUMENTS), "maintenance does not end");
+        assert_contains(&self.fixture.info(0), "graph_backlog :0");
+        assert!(!self.fixture.info(0).contains("graph error"));
+    }
+
+    /// The fraction of the exact results that the graph finds. `@F` stands for the field.
+    fn recall(&mut self, query: &str, options: &str) -> f64 {
+        let (mut found, mut expected) = (0, 0);
+        for _ in 0..QUERIES {
+            let rest = format!("LIMIT 0 9999 DIALECT 2 PARAMS 2 q {}", self.vector());
+            let keys = |field, options| {
+                let query = query.replace("@F", field).replace("$q", &format!("$q {options}"));
+                self.fixture.keys(&format!("`{query}` {rest}"))
+            };
+            let (approximate, exact) = (keys("@v", options), keys("@exact", ""));
+            assert!(approximate.len() <= exact.len());
+            found += approximate.iter().filter(|key| exact.contains(key)).count();
+            expected += exact.len();
+        }
+        assert!(expected > QUERIES);
+        found as f64 / expected as f64
+    }
+
+    #[track_caller]
+    fn assert_high_recall(&mut self) {
+        for query in ["*=>[KNN 10 @F $q]", "@g:{1}=>[KNN 10 @F $q]"] {
+            let recall = self.recall(query, "EF_RUNTIME 16");
+            assert!(recall >= 0.95, "{query}: {recall}");
+        }
+    }
+}
+
+#[test]
+fn recall_is_high_with_the_angular_metrics() {
+    Graphs::new("COSINE").assert_high_recall();
+    Graphs::new("IP").assert_high_recall();
+}
+
+#[test]
+fn graph_is_used_unless_the_query_asks_for_exact_search() {
+    let mut graphs = Graphs::new("L2");
+    let narrow = (0..10).map(|_| graphs.recall("*=>[KNN 2 @F $q]", "EF_RUNTIME 1"));
+    assert!(narrow.sum::<f64>() < 10.0);
+    assert_eq!(graphs.recall("*=>[KNN 2 @F $q]", "EF_RUNTIME 1 HYBRID_POLICY ADHOC_BF"), 1.0);
+    assert!(graphs.recall("@F:[VECTOR_RANGE 0.1 $q]", "") >= 0.95);
+    assert_eq!(graphs.recall("@F:[VECTOR_RANGE 0.9 $q]", ""), 1.0);
+
+    let line = format!("`*=>[KNN 10 @v $q]` DIALECT 2 PARAMS 2 q {}", graphs.vector());
+    let context = Context { visible: Some(&|key| key.ends_with(b"77")), ..CONTEXT };
+    let request = graphs.fixture.request(&line).unwrap();
+    let hits = graphs.fixture.index.query(&request, &context).unwrap();
+    assert_eq!(hits.hits().iter().filter(|hit| hit.key.ends_with(b"77")).count(), 10);
+}
+
+#[test]
+fn recall_and_memory_are_kept_while_every_vector_is_replaced() {
+    let mut graphs = Graphs::new("L2");
+    let memory = graphs.fixture.index.memory_bytes();
+    for start in (0..DOCUMENTS).step_by(400) {
+        graphs.write(start..start + 400);
+        // Leaves unlinked vectors, dead nodes and at times half a second graph.
+        graphs.fixture.index.maintain(300);
+        graphs.assert_high_recall();
+        if start == 400 {
+            graphs.fixture.reload();
+        }
+    }
+    graphs.link_all();
+    graphs.assert_high_recall();
+    assert!(graphs.fixture.index.memory_bytes() < memory * 5 / 4);
+}
+
+#[test]
+fn loading_or_changing_other_fields_needs_no_linking() {
+    let mut graphs = Graphs::new("L2");
+    let vector = graphs.vector();
+    graphs.fixture.put(&format!("0 g a v {vector}"), Stamp::default());
+    assert!(graphs.fixture.index.needs_maintenance());
+    graphs.link_all();
+    graphs.fixture.put(&format!("0 g b v {vector}"), Stamp::default());
+    let saved = graphs.fixture.saved();
+    graphs.fixture.reload();
+    assert!(!graphs.fixture.index.needs_maintenance());
+    assert!(graphs.fixture.saved() == saved);
+    graphs.assert_high_recall();
+}
+
+#[test]
+fn equal_vectors_are_all_found() {
+    let mut graphs = Graphs::new("L2");
+    let vector = graphs.vector();
+    (0..8).for_each(|copy| graphs.fixture.put(&format!("copy{copy} v {vector}"), Stamp::default()));
+    graphs.write(DOCUMENTS..DOCUMENTS + 600);
+    graphs.link_all();
+    let keys = graphs.fixture.keys(&format!("`*=>[KNN 8 @v $q]` DIALECT 2 PARAMS 2 q {vector}"));
+    assert!(keys.iter().all(|key| key.starts_with("copy")), "{keys:?}");
+}

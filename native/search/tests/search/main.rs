@@ -1,0 +1,13 @@
+//! Tests of the crate through its public interface.
+
+mod aggregation;
+mod definitions;
+mod graphs;
+mod limits;
+mod memory;
+mod model;
+mod queries;
+mod replies;
+mod saving;
+mod support;
+mod vectors;

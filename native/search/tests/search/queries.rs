@@ -1,0 +1,168 @@
+//! The syntax of queries, and the ranking of text. `model.rs` covers the operators' results.
+
+use crate::support::{Fixture, assert_contains};
+
+fn library() -> Fixture {
+    Fixture::new(
+        "SCHEMA t TEXT b TEXT WEIGHT 3 NOSTEM g TAG c TAG CASESENSITIVE SEPARATOR | INDEXEMPTY \
+         INDEXMISSING n NUMERIC x NUMERIC NOINDEX l GEO",
+        &[
+            r"1 t `The Running foxes of Åland` b hens g `Red, sky blue,a-b.c` c A|b n 1 l 179.9,0",
+            r"2 t `fox runs, hens\-house run` g red,1.5 c `` n -2.5 l `-179.9 0`",
+            "3 t `quick brown hens` b fox g *,$p n inf",
+        ],
+    )
+}
+
+#[test]
+fn query_matches_the_expected_documents() {
+    let index = library();
+    for (query, expected) in [
+        ("", ""),
+        ("(*)", "123"),
+        ("@t:run", "12"),
+        (r#"@t:"run""#, "2"),
+        ("@b:hen", ""),
+        ("@t|b:fox", "123"),
+        ("ÅLAND", "1"),
+        ("the", ""),
+        ("the quick AND brown", "3"),
+        (r#""foxes of åland""#, "1"),
+        (r#"quick @t:"the""#, ""),
+        ("@t:'brown hens'", "3"),
+        (r"hens\-house", "2"),
+        ("hens-quick", "1"),
+        ("qui* *own *ic*", "3"),
+        ("w'q?i*k'", "3"),
+        ("%quack% %%brain%%", "3"),
+        ("%brain%", ""),
+        ("(hens quick)=>{$slop:1}", "3"),
+        ("(hens quick)=>{$slop:0}", ""),
+        ("(hens quick)=>{$inorder:true}", ""),
+        ("quick ~missing", "3"),
+        ("@g:{ RED }", "12"),
+        ("@g:{sky blue}", "1"),
+        (r"@g:{sky\ blue|1.5}", "12"),
+        (r"@g:{a\-b\.c}", "1"),
+        (r#"@g:{"a-b.c"}"#, "1"),
+        (r"@g:{\*} @g:{\$p}", "3"),
+        ("@g:{sk*} @g:{*.c} @g:{*y b*}", "1"),
+        ("@c:{a}", ""),
+        ("@c:{A}", "1"),
+        (r#"@c:{""}"#, "2"),
+        ("ismissing(@c)", "3"),
+        ("@n:[-2.5]", "2"),
+        ("@n:[(-2.5 (inf]", "1"),
+        ("@n:[(inf +inf]", ""),
+        ("@n:[2 1]", ""),
+        ("@n>=1 @n!=1", "3"),
+        ("@n<1|@n==1", "12"),
+        ("@n:[-$two $two]", "1"),
+        ("@l:[180 0 12 km]", "12"),
+        ("@l:[180 0 11 km]", ""),
+        ("@g:{$syntax}", ""),
+        ("@t:$syntax", ""),
+        ("@t:$words", "3"),
+    ] {
+        let parameters = "PARAMS 6 two 2 syntax `red}|*` words `Hens, quick`";
+        let mut keys = index.keys(&format!("`{query}` DIALECT 2 {parameters}"));
+        keys.sort();
+        assert_eq!(keys.concat(), expected, "{query}");
+    }
+}
+
+#[test]
+fn prefix_operators_extend_further_in_dialect_1() {
+    let index = library();
+    for (query, first, second) in [
+        ("-@g:{red} @n:[1 1]", "23", ""),
+        ("(-@g:{red}) @n:[1 inf]", "3", "3"),
+        ("@b:hens running", "", "1"),
+        ("@b:(hens) running", "1", "1"),
+        ("@t:'hens quick'", "3", ""),
+    ] {
+        assert_eq!(index.keys(&format!("`{query}`")).concat(), first, "{query}");
+        assert_eq!(index.keys(&format!("`{query}` DIALECT 2")).concat(), second, "{query}");
+    }
+    assert_eq!(index.search("@unknown:{a}"), "[:0]");
+}
+
+#[test]
+fn options_change_how_words_match() {
+    let index = library();
+    assert_eq!(index.keys("running VERBATIM"), ["1"]);
+    assert_eq!(index.keys("fox INFIELDS 1 b"), ["3"]);
+    assert_eq!(index.search("`the quick` NOSTOPWORDS"), "[:0]");
+    assert_eq!(index.search("`quick hens` SLOP 0"), "[:0]");
+    assert_eq!(index.search("`hens quick` INORDER"), "[:0]");
+    assert_eq!(index.keys("`quick hens` SLOP 1 INORDER"), ["3"]);
+    let own = Fixture::new("STOPWORDS 1 fox SCHEMA t TEXT", &["1 t `the fox`"]);
+    assert_eq!((own.keys("the").len(), own.keys("fox").len()), (1, 0));
+}
+
+#[test]
+fn invalid_or_unsupported_request_names_its_cause() {
+    let index = library();
+    for (line, cause) in [
+        ("", "No query string"),
+        ("(a", "Syntax error at offset 2"),
+        ("a)", "Syntax error at offset 1 near )"),
+        ("@g:{}", "Syntax error"),
+        ("@g:{a", "Syntax error"),
+        ("@t:*", "Syntax error"),
+        ("`@n:[1 2 3]`", "Syntax error"),
+        ("`@n:[1 x]`", "`x` is not a number"),
+        ("`@l:[0 0 1 yd]`", "Invalid GeoFilter unit"),
+        ("$p PARAMS 2 p a", "parameters need DIALECT 2"),
+        ("$p DIALECT 2", "No such parameter `p`"),
+        ("* PARAMS 4 p a p b", "Duplicate parameter `p`"),
+        ("@z:{a} DIALECT 2", "Unknown field at offset 0 near z"),
+        ("@t:{a} DIALECT 2", "Expected a TAG field"),
+        ("@x:[1] DIALECT 2", "`x` is NOINDEX"),
+        (r#"@g:{""} DIALECT 2"#, "INDEXEMPTY"),
+        ("ismissing(@g) DIALECT 2", "INDEXMISSING"),
+        ("a=>{$phonetic:true}", "Attribute `phonetic` is not supported"),
+        ("* highlight", "Option `HIGHLIGHT` is not supported"),
+        ("* DIALECT 4", "`DIALECT 4` is not supported"),
+        ("* SCORER HAMMING", "Scorer `HAMMING` is not supported"),
+        ("* WHAT", "Unknown argument `WHAT`"),
+        ("* SORTBY z", "Property `z` not loaded nor in schema"),
+        ("* LIMIT -1 5", "Bad arguments for LIMIT"),
+    ] {
+        assert_contains(&index.search(line), cause);
+    }
+}
+
+#[test]
+fn bm25_follows_its_formula() {
+    let index = Fixture::new("SCHEMA t TEXT", &["1 t `x y`", "2 t `x x y z`", "3 t `z z z`"]);
+    let expected = |frequency: f64, length: f64| {
+        (1.0_f64 + 1.5 / 2.5).ln() * frequency * 2.2
+            / (frequency + 1.2 * (0.25 + 0.75 * length / 3.0))
+    };
+    let reply = index.search("x NOCONTENT WITHSCORES SCORER BM25STD");
+    let parts: Vec<_> = reply.trim_matches(['[', ']']).split(' ').collect();
+    assert_eq!([parts[1], parts[3]], ["2", "1"]);
+    for (score, expected) in [(parts[2], expected(2.0, 4.0)), (parts[4], expected(1.0, 2.0))] {
+        assert!((score.parse::<f64>().unwrap() - expected).abs() < 1e-12, "{reply}");
+    }
+    let scores = |scorer| index.search(&format!("x|z NOCONTENT WITHSCORES SCORER {scorer}"));
+    assert_eq!(scores("TFIDF"), "[:3 2 1.5 1 1 3 1]");
+    assert_eq!(scores("TFIDF.DOCNORM"), "[:3 3 1 2 0.75 1 0.5]");
+    assert_eq!(scores("DISMAX"), "[:3 3 3 2 2 1 1]");
+    assert_eq!(scores("DOCSCORE"), "[:3 1 1 2 1 3 1]");
+}
+
+#[test]
+fn ranking_respects_weights_exact_forms_and_optional_words() {
+    let index = Fixture::new(
+        "SCHEMA t TEXT b TEXT WEIGHT 3",
+        &["1 t `walks dog`", "2 t `walking cat`", "3 t x b dog"],
+    );
+    assert_eq!(index.keys("walking"), ["2", "1"]);
+    assert_eq!(index.keys("dog"), ["3", "1"]);
+    assert_eq!(index.keys("`walk ~cat`"), ["2", "1"]);
+    assert_eq!(index.keys("`cat | (x)=>{$weight:2}` DIALECT 2"), ["3", "2"]);
+    // A part of an intersection that fails as a whole adds nothing.
+    assert_eq!(index.keys("`walk | (cat x)` DIALECT 2"), ["1", "2"]);
+}

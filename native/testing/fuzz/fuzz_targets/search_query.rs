@@ -1,0 +1,97 @@
+//! Search: arbitrary bytes as queries, as options of both query commands, and as schemas.
+//!
+//! The input is a query and further arguments, separated by 0xff bytes. Most other bytes above
+//! ASCII stand for a fragment of the syntax, so that short inputs reach deep into the parsers.
+
+#![no_main]
+
+use std::sync::{Arc, LazyLock};
+
+use ferric_resp::{Encoder, Protocol, Value};
+use ferric_search::{Context, Definition, Error, Index, Request, Source, Stamp};
+use libfuzzer_sys::fuzz_target;
+
+const SCHEMA: &str = "SCHEMA t TEXT INDEXEMPTY g TAG INDEXMISSING n NUMERIC l GEO \
+    v VECTOR HNSW 6 TYPE UINT8 DIM 1 DISTANCE_METRIC L2";
+
+/// Separated by `;`.
+const FRAGMENTS: &str = "@t:;@g:{;@g:{a};@n:[;@n:[1 (3];@n>=;@l:[1 1 200 km];ismissing(@g);\
+    @v:[VECTOR_RANGE 900 $q];=>[KNN 2 @v $q;=>[KNN 2 @v $q AS d];=>{$;=>{$slop:1};weight:;\
+    inorder:true;YIELD_DISTANCE_AS:d;EF_RUNTIME;$q;w';%fix%;\"red fox\";fox;foxes;the;inf;@n;@g;@t;\
+    LIMIT;RETURN;SORTBY;DESC;WITHSCORES;SCORER;TFIDF;SLOP;INORDER;LOAD;APPLY;FILTER;GROUPBY;\
+    REDUCE;COUNT;AVG;TOLIST;AS;MAX;ADDSCORES;upper(;contains(;&&;==;SCHEMA;TAG;TEXT;VECTOR;SORTABLE";
+
+type Hash = &'static [(&'static [u8], &'static [u8])];
+
+const DOCUMENTS: [Hash; 4] = [
+    &[(b"t", b"the red fox and other foxes"), (b"g", b"a,b"), (b"n", b"1"), (b"v", b"a")],
+    &[(b"t", b"fox red"), (b"g", b"ab"), (b"n", b"-inf"), (b"l", b"1,2")],
+    &[(b"t", b""), (b"n", b"2.5"), (b"l", b"0,0"), (b"v", b"z")],
+    &[(b"other", b"\xff")],
+];
+
+const CONTEXT: Context<'static> = Context { now_ms: 0, visible: None, interrupted: &|| false };
+
+static INDEX: LazyLock<Index> = LazyLock::new(|| {
+    let schema: Vec<_> = SCHEMA.split(' ').map(str::as_bytes).collect();
+    build(Definition::parse(&schema).expect("a valid schema"))
+});
+
+fn build(definition: Definition) -> Index {
+    let mut index = Index::new(Arc::new(definition));
+    for (key, hash) in (0..).zip(DOCUMENTS) {
+        let document = index.definition().extract(Source::Hash(hash));
+        index.put(&[key], document, Stamp::default());
+    }
+    index
+}
+
+fn expand(argument: &[u8]) -> Vec<u8> {
+    let fragment = |byte: u8| FRAGMENTS.split(';').nth(byte.checked_sub(0x80)?.into());
+    argument.iter().flat_map(|byte| fragment(*byte).map_or(vec![*byte], Vec::from)).collect()
+}
+
+/// Runs a request, checks that its reply is one complete value, and returns its total.
+fn run(request: Result<Request, Error>) -> Result<usize, Error> {
+    let hits = INDEX.query(&request?, &CONTEXT)?;
+    let (total, mut page) = (hits.total(), hits.into_page());
+    for at in 0..page.hits().len() {
+        page.load(at, Source::Hash(DOCUMENTS[usize::from(page.hits()[at].key[0])]))?;
+    }
+    let reply = page.finish(&CONTEXT)?;
+    for protocol in [Protocol::Resp2, Protocol::Resp3] {
+        let mut out = Encoder::new(protocol);
+        reply.write(&mut out);
+        let (_, len) = Value::parse(out.as_slice()).expect("RESP").expect("a complete reply");
+        assert_eq!(len, out.len());
+    }
+    Ok(total)
+}
+
+fuzz_target!(|data: &[u8]| {
+    let arguments: Vec<_> = data.split(|byte| *byte == 0xff).map(expand).collect();
+    let arguments: Vec<_> = arguments.iter().map(Vec::as_slice).collect();
+    let (query, options) = (arguments[0], &arguments[1..]);
+    let definition = INDEX.definition();
+    for dialect in [b"1", b"2"] {
+        let common: [&[u8]; _] = [b"DIALECT", dialect, b"PARAMS", b"2", b"q", b"b"];
+        let count =
+            |query: &[u8]| run(Request::search(definition, &[&[query], &common[..]].concat()));
+        if let (Ok(matching), Ok(others)) = (count(query), count(&[b"-(", query, b")"].concat())) {
+            // Stop words alone match nothing, with or without the negation.
+            assert!([0, DOCUMENTS.len()].contains(&(matching + others)));
+        }
+        for query in [query, b"*"] {
+            let all = [&[query], &common[..], options].concat();
+            // An error is a valid outcome.
+            _ = run(Request::search(definition, &all));
+            _ = run(Request::aggregate(definition, &all));
+        }
+    }
+    if let Ok(definition) = Definition::parse(&arguments) {
+        let (index, mut saved) = (build(definition), Vec::new());
+        index.save(&mut saved).expect("memory to write to");
+        let loaded = Index::load(index.definition().clone(), &mut &saved[..]).expect("an index");
+        assert_eq!(loaded.document_count(), index.document_count());
+    }
+});
