@@ -16,7 +16,7 @@ defmodule FerricStore.Cluster do
 
   use GenServer
   require Logger
-  alias FerricStore.Cluster.{Membership, Recovery, Report}
+  alias FerricStore.Cluster.{Groups, Membership, Recovery, Report, Split}
   alias FerricStore.{Native, Store}
 
   @typedoc "A node's role. It is `:blank` before bootstrap and `:seeking` while no leader is known."
@@ -107,10 +107,41 @@ defmodule FerricStore.Cluster do
   @doc """
   Ends a rolling upgrade, after which no node can be rolled back. If the nodes of a cluster of
   version 1 have different users or settings, the option `:users_from` names the node whose are
-  kept.
+  kept. With several groups, it finalizes each of them.
   """
   @spec finalize(keyword()) :: outcome()
-  defdelegate finalize(options \\ []), to: Membership
+  defdelegate finalize(options \\ []), to: Groups
+
+  @doc """
+  Gives part of a group's slots to new nodes, each `"name@host"` or `"name@host:port"`, that are
+  running with empty data directories. See `docs/operations/sharding.md`. With no nodes, waits for a
+  split that has begun. Further options:
+
+    * `:slots` - the slots to move, such as `"8192-16383"`. Default: about half of the data of this
+      node's group
+    * `:trim_rate` - how many moved keys each group deletes per second, or 0 for no limit. Default:
+      50,000
+    * `:confirm` - a function that is called after the plan has been reported, and returns whether
+      to carry it out. With it, a first split needs `strict/2` to be on
+  """
+  @spec split([String.t()], keyword()) :: outcome()
+  defdelegate split(nodes, options \\ []), to: Split, as: :run
+
+  @doc "Gives up a split whose new group has not received its slots yet."
+  @spec abort_split(keyword()) :: outcome()
+  defdelegate abort_split(options \\ []), to: Split, as: :abort
+
+  @doc "Turns the refusal of commands that a split would refuse on or off."
+  @spec strict(boolean(), keyword()) :: outcome()
+  defdelegate strict(on?, options \\ []), to: Split
+
+  @doc "Returns each group's slots, keys, bytes, members and leader. `nil` on a single server."
+  @spec groups() :: [Groups.summary()] | nil
+  defdelegate groups(), to: Groups, as: :summaries
+
+  @doc "Tells the groups of each other after a restore, given any node of another group."
+  @spec meet(String.t(), keyword()) :: outcome()
+  defdelegate meet(node, options \\ []), to: Groups
 
   @doc """
   Makes this node the only member of a new cluster, after a majority has been lost for good.

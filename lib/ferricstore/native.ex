@@ -126,6 +126,49 @@ defmodule FerricStore.Native do
   @spec cluster_respond(reference(), binary()) :: :ok
   defnif cluster_respond(caller, response)
 
+  @doc "On a leader, its group's committed record: slots, strict mode, split and trim."
+  @spec group_record(cluster_node()) :: {:ok, map()} | {:error, String.t()}
+  defnif group_record(node)
+
+  @doc "Commits a change of that record, and returns the result."
+  @spec group_change(cluster_node(), atom() | tuple()) :: {:ok, map()} | {:error, String.t()}
+  defnif group_change(node, change)
+
+  @doc "Checks a split, and returns its slots, which it chooses if there are none, and their number."
+  @spec group_plan(cluster_node(), map()) ::
+          {:ok, {String.t(), pos_integer()}} | {:error, String.t()}
+  defnif group_plan(node, split)
+
+  @doc "The next step of the split with this ID, given what its nodes have answered."
+  @spec group_next_step(cluster_node(), pos_integer(), map()) ::
+          {:ok, atom() | tuple()} | {:error, String.t()}
+  defnif group_next_step(node, id, observed)
+
+  @doc "Deletes some keys that belong to other groups, and returns their number."
+  @spec group_trim(cluster_node()) :: {:ok, non_neg_integer()} | {:error, String.t()}
+  defnif group_trim(node)
+
+  @doc "Saves the map of groups. A leader also updates its record and its users."
+  @spec group_tend(cluster_node()) :: {:ok, :ok} | {:error, String.t()}
+  defnif group_tend(node)
+
+  @doc "The groups in this node's map. Empty until the first split is planned."
+  @spec group_list(cluster_node()) :: [map()]
+  defnif group_list(node)
+
+  @doc "Merges another node's encoded map, unless it is empty, and returns this node's."
+  @spec group_exchange(cluster_node(), binary()) :: {:ok, binary()} | {:error, String.t()}
+  defnif group_exchange(node, map)
+
+  @doc "The ID of the group that has the lowest of these slots."
+  @spec group_owner(cluster_node(), String.t()) ::
+          {:ok, non_neg_integer() | nil} | {:error, String.t()}
+  defnif group_owner(node, slots)
+
+  @doc "How many commands this node has seen that a split refuses, and their kinds."
+  @spec group_violations(cluster_node()) :: {non_neg_integer(), [map()]}
+  defnif group_violations(node)
+
   @doc "Closes the engine of a cluster node's store. Its handle, sessions and listeners stay."
   @spec close_engine(store()) :: :ok | {:error, open_error()}
   defnif close_engine(store)

@@ -4,7 +4,7 @@ defmodule FerricStore.Cluster.Commands do
   """
 
   alias FerricStore.Cluster
-  alias FerricStore.Cluster.{Repair, Report}
+  alias FerricStore.Cluster.{Repair, Report, Split}
   alias FerricStore.REST.JSON
 
   @usage """
@@ -14,13 +14,19 @@ defmodule FerricStore.Cluster.Commands do
     replace NAME                 replace a member that has lost its data
     remove NAME                  remove a member
     transfer-leader [NAME]       make another node the leader
+    strict [on|off]              show, or refuse, the commands that a split would refuse
+    split NAME@HOST[:PORT]...    move half of this group's data to a new group of empty nodes
+      [--slots RANGES] [--trim-rate KEYS_PER_SECOND] [--yes]
+    split [--abort]              wait for a split that has begun, or give it up
+    meet NAME@HOST[:PORT]        join restored groups, given a node of another one
     finalize [--users-from NAME] end a rolling upgrade
     recover [--force]            restart a cluster that has lost its majority from this node
     scrub                        verify this node's data files now
   Changes take --timeout SECONDS: how long to wait without progress (60).\
   """
 
-  @switches [json: :boolean, force: :boolean, users_from: :string, timeout: :integer]
+  @switches [json: :boolean, force: :boolean, users_from: :string, timeout: :integer] ++
+              [slots: :string, trim_rate: :integer, yes: :boolean, abort: :boolean]
 
   @doc "Runs a command, and passes its output to `print`."
   @spec run([String.t()], (iodata() -> any())) :: Cluster.outcome()
@@ -41,6 +47,9 @@ defmodule FerricStore.Cluster.Commands do
 
   defp run(["scrub"], options, print) when options == %{}, do: Repair.scrub(&print.([&1, "\n"]))
 
+  defp run(["strict"], options, print) when options == %{},
+    do: Split.report_strict(&print.([&1, "\n"]))
+
   defp run(words, options, print) do
     with {allowed, change} <- change(words),
          [] <- Map.keys(options) -- allowed,
@@ -59,7 +68,27 @@ defmodule FerricStore.Cluster.Commands do
   defp change(["transfer-leader", name]), do: {[:timeout], &Cluster.transfer_leader(name, &1)}
   defp change(["finalize"]), do: {[:timeout, :users_from], &Cluster.finalize/1}
   defp change(["recover"]), do: {[:force], &Cluster.recover/1}
+  defp change(["strict", "on"]), do: {[:timeout], &Cluster.strict(true, &1)}
+  defp change(["strict", "off"]), do: {[:timeout], &Cluster.strict(false, &1)}
+  defp change(["meet", node]), do: {[:timeout], &Cluster.meet(node, &1)}
+  defp change(["split"]), do: {[:timeout, :abort], &resume_split/1}
+  defp change(["split" | nodes]), do: {[:timeout, :slots, :trim_rate, :yes], &split(nodes, &1)}
   defp change(_unknown), do: nil
+
+  defp resume_split(options) do
+    {abort?, options} = Keyword.pop(options, :abort, false)
+    if abort?, do: Cluster.abort_split(options), else: Cluster.split([], options)
+  end
+
+  defp split(nodes, options) do
+    {yes?, options} = Keyword.pop(options, :yes, false)
+    Cluster.split(nodes, if(yes?, do: options, else: [confirm: &confirm/0] ++ options))
+  end
+
+  defp confirm do
+    answer = IO.gets("Split the group? [y/N] ")
+    is_binary(answer) and String.downcase(String.trim(answer)) in ["y", "yes"]
+  end
 
   defp output(print, text) do
     print.(text)

@@ -20,10 +20,16 @@ defmodule FerricStore.Cluster.Membership do
   @doc "See `FerricStore.Cluster.add/2`."
   @spec add(String.t(), keyword()) :: Cluster.outcome()
   def add(node, options) do
+    with {:ok, peer} <- peer(node),
+         do: drive(options, &join(&1, peer, {:add, peer.name, peer.address}))
+  end
+
+  @doc "The name and peer address of a node that is written as `name@host` or `name@host:port`."
+  @spec peer(String.t()) :: {:ok, Peers.peer()} | {:error, String.t()}
+  def peer(node) do
     with {:ok, name, host, port} <- parse(node), :ok <- clustered() do
       address = if port, do: "#{host}:#{port}", else: listed(name) || "#{host}:#{own_port()}"
-      peer = %{name: name, address: address}
-      drive(options, &join(&1, peer, {:add, peer.name, peer.address}))
+      {:ok, %{name: name, address: address}}
     end
   end
 
@@ -203,15 +209,24 @@ defmodule FerricStore.Cluster.Membership do
   defp run(operation, text),
     do: with(:ok <- Peers.call_leader({:run, operation}), do: {:not_yet, text})
 
-  # Runs `step` with the leader's status until it is done, fails, or makes no progress for too long.
-  defp drive(options, step) do
+  @doc """
+  Runs `step` with the leader's status until it is done, fails, or makes no progress for too long.
+  """
+  @spec drive(keyword(), (map() -> tuple())) :: Cluster.outcome() | {:ok, term()}
+  def drive(options, step) do
+    repeat(options, fn -> with {:ok, leader} <- Peers.call_leader(:status), do: step.(leader) end)
+  end
+
+  @doc "Like `drive/2`, for a step that needs no leader in this node's group."
+  @spec repeat(keyword(), (() -> tuple())) :: Cluster.outcome() | {:ok, term()}
+  def repeat(options, step) do
     options = Keyword.validate!(options, progress: fn _line -> :ok end, timeout: @timeout)
     state = %{line: nil, line_at: nil, mark: nil, moved_at: now()}
     with :ok <- clustered(), do: drive(Map.new(options), step, state)
   end
 
   defp drive(options, step, state) do
-    case with({:ok, leader} <- Peers.call_leader(:status), do: step.(leader)) do
+    case step.() do
       {:value, value} ->
         {:ok, value}
 

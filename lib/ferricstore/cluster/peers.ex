@@ -6,7 +6,7 @@ defmodule FerricStore.Cluster.Peers do
 
   use GenServer
   alias FerricStore.{Cluster, Native}
-  alias FerricStore.Cluster.{Catalog, Finalizer, Report}
+  alias FerricStore.Cluster.{Catalog, Finalizer, Groups, Report}
 
   @typedoc "A node, as in the `:peers` of `FerricStore.Cluster.status/0`, or this one."
   @type peer ::
@@ -14,11 +14,19 @@ defmodule FerricStore.Cluster.Peers do
 
   @typedoc "What a node can be asked. `:leader` requests are answered by the leader only."
   @type request ::
-          :status | :catalog | :thaw | {:leader, cluster :: String.t() | nil, leader_request()}
+          :status
+          | :catalog
+          | :thaw
+          | {:groups, term()}
+          | {:leader, cluster_or_tag :: String.t() | integer() | nil, leader_request()}
 
   @typedoc "What the leader can be asked."
   @type leader_request ::
-          :status | {:run, atom() | tuple()} | {:probe, peer()} | {:finalize, String.t() | nil}
+          :status
+          | {:run, atom() | tuple()}
+          | {:probe, peer()}
+          | {:finalize, String.t() | nil}
+          | {:groups, term()}
 
   # In milliseconds. A status needs no disk, and must not wait long for a frozen node.
   @status_timeout 3_000
@@ -34,14 +42,17 @@ defmodule FerricStore.Cluster.Peers do
   def call(%{max_cluster_version: 1}, _request), do: {:error, "it runs an older version"}
 
   def call(%{name: name, address: address}, request) do
-    is_status = request in [:status, :thaw] or match?({:leader, _cluster, :status}, request)
-    timeout = if is_status, do: @status_timeout, else: @timeout
+    timeout = if status?(request), do: @status_timeout, else: @timeout
     body = :erlang.term_to_binary(request)
 
     with {:ok, response} <-
            Native.cluster_request(Cluster.node(), {name, address}, body, timeout),
          do: {:ok, :erlang.binary_to_term(response)}
   end
+
+  defp status?({:leader, _cluster, request}), do: status?(request)
+  defp status?({:groups, request}), do: request in [:describe, :progress, :violations]
+  defp status?(request), do: request in [:status, :thaw]
 
   @doc "Asks several nodes at once. The results are in their order."
   @spec call_all([peer()], request()) :: [{:ok, term()} | {:error, String.t()}]
@@ -102,12 +113,13 @@ defmodule FerricStore.Cluster.Peers do
   defp answer(:status), do: Report.local()
   defp answer(:catalog), do: Catalog.freeze()
   defp answer(:thaw), do: Catalog.thaw()
+  defp answer({:groups, request}), do: Groups.answer(request)
 
   # A blank node has no cluster, and may ask to be added to any.
   defp answer({:leader, cluster, request}) do
     status = Cluster.status()
 
-    if status.leader == status.name and cluster in [nil, status.cluster],
+    if status.leader == status.name and cluster in [nil, status.cluster, status.tag],
       do: answer_as_leader(request, status),
       else: :not_leader
   end
@@ -115,7 +127,14 @@ defmodule FerricStore.Cluster.Peers do
   defp answer(_unknown), do: {:error, "this version does not support the request"}
 
   defp answer_as_leader(:status, status), do: {:ok, status}
-  defp answer_as_leader({:run, operation}, _), do: Native.cluster_run(Cluster.node(), operation)
+
+  defp answer_as_leader({:run, operation}, _status),
+    do:
+      with(
+        :ok <- Groups.check_change(operation),
+        do: Native.cluster_run(Cluster.node(), operation)
+      )
+
   defp answer_as_leader({:finalize, users_from}, status), do: Finalizer.run(status, users_from)
 
   # The handshake also tells the node's Rust side who is there.

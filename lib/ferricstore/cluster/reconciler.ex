@@ -10,6 +10,7 @@ defmodule FerricStore.Cluster.Reconciler do
   use GenServer
   require Logger
   alias FerricStore.{Cluster, Native}
+  alias FerricStore.Cluster.Groups
 
   # In milliseconds.
   @interval 250
@@ -36,7 +37,12 @@ defmodule FerricStore.Cluster.Reconciler do
 
   @impl GenServer
   def handle_info(_timeout, state) do
-    refusals = Cluster.status() |> due(state.auto_replace?) |> Enum.flat_map(&run/1)
+    refusals =
+      Cluster.status()
+      |> due(state.auto_replace?)
+      |> Enum.filter(&(Groups.check_change(&1) == :ok))
+      |> Enum.flat_map(&run/1)
+
     Enum.each(refusals -- state.logged, &Logger.warning/1)
     {:noreply, %{state | logged: refusals}, @interval}
   end

@@ -4,7 +4,7 @@ defmodule FerricStore.Cluster.Report do
   """
 
   alias FerricStore.{Build, Cluster, Native}
-  alias FerricStore.Cluster.{ClockSkew, Peers}
+  alias FerricStore.Cluster.{ClockSkew, Groups, Peers}
 
   @typedoc """
   One node. `status` is its own view, or `nil` if it did not answer. `lag` is in frames, and known
@@ -19,10 +19,11 @@ defmodule FerricStore.Cluster.Report do
           status: map() | nil
         }
 
-  @typedoc "This node's status, and all nodes, sorted by name."
-  @type overview :: %{local: map(), nodes: [row()]}
+  @typedoc "This node's status, the nodes of its group sorted by name, and all groups."
+  @type overview :: %{local: map(), nodes: [row()], groups: [Groups.summary()]}
 
   @header ["NAME", "ROLE", "VERSION", "COMMIT", "FRAME", "LAG", "DISK", "SYNC", "STATE"]
+  @groups_header ["GROUP", "SLOTS", "KEYS", "BYTES", "LEADER", "MEMBERS", "STATE"]
 
   @doc "This node's status, with its version, commit and clock."
   @spec local() :: map() | nil
@@ -39,8 +40,12 @@ defmodule FerricStore.Cluster.Report do
 
   @doc "Asks every node for its status, which takes a few seconds if one does not answer."
   @spec overview() :: overview() | nil
-  def overview,
-    do: with(%{} = own <- local(), do: overview(own, Peers.call_all(own.peers, :status)))
+  def overview do
+    with %{} = own <- local() do
+      groups = Task.async(&Groups.summaries/0)
+      %{overview(own, Peers.call_all(own.peers, :status)) | groups: Task.await(groups, :infinity)}
+    end
+  end
 
   @doc "Combines this node's status with the answers of its peers."
   @spec overview(map(), [{:ok, map()} | {:error, String.t()}]) :: overview()
@@ -52,7 +57,7 @@ defmodule FerricStore.Cluster.Report do
 
     leader = Enum.find(statuses, &(&1.leader == &1.name))
     nodes = for {peer, answer} <- answers, do: row(peer, answer, leader || own)
-    %{local: own, nodes: Enum.sort_by(nodes, & &1.name)}
+    %{local: own, nodes: Enum.sort_by(nodes, & &1.name), groups: []}
   end
 
   # `view` is the leader's status if possible: only the leader exchanges messages with every node.
@@ -100,14 +105,30 @@ defmodule FerricStore.Cluster.Report do
         do: "not finalized: when all nodes are upgraded, run `cluster finalize`\n"
 
     changing = if own.changing, do: "a membership change is in progress\n"
-    "#{summary(own)}#{unfinalized}#{changing}#{table(overview)}"
+    "#{summary(own)}#{unfinalized}#{changing}#{table(overview)}#{groups_table(overview.groups)}"
+  end
+
+  defp groups_table([%{slot_count: 16_384, split: nil, epoch: 0}]), do: ""
+  defp groups_table([]), do: ""
+
+  defp groups_table(groups) do
+    rows =
+      for group <- groups do
+        id = "#{group.id}#{if group.own, do: "*"}"
+        cells = [id, group.slots, group.keys, group.bytes, group.leader]
+        Enum.map(cells ++ [Enum.join(group.members, ","), group.state], &to_string(&1 || "-"))
+      end
+
+    unknown = 16_384 - Enum.sum(Enum.map(groups, & &1.slot_count))
+    hint = if unknown > 0, do: "#{unknown} slots have NO KNOWN GROUP; run `cluster meet`\n"
+    "\n#{align([@groups_header | rows])}#{hint}"
   end
 
   @doc "The nodes as a table."
   @spec table(overview()) :: String.t()
-  def table(%{nodes: nodes}) do
-    rows = [@header | Enum.map(nodes, &cells/1)]
+  def table(%{nodes: nodes}), do: align([@header | Enum.map(nodes, &cells/1)])
 
+  defp align(rows) do
     widths =
       Enum.zip_with(rows, fn column -> column |> Enum.map(&String.length/1) |> Enum.max() end)
 
@@ -140,7 +161,7 @@ defmodule FerricStore.Cluster.Report do
   @spec summarize(overview() | nil) :: map()
   def summarize(nil), do: %{clustered: false}
 
-  def summarize(%{local: own, nodes: nodes}) do
+  def summarize(%{local: own, nodes: nodes, groups: groups}) do
     nodes =
       for %{status: status} = node <- nodes do
         %{
@@ -166,7 +187,7 @@ defmodule FerricStore.Cluster.Report do
 
     own
     |> Map.take([:name, :leader, :cluster, :cluster_version, :changing])
-    |> Map.merge(%{clustered: true, finalized: finalized?(own), nodes: nodes})
+    |> Map.merge(%{clustered: true, finalized: finalized?(own), nodes: nodes, groups: groups})
   end
 
   # The key `:finalized` of a status only says that the cluster has left version 1.

@@ -64,7 +64,14 @@ defmodule FerricStore.Control.Session do
   end
 
   defp run(["cluster" | arguments], socket, options) do
-    command = fn -> options.cluster.(arguments, &Terminal.write(socket, &1)) end
+    session = self()
+
+    command = fn ->
+      # A split asks before it begins.
+      Process.group_leader(self(), session)
+      options.cluster.(arguments, &Terminal.write(socket, &1))
+    end
+
     {worker, result} = await(socket, command)
     if result == :closed, do: Process.exit(worker, :kill)
     result

@@ -17,6 +17,9 @@ use crate::streaming::Continuation;
 /// The arguments of one command, starting with its name.
 pub type Args<'a> = &'a [&'a [u8]];
 
+/// Whether a key is to be shown.
+pub type KeyFilter = Box<dyn Fn(&[u8]) -> bool>;
+
 /// The interface from a command to its caller.
 pub trait Caller {
     /// Which of a blocking command's keys to try. Normally all; for a client that was blocked, only
@@ -53,6 +56,11 @@ pub trait Caller {
     /// The dialect that JSON commands follow.
     fn json_dialect(&self) -> ferric_values::json::path::Dialect {
         ferric_values::json::path::Dialect::Standard
+    }
+
+    /// Set while the store has keys that belong to another group, which no command may show.
+    fn owned_keys(&self) -> Option<KeyFilter> {
+        None
     }
 
     /// Whether the user may run a command with these arguments and also read every key.

@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{Builder, JoinHandle};
@@ -44,11 +45,17 @@ pub trait Peers: Send + Sync {
     /// Their names and addresses.
     fn list(&self) -> Vec<(String, String)>;
 
-    /// Opens an authenticated connection to a node's [`Links::serve`]. May block.
+    /// Opens an authenticated connection to a node's [`Links::serve`]. With `has_groups`, that node
+    /// may belong to another group. May block.
     ///
     /// # Errors
     /// The node cannot be reached.
-    fn connect(&self, name: &str, address: &str) -> io::Result<Box<dyn PeerStream>>;
+    fn connect(
+        &self,
+        name: &str,
+        address: &str,
+        has_groups: bool,
+    ) -> io::Result<Box<dyn PeerStream>>;
 
     /// See [`crate::Host::after_commands`].
     fn after_commands(&self);
@@ -93,6 +100,8 @@ impl Links {
             state: Mutex::default(),
             changed: Condvar::new(),
         });
+        let reviewer = Arc::downgrade(&shared);
+        server.on_group_peers(Arc::new(move || _ = reviewer.upgrade().inspect(|it| it.review())));
         let supervisor = Arc::clone(&shared);
         Builder::new().name("ferric-router".into()).spawn(move || supervisor.supervise())?;
         Ok(Links(shared))
@@ -100,29 +109,14 @@ impl Links {
 
     /// Call when this node's role has changed. Does not block.
     pub fn review(&self) {
-        self.0.state.lock().wants_review = true;
-        self.0.changed.notify_all();
+        self.0.review();
     }
 
     /// Serves a connection that the node with this name has opened, until it ends.
     pub fn serve(self: Arc<Links>, name: &str, stream: Box<dyn PeerStream>) {
         let shared = Arc::clone(&self.0);
         drop(self);
-        let for_workers = Arc::clone(&shared);
-        let spawn: Spawn = Arc::new(move |job| {
-            let peers = Arc::clone(&for_workers.peers);
-            for_workers.workers.run(move || {
-                job();
-                peers.after_commands();
-            });
-        });
-        shared.state.lock().served += 1;
-        let begin =
-            |server: &Arc<Server>, wake| Inbound::new(server, name, wake, spawn, steady_ms());
-        let ended = shared.run(stream, begin, &AtomicBool::new(true));
-        report(ended, "from", name);
-        shared.state.lock().served -= 1;
-        shared.changed.notify_all();
+        shared.serve(name, stream);
     }
 
     /// Ends all links, and waits briefly for the other nodes to get their replies.
@@ -171,6 +165,59 @@ impl Drop for Dialer {
 }
 
 impl Shared {
+    fn review(&self) {
+        self.state.lock().wants_review = true;
+        self.changed.notify_all();
+    }
+
+    fn serve(self: &Arc<Shared>, name: &str, stream: Box<dyn PeerStream>) {
+        let for_workers = Arc::clone(self);
+        let spawn: Spawn = Arc::new(move |job| {
+            let peers = Arc::clone(&for_workers.peers);
+            for_workers.workers.run(move || {
+                job();
+                peers.after_commands();
+            });
+        });
+        self.state.lock().served += 1;
+        let begin =
+            |server: &Arc<Server>, wake| Inbound::new(server, name, wake, spawn, steady_ms());
+        let ended = self.run(stream, begin, &AtomicBool::new(true));
+        report(ended, "from", name);
+        self.state.lock().served -= 1;
+        self.changed.notify_all();
+    }
+
+    /// The nodes to keep a link to: those of this group, and with several groups the node itself and
+    /// those that it needs of the others.
+    fn wanted_peers(&self, server: &Server) -> Vec<(String, String)> {
+        let mut peers = if server.forwards() { self.peers.list() } else { Vec::new() };
+        let own = server.node_name();
+        for peer in server.group_peers() {
+            if peer.0 != own && peers.iter().all(|(name, _)| *name != peer.0) {
+                peers.push(peer);
+            }
+        }
+        peers.extend(server.has_groups().then(|| (own.to_owned(), String::new())));
+        peers
+    }
+
+    fn connect(self: &Arc<Shared>, name: &str, address: &str) -> io::Result<Box<dyn PeerStream>> {
+        let server = self.server.get().ok_or(ErrorKind::NotConnected)?;
+        let (is_own, has_groups) = (name == server.node_name(), server.has_groups());
+        drop(server);
+        if !is_own {
+            return self.peers.connect(name, address, has_groups);
+        }
+        let (near, far) = UnixStream::pair()?;
+        near.set_nonblocking(true).and_then(|()| far.set_nonblocking(true))?;
+        let (shared, name) = (Arc::clone(self), name.to_owned());
+        Builder::new()
+            .name("ferric-peer".into())
+            .spawn(move || shared.serve(&name, Box::new(far)))?;
+        Ok(Box::new(near))
+    }
+
     fn stop(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
         self.changed.notify_all();
@@ -187,7 +234,7 @@ impl Shared {
         while let Some(server) = self.server.get().filter(|_| !self.is_stopping()) {
             server.review_leader(steady_ms());
             self.peers.after_commands();
-            let peers = if server.forwards() { self.peers.list() } else { Vec::new() };
+            let peers = self.wanted_peers(&server);
             drop(server);
             dialers.retain(|peer, Dialer(thread, _)| peers.contains(peer) && !thread.is_finished());
             for peer in peers {
@@ -209,9 +256,10 @@ impl Shared {
         let keep = move || {
             while flag.load(Ordering::Relaxed) {
                 let began = Instant::now();
-                if let Ok(stream) = shared.peers.connect(&name, &address) {
-                    let begin =
-                        |server: &Arc<Server>, wake| Outbound::new(server, wake, steady_ms());
+                if let Ok(stream) = shared.connect(&name, &address) {
+                    let begin = |server: &Arc<Server>, wake| {
+                        Outbound::new(server, &name, wake, steady_ms())
+                    };
                     report(shared.run(stream, begin, &flag), "to", &name);
                 }
                 std::thread::sleep(HEARTBEAT.saturating_sub(began.elapsed()));

@@ -1,5 +1,6 @@
 //! The NIFs that run a cluster node beside its store; see `ferric_cluster`.
 
+mod groups;
 mod links;
 mod operations;
 mod status;
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ferric_bucket::S3Options;
+use ferric_cluster::machine::Peer;
 use ferric_cluster::{Channel, ClusterView, Host, Node, NodeRole, Settings, ViewMember};
 use ferric_engine::io::{Backend, Io, open_backend};
 use ferric_engine::{CloudTier, Options};
@@ -41,6 +43,8 @@ pub(crate) struct ClusterNode {
     /// Keyed with the cluster's secret.
     signer: Hmac<Sha256>,
     pub name: String,
+    /// Where it listens for its peers.
+    address: String,
     responder: Arc<Responder>,
 }
 
@@ -131,7 +135,7 @@ fn atom_of(role: NodeRole) -> Atom {
 }
 
 /// The gate that the server consults before it answers a client.
-struct NodeGate(Arc<Node>, Hmac<Sha256>);
+struct NodeGate(Arc<Node>, Hmac<Sha256>, Peer);
 
 impl Gate for NodeGate {
     fn serves(&self) -> bool {
@@ -160,11 +164,21 @@ impl Gate for NodeGate {
 
     fn members(&self) -> Option<Members> {
         let ClusterView { cluster, term, nodes } = self.0.cluster_view();
-        let convert = |ViewMember { id, announced, is_leader, is_reachable }| {
-            let identity = [&cluster.to_le_bytes()[..], &id.to_le_bytes()].concat();
-            Member { identity, announced, is_leader, is_reachable }
+        let convert = |ViewMember { id, announced, is_leader, is_reachable }| Member {
+            identity: groups::identity_of(cluster, id),
+            announced,
+            is_leader,
+            is_reachable,
         };
         Some(Members { epoch: term, nodes: nodes.into_iter().map(convert).collect() })
+    }
+
+    fn tag(&self) -> u64 {
+        self.0.tag()
+    }
+
+    fn group_members(&self) -> Vec<ferric_sharding::Member> {
+        groups::members_of(&self.0, &self.2)
     }
 
     fn replicas(&self) -> Vec<gate::Replica> {
@@ -211,7 +225,9 @@ impl ClusterNode {
         server: &Arc<Server>,
         messenger: LocalPid,
     ) -> std::io::Result<Arc<Links>> {
-        server.set_gate(Arc::new(NodeGate(Arc::clone(&self.node), self.signer.clone())));
+        let own = Peer { name: self.name.clone(), address: self.address.clone() };
+        server.set_gate(Arc::new(NodeGate(Arc::clone(&self.node), self.signer.clone(), own)));
+        server.load_group_map();
         server.follow_catalog();
         let peers = links::Members { node: Arc::downgrade(&self.node), messenger };
         let links = Arc::new(Links::start(server, Arc::new(peers), self.election)?);
@@ -266,6 +282,8 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
         Ok(tier) => tier,
         Err(error) => return (atoms::error(), error).encode(env),
     };
+    let own = options.nodes.iter().find(|(name, _)| *name == options.name);
+    let address = own.map(|(_, address)| address.clone()).unwrap_or_default();
     let settings = Settings {
         name: options.name.clone(),
         nodes: options.nodes,
@@ -290,6 +308,7 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
                 election,
                 signer,
                 name: options.name,
+                address,
                 responder,
             };
             (atoms::ok(), ResourceArc::new(node)).encode(env)

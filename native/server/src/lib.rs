@@ -27,6 +27,7 @@ pub use features::archive;
 pub use node::server::Server;
 pub use node::session::Session;
 pub use node::{catalog, context, discovery, gate, metrics, opening, server, session};
+pub use state::groups::violations::ViolationReport;
 pub use state::pubsub::{MailCallback, MailEvent};
 pub use state::{acl, audit, clients, pubsub, sidecars, statistics, tracking};
 

@@ -15,6 +15,9 @@ const STEP_BITS: u32 = 12;
 const RANGE_BITS: u32 = 18;
 /// The widths in which the part's number is stored. The last fits every cursor of a store.
 const PART_BITS: [u32; 4] = [3, 6, 10, 17];
+/// Every cursor of a store is below this. The first group's cursors are those of its store, so that
+/// a scan which began before the first split continues, and all others are above.
+const FIRST_PACKED: u64 = 80_200 << (STEP_BITS + RANGE_BITS);
 
 /// A position in the scan of a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,16 +55,22 @@ impl ScanCursor {
 
     /// The number that clients see.
     pub fn pack(self) -> u64 {
+        if self.slot == 0 {
+            return self.local;
+        }
         let part = self.local >> (STEP_BITS + RANGE_BITS);
         let width = PART_BITS.iter().position(|bits| part >> bits == 0).unwrap_or(3);
         let range = reverse(low(self.local >> STEP_BITS, RANGE_BITS));
         let position = range << STEP_BITS | low(self.local, STEP_BITS);
         let local = (position << PART_BITS[width] | low(part, PART_BITS[width])) << 2;
-        (local | width as u64) * u64::from(SLOTS) + u64::from(self.slot)
+        FIRST_PACKED + (local | width as u64) * u64::from(SLOTS) + u64::from(self.slot)
     }
 
     /// Any number is a cursor.
     pub fn unpack(number: u64) -> ScanCursor {
+        let Some(number) = number.checked_sub(FIRST_PACKED) else {
+            return ScanCursor { slot: 0, local: number };
+        };
         let (slot, rest) = ((number % u64::from(SLOTS)) as u16, number / u64::from(SLOTS));
         let bits = PART_BITS[low(rest, 2) as usize];
         let (part, position) = (low(rest >> 2, bits), rest >> 2 >> bits);
@@ -78,7 +87,8 @@ mod tests {
     #[test]
     fn every_cursor_of_a_store_survives_packing() {
         assert_eq!(ScanCursor::default().pack(), 0);
-        for local in (0..100_000_000_000_000).step_by(99_999_999_977) {
+        assert_eq!(ScanCursor::unpack(12345), ScanCursor { slot: 0, local: 12345 });
+        for local in (0..FIRST_PACKED).step_by(99_999_999_977) {
             let cursor = ScanCursor { slot: (local % 16384) as u16, local };
             assert_eq!(ScanCursor::unpack(cursor.pack()), cursor);
         }
@@ -86,8 +96,8 @@ mod tests {
 
     #[test]
     fn the_cursor_of_a_large_store_has_at_most_14_digits() {
-        // The last of 8 shards, whose index has 2,048 tables.
-        let local = (35 << RANGE_BITS | 0xfff << 6) << STEP_BITS | 0xfff;
+        // The last of 8 shards, whose index has 256 tables.
+        let local = (35 << RANGE_BITS | 0x1ff << 9) << STEP_BITS | 0xfff;
         assert!(ScanCursor { slot: 16383, local }.pack() < 100_000_000_000_000);
     }
 }

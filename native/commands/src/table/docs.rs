@@ -236,6 +236,7 @@ const SYNOPSES: &[(&str, &str)] = &[
          [SNI~server-name:string] [SKIP~name:string+] [REPLACE]",
     ),
     ("ferricstore.follow|stop", "[FORCE]"),
+    ("ferricstore.group|use", "group:string"),
     ("ferricstore.hotkeys", "[COUNT~count:integer]"),
     ("ferricstore.once|get", "id:string request:string"),
     ("ferricstore.replay", "enabled=<ON | OFF>"),

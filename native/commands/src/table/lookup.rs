@@ -6,6 +6,7 @@
 use std::ops::Range;
 use std::sync::LazyLock;
 
+use super::spread::{Spread, max_single_key_args, spread_of};
 use super::{Command, Flag, Trait, rows};
 use crate::families::FAMILIES;
 
@@ -20,6 +21,9 @@ pub struct CommandEntry {
     /// The command only does short work on keys, so a run of such commands may keep a shard locked
     /// from one to the next.
     pub is_quick: bool,
+    /// Which groups of a sharded cluster run it.
+    pub spread: Spread,
+    max_single_key_args: usize,
     flags: u32,
     traits: u16,
     subcommands: Range<usize>,
@@ -36,6 +40,13 @@ impl CommandEntry {
     #[inline]
     pub fn is(&self, which: Trait) -> bool {
         self.traits & (1 << which as u8) != 0
+    }
+
+    /// Whether a valid call with this many arguments has exactly one key or shard channel, which is
+    /// its first argument.
+    #[inline]
+    pub fn has_one_key(&self, args: usize) -> bool {
+        (2..=self.max_single_key_args).contains(&args)
     }
 
     /// The container's subcommands; empty for an ordinary command.
@@ -184,7 +195,19 @@ fn entry(
     let has = |flag: Flag| flags & bit(flag) != 0;
     let is_quick = has(Flag::Fast) && !has(Flag::NoScript) && !command.keys.is_empty();
     let traits = command.traits.iter().fold(0, |bits, &which| bits | 1 << which as u8);
-    CommandEntry { command, index, full_name, is_quick, flags, traits, subcommands }
+    let (spread, max_single_key_args) =
+        (spread_of(&full_name, command), max_single_key_args(command));
+    CommandEntry {
+        command,
+        index,
+        full_name,
+        is_quick,
+        spread,
+        max_single_key_args,
+        flags,
+        traits,
+        subcommands,
+    }
 }
 
 const fn bit(flag: Flag) -> u32 {

@@ -21,9 +21,16 @@ impl Peers for Members {
         status.into_iter().flat_map(|it| it.peers).map(|peer| (peer.name, peer.address)).collect()
     }
 
-    fn connect(&self, name: &str, address: &str) -> io::Result<Box<dyn PeerStream>> {
+    fn connect(
+        &self,
+        name: &str,
+        address: &str,
+        has_groups: bool,
+    ) -> io::Result<Box<dyn PeerStream>> {
         let node = self.node.upgrade().ok_or(ErrorKind::NotConnected)?;
-        Ok(Box::new(node.open_channel(&Peer { name: name.into(), address: address.into() })?))
+        let peer = Peer { name: name.into(), address: address.into() };
+        let open = if has_groups { Node::open_group_channel } else { Node::open_channel };
+        Ok(Box::new(open(&node, &peer)?))
     }
 
     fn after_commands(&self) {

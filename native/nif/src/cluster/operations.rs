@@ -29,6 +29,7 @@ enum Operation {
     CheckFinalize,
     Finalize,
     Recover,
+    Fork(Vec<String>),
 }
 
 #[derive(NifTaggedEnum)]
@@ -62,7 +63,7 @@ impl Responder {
     }
 }
 
-fn binary<'a>(env: Env<'a>, bytes: &[u8]) -> Term<'a> {
+pub(super) fn binary<'a>(env: Env<'a>, bytes: &[u8]) -> Term<'a> {
     let mut binary = NewBinary::new(env, bytes.len());
     binary.as_mut_slice().copy_from_slice(bytes);
     binary.into()
@@ -79,6 +80,7 @@ fn cluster_run(env: Env<'_>, node: ResourceArc<ClusterNode>, operation: Operatio
         Operation::CheckFinalize => Command::CheckFinalize,
         Operation::Finalize => Command::Finalize,
         Operation::Recover => Command::Recover,
+        Operation::Fork(names) => Command::Fork(names),
     };
     let server = node.server().filter(|_| matches!(command, Command::Transfer(_)));
     let outcome = match server.as_ref().map(|server| server.drain(DRAIN_TIMEOUT)).transpose() {

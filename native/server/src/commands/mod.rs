@@ -10,6 +10,7 @@ mod clients;
 mod discovery;
 mod export;
 mod feed;
+mod group;
 mod migrate;
 mod once;
 mod pubsub;
@@ -59,6 +60,7 @@ const ALL: &[Handlers] = &[
     export::HANDLERS,
     feed::changes::HANDLERS,
     feed::consumers::HANDLERS,
+    group::HANDLERS,
     migrate::HANDLERS,
     once::HANDLERS,
     pubsub::HANDLERS,

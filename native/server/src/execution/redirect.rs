@@ -1,8 +1,8 @@
 //! The checks of the Redis Cluster port. It refuses keys in several slots, other databases, and
 //! commands that must go to the leader.
 //!
-//! One group has all slots, so the first two would work. They are refused as in Redis, so that
-//! applications on this port do not come to depend on them.
+//! With one group the first two would work. They are refused as in Redis, so that applications on
+//! this port do not come to depend on them.
 
 use ferric_commands::slot::slot_of;
 use ferric_commands::table::{self, CommandEntry, Flag, Trait};
@@ -41,20 +41,24 @@ pub(crate) fn check_slots(
     let mut slot = None;
     add_slots(&mut slot, inner, inner_args)?;
     // Every node serves every shard channel.
-    let is_local = entry.has(Flag::Pubsub) || session.is_readonly() && !entry.has(Flag::Write);
-    match slot {
-        Some(slot) if !is_local => redirect(server, session, slot),
-        _ => Ok(()),
+    let Some(slot) = slot.filter(|_| !entry.has(Flag::Pubsub)) else { return Ok(()) };
+    let reads_here = session.is_readonly() && !entry.has(Flag::Write);
+    if reads_here && !server.is_foreign_slot(slot) {
+        Ok(())
+    } else {
+        redirect(server, session, slot)
     }
 }
 
 /// Sends the client to the leader, if that is another node and can be reached. Otherwise the
 /// command is held until there is a leader, which spares the client its own retries.
 pub(crate) fn redirect(server: &Server, session: &Session, slot: u16) -> Result<(), Vec<u8>> {
-    if server.serves() {
-        return Ok(());
-    }
-    let master = Topology::of(server, Some(session.peer()), |it| it.cluster_port).master;
+    let master = match Topology::of_foreign_slot(server, session.peer(), slot) {
+        None if server.serves() => return Ok(()),
+        None => Topology::of(server, Some(session.peer()), |it| it.cluster_port).master,
+        Some(Some(topology)) => topology.master,
+        Some(None) => return Ok(()),
+    };
     if master.is_own || !master.is_up {
         return Ok(());
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ferric_commands::slot::shard_of;
+use ferric_commands::slot::{shard_of, slot_of};
 
 use crate::base::clock::wall_clock_us;
 use crate::node::server::Server;
@@ -41,6 +41,9 @@ impl Server {
         let version = access.version(&key);
         // A reopened log may have another value at the same address.
         let is_valid = read.is_none_or(|read| access.end_follower_read(read));
+        // Another group may have changed a key that only awaits the trim here.
+        let is_valid = is_valid
+            && (!self.is_clustered() || self.may_have_read(&mut access, Some(slot_of(name))));
         version.filter(|_| is_valid).map(|version| version ^ self.generation())
     }
 }

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use ferric_commands::context::KeyFilter;
+use ferric_commands::slot::slot_of;
 use ferric_commands::streaming::Continuation;
 use ferric_commands::table::CommandEntry;
 use ferric_engine::{Engine, Stats};
@@ -87,6 +89,11 @@ impl Caller for Invocation<'_> {
             true => Dialect::Module(self.session.source_json_version.unwrap_or(u32::MAX)),
             false => Dialect::Standard,
         }
+    }
+
+    fn owned_keys(&self) -> Option<KeyFilter> {
+        let slots = self.server.groups().trimming().filter(|_| self.server.serves())?;
+        Some(Box::new(move |key| slots.contains(slot_of(key))))
     }
 
     fn reads_all_keys(&self, args: Args<'_>) -> bool {

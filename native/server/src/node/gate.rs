@@ -45,6 +45,16 @@ pub trait Gate: Send + Sync {
         None
     }
 
+    /// Tells this node's Raft cluster from those of the other groups. Never 0 on a cluster node.
+    fn tag(&self) -> u64 {
+        0
+    }
+
+    /// The voters and learners, as the other groups are told of them.
+    fn group_members(&self) -> Vec<ferric_sharding::Member> {
+        Vec::new()
+    }
+
     /// The followers that are in contact with this node.
     fn replicas(&self) -> Vec<Replica> {
         Vec::new()
@@ -169,6 +179,16 @@ impl Server {
         self.gates().0.get()?.members()
     }
 
+    /// See [`Gate::tag`].
+    pub(crate) fn cluster_tag(&self) -> u64 {
+        self.gates().0.get().map_or(0, |gate| gate.tag())
+    }
+
+    /// See [`Gate::group_members`].
+    pub(crate) fn group_members(&self) -> Vec<ferric_sharding::Member> {
+        self.gates().0.get().map(|gate| gate.group_members()).unwrap_or_default()
+    }
+
     /// See [`Gate::replicas`].
     pub(crate) fn replicas(&self) -> Vec<Replica> {
         self.gates().0.get().map(|gate| gate.replicas()).unwrap_or_default()
@@ -204,10 +224,10 @@ impl Server {
     /// Reloads the state outside the databases, which another leader may have changed.
     ///
     /// # Errors
-    /// The function libraries, or the users and settings, cannot be loaded.
+    /// The function libraries, the group's slots, or the users and settings cannot be loaded.
     pub fn begin_leading(&self) -> Result<(), String> {
         self.opening().has_led.store(true, Ordering::SeqCst);
-        let catalog = self.lead_catalog();
+        let catalog = self.lead_group().and(self.lead_catalog());
         self.restore_functions().map_err(|error| error.to_string()).and(catalog)
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod disconnect;
 pub mod discovery;
 pub(crate) mod forward;
 pub mod gate;
+pub(crate) mod groups;
 mod housekeeping;
 pub mod metrics;
 pub(crate) mod min_replicas;

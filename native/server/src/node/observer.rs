@@ -15,6 +15,7 @@ use crate::state::clients::pause::Pause;
 use crate::state::config::Config;
 use crate::state::feed::Feed;
 use crate::state::forward::mesh::Mesh;
+use crate::state::groups::Groups;
 use crate::state::pubsub::PubSub;
 use crate::state::tracking::{Sending, Tracking, Written};
 use crate::state::transactions::watches::Watches;
@@ -33,6 +34,7 @@ pub(crate) struct KeyspaceObserver {
     pub(crate) tracking: Arc<Tracking>,
     pub(crate) mesh: Arc<Mesh>,
     pub(crate) gates: Gates,
+    pub(crate) groups: Arc<Groups>,
     pub(crate) feed: Arc<Feed>,
     pub(crate) pause: Arc<Pause>,
     pub(crate) field_expiry: Arc<FieldExpiry>,
@@ -50,6 +52,7 @@ impl KeyspaceObserver {
             pubsub: Arc::new(PubSub::new(&mesh)),
             mesh,
             gates: Gates::default(),
+            groups: Arc::default(),
             feed: Arc::default(),
             pause: Arc::default(),
             field_expiry: Arc::default(),
@@ -93,7 +96,9 @@ impl KeyspaceObserver {
         }
         let sending = Sending::now(&self.config);
         events.send(changed, &mut |post| {
-            self.pubsub.publish(post, sending.limit, || sending.now_ms);
+            if !self.groups.hides(post) {
+                self.pubsub.publish(post, sending.limit, || sending.now_ms);
+            }
         });
         let written = changed.iter().map(|gone| Written { key: &gone.key, by: None, known: false });
         let written: Vec<_> = written.collect();

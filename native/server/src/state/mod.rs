@@ -10,6 +10,7 @@ pub(crate) mod config;
 pub(crate) mod export;
 pub(crate) mod feed;
 pub(crate) mod forward;
+pub(crate) mod groups;
 pub(crate) mod job_status;
 pub(crate) mod migrate;
 pub mod pubsub;

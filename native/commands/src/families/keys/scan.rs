@@ -5,12 +5,15 @@ use ferric_values::pattern::{is_option, matches};
 use ferric_values::type_name;
 
 use crate::arguments::parse_i64_or_fault;
-use crate::context::{Args, Context};
+use crate::context::{Args, Context, KeyFilter};
 use crate::fault::{Fault, Outcome};
 use crate::stored::MAX_KEYS;
 
 /// Number of keys that KEYS visits per step, so that it holds no shard for long.
 const KEYS_PER_STEP: usize = 1024;
+
+/// How often RANDOMKEY draws again after a key of another group.
+const MAX_DRAWS: u32 = 16;
 
 /// Maximum pattern-matching steps per SCAN on a normal scheduler.
 const MAX_STEPS: usize = 150_000;
@@ -18,7 +21,7 @@ const MAX_STEPS: usize = 150_000;
 /// `KEYS pattern`
 pub fn keys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let filter = Filter { pattern: Some(args[1]), kind: None }.simplified();
-    let db = ctx.db;
+    let (db, is_owned) = (ctx.db, ctx.caller.owned_keys());
     let mut found = Vec::new();
     let mut cursor = 0;
     loop {
@@ -31,6 +34,7 @@ pub fn keys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             break;
         }
     }
+    is_owned.inspect(|is_owned| found.retain(|key| is_owned(key)));
     // A key may be visited twice when the index grows meanwhile.
     found.sort_unstable();
     found.dedup();
@@ -53,6 +57,7 @@ pub fn scan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
     })?;
     ctx.bound(steps, MAX_STEPS)?;
+    ctx.caller.owned_keys().inspect(|is_owned| found.retain(|key| is_owned(key)));
     ctx.reply.array(2);
     ctx.reply.bulk(itoa::Buffer::new().format(next).as_bytes());
     reply_keys(ctx, &found);
@@ -61,11 +66,40 @@ pub fn scan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `RANDOMKEY`
 pub fn randomkey(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
-    match ctx.access.random(ctx.db, ctx.seed)? {
+    let mut key = ctx.access.random(ctx.db, ctx.seed)?;
+    if let Some(is_owned) = ctx.caller.owned_keys()
+        && key.as_ref().is_some_and(|key| !is_owned(key))
+    {
+        key = random_owned_key(ctx, &is_owned)?;
+    }
+    match key {
         Some(key) => ctx.reply.bulk(&key),
         None => ctx.reply.null(),
     }
     Ok(())
+}
+
+/// Draws again, and in the end takes any key, because nearly all may belong to another group.
+fn random_owned_key(
+    ctx: &mut Context<'_, '_>,
+    is_owned: &KeyFilter,
+) -> Result<Option<Vec<u8>>, Fault> {
+    ctx.bound(usize::MAX, MAX_KEYS)?;
+    for draw in 1..=MAX_DRAWS {
+        let key = ctx.access.random(ctx.db, ctx.seed.rotate_left(3 * draw) ^ u64::from(draw))?;
+        if key.as_ref().is_none_or(|key| is_owned(key)) {
+            return Ok(key);
+        }
+    }
+    let (mut found, mut cursor) = (None, 0);
+    loop {
+        cursor = ctx.access.scan_names(ctx.db, cursor, KEYS_PER_STEP, &mut |key, _| {
+            found = found.take().or_else(|| is_owned(key).then(|| key.to_vec()));
+        })?;
+        if cursor == 0 || found.is_some() {
+            return Ok(found);
+        }
+    }
 }
 
 fn reply_keys(ctx: &mut Context<'_, '_>, keys: &[Vec<u8>]) {

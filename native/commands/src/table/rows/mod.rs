@@ -7,6 +7,7 @@ mod cluster;
 mod connection;
 mod databases;
 mod feed;
+mod group;
 mod maintenance;
 mod migrate;
 mod once;
@@ -34,5 +35,6 @@ pub(super) const FAMILIES: &[&[Command]] = &[
     server::COMMANDS,
     profiling::COMMANDS,
     cluster::COMMANDS,
+    group::COMMANDS,
     maintenance::COMMANDS,
 ];

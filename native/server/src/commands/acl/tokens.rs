@@ -99,7 +99,8 @@ pub(crate) fn holder(
     ctx: &mut Context<'_, '_>,
     token: &[u8],
 ) -> Result<Option<Arc<Account>>, Fault> {
-    if !is_token(token) {
+    // The other groups have only copies from their split, which no revocation reaches.
+    if !is_token(token) || !ctx.caller.server.groups().routes.load().is_in_first_group() {
         return Ok(None);
     }
     let name = key_of(token);

@@ -1,10 +1,11 @@
 //! Commands on whole databases: SELECT, SWAPDB, FLUSHDB, FLUSHALL, DBSIZE.
 
 use ferric_commands::arguments::parse_i64_or_fault;
+use ferric_commands::context::KeyFilter;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
+use crate::node::context::{Args, Caller, Context, Fault, Handlers, Outcome};
 
 /// The command handlers.
 pub(crate) const HANDLERS: Handlers = &[
@@ -14,6 +15,9 @@ pub(crate) const HANDLERS: Handlers = &[
     ("flushall", flushall),
     ("dbsize", dbsize),
 ];
+
+/// Key names scanned per lock acquisition.
+const SCAN_BATCH: usize = 1000;
 
 fn select(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let number = parse_i64_or_fault(args[1])?;
@@ -64,9 +68,25 @@ fn flush(ctx: &mut Context<'_, '_>, args: Args<'_>, databases: &[u16]) -> Outcom
 }
 
 fn dbsize(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let keys = ctx.access.try_len(ctx.db)?;
+    let keys = match ctx.caller.owned_keys() {
+        None => ctx.access.try_len(ctx.db)?,
+        Some(is_owned) => count_owned(ctx, &is_owned)?,
+    };
     ctx.reply.integer(i64::try_from(keys).unwrap_or(i64::MAX));
     Ok(())
+}
+
+/// The index does not know slots, so until a split's trim has ended, this reads all names.
+fn count_owned(ctx: &mut Context<'_, '_>, is_owned: &KeyFilter) -> Result<u64, Fault> {
+    ctx.bound(usize::MAX, 0)?;
+    let (mut count, mut cursor) = (0, 0);
+    loop {
+        let visit = &mut |key: &[u8], _| count += u64::from(is_owned(key));
+        cursor = ctx.access.scan_names(ctx.db, cursor, SCAN_BATCH, visit)?;
+        if cursor == 0 {
+            return Ok(count);
+        }
+    }
 }
 
 fn database(ctx: &Context<'_, '_>, number: i64) -> Result<u16, Fault> {

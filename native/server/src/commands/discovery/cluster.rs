@@ -1,4 +1,4 @@
-//! CLUSTER, for clients of the Redis Cluster port: one shard that has all slots.
+//! CLUSTER, for clients of the Redis Cluster port, to whom each group is a shard.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,8 @@ use ferric_values::numbers::parse_i64;
 use crate::execution::redirect::redirect;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::discovery::Service;
-use crate::node::discovery::topology::{Node, Topology, check_is_current};
+use crate::node::discovery::topology::{Node, Shard, Topology, check_is_current};
+use crate::node::server::Server;
 
 /// The command handlers.
 pub(crate) const HANDLERS: Handlers = &[
@@ -48,7 +49,6 @@ pub(crate) const HANDLERS: Handlers = &[
 /// The reply on other ports, from which a client learns that it need not look for other nodes.
 pub(crate) const DISABLED: Fault = Fault::error("ERR This instance has cluster support disabled");
 
-const LAST_SLOT: i64 = SLOTS as i64 - 1;
 /// Key names scanned per lock acquisition.
 const SCAN_BATCH: usize = 1000;
 
@@ -61,6 +61,11 @@ fn topology(ctx: &Context<'_, '_>) -> Result<Topology, Fault> {
     Ok(Topology::of(ctx.caller.server, Some(ctx.caller.session.peer()), |it| it.cluster_port))
 }
 
+fn all_shards(ctx: &Context<'_, '_>) -> Result<Vec<Shard>, Fault> {
+    check_enabled(ctx)?;
+    Ok(Topology::shards(ctx.caller.server, ctx.caller.session.peer()))
+}
+
 /// No slot is ever migrating, so there is nothing to allow.
 fn asking(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     check_enabled(ctx).map(|()| ctx.reply.ok())
@@ -68,9 +73,7 @@ fn asking(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 
 fn refuse_change(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     check_enabled(ctx)?;
-    Err(Fault::error(
-        "ERR the leader has all slots; change members or the leader with bin/ferricstore cluster",
-    ))
+    Err(Fault::error("ERR change slots, members or the leader with bin/ferricstore cluster"))
 }
 
 fn keyslot(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -86,60 +89,84 @@ fn myid(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     topology(ctx).map(|topology| ctx.reply.bulk_str(&topology.own().id))
 }
 
-/// All nodes belong to the one shard, so its ID needs no coordination and never changes.
+/// A group's lowest slot never changes.
 fn myshardid(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    check_enabled(ctx).map(|()| ctx.reply.bulk_str(&format!("{:040x}", 1)))
+    check_enabled(ctx)?;
+    let routes = ctx.caller.server.groups().routes.load();
+    let id = routes.group(routes.own).map_or(0, |group| group.id());
+    ctx.reply.bulk_str(&format!("{:040x}", id + 1));
+    Ok(())
 }
 
 fn info(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let Topology { epoch, master, replicas } = topology(ctx)?;
-    let (state, ok) = if master.is_up { ("ok", SLOTS) } else { ("fail", 0) };
+    let (shards, own_epoch) = (all_shards(ctx)?, topology(ctx)?.epoch);
+    let up = shards.iter().filter(|shard| shard.topology.master.is_up);
+    let ok = up.map(|shard| shard.slots.len() as u16).sum::<u16>();
+    let state = if ok == SLOTS { "ok" } else { "fail" };
+    let size = shards.iter().filter(|shard| !shard.slots.is_empty()).count();
+    let epoch = shards.iter().map(|shard| shard.topology.epoch).fold(own_epoch, u64::max);
     let text = format!(
         "cluster_state:{state}\r\ncluster_slots_assigned:{SLOTS}\r\ncluster_slots_ok:{ok}\r\n\
          cluster_slots_pfail:0\r\ncluster_slots_fail:{}\r\ncluster_known_nodes:{}\r\n\
-         cluster_size:1\r\ncluster_current_epoch:{epoch}\r\ncluster_my_epoch:{epoch}\r\n\
+         cluster_size:{size}\r\ncluster_current_epoch:{epoch}\r\ncluster_my_epoch:{own_epoch}\r\n\
          cluster_stats_messages_sent:0\r\ncluster_stats_messages_received:0\r\n\
          total_cluster_links_buffer_limit_exceeded:0\r\n",
         SLOTS - ok,
-        replicas.len() + 1,
+        shards.iter().flat_map(|shard| shard.topology.nodes()).count(),
     );
     ctx.reply.verbatim("txt", text.as_bytes());
     Ok(())
 }
 
 fn slots(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let mut topology = topology(ctx)?;
+    let mut shards = all_shards(ctx)?;
     check_is_current(ctx.caller.server)?;
-    topology.replicas.retain(|node| node.is_up);
-    let reply = &mut *ctx.reply;
-    reply.array(1);
-    reply.array(3 + topology.replicas.len());
-    reply.integer(0);
-    reply.integer(LAST_SLOT);
-    for node in topology.nodes() {
-        reply.array(4);
-        reply.bulk_str(&node.announced.host);
-        reply.integer(node.announced.cluster_port.into());
-        reply.bulk_str(&node.id);
-        reply.map(0);
+    shards.iter_mut().for_each(|shard| shard.topology.replicas.retain(|node| node.is_up));
+    let ranges = shards.iter().flat_map(|shard| {
+        shard.slots.ranges().into_iter().map(|range| (range.into_inner(), &shard.topology))
+    });
+    let (mut ranges, reply) = (ranges.collect::<Vec<_>>(), &mut *ctx.reply);
+    ranges.sort_by_key(|(range, _)| *range);
+    reply.array(ranges.len());
+    for ((first, last), topology) in ranges {
+        reply.array(3 + topology.replicas.len());
+        reply.integer(first.into());
+        reply.integer(last.into());
+        for node in topology.nodes() {
+            reply.array(4);
+            reply.bulk_str(&node.announced.host);
+            reply.integer(node.announced.cluster_port.into());
+            reply.bulk_str(&node.id);
+            reply.map(0);
+        }
     }
     Ok(())
 }
 
 fn shards(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let (topology, server) = (topology(ctx)?, ctx.caller.server);
+    let shards = all_shards(ctx)?;
+    ctx.reply.array(shards.len());
+    shards.iter().for_each(|shard| put_shard(ctx.reply, ctx.caller.server, shard));
+    Ok(())
+}
+
+fn put_shard(reply: &mut Encoder, server: &Server, Shard { slots, topology }: &Shard) {
     let port_name = if server.discovery().cluster_has_tls { "tls-port" } else { "port" };
-    let reply = &mut *ctx.reply;
+    // The offsets of other groups are not known.
+    let is_own = topology.nodes().any(|node| node.is_own);
+    let offset = if is_own { server.replication_offset() } else { 0 };
     let field = |reply: &mut Encoder, name: &str, value: &str| {
         reply.bulk_str(name);
         reply.bulk_str(value);
     };
-    reply.array(1);
     reply.map(2);
     reply.bulk_str("slots");
-    reply.array(2);
-    reply.integer(0);
-    reply.integer(LAST_SLOT);
+    let ranges = slots.ranges();
+    reply.array(2 * ranges.len());
+    for range in ranges {
+        reply.integer((*range.start()).into());
+        reply.integer((*range.end()).into());
+    }
     reply.bulk_str("nodes");
     reply.array(1 + topology.replicas.len());
     for (index, node) in topology.nodes().enumerate() {
@@ -151,16 +178,16 @@ fn shards(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         field(reply, "endpoint", &node.announced.host);
         field(reply, "role", if index == 0 { "master" } else { "replica" });
         reply.bulk_str("replication-offset");
-        reply.integer(server.replication_offset() as i64);
+        reply.integer(offset as i64);
         field(reply, "health", if node.is_up { "online" } else { "fail" });
     }
-    Ok(())
 }
 
 /// A node's line in CLUSTER NODES. There is no cluster bus, so its port is 0.
-fn line(topology: &Topology, node: &Node) -> String {
+fn line(Shard { slots, topology }: &Shard, node: &Node) -> String {
     let (role, master, slots) = match node.id == topology.master.id {
-        true => ("master", "-", format!(" 0-{LAST_SLOT}")),
+        true if slots.is_empty() => ("master", "-", String::new()),
+        true => ("master", "-", format!(" {slots}").replace(',', " ")),
         false => ("slave", topology.master.id.as_str(), String::new()),
     };
     let own = if node.is_own { "myself," } else { "" };
@@ -171,33 +198,32 @@ fn line(topology: &Topology, node: &Node) -> String {
 }
 
 fn nodes(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let topology = topology(ctx)?;
-    let text: String = topology.nodes().map(|node| line(&topology, node) + "\n").collect();
-    ctx.reply.verbatim("txt", text.as_bytes());
+    let shards = all_shards(ctx)?;
+    let lines = shards.iter().flat_map(|it| it.topology.nodes().map(move |node| line(it, node)));
+    ctx.reply.verbatim("txt", lines.map(|line| line + "\n").collect::<String>().as_bytes());
     Ok(())
 }
 
-fn check_known(topology: &Topology, id: &[u8]) -> Outcome {
-    if topology.nodes().any(|node| node.id.as_bytes() == id) {
-        return Ok(());
-    }
-    Err([b"ERR Unknown node ", &id[..id.len().min(128)]].concat().into())
+/// The shard of the node with this ID.
+fn shard_of(ctx: &Context<'_, '_>, id: &[u8]) -> Result<Shard, Fault> {
+    let has_node = |shard: &Shard| shard.topology.nodes().any(|node| node.id.as_bytes() == id);
+    let unknown = || [b"ERR Unknown node ", &id[..id.len().min(128)]].concat().into();
+    all_shards(ctx)?.into_iter().find(has_node).ok_or_else(unknown)
 }
 
 fn replicas(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let topology = topology(ctx)?;
-    check_known(&topology, args[2])?;
-    if topology.master.id.as_bytes() != args[2] {
+    let shard = shard_of(ctx, args[2])?;
+    if shard.topology.master.id.as_bytes() != args[2] {
         return Err(Fault::error("ERR The specified node is not a master"));
     }
-    ctx.reply.array(topology.replicas.len());
-    topology.replicas.iter().for_each(|node| ctx.reply.bulk_str(&line(&topology, node)));
+    ctx.reply.array(shard.topology.replicas.len());
+    shard.topology.replicas.iter().for_each(|node| ctx.reply.bulk_str(&line(&shard, node)));
     Ok(())
 }
 
 /// Nodes do not report failures to each other.
 fn count_failure_reports(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    check_known(&topology(ctx)?, args[2]).map(|()| ctx.reply.integer(0))
+    shard_of(ctx, args[2]).map(|_| ctx.reply.integer(0))
 }
 
 fn count_keys_in_slot(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -225,6 +251,10 @@ fn keys_in_slot(
     check_enabled(ctx)?;
     let slot = parse_i64(slot).and_then(|slot| u16::try_from(slot).ok()).filter(|it| *it < SLOTS);
     let slot = slot.ok_or(Fault::error("ERR Invalid slot"))?;
+    // As in Redis, a node has no keys in the slots of other shards.
+    if ctx.caller.server.is_foreign_slot(slot) {
+        return Ok(BTreeSet::new());
+    }
     redirect(ctx.caller.server, ctx.caller.session, slot)?;
     if !ctx.caller.server.serves() {
         return Err(Fault::error("CLUSTERDOWN The cluster is down"));
@@ -259,11 +289,11 @@ fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         "MYID",
         "    Show the ID of this node.",
         "MYSHARDID",
-        "    Show the ID of the shard, which all nodes belong to.",
+        "    Show the ID of this node's shard.",
         "NODES",
         "    List the nodes as text.",
         "REPLICAS <node-id>",
-        "    List the replicas of the master.",
+        "    List the replicas of a master.",
         "SHARDS",
         "    List the nodes with their slots and health.",
         "SLOTS",

@@ -22,6 +22,7 @@ use crate::node::context::{Args, Handler};
 use crate::node::forward::drain::Permit;
 use crate::node::server::Server;
 use crate::node::session::{ReplyMode, Session};
+use crate::state::groups::routes::{Position, Routes};
 use crate::state::pubsub::MailEvent;
 use crate::state::refusal;
 use crate::state::transactions;
@@ -65,6 +66,9 @@ pub(super) struct Batch<'c> {
     /// See [`Permit`].
     pub(super) routes: bool,
     pub(super) leads: bool,
+    pub(super) groups: Option<&'c Routes>,
+    /// With several groups: the one that the running command is being sent to.
+    pub(super) target: Option<Position>,
     /// The replies are valid only if this node is still the leader at the end of the call.
     pub(super) needs_lease: bool,
     /// If commands are routed: the number of actions other than local reads.
@@ -90,7 +94,7 @@ impl<'c> Batch<'c> {
     pub(super) fn new(
         server: &'c Server,
         session: &'c mut Session,
-        &Permit { routes, leads, .. }: &Permit<'_>,
+        &Permit { routes, leads, ref groups, .. }: &'c Permit<'_>,
         out: &mut Vec<u8>,
         long: bool,
         now_us: u64,
@@ -132,6 +136,8 @@ impl<'c> Batch<'c> {
             has_held_messages: false,
             routes,
             leads,
+            groups: groups.as_deref(),
+            target: None,
             needs_lease: !routes,
             unrepeatable: 0,
             is_current: false,

@@ -61,8 +61,8 @@ impl<'c> Batch<'c> {
         }
         let mut mark = self.reply.len();
         let (mut outcome, mut control) = (Err(Fault::Rerun(Rerun::Long)), None);
-        let read =
-            (self.reading == reads::Reading::Here).then(|| self.access.begin_follower_read());
+        let read = matches!(self.reading, reads::Reading::Here(_))
+            .then(|| self.access.begin_follower_read());
         // Even on a thread that may block, most commands are short. Only those that ask for it get
         // snapshots of what they read.
         if !entry.command.long {

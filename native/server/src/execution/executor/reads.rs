@@ -15,6 +15,7 @@ use crate::base::job::Job;
 use crate::base::progress::Next;
 use crate::node::context::{Fault, Outcome, Rerun};
 use crate::node::forward::has_effects;
+use crate::node::groups::place::Place;
 use crate::node::session::freshness::Barrier;
 
 /// With bounded staleness, a follower that serves reads requests a read index at least this often.
@@ -26,7 +27,8 @@ const MAX_REFRESH_MS: u64 = 100;
 pub(super) enum Reading {
     #[default]
     No,
-    Here,
+    /// It reads keys of this slot, or any keys.
+    Here(Option<u16>),
     /// The command read locally, but its result must not be used.
     Rejected,
 }
@@ -70,7 +72,10 @@ impl Batch<'_> {
             }
         }
         self.session.forward.generation = self.server.generation();
-        self.reading = Reading::Here;
+        self.reading = Reading::Here(match self.session.place_of(entry, args) {
+            Ok(Place::Slot(slot)) => Some(slot),
+            _ => None,
+        });
         let ran = self.execute(entry, args);
         if std::mem::take(&mut self.reading) == Reading::Rejected {
             return None;
@@ -150,7 +155,10 @@ impl Batch<'_> {
     /// leader may have an intact copy of data that is corrupt here. A reply that would be
     /// streamed from pages is rejected too, because only the leader can keep them until its end.
     pub(super) fn validate(&mut self, read: FollowerRead, outcome: Outcome) -> Outcome {
-        let is_valid = self.access.end_follower_read(read);
+        let slot = if let Reading::Here(slot) = self.reading { slot } else { None };
+        let is_waiting = matches!(outcome, Err(Fault::Rerun(_)));
+        let is_valid = self.access.end_follower_read(read)
+            && (is_waiting || self.server.may_have_read(&mut self.access, slot));
         match outcome {
             Ok(()) if is_valid => outcome,
             Err(Fault::Streaming)

@@ -147,7 +147,10 @@ impl<'c> Batch<'c> {
         ahead: &Lookahead<'c>,
     ) -> (usize, Ran) {
         let (current, mark) = (ahead.next, self.reply.len());
-        let repeats = ahead.window.repeats_from(current);
+        let repeats = self.served_repeats(entry, ahead, ahead.window.repeats_from(current));
+        if repeats == 0 {
+            return (0, self.dispatch(ahead.window.args(current)));
+        }
         let (end, max_reply) = (current + repeats.min(self.meter.calls_left()), mark + CLOCK_BYTES);
         // Blocked clients are served, and the memory limit is checked, after every single call.
         let may_merge = entry.is(Trait::MergesCalls)

@@ -73,7 +73,7 @@ impl Batch<'_> {
             }
         }
         let waiter = self.session.resuming()?;
-        if !self.leads {
+        if !self.session.may_resume(self.leads, self.groups, &waiter) {
             // The next call requeues the command, to be routed.
             return Some(Next::Again);
         }

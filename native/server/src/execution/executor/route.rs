@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ferric_commands::Args;
 use ferric_commands::table::{self, CommandEntry, Flag, Runs, Trait, keys_of};
+use ferric_sharding::GroupId;
 use ferric_values::pattern::is_option;
 
 use super::batch::Batch;
@@ -16,16 +17,17 @@ use crate::execution::redirect::check_slots;
 use crate::node::discovery::Service;
 use crate::node::forward::round::{Purpose, Question};
 use crate::node::forward::router::{Link, Route};
-use crate::node::forward::{has_effects, is_for_leader, is_solitary, waits_for_replicas};
+use crate::node::forward::slot::Slot;
+use crate::node::forward::{
+    WRITES_IN_DOUBT, has_effects, is_for_leader, is_solitary, waits_for_replicas,
+};
 use crate::node::gate::OUTCOME_UNKNOWN;
+use crate::node::groups::place::Place;
 use crate::node::session::{ReplyMode, Session};
 use crate::state::acl::tokens;
 use crate::state::clients::Transport;
 use crate::state::forward::wire::RemoteWatch;
 use crate::state::refusal::{NO_LEADER, Refusal};
-
-const WRITES_IN_DOUBT: &str =
-    "ERR the leader has failed since this connection wrote, so those writes may have been lost";
 
 impl Batch<'_> {
     /// Handles a command that needs no admission: it joins a round, has to wait for one, or was
@@ -38,7 +40,8 @@ impl Batch<'_> {
             return (!self.leads).then_some(Ran::Stopped(Next::Waiting));
         }
         if self.session.forward.is_collecting() {
-            let Some(entry) = self.may_join(args) else { return Some(Ran::Stopped(Next::Waiting)) };
+            let joining = self.may_join(args).filter(|entry| self.join_by_slot(entry, args));
+            let Some(entry) = joining else { return Some(Ran::Stopped(Next::Waiting)) };
             self.session.note_command(entry.index);
             self.enqueue(entry, args);
             return Some(Ran::Done);
@@ -86,6 +89,9 @@ impl Batch<'_> {
             }
             // A new login that fails must not leave the old one in place.
             self.session.log_out(self.server.acl());
+        }
+        if let Some(ran) = self.route_by_slot(entry, args, runs) {
+            return ran;
         }
         if self.leads {
             return self.lead(entry, args, runs);
@@ -148,7 +154,11 @@ impl Batch<'_> {
             return stopped;
         }
         if runs != Runs::Node {
-            self.session.forward.unbind();
+            if !self.is_sharded() {
+                self.session.forward.unbind();
+            } else if entry.is(Trait::Immediate) {
+                self.session.forward.check_watch(true);
+            }
             self.session.forward.generation = self.server.generation();
             if let Some(ran) = self.check_leader(entry, self.server.leadership()) {
                 return ran;
@@ -170,7 +180,7 @@ impl Batch<'_> {
     /// Closes the connection or fails the command if the session cannot continue under this
     /// leadership.
     fn check_leader(&mut self, entry: &CommandEntry, leadership: u64) -> Option<Ran> {
-        let (server, session) = (self.server, &mut *self.session);
+        let (group, server, session) = (self.foreign_target(), self.server, &mut *self.session);
         if session.forward.is_remote {
             return None;
         }
@@ -178,15 +188,8 @@ impl Batch<'_> {
         if session.has_outdated_login(server) {
             return Some(self.end_outdated_login());
         }
-        let before = std::mem::replace(&mut session.forward.leadership, leadership);
-        if before != leadership && before != 0 {
-            if session.is_replaying() {
-                session.client().log_disconnect("the leader has changed during its replay");
-                return Some(Ran::Control(Control::Close));
-            }
-            let has_written = std::mem::take(&mut session.forward.has_written);
-            session.forward.may_have_lost_writes |=
-                has_written && !server.router().was_drained(before);
+        if !session.follow_leader(server, group, leadership) {
+            return Some(Ran::Control(Control::Close));
         }
         if session.forward.may_have_lost_writes && waits_for_replicas(entry) {
             session.forward.may_have_lost_writes = false;
@@ -197,12 +200,24 @@ impl Batch<'_> {
 
     fn note_write(&mut self, entry: &CommandEntry) {
         if self.server.config().is_async() {
-            self.session.forward.has_written |=
+            let group = self.foreign_target();
+            self.session.forward.followed(group).has_written |=
                 has_effects(entry) || entry.is(Trait::RunsTransaction);
         }
     }
 
-    fn fail(&mut self, entry: &CommandEntry, text: &[u8]) -> Ran {
+    fn is_sharded(&self) -> bool {
+        self.groups.is_some_and(|routes| routes.is_sharded)
+    }
+
+    /// The group that the running command is being sent to, unless that is this node's.
+    #[inline]
+    fn foreign_target(&self) -> Option<GroupId> {
+        let (position, routes) = self.target.zip(self.groups)?;
+        routes.group(position).filter(|_| routes.is_foreign(position)).map(|group| group.id())
+    }
+
+    pub(super) fn fail(&mut self, entry: &CommandEntry, text: &[u8]) -> Ran {
         if entry.is(Trait::RunsTransaction) {
             self.session.leave_multi();
         }
@@ -210,30 +225,53 @@ impl Batch<'_> {
         Ran::Done
     }
 
-    fn fail_without_leader(&mut self, entry: &CommandEntry) -> Ran {
-        let ran = self.fail(entry, NO_LEADER.as_bytes());
-        if self.session.service.rediscovers_on_close() { Ran::Control(Control::Close) } else { ran }
+    pub(super) fn fail_without_leader(&mut self, entry: &CommandEntry) -> Ran {
+        let target = self.target.zip(self.groups);
+        let text = target.map_or(NO_LEADER.into(), |(position, it)| it.unreachable(position));
+        let ran = self.fail(entry, text.as_bytes());
+        let is_own = target.is_none_or(|(position, routes)| position == routes.own);
+        if is_own && self.session.service.rediscovers_on_close() {
+            Ran::Control(Control::Close)
+        } else {
+            ran
+        }
     }
 
     /// The link to the leader. The error says how the command waits for one, or is `None` after a
     /// timeout.
-    fn link(&mut self) -> Result<Arc<Link>, Option<Ran>> {
-        match self.server.route() {
+    pub(super) fn link(&mut self) -> Result<Arc<Link>, Option<Ran>> {
+        let target = self.target.zip(self.groups);
+        let group = target.and_then(|(position, routes)| routes.group(position));
+        self.session.forward.epoch = group.map_or(0, |group| group.epoch);
+        let server = self.server;
+        match target.map_or_else(|| server.route(), |(at, routes)| server.route_to(routes, at)) {
             Route::Link(link) => Ok(link),
-            Route::Hold(slot) => {
-                self.session.forward.held = Some(slot);
-                self.session.end_turn();
-                Err(Some(Ran::Stopped(Next::Waiting)))
-            }
+            Route::Hold(slot) => Err(Some(self.hold(slot))),
             Route::Down => Err(None),
         }
     }
 
-    fn forward(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
+    /// Stops the running command until the slot is released.
+    pub(super) fn hold(&mut self, slot: Arc<Slot>) -> Ran {
+        self.session.forward.held = Some(slot);
+        self.session.end_turn();
+        Ran::Stopped(Next::Waiting)
+    }
+
+    fn bind(&mut self, link: Arc<Link>) {
+        self.session.bind(link, self.is_sharded());
+    }
+
+    /// Fails a command that began here, while this node was its leader.
+    pub(super) fn check_forwardable(&mut self, entry: &CommandEntry) -> Option<Ran> {
         let has_job = self.session.job().is_some() && !entry.has(Flag::Readonly);
-        if has_job || self.session.running.migration.is_some() {
-            // The command began here, while this node was the leader.
-            return self.fail(entry, OUTCOME_UNKNOWN.as_bytes());
+        (has_job || self.session.running.migration.is_some())
+            .then(|| self.fail(entry, OUTCOME_UNKNOWN.as_bytes()))
+    }
+
+    pub(super) fn forward(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {
+        if let Some(ran) = self.check_forwardable(entry) {
+            return ran;
         }
         let link = match self.link() {
             Ok(link) => link,
@@ -245,7 +283,7 @@ impl Batch<'_> {
         if self.pops_for_closed_client(entry, args) {
             return Ran::Control(Control::Close);
         }
-        self.session.bind(link);
+        self.bind(link);
         self.session.freshness.note_forwarded();
         if entry.is(Trait::RunsTransaction) {
             return self.forward_transaction(entry, args);
@@ -263,7 +301,7 @@ impl Batch<'_> {
         Ran::Done
     }
 
-    fn enqueue(&mut self, entry: &'static CommandEntry, args: Args<'_>) {
+    pub(super) fn enqueue(&mut self, entry: &'static CommandEntry, args: Args<'_>) {
         self.session.forward.add(entry, args);
         self.note_write(entry);
         self.sample(entry, args);
@@ -289,7 +327,7 @@ impl Batch<'_> {
 
     /// Sends commands, possibly none, on the session's stream, and stops the current command. That
     /// is dispatched again with the answer, or without one if it has to ask again.
-    fn ask<'a>(
+    pub(super) fn ask<'a>(
         &mut self,
         entry: &CommandEntry,
         question: Question,
@@ -305,6 +343,7 @@ impl Batch<'_> {
         if let Some(Err(text)) = self.session.multi().map(check_divisible) {
             return self.fail(exec, text.as_bytes());
         }
+        self.session.forward.check_watch(false);
         if self.session.watching().is_some() {
             // The keys were watched while this node was the leader.
             self.session.forward.watch = RemoteWatch::Lost;
@@ -385,7 +424,7 @@ impl Batch<'_> {
         let mark = self.reply.len();
         let ran = self.execute(entry, args);
         if matches!(ran, Ran::Done) && self.session.reply_mode == ReplyMode::On {
-            self.session.bind(link);
+            self.bind(link);
             self.session.begin_round(Purpose::Confirmation, entry);
             self.session.forward.keep(&self.reply.as_slice()[mark..]);
             self.reply.truncate(mark);
@@ -408,7 +447,16 @@ impl Batch<'_> {
             // See `forward::login`.
             Err(None) => return self.execute(entry, args),
         };
-        self.session.bind(link);
+        self.ask_for_login(link, entry, args)
+    }
+
+    pub(super) fn ask_for_login(
+        &mut self,
+        link: Arc<Link>,
+        entry: &CommandEntry,
+        args: Args<'_>,
+    ) -> Ran {
+        self.bind(link);
         // Tokens are data, which this node may not have yet.
         let token = password_in(entry, args).filter(|arg| tokens::is_token(arg));
         let argv = token.map(|token| [&b"AUTH"[..], token]);
@@ -422,9 +470,34 @@ impl Batch<'_> {
         if !self.session.forward.is_collecting() {
             return None;
         }
+        self.gather_round();
         let wakes = self.long || !self.session.has_own_thread();
         self.session.send_round(self.server, wakes, self.takes_streams);
         Some(Next::Waiting)
+    }
+
+    /// Lets a round whose commands are all for one other leader take the ordinary way, on which large
+    /// replies are streamed.
+    fn gather_round(&mut self) {
+        let (Some(routes), places) = (self.groups, self.session.forward.places()) else { return };
+        let owner =
+            |it: &Place| if let Place::Slot(slot) = it { routes.owners.of(*slot) } else { None };
+        let position = places.first().and_then(owner);
+        if position.is_none() || places.iter().any(|place| owner(place) != position) {
+            return;
+        }
+        self.target = Some(position);
+        if let Route::Link(link) = self.server.route_to(routes, position)
+            && !link.is_own()
+            && !self.session.is_replaying()
+        {
+            let group = self.foreign_target();
+            self.session.follow_leader(self.server, group, link.leadership());
+            self.session.forward.followed(group).has_written |= self.server.config().is_async();
+            self.bind(link);
+            self.session.forward.gather();
+        }
+        self.target = None;
     }
 }
 
@@ -439,7 +512,7 @@ fn reads_slot(entry: &CommandEntry) -> bool {
 }
 
 /// The password or token of an AUTH or HELLO.
-fn password_in<'a>(entry: &CommandEntry, args: Args<'a>) -> Option<&'a [u8]> {
+pub(super) fn password_in<'a>(entry: &CommandEntry, args: Args<'a>) -> Option<&'a [u8]> {
     if entry.command.name == "auth" {
         return args.last().copied();
     }

@@ -48,7 +48,9 @@ impl Batch<'_> {
         self.has_held_messages |= hold.is_some();
         let sending = Sending { limit, now_ms: steady_ms(), hold };
         self.events.send(&changed, &mut |post| {
-            self.server.pubsub().publish_after(post, hold, limit, || sending.now_ms);
+            if client.is_some() || !self.server.groups().hides(post) {
+                self.server.pubsub().publish_after(post, hold, limit, || sending.now_ms);
+            }
         });
         let known = self.events.take_known();
         let read = changed.iter().filter(|changed| changed.change != Change::Tended);

@@ -87,6 +87,16 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
         {
             return refuse(&text);
         }
+        let Invocation { server, session, entry: outer, .. } = &*self.ctx.caller;
+        if let Some(rule) = session.running.slot_rule
+            && let Err(violation) = session.check_script_call(rule.slot, entry, args)
+        {
+            let text = violation.error(entry);
+            server.groups().violations.note(outer, violation);
+            if rule.is_strict {
+                return refuse(text.as_bytes());
+            }
+        }
         if self.read_only && (entry.has(Flag::Write) || entry.has(Flag::MayReplicate)) {
             return refuse(READ_ONLY);
         }

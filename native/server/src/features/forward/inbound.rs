@@ -9,13 +9,14 @@ use std::sync::Arc;
 use ferric_engine::Lsn;
 use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
+use ferric_sharding::Map;
 
-use super::{Endpoint, HEARTBEAT_MS, SUSPECT_MS};
+use super::{Endpoint, HEARTBEAT_MS, SUSPECT_MS, send_map};
 use crate::node::opening::Current;
 use crate::node::server::Server;
 use crate::state::forward::mesh::Interest;
 use crate::state::forward::outbox::Outbox;
-use crate::state::forward::wire::{Frames, Message, Role};
+use crate::state::forward::wire::{Added, Frames, Message, Role};
 use crate::state::forward::{LinkError, Wake};
 use crate::state::scripts::Script;
 use parts::LargeReplies;
@@ -71,8 +72,9 @@ pub struct Inbound {
     timers: BTreeSet<(u64, u64)>,
     /// Scripts that have yet to be sent to the peer.
     scripts: Vec<Arc<Script>>,
-    /// The role and leadership ID last sent to the peer.
-    status: Option<(Role, u64)>,
+    /// The role, leadership ID and cluster tag last sent to the peer.
+    status: Option<(Role, u64, u64)>,
+    sent_map: Arc<[u8]>,
     catalog_version: u64,
     now_ms: u64,
     received_ms: u64,
@@ -99,6 +101,7 @@ impl Inbound {
             timers: BTreeSet::new(),
             scripts: server.scripts().all(),
             status: None,
+            sent_map: Arc::default(),
             catalog_version: 0,
             now_ms,
             received_ms: now_ms,
@@ -134,19 +137,27 @@ impl Inbound {
             Message::Resume { stream } => self.resume(stream),
             Message::Unblock { stream, with_error } => self.unblock(stream, with_error),
             Message::Close { stream } => self.close(stream),
+            Message::Map { cluster, encoded } => {
+                let map = Map::decode(encoded).ok_or(LinkError::Malformed)?;
+                self.server.receive_map(&map, cluster == self.server.cluster_tag(), self.now_ms);
+            }
             _ => return Err(LinkError::Malformed),
         }
         Ok(())
     }
 
-    /// Notifies the peer if this node's role has changed.
+    /// Notifies the peer if this node's role or its map has changed.
     fn announce(&mut self) {
-        let (role, leadership) = (self.server.role(), self.server.leadership());
+        let server = &self.server;
+        let (role, leadership, cluster) =
+            (server.role(), server.leadership(), server.cluster_tag());
+        // First, so that a peer which knows a leader also knows the groups.
+        send_map(server, &self.outbox, &mut self.sent_map);
         if role == Role::Leads {
             self.send_catalog();
         }
-        if self.status.replace((role, leadership)) != Some((role, leadership)) {
-            self.outbox.push(Message::Status { role, leadership });
+        if self.status.replace((role, leadership, cluster)) != Some((role, leadership, cluster)) {
+            self.outbox.push(Message::Status { role, leadership, cluster: Added(cluster) });
         }
     }
 

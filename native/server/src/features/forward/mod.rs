@@ -5,7 +5,12 @@ pub(crate) mod outbound;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
+use crate::node::server::Server;
 use crate::state::forward::LinkError;
+use crate::state::forward::outbox::Outbox;
+use crate::state::forward::wire::Message;
 
 /// How often both ends of a link send something, and how often [`Server::review_leader`] is to be
 /// called, in milliseconds.
@@ -15,6 +20,15 @@ pub const HEARTBEAT_MS: u64 = 100;
 /// After this much silence, a peer's blocked clients are no longer served, a former leader's
 /// replies are no longer awaited, and a follower's tracking clients drop their caches.
 const SUSPECT_MS: u64 = 1000;
+
+/// Sends the map of groups, unless it is still the one in `sent`.
+fn send_map(server: &Server, outbox: &Outbox, sent: &mut Arc<[u8]>) {
+    let encoded = &server.groups().routes.load().encoded;
+    if !encoded.is_empty() && !Arc::ptr_eq(encoded, sent) {
+        *sent = Arc::clone(encoded);
+        outbox.push(Message::Map { cluster: server.cluster_tag(), encoded });
+    }
+}
 
 /// One end of a link. Times come from [`steady_ms`](crate::base::clock::steady_ms). Dropping it
 /// closes the link.

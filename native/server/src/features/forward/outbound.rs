@@ -1,11 +1,13 @@
 //! The entry node's end of a link: replies go to their clients, notifications to its registries.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::notifications::Post;
 use ferric_runtime::random::HashMap;
+use ferric_sharding::Map;
 
-use super::{Endpoint, HEARTBEAT_MS, SUSPECT_MS};
+use super::{Endpoint, HEARTBEAT_MS, SUSPECT_MS, send_map};
 use crate::node::catalog::Catalog;
 use crate::node::forward::router::Link;
 use crate::node::opening::Current;
@@ -27,18 +29,24 @@ pub struct Outbound {
     now_ms: u64,
     received_ms: u64,
     heartbeat_ms: u64,
-    /// The peer has been silent for [`SUSPECT_MS`].
-    is_suspect: bool,
+    /// The map that the peer has been sent.
+    sent_map: Arc<[u8]>,
+    /// The peer has sent a map of this node's cluster.
+    has_same_map: bool,
+    /// The peer is another node of this node's group.
+    is_own_group: bool,
     is_silent: bool,
 }
 
 impl Outbound {
-    /// Opens a link to another node.
-    pub fn new(server: &Arc<Server>, wake: Wake, now_ms: u64) -> Outbound {
-        let outbox = Outbox::new(wake);
-        server.mesh().add_outbound(&outbox);
+    /// Opens a link to the node with this name, which may be this one.
+    pub fn new(server: &Arc<Server>, name: &str, wake: Wake, now_ms: u64) -> Outbound {
+        let (outbox, is_own) = (Outbox::new(wake), name == server.node_name());
+        if !is_own {
+            server.mesh().add_outbound(&outbox);
+        }
         Outbound {
-            link: server.router().add(outbox),
+            link: server.router().add(outbox, name, is_own),
             server: server.current(),
             frames: Frames::default(),
             changed: Vec::new(),
@@ -46,7 +54,9 @@ impl Outbound {
             now_ms,
             received_ms: now_ms,
             heartbeat_ms: now_ms,
-            is_suspect: false,
+            sent_map: Arc::default(),
+            has_same_map: false,
+            is_own_group: false,
             is_silent: false,
         }
     }
@@ -89,10 +99,21 @@ impl Outbound {
             Message::ReplyPart { stream, bytes } => {
                 self.parts.entry(stream).or_default().extend_from_slice(bytes);
             }
-            Message::Status { role, leadership } => {
-                if server.router().note_status(&self.link, role, leadership) {
+            Message::Status { role, leadership, cluster: Added(cluster) } => {
+                let is_own_cluster = cluster == 0 || cluster == server.cluster_tag();
+                // An unrelated cluster may have taken over the address, with the same cookie.
+                if !is_own_cluster && !self.has_same_map {
+                    return Err(LinkError::Ended);
+                }
+                self.is_own_group = is_own_cluster && !self.link.is_own();
+                if server.router().note_status(&self.link, role, (leadership, cluster)) {
                     server.review_leader(self.now_ms);
                 }
+            }
+            Message::Map { cluster, encoded } => {
+                let map = Map::decode(encoded).ok_or(LinkError::Malformed)?;
+                self.has_same_map =
+                    server.receive_map(&map, cluster == server.cluster_tag(), self.now_ms);
             }
             Message::Catalog { encoded } => {
                 let catalog = Catalog::decode(encoded).ok_or(LinkError::Malformed)?;
@@ -100,7 +121,9 @@ impl Outbound {
                 server.review_leader(self.now_ms);
             }
             Message::Script { is_loaded, source } => server.scripts().adopt(source, is_loaded),
-            Message::ScriptsFlushed {} => server.scripts().flush_here(),
+            Message::ScriptsFlushed {} if self.is_own_group => server.scripts().flush_here(),
+            // Each group gets SCRIPT FLUSH itself, and this one may have loaded scripts since.
+            Message::ScriptsFlushed {} => {}
             Message::Publish { shard, channel, message } => {
                 let Sending { limit, now_ms, .. } = sending();
                 server
@@ -144,7 +167,7 @@ impl Outbound {
 impl Endpoint for Outbound {
     fn receive(&mut self, bytes: &[u8], now_ms: u64) -> Result<(), LinkError> {
         (self.now_ms, self.received_ms) = (now_ms, now_ms);
-        self.is_suspect = false;
+        self.link.is_suspect.store(false, Relaxed);
         let server = self.server.get().ok_or(LinkError::Ended)?;
         let mut frames = std::mem::take(&mut self.frames);
         let handled = frames.receive(bytes, |message| self.handle(&server, message));
@@ -159,13 +182,19 @@ impl Endpoint for Outbound {
             self.link.outbox.push(Message::Heartbeat { takes_parts: Added(true) });
             let server = self.server.get().ok_or(LinkError::Ended)?;
             let (router, silence) = (server.router(), now_ms.saturating_sub(self.received_ms));
-            let was_suspect = std::mem::replace(&mut self.is_suspect, silence > SUSPECT_MS);
-            let leads = || router.target().is_some_and(|it| Arc::ptr_eq(&it, &self.link));
-            if self.is_suspect && !was_suspect && leads() {
+            // The peer's group may not know where this one is.
+            send_map(&server, &self.link.outbox, &mut self.sent_map);
+            let is_suspect = silence > SUSPECT_MS;
+            let was_suspect = self.link.is_suspect.swap(is_suspect, Relaxed);
+            let leads = || {
+                router.target().is_some_and(|it| Arc::ptr_eq(&it, &self.link))
+                    || router.is_foreign_target(&self.link)
+            };
+            if is_suspect && !was_suspect && leads() {
                 // Other clients may be changing keys. Nothing is cached again without a reply.
                 server.tracking().invalidate_all_here(Sending::now(server.config()));
             }
-            let is_superseded = self.is_suspect
+            let is_superseded = is_suspect
                 && router.has_other_leader(&self.link)
                 && !self.link.streams.lock().is_empty();
             self.is_silent = is_superseded || silence > router.timeout_ms();

@@ -8,6 +8,7 @@
 
 pub(crate) mod changes;
 mod contents;
+mod copied;
 mod encoding;
 mod items;
 mod node;

@@ -110,6 +110,9 @@ impl Server {
             }
             if !leads || self.catalog().startup.lock().is_applied || !self.has_catalog() {
                 return Ok(());
+            } else if self.copies_catalog() {
+                self.catalog().startup.lock().is_applied = true;
+                return Ok(());
             }
             if let Some((catalog, what)) = self.with_own_configuration(&stored)? {
                 self.disconnect_revoked(&self.write_catalog(access, &stored, catalog)?);
@@ -166,7 +169,15 @@ impl Server {
             }
             Ok(access.depends_on())
         });
-        let (position, engine) = (written.map_err(explain)?, self.engine());
+        self.wait_for_commit(written.map_err(explain)?)
+    }
+
+    /// Blocks the calling thread until the log is committed up to `position`.
+    pub(crate) fn wait_for_commit(&self, position: u64) -> Result<(), String> {
+        let engine = self.engine();
+        if engine.is_durable(position) {
+            return Ok(());
+        }
         engine.sync_soon();
         let (sender, receiver) = mpsc::channel();
         let is_committed =

@@ -19,7 +19,7 @@ use crate::node::session::Session;
 use crate::state::clients::{Peer, Transport};
 use crate::state::pubsub::PubSub;
 
-pub use topology::{Member, Members};
+pub use topology::{Member, Members, id_of};
 
 const NOT_FINALIZED: &str = "-ERR this port is not available until the cluster is finalized: \
     bin/ferricstore cluster finalize\r\n";

@@ -1,6 +1,7 @@
-//! The nodes as Cluster and Sentinel clients see them: one master, and its replicas.
+//! The nodes as Cluster and Sentinel clients see them: for each group one master, and its replicas.
 
 use ferric_config::Announcement;
+use ferric_sharding::{Group, SlotSet};
 use sha2::{Digest, Sha256};
 
 use crate::node::context::Fault;
@@ -49,6 +50,12 @@ pub(crate) struct Topology {
     pub(crate) replicas: Vec<Node>,
 }
 
+/// A group, which Redis calls a shard.
+pub(crate) struct Shard {
+    pub(crate) slots: SlotSet,
+    pub(crate) topology: Topology,
+}
+
 impl Topology {
     /// The topology of the nodes that have `port` open. `client` is the requesting client, if any.
     pub(crate) fn of(
@@ -81,6 +88,59 @@ impl Topology {
         Topology { epoch, master, replicas: nodes }
     }
 
+    /// Another group's nodes that have the Redis Cluster port open. `None` if there are none.
+    fn of_group(server: &Server, client: &Peer, group: &Group) -> Option<Topology> {
+        let is_missing = server.router().misses(group.id());
+        let is_down = server.router().is_down(group.id());
+        let listed = group.members.iter().filter(|member| !member.id.is_empty());
+        let nodes = listed.map(|member| {
+            let mut announced = Announcement::parse(&member.announced).unwrap_or_default();
+            if announced.host.is_empty() {
+                announced.host = host_of(&client.local).to_owned();
+            }
+            let leads = member.name == group.leader;
+            let is_up = member.is_reachable && !is_down && !(leads && is_missing);
+            (!leads, Node { id: member.id.clone(), announced, is_own: false, is_up })
+        });
+        let mut nodes: Vec<_> =
+            nodes.filter(|(_, node)| node.announced.cluster_port != 0).collect();
+        nodes.sort_by(|a, b| (a.0, &a.1.id).cmp(&(b.0, &b.1.id)));
+        let mut nodes = nodes.into_iter().map(|(_, node)| node);
+        Some(Topology { epoch: group.epoch, master: nodes.next()?, replicas: nodes.collect() })
+    }
+
+    /// `None` if the slot is not another group's, and otherwise that group's nodes, if any are known.
+    pub(crate) fn of_foreign_slot(
+        server: &Server,
+        client: &Peer,
+        slot: u16,
+    ) -> Option<Option<Topology>> {
+        let routes = server.groups().routes.load();
+        let position = routes.owners.of(slot);
+        let group = routes.group(position).filter(|_| routes.is_foreign(position))?;
+        Some(Topology::of_group(server, client, group))
+    }
+
+    /// All groups for a client of the Redis Cluster port. This node stands in for a group whose nodes
+    /// it cannot name, and forwards the commands.
+    pub(crate) fn shards(server: &Server, client: &Peer) -> Vec<Shard> {
+        let own = Topology::of(server, Some(client), |it| it.cluster_port);
+        let routes = server.groups().routes.load();
+        let mut shards = vec![Shard { slots: SlotSet::all(), topology: own }];
+        for (at, (group, slots)) in routes.map.groups().iter().zip(&routes.slots).enumerate() {
+            let topology = Topology::of_group(server, client, group);
+            if let Some(mut topology) = topology.filter(|_| routes.is_foreign(Some(at))) {
+                // A parent's entry may still list the nodes of its new group.
+                let is_new = |node: &Node| shards[0].topology.nodes().all(|it| it.id != node.id);
+                topology.replicas.retain(is_new);
+                shards[0].slots = shards[0].slots.without(slots);
+                shards.push(Shard { slots: slots.clone(), topology });
+            }
+        }
+        shards.sort_by_key(|shard| shard.slots.first());
+        shards
+    }
+
     /// The master, and then the replicas.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = &Node> {
         [&self.master].into_iter().chain(&self.replicas)
@@ -107,7 +167,8 @@ fn alone(server: &Server) -> Members {
     Members { epoch: 1, nodes: vec![own] }
 }
 
-fn id_of(identity: &[u8]) -> String {
+/// The ID under which clients know the node with this [`Member::identity`].
+pub fn id_of(identity: &[u8]) -> String {
     Sha256::digest(identity)[..20].iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

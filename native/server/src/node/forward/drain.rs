@@ -1,5 +1,6 @@
 //! Decides whether a call may run data commands, and drains a leader without failing any.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use crate::base::clock::steady_ms;
 use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::forward::wire::Role;
+use crate::state::groups::routes::Routes;
 
 const POLL_INTERVAL: Duration = Duration::from_micros(200);
 /// How long a drain waits for the last expired keys to be reported.
@@ -22,6 +24,8 @@ pub(crate) struct Permit<'s> {
     pub routes: bool,
     /// Data commands may run here.
     pub leads: bool,
+    /// Set if commands are routed. A split waits for the calls that have an earlier snapshot.
+    pub groups: Option<Arc<Routes>>,
     /// Counts the call, so that a drain waits for it.
     counted: Option<&'s Router>,
 }
@@ -63,15 +67,18 @@ impl Server {
     #[inline]
     pub(crate) fn permit_call(&self, session: &Session) -> Permit<'_> {
         if !self.forwards() && !session.forward.is_remote {
-            return Permit { routes: false, leads: true, counted: None };
+            return Permit { routes: false, leads: true, groups: None, counted: None };
         }
         // Count before checking, so that a drain either sees this call or is seen by it.
         self.router().running.fetch_add(1, SeqCst);
-        let permit = Permit { routes: true, leads: true, counted: Some(self.router()) };
-        if self.leads() && !session.forward.is_recalled {
-            return permit;
+        let mut permit =
+            Permit { routes: true, leads: true, groups: None, counted: Some(self.router()) };
+        if !self.leads() || session.forward.is_recalled {
+            permit = Permit { routes: true, leads: false, groups: None, counted: None };
         }
-        Permit { routes: true, leads: false, counted: None }
+        // After the check, because a new leader loads its record before it leads.
+        permit.groups = Some(self.groups().routes.load_full());
+        permit
     }
 
     /// Whether this node takes data commands.

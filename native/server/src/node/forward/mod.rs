@@ -10,21 +10,30 @@
 //!
 //! Every node keeps a link to every other one, and announces its role on the links that it accepts.
 //! A client has one *round* of commands in flight. A command is sent again only if the leader has
-//! declined it or it changes nothing, so a write runs at most once.
+//! declined it or it changes nothing, so a write runs at most once. With several groups, a round can
+//! be [scattered](scatter) over their leaders.
 
 pub(crate) mod drain;
 mod introduction;
 mod login;
+mod merge;
 pub(crate) mod replies;
 pub(crate) mod round;
 pub(crate) mod router;
-mod slot;
+mod scatter;
+pub(crate) mod slot;
+mod streams;
+mod targets;
 
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag, Runs, Trait, wrapped};
 use ferric_config::table;
 
 pub use drain::{Busy, Drain};
+
+/// The reply to WAIT with `async` durability.
+pub(crate) const WRITES_IN_DOUBT: &str =
+    "ERR the leader has failed since this connection wrote, so those writes may have been lost";
 
 /// Whether running a command twice could differ from running it once.
 pub(crate) fn has_effects(entry: &CommandEntry) -> bool {

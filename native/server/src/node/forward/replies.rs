@@ -5,6 +5,7 @@ use std::time::Duration;
 use ferric_commands::table::{Flag, keys_of};
 use ferric_resp::Encoder;
 
+use super::drain::Permit;
 use super::round::{
     Answer, Phase, Purpose, Question, Round, Wait, deadline_after, encode, with_first,
 };
@@ -12,9 +13,12 @@ use super::slot::Update;
 use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::base::control::Control;
 use crate::base::progress::Next;
+use crate::node::groups::place::Place;
 use crate::node::server::Server;
 use crate::node::session::Session;
-use crate::state::forward::wire::{Message, RemoteWatch, Stage};
+use crate::state::blocked::Waiter;
+use crate::state::forward::wire::{Message, Stage};
+use crate::state::groups::routes::{Ownership, Routes};
 use crate::state::tracking::Sending;
 
 /// Maximum capacity of a round's buffers that is kept for the next round.
@@ -36,21 +40,26 @@ pub(crate) enum Resumed {
 
 impl Server {
     /// Appends a session's received replies to `out`, preceded by its pending messages if
-    /// `takes_mail`. On a node that has stopped leading, requeues a blocked command.
+    /// `takes_mail`. Requeues a blocked command that this node may no longer run.
     pub(crate) fn resume_forwarded(
         &self,
         session: &mut Session,
-        leads: bool,
+        permit: &Permit<'_>,
         out: &mut Vec<u8>,
         takes_mail: bool,
     ) -> Resumed {
         session.forward.held = None;
         session.forward.reads = None;
-        if !leads && let Some(waiter) = session.resuming() {
+        if let Some(waiter) = session.resuming()
+            && !session.may_resume(permit.leads, permit.groups.as_deref(), &waiter)
+        {
             let mut command = Vec::new();
             encode(&mut command, &waiter.command.args());
             session.resume(None);
             session.return_to_input(command, waiter.silent, Wait::of(&waiter));
+        }
+        if session.forward.round.scatter.is_some() {
+            return self.resume_scattered(session, out, takes_mail);
         }
         let (update, unblock) = match &session.forward.stream {
             Some(stream) if session.forward.round.phase == Phase::Sent => stream.slot.take(),
@@ -98,6 +107,33 @@ impl Server {
         resumed
     }
 
+    fn resume_scattered(
+        &self,
+        session: &mut Session,
+        out: &mut Vec<u8>,
+        takes_mail: bool,
+    ) -> Resumed {
+        if takes_mail && !session.holds_mail() {
+            take_mail(session, out);
+        }
+        let Some(mut scatter) = session.forward.round.scatter.take() else { return Resumed::Ready };
+        let start = out.len();
+        let stage = scatter.advance((self, session), out);
+        let round = &mut session.forward.round;
+        if round.purpose != Purpose::Commands {
+            round.kept.extend(out.drain(start..));
+        } else if round.is_silent {
+            out.truncate(start);
+        }
+        match stage {
+            Some(stage) => end_round(session, stage, Vec::new(), out),
+            None => {
+                round.scatter = Some(scatter);
+                continue_round(session, None, Vec::new())
+            }
+        }
+    }
+
     /// The change that wakes a blocked read ends its client's registration before the reply, and
     /// further changes may have followed unnoticed. So the reply is followed by an invalidation.
     fn invalidate_awaited_keys(&self, session: &Session) {
@@ -143,8 +179,8 @@ impl Server {
             start = end;
         }
         self.stats().batch(steady_ms(), (last - first) as u64, 0, bytes_out);
-        if watches && session.forward.watch == RemoteWatch::None {
-            session.forward.watch = RemoteWatch::Active;
+        if watches {
+            session.forward.note_watching();
         }
     }
 
@@ -156,6 +192,17 @@ impl Server {
 }
 
 impl Session {
+    /// Whether this node may run a command again that has been blocked.
+    pub(crate) fn may_resume(&self, leads: bool, routes: Option<&Routes>, waiter: &Waiter) -> bool {
+        let is_served =
+            |routes: &Routes| match self.place_of(waiter.command.entry, &waiter.command.args()) {
+                Ok(Place::Slot(slot)) => routes.ownership_of(slot) == Ownership::Serves,
+                Ok(_) => true,
+                Err(_) => false,
+            };
+        leads && routes.filter(|routes| routes.is_strict).is_none_or(is_served)
+    }
+
     /// Requeues the commands of the last call, if they only read.
     pub(crate) fn repeat_reads(&mut self) -> bool {
         let Some(reads) = self.forward.reads.take() else { return false };
@@ -251,8 +298,9 @@ fn end_round(session: &mut Session, stage: Stage, extra: Vec<u8>, out: &mut Vec<
     if round.bytes.capacity() <= KEPT_BYTES {
         round.bytes.clear();
         round.commands.clear();
-        let Round { bytes, commands, .. } = round;
-        session.forward.round = Round { bytes, commands, ..Round::default() };
+        round.places.clear();
+        let Round { bytes, commands, places, .. } = round;
+        session.forward.round = Round { bytes, commands, places, ..Round::default() };
     }
     if is_revoked { Resumed::Stopped(Next::Control(Control::Close)) } else { resumed }
 }

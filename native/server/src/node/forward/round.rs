@@ -1,22 +1,23 @@
-//! A session's forwarding state: its stream to the leader, and its current round.
+//! A session's forwarding state, and its current round.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
 use ferric_resp::{Decoder, Encoder, Limits, Protocol};
+use ferric_sharding::GroupId;
 
 use super::has_effects;
 use super::login::UnverifiedLogin;
-use super::router::Link;
+use super::scatter::Scatter;
 use super::slot::Slot;
+use super::streams::{SeenLeader, Stream};
 use crate::base::clock::steady_ms;
-use crate::node::server::Server;
+use crate::node::groups::place::Place;
 use crate::node::session::{ReplyMode, Session};
-use crate::state::acl::Account;
 use crate::state::blocked::Waiter;
-use crate::state::clients::Transport;
-use crate::state::forward::wire::{Added, Message, RemoteWatch, Stage};
+use crate::state::forward::wire::RemoteWatch;
 
 /// No further command joins a round of this many bytes.
 const MAX_ROUND_BYTES: usize = 256 << 10;
@@ -78,7 +79,11 @@ pub(super) struct Round {
     pub bytes: Vec<u8>,
     /// The commands, each with where it ends in `bytes`.
     pub commands: Vec<(&'static CommandEntry, usize)>,
-    /// How many of them are answered.
+    /// With several groups, the place of each command. Empty if the round has one stream.
+    pub places: Vec<Place>,
+    /// Set once such a round has been sent.
+    pub scatter: Option<Box<Scatter>>,
+    /// How many of the commands are answered.
     pub answered: usize,
     /// Replies that are withheld from the client for now.
     pub kept: Vec<u8>,
@@ -109,32 +114,17 @@ impl Wait {
 }
 
 impl Round {
+    /// The encoding of one command.
+    pub(super) fn bytes_of(&self, command: usize) -> &[u8] {
+        let start = command.checked_sub(1).map_or(0, |before| self.commands[before].1);
+        &self.bytes[start..self.commands[command].1]
+    }
+
     /// Whether an unanswered command may have had an effect.
     pub(super) fn is_in_doubt(&self) -> bool {
         // A transaction runs at its end, whichever of its commands are answered.
         let first = if self.purpose == Purpose::Commands { self.answered } else { 0 };
         self.commands[first..].iter().any(|(entry, _)| has_effects(entry))
-    }
-}
-
-/// The settings last sent to the leader's session.
-struct Mirrored {
-    account: Arc<Account>,
-    settings: (u16, Protocol, [bool; 4]),
-}
-
-/// The client's session on another node.
-pub(super) struct Stream {
-    id: u64,
-    pub link: Arc<Link>,
-    pub slot: Arc<Slot>,
-    mirrored: Option<Mirrored>,
-}
-
-impl Drop for Stream {
-    fn drop(&mut self) {
-        self.link.streams.lock().remove(&self.id);
-        self.link.outbox.send(Message::Close { stream: self.id });
     }
 }
 
@@ -151,15 +141,20 @@ pub(crate) struct Forward {
     pub is_declined: bool,
     /// The store generation in which the session last ran a data command.
     pub generation: u64,
-    /// The leadership ID at its last data command, or 0.
-    pub leadership: u64,
-    /// With `async` durability: the session has written under that leadership.
-    pub has_written: bool,
+    /// The epoch of the group that the current round is for.
+    pub epoch: u64,
+    /// On the leader: the client's commands without keys are meant for this group alone.
+    pub is_per_group: bool,
+    pub(super) own_leader: SeenLeader,
+    pub(super) other_leaders: BTreeMap<GroupId, SeenLeader>,
     /// A leader has failed since the session wrote, which its next WAIT must report.
     pub may_have_lost_writes: bool,
     /// Set if the session logged in without the leader.
     pub unverified: Option<UnverifiedLogin>,
     pub watch: RemoteWatch,
+    /// The first watched key, and the slot of the stream that watches it.
+    pub watched_key: Option<Box<[u8]>>,
+    pub(super) watching_stream: Option<Arc<Slot>>,
     /// Signals when to check for a leader again.
     pub held: Option<Arc<Slot>>,
     /// A protocol error follows the round's commands.
@@ -171,6 +166,8 @@ pub(crate) struct Forward {
     /// A CLIENT UNBLOCK for the command in `again`.
     pub(super) unblock: Option<bool>,
     pub(super) stream: Option<Stream>,
+    /// Idle streams to the leaders of other groups.
+    pub(super) parked: Vec<Stream>,
     pub(super) round: Round,
 }
 
@@ -193,7 +190,8 @@ impl Forward {
 
     /// The slot that wakes the session, if it waits for another node.
     pub(crate) fn awaited(&self) -> Option<&Arc<Slot>> {
-        let stream = self.stream.as_ref().filter(|_| self.round.phase == Phase::Sent);
+        let is_sent = self.round.phase == Phase::Sent && self.round.scatter.is_none();
+        let stream = self.stream.as_ref().filter(|_| is_sent);
         self.held.as_ref().or(stream.map(|stream| &stream.slot))
     }
 
@@ -201,21 +199,6 @@ impl Forward {
     pub(crate) fn cancel_wait(&self) {
         if let Some(stream) = &self.stream {
             stream.link.unblock(stream.id, false);
-        }
-    }
-
-    /// The leader's session has to be updated before the next round.
-    pub(crate) fn outdate(&mut self) {
-        if let Some(stream) = &mut self.stream {
-            stream.mirrored = None;
-        }
-    }
-
-    /// Ends the session on another node, if there is one.
-    #[inline]
-    pub(crate) fn unbind(&mut self) {
-        if self.stream.take().is_some() && self.watch == RemoteWatch::Active {
-            self.watch = RemoteWatch::Lost;
         }
     }
 
@@ -227,6 +210,21 @@ impl Forward {
         if round.bytes.len() >= MAX_ROUND_BYTES {
             round.phase = Phase::Full;
         }
+    }
+
+    /// Notes the place of a command, so that the round is divided among the groups.
+    pub(crate) fn scatter(&mut self, place: Place) {
+        self.round.places.push(place);
+    }
+
+    /// The places of the round's commands.
+    pub(crate) fn places(&self) -> &[Place] {
+        &self.round.places
+    }
+
+    /// Lets the round go to the current stream, because all of its commands are for that group.
+    pub(crate) fn gather(&mut self) {
+        self.round.places.clear();
     }
 
     /// Closes the round to further commands.
@@ -241,17 +239,6 @@ impl Forward {
 }
 
 impl Session {
-    /// Makes sure that the client's stream is on this link.
-    pub(crate) fn bind(&mut self, link: Arc<Link>) {
-        if self.forward.stream.as_ref().is_some_and(|stream| Arc::ptr_eq(&stream.link, &link)) {
-            return;
-        }
-        self.forward.unbind();
-        let (id, slot) = (self.id(), Arc::<Slot>::default());
-        link.streams.lock().insert(id, Arc::clone(&slot));
-        self.forward.stream = Some(Stream { id, link, slot, mirrored: None });
-    }
-
     /// Begins a round on the stream, for the command that is being dispatched.
     pub(crate) fn begin_round(&mut self, purpose: Purpose, entry: &CommandEntry) {
         let tracking = self.client().tracking();
@@ -262,63 +249,6 @@ impl Session {
         (round.is_tracked, round.is_silent) = (is_tracked, self.reply_mode != ReplyMode::On);
         round.wait =
             Wait { deadline_ms: self.running.deadline_ms, since_us: self.running.since_us };
-    }
-
-    /// Sends the round that has begun. Unless `wakes`, it waits for [`Server::flush_forwarded`].
-    /// `takes_streams` means that the client takes a reply in parts.
-    pub(crate) fn send_round(&mut self, server: &Server, wakes: bool, takes_streams: bool) {
-        let Some(mut stream) = self.forward.stream.take() else { return };
-        self.mirror(server, &mut stream);
-        self.client().begin_forwarding();
-        let round = &mut self.forward.round;
-        round.phase = Phase::Sent;
-        let is_sent = stream.link.outbox.push(Message::Run {
-            stream: stream.id,
-            is_transaction: round.purpose == Purpose::Question(Question::Transaction),
-            is_login: round.purpose == Purpose::Question(Question::Login),
-            watch: self.forward.watch,
-            timeout_ms: time_until(round.wait.deadline_ms),
-            since_us: round.wait.since_us,
-            commands: &round.bytes,
-            takes_streams: Added(takes_streams && round.purpose == Purpose::Commands),
-        });
-        if !is_sent {
-            stream.slot.put(Stage::Declined, |update| update.extra = round.bytes.clone());
-        } else if wakes {
-            stream.link.outbox.wake();
-        }
-        self.forward.stream = Some(stream);
-    }
-
-    /// Sends the client's identity and settings to the leader, if they have changed.
-    fn mirror(&self, server: &Server, stream: &mut Stream) {
-        let flags =
-            [self.is_authenticated(), self.no_touch(), self.is_replaying(), self.debugs_scripts];
-        let (account, settings) = (self.account(), (self.db(), self.protocol(), flags));
-        let is_same = |it: &Mirrored| Arc::ptr_eq(&it.account, account) && it.settings == settings;
-        if stream.mirrored.as_ref().is_some_and(is_same) {
-            return;
-        }
-        stream.mirrored = Some(Mirrored { account: Arc::clone(account), settings });
-        let peer = self.peer();
-        stream.link.outbox.push(Message::Open {
-            stream: stream.id,
-            address: peer.address.as_bytes(),
-            local: peer.local.as_bytes(),
-            is_unix: peer.transport == Transport::Unix,
-            is_embedded: peer.transport == Transport::Embedded,
-            is_loopback: peer.loopback,
-            user: account.name(),
-            is_trusted: Arc::ptr_eq(account, server.acl().trusted()),
-            is_authenticated: self.is_authenticated(),
-            name: self.identity().name.as_bytes(),
-            db: self.db().into(),
-            is_resp3: self.protocol() == Protocol::Resp3,
-            no_touch: self.no_touch(),
-            is_replaying: self.is_replaying(),
-            debugs_scripts: self.debugs_scripts,
-            max_exec_reply: self.max_exec_reply as u64,
-        });
     }
 
     /// Whether messages must wait for a reply that has yet to be written: the rest of a streamed
@@ -415,9 +345,13 @@ impl Answer {
     }
 }
 
-/// Splits the reply to an EXEC into the replies of its commands.
+/// Splits an array, such as the reply to an EXEC, into its elements.
 pub(crate) fn replies_in(exec_reply: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut rest = memchr::memchr(b'\n', exec_reply).map_or(exec_reply, |at| &exec_reply[at + 1..]);
+    each_reply(memchr::memchr(b'\n', exec_reply).map_or(exec_reply, |at| &exec_reply[at + 1..]))
+}
+
+/// Splits consecutive replies.
+pub(crate) fn each_reply(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (start, mut missing) = (rest, 1_usize);
         // Unlike `ferric_resp::Value`, this has no recursion and no limit on depth.
@@ -426,6 +360,9 @@ pub(crate) fn replies_in(exec_reply: &[u8]) -> impl Iterator<Item = &[u8]> {
             let number =
                 || std::str::from_utf8(line.get(1..)?).ok()?.trim_end().parse::<usize>().ok();
             missing -= 1;
+            if matches!(line[0], b'+' | b':' | b'-') {
+                continue;
+            }
             match (line[0], number()) {
                 (b'$' | b'=' | b'!', Some(len)) => _ = rest.split_off(..len + 2)?,
                 (b'*' | b'~' | b'>', Some(len)) => missing += len,

@@ -5,13 +5,14 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
 
 use super::slot::Slot;
+use super::targets::{Demand, Targets};
 use crate::node::catalog::Catalog;
 use crate::node::server::Server;
 use crate::state::clients::Transport;
@@ -29,9 +30,29 @@ pub(crate) struct Link {
     pub(crate) streams: Mutex<HashMap<u64, Arc<Slot>>>,
     /// The leadership ID that the peer has announced last.
     leadership: AtomicU64,
+    /// The peer's name.
+    pub(super) name: String,
+    is_own: bool,
+    leads: AtomicBool,
+    /// The peer has been silent for a while.
+    pub(crate) is_suspect: AtomicBool,
 }
 
 impl Link {
+    /// Whether the peer is this node. A leader sends itself its part of a scattered round.
+    pub(crate) fn is_own(&self) -> bool {
+        self.is_own
+    }
+
+    /// Whether the peer leads a group.
+    pub(super) fn leads(&self) -> bool {
+        self.leads.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_suspect(&self) -> bool {
+        self.is_suspect.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn leadership(&self) -> u64 {
         self.leadership.load(Ordering::Relaxed)
     }
@@ -63,16 +84,20 @@ pub(crate) struct Router {
     timeout_ms: AtomicU64,
     /// The link to the leader.
     target: ArcSwapOption<Link>,
+    /// With several groups: the links to their leaders, and to this node itself.
+    pub(super) foreign: ArcSwap<Targets>,
+    pub(super) own_link: ArcSwapOption<Link>,
     /// Calls of the executor that may run data commands, and drains that wait for them.
     pub(super) running: AtomicUsize,
     pub(super) drains: AtomicUsize,
-    state: Mutex<State>,
+    pub(super) state: Mutex<State>,
 }
 
 #[derive(Default)]
-struct State {
+pub(super) struct State {
     /// The peer that most recently became leader is last.
-    peers: Vec<Peer>,
+    pub(super) peers: Vec<Peer>,
+    pub(super) demand: Demand,
     /// The current leadership ID.
     leadership: Option<u64>,
     leaderless_since: Option<u64>,
@@ -80,14 +105,16 @@ struct State {
     elected_since: Option<u64>,
     is_down: bool,
     /// One per waiting client; emptied at every review.
-    held: Vec<Arc<Slot>>,
+    pub(super) held: Vec<Arc<Slot>>,
     drained: VecDeque<u64>,
 }
 
-struct Peer {
-    link: Arc<Link>,
-    leads: bool,
-    catalog: Option<Arc<Catalog>>,
+pub(super) struct Peer {
+    pub(super) link: Arc<Link>,
+    pub(super) leads: bool,
+    /// The tag of its cluster, or 0 if its release sends none.
+    pub(super) cluster: u64,
+    pub(super) catalog: Option<Arc<Catalog>>,
 }
 
 impl State {
@@ -100,7 +127,7 @@ impl State {
         }
     }
 
-    fn position(&self, link: &Arc<Link>) -> Option<usize> {
+    pub(super) fn position(&self, link: &Arc<Link>) -> Option<usize> {
         self.peers.iter().position(|peer| Arc::ptr_eq(&peer.link, link))
     }
 
@@ -120,10 +147,12 @@ impl Router {
         self.timeout_ms.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn add(&self, outbox: Arc<Outbox>) -> Arc<Link> {
-        let link =
-            Arc::new(Link { outbox, streams: Mutex::default(), leadership: AtomicU64::new(0) });
-        self.state.lock().peers.push(Peer { link: Arc::clone(&link), leads: false, catalog: None });
+    pub(crate) fn add(&self, outbox: Arc<Outbox>, name: &str, is_own: bool) -> Arc<Link> {
+        let (streams, leadership, leads, is_suspect) = Default::default();
+        let name = name.to_owned();
+        let link = Arc::new(Link { outbox, streams, leadership, name, is_own, leads, is_suspect });
+        let peer = Peer { link: Arc::clone(&link), leads: false, cluster: 0, catalog: None };
+        self.state.lock().peers.push(peer);
         link
     }
 
@@ -131,22 +160,29 @@ impl Router {
     pub(super) fn remove(&self, link: &Arc<Link>, silent_since: Option<u64>) {
         let mut state = self.state.lock();
         let peer = state.position(link).map(|at| state.peers.remove(at));
-        if peer.is_some_and(|peer| peer.leads) {
+        link.leads.store(false, Ordering::Relaxed);
+        if peer.is_some_and(|peer| peer.leads) && !link.is_own && !self.is_foreign_target(link) {
             state.leaderless_since = state.leaderless_since.or(silent_since);
         }
     }
 
     /// Records a peer's status. Returns true if it has changed.
-    pub(crate) fn note_status(&self, link: &Arc<Link>, role: Role, leadership: u64) -> bool {
+    pub(crate) fn note_status(
+        &self,
+        link: &Arc<Link>,
+        role: Role,
+        (leadership, cluster): (u64, u64),
+    ) -> bool {
         let (mut state, leads) = (self.state.lock(), role == Role::Leads);
         state.note_role(role, leadership);
         let Some(at) = state.position(link) else { return false };
         let is_same = link.leadership.swap(leadership, Ordering::Relaxed) == leadership;
-        if is_same && state.peers[at].leads == leads {
+        link.leads.store(leads, Ordering::Relaxed);
+        if is_same && (state.peers[at].leads, state.peers[at].cluster) == (leads, cluster) {
             return false;
         }
         let peer = state.peers.remove(at);
-        state.peers.push(Peer { leads, ..peer });
+        state.peers.push(Peer { leads, cluster, ..peer });
         true
     }
 
@@ -161,6 +197,8 @@ impl Router {
     pub(crate) fn has_other_leader(&self, link: &Arc<Link>) -> bool {
         let state = self.state.lock();
         state.leadership.is_some()
+            && !link.is_own
+            && !self.is_foreign_target(link)
             && self.target.load().as_ref().is_none_or(|it| !Arc::ptr_eq(it, link))
     }
 
@@ -209,12 +247,15 @@ impl Server {
     /// [with their own thread]: crate::Session::set_own_thread
     #[inline]
     pub fn flush_forwarded(&self) {
-        if self.router().timeout_ms() != 0
-            && let Some(link) = &*self.router().target.load()
-            && link.outbox.len() > 0
-        {
-            link.outbox.wake();
+        let router = self.router();
+        if router.timeout_ms() == 0 {
+            return;
         }
+        let (own, foreign) =
+            ([router.target.load(), router.own_link.load()], router.foreign.load());
+        let own = own.iter().filter_map(|link| link.as_ref());
+        let links = own.chain(foreign.iter().map(|(_, link)| link));
+        links.filter(|link| link.outbox.len() > 0).for_each(|link| link.outbox.wake());
     }
 
     pub(crate) fn route(&self) -> Route {
@@ -243,13 +284,16 @@ impl Server {
         let router = self.router();
         // The node's thread ends read barriers much sooner, unless it is blocked on its disk.
         self.engine().refuse_barriers_older_than(router.timeout_ms());
+        self.review_groups(now_ms);
         let mut state = router.state.lock();
         if self.is_replaced() {
             return;
         }
         let serves = self.serves();
         state.note_role(self.role(), self.leadership());
-        let leader = state.peers.iter().rev().find(|peer| peer.leads && !serves);
+        let own = [0, self.cluster_tag()];
+        let leads = |it: &&Peer| it.leads && !it.link.is_own && own.contains(&it.cluster);
+        let leader = state.peers.iter().rfind(leads).filter(|_| !serves);
         if let Some(catalog) = leader.and_then(|peer| peer.catalog.as_ref()) {
             self.install_from_leader(catalog);
         }
@@ -259,9 +303,11 @@ impl Server {
         let address = |link: &Option<Arc<Link>>| link.as_ref().map(Arc::as_ptr);
         let has_changed = std::mem::replace(&mut state.leadership, leadership) != leadership
             || address(&router.target.load()) != address(&link);
-        if has_changed {
+        if self.review_targets(&mut state, now_ms) || has_changed {
             // Invalidations may have been lost with the link or the leader.
             self.tracking().invalidate_all_here(Sending::now(self.config()));
+        }
+        if has_changed {
             // Commands may still wait on the old link for `flush_forwarded`.
             router.target.swap(link).inspect(|before| before.outbox.wake());
         }

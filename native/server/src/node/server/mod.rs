@@ -35,6 +35,7 @@ use crate::state::config::Config;
 use crate::state::export::Slots;
 use crate::state::feed::Feed;
 use crate::state::forward::mesh::Mesh;
+use crate::state::groups::Groups;
 use crate::state::job_status::JobStatus;
 use crate::state::pubsub::PubSub;
 use crate::state::replicaof;
@@ -216,6 +217,11 @@ impl Server {
 
     pub(crate) fn mesh(&self) -> &Mesh {
         &self.node.mesh
+    }
+
+    #[inline]
+    pub(crate) fn groups(&self) -> &Groups {
+        &self.node.observer.groups
     }
 
     pub(crate) fn gates(&self) -> &Gates {

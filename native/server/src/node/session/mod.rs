@@ -100,6 +100,8 @@ pub struct Session {
     /// The client asked for the script debugger, so its scripts must not take effect.
     pub(crate) debugs_scripts: bool,
     pub(crate) service: Service,
+    /// The group that FERRICSTORE.GROUP USE has chosen.
+    pub(crate) group: Option<ferric_sharding::GroupId>,
     pub(crate) exporting: ExportState,
     /// The index of the command that may stream its reply, while its handler runs. The commands
     /// that a script or transaction runs have other indices.
@@ -159,6 +161,7 @@ impl Session {
             source_work: None,
             debugs_scripts: false,
             service: Default::default(),
+            group: None,
             exporting: Default::default(),
             may_stream: None,
             streamed: None,
@@ -320,7 +323,7 @@ impl Session {
         self.log_out(acl);
         self.set_no_touch(false);
         self.set_readonly(false);
-        self.debugs_scripts = false;
+        (self.debugs_scripts, self.group) = (false, None);
         if self.reply_mode != ReplyMode::Skip {
             self.reply_mode = ReplyMode::On;
         }

@@ -12,6 +12,7 @@ use crate::base::job::{Job, Waker};
 use crate::base::progress::Next;
 use crate::base::seeds::Seeds;
 use crate::node::forward::round::Answer;
+use crate::node::groups::place::SlotRule;
 use crate::node::once;
 use crate::state::clients::pause::Turn;
 use crate::state::export::queue::Transfer;
@@ -54,6 +55,8 @@ pub(crate) struct Running {
     pub(super) turn: Option<Turn>,
     /// The leader's answer, if the command has queried it.
     pub(crate) answer: Option<Box<Answer>>,
+    /// Set on a cluster's leader for a command that may run a script.
+    pub(crate) slot_rule: Option<SlotRule>,
     /// The deadline of a wait that began under another leader.
     pub(crate) deadline_ms: Option<u64>,
     /// When that wait began, which determines its queue position; otherwise 0.

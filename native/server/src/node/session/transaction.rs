@@ -105,7 +105,7 @@ impl Session {
     /// Unwatches all keys.
     pub(crate) fn unwatch(&mut self) {
         self.watch = None;
-        self.forward.watch = RemoteWatch::None;
+        self.forward.unwatch();
     }
 
     /// The watched keys, with their databases.

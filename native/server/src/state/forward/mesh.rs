@@ -128,6 +128,11 @@ impl Mesh {
         own.outboxes.iter().for_each(|it| it.send(Message::Interest { kind, name, count }));
     }
 
+    /// Whether any client of this node waits for notifications.
+    pub(crate) fn has_own_interests(&self) -> bool {
+        self.own.lock().counts.iter().any(|names| !names.is_empty())
+    }
+
     /// Sends this node's interests on a new link, and registers the link for updates.
     pub(crate) fn add_outbound(&self, outbox: &Arc<Outbox>) {
         let mut own = self.own.lock();

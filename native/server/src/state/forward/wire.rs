@@ -49,17 +49,17 @@ impl<'a> Field<'a> for &'a [u8] {
     }
 }
 
-/// A flag that earlier releases do not send.
+/// A field that earlier releases do not send. It then has its default value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Added(pub(crate) bool);
+pub(crate) struct Added<T = bool>(pub(crate) T);
 
-impl Field<'_> for Added {
+impl<'a, T: Field<'a> + Default> Field<'a> for Added<T> {
     fn put(self, out: &mut Vec<u8>) {
         self.0.put(out);
     }
 
-    fn take(input: &mut &[u8]) -> Option<Added> {
-        if input.is_empty() { Some(Added(false)) } else { bool::take(input).map(Added) }
+    fn take(input: &mut &'a [u8]) -> Option<Added<T>> {
+        if input.is_empty() { Some(Added(T::default())) } else { T::take(input).map(Added) }
     }
 }
 
@@ -161,10 +161,12 @@ messages! {
         debugs_scripts: bool, max_exec_reply: u64
     }
     /// Begins a round. A transaction comes without its MULTI. With `takes_streams`, a `Reply` may
-    /// end inside a reply.
+    /// end inside a reply. A command for a whole group runs only in the group's `epoch`, and
+    /// `is_per_group` says that the client means only this group.
     4 Run {
         stream: u64, is_transaction: bool, is_login: bool, watch: RemoteWatch, timeout_ms: u64,
-        since_us: u64, commands: &'a [u8], takes_streams: Added
+        since_us: u64, commands: &'a [u8], takes_streams: Added, epoch: Added<u64>,
+        is_per_group: Added
     }
     /// The client has taken its replies.
     5 Resume { stream: u64 }
@@ -172,9 +174,13 @@ messages! {
     6 Unblock { stream: u64, with_error: bool }
     /// The client is gone.
     7 Close { stream: u64 }
+    /// In both directions: the map of groups, and the tag of the sender's cluster. Only sent once a
+    /// split has been planned, which needs all nodes to be upgraded.
+    8 Map { cluster: u64, encoded: &'a [u8] }
 
     /// Also serves as the heartbeat. The leadership ID changes each time a node becomes leader.
-    32 Status { role: Role, leadership: u64 }
+    /// `cluster` is the tag of the sender's cluster.
+    32 Status { role: Role, leadership: u64, cluster: Added<u64> }
     /// `left` is how many bytes of the round's commands are unanswered after these replies.
     /// With `is_streaming`, the last of them is continued by the next `Reply`.
     33 Reply {
@@ -262,7 +268,7 @@ mod tests {
     #[test]
     fn messages_survive_being_split_anywhere() {
         let messages = [
-            Message::Status { role: Role::Drained, leadership: u64::MAX },
+            Message::Status { role: Role::Drained, leadership: u64::MAX, cluster: Added(9) },
             Message::Heartbeat { takes_parts: Added(true) },
             Message::Interest { kind: Interest::Tracking, name: &[7; 200], count: 128 },
         ];

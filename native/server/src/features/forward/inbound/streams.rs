@@ -168,6 +168,8 @@ impl Inbound {
             since_us,
             commands,
             takes_streams,
+            epoch,
+            is_per_group,
         } = message
         else {
             return Err(LinkError::Malformed);
@@ -186,6 +188,7 @@ impl Inbound {
             session.set_multi(Some(Multi::default()));
         }
         (session.forward.is_recalled, session.forward.takes_streams) = (false, takes_streams.0);
+        (session.forward.epoch, session.forward.is_per_group) = (epoch.0, is_per_group.0);
         session.running.deadline_ms = deadline_after(timeout_ms);
         session.running.since_us = since_us;
         (stream.state, stream.is_login, stream.unacknowledged) = (State::Running, is_login, 0);

@@ -136,7 +136,8 @@ impl World {
                 continue;
             }
             let (name, now) = (from.to_string(), self.now_ms);
-            let outbound = Outbound::new(&self.servers[from], Arc::clone(&wake), now);
+            let outbound =
+                Outbound::new(&self.servers[from], &to.to_string(), Arc::clone(&wake), now);
             let inbound = Inbound::new(&self.servers[to], &name, wake.clone(), spawn.clone(), now);
             let ends: [Box<dyn Endpoint>; 2] = [Box::new(outbound), Box::new(inbound)];
             let ends = ends.map(|end| (Some(end), VecDeque::new()));

@@ -1,0 +1,234 @@
+defmodule FerricStore.Cluster.Groups do
+  @moduledoc """
+  Finds and describes the groups of a cluster, and answers other nodes' requests about them. A
+  cluster that has not been split is group 0.
+  """
+
+  alias FerricStore.{Cluster, Native, Store}
+  alias FerricStore.Cluster.{Membership, Peers, Split, Splitter}
+
+  @typedoc "A group, as this node's map has it."
+  @type group :: %{
+          id: non_neg_integer(),
+          epoch: non_neg_integer(),
+          slots: String.t(),
+          slot_count: non_neg_integer(),
+          tag: non_neg_integer(),
+          leader: String.t() | nil,
+          members: [{name :: String.t(), address :: String.t()}]
+        }
+
+  @typedoc """
+  A group, as `cluster status` shows it. Its figures are `nil` if its leader did not answer. Until a
+  trim has ended, they include the keys that it has yet to delete.
+  """
+  @type summary :: %{
+          id: non_neg_integer(),
+          own: boolean(),
+          epoch: non_neg_integer(),
+          slots: String.t(),
+          slot_count: non_neg_integer(),
+          keys: non_neg_integer() | nil,
+          bytes: non_neg_integer() | nil,
+          disk_bytes: non_neg_integer() | nil,
+          leader: String.t() | nil,
+          members: [String.t()],
+          ready: boolean(),
+          strict: boolean(),
+          trimming: boolean(),
+          split: %{phase: atom(), slots: String.t(), nodes: [String.t()]} | nil,
+          state: String.t()
+        }
+
+  @slots 16_384
+
+  @doc "The groups that this node knows."
+  @spec list() :: [group()]
+  def list do
+    with [] <- Native.group_list(Cluster.node()) do
+      status = Cluster.status()
+      members = [{status.name, ""} | Enum.map(status.peers, &{&1.name, &1.address})]
+      group = %{id: 0, epoch: 0, slots: "0-#{@slots - 1}", slot_count: @slots, tag: status.tag}
+      [Map.merge(group, %{leader: status.leader, members: Enum.sort(members)})]
+    end
+  end
+
+  @doc "Whether this node belongs to a group."
+  @spec own?(group()) :: boolean()
+  def own?(group), do: group.tag == Cluster.status().tag
+
+  @doc "Returns the answer of a group's leader to `answer/1`."
+  @spec call(group(), term()) :: term() | {:not_yet, String.t()}
+  def call(group, request) do
+    if own?(group),
+      do: Peers.call_leader({:groups, request}),
+      else: call_other(group, {:leader, group.tag, {:groups, request}})
+  end
+
+  defp call_other(group, request) do
+    members = Enum.sort_by(group.members, fn {name, _address} -> name != group.leader end)
+
+    Enum.find_value(members, {:not_yet, "group #{group.id} has no reachable leader"}, fn
+      {name, address} ->
+        case Peers.call(%{name: name, address: address}, request) do
+          {:ok, answer} when answer != :not_leader -> answer
+          _other -> nil
+        end
+    end)
+  end
+
+  @doc "Asks the leaders of all groups at once."
+  @spec call_all(term()) :: [{group(), term()}]
+  def call_all(request) do
+    list()
+    |> Enum.map(fn group -> Task.async(fn -> {group, call(group, request)} end) end)
+    |> Task.await_many(:infinity)
+  end
+
+  @doc "See `FerricStore.Cluster.groups/0`."
+  @spec summaries() :: [summary()] | nil
+  def summaries, do: Cluster.node() && Enum.map(call_all(:describe), &summary/1)
+
+  defp summary({group, answer}) do
+    known = %{own: own?(group), members: Enum.map(group.members, &elem(&1, 0))}
+    known = group |> Map.take([:id, :epoch, :slots, :slot_count]) |> Map.merge(known)
+
+    case answer do
+      {:ok, %{record: record} = leader} ->
+        split = record.split && Map.take(record.split, [:phase, :slots])
+        split = split && Map.put(split, :nodes, Enum.map(record.split.nodes, &elem(&1, 0)))
+
+        known
+        |> Map.merge(Map.take(leader, [:leader, :keys, :bytes, :disk_bytes]))
+        |> Map.merge(%{ready: not record.inherited, split: split, state: state(leader)})
+        |> Map.merge(%{strict: record.strict or record.epoch > 0, trimming: record.trim != nil})
+
+      {_failure, reason} ->
+        known
+        |> Map.merge(%{leader: nil, keys: nil, bytes: nil, disk_bytes: nil, split: nil})
+        |> Map.merge(%{ready: false, strict: group.epoch > 0, trimming: false})
+        |> Map.put(:state, "UNREACHABLE: #{reason}")
+    end
+  end
+
+  @doc "What a group's leader has described, in a few words."
+  @spec state(map()) :: String.t()
+  def state(%{record: %{inherited: true}}), do: "waiting for its slots"
+  def state(%{record: %{split: %{}}, step: step}), do: "splitting: #{step}"
+  def state(%{record: %{trim: %{deleted: keys}}}), do: "trimming: #{keys} keys deleted"
+  def state(_leader), do: "ready"
+
+  @doc "See `FerricStore.Cluster.finalize/1`."
+  @spec finalize(keyword()) :: Cluster.outcome()
+  def finalize(options) do
+    with :ok <- Membership.finalize(options) do
+      options = Keyword.delete(options, :users_from)
+      others = Enum.reject(list(), &own?/1)
+      others |> Stream.map(&finalize_other(&1, options)) |> Enum.find(:ok, &(&1 != :ok))
+    end
+  end
+
+  defp finalize_other(group, options) do
+    Membership.repeat(options, fn ->
+      case call(group, :finalize) do
+        :ok -> {:done, "group #{group.id} is finalized"}
+        {failure, reason} -> {failure, "group #{group.id}: #{reason}"}
+      end
+    end)
+  end
+
+  @doc "See `FerricStore.Cluster.meet/2`."
+  @spec meet(String.t(), keyword()) :: Cluster.outcome()
+  def meet(node, options) do
+    with {:ok, peer} <- Membership.peer(node) do
+      Membership.repeat(options, fn ->
+        with :ok <- exchange(peer) do
+          known = list() |> Enum.map(& &1.slot_count) |> Enum.sum()
+          {:done, "this node knows #{length(list())} groups, with #{known} of #{@slots} slots"}
+        end
+      end)
+    end
+  end
+
+  @doc "Exchanges maps with another node."
+  @spec exchange(Peers.peer()) :: :ok | {:error | :not_yet, String.t()}
+  def exchange(peer) do
+    with {:ok, own} <- Native.group_exchange(Cluster.node(), ""),
+         {:ok, {:ok, other}} <- Peers.call(peer, {:groups, {:exchange, own}}),
+         {:ok, _merged} <- Native.group_exchange(Cluster.node(), other) do
+      :ok
+    else
+      {:ok, {:error, reason}} -> {:error, "#{peer.name}: #{reason}"}
+      {:error, reason} -> {:not_yet, "cannot exchange maps with #{peer.name}: #{reason}"}
+    end
+  end
+
+  @doc "On a leader: whether a membership change is compatible with the groups."
+  @spec check_change(atom() | tuple()) :: :ok | {:error | :not_yet, String.t()}
+  def check_change({:promote, name}) do
+    with {:ok, record} <- record() do
+      if record.split && List.keymember?(record.split.nodes, name, 0) && not record.inherited,
+        do: {:error, "#{name} is leaving for a new group"},
+        else: :ok
+    end
+  end
+
+  # A node that the record does not name would take itself for a node of the parent.
+  def check_change({:add, name, _address}) do
+    with {:ok, record} <- record() do
+      other = Enum.find(list(), &(not own?(&1) and List.keymember?(&1.members, name, 0)))
+
+      cond do
+        record.inherited -> {:error, "this group has not received its slots yet"}
+        other -> {:error, "#{name} belongs to group #{other.id}"}
+        true -> :ok
+      end
+    end
+  end
+
+  def check_change(_operation), do: :ok
+
+  @doc "On a leader: its group's committed record."
+  @spec record() :: {:ok, map()} | {:not_yet, String.t()}
+  def record,
+    do: with({:error, reason} <- Native.group_record(Cluster.node()), do: {:not_yet, reason})
+
+  @doc "Answers a request of this or another node. Most can only be answered by a leader."
+  @spec answer(term()) :: term()
+  def answer(:describe) do
+    with {:ok, record} <- record() do
+      figures = Store.figures(FerricStore) || %{}
+
+      sizes = %{
+        keys: figures[:keys],
+        bytes: figures[:data_bytes],
+        disk_bytes: figures[:disk_bytes]
+      }
+
+      {step, mark} = Splitter.progress()
+      leader = %{leader: Cluster.status().name, record: record, step: step, mark: mark}
+      {:ok, Map.merge(sizes, leader)}
+    end
+  end
+
+  def answer(:progress) do
+    status = Cluster.status()
+    {:ok, Map.put(status, :record, if(status.standing == :leader, do: record()))}
+  end
+
+  def answer(:violations), do: {:ok, Native.group_violations(Cluster.node())}
+  def answer({:exchange, map}), do: Native.group_exchange(Cluster.node(), map)
+  def answer({:plan, split}), do: Split.plan(split)
+  def answer(:finalize), do: Membership.finalize(timeout: 30_000)
+
+  def answer({:change, change}) do
+    with {:ok, _record} <- record(), do: Native.group_change(Cluster.node(), change)
+  end
+
+  # The map comes first, so that the new group never takes itself for the only one.
+  def answer({:activate, id, map}) do
+    with {:ok, _merged} <- answer({:exchange, map}), do: answer({:change, {:activate, id}})
+  end
+
+  def answer(_unknown), do: {:error, "this version does not support the request"}
+end

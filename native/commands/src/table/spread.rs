@@ -1,0 +1,120 @@
+//! How each command is spread over the groups of a sharded cluster.
+
+use super::{Begin, Command, Find, Runs};
+
+/// Which groups run a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Spread {
+    /// The owner of its keys, which must have one slot.
+    Keys,
+    /// The owner of each of its keys, for those keys.
+    Scattered(Merge),
+    /// The owner of the slot of its first argument, a channel.
+    Channel,
+    /// All groups, for their data. A client of the Redis Cluster port asks each group itself.
+    All(Merge),
+    /// All groups, on every port: they must have the same state, or only make sense together.
+    Shared(Merge),
+    /// One group after another.
+    Scan,
+    /// The first group, which is the authority for users and tokens.
+    First,
+    /// The node's own group, because any would do.
+    Any,
+    /// A group that the client has to choose.
+    Chosen,
+    /// None: it cannot work with several groups.
+    Never,
+}
+
+/// How the replies of several groups become one. Unless stated, any error is the reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Merge {
+    /// The first reply.
+    First,
+    /// The first reply that is no error, or else the first error.
+    FirstSuccess,
+    /// The first reply that is not null.
+    FirstValue,
+    /// A random reply that is not null.
+    RandomValue,
+    /// The sum of integers.
+    Sum,
+    /// The least integer, or for arrays the least in each position.
+    Min,
+    /// All elements of the arrays.
+    Concatenate,
+    /// The elements of the arrays, in the order of their keys.
+    ByKey,
+}
+
+/// A command on the leader that has no keys and is not listed here needs a chosen group, so that it
+/// never acts on one group silently.
+pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
+    use Merge::{ByKey, Concatenate, First, FirstSuccess, FirstValue, Min, RandomValue, Sum};
+    match full_name {
+        "mget" => Spread::Scattered(ByKey),
+        "mset" => Spread::Scattered(First),
+        "del" | "unlink" | "exists" | "touch" => Spread::Scattered(Sum),
+        "publish" | "spublish" => Spread::Channel,
+        "dbsize" => Spread::All(Sum),
+        "keys" => Spread::All(Concatenate),
+        "randomkey" => Spread::All(RandomValue),
+        "wait" | "waitaof" | "script|exists" => Spread::All(Min),
+        "script|kill" | "function|kill" => Spread::All(FirstSuccess),
+        "flushall" | "flushdb" | "save" | "script|load" | "script|flush" | "function|load"
+        | "function|delete" | "function|flush" | "function|restore" => Spread::All(First),
+        "acl|setuser" | "acl|deluser" | "config|set" | "ferricstore.once|flush" => {
+            Spread::Shared(First)
+        }
+        "ferricstore.once|get" => Spread::Shared(FirstValue),
+        "scan" => Spread::Scan,
+        "acl|load" | "ferricstore.token|create" | "ferricstore.token|revoke" => Spread::First,
+        "ping" | "time" | "script|show" | "function|list" | "function|dump" | "function|stats"
+        | "pfselftest" => Spread::Any,
+        "ferricstore.export" | "sync" | "psync" => Spread::Chosen,
+        "swapdb" => Spread::Never,
+        "exec" | "once" => Spread::Keys,
+        _ if command.runs != Runs::Leader => Spread::Any,
+        _ if !command.keys.is_empty() => Spread::Keys,
+        _ if command.name == "help" || command.group == "pubsub" => Spread::Any,
+        _ => Spread::Chosen,
+    }
+}
+
+/// The most arguments with which a call has no other key than its first argument.
+pub(super) fn max_single_key_args(command: &Command) -> usize {
+    let [spec] = command.keys else { return 0 };
+    match (&spec.begin, &spec.find) {
+        (Begin::Index(1), Find::Range { last: 0, .. }) => usize::MAX,
+        (Begin::Index(1), Find::Range { last: -1, step, limit: 0 }) => 1 + *step as usize,
+        _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::table::{entries, lookup};
+
+    #[test]
+    fn only_commands_about_one_log_or_process_need_a_chosen_group() {
+        let chosen = entries().iter().filter(|it| it.is_callable() && it.spread == Spread::Chosen);
+        let mut families: Vec<&str> =
+            chosen.flat_map(|it| it.full_name.split('|').next()).collect();
+        families.sort_unstable();
+        families.dedup();
+        let expected = "debug ferricstore.backup ferricstore.changes ferricstore.consumer \
+            ferricstore.export ferricstore.follow hotkeys psync replicaof slaveof sync";
+        assert_eq!(families.join(" "), expected);
+    }
+
+    #[test]
+    fn calls_with_one_key_are_recognized_by_their_length() {
+        let has_one_key = |name: &str, args| lookup(name.as_bytes()).expect(name).has_one_key(args);
+        assert!(has_one_key("hset", 100) && has_one_key("del", 2) && has_one_key("mset", 3));
+        for (name, args) in [("del", 3), ("mset", 5), ("rename", 3), ("sort", 2), ("eval", 4)] {
+            assert!(!has_one_key(name, args), "{name}");
+        }
+    }
+}

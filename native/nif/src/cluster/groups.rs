@@ -1,0 +1,359 @@
+//! The NIFs with which Elixir shows and splits the groups of a cluster; see `ferric_sharding`.
+//!
+//! All of them may wait for the disk. They fail while the node's store is not open.
+
+use std::sync::Arc;
+
+use ferric_cluster::Node;
+use ferric_cluster::machine::Peer;
+use ferric_server::Server;
+use ferric_server::discovery::id_of;
+use ferric_sharding::{
+    Change, Map, Member, NodeReport, NodeState, Observed, Phase, Record, SlotSet, Split, Step,
+    next_step,
+};
+use rustler::{Atom, Binary, Env, NifMap, NifTaggedEnum, NifUnitEnum, ResourceArc, Term};
+
+use super::ClusterNode;
+use super::operations::binary;
+use crate::{atoms, waiting};
+
+/// A node's name and peer address.
+type NodeTerm = (String, String);
+
+/// Unique, and the same after a restart.
+pub(super) fn identity_of(cluster: u128, id: u64) -> Vec<u8> {
+    [&cluster.to_le_bytes()[..], &id.to_le_bytes()].concat()
+}
+
+/// The members of the group that `own` leads, sorted by name.
+pub(super) fn members_of(node: &Node, own: &Peer) -> Vec<Member> {
+    let (view, status) = (node.cluster_view(), node.status());
+    let peers = status.peers.iter().map(|peer| (&peer.name, &peer.address, peer.id));
+    let members =
+        peers.chain([(&own.name, &own.address, Some(status.id))]).map(|(name, address, id)| {
+            let member =
+                Member { name: name.clone(), address: address.clone(), ..Member::default() };
+            match view.nodes.iter().find(|voter| Some(voter.id) == id) {
+                Some(voter) => Member {
+                    announced: voter.announced.clone(),
+                    id: id_of(&identity_of(view.cluster, voter.id)),
+                    is_reachable: voter.is_reachable,
+                    ..member
+                },
+                None => member,
+            }
+        });
+    let mut members: Vec<Member> = members.collect();
+    members.sort();
+    members
+}
+
+#[derive(NifMap)]
+#[rustler(encode)]
+struct RecordTerm {
+    id: u16,
+    epoch: u64,
+    slots: String,
+    strict: bool,
+    /// This is still the parent's record.
+    inherited: bool,
+    split: Option<SplitTerm>,
+    trim: Option<TrimTerm>,
+}
+
+#[derive(NifMap)]
+struct SplitTerm {
+    id: u64,
+    slots: String,
+    nodes: Vec<NodeTerm>,
+    trim_rate: u64,
+    phase: PhaseTerm,
+}
+
+#[derive(NifUnitEnum)]
+enum PhaseTerm {
+    Copying,
+    Frozen,
+    HandedOver,
+    Aborting,
+}
+
+#[derive(NifMap)]
+#[rustler(encode)]
+struct TrimTerm {
+    deleted: u64,
+    keys_per_second: u64,
+}
+
+#[derive(NifTaggedEnum)]
+enum ChangeTerm {
+    Strict(bool),
+    Plan(SplitTerm),
+    Freeze(u64),
+    HandOver(u64, u64),
+    Activate(u64),
+    Abort,
+    Finish(u64),
+}
+
+#[derive(NifTaggedEnum)]
+#[rustler(decode)]
+enum StateTerm {
+    Unreachable,
+    Blank,
+    Copying,
+    CaughtUp,
+    Elsewhere(u64, bool, bool),
+}
+
+#[derive(NifMap)]
+#[rustler(decode)]
+struct ObservedTerm {
+    changing: bool,
+    fork: Option<u64>,
+    /// Whether each is a member, and its state.
+    nodes: Vec<(bool, StateTerm)>,
+}
+
+#[derive(NifTaggedEnum)]
+#[rustler(encode)]
+enum StepTerm {
+    Add(String, String),
+    Replace(String),
+    Commit(ChangeTerm),
+    Fork,
+    Activate(String, String),
+    Remove(String),
+    Wait(String),
+}
+
+#[derive(NifMap)]
+#[rustler(encode)]
+struct GroupTerm {
+    id: u16,
+    epoch: u64,
+    slots: String,
+    slot_count: usize,
+    tag: u64,
+    leader: Option<String>,
+    members: Vec<NodeTerm>,
+}
+
+#[derive(NifMap)]
+#[rustler(encode)]
+struct ViolationTerm {
+    command: String,
+    reason: String,
+    count: u64,
+    age_ms: u64,
+}
+
+impl SplitTerm {
+    fn of(split: &Split) -> SplitTerm {
+        SplitTerm {
+            id: split.id,
+            slots: split.slots.to_string(),
+            nodes: split.nodes.iter().map(|it| (it.name.clone(), it.address.clone())).collect(),
+            trim_rate: split.trim_rate,
+            phase: match split.phase {
+                Phase::Copying => PhaseTerm::Copying,
+                Phase::Frozen => PhaseTerm::Frozen,
+                Phase::HandedOver(_) => PhaseTerm::HandedOver,
+                Phase::Aborting => PhaseTerm::Aborting,
+            },
+        }
+    }
+
+    /// The split as it begins.
+    fn plan(self) -> Result<Split, String> {
+        let node = |(name, address)| ferric_sharding::Node { name, address };
+        let (slots, nodes) = (self.slots.parse()?, self.nodes.into_iter().map(node).collect());
+        Ok(Split { id: self.id, slots, nodes, trim_rate: self.trim_rate, phase: Phase::Copying })
+    }
+}
+
+impl ClusterNode {
+    fn open_server(&self) -> Result<Arc<Server>, String> {
+        let server = self.server().filter(|server| server.is_open() && !server.is_replaced());
+        server.ok_or_else(|| "the store is not open".into())
+    }
+
+    fn record_term(&self, record: &Record) -> RecordTerm {
+        let trim = record.trim;
+        RecordTerm {
+            id: record.id(),
+            epoch: record.epoch,
+            slots: record.slots.to_string(),
+            strict: record.is_strict,
+            inherited: record.is_inherited_by(&self.name),
+            split: record.split.as_ref().map(SplitTerm::of),
+            trim: trim
+                .map(|it| TrimTerm { deleted: it.deleted, keys_per_second: it.keys_per_second }),
+        }
+    }
+}
+
+/// Runs `work` on the open server, and then wakes the embedded callers that it has released.
+fn with_server<T>(
+    env: Env<'_>,
+    node: &ClusterNode,
+    work: impl FnOnce(&Server) -> Result<T, String>,
+) -> Result<T, String> {
+    let outcome = work(&*node.open_server()?);
+    waiting::deliver_here(env);
+    outcome
+}
+
+/// The committed record. Only the leader has it.
+#[rustler::nif(schedule = "DirtyIo")]
+fn group_record(env: Env<'_>, node: ResourceArc<ClusterNode>) -> Result<RecordTerm, String> {
+    with_server(env, &node, |server| Ok(node.record_term(&server.group_record()?)))
+}
+
+#[rustler::nif(schedule = "DirtyIo")]
+fn group_change(
+    env: Env<'_>,
+    node: ResourceArc<ClusterNode>,
+    change: ChangeTerm,
+) -> Result<RecordTerm, String> {
+    let change = match change {
+        ChangeTerm::Strict(is_strict) => Change::Strict(is_strict),
+        ChangeTerm::Plan(split) => Change::Plan(split.plan()?),
+        ChangeTerm::Freeze(id) => Change::Freeze(id),
+        ChangeTerm::HandOver(id, tag) => Change::HandOver(id, tag),
+        ChangeTerm::Activate(id) => Change::Activate(id),
+        ChangeTerm::Abort => Change::Abort,
+        ChangeTerm::Finish(id) => Change::Finish(id),
+    };
+    with_server(env, &node, |server| Ok(node.record_term(&server.change_group(change)?)))
+}
+
+/// Checks a split without beginning it. Empty slots are chosen. Returns the slots that would move,
+/// and their number.
+#[rustler::nif(schedule = "DirtyIo")]
+fn group_plan(
+    env: Env<'_>,
+    node: ResourceArc<ClusterNode>,
+    split: SplitTerm,
+) -> Result<(String, usize), String> {
+    let mut split = split;
+    with_server(env, &node, |server| {
+        let record = server.group_record()?;
+        if split.slots.is_empty() && record.slots.len() == 1 {
+            return Err(format!("group {} has only one slot", record.id()));
+        } else if split.slots.is_empty() {
+            split.slots = server.upper_half(&record.slots)?.to_string();
+        }
+        let split = split.plan()?;
+        record.check_plan(&split).map(|()| (split.slots.to_string(), split.slots.len()))
+    })
+}
+
+/// The next step of the split with this ID.
+#[rustler::nif(schedule = "DirtyIo")]
+fn group_next_step(
+    env: Env<'_>,
+    node: ResourceArc<ClusterNode>,
+    id: u64,
+    observed: ObservedTerm,
+) -> Result<StepTerm, String> {
+    let record = with_server(env, &node, Server::group_record)?;
+    let split = record.split.filter(|split| split.id == id).ok_or("the split has ended")?;
+    let nodes = observed.nodes.into_iter().map(|(is_member, state)| {
+        let state = match state {
+            StateTerm::Unreachable => NodeState::Unreachable,
+            StateTerm::Blank => NodeState::Blank,
+            StateTerm::Copying => NodeState::Copying,
+            StateTerm::CaughtUp => NodeState::CaughtUp,
+            StateTerm::Elsewhere(cluster, leads, is_active) => {
+                NodeState::Elsewhere { cluster, leads, is_active }
+            }
+        };
+        NodeReport { is_member, state }
+    });
+    let (is_changing, fork) = (observed.changing, observed.fork);
+    Ok(match next_step(&split, &Observed { is_changing, fork, nodes: nodes.collect() }) {
+        Step::Add(node) => StepTerm::Add(node.name, node.address),
+        Step::Replace(node) => StepTerm::Replace(node.name),
+        Step::Commit(Change::Freeze(id)) => StepTerm::Commit(ChangeTerm::Freeze(id)),
+        Step::Commit(Change::HandOver(id, tag)) => StepTerm::Commit(ChangeTerm::HandOver(id, tag)),
+        Step::Commit(Change::Finish(id)) => StepTerm::Commit(ChangeTerm::Finish(id)),
+        Step::Commit(other) => return Err(format!("{other:?} is no step of a split")),
+        Step::Fork => StepTerm::Fork,
+        Step::Activate(node) => StepTerm::Activate(node.name, node.address),
+        Step::Remove(node) => StepTerm::Remove(node.name),
+        Step::Wait(reason) => StepTerm::Wait(reason),
+    })
+}
+
+/// Deletes some keys of other groups, and returns their number.
+#[rustler::nif(schedule = "DirtyIo")]
+fn group_trim(env: Env<'_>, node: ResourceArc<ClusterNode>) -> Result<u64, String> {
+    with_server(env, &node, Server::trim_group)
+}
+
+#[rustler::nif(schedule = "DirtyIo")]
+fn group_tend(env: Env<'_>, node: ResourceArc<ClusterNode>) -> Result<Atom, String> {
+    match node.open_server() {
+        Ok(_) => with_server(env, &node, Server::tend_groups).map(|()| atoms::ok()),
+        Err(_) => Ok(atoms::ok()),
+    }
+}
+
+/// The groups in this node's map. Empty before the first split is planned.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn group_list(node: ResourceArc<ClusterNode>) -> Vec<GroupTerm> {
+    let map = node.server().map(|server| server.group_map()).unwrap_or_default();
+    let owners = map.owners();
+    let groups = map.groups().iter().enumerate().map(|(at, group)| {
+        let slots = owners.slots_of(at);
+        GroupTerm {
+            id: group.id(),
+            epoch: group.epoch,
+            slots: slots.to_string(),
+            slot_count: slots.len(),
+            tag: group.cluster,
+            leader: Some(group.leader.clone()).filter(|name| !name.is_empty()),
+            members: group.members.iter().map(|it| (it.name.clone(), it.address.clone())).collect(),
+        }
+    });
+    groups.collect()
+}
+
+/// Merges an encoded map, unless it is empty, and returns this node's.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn group_exchange<'a>(
+    env: Env<'a>,
+    node: ResourceArc<ClusterNode>,
+    encoded: Binary<'_>,
+) -> Result<Term<'a>, String> {
+    with_server(env, &node, |server| {
+        let map = if encoded.is_empty() { Some(Map::default()) } else { Map::decode(&encoded) };
+        let map = map.ok_or("the map of groups is malformed")?;
+        if !map.groups().is_empty() {
+            server.merge_group_map(&map)?;
+        }
+        Ok(binary(env, &server.group_map().encode()))
+    })
+}
+
+/// The ID of the group that has the lowest of these slots.
+#[rustler::nif(schedule = "DirtyCpu")]
+fn group_owner(node: ResourceArc<ClusterNode>, slots: String) -> Result<Option<u16>, String> {
+    let first = slots.parse::<SlotSet>()?.first().unwrap_or(0);
+    let map = node.open_server()?.group_map();
+    Ok(map.owners().of(first).map(|at| map.groups()[at].id()))
+}
+
+#[rustler::nif(schedule = "DirtyCpu")]
+fn group_violations(node: ResourceArc<ClusterNode>) -> (u64, Vec<ViolationTerm>) {
+    let (total, reports) = node.server().map(|it| it.slot_violations()).unwrap_or_default();
+    let term = |ferric_server::ViolationReport { command, reason, count, age_ms }| ViolationTerm {
+        command,
+        reason,
+        count,
+        age_ms,
+    };
+    (total, reports.into_iter().map(term).collect())
+}

@@ -1,0 +1,97 @@
+//! Makes one reply of the replies that several groups have given to the parts of a command.
+
+use ferric_commands::table::Merge;
+use ferric_resp::{Encoder, Protocol};
+use ferric_runtime::random::random_u64;
+use ferric_sharding::{Group, ScanCursor};
+
+use super::round::replies_in;
+
+/// One group's reply.
+pub(super) struct PartReply {
+    /// For a scattered command, the positions of the group's keys among the arguments.
+    pub(super) keys: Vec<usize>,
+    pub(super) reply: Vec<u8>,
+}
+
+fn is_error(reply: &[u8]) -> bool {
+    matches!(reply.first(), Some(b'-' | b'!'))
+}
+
+fn is_null(reply: &[u8]) -> bool {
+    matches!(reply, b"$-1\r\n" | b"*-1\r\n" | b"_\r\n")
+}
+
+/// The value of an integer reply.
+fn integer(reply: &[u8]) -> i64 {
+    let digits = std::str::from_utf8(reply.get(1..).unwrap_or_default()).unwrap_or_default();
+    digits.trim_end().parse().unwrap_or(0)
+}
+
+/// Arrays and integers are the same in both protocol versions.
+fn encoder(out: &mut Vec<u8>) -> Encoder {
+    Encoder::with_buffer(std::mem::take(out), Protocol::Resp2)
+}
+
+/// Appends the merged reply. There is at least one part.
+pub(super) fn merge(how: Merge, parts: &[PartReply], out: &mut Vec<u8>) {
+    let replies = || parts.iter().map(|part| &part.reply[..]);
+    let first = replies().next().unwrap_or_default();
+    let values = || replies().filter(|reply| !is_null(reply));
+    let mut merged = encoder(out);
+    match (how, replies().find(|reply| is_error(reply))) {
+        (Merge::FirstSuccess, _) => merged.raw(replies().find(|it| !is_error(it)).unwrap_or(first)),
+        (_, Some(error)) => merged.raw(error),
+        (Merge::First, _) => merged.raw(first),
+        (Merge::FirstValue, _) => merged.raw(values().next().unwrap_or(first)),
+        (Merge::RandomValue, _) => {
+            let chosen = random_u64() as usize % values().count().max(1);
+            merged.raw(values().nth(chosen).unwrap_or(first));
+        }
+        (Merge::Sum, _) => merged.integer(replies().map(integer).sum()),
+        (Merge::Min, _) if first.starts_with(b":") => {
+            merged.integer(replies().map(integer).min().unwrap_or(0));
+        }
+        (Merge::Min, _) => {
+            let mut least: Vec<i64> = replies_in(first).map(integer).collect();
+            for reply in replies() {
+                let pairs = least.iter_mut().zip(replies_in(reply));
+                pairs.for_each(|(least, element)| *least = integer(element).min(*least));
+            }
+            merged.array(least.len());
+            least.iter().for_each(|least| merged.integer(*least));
+        }
+        (Merge::Concatenate, _) => {
+            merged.array(replies().flat_map(replies_in).count());
+            replies().flat_map(replies_in).for_each(|element| merged.raw(element));
+        }
+        (Merge::ByKey, _) => {
+            let elements = parts.iter().flat_map(|it| it.keys.iter().zip(replies_in(&it.reply)));
+            let mut elements: Vec<_> = elements.collect();
+            elements.sort_unstable_by_key(|(position, _)| **position);
+            merged.array(elements.len());
+            elements.iter().for_each(|(_, element)| merged.raw(element));
+        }
+    }
+    *out = merged.into_inner();
+}
+
+/// The reply to a SCAN at `cursor`, given that of `owner`, which was scanned or skipped.
+pub(super) fn scan_reply(cursor: ScanCursor, owner: &Group, reply: &[u8]) -> Vec<u8> {
+    let mut elements = replies_in(reply);
+    let (Some(local), Some(keys), false) = (elements.next(), elements.next(), is_error(reply))
+    else {
+        return reply.to_vec();
+    };
+    let digits = local.split(|byte| *byte == b'\n').nth(1).unwrap_or_default();
+    let local = std::str::from_utf8(digits).ok().and_then(|it| it.trim_end().parse().ok());
+    let (local, keys) = match cursor.scans(owner) {
+        true => (local.unwrap_or(0), keys),
+        false => (0, &b"*0\r\n"[..]),
+    };
+    let mut merged = encoder(&mut Vec::new());
+    merged.array(2);
+    merged.bulk_str(&cursor.after(owner, local).pack().to_string());
+    merged.raw(keys);
+    merged.into_inner()
+}

@@ -1,0 +1,199 @@
+//! A round whose commands go to several groups at once.
+//!
+//! Each command becomes one *piece* per group, and the pieces of a group travel as one *leg*, an
+//! ordinary round on the client's stream to that leader. All commands on a slot are in the same leg,
+//! so they keep their order, also when a leader declines the rest of a leg and it is routed again.
+//! Replies are returned in the order of the commands.
+
+mod pieces;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferric_commands::table::{Merge, Spread};
+use ferric_sharding::SlotSet;
+use smallvec::SmallVec;
+
+use super::has_effects;
+use super::merge::{PartReply, merge, scan_reply};
+use super::round::{Purpose, Round, each_reply};
+use super::slot::Update;
+use super::streams::Stream;
+use crate::base::clock::steady_ms;
+use crate::node::server::Server;
+use crate::node::session::Session;
+use crate::state::forward::wire::{Message, Stage};
+use pieces::{Part, Piece, Sent};
+
+pub(super) struct Scatter {
+    /// For each command of the round, or one for a confirmation.
+    outcomes: Vec<Outcome>,
+    /// Pieces that have not been sent, or have been declined.
+    unsent: Vec<Piece>,
+    legs: Vec<Leg>,
+}
+
+#[derive(Default)]
+struct Outcome {
+    /// The number of pieces without a reply.
+    missing: usize,
+    /// The reply of a command that was not divided.
+    reply: SmallVec<[u8; 24]>,
+    parts: Vec<PartReply>,
+}
+
+struct Leg {
+    stream: Stream,
+    /// Those without a reply.
+    pieces: VecDeque<Piece>,
+    is_paused: bool,
+}
+
+impl Scatter {
+    pub(super) fn new(round: &Round) -> Scatter {
+        let unsent: Vec<Piece> = match round.purpose {
+            Purpose::Confirmation => vec![Piece { command: 0, part: Part::Slots(SlotSet::all()) }],
+            _ => (0..round.places.len()).map(|command| Piece::of(round, command)).collect(),
+        };
+        let outcomes = unsent.iter().map(|_| Outcome { missing: 1, ..Outcome::default() });
+        Scatter { outcomes: outcomes.collect(), unsent, legs: Vec::new() }
+    }
+
+    fn answer(&mut self, Piece { command, part }: Piece, reply: &[u8]) {
+        let outcome = &mut self.outcomes[command];
+        outcome.missing -= 1;
+        match part {
+            Part::Scan(cursor, Some(owner)) => {
+                outcome.reply = scan_reply(cursor, &owner, reply).into();
+            }
+            Part::Slot(_) | Part::Scan(_, None) => outcome.reply = reply.into(),
+            Part::Keys(keys) => outcome.parts.push(PartReply { keys, reply: reply.into() }),
+            // The first group's reply comes first, because it is the authority.
+            Part::Slots(slots) => {
+                let at = if slots.contains(0) { 0 } else { outcome.parts.len() };
+                outcome.parts.insert(at, PartReply { keys: Vec::new(), reply: reply.into() });
+            }
+        }
+    }
+
+    /// Takes what has arrived on the legs. The error is the stage with which the round ends.
+    fn receive(&mut self, server: &Server, session: &mut Session) -> Result<(), Stage> {
+        for mut leg in std::mem::take(&mut self.legs) {
+            let (Update { stage, replies, took_ns, .. }, _) = leg.stream.slot.take();
+            let round = &session.forward.round;
+            let each = Duration::from_nanos(took_ns / leg.pieces.len().max(1) as u64);
+            let (is_own, before) = (leg.stream.link.is_own(), leg.pieces.len());
+            for reply in each_reply(&replies) {
+                let Some(piece) = leg.pieces.pop_front() else { break };
+                // This node has counted what it has run itself.
+                if !is_own && round.purpose == Purpose::Commands {
+                    server.stats().executed(round.commands[piece.command].0.index, 1, 0, each);
+                }
+                self.answer(piece, reply);
+            }
+            if !is_own && before > leg.pieces.len() {
+                let count = (before - leg.pieces.len()) as u64;
+                server.stats().batch(steady_ms(), count, 0, replies.len());
+            }
+            let may_have_run = |piece: &Piece| {
+                round.commands.get(piece.command).is_some_and(|(entry, _)| has_effects(entry))
+            };
+            match stage {
+                None | Some(Stage::Partial) => self.legs.push(leg),
+                // WAIT. The connection is then watched for its end.
+                Some(Stage::Blocked) => {
+                    session.forward.round.blocked = Some(Vec::new());
+                    self.legs.push(leg);
+                }
+                Some(Stage::Paused) => self.legs.push(Leg { is_paused: true, ..leg }),
+                Some(Stage::Closed) => return Err(Stage::Closed),
+                Some(Stage::Lost) if leg.pieces.iter().any(may_have_run) => {
+                    return Err(Stage::Lost);
+                }
+                Some(Stage::Lost) => self.unsent.extend(leg.pieces),
+                Some(Stage::Declined) => {
+                    self.unsent.extend(leg.pieces);
+                    session.forward.parked.push(leg.stream);
+                }
+                Some(Stage::Done) => {
+                    // Only the pieces of a confirmation have no reply.
+                    leg.pieces.into_iter().for_each(|piece| self.answer(piece, b""));
+                    session.forward.parked.push(leg.stream);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends the replies that are next in order. Returns whether all have been returned.
+    fn emit(&mut self, round: &mut Round, out: &mut Vec<u8>) -> bool {
+        while let Some(outcome) = self.outcomes.get_mut(round.answered).filter(|it| it.missing == 0)
+        {
+            let Outcome { reply, parts, .. } = std::mem::take(outcome);
+            match round.commands.get(round.answered).map(|(entry, _)| entry.spread) {
+                None => {}
+                Some(_) if parts.is_empty() => out.extend_from_slice(&reply),
+                Some(Spread::Scattered(how) | Spread::All(how) | Spread::Shared(how)) => {
+                    merge(how, &parts, out);
+                }
+                Some(_) => merge(Merge::First, &parts, out),
+            }
+            round.answered += 1;
+        }
+        round.answered == self.outcomes.len()
+    }
+
+    /// Makes the session wait for the leg that has the next reply. The others pause when their
+    /// windows are full, unless a declined piece can only be sent once they have ended.
+    fn await_next(&mut self, session: &mut Session) {
+        let first = |leg: &Leg| leg.pieces.front().map_or(0, |piece| piece.command);
+        self.legs.sort_by_key(first);
+        let resumed = if self.unsent.is_empty() { 1 } else { self.legs.len() };
+        for leg in self.legs.iter_mut().take(resumed) {
+            if std::mem::take(&mut leg.is_paused) {
+                leg.stream.link.outbox.send(Message::Resume { stream: session.id() });
+            }
+        }
+        session.forward.held = self.legs.first().map(|leg| Arc::clone(&leg.stream.slot));
+    }
+
+    /// Sends what can be sent, and appends the replies that are due to `out`. Returns the stage with
+    /// which the round ends, or `None` if the session has to wait.
+    pub(super) fn advance(
+        &mut self,
+        (server, session): (&Server, &mut Session),
+        out: &mut Vec<u8>,
+    ) -> Option<Stage> {
+        let received = self.receive(server, session);
+        loop {
+            let is_answered = self.emit(&mut session.forward.round, out);
+            if let Err(stage) = received {
+                return Some(stage);
+            } else if !self.legs.is_empty() {
+                self.await_next(session);
+                return None;
+            } else if is_answered {
+                return Some(Stage::Done);
+            }
+            match self.send(server, session, true) {
+                Sent::All => {}
+                Sent::Nothing(slot) => {
+                    session.forward.held = Some(slot);
+                    return None;
+                }
+                Sent::Refused => return Some(Stage::Closed),
+            }
+        }
+    }
+
+    /// Sends the round for the first time. Unless `wakes`, it waits for [`Server::flush_forwarded`].
+    pub(super) fn begin(&mut self, server: &Server, session: &mut Session, wakes: bool) {
+        match self.send(server, session, wakes) {
+            Sent::Nothing(slot) => session.forward.held = Some(slot),
+            // Without a leg, the session does not wait, and its next call finds the outcome.
+            Sent::All => self.await_next(session),
+            Sent::Refused => session.close(),
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Keeps the map of groups: this group's own entry, those that other nodes send, and the file.
+
+use std::io::ErrorKind;
+use std::sync::atomic::Ordering::Relaxed;
+
+use ferric_sharding::{Group, Map, Member, Phase, Record};
+
+use crate::base::clock::steady_ms;
+use crate::node::server::Server;
+use crate::state::acl::File;
+use crate::state::groups::Sources;
+
+/// The file in the data directory. It begins with the tag of the cluster, so that one which is left
+/// from an earlier cluster is ignored. No backup has it.
+const FILE: &str = "GROUPS";
+
+impl Server {
+    fn map_file(&self) -> File {
+        let settings = self.settings_file();
+        File::new(settings.io().clone(), settings.path().with_file_name(FILE))
+    }
+
+    /// Reads the saved map. Call it after [`Server::set_gate`].
+    pub fn load_group_map(&self) {
+        let file = self.map_file();
+        let saved = file.read().unwrap_or_else(|error| {
+            if error.kind() != ErrorKind::NotFound {
+                log::warn!("cannot read {}: {error}", file.path().display());
+            }
+            Vec::new()
+        });
+        let own = saved.strip_prefix(&self.cluster_tag().to_le_bytes());
+        if let Some(map) = own.and_then(Map::decode) {
+            self.change_routes(|sources| sources.map.merge(&map) == Some(true));
+        }
+    }
+
+    /// Writes the map unless the file has it, which is then in `saved`.
+    pub(super) fn save_map(&self, saved: &mut Vec<u8>) -> Result<(), String> {
+        let encoded = self.groups().routes.load().encoded.clone();
+        if encoded.is_empty() {
+            return Ok(());
+        }
+        let (file, bytes) =
+            (self.map_file(), [&self.cluster_tag().to_le_bytes(), &*encoded].concat());
+        if bytes != *saved || !file.exists() {
+            let failed = |error| format!("cannot write {}: {error}", file.path().display());
+            file.write(&bytes).map_err(failed)?;
+            *saved = bytes;
+        }
+        Ok(())
+    }
+
+    /// Takes the newer entries of another node's map.
+    ///
+    /// # Errors
+    /// That node belongs to an unrelated cluster, as far as this one knows.
+    pub fn merge_group_map(&self, map: &Map) -> Result<(), String> {
+        let is_related = self.receive_map(map, false, steady_ms());
+        is_related.then_some(()).ok_or_else(|| "the groups belong to different clusters".into())
+    }
+
+    /// Returns whether the map is this cluster's. A node that has none yet trusts only its own group.
+    pub(crate) fn receive_map(&self, map: &Map, is_from_own_group: bool, now_ms: u64) -> bool {
+        let mut is_related = false;
+        let has_changed = self.change_routes(|sources| {
+            let logged = sources.record.as_ref().map_or(0, |record| record.family);
+            let is_known = is_from_own_group || [logged, sources.map.family].contains(&map.family);
+            let merged = is_known.then(|| sources.map.merge(map)).flatten();
+            is_related = merged.is_some();
+            merged == Some(true)
+        });
+        if has_changed {
+            self.review_leader(now_ms);
+        }
+        is_related
+    }
+
+    /// Updates this group's entry if this node leads, and notes how long the record has stood.
+    pub(crate) fn review_groups(&self, now_ms: u64) {
+        let serves = self.serves();
+        self.change_routes(|sources| {
+            let since_ms = *sources.record_since_ms.get_or_insert(now_ms);
+            let is_stalled = now_ms.saturating_sub(since_ms) >= self.router().timeout_ms();
+            self.groups().is_stalled.store(is_stalled, Relaxed);
+            serves && self.describe_group(sources)
+        });
+    }
+
+    /// Returns whether the map has changed.
+    pub(super) fn describe_group(&self, sources: &mut Sources) -> bool {
+        let (name, Sources { map, record, tag, .. }) = (self.node_name(), sources);
+        let Some(record) = record.as_ref().filter(|it| it.family != 0 && !it.is_inherited_by(name))
+        else {
+            return false;
+        };
+        let mut members = self.group_members();
+        let child = new_group(record, &mut members);
+        let (epoch, slots, leader) = (record.epoch, record.slots.clone(), name.to_owned());
+        let own = Group { epoch, version: 0, slots, cluster: *tag, leader, members };
+        map.describe(record.family, own) | child.is_some_and(|child| map.offer(&child))
+    }
+}
+
+/// The first entry of a group that has just received its slots. Its nodes leave `members`.
+fn new_group(record: &Record, members: &mut Vec<Member>) -> Option<Group> {
+    let split = record.split.as_ref()?;
+    let Phase::HandedOver(cluster) = split.phase else { return None };
+    members.retain(|member| !record.is_inherited_by(&member.name));
+    let members = split.nodes.iter().map(|node| Member {
+        name: node.name.clone(),
+        address: node.address.clone(),
+        ..Member::default()
+    });
+    let (epoch, slots, leader) = (record.epoch, split.slots.clone(), String::new());
+    Some(Group { epoch, version: 0, slots, cluster, leader, members: members.collect() })
+}

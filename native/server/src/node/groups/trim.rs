@@ -1,0 +1,113 @@
+//! Chooses the slots that a split moves, and afterwards deletes the keys of the other group.
+
+use ferric_commands::slot::{shard_of, slot_of};
+use ferric_commands::stored::paged_bytes;
+use ferric_engine::Op;
+use ferric_runtime::random::random_u64;
+use ferric_sharding::{Change, SlotSet, Trim};
+
+use crate::node::catalog::explain;
+use crate::node::server::Server;
+
+/// A step of the trim visits this many batches of this many keys. One batch is one write.
+const BATCHES_PER_STEP: usize = 16;
+const BATCH_KEYS: usize = 256;
+/// How many keys are sampled to find the middle of the data.
+const SAMPLES: u64 = 2000;
+/// With fewer keys, the slots are halved instead.
+const MIN_SAMPLED_KEYS: u64 = 1000;
+
+impl Server {
+    /// Deletes some keys that belong to other groups, without events, and stores how far that has
+    /// come. Returns the number of deleted keys. Waits for the disks of a majority.
+    ///
+    /// # Errors
+    /// This node is not the leader, or its store accepts no writes.
+    pub fn trim_group(&self) -> Result<u64, String> {
+        let record = self.group_record()?;
+        let Some(before) = record.trim else { return Ok(0) };
+        let mut trim = before;
+        for _ in 0..BATCHES_PER_STEP {
+            if trim.database < self.databases() {
+                trim = self.trim_batch(&record.slots, trim)?;
+            }
+        }
+        let is_done = trim.database >= self.databases();
+        self.change_group(Change::Trimmed((!is_done).then_some(trim)))?;
+        if is_done {
+            log::info!("deleted the {} keys that belong to other groups", trim.deleted);
+        }
+        Ok(trim.deleted - before.deleted)
+    }
+
+    fn trim_batch(&self, slots: &SlotSet, trim: Trim) -> Result<Trim, String> {
+        let Trim { database, cursor, .. } = trim;
+        let trimmed = self.with_access(|access| {
+            access.set_blocking(true);
+            access.set_adds_data(false);
+            let mut names = Vec::new();
+            let next = access.scan_names(database, cursor, BATCH_KEYS, &mut |name, _| {
+                names.extend((!slots.contains(slot_of(name))).then(|| name.to_vec()));
+            })?;
+            names.sort_unstable();
+            names.dedup();
+            let key = |name| access.key(database, shard_of(name, self.shards()), name);
+            let keys: Vec<_> = names.iter().map(Vec::as_slice).map(key).collect();
+            let mut locked = access.acquire_all(&keys)?;
+            let mut deletes = Vec::new();
+            for key in keys.iter().copied() {
+                deletes.extend(locked.exists(&key)?.then_some(Op::Delete { key }));
+            }
+            if !deletes.is_empty() {
+                locked.write(&deletes)?;
+            }
+            Ok((next, deletes.len() as u64))
+        });
+        let (cursor, deleted) = trimmed.map_err(explain)?;
+        let database = database + u16::from(cursor == 0);
+        Ok(Trim { database, cursor, deleted: trim.deleted + deleted, ..trim })
+    }
+
+    /// The upper slots of `own` that hold about half of the bytes, by a sample. Reads from disk.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn upper_half(&self, own: &SlotSet) -> Result<SlotSet, String> {
+        let mut sizes = self.sample_sizes()?;
+        sizes.retain(|(slot, _)| own.contains(*slot));
+        sizes.sort_unstable();
+        let mut lower = sizes.iter().map(|(_, bytes)| bytes).sum::<u64>() / 2;
+        let middle = sizes.iter().find(|(_, bytes)| {
+            lower = lower.saturating_sub(*bytes);
+            lower == 0
+        });
+        let upper: SlotSet = match middle {
+            Some((middle, _)) => own.iter().filter(|slot| slot > middle).collect(),
+            None => SlotSet::default(),
+        };
+        Ok(if upper.is_empty() { own.iter().skip(own.len().div_ceil(2)).collect() } else { upper })
+    }
+
+    /// The slots and sizes of random keys. Empty if there are too few to tell anything.
+    fn sample_sizes(&self) -> Result<Vec<(u16, u64)>, String> {
+        let count = |db| self.with_access(|access| Ok(access.len(db))).map_err(explain);
+        let counts = (0..self.databases()).map(count).collect::<Result<Vec<u64>, _>>()?;
+        let (total, mut sizes) = (counts.iter().sum::<u64>(), Vec::new());
+        for (db, count) in (0..).zip(counts).filter(|_| total >= MIN_SAMPLED_KEYS) {
+            for _ in 0..SAMPLES * count / total {
+                let seed = random_u64();
+                let sample = self.with_access(|access| {
+                    let Some(name) = access.random(db, seed)? else { return Ok(None) };
+                    let key = access.key(db, shard_of(&name, self.shards()), &name);
+                    let bytes = access.acquire(&key)?.peek(&key)?.map(|entry| match entry.object {
+                        Some(it) => it.heap_bytes() as u64 + paged_bytes(&entry).unwrap_or(0),
+                        None => entry.value.len() as u64,
+                    });
+                    Ok(bytes.map(|bytes| (slot_of(&name), bytes + name.len() as u64)))
+                });
+                sizes.extend(sample.map_err(explain)?);
+            }
+        }
+        Ok(sizes)
+    }
+}

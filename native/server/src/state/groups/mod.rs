@@ -1,0 +1,97 @@
+//! A node's knowledge of the groups of its cluster. See [`crate::node::groups`].
+
+pub(crate) mod routes;
+pub(crate) mod violations;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use ferric_commands::notifications::Post;
+use ferric_commands::slot::slot_of;
+use ferric_runtime::sync::Mutex;
+use ferric_sharding::{Map, Record, SlotSet};
+
+use routes::Routes;
+use violations::Violations;
+
+pub(crate) struct Groups {
+    /// Rebuilt from `sources` whenever they change.
+    pub(crate) routes: ArcSwap<Routes>,
+    pub(crate) sources: Mutex<Sources>,
+    /// Held while the record is changed or read from the store, which may wait for a commit.
+    pub(crate) changing: Mutex<Upkeep>,
+    /// The routes have not changed for longer than commands wait for a leader.
+    pub(crate) is_stalled: AtomicBool,
+    /// The record that a follower's read has last found in the store.
+    pub(crate) followed: ArcSwapOption<Followed>,
+    pub(crate) violations: Violations,
+}
+
+/// What the routes are made of.
+#[derive(Default)]
+pub(crate) struct Sources {
+    pub(crate) map: Map,
+    /// The record as of this node's last leadership. `None` if it could not be read.
+    pub(crate) record: Option<Record>,
+    /// When `record` was first seen by a review.
+    pub(crate) record_since_ms: Option<u64>,
+    /// The tag of this node's cluster.
+    pub(crate) tag: u64,
+    /// Every snapshot holds this. Freezing slots replaces it, and waits for the holders of the old one.
+    pub(crate) guard: Arc<()>,
+}
+
+/// What the periodic upkeep remembers from one call to the next.
+#[derive(Default)]
+pub(crate) struct Upkeep {
+    /// The contents of the map's file.
+    pub(crate) saved: Vec<u8>,
+    /// The revisions of this group's catalog and of the first group's.
+    pub(crate) revisions: (u64, u64),
+    /// The last revisions that were found to have the same items.
+    pub(crate) equal_revisions: (u64, u64),
+}
+
+/// A stored record, with what it lets this node read.
+pub(crate) struct Followed {
+    pub(crate) encoded: Vec<u8>,
+    pub(crate) served: SlotSet,
+    /// The record restricts nothing, so commands without a single slot may read too.
+    pub(crate) is_unrestricted: bool,
+}
+
+impl Default for Groups {
+    fn default() -> Groups {
+        let sources = Sources { record: Some(Record::default()), ..Sources::default() };
+        Groups {
+            routes: ArcSwap::from_pointee(Routes::new(&sources, "")),
+            sources: Mutex::new(sources),
+            changing: Mutex::default(),
+            is_stalled: AtomicBool::new(false),
+            followed: ArcSwapOption::empty(),
+            violations: Violations::default(),
+        }
+    }
+}
+
+impl Groups {
+    /// The slots that this group owns, while its store may have keys of other groups.
+    pub(crate) fn trimming(&self) -> Option<SlotSet> {
+        let routes = self.routes.load();
+        routes.record.trim.map(|_| routes.record.slots.clone())
+    }
+
+    /// Whether a keyspace event is about a key that only awaits the trim here.
+    pub(crate) fn hides(&self, post: Post<'_>) -> bool {
+        let routes = self.routes.load();
+        if routes.record.trim.is_none() {
+            return false;
+        }
+        let key = match post.channel.strip_prefix(b"__keyspace@") {
+            Some(rest) => rest.splitn(2, |byte| *byte == b':').nth(1),
+            None => post.channel.starts_with(b"__keyevent@").then_some(post.message),
+        };
+        key.is_some_and(|key| !routes.record.slots.contains(slot_of(key)))
+    }
+}

@@ -1,0 +1,140 @@
+//! An immutable snapshot of who serves which slot. One call of the executor uses one snapshot.
+
+use std::sync::Arc;
+
+use ferric_sharding::{Group, GroupId, Map, Owners, Record, SlotSet};
+
+use super::Sources;
+
+/// A group's position in the map of one snapshot. `None` for slots that have no known owner.
+pub(crate) type Position = Option<usize>;
+
+/// What a leader does with a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Ownership {
+    /// It runs the command.
+    Serves,
+    /// No group is known to serve the slot at the moment.
+    Waits,
+    /// Another group does.
+    Elsewhere,
+}
+
+pub(crate) struct Routes {
+    pub(crate) map: Map,
+    /// The encoded map. Empty before the first split is planned: earlier releases know no maps.
+    pub(crate) encoded: Arc<[u8]>,
+    pub(crate) owners: Owners,
+    /// The slots of each group, by position.
+    pub(crate) slots: Vec<SlotSet>,
+    /// This node's group. `None` before a new group has its slots.
+    pub(crate) own: Position,
+    /// Commands have to be routed by their slots.
+    pub(crate) is_sharded: bool,
+    /// Valid only while this node leads, like the following fields.
+    pub(crate) record: Record,
+    served: SlotSet,
+    /// The group serves all of its slots.
+    is_whole: bool,
+    /// Commands that span slots are refused.
+    pub(crate) is_strict: bool,
+    /// See [`Sources::guard`].
+    _guard: Arc<()>,
+}
+
+impl Routes {
+    /// The routes of the node with this name.
+    pub(crate) fn new(sources: &Sources, name: &str) -> Routes {
+        let Sources { map, record, tag, guard, .. } = sources;
+        let mut served = record.as_ref().map(|it| it.served_by(name)).unwrap_or_default();
+        let record = record.clone().unwrap_or_default();
+        // A log that has lost a handover must not serve those slots until it is corrected.
+        for group in map.groups().iter().filter(|it| it.epoch > record.epoch) {
+            served = match group.id() == record.id() {
+                true => served.intersection(&group.slots),
+                false => served.without(&group.slots),
+            };
+        }
+        let own = map.groups().iter().position(|group| group.cluster == *tag);
+        let is_sharded = map.is_sharded() || own.is_none() && !map.groups().is_empty();
+        let (is_whole, owners) = (served == record.slots, map.owners());
+        Routes {
+            encoded: if map.groups().is_empty() { [].into() } else { map.encode().into() },
+            map: map.clone(),
+            slots: (0..map.groups().len()).map(|at| owners.slots_of(at)).collect(),
+            owners,
+            own,
+            is_sharded,
+            is_strict: is_sharded || record.refuses_several_slots() || !is_whole,
+            is_whole,
+            served,
+            record,
+            _guard: Arc::clone(guard),
+        }
+    }
+
+    pub(crate) fn group(&self, position: Position) -> Option<&Group> {
+        self.map.groups().get(position?)
+    }
+
+    pub(crate) fn position_of(&self, id: GroupId) -> Position {
+        self.map.groups().binary_search_by_key(&id, Group::id).ok()
+    }
+
+    /// Whether the map names another group than this node's.
+    #[inline]
+    pub(crate) fn is_foreign(&self, position: Position) -> bool {
+        position.is_some() && position != self.own
+    }
+
+    /// Whether this node belongs to the group that has the cluster's users and tokens.
+    pub(crate) fn is_in_first_group(&self) -> bool {
+        !self.is_sharded || self.own.is_some() && self.owners.of(0) == self.own
+    }
+
+    /// On a leader: what to do with a command on this slot.
+    #[inline]
+    pub(crate) fn ownership_of(&self, slot: u16) -> Ownership {
+        match self.served.contains(slot) {
+            true => Ownership::Serves,
+            false if self.is_foreign(self.owners.of(slot)) => Ownership::Elsewhere,
+            false => Ownership::Waits,
+        }
+    }
+
+    /// On a leader: what to do with a command for the whole group as it was in this epoch.
+    pub(crate) fn ownership_of_group(&self, epoch: u64) -> Ownership {
+        let known = self.group(self.own).map_or(0, |group| group.epoch);
+        match epoch {
+            _ if epoch < known => Ownership::Elsewhere,
+            _ if epoch == self.record.epoch && self.is_whole => Ownership::Serves,
+            _ => Ownership::Waits,
+        }
+    }
+
+    /// The error line for a command whose group has not been reached in time.
+    pub(crate) fn unreachable(&self, position: Position) -> String {
+        match self.group(position) {
+            Some(group) => format!(
+                "CLUSTERDOWN This node cannot reach a leader of group {} (slots {})",
+                group.id(),
+                group.slots
+            ),
+            None => "CLUSTERDOWN This node knows no group for some slots. Name a node of that \
+                     group with bin/ferricstore cluster meet"
+                .into(),
+        }
+    }
+
+    /// The error line for a command that has waited in vain on the leader.
+    pub(crate) fn stalled(&self) -> String {
+        match &self.record.split {
+            Some(split) => format!(
+                "CLUSTERDOWN The new group {} has not started. Start its nodes, or run \
+                 bin/ferricstore cluster split --abort",
+                split.slots.first().unwrap_or(0)
+            ),
+            None => self.unreachable(None),
+        }
+    }
+}
