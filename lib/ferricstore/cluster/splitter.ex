@@ -16,6 +16,8 @@ defmodule FerricStore.Cluster.Splitter do
   @short_interval 5
   # How long the moving slots may wait for a new group that does not start.
   @max_frozen 60_000
+  # Longer than connecting to a node and asking it can take.
+  @answer_timeout 10_000
   # Between two attempts to find the groups of slots that have no known owner.
   @search_interval 2_000
 
@@ -129,13 +131,35 @@ defmodule FerricStore.Cluster.Splitter do
       else: @short_interval
   end
 
-  # A node that hangs must not keep clients waiting for a group that has a leader without it.
+  # A node that hangs must not keep clients waiting for a group that has a leader without it, so the
+  # answer of a leader without slots ends the round.
   defp ask(peers, split, leader) do
-    tasks = for peer <- peers, do: Task.async(fn -> Peers.call(peer, {:groups, :progress}) end)
-    urgent? = split.phase in [:frozen, :handed_over] and leader.fork != nil
+    inbox = :erlang.alias()
 
-    for {task, answer} <- Task.yield_many(tasks, if(urgent?, do: 250, else: :infinity)) do
-      with {:ok, answer} <- answer || Task.shutdown(task, :brutal_kill), do: answer
+    for peer <- peers,
+        do:
+          Task.start(fn -> send(inbox, {inbox, peer, Peers.call(peer, {:groups, :progress})}) end)
+
+    answers =
+      collect(
+        inbox,
+        length(peers),
+        &(elem(report(&1, &2, split, leader), 1) == {:elsewhere, leader.fork, true, false})
+      )
+
+    :erlang.unalias(inbox)
+    Enum.map(peers, &answers[&1])
+  end
+
+  defp collect(_inbox, 0, _decides?), do: %{}
+
+  defp collect(inbox, count, decides?) do
+    receive do
+      {^inbox, peer, answer} ->
+        left = if decides?.(peer, answer), do: 0, else: count - 1
+        Map.put(collect(inbox, left, decides?), peer, answer)
+    after
+      @answer_timeout -> %{}
     end
   end
 
