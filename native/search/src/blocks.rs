@@ -1,4 +1,4 @@
-//! A byte stream in checksummed blocks, for saved indexes.
+//! A byte stream in checksummed blocks, for saved indexes and partial results.
 //!
 //! A block is its length (4 bytes), the XXH3 of its contents seeded with its number (8 bytes) and
 //! the contents. An empty block ends the stream. Integers are little-endian. A reader verifies each
@@ -11,9 +11,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// Small enough to stay in the processor's cache between the checksum and the copy.
 const MAX_BLOCK_BYTES: usize = 256 << 10;
 
-/// The error for bytes that are not a saved index.
+/// The error for bytes that no writer has produced.
 pub(crate) fn corrupt(cause: impl std::fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("invalid saved index: {cause}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("invalid search data: {cause}"))
 }
 
 /// Fails as [`corrupt`] unless `condition` holds.
@@ -47,6 +47,15 @@ impl<'w> BlockWriter<'w> {
     pub fn string(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.count(bytes.len())?;
         self.write_all(bytes)
+    }
+
+    pub fn list<T>(
+        &mut self,
+        items: &[T],
+        mut item: impl FnMut(&mut Self, &T) -> io::Result<()>,
+    ) -> io::Result<()> {
+        self.count(items.len())?;
+        items.iter().try_for_each(|each| item(self, each))
     }
 
     pub fn finish(mut self) -> io::Result<()> {

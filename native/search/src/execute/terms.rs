@@ -2,7 +2,7 @@
 
 use ferric_values::pattern;
 use memchr::memmem::Finder;
-use roaring::RoaringBitmap;
+use roaring::{MultiOps, RoaringBitmap};
 
 use super::Execution;
 use crate::error::{Result, invalid};
@@ -90,11 +90,16 @@ impl<'a> Execution<'a> {
         if let [term] = terms {
             return Ok(self.postings(*term).within(within));
         }
-        let mut union = RoaringBitmap::new();
+        let (mut single, mut bitmaps) = (Vec::new(), Vec::new());
         for postings in terms.iter().map(|term| self.postings(*term)) {
             self.meter.spend(1 + postings.len() / SIZE_PER_WORK)?;
-            postings.add_to(&mut union);
+            match postings {
+                Postings::None => (),
+                Postings::One(id) => single.push(*id),
+                Postings::Many(ids) => bitmaps.push(&**ids),
+            }
         }
-        Ok(union & within)
+        single.sort_unstable();
+        Ok((bitmaps.union() | RoaringBitmap::from_iter(single)) & within)
     }
 }

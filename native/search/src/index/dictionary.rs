@@ -51,14 +51,6 @@ impl Postings {
             _ => RoaringBitmap::new(),
         }
     }
-
-    pub fn add_to(&self, union: &mut RoaringBitmap) {
-        match self {
-            Postings::None => (),
-            Postings::One(id) => _ = union.insert(*id),
-            Postings::Many(ids) => *union |= &**ids,
-        }
-    }
 }
 
 #[derive(Default)]
@@ -153,13 +145,12 @@ impl Dictionary {
         let postings = &mut self.terms.get_mut(term).postings;
         self.posting_count += ids.len();
         match (&mut *postings, ids) {
-            (Postings::Many(bitmap), [id]) => _ = bitmap.insert(*id),
+            (Postings::Many(bitmap), _) => bitmap.extend(ids),
             (Postings::None, [id]) => *postings = Postings::One(*id),
             (old, _) => {
-                let mut bitmap = RoaringBitmap::from_iter(ids);
-                old.add_to(&mut bitmap);
-                self.bytes += if let Postings::Many(_) = old { 0 } else { BITMAP_BYTES };
-                *postings = Postings::Many(Box::new(bitmap));
+                let first = if let Postings::One(id) = old { Some(&*id) } else { None };
+                *postings = Postings::Many(Box::new(first.into_iter().chain(ids).collect()));
+                self.bytes += BITMAP_BYTES;
             }
         }
     }

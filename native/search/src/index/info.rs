@@ -4,17 +4,11 @@
 
 use ferric_resp::{Encoder, Protocol};
 
-use super::{FieldIndex, Index};
-use crate::schema::{Field, FieldType, KeyType};
-
-/// How far the caller is with indexing the existing keys, for `FT.INFO`.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Progress {
-    /// Whether the index is being built.
-    pub indexing: bool,
-    /// From 0 to 1.
-    pub fraction: f64,
-}
+use super::statistics::{COUNT_NAMES, SIZE_NAMES, Statistics};
+use super::{Index, Progress};
+use crate::error::Error;
+use crate::results::{decode_parts, encode_part};
+use crate::schema::{Definition, Field, FieldType, KeyType};
 
 enum Item<'a> {
     Text(&'a [u8]),
@@ -29,10 +23,6 @@ type Pairs<'a> = Vec<(&'static str, Item<'a>)>;
 impl Item<'_> {
     fn name(name: &'static str) -> Self {
         Item::Text(name.as_bytes())
-    }
-
-    fn megabytes(bytes: usize) -> Self {
-        Item::Number(bytes as f64 / f64::from(1 << 20))
     }
 
     fn write(&self, out: &mut Encoder) {
@@ -58,79 +48,72 @@ impl Item<'_> {
 impl Index {
     /// Writes the reply of `FT.INFO`.
     pub fn write_info(&self, name: &[u8], now_ms: u64, progress: Progress, out: &mut Encoder) {
-        let definition = &*self.definition;
-        let key_type = if definition.key_type() == KeyType::Hash { "HASH" } else { "JSON" };
-        let prefixes = definition.prefixes().iter().map(|prefix| Item::Text(prefix)).collect();
-        let attributes = definition.fields.iter().map(|field| attribute(field, out.protocol()));
-        let mut pairs = vec![
-            ("index_name", Item::Text(name)),
-            ("index_options", Item::List(Vec::new())),
-            (
-                "index_definition",
-                Item::Map(vec![
-                    ("key_type", Item::name(key_type)),
-                    ("prefixes", Item::List(prefixes)),
-                    ("default_score", Item::Number(definition.score)),
-                ]),
-            ),
-            ("attributes", Item::List(attributes.collect())),
-        ];
-        pairs.extend(self.statistics(now_ms));
-        pairs.push(("indexing", Item::Count(progress.indexing.into())));
-        pairs.push(("percent_indexed", Item::Number(progress.fraction)));
-        if definition.has_own_stop_words {
-            let words = definition.stop_words.iter().map(Item::Text);
-            pairs.push(("stopwords_list", Item::List(words.collect())));
-        }
-        pairs.push(("Index Errors", Item::Map(self.errors())));
-        Item::Map(pairs).write(out);
+        write(name, &self.definition, &self.statistics(now_ms, progress), out);
     }
 
-    fn statistics(&self, now_ms: u64) -> Pairs<'_> {
-        let table = &self.table;
-        let expired = table.expired(now_ms).filter(|id| table.indexed.contains(*id)).count();
-        let (mut terms, mut records, mut inverted_bytes) = (0, 0, 0);
-        let (mut vector_bytes, mut backlog) = (0, 0);
-        for field in &self.fields {
-            if let Some(vectors) = field.vectors() {
-                vector_bytes += field.memory_bytes(table.len());
-                backlog += vectors.backlog();
-            } else {
-                inverted_bytes += field.memory_bytes(table.len());
-            }
-            let postings = field.terms().map(|index| index.dictionary.posting_count() as u64);
-            records += postings.unwrap_or(field.present.len());
-        }
-        for index in self.definition.text_fields.iter().filter_map(|at| self.fields[*at].terms()) {
-            terms += index.dictionary.len() as u64;
-        }
-        vec![
-            ("num_docs", Item::Count((self.document_count() - expired) as u64)),
-            ("max_doc_id", Item::Count(table.change_count())),
-            ("num_terms", Item::Count(terms)),
-            ("num_records", Item::Count(records)),
-            ("inverted_sz_mb", Item::megabytes(inverted_bytes)),
-            ("vector_index_sz_mb", Item::megabytes(vector_bytes)),
-            ("doc_table_size_mb", Item::megabytes(table.memory_bytes())),
-            ("total_index_memory_sz_mb", Item::megabytes(self.memory_bytes())),
-            ("graph_backlog", Item::Count(backlog)),
-            ("hash_indexing_failures", Item::Count(self.failures.count)),
-        ]
+    /// This index's share of `FT.INFO`, for [`Index::write_merged_info`] on another node.
+    ///
+    /// # Errors
+    /// The key of the last failure is too long to be encoded.
+    pub fn info_part(&self, now_ms: u64, progress: Progress) -> Result<Vec<u8>, Error> {
+        encode_part(&self.definition, |out| self.statistics(now_ms, progress).save(out))
     }
 
-    fn errors(&self) -> Pairs<'_> {
-        let failures = &self.failures;
-        let last = |text| if failures.count == 0 { Item::name("N/A") } else { Item::Text(text) };
-        let mut pairs = vec![
-            ("indexing failures", Item::Count(failures.count)),
-            ("last indexing error", last(&failures.last_cause)),
-            ("last indexing error key", last(&failures.last_key)),
-        ];
-        let mut vectors = self.fields.iter().filter_map(FieldIndex::vectors);
-        let graph_error = vectors.find_map(|index| index.graph_error());
-        pairs.extend(graph_error.map(|cause| ("graph error", Item::Text(cause.as_bytes()))));
-        pairs
+    /// Writes the reply of `FT.INFO` with the sums of several indexes, and their least progress.
+    ///
+    /// # Errors
+    /// A part is corrupt or of another version, or the definitions differ. Nothing is written.
+    pub fn write_merged_info(name: &[u8], parts: &[&[u8]], out: &mut Encoder) -> Result<(), Error> {
+        let (definition, parts) = decode_parts(parts, Statistics::load)?;
+        if let Some(sum) = parts.into_iter().reduce(Statistics::merge) {
+            write(name, &definition, &sum, out);
+        }
+        Ok(())
     }
+}
+
+fn write(name: &[u8], definition: &Definition, statistics: &Statistics, out: &mut Encoder) {
+    let key_type = if definition.key_type() == KeyType::Hash { "HASH" } else { "JSON" };
+    let prefixes = definition.prefixes().iter().map(|prefix| Item::Text(prefix)).collect();
+    let attributes = definition.fields.iter().map(|field| attribute(field, out.protocol()));
+    let mut pairs = vec![
+        ("index_name", Item::Text(name)),
+        ("index_options", Item::List(Vec::new())),
+        (
+            "index_definition",
+            Item::Map(vec![
+                ("key_type", Item::name(key_type)),
+                ("prefixes", Item::List(prefixes)),
+                ("default_score", Item::Number(definition.score)),
+            ]),
+        ),
+        ("attributes", Item::List(attributes.collect())),
+    ];
+    let megabytes = |bytes| Item::Number(bytes as f64 / f64::from(1 << 20));
+    pairs.extend(COUNT_NAMES.into_iter().zip(statistics.counts.map(Item::Count)));
+    pairs.extend(SIZE_NAMES.into_iter().zip(statistics.sizes.map(megabytes)));
+    pairs.push(("hash_indexing_failures", Item::Count(statistics.failures.count)));
+    pairs.push(("indexing", Item::Count(statistics.progress.indexing.into())));
+    pairs.push(("percent_indexed", Item::Number(statistics.progress.fraction)));
+    if definition.has_own_stop_words {
+        let words = definition.stop_words.iter().map(Item::Text);
+        pairs.push(("stopwords_list", Item::List(words.collect())));
+    }
+    pairs.push(("Index Errors", Item::Map(errors(statistics))));
+    Item::Map(pairs).write(out);
+}
+
+fn errors(Statistics { failures, graph_error, .. }: &Statistics) -> Pairs<'_> {
+    let last = |text| if failures.count == 0 { Item::name("N/A") } else { Item::Text(text) };
+    let mut pairs = vec![
+        ("indexing failures", Item::Count(failures.count)),
+        ("last indexing error", last(&failures.last_cause)),
+        ("last indexing error key", last(&failures.last_key)),
+    ];
+    if !graph_error.is_empty() {
+        pairs.push(("graph error", Item::Text(graph_error)));
+    }
+    pairs
 }
 
 fn attribute(field: &Field, protocol: Protocol) -> Item<'_> {

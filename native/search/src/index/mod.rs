@@ -9,6 +9,7 @@ mod field;
 mod info;
 mod ordered;
 mod save;
+mod statistics;
 mod table;
 mod terms;
 
@@ -18,8 +19,8 @@ use crate::document::Document;
 use crate::schema::Definition;
 pub(crate) use dictionary::{Postings, TermId};
 pub(crate) use field::{FieldData, FieldIndex};
-pub use info::Progress;
 pub(crate) use ordered::OrderedIndex;
+pub use statistics::Progress;
 pub use table::Stamp;
 use table::Table;
 pub(crate) use terms::TermIndex;
@@ -43,7 +44,7 @@ pub struct Index {
 }
 
 /// The documents that were left out because a value did not fit its field.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Failures {
     count: u64,
     last_cause: Vec<u8>,
@@ -128,8 +129,8 @@ impl Index {
 
     /// Estimated heap memory in bytes. The cost does not depend on the number of documents.
     ///
-    /// The slots of removed documents count as free, because later documents take them. A vector
-    /// that a graph still uses counts until [`Index::maintain`] has rebuilt the graph.
+    /// The slots of removed documents count as free, because later documents take them. A
+    /// removed vector's node counts until [`Index::maintain`] has rebuilt the graph.
     pub fn memory_bytes(&self) -> usize {
         let field_bytes = |field: &FieldIndex| field.memory_bytes(self.table.len());
         self.table.memory_bytes() + self.fields.iter().map(field_bytes).sum::<usize>()

@@ -14,7 +14,19 @@ const MAGIC: [u8; 8] = *b"FERRICFT";
 
 /// Increment this when the layout or the extraction of documents changes. An index of another
 /// version is refused, and the caller builds it again from the keys.
-const FORMAT_VERSION: u32 = 1;
+const FORMAT_VERSION: u32 = 2;
+
+impl Failures {
+    pub(super) fn save(&self, out: &mut BlockWriter<'_>) -> io::Result<()> {
+        out.u64(self.count)?;
+        out.string(&self.last_cause)?;
+        out.string(&self.last_key)
+    }
+
+    pub(super) fn load(input: &mut BlockReader<'_>) -> io::Result<Failures> {
+        Ok(Failures { count: input.u64()?, last_cause: input.string()?, last_key: input.string()? })
+    }
+}
 
 impl Index {
     /// Writes the index in checksummed blocks.
@@ -25,11 +37,8 @@ impl Index {
         let mut out = BlockWriter::new(out);
         out.write_all(&MAGIC)?;
         out.u32(FORMAT_VERSION)?;
-        out.count(self.definition.arguments().len())?;
-        self.definition.arguments().iter().try_for_each(|argument| out.string(argument))?;
-        out.u64(self.failures.count)?;
-        out.string(&self.failures.last_cause)?;
-        out.string(&self.failures.last_key)?;
+        out.list(self.definition.arguments(), |out, argument| out.string(argument))?;
+        self.failures.save(&mut out)?;
         self.table.save(&mut out)?;
         self.fields.iter().try_for_each(|field| field.save(&mut out))?;
         out.finish()
@@ -46,11 +55,7 @@ impl Index {
         ensure(input.u32()? == FORMAT_VERSION, "another format version")?;
         ensure(input.list(BlockReader::string)? == definition.arguments(), "another definition")?;
         let mut index = Index::new(definition);
-        index.failures = Failures {
-            count: input.u64()?,
-            last_cause: input.string()?,
-            last_key: input.string()?,
-        };
+        index.failures = Failures::load(&mut input)?;
         index.table = Table::load(&mut input)?;
         for field in &mut index.fields {
             field.load(&index.table.indexed, &mut input)?;

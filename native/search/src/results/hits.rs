@@ -67,24 +67,45 @@ impl Hits {
     pub fn merge(&mut self, other: Hits) {
         self.total += other.total;
         self.hits.extend(other.hits);
-        let plan = &*self.request.plan;
-        if let Some(nearest) = &plan.query.nearest {
-            self.hits.sort_unstable_by(|a, b| a.compare(b, Order::Distance, plan));
-            self.hits.truncate(nearest.count);
-            self.total = self.hits.len();
-        }
+        keep_nearest(&self.request.plan, &mut self.hits, &mut self.total, |hit| hit);
     }
 
     /// Selects the hits that the reply is made of.
     pub fn into_page(mut self) -> Page {
         let plan = &*self.request.plan;
-        if plan.sort_loader().is_none() {
-            self.hits.sort_unstable_by(|a, b| a.compare(b, plan.order(), plan));
-            if let Output::Documents { offset, count, .. } = plan.output {
-                keep_range(&mut self.hits, offset, count);
-            }
+        let is_selected = plan.sort_loader().is_none();
+        if is_selected {
+            select(plan, &mut self.hits, |hit| hit);
         }
-        Page::new(self.request, self.total, self.hits)
+        Page::new(self.request, self.total, self.hits, is_selected)
+    }
+
+    /// Keeps every hit that can appear in a reply which is merged on another node. The page is
+    /// then loaded as usual, and ends with [`Page::finish_part`].
+    pub fn into_part(self) -> Page {
+        Page::new(self.request, self.total, self.hits, false)
+    }
+}
+
+/// Of the neighbors from several indexes, keeps as many as the `KNN` clause asks for.
+pub(super) fn keep_nearest<T>(
+    plan: &Plan,
+    items: &mut Vec<T>,
+    total: &mut usize,
+    hit: fn(&T) -> &Hit,
+) {
+    if let Some(nearest) = &plan.query.nearest {
+        items.sort_unstable_by(|a, b| hit(a).compare(hit(b), Order::Distance, plan));
+        items.truncate(nearest.count);
+        *total = items.len();
+    }
+}
+
+/// Sorts hits in the request's order, and applies the `LIMIT` of a search.
+pub(super) fn select<T>(plan: &Plan, items: &mut Vec<T>, hit: fn(&T) -> &Hit) {
+    items.sort_unstable_by(|a, b| hit(a).compare(hit(b), plan.order(), plan));
+    if let Output::Documents { offset, count, .. } = plan.output {
+        keep_range(items, offset, count);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Joining hits with their documents.
 
-use super::{Cell, Hit, Reply, ResultSize, Row, SortKey, keep_range};
+use super::hits::{keep_nearest, select};
+use super::{Cell, Hit, Reply, ResultSize, Row, SortKey, part};
 use crate::aggregate;
 use crate::context::{Context, WorkMeter};
 use crate::document::Source;
@@ -15,15 +16,30 @@ pub struct Page {
     /// By hit, once it is loaded.
     rows: Vec<Option<Row>>,
     size: ResultSize,
+    /// Whether the hits have been sorted and limited.
+    is_selected: bool,
 }
 
 impl Page {
-    pub(super) fn new(request: Request, total: usize, hits: Vec<Hit>) -> Page {
+    pub(super) fn new(request: Request, total: usize, hits: Vec<Hit>, is_selected: bool) -> Page {
         let rows = hits.iter().map(|_| None).collect();
-        Page { request, total, hits, rows, size: ResultSize::default() }
+        Page { request, total, hits, rows, size: ResultSize::default(), is_selected }
     }
 
-    /// The hits, in order unless their sort keys are only in their documents.
+    /// A page of the loaded hits of several indexes.
+    pub(super) fn merged(
+        request: Request,
+        mut total: usize,
+        mut results: Vec<(Hit, Row)>,
+    ) -> Result<Page, Error> {
+        keep_nearest(&request.plan, &mut results, &mut total, |(hit, _)| hit);
+        let mut size = ResultSize::default();
+        results.iter().try_for_each(|(_, row)| size.add(row.memory_bytes()))?;
+        let (hits, rows) = results.into_iter().map(|(hit, row)| (hit, Some(row))).unzip();
+        Ok(Page { request, total, hits, rows, size, is_selected: false })
+    }
+
+    /// The hits, in order unless this is a part or only their documents have their sort keys.
     pub fn hits(&self) -> &[Hit] {
         &self.hits
     }
@@ -61,23 +77,11 @@ impl Page {
     /// It was interrupted, exceeds the size limit or fails to evaluate an expression, or a needed
     /// document was not loaded.
     pub fn finish(mut self, context: &Context<'_>) -> Result<Reply, Error> {
-        let needs_documents = self.needs_documents();
-        let (plan, meter) = (&*self.request.plan, WorkMeter::new(context));
-        let mut results = Vec::with_capacity(self.hits.len());
-        for (hit, loaded) in self.hits.into_iter().zip(self.rows) {
-            meter.spend(1)?;
-            let row = match loaded {
-                Some(row) => row,
-                None if needs_documents => return Err(invalid!("A document was not loaded")),
-                None => row(plan, &hit, None, &mut self.size)?,
-            };
-            results.push((hit, row));
-        }
-        if let (Some(_), Output::Documents { offset, count, .. }) =
-            (plan.sort_loader(), &plan.output)
-        {
-            results.sort_unstable_by(|a, b| a.0.compare(&b.0, plan.order(), plan));
-            keep_range(&mut results, *offset, *count);
+        let meter = WorkMeter::new(context);
+        let mut results = self.take_results(&meter)?;
+        let plan = &*self.request.plan;
+        if !self.is_selected {
+            select(plan, &mut results, |(hit, _)| hit);
         }
         let (mut hits, mut rows): (Vec<_>, Vec<_>) = results.into_iter().unzip();
         if let Output::Rows { steps, .. } = &plan.output {
@@ -85,6 +89,39 @@ impl Page {
             self.total = aggregate::run(steps, &mut rows, self.size, &meter)?;
         }
         Ok(Reply::new(self.request, self.total, hits, rows))
+    }
+
+    /// Encodes a page from [`Hits::into_part`](crate::Hits::into_part) for [`Reply::from_parts`].
+    ///
+    /// # Errors
+    /// As [`Page::finish`].
+    pub fn finish_part(mut self, context: &Context<'_>) -> Result<Vec<u8>, Error> {
+        if self.is_selected {
+            return Err(invalid!("A page whose LIMIT has been applied cannot be merged"));
+        }
+        let mut results = self.take_results(&WorkMeter::new(context))?;
+        let plan = &*self.request.plan;
+        if let (Output::Documents { offset, count, .. }, None) = (&plan.output, &plan.query.nearest)
+        {
+            results.sort_unstable_by(|a, b| a.0.compare(&b.0, plan.order(), plan));
+            results.truncate(offset + count);
+        }
+        part::encode(&self.request, self.total, &results)
+    }
+
+    fn take_results(&mut self, meter: &WorkMeter<'_>) -> Result<Vec<(Hit, Row)>, Error> {
+        let needs_documents = self.needs_documents();
+        let mut results = Vec::with_capacity(self.hits.len());
+        for (hit, loaded) in self.hits.drain(..).zip(self.rows.drain(..)) {
+            meter.spend(1)?;
+            let row = match loaded {
+                Some(row) => row,
+                None if needs_documents => return Err(invalid!("A document was not loaded")),
+                None => row(&self.request.plan, &hit, None, &mut self.size)?,
+            };
+            results.push((hit, row));
+        }
+        Ok(results)
     }
 }
 

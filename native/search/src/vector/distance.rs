@@ -42,15 +42,8 @@ impl Metric {
         }
     }
 
-    /// The distance as the graph's pruning needs it: the negated inner product, or else a positive
-    /// number. At a distance of zero, it would drop the links between equal vectors.
-    #[inline]
-    pub fn graph_distance(self, a: &[f32], b: &[f32]) -> f32 {
-        let raw = self.raw_distance(a, b);
-        if self == Metric::InnerProduct { raw } else { raw.max(f32::MIN_POSITIVE) }
-    }
-
-    fn raw_distance(self, a: &[f32], b: &[f32]) -> f32 {
+    /// The distance before it is clamped, or the negated inner product.
+    pub fn raw_distance(self, a: &[f32], b: &[f32]) -> f32 {
         let negated_product = || -> f32 { dispatch2(InnerProduct {}, a, b) };
         let distance = match self {
             Metric::Cosine => 1.0 + negated_product(),

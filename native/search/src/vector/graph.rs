@@ -6,15 +6,16 @@
 //! Nodes are only appended. The node of a removed or replaced vector is *dead*: searches pass
 //! through it, but do not return it. [`super::VectorIndex`] replaces a graph with many dead nodes.
 
-use std::io;
+use std::io::{self, Read, Write};
 
 use diskann::ANNResult;
 use roaring::RoaringBitmap;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::Vector;
+use super::codec::{Codec, Word};
 use super::layer::Layer;
 use super::storage::Node;
-use super::{Metric, Vector, load_vector, save_vector, vector_bytes};
 use crate::blocks::{BlockReader, BlockWriter, corrupt, ensure};
 use crate::index::DocId;
 use crate::index::column::Column;
@@ -27,7 +28,7 @@ const DEAD: DocId = DocId::MAX;
 const DESCENT_WIDTH: usize = 4;
 
 pub(super) struct Graph {
-    metric: Metric,
+    codec: Codec,
     options: GraphOptions,
     /// From the lowest. None is empty.
     layers: Vec<Layer>,
@@ -41,9 +42,9 @@ pub(super) struct Graph {
 
 impl Graph {
     /// A graph without nodes, into which `unlinked` are to be linked.
-    pub fn new(metric: Metric, options: GraphOptions, unlinked: RoaringBitmap) -> Graph {
+    pub fn new(codec: Codec, options: GraphOptions, unlinked: RoaringBitmap) -> Graph {
         Graph {
-            metric,
+            codec,
             options,
             layers: Vec::new(),
             documents: Vec::new(),
@@ -62,11 +63,9 @@ impl Graph {
         self.dead_count
     }
 
-    /// Excluding the vectors of live nodes.
-    pub fn memory_bytes(&self, dimensions: usize) -> usize {
+    pub fn memory_bytes(&self) -> usize {
         self.layers.iter().map(|layer| layer.storage().memory_bytes()).sum::<usize>()
             + self.node_count() * (Column::<DocId>::SLOT_BYTES + Column::<Option<Node>>::SLOT_BYTES)
-            + self.dead_count * vector_bytes(dimensions)
     }
 
     pub fn remove(&mut self, id: DocId) {
@@ -81,8 +80,9 @@ impl Graph {
     pub fn link_next(&mut self, vectors: &Column<Vector>) -> ANNResult<()> {
         let Some(id) = self.unlinked.min() else { return Ok(()) };
         self.unlinked.remove(id);
-        let starts = self.starts(vectors.get(id))?;
-        let height = self.append(id, vectors.get(id))?;
+        let point = self.codec.encode(vectors.get(id));
+        let starts = self.starts(&point)?;
+        let height = self.append(id, &point)?;
         // A layer that the node has just begun has no start, and nothing to link to.
         let mut layers = self.layers[..height].iter_mut().zip(starts);
         layers.try_for_each(|(layer, start)| layer.link_last(start))
@@ -90,16 +90,17 @@ impl Graph {
 
     /// The documents of about the `width` nearest nodes, nearest first.
     pub fn search(&self, query: &[f32], width: usize) -> ANNResult<Vec<DocId>> {
+        let query = &self.codec.encode(query);
         let Some(start) = self.starts(query)?.first().copied() else { return Ok(Vec::new()) };
         let nodes = self.layers[0].search(query, width, start)?.into_iter();
         Ok(nodes.map(|node| self.documents[node as usize]).filter(|id| *id != DEAD).collect())
     }
 
-    /// For each layer, a node near `vector`.
-    fn starts(&self, vector: &[f32]) -> ANNResult<Vec<Node>> {
+    /// For each layer, a node near `point`.
+    fn starts(&self, point: &[Word]) -> ANNResult<Vec<Node>> {
         let mut starts = vec![0; self.layers.len()];
         for (level, layer) in self.layers.iter().enumerate().skip(1).rev() {
-            let nearest = layer.search(vector, DESCENT_WIDTH, starts[level])?;
+            let nearest = layer.search(point, DESCENT_WIDTH, starts[level])?;
             starts[level - 1] = self.node_below(nearest.first().copied().unwrap_or(starts[level]));
         }
         Ok(starts)
@@ -114,7 +115,7 @@ impl Graph {
     }
 
     /// Adds a node without links. Returns the number of layers that it is in.
-    fn append(&mut self, id: DocId, vector: &Vector) -> ANNResult<usize> {
+    fn append(&mut self, id: DocId, point: &[Word]) -> ANNResult<usize> {
         let GraphOptions { degree, ef_construction, .. } = self.options;
         match id {
             DEAD => self.dead_count += 1,
@@ -125,11 +126,11 @@ impl Graph {
         loop {
             if level == self.layers.len() {
                 let degree = if level == 0 { 2 * degree } else { degree };
-                self.layers.push(Layer::new(self.metric, degree, ef_construction)?);
+                self.layers.push(Layer::new(self.codec.format, degree, ef_construction)?);
             }
             let storage = self.layers[level].storage_mut();
             let node = storage.len() as Node;
-            storage.push(vector.clone());
+            storage.push(point);
             level += 1;
             if self.node_below(node / degree as Node) != node {
                 return Ok(level);
@@ -138,29 +139,24 @@ impl Graph {
     }
 
     pub fn save(&self, out: &mut BlockWriter<'_>) -> io::Result<()> {
+        self.codec.save(out)?;
         out.count(self.node_count())?;
         for (node, id) in (0..).zip(&self.documents) {
             out.u32(*id)?;
-            if *id == DEAD {
-                save_vector(self.layers[0].storage().vector(node), out)?;
-            }
+            out.write_all(bytemuck::cast_slice(self.layers[0].storage().point(node)))?;
         }
         self.layers.iter().try_for_each(|layer| layer.storage().save_links(out))
     }
 
     /// Fills a graph without nodes.
-    pub fn load(
-        &mut self,
-        dimensions: usize,
-        vectors: &Column<Vector>,
-        input: &mut BlockReader<'_>,
-    ) -> io::Result<()> {
+    pub fn load(&mut self, input: &mut BlockReader<'_>) -> io::Result<()> {
+        self.codec.load(input)?;
+        let mut point = vec![0; self.codec.format.words()];
         for _ in 0..input.u32()? {
             let id = input.u32()?;
             ensure(id == DEAD || self.unlinked.remove(id), "a node has no vector")?;
-            let vector =
-                if id == DEAD { &load_vector(dimensions, input)? } else { vectors.get(id) };
-            self.append(id, vector).map_err(corrupt)?;
+            input.read_exact(bytemuck::cast_slice_mut(&mut point))?;
+            self.append(id, &point).map_err(corrupt)?;
         }
         self.layers.iter().try_for_each(|layer| layer.storage().load_links(input))
     }

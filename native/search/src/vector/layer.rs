@@ -25,6 +25,7 @@ use diskann::{ANNError, ANNResult};
 use diskann_vector::DistanceFunction;
 
 use super::Metric;
+use super::codec::{PointFormat, Word};
 use super::storage::{Node, Storage};
 
 pub(super) struct Layer(DiskANNIndex<Storage>);
@@ -32,16 +33,16 @@ pub(super) struct Layer(DiskANNIndex<Storage>);
 impl Layer {
     /// An empty layer. A node may have a quarter more than `degree` links before they are pruned
     /// to that number, so that not every new link causes pruning.
-    pub fn new(metric: Metric, degree: usize, build_width: usize) -> ANNResult<Layer> {
+    pub fn new(format: PointFormat, degree: usize, build_width: usize) -> ANNResult<Layer> {
         let max_links = degree + degree / 4;
-        let pruning = match metric {
+        let pruning = match format.metric {
             Metric::InnerProduct => PruneKind::Occluding,
             Metric::Cosine | Metric::Euclidean => PruneKind::TriangleInequality,
         };
         let config =
             Builder::new(degree, MaxDegree::Value(max_links), build_width.max(degree), pruning)
                 .build()?;
-        Ok(Layer(DiskANNIndex::new(config, Storage::new(metric, max_links), None)))
+        Ok(Layer(DiskANNIndex::new(config, Storage::new(format, max_links), None)))
     }
 
     pub fn storage(&self) -> &Storage {
@@ -55,16 +56,11 @@ impl Layer {
     /// Links the last node with its neighbors, which are searched for from `start`.
     pub fn link_last(&mut self, start: Node) -> ANNResult<()> {
         let node = self.storage().len() as Node - 1;
-        complete(self.0.insert(
-            &StartAt(start),
-            &DefaultContext,
-            &node,
-            self.storage().vector(node),
-        ))
+        complete(self.0.insert(&StartAt(start), &DefaultContext, &node, self.storage().point(node)))
     }
 
     /// About the `width` nearest nodes, nearest first.
-    pub fn search(&self, query: &[f32], width: usize, start: Node) -> ANNResult<Vec<Node>> {
+    pub fn search(&self, query: &[Word], width: usize, start: Node) -> ANNResult<Vec<Node>> {
         let mut found: Vec<Neighbor<Node>> = Vec::with_capacity(width + 1);
         let (search, strategy) = (Knn::new_default(width)?, StartAt(start));
         let context = &DefaultContext;
@@ -96,15 +92,15 @@ impl DataProvider for Storage {
     }
 }
 
-impl SetElement<&[f32]> for Storage {
+impl SetElement<&[Word]> for Storage {
     type SetError = Infallible;
 
-    /// The vector was pushed before it is linked.
+    /// The point was pushed before it is linked.
     async fn set_element(
         &self,
         _: &DefaultContext,
         node: &Node,
-        _: &[f32],
+        _: &[Word],
     ) -> Result<NoopGuard<Node>, Infallible> {
         Ok(NoopGuard::new(*node))
     }
@@ -114,7 +110,7 @@ impl SetElement<&[f32]> for Storage {
 #[derive(Clone, Copy)]
 struct StartAt(Node);
 
-impl<'a> SearchStrategy<'a, Storage, &'a [f32]> for StartAt {
+impl<'a> SearchStrategy<'a, Storage, &'a [Word]> for StartAt {
     type SearchAccessorError = Infallible;
     type SearchAccessor = Walk<'a>;
 
@@ -122,13 +118,13 @@ impl<'a> SearchStrategy<'a, Storage, &'a [f32]> for StartAt {
         &'a self,
         storage: &'a Storage,
         _: &'a DefaultContext,
-        query: &'a [f32],
+        query: &'a [Word],
     ) -> Result<Walk<'a>, Infallible> {
         Ok(Walk { storage, query, start: self.0, unvisited: Vec::new() })
     }
 }
 
-impl<'a> InsertStrategy<'a, Storage, &'a [f32]> for StartAt {
+impl<'a> InsertStrategy<'a, Storage, &'a [Word]> for StartAt {
     type SearchAccessor = Walk<'a>;
     type SearchAccessorError = Infallible;
     type PruneStrategy = StartAt;
@@ -137,9 +133,9 @@ impl<'a> InsertStrategy<'a, Storage, &'a [f32]> for StartAt {
         &'a self,
         storage: &'a Storage,
         context: &'a DefaultContext,
-        vector: &'a [f32],
+        point: &'a [Word],
     ) -> Result<Walk<'a>, Infallible> {
-        self.search_accessor(storage, context, vector)
+        self.search_accessor(storage, context, point)
     }
 
     fn prune_strategy(&self) -> StartAt {
@@ -164,7 +160,7 @@ impl PruneStrategy<Storage> for StartAt {
 /// One search's access to the layer.
 struct Walk<'a> {
     storage: &'a Storage,
-    query: &'a [f32],
+    query: &'a [Word],
     start: Node,
     /// A buffer for the links of one step.
     unvisited: Vec<Node>,
@@ -172,7 +168,7 @@ struct Walk<'a> {
 
 impl Walk<'_> {
     fn distance(&self, node: Node) -> f32 {
-        self.storage.metric.graph_distance(self.query, self.storage.vector(node))
+        self.storage.format.distance(self.query, self.storage.point(node))
     }
 }
 
@@ -218,13 +214,13 @@ impl PruneAccessor for &Storage {
         = &'a Storage
     where
         Self: 'a;
-    type ElementRef<'a> = &'a [f32];
+    type ElementRef<'a> = &'a [Word];
     type View<'a>
         = &'a Storage
     where
         Self: 'a;
     type Distance<'a>
-        = Metric
+        = PointFormat
     where
         Self: 'a;
 
@@ -232,29 +228,29 @@ impl PruneAccessor for &Storage {
         self
     }
 
-    async fn fill<I>(&mut self, _: I) -> ANNResult<(&Storage, Metric)>
+    async fn fill<I>(&mut self, _: I) -> ANNResult<(&Storage, PointFormat)>
     where
         I: ExactSizeIterator<Item = Node> + Clone + Send + Sync,
     {
-        Ok((self, self.metric))
+        Ok((self, self.format))
     }
 }
 
 impl View<Node> for &Storage {
-    type ElementRef<'a> = &'a [f32];
+    type ElementRef<'a> = &'a [Word];
     type Element<'a>
-        = &'a [f32]
+        = &'a [Word]
     where
         Self: 'a;
 
-    fn get(&self, node: Node) -> Option<&[f32]> {
-        Some(self.vector(node))
+    fn get(&self, node: Node) -> Option<&[Word]> {
+        Some(self.point(node))
     }
 }
 
-impl DistanceFunction<&[f32], &[f32]> for Metric {
-    fn evaluate_similarity(&self, a: &[f32], b: &[f32]) -> f32 {
-        self.graph_distance(a, b)
+impl DistanceFunction<&[Word], &[Word]> for PointFormat {
+    fn evaluate_similarity(&self, a: &[Word], b: &[Word]) -> f32 {
+        self.distance(a, b)
     }
 }
 

@@ -4,6 +4,7 @@
 //! then queries compare it exactly. When a third of the nodes are dead, maintenance builds a second
 //! graph beside the first and then switches to it, so recall does not decay with updates.
 
+mod codec;
 mod distance;
 mod element;
 mod graph;
@@ -19,7 +20,8 @@ use roaring::RoaringBitmap;
 use crate::blocks::{BlockReader, BlockWriter};
 use crate::index::column::Column;
 use crate::index::{DocId, SHARED_BYTES};
-use crate::schema::VectorOptions;
+use crate::schema::{GraphOptions, VectorOptions};
+use codec::Codec;
 pub(crate) use distance::Metric;
 pub(crate) use element::{ElementType, decode, prepare};
 use graph::Graph;
@@ -27,6 +29,9 @@ pub(crate) use search::Candidates;
 
 /// Up to this many vectors, exact search is about as fast as a graph.
 const MAX_EXACT_VECTORS: usize = 1000;
+
+/// The vectors whose mean is the center of a graph's quantization.
+const CENTER_SAMPLE_VECTORS: usize = 500;
 
 /// While a graph is rebuilt, one in this many steps goes to the graph that serves the queries.
 const STEPS_PER_SERVING_STEP: u64 = 4;
@@ -67,8 +72,8 @@ impl VectorIndex {
     pub fn memory_bytes(&self, slots: usize) -> usize {
         let graphs = self.graph.iter().chain(&self.successor);
         slots * Column::<Vector>::SLOT_BYTES
-            + self.count * vector_bytes(self.options.dimensions)
-            + graphs.map(|graph| graph.memory_bytes(self.options.dimensions)).sum::<usize>()
+            + self.count * (SHARED_BYTES + self.options.dimensions * size_of::<f32>())
+            + graphs.map(|graph| graph.memory_bytes()).sum::<usize>()
     }
 
     pub fn set(&mut self, id: DocId, vector: Vector) {
@@ -129,9 +134,16 @@ impl VectorIndex {
         }
     }
 
+    fn new_graph(&self, options: GraphOptions, present: &RoaringBitmap) -> Box<Graph> {
+        let ids = present.iter().step_by(1 + self.count / CENTER_SAMPLE_VECTORS);
+        let sample: Vec<_> = ids.map(|id| &**self.vectors.get(id)).collect();
+        let codec = Codec::new(self.options.metric, self.options.dimensions, &sample);
+        Box::new(Graph::new(codec, options, present.clone()))
+    }
+
     fn step(&mut self, present: &RoaringBitmap) -> diskann::ANNResult<()> {
         if let Some(options) = self.options.graph.filter(|_| self.needs_new_graph()) {
-            self.successor = Some(Graph::new(self.options.metric, options, present.clone()).into());
+            self.successor = Some(self.new_graph(options, present));
         }
         // The successor takes over as soon as it leaves no more vectors to exact comparison.
         let unlinked = self.graph.as_ref().map_or(u64::MAX, |graph| graph.unlinked.len());
@@ -146,7 +158,9 @@ impl VectorIndex {
 
     /// An unfinished successor is not saved. Maintenance begins it again after loading.
     pub fn save(&self, present: &RoaringBitmap, out: &mut BlockWriter<'_>) -> io::Result<()> {
-        present.iter().try_for_each(|id| save_vector(self.vectors.get(id), out))?;
+        present
+            .iter()
+            .try_for_each(|id| out.write_all(bytemuck::cast_slice(self.vectors.get(id))))?;
         out.count(self.graph.iter().len())?;
         self.graph.iter().try_for_each(|graph| graph.save(out))
     }
@@ -157,23 +171,15 @@ impl VectorIndex {
             self.count += 1;
         }
         if let (1, Some(options)) = (input.u32()?, self.options.graph) {
-            let mut graph = Graph::new(self.options.metric, options, present.clone());
-            graph.load(self.options.dimensions, &self.vectors, input)?;
-            self.graph = Some(graph.into());
+            let mut graph = self.new_graph(options, present);
+            graph.load(input)?;
+            self.graph = Some(graph);
         }
         Ok(())
     }
 }
 
-fn vector_bytes(dimensions: usize) -> usize {
-    SHARED_BYTES + dimensions * size_of::<f32>()
-}
-
 const _: () = assert!(cfg!(target_endian = "little"), "vectors are saved as they are in memory");
-
-fn save_vector(vector: &[f32], out: &mut BlockWriter<'_>) -> io::Result<()> {
-    out.write_all(bytemuck::cast_slice(vector))
-}
 
 fn load_vector(dimensions: usize, input: &mut BlockReader<'_>) -> io::Result<Vector> {
     let mut vector: Vector = std::iter::repeat_n(0.0, dimensions).collect();

@@ -8,7 +8,7 @@ use crate::error::{Result, invalid};
 use crate::index::DocId;
 
 /// Roughly how many exact comparisons cost as much as one unit of a graph search's width.
-const COMPARISONS_PER_WIDTH: usize = 24;
+const COMPARISONS_PER_WIDTH: usize = 16;
 
 /// A search of the graph cannot be interrupted, so a wider one is replaced by exact comparison.
 const MAX_SEARCH_WIDTH: usize = 8192;
@@ -141,7 +141,9 @@ impl VectorIndex {
             found.retain(|id| candidates.ids.contains(*id) && (candidates.visible)(*id));
             if found.len() >= width {
                 let neighbor = |id| Some(Neighbor { id, distance: self.distance(id, query)? });
-                let nearest = found.into_iter().take(width).filter_map(neighbor).collect();
+                let mut nearest: Vec<_> =
+                    found.into_iter().take(width).filter_map(neighbor).collect();
+                nearest.sort_by(|a, b| a.distance.total_cmp(&b.distance));
                 return Ok(Some((nearest, &graph.unlinked & candidates.ids)));
             }
             unfiltered *= 2;

@@ -1,25 +1,23 @@
-//! The nodes of one layer of a graph: their vectors and links.
+//! The nodes of one layer of a graph: their points and links.
 
 use std::hint::black_box;
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-use super::{Metric, Vector};
+use super::codec::{PointFormat, Word};
 use crate::blocks::{BlockReader, BlockWriter, ensure};
 
-/// Elements of a vector in a cache line.
-const ELEMENTS_PER_LINE: usize = 16;
+const WORDS_PER_CACHE_LINE: usize = 16;
 
-/// Cache lines of a vector that are requested ahead. The processor fetches the rest by itself.
-const PREFETCHED_LINES: usize = 2;
+/// Cache lines of a point that are requested ahead. The processor fetches the rest by itself.
+const PREFETCHED_LINES: usize = 8;
 
 /// The number of a node in its layer.
 pub(super) type Node = u32;
 
 pub(super) struct Storage {
-    pub metric: Metric,
-    /// Those of live nodes are shared with the field's column.
-    vectors: Vec<Vector>,
+    pub format: PointFormat,
+    points: Vec<Word>,
     /// For each node, the number of its links and then space for them. Atomic only because the
     /// library changes links through a shared reference: the index's caller excludes readers.
     links: Vec<AtomicU32>,
@@ -27,36 +25,36 @@ pub(super) struct Storage {
 }
 
 impl Storage {
-    pub fn new(metric: Metric, max_links: usize) -> Storage {
-        Storage { metric, vectors: Vec::new(), links: Vec::new(), max_links }
+    pub fn new(format: PointFormat, max_links: usize) -> Storage {
+        Storage { format, points: Vec::new(), links: Vec::new(), max_links }
     }
 
     pub fn len(&self) -> usize {
-        self.vectors.len()
+        self.points.len() / self.format.words()
     }
 
-    /// Excluding the vectors' elements.
+    /// Spare capacity does not count: the pages of a large allocation are mapped when written.
     pub fn memory_bytes(&self) -> usize {
-        self.vectors.capacity() * size_of::<Vector>() + self.links.capacity() * size_of::<Node>()
+        size_of_val(&self.points[..]) + size_of_val(&self.links[..])
     }
 
     /// Adds a node without links.
-    pub fn push(&mut self, vector: Vector) {
-        self.vectors.push(vector);
+    pub fn push(&mut self, point: &[Word]) {
+        self.points.extend_from_slice(point);
         self.links.resize_with(self.len() * (1 + self.max_links), AtomicU32::default);
     }
 
     #[inline]
-    pub fn vector(&self, node: Node) -> &[f32] {
-        &self.vectors[node as usize]
+    pub fn point(&self, node: Node) -> &[Word] {
+        &self.points[node as usize * self.format.words()..][..self.format.words()]
     }
 
-    /// Reads the beginning of several vectors, so that their cache misses overlap.
+    /// Reads a word of each cache line of several points, so that their cache misses overlap.
     pub fn prefetch(&self, nodes: &[Node]) {
         let mut bits = 0;
         for node in nodes {
-            let lines = self.vector(*node).iter().step_by(ELEMENTS_PER_LINE);
-            lines.take(PREFETCHED_LINES).for_each(|element| bits ^= element.to_bits());
+            let lines = self.point(*node).iter().step_by(WORDS_PER_CACHE_LINE);
+            lines.take(PREFETCHED_LINES).for_each(|word| bits ^= word);
         }
         black_box(bits);
     }

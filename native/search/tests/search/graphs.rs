@@ -13,25 +13,30 @@ const QUERIES: usize = 30;
 struct Graphs {
     fixture: Fixture,
     random: Rng,
+    dimensions: usize,
 }
 
 impl Graphs {
     /// Field `v` has a graph, and `exact` has the same vectors without one.
-    fn new(metric: &str) -> Graphs {
-        let common = format!("TYPE FLOAT32 DIM 6 DISTANCE_METRIC {metric}");
+    fn new(metric: &str, dimensions: usize) -> Graphs {
+        let common = format!("TYPE FLOAT32 DIM {dimensions} DISTANCE_METRIC {metric}");
         let schema = format!(
             "SCHEMA g TAG v VECTOR HNSW 10 {common} M 6 EF_CONSTRUCTION 24 \
              v AS exact VECTOR FLAT 6 {common}"
         );
         let fixture = Fixture::new(&schema, &[]);
-        let mut graphs = Graphs { fixture, random: Rng::with_seed(first_seed()) };
+        let mut graphs = Graphs { fixture, random: Rng::with_seed(first_seed()), dimensions };
         graphs.write(0..DOCUMENTS);
         graphs.link_all();
         graphs
     }
 
+    /// Varies in six directions. In longer vectors, one large element is the same in all.
     fn vector(&mut self) -> String {
-        vector_argument(&[(); 6].map(|()| self.random.f32() - 0.5))
+        let varying = [(); 6].map(|()| self.random.f32() - 0.5);
+        let element =
+            |at: usize| if at == 6 { 40.0 } else { varying[at % 6] * (at + 9) as f32 / 50.0 };
+        vector_argument(&(0..self.dimensions).map(element).collect::<Vec<_>>())
     }
 
     fn write(&mut self, keys: std::ops::Range<usize>) {
@@ -76,18 +81,27 @@ impl Graphs {
 
 #[test]
 fn recall_is_high_with_the_angular_metrics() {
-    Graphs::new("COSINE").assert_high_recall();
-    Graphs::new("IP").assert_high_recall();
+    Graphs::new("COSINE", 6).assert_high_recall();
+    Graphs::new("IP", 6).assert_high_recall();
+}
+
+#[test]
+fn recall_is_high_with_quantized_vectors_also_after_loading() {
+    for metric in ["COSINE", "IP"] {
+        let mut graphs = Graphs::new(metric, 97);
+        graphs.fixture.reload();
+        graphs.assert_high_recall();
+    }
 }
 
 #[test]
 fn graph_is_used_unless_the_query_asks_for_exact_search() {
-    let mut graphs = Graphs::new("L2");
+    let mut graphs = Graphs::new("L2", 6);
     let narrow = (0..10).map(|_| graphs.recall("*=>[KNN 2 @F $q]", "EF_RUNTIME 1"));
     assert!(narrow.sum::<f64>() < 10.0);
     assert_eq!(graphs.recall("*=>[KNN 2 @F $q]", "EF_RUNTIME 1 HYBRID_POLICY ADHOC_BF"), 1.0);
-    assert!(graphs.recall("@F:[VECTOR_RANGE 0.1 $q]", "") >= 0.95);
-    assert_eq!(graphs.recall("@F:[VECTOR_RANGE 0.9 $q]", ""), 1.0);
+    assert!(graphs.recall("@F:[VECTOR_RANGE 0.005 $q]", "") >= 0.95);
+    assert_eq!(graphs.recall("@F:[VECTOR_RANGE 0.05 $q]", ""), 1.0);
 
     let line = format!("`*=>[KNN 10 @v $q]` DIALECT 2 PARAMS 2 q {}", graphs.vector());
     let context = Context { visible: Some(&|key| key.ends_with(b"77")), ..CONTEXT };
@@ -98,7 +112,7 @@ fn graph_is_used_unless_the_query_asks_for_exact_search() {
 
 #[test]
 fn recall_and_memory_are_kept_while_every_vector_is_replaced() {
-    let mut graphs = Graphs::new("L2");
+    let mut graphs = Graphs::new("L2", 6);
     let memory = graphs.fixture.index.memory_bytes();
     for start in (0..DOCUMENTS).step_by(400) {
         graphs.write(start..start + 400);
@@ -116,7 +130,7 @@ fn recall_and_memory_are_kept_while_every_vector_is_replaced() {
 
 #[test]
 fn loading_or_changing_other_fields_needs_no_linking() {
-    let mut graphs = Graphs::new("L2");
+    let mut graphs = Graphs::new("L2", 6);
     let vector = graphs.vector();
     graphs.fixture.put(&format!("0 g a v {vector}"), Stamp::default());
     assert!(graphs.fixture.index.needs_maintenance());
@@ -131,7 +145,7 @@ fn loading_or_changing_other_fields_needs_no_linking() {
 
 #[test]
 fn equal_vectors_are_all_found() {
-    let mut graphs = Graphs::new("L2");
+    let mut graphs = Graphs::new("L2", 6);
     let vector = graphs.vector();
     (0..8).for_each(|copy| graphs.fixture.put(&format!("copy{copy} v {vector}"), Stamp::default()));
     graphs.write(DOCUMENTS..DOCUMENTS + 600);

@@ -6,6 +6,7 @@ mod graphs;
 mod limits;
 mod memory;
 mod model;
+mod parts;
 mod queries;
 mod replies;
 mod saving;

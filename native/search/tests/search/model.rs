@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 
 use fastrand::Rng;
-use ferric_search::{Context, Stamp};
+use ferric_search::{Context, Reply, Stamp};
 use ferric_test_support::seeds;
 
-use crate::support::{CONTEXT, Fixture};
+use crate::support::{CONTEXT, Fixture, arguments, slices};
 
 const SCHEMA: &str = "SCHEMA g TAG INDEXMISSING n NUMERIC t TEXT l GEO u NUMERIC u AS w TEXT NOINDEX \
     v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2";
@@ -223,6 +223,9 @@ impl Run {
             self.halves.each_ref().map(|half| half.index.query(&request, &context).expect(&line));
         merged.merge(other);
         assert_eq!(self.whole.show(self.whole.finish(merged, &context)), reply, "merged {line}");
+        let parts = self.halves.each_ref().map(|half| half.part(&request, &context));
+        let merged = Reply::from_parts(&slices(&arguments(&line)), &slices(&parts), &context);
+        assert_eq!(self.whole.show(merged), reply, "parts of {line}");
 
         let ranked = self.whole.request(&format!("`{query}` DIALECT 2 PARAMS 2 q V:0,0"));
         let hits = self.whole.index.query(&ranked.expect(&line), &context).expect(&line);

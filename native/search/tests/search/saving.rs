@@ -44,7 +44,7 @@ fn index_of_another_definition_is_refused() {
     let saved = Fixture::new(SCHEMA, &[]).saved();
     let other = definition("SCHEMA t TEXT NOSTEM n NUMERIC").unwrap();
     let error = Index::load(other, &mut &saved[..]).err().unwrap();
-    assert_eq!(error.to_string(), "invalid saved index: another definition");
+    assert_eq!(error.to_string(), "invalid search data: another definition");
 }
 
 #[test]

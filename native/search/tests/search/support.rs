@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ferric_resp::{Encoder, Protocol};
 use ferric_search::{
-    Context, Definition, Error, Hits, Index, Progress, Reply, Request, Source, Stamp,
+    Context, Definition, Error, Hits, Index, Page, Progress, Reply, Request, Source, Stamp,
 };
 use ferric_values::json::{Json, text};
 
@@ -100,11 +100,19 @@ impl Fixture {
     }
 
     pub fn finish(&self, hits: Hits, context: &Context<'_>) -> Result<Reply, Error> {
-        let mut page = hits.into_page();
+        self.load(hits.into_page())?.finish(context)
+    }
+
+    pub fn part(&self, request: &Request, context: &Context<'_>) -> Vec<u8> {
+        let page = self.index.query(request, context).and_then(|hits| self.load(hits.into_part()));
+        page.and_then(|page| page.finish_part(context)).expect("a part")
+    }
+
+    fn load(&self, mut page: Page) -> Result<Page, Error> {
         for at in 0..if page.needs_documents() { page.hits().len() } else { 0 } {
             self.documents[&*page.hits()[at].key].with(|source| page.load(at, source))?;
         }
-        page.finish(context)
+        Ok(page)
     }
 
     pub fn reply(&self, request: &Request, context: &Context<'_>) -> Result<Reply, Error> {
@@ -137,7 +145,7 @@ impl Fixture {
         self.render(|out| self.index.write_info(b"i", now_ms, progress, out))
     }
 
-    fn render(&self, write: impl FnOnce(&mut Encoder)) -> String {
+    pub fn render(&self, write: impl FnOnce(&mut Encoder)) -> String {
         let mut out = Encoder::new(self.protocol);
         write(&mut out);
         let mut bytes = out.as_slice();
