@@ -48,6 +48,14 @@ pub struct Split {
     pub phase: Phase,
 }
 
+impl Split {
+    /// Whether a new node's committed record shows that its group has taken these slots. A record
+    /// that is merely not inherited does not: a node that has lost its store has the default one.
+    pub fn is_active_in(&self, record: &Record) -> bool {
+        self.slots.first() == Some(record.id())
+    }
+}
+
 /// The phases of a split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
@@ -231,10 +239,15 @@ impl Record {
     /// restore, but which the other groups know of. `None` if there is none.
     pub fn corrected_by(&self, map: &Map) -> Option<Record> {
         let known = map.group(self.id()).filter(|_| map.family == self.family)?;
+        // A new group that has never described itself may still be waiting for its slots.
+        let phase_of = |split: &Split| match split.slots.first().and_then(|id| map.group(id)) {
+            Some(child) if child.version == 0 => Phase::HandedOver(child.cluster),
+            _ => Phase::Aborting,
+        };
         (known.epoch > self.epoch).then(|| Record {
             epoch: known.epoch,
             slots: known.slots.clone(),
-            split: self.split.clone().map(|split| Split { phase: Phase::Aborting, ..split }),
+            split: self.split.clone().map(|split| Split { phase: phase_of(&split), ..split }),
             trim: Some(Trim::default()),
             ..self.clone()
         })
@@ -299,6 +312,7 @@ impl Record {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::map::Group;
 
     fn split(slots: &str) -> Split {
         let nodes = vec![Node { name: "new".into(), address: "host:1".into() }];
@@ -338,6 +352,30 @@ mod tests {
         for late in [Change::HandOver(7, 9), Change::Freeze(7)] {
             assert!(aborted.apply(late, "old").is_err());
         }
+    }
+
+    #[test]
+    fn a_new_node_without_a_record_does_not_count_as_active() {
+        let (split, frozen) =
+            (split("100"), after(&[Change::Plan(split("100")), Change::Freeze(7)]));
+        assert!(!split.is_active_in(&Record::default()) && !split.is_active_in(&frozen));
+        assert!(split.is_active_in(&frozen.apply(Change::Activate(7), "new").expect("allowed")));
+    }
+
+    #[test]
+    fn a_lost_handover_is_resumed_if_the_new_group_may_not_have_its_slots_yet() {
+        let frozen = after(&[Change::Plan(split("100-16383")), Change::Freeze(7)]);
+        let entry = |slots: &str, cluster| {
+            let (slots, leader, members) = (slots.parse().expect("slots"), String::new(), vec![]);
+            Group { epoch: 1, version: 0, slots, cluster, leader, members }
+        };
+        let phase = |map: &Map| Some(frozen.corrected_by(map)?.split?.phase);
+        let mut map = Map::default();
+        map.describe(7, entry("0-99", 8));
+        map.offer(&entry("100-16383", 9));
+        assert_eq!(phase(&map), Some(Phase::HandedOver(9)));
+        map.describe(7, Group { leader: "new".into(), ..entry("100-16383", 9) });
+        assert_eq!(phase(&map), Some(Phase::Aborting));
     }
 
     #[test]

@@ -20,7 +20,7 @@ pub enum NodeState {
         cluster: u64,
         /// It leads that cluster, and has committed a frame of its own.
         leads: bool,
-        /// Its group has committed that it owns slots.
+        /// Its group has committed that it owns the slots; see [`Split::is_active_in`].
         is_active: bool,
     },
 }
