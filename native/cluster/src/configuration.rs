@@ -73,6 +73,18 @@ pub fn tag_of(cluster: u128) -> u64 {
     Sha256::digest(cluster.to_le_bytes()).first_chunk().copied().map_or(0, u64::from_le_bytes)
 }
 
+/// The ID of a cluster that is forked from `parent`. It keeps the lower half of `random`, and its
+/// upper half names the parent, so that nodes can tell the relation from the two IDs alone.
+pub(crate) fn fork_id(parent: u128, random: u128) -> u128 {
+    u128::from(tag_of(parent) | 1 << 63) << 64 | u128::from(random as u64)
+}
+
+/// Whether `cluster` has been forked from `parent`.
+#[must_use]
+pub fn is_fork_of(cluster: u128, parent: u128) -> bool {
+    parent != 0 && cluster == fork_id(parent, cluster)
+}
+
 impl Roster {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Writer::default();

@@ -218,7 +218,7 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
     let outcome = if hello.name != peer.name {
         // Addresses are reassigned, and names are cached.
         Err(refused(&format!("that address belongs to {}", hello.name)))
-    } else if hello.cluster == own.cluster || purpose.admits(hello.cluster) {
+    } else if hello.cluster == own.cluster || purpose.admits(own.cluster, hello.cluster) {
         shared.check_version(&hello, purpose).map(|()| handshake.finish())
     } else if hello.cluster == 0 || own.cluster == 0 {
         Err(Error::new(ErrorKind::NotConnected, "it has not joined this cluster"))

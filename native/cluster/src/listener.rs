@@ -88,6 +88,7 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     own.send(&mut handshake, Purpose::Control)?;
     let mut stream = handshake.finish();
     let is_member = own.cluster != 0 && hello.cluster == own.cluster;
+    let is_admitted = is_member || purpose.admits(hello.cluster, own.cluster);
     let (name, key) = (hello.name.clone(), (hello.node, purpose));
     let supported = node.check_version(&hello, purpose);
     // The state machine knows one node per name, so this one would cut the member off. A node that
@@ -103,7 +104,7 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     } else {
         node.notify(Event::HandshakeDone(Box::new(hello)));
     }
-    if !is_member && !purpose.admits(own.cluster) {
+    if !is_admitted {
         return Ok(());
     }
     supported?;

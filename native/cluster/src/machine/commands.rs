@@ -6,7 +6,9 @@ use ferric_consensus::{Change, Members};
 use super::peers::KnownPeer;
 use super::{ELECTION_TICKS, Environment, Machine};
 use crate::bootstrap;
-use crate::configuration::{Entry, Fork, MAX_NAME, MAX_NODES, Membership, Roster, VERSION};
+use crate::configuration::{
+    Entry, Fork, MAX_NAME, MAX_NODES, Membership, Roster, VERSION, fork_id,
+};
 use crate::event::{Command, Refusal};
 
 type Outcome<T = ()> = Result<T, Refusal>;
@@ -168,7 +170,8 @@ impl<E: Environment> Machine<E> {
         if voters.is_empty() {
             return invalid("a new group needs nodes");
         }
-        let fork = Some(Fork { cluster: self.new_cluster_id(), voters });
+        let cluster = fork_id(self.member.member().cluster, self.new_cluster_id());
+        let fork = Some(Fork { cluster, voters });
         Ok(Plan { voters: vec![self.id()], fork, ..Plan::default() })
     }
 

@@ -3,15 +3,20 @@
 //! A membership change names them and their cluster's ID. Such a learner stores no frame after the
 //! one that carries this change. Once that frame is committed, it becomes a voter of the new
 //! cluster, whose members therefore all begin with the same log. The old cluster keeps sending the
-//! frame until it removes them.
+//! frame until it removes them. A learner that can no longer get it there receives a snapshot from
+//! the leader of the new cluster instead.
 
 use std::sync::atomic::Ordering;
 
 use ferric_consensus::member::Member;
-use ferric_consensus::{Change, FrameId, Log, Members, Message};
+use ferric_consensus::{Change, FrameId, Log, Members, Message, TermAndVote};
 
+use super::peers::KnownPeer;
 use super::{Environment, Machine, Store};
-use crate::configuration::{Fork, Membership, Roster};
+use crate::configuration::{Configuration, Fork, Membership, Roster, is_fork_of};
+
+/// For how many election timeouts a running learner may stay behind before it gets a snapshot.
+const MISSED_AFTER_ELECTIONS: u64 = 3;
 
 impl<E: Environment> Machine<E> {
     /// The committed fork, until its learners have been removed.
@@ -51,12 +56,7 @@ impl<E: Environment> Machine<E> {
             return self.suspend(&error);
         }
         log::info!("this node has left its group at frame {}, and forms a new one", frame.number);
-        self.published.own.write().acknowledged.clear();
-        self.removed_at = None;
-        // Connections belong to the cluster in which they were opened.
-        self.env.disconnect_except(&[]);
-        self.env.connect(&[]);
-        self.update_peers(self.env.now_ms());
+        self.leave_old_cluster();
         let Some(mut store) = self.open.take().map(|open| open.store) else { return };
         store.commit(frame.number);
         store.fork();
@@ -64,6 +64,37 @@ impl<E: Environment> Machine<E> {
         if let Some(open) = &mut self.open {
             open.set.found(fork.voters.first() == Some(&id));
         }
+    }
+
+    /// Whether a peer has stayed in the cluster that this one was forked from, although it has had
+    /// the time to get the fork frame there, which costs far less than a snapshot.
+    pub(super) fn missed_fork(&self, peer: &KnownPeer, now: u64) -> bool {
+        let (own, other) = (self.member.member().cluster, peer.hello.cluster);
+        own != other
+            && peer.foreign_for_ms(now) >= MISSED_AFTER_ELECTIONS * self.election_ms()
+            && is_fork_of(own, other)
+    }
+
+    /// MEMBER for a learner that has missed its fork, with a snapshot of the new cluster.
+    pub(super) fn joined_fork(&self, last: FrameId, sent: Configuration) -> Option<Member> {
+        let (id, member) = (self.id(), self.member.member());
+        let is_open = self.open.as_ref().is_some_and(|open| !open.closing);
+        if !is_open || member.members.votes(id) || !sent.members.contains(id) {
+            return None;
+        }
+        // Like a blank node: it votes once it has caught up, and its old term means nothing there.
+        let (end, hard_state) = (Some(FrameId::end_of_term(last.term)), TermAndVote::default());
+        Some(sent.install(Member { end, hard_state, acknowledged: Vec::new(), ..member.clone() }))
+    }
+
+    /// Forgets the old cluster, once MEMBER names the new one.
+    pub(super) fn leave_old_cluster(&mut self) {
+        self.published.own.write().acknowledged.clear();
+        self.removed_at = None;
+        // Connections belong to the cluster in which they were opened.
+        self.env.disconnect_except(&[]);
+        self.env.connect(&[]);
+        self.update_peers(self.env.now_ms());
     }
 }
 

@@ -1,6 +1,7 @@
 //! Three nodes in one process, with real stores on simulated disks and real sockets.
 
 mod faults;
+mod fork;
 mod membership;
 mod repair;
 
