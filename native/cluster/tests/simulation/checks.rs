@@ -25,10 +25,12 @@ pub struct Reply {
     pub at_least: u64,
 }
 
-/// The history of one cluster. A forced recovery starts a new one.
+/// The history of one cluster. A forced recovery or a fork starts a new one.
 #[derive(Default)]
 pub struct History {
     pub cluster: u128,
+    /// The history in which its log began.
+    pub parent: Option<usize>,
     /// Committed frames with a digest of their records, by number.
     committed: BTreeMap<u64, (FrameId, u64)>,
     leaders: BTreeMap<u64, u64>,
@@ -64,6 +66,13 @@ impl History {
 
     pub fn configurations(&self) -> impl DoubleEndedIterator<Item = (u64, &Members)> {
         self.configurations.iter().map(|(frame, (members, _))| (*frame, members))
+    }
+
+    /// The names of the voters in the latest configuration.
+    pub fn voters(&self) -> impl Iterator<Item = &str> {
+        self.configurations.last_key_value().into_iter().flat_map(|(_, (members, roster))| {
+            roster.nodes.iter().filter(|node| members.votes(node.id)).map(|node| &*node.name)
+        })
     }
 
     /// Records and checks that a node has applied the membership changes up to `frame`.

@@ -9,7 +9,7 @@ use crate::real::MAX_CLOCK_ERROR_MS;
 use crate::world::{Due, ELECTION_MS, Kind, World};
 
 #[derive(Clone, Copy, Debug)]
-enum Fault {
+pub enum Fault {
     Partition,
     SlowLink,
     ConnectionReset,
@@ -136,7 +136,7 @@ impl World {
         self.start(at)
     }
 
-    fn inject(&mut self, fault: Fault, at: usize) -> Outcome {
+    pub fn inject(&mut self, fault: Fault, at: usize) -> Outcome {
         let (node, rng) = (&mut self.nodes[at], &mut self.rng);
         let duration = rng.u64(100..3000);
         match (fault, &mut node.process) {

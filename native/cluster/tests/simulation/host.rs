@@ -17,7 +17,7 @@ use crate::model::{CORRUPT, Model};
 use crate::node::{Environment, Input, Node, Process, store_dir};
 use crate::real::{self, Context, Real};
 use crate::store::{Engine, Handle, Store};
-use crate::world::{Due, Kind, World, address_of, name_of};
+use crate::world::{Due, Kind, NODE_CAPACITY, World, address_of, name_of};
 
 #[derive(Default)]
 enum Phase {
@@ -88,7 +88,7 @@ impl World {
             inbox: Default::default(),
             host: Host::default(),
             store: None,
-            connections: Default::default(),
+            connections: vec![None; NODE_CAPACITY],
             transfer: None,
             paused_until: 0,
             blocked_until: 0,
@@ -102,9 +102,18 @@ impl World {
         self.check_node(at)
     }
 
+    /// The nodes in a node's settings.
+    pub fn listed(&self, at: usize) -> Vec<usize> {
+        let mut listed = self.nodes[at].contacts.clone();
+        if listed.is_empty() {
+            listed.extend(0..self.scenario.initial_nodes);
+        }
+        listed.extend((at >= self.scenario.initial_nodes).then_some(at));
+        listed
+    }
+
     fn settings(&self, at: usize) -> Settings {
-        let listed = (0..self.scenario.initial_nodes)
-            .chain((at >= self.scenario.initial_nodes).then_some(at));
+        let listed = self.listed(at).into_iter();
         Settings {
             name: name_of(at),
             nodes: listed.map(|at| (name_of(at), address_of(at))).collect(),

@@ -11,6 +11,9 @@ use crate::world::{Due, World};
 
 /// Time between two attempts to connect.
 const DIAL_MS: u64 = 200;
+/// The same after a fork, and how many attempts are made at that interval.
+const FORK_DIAL_MS: u64 = 10;
+const FORK_DIALS: u32 = 20;
 
 /// An established connection: the start count and the cluster of the node that accepted it.
 pub type Connection = Option<(u32, u128)>;
@@ -26,14 +29,33 @@ pub struct Envelope {
 }
 
 impl World {
-    /// Closes the connections that a node no longer has or wants, and opens those that it lacks.
     pub fn dial(&mut self, at: usize) -> Outcome {
         self.plan(at, DIAL_MS, Due::Dial);
+        self.connect(at)
+    }
+
+    /// A node that has forked drops its links, which belong to the old cluster.
+    pub fn reconnect_after_fork(&mut self, at: usize) {
+        if let Some(process) = &mut self.nodes[at].process {
+            process.connections.fill(None);
+        }
+        self.plan(at, 1, Due::Redial(FORK_DIALS));
+    }
+
+    pub fn redial(&mut self, at: usize, attempts: u32) -> Outcome {
+        if attempts > 1 {
+            self.plan(at, FORK_DIAL_MS, Due::Redial(attempts - 1));
+        }
+        self.connect(at)
+    }
+
+    /// Closes the connections that a node no longer has or wants, and opens those that it lacks.
+    fn connect(&mut self, at: usize) -> Outcome {
         for to in 0..self.nodes.len() {
             let start_count = self.nodes[to].process.as_ref().map(|_| self.nodes[to].start_count);
             let has_timed_out = !self.network.connects(at, to) && self.rng.u8(..5) == 0;
             let Some(process) = &mut self.nodes[at].process else { break };
-            let is_wanted = process.machine.environment().peers[to];
+            let is_wanted = process.machine.environment().is_peer(to);
             let connection = &mut process.connections[to];
             connection.take_if(|it| !is_wanted || has_timed_out || Some(it.0) != start_count);
             if is_wanted
@@ -83,7 +105,7 @@ impl World {
 
     pub fn send(&mut self, from: usize, to: usize, message: &Message) -> Outcome {
         let Some(process) = &mut self.nodes[from].process else { return Ok(()) };
-        let is_wanted = process.machine.environment().peers[to];
+        let is_wanted = process.machine.environment().is_peer(to);
         process.connections[to].take_if(|_| !is_wanted);
         let Some((start_count, cluster)) = process.connections[to] else { return Ok(()) };
         let mut frames = Vec::new();

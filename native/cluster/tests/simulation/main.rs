@@ -7,6 +7,7 @@ mod checks;
 mod common;
 mod disk;
 mod faults;
+mod groups;
 mod host;
 mod links;
 mod mistakes;
@@ -92,10 +93,14 @@ fn simulate(seed: u64, run: impl FnOnce() -> Outcome + Send) -> (Outcome, u64) {
     (if has_panicked { Err("panic: see above".into()) } else { outcome }, digest)
 }
 
-fn hold_invariants(kind: Kind, seeds: Range<u64>) -> Summary {
+fn trace_if_asked() {
     if let Some(level) = from_env("FERRIC_TEST_TRACE") {
         let _ = log::set_logger(&Trace).map(|()| log::set_max_level(level));
     }
+}
+
+fn hold_invariants(kind: Kind, seeds: Range<u64>) -> Summary {
+    trace_if_asked();
     let mut summary = Summary::default();
     let fails = |seed: &u64| {
         let outcome = run(*seed, kind, None, &mut summary);

@@ -42,8 +42,12 @@ impl Entry {
     }
 
     fn writes(&self) -> impl DoubleEndedIterator<Item = Write> {
-        self.0[HEADER..].chunks(16).map(|it| Write { id: word(it, 0), key: word(it, 1) })
+        writes_of(&self.0)
     }
+}
+
+pub fn writes_of(frame: &[u8]) -> impl DoubleEndedIterator<Item = Write> {
+    frame[HEADER..].chunks(16).map(|it| Write { id: word(it, 0), key: word(it, 1) })
 }
 
 fn word(bytes: &[u8], index: usize) -> u64 {
@@ -71,6 +75,10 @@ pub struct Corruption {
 }
 
 impl Log {
+    pub fn last_frame(&self) -> u64 {
+        self.entries.len() as u64
+    }
+
     /// The log of a single server.
     pub fn of(writes: impl Iterator<Item = Write>) -> Log {
         let frames = writes.zip(1..).map(|(write, number)| Entry::new(number, 3, 0, &[write]));

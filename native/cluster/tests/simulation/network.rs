@@ -2,13 +2,15 @@
 
 use fastrand::Rng;
 
-use crate::world::MAX_NODES;
+use crate::world::{MAX_NODES, NODE_CAPACITY};
 
 /// Which links work, and how well. The default has no faults.
 #[derive(Default)]
 pub struct Network {
-    /// By sender and receiver.
-    cut: [[bool; MAX_NODES]; MAX_NODES],
+    /// For each sender, one bit for each receiver. Empty while no link is cut.
+    cut: Vec<u64>,
+    /// The number of nodes, if there are more than [`MAX_NODES`].
+    pub size: usize,
     lost: f64,
     duplicated: f64,
     /// Messages that take seconds. Only those to nodes with a lower index do, because leases are
@@ -24,9 +26,13 @@ impl Network {
         Network { lost: rate(0.2), duplicated: rate(0.2), late: rate(0.3), ..Network::default() }
     }
 
+    fn is_cut(&self, from: usize, to: usize) -> bool {
+        self.cut.get(from).is_some_and(|receivers| receivers >> to & 1 == 1)
+    }
+
     /// Whether a handshake can complete.
     pub fn connects(&self, one: usize, other: usize) -> bool {
-        !self.cut[one][other] && !self.cut[other][one]
+        !self.is_cut(one, other) && !self.is_cut(other, one)
     }
 
     /// The delay in milliseconds of each copy of a message with this many frames.
@@ -37,7 +43,7 @@ impl Network {
         now: u64,
         rng: &mut Rng,
     ) -> [Option<u64>; 2] {
-        if self.cut[from][to] || rng.f64() < self.lost {
+        if self.is_cut(from, to) || rng.f64() < self.lost {
             return [None; 2];
         }
         if let Some((_, busy_until)) = self.slow.as_mut().filter(|it| it.0 == to && frames > 0) {
@@ -60,8 +66,10 @@ impl Network {
 
     /// Cuts most or all of the links of `node`.
     pub fn isolate(&mut self, node: usize, rng: &mut Rng) {
-        for other in (0..MAX_NODES).filter(|_| rng.f64() < 0.8) {
-            (self.cut[node][other], self.cut[other][node]) = (true, true);
+        self.cut.resize(NODE_CAPACITY, 0);
+        for other in (0..self.size.max(MAX_NODES)).filter(|_| rng.f64() < 0.8) {
+            self.cut[node] |= 1 << other;
+            self.cut[other] |= 1 << node;
         }
     }
 
@@ -79,6 +87,8 @@ impl Network {
                 _ => is_across && from != node && to != node,
             }
         };
-        self.cut = std::array::from_fn(|from| std::array::from_fn(|to| is_cut(from, to)));
+        let nodes = 0..self.size.max(MAX_NODES);
+        let row = |from| nodes.clone().map(|to| u64::from(is_cut(from, to)) << to).sum();
+        self.cut = nodes.clone().map(row).collect();
     }
 }

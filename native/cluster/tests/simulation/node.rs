@@ -19,12 +19,12 @@ use crate::checks::{History, Outcome};
 use crate::disk::{DIR, Disk, FaultPlan, Image};
 use crate::host::Host;
 use crate::links::Connection;
-use crate::model::CORRUPT;
+use crate::model::{CORRUPT, writes_of};
 use crate::real::WallClock;
 use crate::seeds::seed_writes;
 use crate::snapshots::Transfer;
 use crate::store::{HEADER, Handle, Job, Store, frame_of};
-use crate::world::{Due, Kind, MAX_NODES, World, index_of};
+use crate::world::{Due, Kind, World, index_of};
 
 /// A request from the state machine to its environment.
 enum Output {
@@ -41,7 +41,8 @@ pub struct Environment {
     now_ms: u64,
     rng: Rng,
     fault_plan: Arc<Mutex<FaultPlan>>,
-    pub peers: [bool; MAX_NODES],
+    /// One bit for each node to stay connected to.
+    peers: u64,
     outputs: Vec<Output>,
 }
 
@@ -49,6 +50,10 @@ impl Environment {
     pub fn new(now_ms: u64, rng: Rng, disk: &Disk) -> Environment {
         let (fault_plan, peers) = (Arc::clone(&disk.fault_plan), Default::default());
         Environment { now_ms, rng, fault_plan, peers, outputs: Vec::new() }
+    }
+
+    pub fn is_peer(&self, node: usize) -> bool {
+        self.peers >> node & 1 == 1
     }
 
     fn push(&mut self, output: Output) {
@@ -70,8 +75,7 @@ impl machine::Environment for Environment {
     }
 
     fn connect(&mut self, peers: &[Peer]) {
-        self.peers = Default::default();
-        peers.iter().for_each(|peer| self.peers[index_of(&peer.name)] = true);
+        self.peers = peers.iter().fold(0, |all, peer| all | 1 << index_of(&peer.name));
     }
 
     fn disconnect_except(&mut self, ids: &[u64]) {
@@ -120,7 +124,7 @@ pub struct Process {
     pub host: Host,
     pub store: Option<Rc<RefCell<Store>>>,
     /// To each other node.
-    pub connections: [Connection; MAX_NODES],
+    pub connections: Vec<Connection>,
     pub transfer: Option<Transfer>,
     /// The whole process is paused until this time.
     pub paused_until: u64,
@@ -146,6 +150,8 @@ pub struct Node {
     /// It runs the previous release.
     pub is_old: bool,
     pub was_rolled_back: bool,
+    /// The other nodes in its settings, if it is to become part of a new group.
+    pub contacts: Vec<usize>,
     pub record: Record,
 }
 
@@ -172,6 +178,21 @@ pub struct Record {
 }
 
 impl Node {
+    pub fn new(speed: u64, wall_clock: WallClock, election_ms: u64) -> Node {
+        Node {
+            disk: Disk::new(),
+            process: None,
+            start_count: 0,
+            clock: (0, speed),
+            wall_clock: Arc::new(wall_clock),
+            election_ms,
+            is_old: false,
+            was_rolled_back: false,
+            contacts: Vec::new(),
+            record: Record::default(),
+        }
+    }
+
     pub fn now_ms(&self, now: u64) -> u64 {
         self.clock.0 + now * self.clock.1 / 1000
     }
@@ -297,7 +318,12 @@ impl World {
         let Some(process) = &mut self.nodes[at].process else { return Ok(()) };
         let spare = process.spare_store();
         let has_jobs = process.store.as_ref().is_some_and(|it| !it.borrow().jobs.is_empty());
-        for output in std::mem::take(&mut process.machine.environment().outputs) {
+        let has_forked = |it: &Rc<RefCell<Store>>| std::mem::take(&mut it.borrow_mut().has_forked);
+        let outputs = std::mem::take(&mut process.machine.environment().outputs);
+        if process.store.as_ref().is_some_and(has_forked) {
+            self.reconnect_after_fork(at);
+        }
+        for output in outputs {
             match output {
                 Output::Send(to, message) => self.send(at, to, &message)?,
                 Output::DisconnectExcept(ids) => self.disconnect_except(at, &ids),
@@ -390,7 +416,8 @@ impl World {
             return Ok(());
         };
         let (Some(store), Some(history)) = (&process.store, record.history) else { return Ok(()) };
-        let (mut store, history) = (store.borrow_mut(), &mut self.histories[history]);
+        let (index, mut store) = (history, store.borrow_mut());
+        let history = &mut self.histories[index];
         let (id, cluster) =
             (process.published.own.read().node, process.published.own.read().cluster);
         // A forced recovery has not taken effect yet.
@@ -403,6 +430,11 @@ impl World {
             if let Some(bytes) = store.engine.read_frame(frame) {
                 let checksum = crc32c::crc32c(&bytes[HEADER..]);
                 sim::record(checksum);
+                if let Some(journal) = &mut self.journal
+                    && number > history.commit_index()
+                {
+                    journal.push((index, number, writes_of(&bytes).collect()));
+                }
                 history.commit(frame.id, checksum.into())?;
             }
         }
@@ -458,6 +490,13 @@ impl World {
         }
         let history = self.history_of(at, cluster, is_seeded.then_some(frame))?;
         let record = &mut self.nodes[at].record;
+        if self.journal.is_some()
+            && record.history != Some(history)
+            && record.synced.number != frame
+        {
+            // A snapshot of a forked cluster replaces a log whose terms say nothing there.
+            record.synced = FrameId::default();
+        }
         (record.history, record.members_of) = (Some(history), frame);
         self.histories[history].configure(frame, members, roster)
     }
@@ -471,7 +510,9 @@ impl World {
         let history = match record.history {
             Some(old) => {
                 self.summary.recoveries += 1;
-                self.histories[old].fork(cluster, record.commit)
+                let mut history = self.histories[old].fork(cluster, record.commit);
+                history.parent = Some(old);
+                history
             }
             None => {
                 let initial_nodes = &self.nodes[..self.scenario.initial_nodes];

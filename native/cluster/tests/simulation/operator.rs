@@ -29,7 +29,7 @@ impl World {
         self.nodes.iter().position(Node::leads)
     }
 
-    fn command(&mut self, at: usize, command: Command) -> Outcome {
+    pub fn command(&mut self, at: usize, command: Command) -> Outcome {
         if command == Command::Finalize {
             // A rollback is complete only when the leader shows it.
             let process = self.nodes[at].process.as_ref();

@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,19 +14,22 @@ use ferric_runtime::{sim, thread};
 
 use crate::broken::Broken;
 use crate::checks::{History, Outcome, Reply, Write};
-use crate::disk::Disk;
 use crate::links::Envelope;
 use crate::model::STRIDE;
 use crate::network::Network;
-use crate::node::{Input, Node, Record};
+use crate::node::{Input, Node};
 use crate::operator::Operator;
 use crate::readers::Readers;
 use crate::real::{EngineCounts, Flip, WallClock};
 use crate::seeds::{SEED_WRITES, write_seed};
 
 pub const MAX_NODES: usize = 5;
+/// Runs with several groups have up to this many nodes: one for each bit of a word.
+pub const NODE_CAPACITY: usize = 64;
 pub const MAX_KEYS: u64 = 20;
 pub const ELECTION_MS: [u64; 4] = [400, 600, 1000, 1000];
+/// In thousandths of the true speed.
+pub const CLOCK_SPEEDS: RangeInclusive<u64> = 960..=1040;
 /// The duration of the fault phase, and the time that the cluster and its operator have to recover.
 pub const FAULT_PHASE_MS: u64 = 15_000;
 const RECOVERY_MS: u64 = 45_000;
@@ -52,6 +55,8 @@ pub enum Kind {
 pub enum Due {
     Tick,
     Dial,
+    /// With the number of attempts that are left.
+    Redial(u32),
     Host,
     Work,
     Transfer,
@@ -118,6 +123,7 @@ pub struct Summary {
     pub elections: u64,
     pub starts: u64,
     pub snapshots: u64,
+    pub fork_snapshots: u64,
     pub configurations: u64,
     pub recoveries: u64,
     pub engines: EngineCounts,
@@ -142,6 +148,9 @@ pub struct World {
     pub summary: Summary,
     pub engine_counts: Rc<RefCell<EngineCounts>>,
     pub flips: Vec<Flip>,
+    /// Newly committed frames: the history, the number and the writes. Only runs with several
+    /// groups have it, and they bring their own clients.
+    pub journal: Option<Vec<(usize, u64, Vec<Write>)>>,
     /// Ordered by time and then by scheduling order: the node, its start count, and the event.
     queue: BTreeMap<(u64, u64), (usize, u32, Due)>,
     scheduled: u64,
@@ -157,12 +166,12 @@ pub fn address_of(at: usize) -> String {
 }
 
 pub fn index_of(name: &str) -> usize {
-    usize::from(name.as_bytes()[1] - b'0')
+    name.bytes().skip(1).fold(0, |at, digit| 10 * at + usize::from(digit - b'0'))
 }
 
 impl World {
-    /// Runs the simulation that follows from `seed`, and adds to `summary`.
-    pub fn run(seed: u64, kind: Kind, broken: Option<Broken>, summary: &mut Summary) -> Outcome {
+    /// The world that follows from `seed`, before any node has started. It takes over `summary`.
+    pub fn new(seed: u64, kind: Kind, broken: Option<Broken>, summary: &mut Summary) -> World {
         let mut rng = Rng::with_seed(seed);
         let count = rng.usize(3..=MAX_NODES);
         let has_readers = seed >= READER_SEEDS || broken.is_some_and(Broken::needs_readers);
@@ -170,22 +179,16 @@ impl World {
         let (default_ms, is_upgrade) = (ELECTION_MS[rng.usize(..4)], rng.u8(..4) == 0);
         let is_second = SECOND_VERSION_SEEDS.contains(&seed);
         let latest_ms = Arc::default();
-        let nodes = (0..count).map(|at| Node {
-            disk: Disk::new(),
-            process: None,
-            start_count: 0,
-            clock: (0, rng.u64(960..=1040)),
-            wall_clock: Arc::new(WallClock::new(&latest_ms)),
-            election_ms: default_ms,
+        let nodes = (0..count).map(|at| {
+            let node = Node::new(rng.u64(CLOCK_SPEEDS), WallClock::new(&latest_ms), default_ms);
             // A single node creates its cluster before the simulation can lower its version.
-            is_old: (is_upgrade || is_second)
+            let is_old = (is_upgrade || is_second)
                 && scenario.initial_nodes > 1
                 && at < scenario.initial_nodes
-                && rng.u8(..4) > 0,
-            was_rolled_back: false,
-            record: Record::default(),
+                && rng.u8(..4) > 0;
+            Node { is_old, ..node }
         });
-        let mut world = World {
+        World {
             now: 0,
             kind,
             broken,
@@ -198,15 +201,21 @@ impl World {
             readers: Readers::default(),
             engine_counts: Rc::new(RefCell::new(summary.engines)),
             flips: Vec::new(),
+            journal: None,
             summary: std::mem::take(summary),
             queue: BTreeMap::new(),
             scheduled: 0,
             writes: SEED_WRITES,
             scenario,
             rng,
-        };
+        }
+    }
+
+    /// Runs the simulation that follows from `seed`, and adds to `summary`.
+    pub fn run(seed: u64, kind: Kind, broken: Option<Broken>, summary: &mut Summary) -> Outcome {
+        let mut world = World::new(seed, kind, broken, summary);
         let outcome = world.play().map_err(|error| format!("{error}, at {} ms", world.now));
-        let ended: Vec<Outcome> = (0..count).map(|at| world.kill(at)).collect();
+        let ended: Vec<Outcome> = (0..world.nodes.len()).map(|at| world.kill(at)).collect();
         *summary = Summary { engines: world.engine_counts.take(), ..world.summary };
         for history in &world.histories {
             summary.frames += history.commit_index();
@@ -283,7 +292,7 @@ impl World {
         Ok(())
     }
 
-    fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let describe = |(at, node): (usize, &Node)| {
             let Some(it) = node.status() else { return format!("\nn{at} is down") };
             let member =
@@ -319,7 +328,7 @@ impl World {
             .insert((self.now + delay, self.scheduled), (at, self.nodes[at].start_count, due));
     }
 
-    fn pass(&mut self, duration: u64) -> Outcome {
+    pub fn pass(&mut self, duration: u64) -> Outcome {
         let until = self.now + duration;
         while let Some(next) = self.queue.first_entry().filter(|next| next.key().0 < until) {
             let ((time, _), (at, start_count, due)) = next.remove_entry();
@@ -336,6 +345,7 @@ impl World {
             match due {
                 Due::Tick => self.enqueue(at, Input::Tick)?,
                 Due::Dial => self.dial(at)?,
+                Due::Redial(attempts) => self.redial(at, attempts)?,
                 Due::Host => self.run_host(at)?,
                 Due::Work => self.work(at)?,
                 Due::Transfer => self.continue_transfer(at)?,
@@ -361,7 +371,7 @@ impl World {
         self.now = time;
     }
 
-    fn serves(&self, at: usize) -> bool {
+    pub fn serves(&self, at: usize) -> bool {
         let node = &self.nodes[at];
         let now_ms =
             if self.breaks(Broken::ReadsIgnoreTheLease) { 0 } else { node.now_ms(self.now) };
@@ -400,6 +410,7 @@ impl World {
     fn run_client(&mut self, at: usize) -> Outcome {
         let node = &self.nodes[at];
         let open = node.store().zip(node.record.history).filter(|_| self.serves(at));
+        let open = open.filter(|_| self.journal.is_none());
         let Some((shared, history)) = open else { return Ok(()) };
         let (mut store, key) = (shared.borrow_mut(), self.rng.u64(..self.scenario.keys));
         if !self.injects_faults || self.rng.f64() < self.scenario.writes {
