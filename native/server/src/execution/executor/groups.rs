@@ -71,7 +71,7 @@ impl<'c> Batch<'c> {
                 each.max().unwrap_or(Ownership::Serves)
             }
             Place::All | Place::Scan if is_routed => Ownership::Elsewhere,
-            Place::Group(Some(id)) if routes.is_foreign(routes.position_of(id)) => {
+            Place::Group(Some(id)) if is_routed && routes.position_of(id) != routes.own => {
                 Ownership::Elsewhere
             }
             _ if is_remote => routes.ownership_of_group(self.session.forward.epoch),
@@ -118,7 +118,7 @@ impl<'c> Batch<'c> {
                 .map(|_| self.fail(entry, violation.error(entry).as_bytes()));
         }
         let refused = routes.is_strict.then(|| violation.error(entry));
-        if self.session.stopped().is_none() {
+        if !std::mem::replace(&mut self.session.running.has_violation, true) {
             self.server.groups().violations.note(entry, violation);
         }
         refused.map(|text| self.fail(entry, text.as_bytes()))

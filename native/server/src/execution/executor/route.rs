@@ -156,7 +156,7 @@ impl Batch<'_> {
         if runs != Runs::Node {
             if !self.is_sharded() {
                 self.session.forward.unbind();
-            } else if entry.is(Trait::Immediate) {
+            } else if entry.is(Trait::Immediate) && !self.session.forward.is_remote {
                 self.session.forward.check_watch(true);
             }
             self.session.forward.generation = self.server.generation();

@@ -87,16 +87,6 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
         {
             return refuse(&text);
         }
-        let Invocation { server, session, entry: outer, .. } = &*self.ctx.caller;
-        if let Some(rule) = session.running.slot_rule
-            && let Err(violation) = session.check_script_call(rule.slot, entry, args)
-        {
-            let text = violation.error(entry);
-            server.groups().violations.note(outer, violation);
-            if rule.is_strict {
-                return refuse(text.as_bytes());
-            }
-        }
         if self.read_only && (entry.has(Flag::Write) || entry.has(Flag::MayReplicate)) {
             return refuse(READ_ONLY);
         }
@@ -113,6 +103,21 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
         }
         Ok(entry)
     }
+
+    /// On a cluster's leader: checks a command's keys against the slot of the declared ones.
+    fn check_slot(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Result<(), Vec<u8>> {
+        let Invocation { server, session, entry: outer, .. } = &mut *self.ctx.caller;
+        let Some(rule) = session.running.slot_rule else { return Ok(()) };
+        let Err(violation) = session.check_script_call(rule.slot, entry, args) else {
+            return Ok(());
+        };
+        let refusal = rule.is_strict.then(|| violation.error(entry).into_bytes());
+        // A script may be run again, and may use many such keys.
+        if !std::mem::replace(&mut session.running.has_violation, true) {
+            server.groups().violations.note(outer, violation);
+        }
+        refusal.inspect(|_| server.stats().rejected(entry.index)).map_or(Ok(()), Err)
+    }
 }
 
 impl Host for Commands<'_, '_, '_> {
@@ -120,7 +125,8 @@ impl Host for Commands<'_, '_, '_> {
         if self.fault.is_some() {
             return Err(Refused::Stop);
         }
-        let entry = self.admit(args).map_err(|text| {
+        let admitted = self.admit(args).and_then(|it| self.check_slot(it, args).map(|()| it));
+        let entry = admitted.map_err(|text| {
             self.ctx.caller.server.stats().error(&text);
             Refused::Error(text)
         })?;

@@ -57,6 +57,8 @@ pub(crate) struct Running {
     pub(crate) answer: Option<Box<Answer>>,
     /// Set on a cluster's leader for a command that may run a script.
     pub(crate) slot_rule: Option<SlotRule>,
+    /// The command has been counted as one that a split refuses.
+    pub(crate) has_violation: bool,
     /// The deadline of a wait that began under another leader.
     pub(crate) deadline_ms: Option<u64>,
     /// When that wait began, which determines its queue position; otherwise 0.

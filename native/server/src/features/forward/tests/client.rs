@@ -8,7 +8,7 @@ use std::sync::{Arc, mpsc};
 use ferric_resp::Value;
 use ferric_test_support::Receive;
 
-use super::world::World;
+use super::world::{CLUSTER_PORT, World};
 use crate::base::control::Control;
 use crate::base::progress::{Next, Progress};
 use crate::node::gate::OUTCOME_UNKNOWN;
@@ -39,7 +39,20 @@ impl Client {
     }
 
     pub(super) fn new(world: &World, node: usize, transport: Transport) -> Client {
-        let peer = Peer { transport, ..local_peer(7000 + node as u16) };
+        Client::of(world, node, Peer { transport, ..local_peer(7000 + node as u16) })
+    }
+
+    /// A client of the Redis Cluster port.
+    pub(super) fn in_cluster_mode(world: &World, node: usize) -> Client {
+        Client::of(
+            world,
+            node,
+            Peer { local: format!("127.0.0.1:{CLUSTER_PORT}"), ..local_peer(1) },
+        )
+    }
+
+    fn of(world: &World, node: usize, peer: Peer) -> Client {
+        let transport = peer.transport;
         let mut session = world.servers[node].connect(peer).expect("accepted");
         let is_ready = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&is_ready);

@@ -2,6 +2,7 @@
 
 mod behaviour;
 mod client;
+mod groups;
 mod messages;
 mod seeded;
 mod streamed;

@@ -1,4 +1,5 @@
-//! The nodes and their links. Replication is one simulated disk, which the leader opens.
+//! The nodes and their links. Replication is one simulated disk, which the leader opens. A group
+//! that is split off is one further node, which always leads.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::SeqCst;
@@ -7,6 +8,7 @@ use std::sync::{Arc, mpsc};
 
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Durability, Options};
+use ferric_sharding::Member;
 use ferric_test_support::{Receive, TIMEOUT};
 
 use crate::base::options::ServerOptions;
@@ -19,9 +21,15 @@ use crate::state::forward::Wake;
 
 pub(super) const NODES: usize = 3;
 pub(super) const TIMEOUT_MS: u64 = 5000;
+pub(super) const CLUSTER_PORT: u16 = 7379;
 const NO_LEADER: usize = usize::MAX;
 
 struct Lease(usize, Arc<AtomicUsize>, Arc<AtomicBool>);
+
+/// The tag of a node's cluster.
+pub(super) fn tag_of(node: usize) -> u64 {
+    node.max(NODES - 1) as u64
+}
 
 impl Gate for Lease {
     fn serves(&self) -> bool {
@@ -38,6 +46,22 @@ impl Gate for Lease {
 
     fn is_finalized(&self) -> bool {
         true
+    }
+
+    fn tag(&self) -> u64 {
+        tag_of(self.0)
+    }
+
+    fn group_members(&self) -> Vec<Member> {
+        let nodes = if self.0 < NODES { 0..NODES } else { self.0..self.0 + 1 };
+        let member = |node: usize| Member {
+            name: node.to_string(),
+            announced: format!("host 0 {} 0 0", 7000 + node),
+            id: format!("{node:040}"),
+            is_reachable: true,
+            ..Member::default()
+        };
+        nodes.map(member).collect()
     }
 }
 
@@ -84,6 +108,8 @@ pub(super) struct World {
     pub has_read_lease: Arc<AtomicBool>,
     lease: Arc<AtomicUsize>,
     pub disk: SimIo,
+    /// The disks of the further groups.
+    pub group_disks: Vec<SimIo>,
     durability: Durability,
 }
 
@@ -103,21 +129,38 @@ impl World {
             has_read_lease: Arc::new(true.into()),
             lease,
             disk: SimIo::new(),
+            group_disks: Vec::new(),
             durability,
         };
-        for node in 0..NODES {
-            let server = Server::open(world.options(&SimIo::new()), ServerOptions::default());
-            let server = server.expect("it opens");
-            let lease = Lease(node, Arc::clone(&world.lease), Arc::clone(&world.has_read_lease));
-            server.set_gate(Arc::new(lease));
-            server.enable_forwarding(TIMEOUT_MS);
-            server.engine().close().expect("it closes");
-            world.servers.push(server.retire().expect("a placeholder"));
-        }
+        (0..NODES).for_each(|_| world.add_node(Arc::clone(&world.lease)));
         world.elect(0);
         world.connect();
         world.exchange();
         world
+    }
+
+    fn add_node(&mut self, lease: Arc<AtomicUsize>) {
+        let node = self.servers.len();
+        let options = ServerOptions {
+            node: Some(node.to_string()),
+            parameters: vec![("redis-cluster-port".into(), CLUSTER_PORT.to_string())],
+            ..ServerOptions::default()
+        };
+        let server = Server::open(self.options(&SimIo::new()), options).expect("it opens");
+        server.set_gate(Arc::new(Lease(node, lease, Arc::clone(&self.has_read_lease))));
+        server.enable_forwarding(TIMEOUT_MS);
+        server.engine().close().expect("it closes");
+        self.servers.push(server.retire().expect("a placeholder"));
+    }
+
+    /// Adds a node that leads a group of its own, with this copy of another group's disk.
+    pub(super) fn add_group(&mut self, disk: SimIo) {
+        let (node, lease) = (self.servers.len(), Arc::new(AtomicUsize::new(NO_LEADER)));
+        self.add_node(Arc::clone(&lease));
+        self.servers[node] = self.servers[node].reopen(self.options(&disk)).expect("it opens");
+        self.servers[node].begin_leading().expect("it can lead");
+        self.group_disks.push(disk);
+        lease.store(node, SeqCst);
     }
 
     fn options(&self, disk: &SimIo) -> Options {
@@ -130,9 +173,16 @@ impl World {
     pub(super) fn connect(&mut self) {
         self.pipes.retain(|pipe| pipe.ends.iter().any(|(end, _)| end.is_some()));
         let (wake, spawn): (Wake, Spawn) = (Arc::new(|| {}), Arc::new(|job| job()));
-        for (from, to) in (0..NODES).flat_map(|from| (0..NODES).map(move |to| (from, to))) {
+        let nodes = self.servers.len();
+        for (from, to) in (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to))) {
             let exists = |pipe: &Pipe| pipe.nodes == (from, to) && pipe.ends[0].0.is_some();
-            if from == to || self.pipes.iter().any(exists) {
+            let server = &self.servers[from];
+            let is_wanted = match from == to {
+                true => server.has_groups(),
+                false if tag_of(from) == tag_of(to) => true,
+                false => server.group_peers().iter().any(|(name, _)| *name == to.to_string()),
+            };
+            if !is_wanted || self.pipes.iter().any(exists) {
                 continue;
             }
             let (name, now) = (from.to_string(), self.now_ms);
@@ -149,17 +199,24 @@ impl World {
         self.pipes.iter_mut().rfind(|pipe| pipe.nodes == (from, to)).expect("connected")
     }
 
-    /// Makes everything durable that the leader has written.
+    /// Makes everything durable that the leaders have written.
     pub(super) fn commit(&self) {
-        let Some(engine) = self.leader.map(|node| self.servers[node].engine()) else { return };
-        let (sender, done) = mpsc::channel();
-        if engine.wait_durable(engine.written(), Box::new(move |_| _ = sender.send(()))).is_none() {
-            done.receive("the sync");
+        for node in self.leader.into_iter().chain(NODES..self.servers.len()) {
+            let (engine, (sender, done)) = (self.servers[node].engine(), mpsc::channel());
+            let waiter = Box::new(move |_| _ = sender.send(()));
+            if engine.wait_durable(engine.written(), waiter).is_none() {
+                done.receive("the sync");
+            }
         }
     }
 
     /// Delivers all pending bytes on all links, in both directions.
     pub(super) fn exchange(&mut self) {
+        // Links to other groups are opened on demand.
+        if self.servers.len() > NODES {
+            self.review();
+            self.connect();
+        }
         for side in [0, 1, 1, 0] {
             for pipe in &mut self.pipes {
                 pipe.deliver(side, usize::MAX, self.now_ms);
