@@ -27,6 +27,7 @@ SCENARIOS = (
     single_server.security,
     single_server.troubleshooting,
     cluster.runbook,
+    cluster.sharding,
     cluster.version,
     cluster.upgrade,
 )

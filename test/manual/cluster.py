@@ -1,4 +1,4 @@
-"""Scenarios for the cluster's setup, its runbook and its upgrade."""
+"""Scenarios for the cluster's setup, its runbook, sharding and its upgrade."""
 
 import pathlib
 import re
@@ -125,6 +125,30 @@ def recover_majority(page: Page, nodes: list[Node]) -> None:
         node.start()
         survivor.shell.run(f"bin/ferricstore cluster add {node.name}")
     expect_service(nodes)
+
+
+def sharding(network: Network, pages: dict[str, Page]) -> None:
+    page = pages["sharding"]
+    old = [Node(network, pages) for _ in range(3)]
+    shell = old[0].shell
+    start_all(old)
+    shell.run("redis-cli -e SET day monday", "redis-cli -e RENAME day night")
+    report, strict_on, strict_off = page.section("Try the application first")
+    shell.run(report, strict_on)
+    shell.expect("redis-cli RENAME night day", "CROSSSLOT")
+    shell.run(strict_off, "redis-cli -e RENAME night day", strict_on)
+
+    new = [Node(network, pages) for _ in range(3)]
+    for node in new:
+        node.configure(f"FERRICSTORE_CLUSTER_NODES+=,{node.name}")
+        node.start()
+    split, resume, abort = page.section("Split a group")
+    split.text = f"echo y | {split.text}"
+    shell.run(split, resume)
+    shell.expect(abort, "no split is in progress", status=1)
+    expect_service(old + new)
+    shell.run("redis-cli -e MSET a 1 b 2", *page.section("Run several groups"))
+    new[0].shell.expect("redis-cli DBSIZE", "(integer) 4")
 
 
 def version(network: Network, pages: dict[str, Page]) -> None:

@@ -103,7 +103,7 @@ fn admission(member: &Hello, own: &Hello) -> String {
     } else {
         format!(
             "peer {peer} already belongs to a cluster; run `cluster replace {name}` if this node \
-             has lost its data, or `cluster add {name}` if it is new"
+             has lost its data, or `cluster add {name}` or `cluster split` if it is new"
         )
     }
 }
