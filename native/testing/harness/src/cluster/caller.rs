@@ -40,8 +40,15 @@ pub(super) struct Caller {
     /// Ranges of the reply timeout and of the pause after a failed request, in milliseconds.
     reply_ms: (u64, u64),
     pause_ms: (u64, u64),
-    /// Number of successful requests.
+    /// Whether it waits `READ_TIMEOUT` instead, so that a slow machine causes no failure.
+    pub(super) is_patient: bool,
+    /// Whether its connections begin with READONLY.
+    pub(super) reads_followers: bool,
+    /// Numbers of successful and of failed requests.
     pub(super) answered: u64,
+    pub(super) failed: u64,
+    /// The duration of its slowest request.
+    pub(super) longest: Duration,
     /// Error replies from the nodes, with their counts.
     pub(super) refusals: BTreeMap<String, u64>,
 }
@@ -56,7 +63,11 @@ impl Caller {
             rng,
             reply_ms: REPLY_MS,
             pause_ms: PAUSE_MS,
+            is_patient: false,
+            reads_followers: false,
             answered: 0,
+            failed: 0,
+            longest: Duration::ZERO,
             refusals: BTreeMap::new(),
         }
     }
@@ -74,19 +85,27 @@ impl Caller {
 
     /// Sends commands at once, and waits for the replies to all of them. Nothing is sent twice.
     pub(super) fn ask<W: AsRef<[u8]>>(&mut self, commands: &[Vec<W>]) -> Answer {
-        if self.rng.below(SWITCH_NODE_ONE_IN) == 0 {
-            self.switch_node();
-        }
-        let answer = self.try_to_ask(commands);
-        if matches!(answer, Answer::Done(_)) {
-            self.answered += 1;
-        } else {
-            self.switch_node();
-            thread::sleep(Duration::from_millis(
-                self.rng.between(self.pause_ms.0, self.pause_ms.1),
-            ));
-        }
+        let answer = match self.exchange(commands, true) {
+            None => Answer::Refused,
+            Some(values) if matches!(values.last(), Some(Value::Error(_))) => Answer::Refused,
+            Some(values) if values.len() < commands.len() => Answer::Unknown,
+            Some(values) => Answer::Done(values),
+        };
+        self.conclude(matches!(answer, Answer::Done(_)));
         answer
+    }
+
+    /// Sends a pipeline of independent commands, and returns the outcome of each.
+    pub(super) fn ask_each<W: AsRef<[u8]>>(&mut self, commands: &[Vec<W>]) -> Vec<Answer> {
+        let mut values = self.exchange(commands, false).map(Vec::into_iter);
+        let answer = |_| match values.as_mut().map(Iterator::next) {
+            None | Some(Some(Value::Error(_))) => Answer::Refused,
+            Some(None) => Answer::Unknown,
+            Some(Some(value)) => Answer::Done(vec![value]),
+        };
+        let answers: Vec<Answer> = commands.iter().map(answer).collect();
+        self.conclude(answers.iter().all(|answer| matches!(answer, Answer::Done(_))));
+        answers
     }
 
     /// Sends a read to a cluster without faults, retrying if a connection is lost.
@@ -109,33 +128,60 @@ impl Caller {
         self.at = (self.at + 1) % self.nodes.len();
     }
 
-    fn try_to_ask<W: AsRef<[u8]>>(&mut self, commands: &[Vec<W>]) -> Answer {
-        let client = match &mut self.client {
-            Some(client) => client,
-            None => match Client::connect_to(self.nodes[self.at], CONNECT_TIMEOUT) {
-                Ok(client) => self.client.insert(client),
-                Err(_) => return Answer::Refused,
-            },
-        };
-        let mut request = Vec::new();
+    fn connect(&self) -> Option<Client> {
+        let timeout = if self.is_patient { READ_TIMEOUT } else { CONNECT_TIMEOUT };
+        let mut client = Client::connect_to(self.nodes[self.at], timeout).ok()?;
+        if self.reads_followers {
+            client.send(b"READONLY\r\n").ok()?;
+            matches!(client.reply_within(timeout).ok()?.value, Value::Simple(_)).then_some(())?;
+        }
+        Some(client)
+    }
+
+    /// Returns the replies that arrived, up to the first error if `stops_at_error`. `None` if
+    /// nothing was sent.
+    fn exchange<W: AsRef<[u8]>>(
+        &mut self,
+        commands: &[Vec<W>],
+        stops_at_error: bool,
+    ) -> Option<Vec<Value>> {
+        if self.rng.below(SWITCH_NODE_ONE_IN) == 0 {
+            self.switch_node();
+        }
+        let began = Instant::now();
+        self.client = self.client.take().or_else(|| self.connect());
+        let client = self.client.as_mut()?;
+        let (mut request, mut values) = (Vec::new(), Vec::new());
         commands.iter().for_each(|words| encode(&mut request, words));
         // Part of the request may have been sent when this fails.
         if client.send(&request).is_err() {
-            return Answer::Unknown;
+            return Some(values);
         }
         let timeout = Duration::from_millis(self.rng.between(self.reply_ms.0, self.reply_ms.1));
-        let mut values = Vec::new();
+        let timeout = if self.is_patient { READ_TIMEOUT } else { timeout };
         for _ in commands {
-            match client.reply_within(timeout) {
-                Ok(reply) => values.push(reply.value),
-                Err(_) => return Answer::Unknown,
-            }
+            let Ok(reply) = client.reply_within(timeout) else { break };
+            values.push(reply.value);
             if let Some(Value::Error(text)) = values.last() {
                 let text = String::from_utf8_lossy(text).into_owned();
                 *self.refusals.entry(text).or_default() += 1;
-                return Answer::Refused;
+                if stops_at_error {
+                    break;
+                }
             }
         }
-        Answer::Done(values)
+        self.longest = self.longest.max(began.elapsed());
+        Some(values)
+    }
+
+    /// Counts a request. After a failed one, the caller pauses and moves to the next node.
+    fn conclude(&mut self, has_succeeded: bool) {
+        if has_succeeded {
+            self.answered += 1;
+            return;
+        }
+        self.failed += 1;
+        self.switch_node();
+        thread::sleep(Duration::from_millis(self.rng.between(self.pause_ms.0, self.pause_ms.1)));
     }
 }

@@ -66,7 +66,8 @@ impl Collections {
     }
 
     fn call(&self, script: &str, number: usize) -> Vec<String> {
-        let keys = ["hash", "set", "sorted", "stream"].map(|it| format!("{it}:{}", self.client));
+        let keys =
+            ["hash", "set", "sorted", "stream"].map(|it| format!("{it}:{{{}}}", self.client));
         let args = [format!("{number:x<NAME_BYTES$}"), number.to_string()];
         ["EVAL", script, "4"].map(str::to_owned).into_iter().chain(keys).chain(args).collect()
     }

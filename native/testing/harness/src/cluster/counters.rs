@@ -105,12 +105,7 @@ fn count(
         value += 1;
         let id = format!("{client}:{value}");
         let once = if plan.uses_once { vec!["ONCE", &id, ID_SECONDS] } else { Vec::new() };
-        let mut commands = match value % 3 {
-            0 => vec![[&once[..], &["INCR", &key]].concat()],
-            1 => vec![[&once[..], &["EVAL", SCRIPT, "1", &key]].concat()],
-            _ => vec![vec!["MULTI"], once, vec!["INCR", &key], vec!["EXEC"]],
-        };
-        commands.retain(|command| !command.is_empty());
+        let commands = increment(once, &key, value);
         let Some(reply) = retry(&mut caller, &commands, progress) else {
             // The last attempt may have run, so only a completed retry gives the final value.
             return finish(&mut caller, &commands, &key, value);
@@ -120,6 +115,17 @@ fn count(
     }
     let stored = caller.read(vec!["INCRBY", &key, "0"])?;
     check(&key, &stored, value)
+}
+
+/// The commands that raise a counter to `value`. `once` is the prefix that identifies them.
+pub(super) fn increment<'a>(once: Vec<&'a str>, key: &'a str, value: i64) -> Vec<Vec<&'a str>> {
+    let mut commands = match value % 3 {
+        0 => vec![[&once[..], &["INCR", key]].concat()],
+        1 => vec![[&once[..], &["EVAL", SCRIPT, "1", key]].concat()],
+        _ => vec![vec!["MULTI"], once, vec!["INCR", key], vec!["EXEC"]],
+    };
+    commands.retain(|command| !command.is_empty());
+    commands
 }
 
 /// The last reply to the commands; `None` if the test has ended before there was one.
@@ -149,7 +155,7 @@ fn finish(
     }
 }
 
-fn check(key: &str, reply: &Value, expected: i64) -> Result<(), String> {
+pub(super) fn check(key: &str, reply: &Value, expected: i64) -> Result<(), String> {
     let last = if let Value::Array(replies) = reply { replies.last() } else { Some(reply) };
     if last == Some(&Value::Integer(expected)) {
         return Ok(());

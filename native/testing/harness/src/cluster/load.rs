@@ -57,6 +57,8 @@ pub(super) struct Client {
     pub(super) collections: Collections,
     /// Pause between two operations.
     pub(super) pause: Duration,
+    /// Whether it sometimes requests a checkpoint or a compaction.
+    pub(super) runs_maintenance: bool,
     rng: Rng,
     pub(super) lists: lists::History,
     pub(super) registers: registers::History,
@@ -71,6 +73,7 @@ impl Client {
             large: Large::new(number),
             collections: Collections::new(number),
             pause: Duration::ZERO,
+            runs_maintenance: true,
             rng: rng.fork(),
             lists: Vec::new(),
             registers: Vec::new(),
@@ -83,7 +86,7 @@ impl Client {
         while !shared.stopped.load(Relaxed) {
             shared.answered.fetch_add(take(&mut caller.answered), Relaxed);
             thread::sleep(self.pause);
-            if rng.below(MAINTENANCE_ONE_IN) == 0 {
+            if rng.below(MAINTENANCE_ONE_IN) == 0 && self.runs_maintenance {
                 // The reply does not matter: the command must not change any data.
                 let (command, others) = (rng.pick(&MAINTENANCE), take(&mut caller.refusals));
                 caller.ask(&[command.split(' ').collect()]);

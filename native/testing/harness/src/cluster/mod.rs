@@ -11,7 +11,8 @@
 //! which case links cannot be cut.
 //!
 //! [`lifecycle`] applies the same clients and checks to an operator's work. [`outage`] and
-//! [`replacement`] are benchmarks. [`counters`] tests retries with ONCE.
+//! [`replacement`] are benchmarks. [`counters`] tests retries with ONCE. [`sharding`] splits a
+//! cluster into groups.
 
 mod caller;
 pub mod cases;
@@ -32,6 +33,7 @@ mod nodes;
 pub mod outage;
 mod registers;
 pub mod replacement;
+pub mod sharding;
 pub mod test;
 
 use std::io;

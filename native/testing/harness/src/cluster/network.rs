@@ -1,4 +1,4 @@
-//! Three nodes with their own addresses, and links between them that can be cut.
+//! Nodes with their own addresses, and links between them that can be cut.
 //!
 //! The program re-executes itself in private network, mount and PID namespaces. They disappear
 //! however it exits, so nothing is left on the machine. Inside them each node has its own network
@@ -8,6 +8,7 @@
 //! packets are then dropped silently, as with a broken switch, and the opposite direction is
 //! unaffected.
 
+use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::{Command, ExitStatus};
@@ -112,7 +113,7 @@ impl Endpoint {
 pub struct Network {
     endpoints: Vec<Endpoint>,
     /// Number of active faults that cut each directed link.
-    cuts: [[u32; NODES]; NODES],
+    cuts: HashMap<(usize, usize), u32>,
     has_links: bool,
 }
 
@@ -131,6 +132,14 @@ impl Network {
     /// # Errors
     /// One of the setup commands fails.
     pub fn namespaces() -> Result<Network, Failure> {
+        Network::namespaces_for(NODES)
+    }
+
+    /// As [`Network::namespaces`], for `count` nodes.
+    ///
+    /// # Errors
+    /// One of the setup commands fails.
+    pub fn namespaces_for(count: usize) -> Result<Network, Failure> {
         // A private /run: `ip` keeps namespace names there, and they disappear with the mount.
         run("mount", "-t tmpfs faults /run")?;
         run("mkdir", "/run/netns")?;
@@ -138,7 +147,7 @@ impl Network {
         run("ip", &format!("link add faults address {} type bridge", hardware(CLIENTS)))?;
         run("ip", &format!("addr add {}/24 dev faults", address(CLIENTS)))?;
         run("ip", "link set faults up")?;
-        for number in 0..NODES {
+        for number in 0..count {
             let (node, at) = (name(number), digit(number));
             run("ip", &format!("netns add {node}"))?;
             let (own, there) = (format!("to-{node}"), hardware(at));
@@ -158,9 +167,9 @@ impl Network {
             cluster: 6381,
             namespace: Some(number),
         };
-        let endpoints = (0..NODES).map(endpoint).collect();
+        let endpoints = (0..count).map(endpoint).collect();
         let network = Network { endpoints, cuts: Default::default(), has_links: true };
-        for (from, to) in links() {
+        for (from, to) in links_among(count) {
             network.update_link(from, to)?;
         }
         Ok(network)
@@ -181,7 +190,7 @@ impl Network {
     /// # Errors
     /// `ip` fails.
     pub fn cut(&mut self, from: usize, to: usize) -> Result<(), Failure> {
-        self.cuts[from][to] += 1;
+        *self.cuts.entry((from, to)).or_default() += 1;
         self.update_link(from, to)
     }
 
@@ -190,19 +199,24 @@ impl Network {
     /// # Errors
     /// `ip` fails.
     pub fn heal(&mut self, from: usize, to: usize) -> Result<(), Failure> {
-        self.cuts[from][to] -= 1;
+        *self.cuts.entry((from, to)).or_default() -= 1;
         self.update_link(from, to)
     }
 
     fn update_link(&self, from: usize, to: usize) -> Result<(), Failure> {
-        let hardware = if self.cuts[from][to] == 0 { digit(to) } else { UNUSED_MAC };
+        let is_cut = self.cuts.get(&(from, to)).is_some_and(|cuts| *cuts > 0);
+        let hardware = if is_cut { UNUSED_MAC } else { digit(to) };
         set_neighbor(&format!("-n {}", name(from)), "eth0", digit(to), hardware)
     }
 }
 
 /// All ordered pairs of distinct nodes.
 pub fn links() -> impl Iterator<Item = (usize, usize)> {
-    (0..NODES * NODES).map(|pair| (pair / NODES, pair % NODES)).filter(|(from, to)| from != to)
+    links_among(NODES)
+}
+
+fn links_among(count: usize) -> impl Iterator<Item = (usize, usize)> {
+    (0..count * count).map(move |pair| (pair / count, pair % count)).filter(|(from, to)| from != to)
 }
 
 /// Sets a permanent neighbor (ARP) entry in a namespace.

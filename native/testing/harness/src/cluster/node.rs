@@ -43,6 +43,18 @@ pub(super) struct Log {
     pub(super) committed: u64,
 }
 
+/// A `cluster` command that has been started. Dropping it kills it.
+pub(super) struct RunningCommand {
+    process: Process,
+    output: PathBuf,
+}
+
+impl RunningCommand {
+    pub(super) fn has_ended(&mut self) -> bool {
+        !matches!(self.process.ended(), Ok(None))
+    }
+}
+
 pub(super) struct Node {
     pub(super) name: String,
     pub(super) endpoint: Endpoint,
@@ -166,19 +178,37 @@ impl Node {
     /// Runs `bin/ferricstore cluster …` for this node. Returns whether it succeeded, and its
     /// output.
     pub(super) fn try_command(&self, arguments: &[&str]) -> Result<(bool, String), Failure> {
+        self.finish_command(self.spawn_command("command", arguments)?)
+    }
+
+    /// Starts `bin/ferricstore cluster …`. Its output goes to the node's file with this extension.
+    pub(super) fn spawn_command(
+        &self,
+        extension: &str,
+        arguments: &[&str],
+    ) -> Result<RunningCommand, Failure> {
         let failed = || Failure::io("ferricstore cluster");
-        let path = self.log.with_extension("command");
+        let path = self.log.with_extension(extension);
         let output = File::create(&path).map_err(failed())?;
         let errors = output.try_clone().map_err(failed())?;
         let mut command = self.endpoint.command(&self.script("ferricstore"));
         command.arg("cluster").args(arguments).stdin(Stdio::null()).stdout(output).stderr(errors);
         command.env("FERRICSTORE_NODE_NAME", &self.name);
         command.env("FERRICSTORE_PORT", self.endpoint.port.to_string());
-        let status = Process::spawn(command).and_then(|mut it| it.wait(COMMAND_TIMEOUT));
-        let output = fs::read_to_string(path).map_err(failed())?.trim_end().to_owned();
+        Ok(RunningCommand { process: Process::spawn(command).map_err(failed())?, output: path })
+    }
+
+    /// Waits for a command. Returns whether it succeeded, and its output.
+    pub(super) fn finish_command(
+        &self,
+        mut command: RunningCommand,
+    ) -> Result<(bool, String), Failure> {
+        let failed = || Failure::io("ferricstore cluster");
+        let status = command.process.wait(COMMAND_TIMEOUT);
+        let output = fs::read_to_string(command.output).map_err(failed())?.trim_end().to_owned();
         match status.map_err(failed())? {
             Some(status) => Ok((status.success(), output)),
-            None => Err(self.broken(&format!("did not finish {arguments:?}: {output}"))),
+            None => Err(self.broken(&format!("did not finish a command: {output}"))),
         }
     }
 
@@ -263,6 +293,11 @@ impl Node {
 
     pub(super) fn broken(&self, what: &str) -> Failure {
         Failure::Broken(format!("{} {what}; it has written {}", self.name, self.log.display()))
+    }
+
+    /// Everything that it has logged, over all its starts.
+    pub(super) fn messages(&self) -> String {
+        String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
     }
 
     fn health(&self) -> SocketAddr {

@@ -14,7 +14,7 @@ use crate::client::{Client, encode};
 
 /// How long a cluster without faults may take until it serves: much longer than it needs on a busy
 /// machine.
-const TIMEOUT: Duration = Duration::from_secs(90);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
 /// Interval between two polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long one request of the test itself may take.
@@ -79,9 +79,12 @@ impl Nodes {
         self.wait_until_serving().map(drop)
     }
 
-    /// Appends a node on loopback ports, which is neither started nor a member.
+    /// Appends a node, which is neither started nor a member. It gets loopback ports if the network
+    /// has no endpoint left.
     pub(super) fn append(&mut self) -> Result<(), Failure> {
-        self.create(Endpoint::loopback()?, self.dir.join(format!("data{}", self.created + 1)));
+        let spare = self.network.endpoints().get(self.created).copied();
+        let endpoint = spare.map_or_else(Endpoint::loopback, Ok)?;
+        self.create(endpoint, self.dir.join(format!("data{}", self.created + 1)));
         Ok(())
     }
 

@@ -53,13 +53,13 @@ pub(super) fn operate(
     Ok(())
 }
 
-/// Every other register is three keys.
+/// Every other register is three keys of one slot.
 fn keys(register: u64) -> Vec<String> {
     let key = format!("register:{register}");
     if register.is_multiple_of(2) {
         return vec![key];
     }
-    ["a", "b", "c"].map(|part| format!("{key}:{part}")).to_vec()
+    ["a", "b", "c"].map(|part| format!("{{{key}}}:{part}")).to_vec()
 }
 
 fn commands(keys: &[String], request: Request) -> Vec<Vec<String>> {

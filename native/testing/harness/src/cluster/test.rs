@@ -180,8 +180,16 @@ pub(super) fn each_leads(nodes: &mut Nodes, clients: &mut [Client]) -> Result<()
 /// # Errors
 /// One of them is not an expected result of the faults, and contains none of `also`.
 pub(super) fn check_refusals(clients: &[Client], also: &[&str]) -> Result<(), Failure> {
+    check_refusals_of(clients.iter().map(|client| &client.caller), also)
+}
+
+/// As [`check_refusals`], for any callers.
+pub(super) fn check_refusals_of<'a>(
+    callers: impl Iterator<Item = &'a Caller>,
+    also: &[&str],
+) -> Result<(), Failure> {
     let mut refusals: BTreeMap<&str, u64> = BTreeMap::new();
-    for (text, count) in clients.iter().flat_map(|client| &client.caller.refusals) {
+    for (text, count) in callers.flat_map(|caller| &caller.refusals) {
         *refusals.entry(text).or_default() += count;
     }
     for (text, count) in &refusals {

@@ -1,0 +1,89 @@
+//! After a split, the trim and a compaction, each node holds about half of the data on disk.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use ferric_resp::Value;
+
+use super::groups::{Groups, patient_caller};
+use crate::cluster::Failure;
+use crate::cluster::caller::Answer;
+use crate::rng::Rng;
+
+const VALUE_BYTES: usize = 4096;
+const KEYS_PER_PIPELINE: u64 = 64;
+const MAX_SHARE: f64 = 0.6;
+const MEBIBYTE: u64 = 1 << 20;
+/// The unit of `st_blocks`.
+const BLOCK_BYTES: u64 = 512;
+
+/// Loads `megabytes` of incompressible values, splits, and compares the nodes' directories.
+pub(super) fn check(groups: &mut Groups, megabytes: u64) -> Result<(), Failure> {
+    let pipelines = megabytes * MEBIBYTE / VALUE_BYTES as u64 / KEYS_PER_PIPELINE;
+    let keys = |pipeline| pipeline * KEYS_PER_PIPELINE..(pipeline + 1) * KEYS_PER_PIPELINE;
+    let mut caller = groups.caller();
+    for pipeline in 0..pipelines {
+        let pairs = keys(pipeline).flat_map(|number| [key(number), value(number)]);
+        let command = [b"MSET".to_vec()].into_iter().chain(pairs).collect();
+        caller.read(command).map_err(Failure::Broken)?;
+    }
+    // Compacted, so that neither garbage nor preallocated space makes the bound easier to meet.
+    compact(groups)?;
+    let before = usage(groups).into_iter().min().unwrap_or_default();
+    groups.report(&format!("one group has {} MiB on each disk", before / MEBIBYTE));
+
+    let (parent, new) = (groups.each[0].clone(), groups.append(1)?);
+    groups.start(&new)?;
+    groups.split(&parent, &new)?;
+    groups.await_health()?;
+    let shares = || usage(groups).into_iter().map(|bytes| bytes as f64 / before as f64);
+    // A follower applies the trim later than its leader, and old segments are deleted later still.
+    let shrunk = groups.nodes.wait_for("each node has at most 0.6 of the data", || {
+        compact(groups)?;
+        Ok(shares().all(|share| share <= MAX_SHARE).then_some(()))
+    });
+    groups.report(&format!("the nodes have {:.2?} of that", shares().collect::<Vec<_>>()));
+    shrunk?;
+
+    let mut caller = groups.caller();
+    for pipeline in 0..pipelines {
+        let command = [b"MGET".to_vec()].into_iter().chain(keys(pipeline).map(key)).collect();
+        let expected = keys(pipeline).map(|number| Value::Bulk(value(number))).collect();
+        if caller.read(command).map_err(Failure::Broken)? != Value::Array(expected) {
+            return Err(Failure::Broken(format!("a value among {:?} is wrong", keys(pipeline))));
+        }
+    }
+    Ok(())
+}
+
+fn key(number: u64) -> Vec<u8> {
+    format!("value:{number}").into_bytes()
+}
+
+fn value(number: u64) -> Vec<u8> {
+    Rng::new(number).bytes(VALUE_BYTES)
+}
+
+/// Each node compacts its own files.
+fn compact(groups: &Groups) -> Result<(), Failure> {
+    for node in &groups.nodes.each {
+        let mut caller = patient_caller(&[node.endpoint.clients()]);
+        let commands = [vec!["FERRICSTORE.CHECKPOINT"], vec!["FERRICSTORE.MERGE", "NOW"]];
+        if !matches!(caller.ask(&commands), Answer::Done(_)) {
+            return Err(node.broken(&format!("did not compact: {:?}", caller.refusals)));
+        }
+    }
+    Ok(())
+}
+
+fn usage(groups: &Groups) -> Vec<u64> {
+    groups.nodes.each.iter().map(|node| allocated_bytes(&node.data)).collect()
+}
+
+/// A running node deletes files at any time, and those count as empty.
+fn allocated_bytes(path: &Path) -> u64 {
+    let own = fs::symlink_metadata(path).map_or(0, |metadata| metadata.blocks() * BLOCK_BYTES);
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    own + entries.map(|entry| allocated_bytes(&entry.path())).sum::<u64>()
+}

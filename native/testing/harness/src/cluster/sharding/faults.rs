@@ -1,0 +1,201 @@
+//! Splits with kills and partitions in every phase.
+//!
+//! Most phases last milliseconds, so [`Split::in_held_phases`] keeps the split in each of them: a
+//! new node whose disk hangs cannot finish the copy, new nodes without links among them cannot
+//! elect a leader, and the handover does not end while one of them is down.
+//! [`Split::at_transitions`] covers the moments between those states.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::groups::Members;
+use super::run::Stage;
+use crate::cluster::Failure;
+use crate::cluster::disks::Syncs;
+use crate::cluster::node::{Node, RunningCommand};
+use crate::cluster::nodes::TIMEOUT;
+
+/// Requests that must be served during each fault. Few, because clients wait for frozen slots.
+const REQUESTS: u64 = 8;
+/// Requests that must be served while the nodes of an aborted split still run.
+const ABANDONED_REQUESTS: u64 = 400;
+/// Keys per second: slow enough for faults to interrupt the trim.
+const TRIM_RATE: &str = "100";
+/// What the parent's leader logs when it has committed a phase.
+const TRANSITIONS: [&str; 3] =
+    ["pausing the slots", "the new group owns the slots", "the split has ended"];
+const LOG_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+type Links = Vec<(usize, usize)>;
+
+pub(super) struct Split<'a, 'b> {
+    pub(super) stage: &'a mut Stage<'b>,
+    pub(super) parent: Members,
+    /// Running nodes without data. For a held phase they are three, and the last has a faulty disk.
+    pub(super) new: Members,
+}
+
+impl Split<'_, '_> {
+    /// Aborts a split as late as possible, and empties its nodes.
+    pub(super) fn abort(&mut self) -> Result<(), Failure> {
+        let (_command, among_new) = self.hold_copy()?;
+        if !among_new.is_empty() {
+            self.set_syncs(Syncs::Work)?;
+            self.await_phase("frozen")?;
+        }
+        self.kill_leader(&self.parent.clone())?;
+        let leader = self.stage.groups.await_leader(&self.parent)?;
+        let output = self.node(leader).command(&["split", "--abort"])?;
+        self.stage.groups.report(output.lines().last().unwrap_or_default());
+        self.set_syncs(Syncs::Work)?;
+        // The abandoned nodes can now elect a leader, and clients use them. They must not serve.
+        self.heal(&among_new)?;
+        self.stage.await_requests(ABANDONED_REQUESTS)?;
+        self.stage.groups.nodes.each[self.new.clone()].iter_mut().try_for_each(Node::lose_disk)?;
+        self.stage.groups.start(&self.new)
+    }
+
+    /// Splits, with every fault in every phase. Without links, the freeze is not held.
+    pub(super) fn in_held_phases(&mut self) -> Result<(), Failure> {
+        let (_command, among_new) = self.hold_copy()?;
+        self.inject_all()?;
+        self.set_syncs(Syncs::Work)?;
+        if !among_new.is_empty() {
+            self.await_phase("frozen")?;
+            self.inject_all()?;
+            let absent = self.new.end - 1;
+            self.node(absent).kill();
+            self.heal(&among_new)?;
+            self.await_phase("handed_over")?;
+            self.inject_all()?;
+            self.node(absent).start()?;
+        }
+        let groups = &self.stage.groups;
+        let entry =
+            groups.await_entry(&self.parent, "the split ends", |it| it["split"].is_null())?;
+        groups.report(&format!("the parent is {}", entry["state"]));
+        self.inject_all()?;
+        self.stage.groups.finish_split(&self.parent, &self.new)
+    }
+
+    /// Splits, and kills the parent's leader, a new node or both as soon as each phase is logged.
+    pub(super) fn at_transitions(&mut self) -> Result<(), Failure> {
+        let logged_before = TRANSITIONS.map(|text| self.count_logged(text));
+        let mut command = self.stage.groups.begin_split(self.parent.start, &self.new, &[])?;
+        for (text, before) in TRANSITIONS.into_iter().zip(logged_before) {
+            let Some(leader) = self.await_logged(text, &before, &mut command)? else { continue };
+            let new = self.pick_new();
+            let victims =
+                self.stage.rng.pick(&[vec![leader], vec![new], vec![leader, new]]).clone();
+            victims.iter().for_each(|node| self.node(*node).kill());
+            victims.iter().try_for_each(|node| self.node(*node).start())?;
+            let numbers: Vec<_> = victims.iter().map(|node| node + 1).collect();
+            self.stage.groups.report(&format!("  {text}: killed {numbers:?}"));
+            let nodes = &self.stage.groups.nodes;
+            let is_up = |node: &usize| nodes.each[*node].passes("/health/live");
+            let node = nodes.wait_for("a node is up", || Ok(self.parent.clone().find(is_up)))?;
+            command = nodes.each[node].spawn_command("wait", &["split"])?;
+        }
+        self.stage.groups.finish_split(&self.parent, &self.new)
+    }
+
+    fn count_logged(&self, text: &str) -> Vec<usize> {
+        let parent = &self.stage.groups.nodes.each[self.parent.clone()];
+        parent.iter().map(|node| node.messages().matches(text).count()).collect()
+    }
+
+    /// The node that logs `text` next. `None` if the command ends first: a leader can be killed
+    /// between a commit and its message.
+    fn await_logged(
+        &self,
+        text: &str,
+        before: &[usize],
+        command: &mut RunningCommand,
+    ) -> Result<Option<usize>, Failure> {
+        let began = Instant::now();
+        while began.elapsed() < TIMEOUT {
+            let has_ended = command.has_ended();
+            let grown =
+                self.count_logged(text).iter().zip(before).position(|(now, then)| now > then);
+            if grown.is_some() || has_ended {
+                return Ok(grown.map(|index| self.parent.start + index));
+            }
+            thread::sleep(LOG_POLL_INTERVAL);
+        }
+        Err(Failure::Broken(format!("timed out waiting until the parent logs '{text}'")))
+    }
+
+    /// Begins a split that cannot finish its copy. Returns the links that will hold the freeze.
+    fn hold_copy(&mut self) -> Result<(RunningCommand, Links), Failure> {
+        let among_new = self.cut(&self.new.clone(), &self.new.clone())?;
+        self.set_syncs(Syncs::Hang)?;
+        let options = ["--trim-rate", TRIM_RATE];
+        let command = self.stage.groups.begin_split(self.parent.start, &self.new, &options)?;
+        self.await_phase("copying")?;
+        Ok((command, among_new))
+    }
+
+    fn await_phase(&self, phase: &str) -> Result<(), Failure> {
+        let (groups, what) = (&self.stage.groups, format!("the split is in the phase {phase}"));
+        groups.await_entry(&self.parent, &what, |entry| entry["split"]["phase"] == phase)?;
+        groups.report(&what);
+        Ok(())
+    }
+
+    fn inject_all(&mut self) -> Result<(), Failure> {
+        let (parent, new) = (self.parent.clone(), self.new.clone());
+        self.kill_leader(&parent)?;
+        let victim = self.stage.groups.leader(&new).unwrap_or(new.start);
+        self.kill(victim)?;
+        if !self.stage.groups.nodes.network.has_links() {
+            return Ok(());
+        }
+        let leader = self.stage.groups.await_leader(&parent)?;
+        self.stage.groups.report(&format!("  isolate {}, and then the new nodes", leader + 1));
+        let links = self.cut(&(leader..leader + 1), &(0..self.stage.groups.nodes.each.len()))?;
+        let nodes = &self.stage.groups.nodes;
+        let succeeds = |node: usize| node != leader && nodes.each[node].leads();
+        nodes.wait_until("another node leads", || parent.clone().any(succeeds))?;
+        self.stage.await_requests(REQUESTS)?;
+        self.heal(&links)?;
+        let links = self.cut(&parent, &new)?;
+        self.stage.await_requests(4 * REQUESTS)?;
+        self.heal(&links)
+    }
+
+    fn kill_leader(&mut self, members: &Members) -> Result<(), Failure> {
+        self.kill(self.stage.groups.await_leader(members)?)
+    }
+
+    fn kill(&mut self, node: usize) -> Result<(), Failure> {
+        self.stage.groups.report(&format!("  kill {}", node + 1));
+        self.node(node).kill();
+        self.stage.groups.start(&(node..node + 1))?;
+        self.stage.await_requests(REQUESTS)
+    }
+
+    /// Cuts all links between two sets of nodes, if the network has links.
+    fn cut(&mut self, one: &Members, other: &Members) -> Result<Links, Failure> {
+        let network = &mut self.stage.groups.nodes.network;
+        let pairs = one.clone().flat_map(|a| other.clone().flat_map(move |b| [(a, b), (b, a)]));
+        let links: Links = pairs.filter(|(from, to)| from != to && network.has_links()).collect();
+        links.iter().try_for_each(|(from, to)| network.cut(*from, *to))?;
+        Ok(links)
+    }
+
+    fn heal(&mut self, links: &Links) -> Result<(), Failure> {
+        links.iter().try_for_each(|(from, to)| self.stage.groups.nodes.network.heal(*from, *to))
+    }
+
+    fn set_syncs(&mut self, syncs: Syncs) -> Result<(), Failure> {
+        self.node(self.new.end - 1).set_syncs(syncs)
+    }
+
+    fn pick_new(&mut self) -> usize {
+        self.new.start + self.stage.rng.below(self.new.len() as u64) as usize
+    }
+
+    fn node(&mut self, node: usize) -> &mut Node {
+        &mut self.stage.groups.nodes.each[node]
+    }
+}
