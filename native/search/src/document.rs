@@ -89,7 +89,8 @@ pub(crate) fn find<'j>(path: &Path, root: &'j Json) -> Result<Vec<&'j Json>> {
 
 fn from_json(field: &Field, found: Vec<&Json>, stop_words: &StopWords) -> Result<Option<Value>> {
     let mut values = match (&field.kind, found.as_slice()) {
-        (_, [] | [Json::Null]) => return Ok(None),
+        // As in Redis, another field that is null has no value but is not missing.
+        (_, []) | (FieldType::Vector(_), [Json::Null]) => return Ok(None),
         (FieldType::Vector(options), _) => return json_vector(options, &found).map(Some),
         (_, [Json::Array(elements)]) => elements.iter().collect(),
         _ => found,

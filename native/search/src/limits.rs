@@ -46,4 +46,7 @@ pub const MAX_RESULT_BYTES: usize = 512 << 20;
 pub const MAX_LIST_ITEMS: usize = 1024;
 
 /// Operands in an expression of `APPLY` or `FILTER`.
-pub const MAX_EXPRESSION_TERMS: usize = 256;
+pub const MAX_EXPRESSION_TERMS: usize = 8192;
+
+/// Bytes of an expression, and of the parameters that it uses.
+pub const MAX_EXPRESSION_BYTES: usize = 128 << 10;

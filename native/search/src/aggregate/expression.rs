@@ -18,7 +18,8 @@ pub(crate) enum Expression {
     Constant(Cell),
     Column(usize),
     Not(Box<Expression>),
-    Binary(Operator, Box<[Expression; 2]>),
+    /// Operators that apply from left to right. A list, so that its length adds no recursion.
+    Chain(Box<Expression>, Vec<(Operator, Expression)>),
     Call(Function, Vec<Expression>),
 }
 
@@ -31,24 +32,22 @@ pub(crate) enum Operator {
 }
 
 impl Expression {
-    /// Whether its value is true: neither absent, zero nor empty.
     pub fn holds(&self, row: &Row, meter: &WorkMeter<'_>) -> Result<bool> {
-        Ok(match &*self.evaluate(row, meter)? {
-            Cell::Missing | Cell::Null => false,
-            Cell::Stored(number) | Cell::Computed(number) => *number != 0.0,
-            Cell::Text(text) => !text.is_empty(),
-            Cell::List(cells) => !cells.is_empty(),
-        })
+        self.evaluate(row, meter).map(|cell| is_true(&cell))
     }
 
-    /// The parser's limit on terms bounds the recursion.
+    /// The parser's limit on nesting bounds the recursion.
     pub fn evaluate<'a>(&'a self, row: &'a Row, meter: &WorkMeter<'_>) -> Result<Cow<'a, Cell>> {
         let cell = match self {
             Expression::Constant(cell) => Cow::Borrowed(cell),
             Expression::Column(column) => Cow::Borrowed(row.cell(*column)),
             Expression::Not(inner) => Cow::Owned(boolean(!inner.holds(row, meter)?)),
-            Expression::Binary(operator, operands) => {
-                Cow::Owned(operator.apply(operands, row, meter)?)
+            Expression::Chain(first, rest) => {
+                let mut value = first.evaluate(row, meter)?;
+                for (operator, operand) in rest {
+                    value = Cow::Owned(operator.apply(&value, operand, row, meter)?);
+                }
+                value
             }
             Expression::Call(function, arguments) => {
                 let values = arguments.iter().map(|argument| argument.evaluate(row, meter));
@@ -61,21 +60,29 @@ impl Expression {
 }
 
 impl Operator {
-    fn apply(self, [a, b]: &[Expression; 2], row: &Row, meter: &WorkMeter<'_>) -> Result<Cell> {
+    fn apply(self, a: &Cell, b: &Expression, row: &Row, meter: &WorkMeter<'_>) -> Result<Cell> {
         Ok(match self {
-            Operator::Or => boolean(a.holds(row, meter)? || b.holds(row, meter)?),
-            Operator::And => boolean(a.holds(row, meter)? && b.holds(row, meter)?),
-            Operator::Compare(accepts) => {
-                boolean(accepts(compare(&*a.evaluate(row, meter)?, &*b.evaluate(row, meter)?)))
-            }
+            Operator::Or => boolean(is_true(a) || b.holds(row, meter)?),
+            Operator::And => boolean(is_true(a) && b.holds(row, meter)?),
+            Operator::Compare(accepts) => boolean(accepts(compare(a, &*b.evaluate(row, meter)?))),
             Operator::Arithmetic(operation) => {
-                let (a, b) = (a.evaluate(row, meter)?, b.evaluate(row, meter)?);
+                let b = b.evaluate(row, meter)?;
                 match a.is_absent() || b.is_absent() {
                     true => Cell::Null,
-                    false => Cell::Computed(operation(number(&a)?, number(&b)?)),
+                    false => Cell::Computed(operation(number(a)?, number(&b)?)),
                 }
             }
         })
+    }
+}
+
+/// Neither absent, zero nor empty.
+fn is_true(cell: &Cell) -> bool {
+    match cell {
+        Cell::Missing | Cell::Null => false,
+        Cell::Stored(number) | Cell::Computed(number) => *number != 0.0,
+        Cell::Text(text) => !text.is_empty(),
+        Cell::List(cells) => !cells.is_empty(),
     }
 }
 

@@ -8,7 +8,7 @@ use super::ColumnLookup;
 use super::expression::{Expression, Operator};
 use super::function::Function;
 use crate::error::{Result, excerpt, invalid};
-use crate::limits::{MAX_EXPRESSION_TERMS, MAX_NESTING, MAX_QUERY_BYTES};
+use crate::limits::{MAX_EXPRESSION_BYTES, MAX_EXPRESSION_TERMS, MAX_NESTING};
 use crate::query::QueryOptions;
 use crate::query::scanner::{Scanner, unescape};
 use crate::results::Cell;
@@ -63,24 +63,23 @@ impl Expression {
 impl Parser<'_, '_> {
     fn count_bytes(&mut self, bytes: usize) -> Result<()> {
         self.byte_count += bytes;
-        if self.byte_count > MAX_QUERY_BYTES {
-            return Err(invalid!("The expression is longer than {MAX_QUERY_BYTES} bytes"));
+        if self.byte_count > MAX_EXPRESSION_BYTES {
+            return Err(invalid!("The expression is longer than {MAX_EXPRESSION_BYTES} bytes"));
         }
         Ok(())
     }
 
     /// Parses operands joined by operators of at least `min_precedence`.
     fn binary(&mut self, min_precedence: u8, depth: usize) -> Result<Expression> {
-        let mut left = self.operand(depth)?;
+        let (first, mut rest) = (self.operand(depth)?, Vec::new());
         while let Some((_, precedence, operator)) =
             (OPERATORS.iter()).find(|(symbol, precedence, _)| {
                 *precedence >= min_precedence && self.scanner.accept(symbol)
             })
         {
-            let right = self.binary(POWER.min(precedence + 1), depth + 1)?;
-            left = Expression::Binary(*operator, Box::new([left, right]));
+            rest.push((*operator, self.binary(POWER.min(precedence + 1), depth + 1)?));
         }
-        Ok(left)
+        Ok(if rest.is_empty() { first } else { Expression::Chain(Box::new(first), rest) })
     }
 
     fn operand(&mut self, depth: usize) -> Result<Expression> {
@@ -99,7 +98,7 @@ impl Parser<'_, '_> {
             Expression::Not(Box::new(self.operand(depth + 1)?))
         } else if self.scanner.accept("-") {
             let zero = Expression::Constant(Cell::Computed(0.0));
-            Expression::Binary(SUBTRACT, Box::new([zero, self.binary(POWER, depth + 1)?]))
+            Expression::Chain(Box::new(zero), vec![(SUBTRACT, self.binary(POWER, depth + 1)?)])
         } else if self.scanner.accept("@") {
             Expression::Column((self.column)(&self.scanner.word()?)?)
         } else if self.scanner.accept("$") {

@@ -80,6 +80,13 @@ fn json_values_are_indexed_by_their_type() {
 }
 
 #[test]
+fn json_null_is_not_missing() {
+    let schema = "ON JSON SCHEMA $.a AS a TAG INDEXMISSING";
+    let index = Fixture::new(schema, &[r#"1 {"a":null}"#, "2 {}"]);
+    assert_eq!(index.keys("ismissing(@a) DIALECT 2"), ["2"]);
+}
+
+#[test]
 fn keys_are_due_from_their_refresh_time_and_keep_their_position() {
     let mut index = Fixture::new("SCHEMA t TAG", &["a t x", "b t x", "c t x"]);
     index.put("b t x", Stamp { refresh_at_ms: Some(5), ..Stamp::default() });

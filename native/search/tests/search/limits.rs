@@ -37,6 +37,7 @@ fn request_is_accepted_at_each_limit_and_refused_beyond() {
             "terms",
         ),
         (MAX_NESTING, &|depth| format!("* FILTER {}1", "!".repeat(depth)), "nested"),
+        (MAX_EXPRESSION_BYTES, &|len| format!("* FILTER '{}'", "x".repeat(len - 2)), "longer"),
         (MAX_LIST_ITEMS, &|count| format!("*{}", " FILTER 1".repeat(count)), "steps"),
     ];
     for (limit, line, cause) in aggregations {
