@@ -1,7 +1,7 @@
 defmodule FerricStore.ClusterOperationsTest do
   # The decisions of the workflows. scripts/check lifecycle runs them on real nodes.
   use ExUnit.Case, async: true
-  alias FerricStore.Cluster.{Commands, Membership, Reconciler, Recovery, Report}
+  alias FerricStore.Cluster.{Commands, Membership, Reconciler, Recovery, Report, Splitter}
 
   doctest FerricStore.Cluster.ClockSkew
 
@@ -50,6 +50,22 @@ defmodule FerricStore.ClusterOperationsTest do
     assert Reconciler.due(leader, true) == [replace: "c", promote: "d"]
     assert Reconciler.due(%{leader | changing: true}, true) == []
     assert Reconciler.due(%{leader | standing: :follower}, true) == []
+  end
+
+  test "a new node that hangs does not prolong the pause of a split, unless it leads" do
+    split = %{phase: :frozen, nodes: for(name <- ~w(d e f), do: {name, "host"})}
+    answer = &{:ok, {:ok, %{leader: &1, record: &2}}}
+    electing = %{"d" => answer.(nil, nil), "e" => answer.(nil, nil)}
+
+    assert Splitter.enough?(electing, split)
+    refute Splitter.enough?(electing, %{split | phase: :copying})
+    refute Splitter.enough?(%{electing | "e" => {:error, "refused"}}, split)
+    refute Splitter.enough?(%{electing | "e" => answer.("f", nil)}, split)
+
+    # Once the new group serves, each node has to be seen before it is released.
+    serving = %{electing | "e" => answer.("e", {:ok, %{inherited: false}})}
+    refute Splitter.enough?(serving, %{split | phase: :handed_over})
+    assert Splitter.enough?(Map.put(serving, "f", {:error, "refused"}), split)
   end
 
   test "recovery is allowed only on the best survivor of a minority" do

@@ -16,23 +16,25 @@ defmodule FerricStore.Test.ClusterNodes do
     names = for name <- ~w(a b c), do: "#{name}@127.0.0.1"
     all = for name <- names, do: "#{name}:#{free_port()}"
 
-    nodes =
-      for name <- names do
-        args = [~c"-pa" | :code.get_path()]
-
-        {:ok, node, _} =
-          :peer.start_link(%{connection: :standard_io, args: args, wait_boot: max_wait()})
-
-        secret = "a secret for these tests only"
-        cluster = [name: name, nodes: all, secret: secret, election_ms: @election_ms]
-        options = [data_dir: Path.join(directory, name), max_memory: "64mb", background: true]
-        call(node, __MODULE__, :open, [[cluster: cluster] ++ options])
-        node
-      end
-
+    nodes = for name <- names, do: start_node(directory, name, all)
     for node <- nodes, do: call(node, FerricStore.Store, :await, [FerricStore])
     roles(nodes)
     nodes
+  end
+
+  @doc "Starts one node with this list of nodes, and does not wait for its store."
+  @spec start_node(Path.t(), String.t(), [String.t()]) :: pid()
+  def start_node(directory, name, all) do
+    args = [~c"-pa" | :code.get_path()]
+
+    {:ok, node, _} =
+      :peer.start_link(%{connection: :standard_io, args: args, wait_boot: max_wait()})
+
+    secret = "a secret for these tests only"
+    cluster = [name: name, nodes: all, secret: secret, election_ms: @election_ms]
+    options = [data_dir: Path.join(directory, name), max_memory: "64mb", background: true]
+    call(node, __MODULE__, :open, [[cluster: cluster] ++ options])
+    node
   end
 
   @doc false
@@ -73,16 +75,17 @@ defmodule FerricStore.Test.ClusterNodes do
 
   @doc """
   Calls each function of the table, and returns its result and the keys that exist afterwards.
+  Each call's keys are written by one transaction, which is faster, unless `atomic?` is false.
   """
-  @spec call_every_function() :: %{term() => {term(), [binary()]}}
-  def call_every_function do
+  @spec call_every_function(boolean()) :: %{term() => {term(), [binary()]}}
+  def call_every_function(atomic? \\ true) do
     for {row, {kind, arguments}} <- FunctionTable.rows(),
         name = with({name, _arity} <- row, do: name),
         name not in [:start_link, :child_spec],
         into: %{} do
       scripts = if kind in [:script, :script_read], do: FunctionTable.scripts(), else: []
       setup = [["FLUSHALL"] | FunctionTable.fixture(arguments)]
-      true = is_list(FerricStore.pipeline(setup, atomic: true))
+      true = is_list(FerricStore.pipeline(setup, atomic: atomic?))
       FerricStore.pipeline(scripts)
       result = apply(FerricStore, name, arguments)
       FerricStore.unsubscribe()
@@ -92,6 +95,12 @@ defmodule FerricStore.Test.ClusterNodes do
 
   defp comparable(_kind, {:error, message}), do: {:error, message}
   defp comparable(:varies, _result), do: :varies
-  defp comparable(_kind, stream) when is_function(stream, 2), do: Enum.sort(stream)
+
+  defp comparable(_kind, stream) when is_function(stream, 2) do
+    Enum.sort(stream)
+  rescue
+    error in FerricStore.Error -> {:error, error.message}
+  end
+
   defp comparable(_kind, result), do: result
 end

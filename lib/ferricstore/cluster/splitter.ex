@@ -101,11 +101,12 @@ defmodule FerricStore.Cluster.Splitter do
 
   # Returns the time until the next step.
   defp step(split) do
-    leader = Cluster.status()
     peers = for {name, address} <- split.nodes, do: %{name: name, address: address}
     # Clients are waiting, and the fork needs no answers.
-    forks? = split.phase == :frozen and leader.fork == nil
-    answers = if forks?, do: Enum.map(peers, & &1.name), else: ask(peers, split, leader)
+    forks? = split.phase == :frozen and Cluster.status().fork == nil
+    answers = if forks?, do: Enum.map(peers, & &1.name), else: ask(peers, split)
+    # Read last, because another leader may have changed the members while the nodes were asked.
+    leader = Cluster.status()
     nodes = Enum.zip_with(peers, answers, &report(&1, &2, split, leader))
     observed = %{changing: leader.changing, fork: leader.fork, nodes: nodes}
 
@@ -131,36 +132,41 @@ defmodule FerricStore.Cluster.Splitter do
       else: @short_interval
   end
 
-  # A node that hangs must not keep clients waiting for a group that has a leader without it, so the
-  # answer of a leader without slots ends the round.
-  defp ask(peers, split, leader) do
+  defp ask(peers, split) do
     inbox = :erlang.alias()
 
-    for peer <- peers,
-        do:
-          Task.start(fn -> send(inbox, {inbox, peer, Peers.call(peer, {:groups, :progress})}) end)
+    for peer <- peers do
+      Task.start(fn -> send(inbox, {inbox, peer.name, Peers.call(peer, {:groups, :progress})}) end)
+    end
 
-    answers =
-      collect(
-        inbox,
-        length(peers),
-        &(elem(report(&1, &2, split, leader), 1) == {:elsewhere, leader.fork, true, false})
-      )
-
+    answers = collect(inbox, %{}, split)
     :erlang.unalias(inbox)
-    Enum.map(peers, &answers[&1])
+    Enum.map(peers, &answers[&1.name])
   end
 
-  defp collect(_inbox, 0, _decides?), do: %{}
-
-  defp collect(inbox, count, decides?) do
+  defp collect(inbox, answers, split) do
     receive do
-      {^inbox, peer, answer} ->
-        left = if decides?.(peer, answer), do: 0, else: count - 1
-        Map.put(collect(inbox, left, decides?), peer, answer)
+      {^inbox, name, answer} ->
+        answers = Map.put(answers, name, answer)
+        if enough?(answers, split), do: answers, else: collect(inbox, answers, split)
     after
-      @answer_timeout -> %{}
+      @answer_timeout -> answers
     end
+  end
+
+  @doc """
+  Whether the new nodes' answers suffice for the next step. While clients wait, a node that hangs
+  must not delay it: a majority is enough, together with the leader that it names.
+  """
+  @spec enough?(%{String.t() => term()}, map()) :: boolean()
+  def enough?(answers, split) do
+    nodes = for {_name, {:ok, {:ok, node}}} <- answers, do: node
+    silent = Enum.map(split.nodes, &elem(&1, 0)) -- Map.keys(answers)
+    active? = Enum.any?(nodes, &match?({:ok, %{inherited: false}}, &1.record))
+
+    silent == [] or
+      (split.phase in [:frozen, :handed_over] and not active? and
+         2 * length(nodes) > length(split.nodes) and not Enum.any?(nodes, &(&1.leader in silent)))
   end
 
   defp report(peer, answer, split, leader) do

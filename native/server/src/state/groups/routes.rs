@@ -130,8 +130,8 @@ impl Routes {
     pub(crate) fn stalled(&self) -> String {
         match &self.record.split {
             Some(split) => format!(
-                "CLUSTERDOWN The new group {} has not started. Start its nodes, or run \
-                 bin/ferricstore cluster split --abort",
+                "CLUSTERDOWN The new group {} has not started yet. See bin/ferricstore cluster \
+                 status",
                 split.slots.first().unwrap_or(0)
             ),
             None => self.unreachable(None),

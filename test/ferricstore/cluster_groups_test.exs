@@ -1,0 +1,83 @@
+defmodule FerricStore.ClusterGroupsTest do
+  # The operator's commands and the embedded API across a split, with one node in each group.
+  # scripts/check sharding has larger groups, load and faults.
+  use ExUnit.Case, async: false
+  import FerricStore.Test.ClusterNodes
+  import FerricStore.Test.Stores, only: [free_port: 0, temporary_directory: 0, wait_until: 1]
+  alias FerricStore.Test.ClusterNodes
+
+  setup do
+    directory = temporary_directory()
+    [first, second] = for name <- ~w(a b), do: "#{name}@127.0.0.1:#{free_port()}"
+    old = start_node(directory, "a@127.0.0.1", [first])
+    call(old, FerricStore.Store, :await, [FerricStore])
+    wait_until(fn -> call(old, FerricStore.Cluster, :standing, []) == :leader end)
+    new = start_node(directory, "b@127.0.0.1", [first, second])
+    %{old: old, new: new, second: second}
+  end
+
+  # Returns the outcome and the output of `ferricstore cluster`.
+  defp cluster(node, arguments) do
+    code = """
+    {:ok, output} = StringIO.open("")
+    outcome = FerricStore.Cluster.Commands.run(arguments, &IO.write(output, &1))
+    {outcome, StringIO.flush(output)}
+    """
+
+    run(node, code, arguments: arguments)
+  end
+
+  defp command(node, arguments), do: call(node, FerricStore, :command, [arguments])
+
+  test "a split needs a trial of strict mode and a valid plan, and then cannot be undone",
+       nodes do
+    %{old: old, new: new, second: second} = nodes
+    assert :ok = call(old, FerricStore, :mset, [for(n <- 1..200, do: {"key:#{n}", "#{n}"})])
+    assert :ok = command(old, ~w(RENAME key:1 key:0))
+    assert {:ok, report} = cluster(old, ["strict"])
+    assert report =~ "strict mode is off"
+    assert report =~ ~s("key:1" and "key:0" have different slots)
+
+    assert {{:error, "try the application with" <> _}, _plan} = cluster(old, ["split", second])
+    assert {:ok, _output} = cluster(old, ~w(strict on))
+    assert {:error, "CROSSSLOT" <> _} = command(old, ~w(RENAME key:0 key:1))
+    assert {:ok, _output} = cluster(old, ~w(strict off))
+    assert :ok = command(old, ~w(RENAME key:0 key:1))
+
+    for wrong <- [~w(--slots 0-100), ~w(--slots 9-16384), ~w(--trim-rate -1), ["a@127.0.0.1"]],
+        do: assert({{:error, _reason}, ""} = cluster(old, ["split", second, "--yes" | wrong]))
+
+    assert {{:error, "no split is in progress"}, ""} = cluster(old, ~w(split --abort))
+    assert {:ok, output} = cluster(old, ["split", second, "--slots", "100-9999", "--yes"])
+    assert output =~ "takes 9900 slots: 100-9999"
+    assert output =~ "group 100 serves the slots 100-9999"
+
+    for node <- [old, new] do
+      assert [%{id: 0} = parent, %{id: 100} = child] =
+               call(node, FerricStore.Cluster, :groups, [])
+
+      assert {parent.slots, child.members} == {"0-99,10000-16383", ["b@127.0.0.1"]}
+      assert parent.keys > 0 and child.keys > 0 and parent.keys + child.keys == 200
+      values = call(node, FerricStore, :mget, [Enum.map(1..200, &"key:#{&1}")])
+      assert values == Enum.map(1..200, &"#{&1}")
+      assert run(node, "Enum.count(FerricStore.scan_stream())") == 200
+      assert {{:error, _reason}, ""} = cluster(node, ~w(strict off))
+    end
+  end
+
+  test "after a split, each embedded function gives the same result or an error", nodes do
+    before = call(nodes.old, ClusterNodes, :call_every_function, [false])
+    assert {:ok, _output} = cluster(nodes.old, ["split", nodes.second, "--yes"])
+    call(nodes.new, FerricStore.Store, :await, [FerricStore])
+
+    seen = call(nodes.new, ClusterNodes, :call_every_function, [false])
+    differing = for {row, outcome} <- seen, outcome != before[row], do: {row, elem(outcome, 0)}
+    assert Enum.reject(differing, &match?({_row, {:error, _reason}}, &1)) == []
+
+    {cross_slot, others} = Enum.split_with(differing, &match?({_, {_, "CROSSSLOT" <> _}}, &1))
+    assert List.keymember?(cross_slot, :rename, 0)
+    # The scripts of the table use a key that they do not declare.
+    assert Enum.sort(Keyword.keys(others)) ==
+             ~w(changes changes_cursor eval evalsha fcall swapdb)a
+  end
+end
