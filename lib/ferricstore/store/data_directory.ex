@@ -10,7 +10,7 @@ defmodule FerricStore.Store.DataDirectory do
 
   # What belongs to a server, or to the file system.
   @own ~w(LOCK MEMBER MEMBER.new ORIGIN.archive ORIGIN.tier RESTORING STORE.new TIMELINE users.acl
-          settings.conf lost+found)
+          settings.conf search lost+found)
   @parts ~w(SEGMENTS segment- merged- checkpoint- spare)
   # Where a cluster node keeps its store, beside its MEMBER file.
   @node_stores ~w(store store-2)

@@ -23,6 +23,7 @@ pub mod lzf;
 pub mod module;
 pub mod packed;
 pub mod payload;
+pub mod search;
 mod sink;
 mod skip;
 

@@ -5,9 +5,10 @@
 
 use std::io::Read;
 
+use crate::file::Item;
 use crate::input::Input;
 use crate::kind::MODULE_2;
-use crate::{Error, payload};
+use crate::{Error, payload, search};
 
 pub(crate) const END: u64 = 0;
 pub(crate) const SIGNED: u64 = 1;
@@ -126,41 +127,58 @@ impl<'d> Data<'d> {
 
 /// The search module's records of its indexes, and of its spelling dictionaries. It writes them
 /// into every snapshot, and each begins with a count.
-const SEARCH_RECORDS: [&str; 2] = ["ft_index0", "scdtype00"];
+const SEARCH_RECORDS: [&str; 2] = [search::RECORD, "scdtype00"];
 
-/// Skips module data that belongs to no key. Returns its type, unless the data is known to be
-/// empty.
-pub(crate) fn skip_auxiliary(input: &mut Input<impl Read>) -> Result<Option<ModuleType>, Error> {
-    let id = input.count()?;
+/// The memory that the parts of a record of search indexes may take.
+const MAX_RECORD_BYTES: usize = 64 << 20;
+
+/// A number or string of a module's data.
+pub(crate) enum Part {
+    Integer(u64),
+    Double(f64),
+    String(Vec<u8>),
+}
+
+/// Reads module data that belongs to no key. Returns nothing if the data is known to be empty.
+pub(crate) fn read_auxiliary(input: &mut Input<impl Read>) -> Result<Option<Item>, Error> {
+    let module = ModuleType::of(input.count()?);
     if input.count()? != UNSIGNED {
         return Err(MALFORMED);
     }
     // Skip the flag that places the data before or after the keys.
     input.count()?;
-    let (module, is_empty) = (ModuleType::of(id), skip_parts(input)?);
-    Ok(Some(module).filter(|module| !is_empty || !SEARCH_RECORDS.contains(&&*module.name)))
+    let (mut parts, mut is_empty, mut bytes) = (Vec::new(), true, 0);
+    while let Some(part) = read_part(input)? {
+        is_empty &= matches!(part, Part::Integer(0));
+        bytes += size_of::<Part>() + if let Part::String(text) = &part { text.len() } else { 0 };
+        if module.name == search::RECORD && bytes <= MAX_RECORD_BYTES {
+            parts.push(part);
+        }
+    }
+    if is_empty && SEARCH_RECORDS.contains(&&*module.name) {
+        return Ok(None);
+    }
+    Ok(Some(
+        search::translate(&module, parts).map_or(Item::ModuleData(module), Item::SearchIndexes),
+    ))
 }
 
 /// Skips numbers and strings up to and including the end marker.
 pub(crate) fn skip_data(input: &mut Input<impl Read>) -> Result<(), Error> {
-    skip_parts(input).map(drop)
+    while read_part(input)?.is_some() {}
+    Ok(())
 }
 
-/// Like `skip_data`, but also returns whether all parts were zero integers.
-fn skip_parts(input: &mut Input<impl Read>) -> Result<bool, Error> {
-    let (mut string, mut is_empty) = (Vec::new(), true);
-    loop {
-        let part = input.count()?;
-        is_empty &= matches!(part, END | SIGNED | UNSIGNED);
-        match part {
-            END => return Ok(is_empty),
-            SIGNED | UNSIGNED => is_empty &= input.count()? == 0,
-            FLOAT => drop(input.array::<4>()?),
-            DOUBLE => drop(input.array::<8>()?),
-            STRING => input.string_into(&mut string)?,
-            _ => return Err(MALFORMED),
-        }
-    }
+/// The next part, or `None` at the end marker.
+fn read_part(input: &mut Input<impl Read>) -> Result<Option<Part>, Error> {
+    Ok(Some(match input.count()? {
+        END => return Ok(None),
+        SIGNED | UNSIGNED => Part::Integer(input.count()?),
+        FLOAT => Part::Double(f32::from_le_bytes(input.array()?).into()),
+        DOUBLE => Part::Double(input.double()?),
+        STRING => Part::String(input.string()?),
+        _ => return Err(MALFORMED),
+    }))
 }
 
 #[cfg(test)]
@@ -172,7 +190,7 @@ mod tests {
         let skip = |name: &str, data: &[u8]| {
             let id = ModuleType { name: name.into(), version: 1 }.id().expect("a name");
             let bytes = [&[0x81][..], &id.to_be_bytes(), b"\x02\x01", data, b"\0"].concat();
-            skip_auxiliary(&mut Input(&bytes[..])).expect("well formed").is_none()
+            read_auxiliary(&mut Input(&bytes[..])).expect("well formed").is_none()
         };
         assert!(skip("scdtype00", b"") && skip("ft_index0", b"\x02\0"));
         assert!(!skip("ft_index0", b"\x02\x01") && !skip("scdtype00", b"\x05\0"));

@@ -1,5 +1,10 @@
 //! A server over a simulated disk, for tests.
 
+#[cfg(test)]
+pub(crate) mod group;
+#[cfg(test)]
+pub(crate) mod store;
+
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;

@@ -244,6 +244,27 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("ferricstore.token|revoke", "token:string"),
     ("flushall", "[async=<ASYNC@4.0.0 | SYNC@6.2.0>]"),
     ("flushdb", "[async=<ASYNC@4.0.0 | SYNC@6.2.0>]"),
+    ("ft._createifnx", "index:string option:string+"),
+    ("ft._dropindexifx", "index:string [option:string]"),
+    ("ft.aggregate", "index:string query:string [option:string+]"),
+    (
+        "ft.create",
+        "index:string [ON~type=<HASH | JSON>] [prefixes=(PREFIX~count:integer prefix:string+)] \
+         [option:string+] SCHEMA~field:string+",
+    ),
+    ("ft.cursor|del", "index:string cursor:integer"),
+    ("ft.cursor|read", "index:string cursor:integer [COUNT~count:integer]"),
+    ("ft.dropindex", "index:string [DD]"),
+    ("ft.info", "index:string"),
+    (
+        "ft.search",
+        "index:string query:string [NOCONTENT] [WITHSCORES] \
+         [return=(RETURN~count:integer field:string+)] \
+         [sortby=(SORTBY~field:string [order=<ASC | DESC>])] \
+         [limit=(LIMIT~offset:integer count:integer)] [SCORER~scorer:string] \
+         [params=(PARAMS~count:integer name-or-value:string+)] [TIMEOUT~milliseconds:integer] \
+         [DIALECT~dialect:integer]",
+    ),
     ("function|delete", "library-name:string"),
     ("function|flush", "[async=<ASYNC | SYNC>]"),
     ("function|list", "[LIBRARYNAME~library-name-pattern:string] [WITHCODE]"),

@@ -53,10 +53,10 @@ impl Writer {
     }
 
     /// Writes an auxiliary field: metadata about the file.
-    pub fn auxiliary(&mut self, name: &str, value: &str) {
+    pub fn auxiliary(&mut self, name: &str, value: impl AsRef<[u8]>) {
         self.out.push(AUX);
         self.put_string(name.as_bytes());
-        self.put_string(value.as_bytes());
+        self.put_string(value.as_ref());
     }
 
     /// The following keys belong to this database. The counts help a reader to size its tables.

@@ -37,7 +37,7 @@ const MAX_INTEGER: usize = 11;
 /// Writes one value, or a [file](Writer::file) of them.
 #[derive(Debug, Default)]
 pub struct Writer {
-    out: Vec<u8>,
+    pub(crate) out: Vec<u8>,
     compressor: Compressor,
     file: Option<Box<file::Output>>,
 }
@@ -78,7 +78,7 @@ impl Writer {
     }
 
     /// Writes a number in RDB's length encoding.
-    fn put_count(&mut self, count: u64) {
+    pub(crate) fn put_count(&mut self, count: u64) {
         match count {
             0..=0x3f => self.out.push(count as u8),
             0x40..=0x3fff => self.out.extend([0x40 | (count >> 8) as u8, count as u8]),
@@ -94,7 +94,7 @@ impl Writer {
     }
 
     /// A string: as an integer, compressed, or as it is.
-    fn put_string(&mut self, value: &[u8]) {
+    pub(crate) fn put_string(&mut self, value: &[u8]) {
         let integer = Some(value).filter(|value| value.len() <= MAX_INTEGER);
         if let Some(number) = integer.and_then(canonical_integer)
             && self.put_integer(number)

@@ -15,6 +15,7 @@ use crate::functions::FUNCTION;
 use crate::input::{Input, buffered, split_string};
 use crate::kind::{MODULE_2, MODULE_PRE_GA, VALKEY};
 use crate::module::ModuleType;
+use crate::search::{self, SearchIndex};
 use crate::skip::{ARRAY, CRON, Skipper, Stop};
 use crate::{Error, MAX_STRING, Sink, ValueType, decode, is_known, module};
 use tap::Tap;
@@ -68,7 +69,9 @@ pub enum Item {
     Size(u64, u64),
     /// A library of functions: its source text.
     Function(Vec<u8>),
-    /// Module data that belongs to no key.
+    /// Definitions of search indexes. They precede the keys.
+    SearchIndexes(Vec<SearchIndex>),
+    /// Other module data that belongs to no key.
     ModuleData(ModuleType),
     /// A key. Its value is next: see [`Reader::whole_value`] and [`Reader::value`].
     Key(Key),
@@ -223,13 +226,18 @@ impl<R: BufRead> Reader<R> {
                     self.templates.insert(id, names);
                     continue;
                 }
-                AUX => Item::Auxiliary { name: input.string()?, value: input.string()? },
+                AUX => match (input.string()?, input.string()?) {
+                    (name, value) if name == search::FIELD.as_bytes() => {
+                        Item::SearchIndexes(vec![SearchIndex::of_field(&value)?])
+                    }
+                    (name, value) => Item::Auxiliary { name, value },
+                },
                 DATABASE => Item::Database(input.count()?),
                 RESIZE => Item::Size(input.count()?, input.count()?),
                 FUNCTION => Item::Function(input.string()?),
                 FUNCTION_PRE_GA => Item::Function(early_function(&mut input)?),
-                MODULE_AUX => match module::skip_auxiliary(&mut input)? {
-                    Some(module) => Item::ModuleData(module),
+                MODULE_AUX => match module::read_auxiliary(&mut input)? {
+                    Some(item) => item,
                     None => continue,
                 },
                 END => return self.end(),

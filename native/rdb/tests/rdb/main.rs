@@ -5,3 +5,4 @@ mod common;
 mod hostile;
 mod older_and_newer;
 mod others;
+mod search;

@@ -17,6 +17,7 @@ mod pubsub;
 mod replay;
 mod replicaof;
 pub(crate) mod scripts;
+mod search;
 mod transactions;
 
 use std::sync::LazyLock;
@@ -71,6 +72,8 @@ const ALL: &[Handlers] = &[
     scripts::cache::HANDLERS,
     scripts::eval::HANDLERS,
     scripts::function::HANDLERS,
+    search::indexes::HANDLERS,
+    search::query::HANDLERS,
     transactions::HANDLERS,
 ];
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod cold;
 mod executor;
+pub(crate) mod indexed_writes;
 pub(crate) mod nested;
 pub(crate) mod once;
 pub(crate) mod redirect;

@@ -123,6 +123,16 @@ pub const METRICS: &[Metric] = &[
     counter("feed_expired_cursors",
         "Reads of the change feed that failed because the cursor had expired.",
         |s| s.server.feed_expired_cursors()),
+    // Search
+    gauge("search_indexes", "Search indexes.", |s| s.server.search().index_count()),
+    gauge("search_indexes_building", "Search indexes that do not answer queries yet.",
+        |s| s.server.search().building_count()),
+    gauge("search_memory_bytes", "Memory used by search indexes and cursors, within the budget.",
+        |s| s.server.search().memory().bytes()),
+    gauge("search_backlog_keys", "Changed keys that search indexes have yet to read.",
+        |s| s.server.search().backlog_keys()),
+    counter("search_scans", "Scans of the database that build or check a search index.",
+        |s| s.server.search().scans()),
     // Not Prometheus metrics of their own
     number("coalesced", |s| s.stats.coalesced).info("coalesced_writes"),
     number("log_segments", |s| s.stats.segments).info("segments"),

@@ -17,6 +17,7 @@ use crate::state::feed::Feed;
 use crate::state::forward::mesh::Mesh;
 use crate::state::groups::Groups;
 use crate::state::pubsub::PubSub;
+use crate::state::search::Search;
 use crate::state::tracking::{Sending, Tracking, Written};
 use crate::state::transactions::watches::Watches;
 
@@ -38,6 +39,8 @@ pub(crate) struct KeyspaceObserver {
     pub(crate) feed: Arc<Feed>,
     pub(crate) pause: Arc<Pause>,
     pub(crate) field_expiry: Arc<FieldExpiry>,
+    /// Each opening of the store has its own.
+    pub(crate) search: Arc<Search>,
 }
 
 impl KeyspaceObserver {
@@ -56,6 +59,7 @@ impl KeyspaceObserver {
             feed: Arc::default(),
             pause: Arc::default(),
             field_expiry: Arc::default(),
+            search: Arc::default(),
         }
     }
 
@@ -72,6 +76,22 @@ impl KeyspaceObserver {
         if !changed.is_empty() || !events.is_empty() {
             self.notify(&events, &changed);
         }
+    }
+
+    /// Whether any client may be interested in a change.
+    #[inline]
+    fn is_observed(&self) -> bool {
+        self.config.events().are_any()
+            || self.watches.are_any()
+            || self.blocked.len() > 0
+            || self.tracking.is_wanted()
+    }
+
+    /// [`Observer::changed`] while there are search indexes.
+    #[inline(never)]
+    fn index_and_report(&self, space: u16, key: &[u8], change: Change) -> bool {
+        self.search.changed(space, key);
+        self.is_observed() && self.report(space, key, change)
     }
 
     /// See [`Observer::changed`]. Not inlined, so that an unobserved write saves no registers.
@@ -109,16 +129,20 @@ impl KeyspaceObserver {
 
 impl Observer for KeyspaceObserver {
     fn changed(&self, space: u16, key: &[u8], change: Change) -> bool {
-        let is_observed = self.config.events().are_any()
-            || self.watches.are_any()
-            || self.blocked.len() > 0
-            || self.tracking.is_wanted();
-        is_observed && self.report(space, key, change)
+        if self.search.is_active() {
+            return self.index_and_report(space, key, change);
+        }
+        self.is_observed() && self.report(space, key, change)
+    }
+
+    fn replicated(&self, space: u16, key: &[u8]) {
+        self.search.replicated(space, key);
     }
 
     fn rearranged(&self, after: &[Option<u16>], has_key: &dyn Fn(u16, &[u8]) -> bool) {
         self.watches.rearranged(after, has_key);
         self.blocked.rearranged(after, has_key);
+        self.search.rearranged(after);
     }
 
     fn follows_expiry(&self, change: Change) -> bool {
@@ -131,6 +155,10 @@ impl Observer for KeyspaceObserver {
 
     fn needs_log_from(&self, access: &mut Access<'_>) -> Option<Lsn> {
         self.feed.needs_log_from(access, &self.config)
+    }
+
+    fn closing(&self) {
+        self.search.close();
     }
 
     fn expired(&self, keys: Vec<Changed>) {

@@ -22,6 +22,9 @@ use crate::base::codec::value_codec;
 use crate::base::progress::{Next, Progress};
 use crate::node::observer::KeyspaceObserver;
 use crate::node::server::Server;
+use crate::state::acl::File;
+use crate::state::search::Search;
+use crate::state::search::saved::Directory;
 use crate::state::statistics::ExternalCounters;
 
 /// Number of earlier generations whose committed positions are remembered.
@@ -41,12 +44,15 @@ pub(crate) struct Opening {
     pub is_drained: AtomicBool,
     /// The last position or ticket that a drain has seen released.
     pub released: AtomicU64,
+    pub(crate) search: Arc<Search>,
 }
 
 impl Opening {
-    pub(crate) fn new(generation: u64, is_placeholder: bool) -> Opening {
-        let leadership = random_u64().max(1);
-        Opening { generation, leadership, is_placeholder, ..Opening::default() }
+    /// A placeholder has no `search`.
+    pub(crate) fn new(generation: u64, search: Option<Arc<Search>>) -> Opening {
+        let (leadership, is_placeholder) = (random_u64().max(1), search.is_none());
+        let search = search.unwrap_or_default();
+        Opening { generation, leadership, is_placeholder, search, ..Opening::default() }
     }
 }
 
@@ -85,6 +91,12 @@ impl Server {
     #[inline]
     pub fn generation(&self) -> u64 {
         self.opening().generation
+    }
+
+    /// The search indexes.
+    #[inline]
+    pub(crate) fn search(&self) -> &Arc<Search> {
+        &self.opening().search
     }
 
     /// Identifies the period in which this opening leads.
@@ -130,7 +142,7 @@ impl Server {
         let engine = Engine::open(Server::for_values(options, self.databases()))?;
         // The placeholder has no data to lose.
         let _ = engine.close();
-        Ok(self.replace(engine, true))
+        Ok(self.replace(engine, None))
     }
 
     /// Reopens the store, and replaces this server with one that uses it.
@@ -139,13 +151,13 @@ impl Server {
     /// See [`OpenError`]. This server then stays in place.
     pub fn reopen(&self, mut options: Options) -> Result<Arc<Server>, OpenError> {
         self.archiving().iter().for_each(|archiving| archiving.prepare(&mut options));
-        let engine = Server::open_engine(options, self.observer())?;
+        let (engine, search) = Server::open_engine(options, self.observer(), self.settings_file())?;
         self.archiving().iter().for_each(|archiving| archiving.attach(&engine));
-        Ok(self.replace(engine, false))
+        Ok(self.replace(engine, Some(search)))
     }
 
-    fn replace(&self, engine: Arc<Engine>, is_placeholder: bool) -> Arc<Server> {
-        let opening = Opening::new(self.generation() + 1, is_placeholder);
+    fn replace(&self, engine: Arc<Engine>, search: Option<Arc<Search>>) -> Arc<Server> {
+        let opening = Opening::new(self.generation() + 1, search);
         let (next, openings) = (Arc::new(self.successor(engine, opening)), self.openings());
         self.pause().hold_expiry(next.engine());
         let mut ends = openings.ends.lock();
@@ -201,10 +213,15 @@ impl Server {
         options
     }
 
+    /// Opens the store and its search indexes, which are saved beside the file `settings`.
     pub(crate) fn open_engine(
         options: Options,
         observer: &Arc<KeyspaceObserver>,
-    ) -> Result<Arc<Engine>, OpenError> {
+        settings: &File,
+    ) -> Result<(Arc<Engine>, Arc<Search>), OpenError> {
+        let search = Arc::<Search>::default();
+        let observer = KeyspaceObserver { search: Arc::clone(&search), ..(**observer).clone() };
+        let observer = &Arc::new(observer);
         let mut options = Server::for_values(options, observer.config.options().databases);
         options.usage = Arc::clone(observer.config.eviction().usage());
         let page_size = Arc::clone(&observer.config.thresholds().page_size);
@@ -219,7 +236,10 @@ impl Server {
                 regular.expire_and_evict(access, shards);
             }
             regular.tracking.tidy();
+            regular.search.tend();
         }));
-        Ok(engine)
+        let path = settings.path().with_file_name("search");
+        search.open(&engine, Directory { io: Arc::clone(settings.io()), path });
+        Ok((engine, search))
     }
 }

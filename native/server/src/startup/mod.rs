@@ -43,9 +43,9 @@ impl Server {
         let config = Config::new(options, Arc::clone(&acl)).map_err(OpenError::Config)?;
         let observer = Arc::new(KeyspaceObserver::new(config));
         measure_runtime();
-        let engine = Server::open_engine(engine, &observer)?;
+        let (engine, search) = Server::open_engine(engine, &observer, &files.0)?;
         let node = Node::new(observer, acl, disabled, files, archiving, commands::tables());
-        let server = Server::new(Arc::new(node), engine, Opening::new(0, false));
+        let server = Server::new(Arc::new(node), engine, Opening::new(0, Some(search)));
         server.remove_unfinished_exports();
         if is_single {
             // Before the saved settings, which may change the password.

@@ -34,6 +34,8 @@ pub(super) struct Report {
     pub large: u64,
     /// Function libraries.
     pub libraries: u64,
+    /// Definitions of search indexes.
+    pub search_indexes: u64,
     /// Values of Redis modules: documents, filters and sketches.
     pub module_values: u64,
     /// Commands from logs that were sent, and read-only commands that were skipped.
@@ -75,6 +77,7 @@ impl Report {
             shapes: [0; 6],
             large: 0,
             libraries: 0,
+            search_indexes: 0,
             module_values: 0,
             commands: 0,
             passed_over: 0,
@@ -158,6 +161,7 @@ impl Report {
         for (count, what) in [
             (self.large, "large keys written in pieces"),
             (self.libraries, "function libraries"),
+            (self.search_indexes, "search indexes"),
             (self.passed_over, "commands skipped: read-only"),
             (self.expired, "keys skipped: expired"),
             (self.elsewhere, "keys or commands skipped: database not selected with --db"),
@@ -188,6 +192,7 @@ impl Report {
             "large": self.large,
             "module_values": self.module_values,
             "libraries": self.libraries,
+            "search_indexes": self.search_indexes,
             "commands": self.commands,
             "passed_over": self.passed_over,
             "expired": self.expired,

@@ -5,6 +5,7 @@ use std::io::BufRead;
 use ferric_commands::families::dump::knows_module;
 use ferric_rdb::chunked::{ChunkedWriter, EmptyCheck, Text};
 use ferric_rdb::file::{Foreign, ForeignKind, Item, Key, Reader, program};
+use ferric_rdb::search::SearchIndex;
 use ferric_rdb::{Shape, decode, payload};
 
 use super::Failure;
@@ -53,6 +54,9 @@ impl<R: BufRead> Snapshot<'_, R> {
                 Item::ModuleData(module) => {
                     self.report.leave_out(&format!("data of the module type {module}"), b"");
                 }
+                Item::SearchIndexes(indexes) => {
+                    indexes.iter().try_for_each(|index| self.search_index(index))?;
+                }
                 Item::Function(code) => self.functions(&code)?,
                 Item::Auxiliary { name, value } => self.auxiliary(&name, &value)?,
                 Item::Size(..) => {}
@@ -88,6 +92,21 @@ impl<R: BufRead> Snapshot<'_, R> {
         let replace: &[&[u8]] = if self.target.replace { &[b"REPLACE"] } else { &[] };
         let args = [&[&b"FUNCTION"[..], b"LOAD"], replace, &[code]].concat();
         self.send("FUNCTION LOAD", &library(code), &args)
+    }
+
+    /// Creates a search index. The file selects a database again before its first key.
+    fn search_index(&mut self, index: &SearchIndex) -> Result<(), Failure> {
+        self.target.select(index.db, self.report)?;
+        if !self.target.is_wanted() {
+            self.report.elsewhere += 1;
+            return Ok(());
+        }
+        self.report.search_indexes += 1;
+        index.lost.iter().for_each(|what| self.report.leave_out(what, &index.name));
+        if self.target.replace {
+            self.send("FT.DROPINDEX", &index.name, &[b"FT._DROPINDEXIFX", &index.name])?;
+        }
+        self.send("FT.CREATE", &index.name, &index.command(b"FT._CREATEIFNX"))
     }
 
     fn send(&mut self, name: &'static str, key: &[u8], args: &[&[u8]]) -> Result<(), Failure> {

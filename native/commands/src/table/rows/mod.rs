@@ -14,6 +14,7 @@ mod once;
 mod profiling;
 mod pubsub;
 mod scripting;
+mod search;
 mod server;
 mod transactions;
 
@@ -26,6 +27,7 @@ pub(super) const FAMILIES: &[&[Command]] = &[
     transactions::COMMANDS,
     once::COMMANDS,
     feed::COMMANDS,
+    search::COMMANDS,
     acknowledge::COMMANDS,
     pubsub::COMMANDS,
     scripting::COMMANDS,

@@ -5,6 +5,7 @@ use ferric_commands::context::KeyFilter;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
+use crate::commands::search;
 use crate::node::context::{Args, Caller, Context, Fault, Handlers, Outcome};
 
 /// The command handlers.
@@ -61,7 +62,7 @@ fn flush(ctx: &mut Context<'_, '_>, args: Args<'_>, databases: &[u16]) -> Outcom
         [mode] if is_option(mode, "async") || is_option(mode, "sync") => {}
         _ => return Err(Fault::error("ERR syntax error")),
     }
-    ctx.access.flush(databases)?;
+    search::indexes::flush(ctx, databases)?;
     ctx.events.note_rearranged();
     ctx.reply.ok();
     Ok(())

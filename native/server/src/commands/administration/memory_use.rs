@@ -42,7 +42,7 @@ impl MemoryUse {
         let process = Os::memory();
         let runtime = RUNTIME.get().copied().unwrap_or(0);
         // Mapped files are not anonymous memory.
-        let store = stats.memory_bytes() - stats.mapped_bytes;
+        let store = stats.memory_bytes() - stats.mapped_bytes + server.search().memory().bytes();
         let lost = process.anonymous.saturating_sub(runtime + store + clients + scripts);
         let dataset = used.saturating_sub(index);
         MemoryUse { used, peak, dataset, clients, scripts, process, lost }

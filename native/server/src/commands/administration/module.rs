@@ -23,8 +23,11 @@ pub struct Module {
 }
 
 /// The modules that clients may rely on.
-pub const MODULES: [Module; 2] =
-    [Module { name: "bf", version: 20_600 }, Module { name: "ReJSON", version: 20_600 }];
+pub const MODULES: [Module; 3] = [
+    Module { name: "bf", version: 20_600 },
+    Module { name: "ReJSON", version: 20_600 },
+    Module { name: "search", version: 21_005 },
+];
 
 const HELP: &[&str] = &["LIST", "    List the built-in modules."];
 

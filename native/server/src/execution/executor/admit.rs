@@ -7,6 +7,7 @@ use ferric_resp::Protocol;
 use super::batch::Batch;
 use super::find;
 use crate::base::clock::steady_ms;
+use crate::execution::indexed_writes;
 use crate::execution::once;
 use crate::execution::redirect;
 use crate::execution::sentinel;
@@ -14,6 +15,7 @@ use crate::node::context::Args;
 use crate::node::discovery::Service;
 use crate::state::acl::CallOrigin;
 use crate::state::refusal::{self, Refusal};
+use crate::state::search;
 
 impl Batch<'_> {
     /// Evicts keys before a command. Returns false if their names have to be read from disk on a
@@ -77,6 +79,10 @@ impl Batch<'_> {
         }
         if self.server.config().eviction().is_exhausted() && self.leads && self.adds_data(entry) {
             return Err(refusal::out_of_memory(entry));
+        }
+        if self.limits_indexed && indexed_writes::is_refused(self.server, self.session, entry, args)
+        {
+            return Err(Refusal { index: Some(entry.index), text: search::OUT_OF_MEMORY.into() });
         }
         if self.full && entry.is(Trait::ChecksHealth) {
             return Err(refusal::read_only(entry, refusal::NO_SPACE));

@@ -17,7 +17,7 @@ use super::meter::Meter;
 use super::{Ran, find, reads};
 use crate::base::control::Control;
 use crate::base::progress::{Exclusive, Next, PinnedReply};
-use crate::execution::scripts;
+use crate::execution::{indexed_writes, scripts};
 use crate::node::context::{Args, Handler};
 use crate::node::forward::drain::Permit;
 use crate::node::server::Server;
@@ -59,6 +59,8 @@ pub(super) struct Batch<'c> {
     pub(super) measures: bool,
     /// The disk is full: the engine refuses writes that need space.
     pub(super) full: bool,
+    /// Writes to indexed keys may have to wait, or be refused.
+    pub(super) limits_indexed: bool,
     /// See [`crate::node::gate::Gate::awaits_second_voter`].
     pub(super) is_only_copy: bool,
     /// The handlers of server commands.
@@ -124,6 +126,7 @@ impl<'c> Batch<'c> {
             failure: if leads { server.engine().failure() } else { None },
             audited: server.audit().is_on(),
             full: leads && server.engine().paused().is_some(),
+            limits_indexed: leads && server.search().limits_writes(),
             is_only_copy: server.awaits_second_voter(),
             functions: server.handlers(session),
             server,
@@ -259,6 +262,9 @@ impl<'c> Batch<'c> {
             && !self.evict()
         {
             return Ran::Stopped(Next::Long);
+        }
+        if self.limits_indexed && indexed_writes::is_delayed(self.server, self.session, args) {
+            return Ran::Stopped(Next::Waiting);
         }
         let mark = self.reply.len();
         let ran = match self.admit(args) {

@@ -8,12 +8,14 @@ use ferric_lua::{Host, Refused};
 use ferric_resp::{Encoder, Protocol};
 use ferric_values::pattern::is_option;
 
+use crate::execution::indexed_writes;
 use crate::execution::nested::nested;
 use crate::node::context::{Args, Context, Fault, Invocation};
 use crate::node::min_replicas;
 use crate::state::acl::CallOrigin;
 use crate::state::refusal;
 use crate::state::scripts::shebang::Flags;
+use crate::state::search;
 
 /// Maximum log lines for one run of a script, leaving one for the line that reports dropped lines.
 const MAX_LOG_LINES: usize = 999;
@@ -95,6 +97,13 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
         }
         if self.is_full && entry.has(Flag::DenyOom) {
             return refuse(refusal::OUT_OF_MEMORY.as_bytes());
+        }
+        let Invocation { server, session, .. } = &*self.ctx.caller;
+        if self.is_undecided
+            && server.search().limits_writes()
+            && indexed_writes::is_refused(server, session, entry, args)
+        {
+            return refuse(search::OUT_OF_MEMORY.as_bytes());
         }
         if entry.has(Flag::Blocking) && args.iter().any(|arg| is_option(arg, "BLOCK")) {
             let name = entry.command.name;

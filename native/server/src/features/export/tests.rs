@@ -102,6 +102,13 @@ fn load(file: &[u8]) -> Fixture {
                 copy.feed(&encode(&[b"FUNCTION", b"LOAD", &text]));
                 continue;
             }
+            Item::SearchIndexes(indexes) => {
+                for index in indexes {
+                    copy.run(&format!("SELECT {}", index.db));
+                    copy.feed(&encode(&index.command(b"FT.CREATE")));
+                }
+                continue;
+            }
             _ => continue,
         };
         let (expiry, value) =
@@ -325,4 +332,17 @@ fn a_file_gets_its_name_only_when_it_is_complete() {
     assert_eq!(std::fs::read(&path).expect("a file"), b"first");
     assert_eq!(std::fs::read_dir(&dir).expect("a directory").count(), 1);
     std::fs::remove_dir_all(&dir).expect("removed");
+}
+
+#[test]
+fn definitions_of_search_indexes_are_exported() {
+    let mut fixture = Fixture::new();
+    fixture.run("SELECT 2");
+    fixture.run("FT.CREATE index PREFIX 1 7 SCHEMA tag TAG");
+    fixture.run("HSET 7:a tag x");
+    fixture.run("HSET 8:a tag x");
+    let mut copy = crate::testing::store::Store(load(&export(&fixture, "redis7").0));
+    assert_eq!(copy.say("FT._LIST"), "");
+    copy.say("SELECT 2");
+    assert_eq!(copy.say("FT.SEARCH index @tag:{x}"), "1 7:a tag x");
 }

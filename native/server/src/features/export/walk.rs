@@ -15,6 +15,8 @@ use super::Request;
 use crate::state::export::summary::{Error, Losses, Summary, key_name};
 use crate::state::replicaof::records::is_partial_copy;
 use crate::state::scripts::stored;
+use crate::state::search::definitions;
+use crate::state::search::documents::retry_until_loaded;
 
 /// Redis's default for `list-max-listpack-size`.
 const LIST_NODE: NodeSize = NodeSize::Bytes(8 << 10);
@@ -53,11 +55,14 @@ impl Source {
         }
         let mut writer = Writer::file(target.flavor.file_version(), sink);
         writer.auxiliary("ferricstore-ver", env!("CARGO_PKG_VERSION"));
-        writer.auxiliary("ctime", &(now_ms / 1000).to_string());
+        writer.auxiliary("ctime", (now_ms / 1000).to_string());
         let libraries = stored::read(engine, now_ms, engine.shards() as u16)
             .map_err(|why| Error::Failed(format!("cannot read the function libraries: {why}")))?
             .texts;
         libraries.iter().for_each(|text| writer.library(text));
+        if !request.is_functions_only {
+            self.write_search_indexes(&mut writer)?;
+        }
         let encoding = Encoding { target, list_node: LIST_NODE, now_ms };
         let mut walk = Walk { request, encoding, writer, keys: 0, losses: Losses::default() };
         for db in (0..self.databases).filter(|_| !request.is_functions_only) {
@@ -70,6 +75,16 @@ impl Source {
         }
         walk.writer.end_file().map_err(|error| Error::Failed(format!("cannot write: {error}")))?;
         Ok(Summary { keys: walk.keys, libraries: libraries.len() as u64, left_out })
+    }
+
+    fn write_search_indexes(&self, writer: &mut Writer) -> Result<(), Error> {
+        let mut access = self.store.engine().enter(self.now_ms);
+        access.set_blocking(true);
+        let indexes = retry_until_loaded(&mut access, definitions::read).map_err(|fault| {
+            Error::Failed(format!("cannot read the search indexes: {}", cause(&fault)))
+        })?;
+        indexes.iter().for_each(|it| writer.search_index(it.db.into(), &it.name, &it.arguments));
+        Ok(())
     }
 
     fn write_database(&self, walk: &mut Walk, db: u16) -> Result<(), Error> {
@@ -132,9 +147,12 @@ impl Walk {
 }
 
 fn unreadable(db: u16, key: &[u8], fault: &Fault) -> Error {
-    let why = match fault {
+    Error::Failed(format!("cannot read {}: {}", key_name(db, key), cause(fault)))
+}
+
+fn cause(fault: &Fault) -> String {
+    match fault {
         Fault::Error(text) => text.trim_start_matches("ERR ").to_owned(),
         other => format!("{other:?}"),
-    };
-    Error::Failed(format!("cannot read {}: {why}", key_name(db, key)))
+    }
 }

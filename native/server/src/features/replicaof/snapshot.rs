@@ -12,8 +12,10 @@ use ferric_commands::table::named_by;
 use ferric_engine::Access;
 use ferric_rdb::chunked::{ChunkedWriter, Output, Text};
 use ferric_rdb::file::{Foreign, ForeignKind, Item, Key, Reader};
+use ferric_rdb::search::SearchIndex;
 use ferric_rdb::{Shape, decode, payload};
 use ferric_runtime::random::HashKeys;
+use ferric_search::Definition;
 
 use super::End;
 use super::apply::{Applier, Batch};
@@ -24,6 +26,7 @@ use crate::state::replicaof::connection::Connection;
 use crate::state::replicaof::records::{Consent, Data, Link, Position};
 use crate::state::replicaof::shown;
 use crate::state::replicaof::spool::Input;
+use crate::state::search::definitions::{self, MAX_INDEXES};
 
 /// Larger values are written in chunks, which bounds their memory and the time they hold locks.
 const MAX_WHOLE_BYTES: usize = 8 << 20;
@@ -82,7 +85,9 @@ pub(super) fn load(
     }
     let names = overwrites.then(Names::default);
     let (batch, libraries) = Default::default();
-    let mut loader = Loader { applier, batch, position, names, libraries, db: 0, stream_db: 0 };
+    let indexes = Some(Vec::new());
+    let mut loader =
+        Loader { applier, batch, position, names, libraries, indexes, db: 0, stream_db: 0 };
     if !overwrites {
         loader.run(&[b"FLUSHALL"])?;
     }
@@ -152,6 +157,8 @@ struct Loader<'l, 'h> {
     /// Present if an earlier copy is being overwritten.
     names: Option<Names>,
     libraries: Vec<Vec<u8>>,
+    /// The source's search indexes, until they have been created.
+    indexes: Option<Vec<SearchIndex>>,
     db: u64,
     /// The database that the commands after the snapshot begin in.
     stream_db: u64,
@@ -169,8 +176,12 @@ impl Loader<'_, '_> {
                 continue;
             }
             match reader.next_item()? {
-                None => return Ok(()),
-                Some(Item::Database(db)) => self.select(db)?,
+                None => return self.replace_indexes(),
+                Some(Item::Database(db)) => {
+                    self.replace_indexes()?;
+                    self.select(db)?;
+                }
+                Some(Item::SearchIndexes(indexes)) => self.search_indexes(indexes)?,
                 Some(Item::Key(key)) => self.key(reader, &key)?,
                 Some(Item::Foreign(foreign)) => self.foreign(foreign)?,
                 Some(Item::Function(code)) => self.library(code)?,
@@ -265,6 +276,47 @@ impl Loader<'_, '_> {
             self.add(&[b"FUNCTION", b"LOAD", &code])?;
         }
         self.end_unit()
+    }
+
+    fn search_indexes(&mut self, indexes: Vec<SearchIndex>) -> Result<(), End> {
+        for index in indexes {
+            let name = shown(&index.name);
+            for lost in &index.lost {
+                self.skip(lost, format!("cannot store {lost}, for the index '{name}'"))?;
+            }
+            match (Definition::parse(&index.command(b"")[2..]), &mut self.indexes) {
+                (Ok(_), Some(known)) if known.len() < MAX_INDEXES => known.push(index),
+                (parsed, _) => {
+                    let why = parsed.err().map_or("there are too many".into(), |it| it.to_string());
+                    self.skip("FT.CREATE", format!("cannot create the index '{name}': {why}"))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the store the source's search indexes, once and before any key. Those that it has
+    /// from an earlier copy remain usable.
+    fn replace_indexes(&mut self) -> Result<(), End> {
+        let Some(indexes) = self.indexes.take() else { return Ok(()) };
+        // In a first copy, the FLUSHALL in the batch drops them.
+        if self.names.is_some() {
+            let own = self.applier.store().get()?.with_access(definitions::read);
+            let own = own.map_err(|_| End::Broken("cannot read the search indexes".into()))?;
+            for own in own {
+                let db = u64::from(own.db);
+                let is_same =
+                    |it: &SearchIndex| it.name == own.name && it.arguments == own.arguments;
+                if !indexes.iter().any(|it| it.db == db && is_same(it)) {
+                    self.select(db)?;
+                    self.run(&[b"FT._DROPINDEXIFX", &own.name])?;
+                }
+            }
+        }
+        indexes.iter().try_for_each(|index| {
+            self.select(index.db)?;
+            self.run(&index.command(b"FT._CREATEIFNX"))
+        })
     }
 
     fn note_key(&mut self, name: &[u8]) {

@@ -682,3 +682,29 @@ fn json_commands_have_the_effect_that_they_have_in_the_sources_version() {
         assert_eq!(fixture.run("JSON.GET k").lines().last(), Some(result), "{command}");
     }
 }
+
+#[test]
+fn search_indexes_follow_those_of_redis_stack() {
+    let snapshot = include_bytes!("../../../../rdb/tests/redis-stack-search.rdb");
+    let rig = Rig::new();
+    rig.follow("REPLICAOF", "");
+    let source = rig.full_sync(ID, snapshot);
+    // One index has an alias, and the other a language that is not supported.
+    assert!(rig.until_stopped().error.contains(" the index '"));
+    drop(source);
+    rig.run("FERRICSTORE.FOLLOW RESUME SKIP aliases-of-search-indexes SKIP FT.CREATE");
+    let mut source = rig.full_sync(ID, snapshot);
+    source.commit("FT._CREATEIFNX all SCHEMA role TAG, HSET user:2 role dev");
+    let count = |query: &str| rig.run(&format!("FT.SEARCH {query} LIMIT 0 0"));
+    assert_eq!(count("users @role:{dev}"), "*1\r\n:2\r\n");
+    assert!(count("products *").contains("no such index"));
+    assert_eq!(count("all @role:{dev}"), "*1\r\n:1\r\n");
+    assert_eq!(rig.run("FT.DROPINDEX all"), READ_ONLY);
+    source.commit("FT._DROPINDEXIFX users _FORCEKEEPDOCS");
+    assert!(count("users *").contains("no such index"));
+    // A second full sync brings one index back, and drops the other.
+    drop(source);
+    rig.full_sync(ID, snapshot).commit("PING");
+    assert_eq!(count("users *"), "*1\r\n:1\r\n");
+    assert!(count("all *").contains("no such index"));
+}

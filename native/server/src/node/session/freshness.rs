@@ -1,4 +1,4 @@
-//! A session's read barrier on a cluster node.
+//! A session's read barrier on a cluster node, and its wait for a search index.
 
 use crate::base::job::Job;
 
@@ -9,6 +9,8 @@ pub(crate) struct Freshness {
     /// The leader has answered the client since its last barrier. Even with bounded staleness, the
     /// client must not see an older state than that.
     pub(crate) is_ahead: bool,
+    /// Ends when a search index has caught up.
+    pub(crate) indexer: Option<Job>,
 }
 
 pub(crate) struct Barrier {
@@ -20,9 +22,10 @@ pub(crate) struct Barrier {
 }
 
 impl Freshness {
-    /// The barrier that the session waits for.
+    /// The barrier or index that the session waits for.
     pub(crate) fn awaited(&self) -> Option<&Job> {
-        self.barrier.as_ref().map(|it| &it.job).filter(|job| job.outcome().is_none())
+        let barrier = self.barrier.iter().map(|it| &it.job);
+        barrier.chain(&self.indexer).find(|job| job.outcome().is_none())
     }
 
     #[inline]

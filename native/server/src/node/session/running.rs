@@ -63,6 +63,8 @@ pub(crate) struct Running {
     pub(crate) deadline_ms: Option<u64>,
     /// When that wait began, which determines its queue position; otherwise 0.
     pub(crate) since_us: u64,
+    /// The command has waited for a search index before its admission.
+    pub(crate) was_delayed: bool,
     /// Set by a command that needs the transport to act.
     pub(crate) control: Option<Control>,
     /// Set by a command whose reply waits for the disk even when replies usually do not.

@@ -35,6 +35,7 @@ pub(crate) const CATEGORIES: &[&str] = &[
     "cms",
     "topk",
     "tdigest",
+    "search",
 ];
 
 /// A set of commands and subcommands, by [`CommandEntry::index`].

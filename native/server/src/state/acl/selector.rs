@@ -102,6 +102,19 @@ impl Selector {
         self.allows_key(name, Access { read: true, write: false })
     }
 
+    /// Whether one pattern allows this access to every key that begins with `prefix`.
+    pub(super) fn allows_prefix(&self, prefix: &[u8], access: Access) -> bool {
+        let allows = |key: &KeyPattern| match key.glob.strip_suffix(b"*") {
+            Some([]) => true,
+            // After a backslash or an open bracket, the last character may be no wildcard.
+            Some(start) if !start.ends_with(b"\\") && !start.contains(&b'[') => {
+                pattern::matches(&key.glob, prefix)
+            }
+            _ => false,
+        };
+        self.all_keys || self.keys.iter().any(|key| key.access.covers(access) && allows(key))
+    }
+
     /// Whether every key may be read.
     pub(super) fn reads_all_keys(&self) -> bool {
         self.all_keys || self.keys.iter().any(|key| key.access.read && *key.glob == *b"*")

@@ -6,7 +6,7 @@ use ferric_commands::table::CommandEntry;
 use super::denied::Denied;
 use super::password::{Candidate, Password};
 use super::rules::RuleError;
-use super::selector::Selector;
+use super::selector::{Access, Selector};
 
 /// A user's rules. They are never changed in place, so a check sees either all old or all new
 /// rules.
@@ -138,6 +138,20 @@ impl User {
         let mut keys = None;
         self.selectors().any(|selector| {
             selector.reads_all_keys() && selector.check(entry, args, &mut keys).is_ok()
+        })
+    }
+
+    /// Whether a selector allows the command, and reading every key with one of the prefixes. With
+    /// `write`, it must allow writing them too.
+    pub(crate) fn allows_prefixes(
+        &self,
+        (entry, args): (&CommandEntry, Args<'_>),
+        prefixes: &[Vec<u8>],
+        write: bool,
+    ) -> bool {
+        self.selectors().any(|selector| {
+            prefixes.iter().all(|it| selector.allows_prefix(it, Access { read: true, write }))
+                && selector.check(entry, args, &mut None).is_ok()
         })
     }
 

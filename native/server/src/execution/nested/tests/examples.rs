@@ -28,6 +28,7 @@ pub(super) const DATA: &[&str] = &[
     "CMS.INCRBY counts a 2",
     "TOPK.RESERVE top 1 1000 2 0.9",
     "TOPK.ADD top a",
+    "FT.CREATE index PREFIX 1 hash SCHEMA one NUMERIC",
     "TDIGEST.CREATE digest",
     "TDIGEST.ADD digest 1 2 3",
     r#"JSON.SET json $ '{"n":2,"yes":true,"text":"a","list":[1,2,3],"object":{"k":1}}'"#,
@@ -268,6 +269,11 @@ pub(super) const EXAMPLES: &[&str] = &[
     "SWAPDB 0 1",
     "FLUSHDB",
     "FLUSHALL",
+    // Search indexes
+    "FT.CREATE new SCHEMA field TAG",
+    "FT._CREATEIFNX index SCHEMA field TAG",
+    "FT.DROPINDEX index",
+    "FT._DROPINDEXIFX missing _FORCEKEEPDOCS",
     // Function libraries
     "FUNCTION DELETE library",
     "FUNCTION FLUSH",

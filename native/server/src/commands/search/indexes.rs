@@ -1,0 +1,224 @@
+//! FT.CREATE, FT.DROPINDEX, FT.INFO and FT._LIST.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferric_commands::notifications::Class;
+use ferric_engine::{Key, Op, Part};
+use ferric_runtime::time;
+use ferric_search::{Definition, INDEX_EXISTS, Progress, UNKNOWN_INDEX};
+use ferric_values::pattern::is_option;
+
+use super::{DEFAULT_TIMEOUT, deadline, fault_of, find, permit, view_request, wait_for_build};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
+use crate::state::search::definitions::{self, CORRUPT, StoredIndex};
+use crate::state::search::documents::retry_until_loaded;
+use crate::state::search::index::LiveIndex;
+use crate::state::search::view::Stop;
+use crate::state::search::{Building, OUT_OF_MEMORY};
+
+pub(crate) const HANDLERS: Handlers = &[
+    ("ft.create", create),
+    ("ft.dropindex", drop_index),
+    ("ft.info", info),
+    ("ft._list", list),
+    // Redis Stack sends these to its replicas, and writes them into its append-only file.
+    ("ft._createifnx", |ctx, args| create(ctx, args).or_else(|it| accept(ctx, it, INDEX_EXISTS))),
+    ("ft._dropindexifx", drop_if_exists),
+];
+
+const MAX_NAME_BYTES: usize = 1024;
+/// How long FT.INFO waits for a build before it reports its progress. A small index is then never
+/// seen incomplete.
+const INFO_TIMEOUT: Duration = Duration::from_millis(200);
+/// Keys that `DD` fetches from disk together.
+const DELETE_BATCH_KEYS: usize = 256;
+
+/// `FT.CREATE index [option ...] SCHEMA field ...`
+fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let (db, name, search) = (ctx.db, args[1], ctx.caller.server.search());
+    if name.len() > MAX_NAME_BYTES {
+        return Err(format!("ERR the name of an index can have {MAX_NAME_BYTES} bytes").into());
+    }
+    let key = ctx.access.reserved_key(definitions::KEY);
+    // Programs create their indexes at every start, so this error comes before all others.
+    let check_name = |indexes: &[StoredIndex]| match indexes.iter().any(|it| it.is(db, name)) {
+        true => Err(Fault::error(INDEX_EXISTS)),
+        false => Ok(()),
+    };
+    check_name(&definitions::read(ctx.access)?)?;
+    let definition = Definition::parse(&args[2..]).map_err(|error| error.to_string())?;
+    permit(ctx, args, &definition, false)?;
+    if search.limits_writes() && search.memory().is_full() && !ctx.caller.session.is_source {
+        return Err(Fault::error(OUT_OF_MEMORY));
+    }
+    let mut locked = ctx.access.acquire(&key)?;
+    let (_, mut indexes) = definitions::load(&mut locked, &key)?;
+    check_name(&indexes)?;
+    indexes.push(StoredIndex::new(db, name, definition.arguments()));
+    definitions::store(&mut locked, &key, &indexes)?;
+    search.note_definitions_changed();
+    drop(locked);
+    search.tend();
+    ctx.reply.ok();
+    Ok(())
+}
+
+/// `FT.DROPINDEX index [DD]`
+fn drop_index(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let deletes_documents = match args[2..] {
+        // Some versions of redis-py send an empty argument.
+        [] | [b""] => false,
+        [option] if is_option(option, "DD") => true,
+        _ => return Err(Fault::error("ERR syntax error: FT.DROPINDEX takes only the option DD")),
+    };
+    if deletes_documents {
+        atomically(ctx, |ctx| {
+            let live = find(ctx, args, args[1])?.ok_or(Fault::error(UNKNOWN_INDEX))?;
+            permit(ctx, args, &live.definition, true)?;
+            delete_documents(ctx, &live)?;
+            remove_definition(ctx, args)
+        })?;
+    } else {
+        remove_definition(ctx, args)?;
+    }
+    ctx.reply.ok();
+    Ok(())
+}
+
+/// `FT._DROPINDEXIFX index [_FORCEKEEPDOCS]`
+fn drop_if_exists(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let keeps_documents = matches!(args[2..], [option] if is_option(option, "_FORCEKEEPDOCS"));
+    let args = if keeps_documents { &args[..2] } else { args };
+    drop_index(ctx, args).or_else(|fault| accept(ctx, fault, UNKNOWN_INDEX))
+}
+
+/// Replies with OK instead of one error.
+fn accept(ctx: &mut Context<'_, '_>, fault: Fault, harmless: &'static str) -> Outcome {
+    if fault != Fault::error(harmless) {
+        return Err(fault);
+    }
+    ctx.reply.ok();
+    Ok(())
+}
+
+/// Runs `write` in a transaction over all shards, unless the command is part of one.
+fn atomically(
+    ctx: &mut Context<'_, '_>,
+    write: impl FnOnce(&mut Context<'_, '_>) -> Outcome,
+) -> Outcome {
+    if ctx.access.is_in_transaction() {
+        return write(ctx);
+    }
+    ctx.access.begin(None)?;
+    ctx.access.let_transaction_wait();
+    write(ctx).inspect_err(|_| _ = ctx.access.roll_back())?;
+    Ok(ctx.access.commit()?)
+}
+
+fn remove_definition(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let (key, name) = (ctx.access.reserved_key(definitions::KEY), args[1]);
+    let known = match retry_until_loaded(ctx.access, definitions::read) {
+        Err(fault) if fault == CORRUPT => return replace_definitions(ctx, &[]),
+        indexes => indexes?.into_iter().find(|it| it.is(ctx.db, name)),
+    };
+    let known = known.ok_or(Fault::error(UNKNOWN_INDEX))?;
+    // A definition that this release cannot parse must be removable too.
+    known.parse().iter().try_for_each(|it| permit(ctx, args, it, false))?;
+    let mut locked = ctx.access.acquire(&key)?;
+    let (_, mut indexes) = definitions::load(&mut locked, &key)?;
+    let position = indexes.iter().position(|it| it.id == known.id);
+    indexes.remove(position.ok_or(Fault::Rerun(Rerun::Contended))?);
+    definitions::store(&mut locked, &key, &indexes)?;
+    ctx.caller.server.search().note_definitions_changed();
+    Ok(())
+}
+
+/// For corrupt definitions, or in a transaction that has read them.
+fn replace_definitions(ctx: &mut Context<'_, '_>, indexes: &[StoredIndex]) -> Outcome {
+    let key = ctx.access.reserved_key(definitions::KEY);
+    let mut locked = ctx.access.acquire(&key)?;
+    definitions::store(&mut locked, &key, indexes)?;
+    ctx.caller.server.search().note_definitions_changed();
+    Ok(())
+}
+
+/// Empties databases. As in Redis, their indexes are dropped too.
+pub(crate) fn flush(ctx: &mut Context<'_, '_>, databases: &[u16]) -> Outcome {
+    let key = ctx.access.reserved_key(definitions::KEY);
+    if matches!(ctx.access.value_info(&key), Ok(None)) {
+        return Ok(ctx.access.flush(databases)?);
+    }
+    atomically(ctx, |ctx| {
+        drop(ctx.access.acquire_every()?);
+        let mut indexes = match retry_until_loaded(ctx.access, definitions::read) {
+            // They must not keep a full disk from being emptied.
+            Err(fault) if fault == CORRUPT => Vec::new(),
+            indexes => indexes?,
+        };
+        if indexes.extract_if(.., |index| databases.contains(&index.db)).count() > 0 {
+            replace_definitions(ctx, &indexes)?;
+        }
+        Ok(ctx.access.flush(databases)?)
+    })
+}
+
+/// Deletes the documents of an index in the open transaction.
+fn delete_documents(ctx: &mut Context<'_, '_>, live: &Arc<LiveIndex>) -> Outcome {
+    let request = view_request(ctx, DEFAULT_TIMEOUT);
+    let names = live.view(ctx.access, request, |view| {
+        Ok(view.index.keys().map(Box::from).collect::<Vec<Box<[u8]>>>())
+    });
+    let names = names.map_err(|stop| fault_of(ctx, live, stop, DEFAULT_TIMEOUT))?;
+    for names in names.chunks(DELETE_BATCH_KEYS) {
+        let keys: Vec<Key<'_>> = names.iter().map(|name| ctx.key(name)).collect();
+        let deletes: Vec<Op<'_>> = keys.iter().map(|&key| Op::Delete { key }).collect();
+        let deleted = retry_until_loaded(ctx.access, |access| {
+            keys.iter().for_each(|key| access.look_for(key, Part::Name));
+            Ok(access.acquire_every()?.write(&deletes)?)
+        });
+        deleted.map_err(|fault| match fault {
+            // An enclosing transaction must not commit the earlier batches.
+            Fault::Error(_) => Fault::Ended(
+                "ERR the documents cannot be deleted in one step; drop the index without DD",
+            ),
+            fault => fault,
+        })?;
+        keys.iter().for_each(|key| ctx.events.note(Class::Generic, "del", key));
+    }
+    Ok(())
+}
+
+/// `FT.INFO index`
+fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let live = find(ctx, args, args[1])?.ok_or(Fault::error(UNKNOWN_INDEX))?;
+    let (request, now_ms) = (view_request(ctx, DEFAULT_TIMEOUT), ctx.now_ms());
+    let (done, reply) = (Progress { indexing: false, fraction: 1.0 }, &mut *ctx.reply);
+    let written = live.view(ctx.access, request, |view| {
+        view.index.write_info(args[1], view.now_ms(), done, reply);
+        Ok(())
+    });
+    let build_deadline = deadline(ctx, INFO_TIMEOUT);
+    let progress = match written {
+        Ok(()) => return Ok(()),
+        Err(Stop::Building(Building::Loading | Building::Scanning(_)))
+            if time::now() < build_deadline =>
+        {
+            return Err(wait_for_build(ctx, &live, build_deadline));
+        }
+        Err(Stop::Building(building)) => Progress { indexing: true, fraction: building.fraction() },
+        // Libraries ask whether the index exists, which an unreadable document must not hide.
+        Err(Stop::Fault(Fault::Error(_))) => Progress { indexing: true, fraction: 1.0 },
+        Err(stop) => return Err(fault_of(ctx, &live, stop, DEFAULT_TIMEOUT)),
+    };
+    live.peek(ctx.access, |index| index.write_info(args[1], now_ms, progress, ctx.reply))
+}
+
+/// `FT._LIST`
+fn list(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
+    let mut indexes = definitions::read(ctx.access)?;
+    indexes.retain(|index| index.db == ctx.db);
+    ctx.reply.set(indexes.len());
+    indexes.iter().for_each(|index| ctx.reply.bulk(&index.name));
+    Ok(())
+}

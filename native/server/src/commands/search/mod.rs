@@ -1,0 +1,115 @@
+//! The `FT.*` commands. [`crate::state::search`] describes how indexes follow their keys.
+
+pub(crate) mod indexes;
+pub(crate) mod query;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ferric_runtime::time;
+use ferric_search::Definition;
+
+use crate::node::context::{Args, Context, Fault, Outcome, Rerun};
+use crate::state::acl::CallOrigin;
+use crate::state::search::index::LiveIndex;
+use crate::state::search::view::{Stop, ViewRequest};
+use crate::state::search::waiters::Awaited;
+use crate::state::search::{Building, OUT_OF_MEMORY};
+
+/// The time limit of a query without `TIMEOUT`, and the highest one.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_TIMEOUT: Duration = Duration::from_secs(60);
+
+const NOT_THE_LEADER: Fault = Fault::error("TRYAGAIN only the leader answers search commands");
+const NO_PERMISSION: Fault =
+    Fault::error("NOPERM this user has no permissions to access all keys that the index covers");
+
+/// The index with this name, if the user may read all its keys.
+fn find(
+    ctx: &mut Context<'_, '_>,
+    args: Args<'_>,
+    name: &[u8],
+) -> Result<Option<Arc<LiveIndex>>, Fault> {
+    // A follower's indexes have uncommitted writes. After an error it forwards the command.
+    if ctx.caller.server.engine().follows() {
+        return Err(NOT_THE_LEADER);
+    }
+    let live = ctx.caller.server.search().find(ctx.access, ctx.db, name)?;
+    live.iter().try_for_each(|live| permit(ctx, args, &live.definition, false))?;
+    Ok(live)
+}
+
+/// Checks that the user may read, and perhaps write, every key with a prefix of the index. Hiding
+/// single documents would not do, because scores and counts depend on all of them.
+fn permit(ctx: &Context<'_, '_>, args: Args<'_>, definition: &Definition, writes: bool) -> Outcome {
+    let (session, prefixes) = (&*ctx.caller.session, definition.prefixes());
+    let account = session.account();
+    if account.is_unrestricted()
+        || account.user().allows_prefixes((ctx.caller.entry, args), prefixes, writes)
+    {
+        return Ok(());
+    }
+    let origin = match (ctx.in_script, ctx.access.is_in_transaction()) {
+        (true, _) => CallOrigin::Script,
+        (false, true) => CallOrigin::Exec,
+        (false, false) => CallOrigin::Top,
+    };
+    let patterns = [&prefixes.join(&b"* "[..])[..], b"*"].concat();
+    ctx.caller.server.acl().note("key", origin, &patterns, account.name(), session.client());
+    Err(NO_PERMISSION)
+}
+
+/// The end of a command's time, which includes its waits.
+fn deadline(ctx: &Context<'_, '_>, timeout: Duration) -> Instant {
+    ctx.caller.session.stopped().unwrap_or_else(time::now) + timeout
+}
+
+fn view_request<'c>(ctx: &Context<'c, '_>, timeout: Duration) -> ViewRequest<'c> {
+    // The earlier commands of a transaction do not use up the time of its query.
+    let is_nested = ctx.access.is_in_transaction();
+    let deadline = if is_nested { time::now() + timeout } else { deadline(ctx, timeout) };
+    ViewRequest { engine: ctx.caller.server.engine(), deadline, touches: ctx.touches }
+}
+
+/// Suspends the command until an index is built, or until the deadline.
+fn wait_for_build(ctx: &mut Context<'_, '_>, live: &Arc<LiveIndex>, deadline: Instant) -> Fault {
+    match ctx.caller.server.search().wait(Awaited::Built(Arc::clone(live)), deadline) {
+        Ok(job) => {
+            ctx.caller.session.freshness.indexer = Some(job);
+            Fault::Rerun(Rerun::Waiting)
+        }
+        Err(fault) => fault,
+    }
+}
+
+/// The error of a query that has stopped, or its request to be run again.
+fn fault_of(
+    ctx: &mut Context<'_, '_>,
+    live: &Arc<LiveIndex>,
+    stop: Stop,
+    timeout: Duration,
+) -> Fault {
+    let deadline = deadline(ctx, timeout);
+    let (has_time, name) = (time::now() < deadline, live.display_name());
+    match stop {
+        Stop::Building(Building::OutOfMemory(_)) => {
+            let remedy = OUT_OF_MEMORY.split_once(": ").map_or("", |(_, remedy)| remedy);
+            format!("OOM index {name} is incomplete for lack of memory: {remedy}").into()
+        }
+        Stop::Building(_) if has_time => wait_for_build(ctx, live, deadline),
+        Stop::Building(building) => {
+            let percent = (building.fraction() * 100.0) as u32;
+            format!("TRYAGAIN index {name} is being built ({percent} % done)").into()
+        }
+        Stop::Changed if has_time => Fault::Rerun(Rerun::Contended),
+        Stop::Fault(Fault::Rerun(Rerun::Contended)) if !has_time => timed_out(),
+        Stop::Changed | Stop::TimedOut => timed_out(),
+        Stop::Fault(fault) => fault,
+    }
+}
+
+fn timed_out() -> Fault {
+    ferric_search::Error::Interrupted.to_string().into()
+}

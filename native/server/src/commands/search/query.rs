@@ -1,0 +1,108 @@
+//! FT.SEARCH, FT.AGGREGATE and FT.CURSOR.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ferric_commands::families::help;
+use ferric_runtime::time;
+use ferric_search::{Definition, Reply, Request, no_such_index};
+use ferric_values::numbers::parse_i64;
+use ferric_values::pattern::is_option;
+
+use super::{DEFAULT_TIMEOUT, MAX_TIMEOUT, fault_of, find, view_request};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
+use crate::state::search::cursors::Owner;
+use crate::state::search::view::Stop;
+
+pub(crate) const HANDLERS: Handlers = &[
+    ("ft.search", |ctx, args| query(ctx, args, Request::search)),
+    ("ft.aggregate", |ctx, args| query(ctx, args, Request::aggregate)),
+    ("ft.cursor|read", read_cursor),
+    ("ft.cursor|del", delete_cursor),
+    ("ft.cursor|help", |ctx, _| help(ctx.reply, "FT.CURSOR", CURSOR_HELP)),
+];
+
+const CURSOR_HELP: &[&str] = &[
+    "READ <index> <cursor> [COUNT <count>]",
+    "    Return the next rows of an aggregation.",
+    "DEL <index> <cursor>",
+    "    Discard the remaining rows.",
+];
+
+type Parser = fn(&Arc<Definition>, &[&[u8]]) -> Result<Request, ferric_search::Error>;
+
+fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
+    let live = find(ctx, args, args[1])?.ok_or_else(|| no_such_index(args[1]))?;
+    let request = parse(&live.definition, &args[2..]).map_err(|error| error.to_string())?;
+    if request.cursor().is_some() && ctx.access.is_in_transaction() {
+        return Err(Fault::error("ERR WITHCURSOR is not allowed in a transaction or script"));
+    }
+    let timeout = match request.timeout_ms() {
+        None => DEFAULT_TIMEOUT,
+        Some(0) => MAX_TIMEOUT,
+        Some(ms) => Duration::from_millis(ms).min(MAX_TIMEOUT),
+    };
+    let view_request = view_request(ctx, timeout);
+    let interrupted = &|| time::now() >= view_request.deadline;
+    let context = |now_ms| ferric_search::Context { now_ms, visible: None, interrupted };
+    let page = live.view(ctx.access, view_request, |view| {
+        let hits = view.index.query(&request, &context(view.now_ms()));
+        let mut page = hits.map_err(Stop::of_search)?.into_page();
+        if page.needs_documents() {
+            view.load(&mut page)?;
+        }
+        Ok((page, view.now_ms()))
+    });
+    let rows =
+        page.and_then(|(page, now_ms)| page.finish(&context(now_ms)).map_err(Stop::of_search));
+    let rows = rows.map_err(|stop| fault_of(ctx, &live, stop, timeout))?;
+    let Some(options) = request.cursor() else {
+        rows.write(ctx.reply);
+        return Ok(());
+    };
+    let (server, owner) = (ctx.caller.server, owner(ctx, live.id));
+    reply_with_cursor(ctx, server.search().cursors().open(server.engine(), owner, rows, options)?)
+}
+
+fn owner(ctx: &Context<'_, '_>, index: u64) -> Owner {
+    Owner { index, user: ctx.caller.session.account().name().to_vec() }
+}
+
+fn reply_with_cursor(ctx: &mut Context<'_, '_>, (rows, id): (Reply, u64)) -> Outcome {
+    ctx.reply.array(2);
+    rows.write(ctx.reply);
+    ctx.reply.integer(id as i64);
+    Ok(())
+}
+
+/// Parses `index cursor`.
+fn cursor(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Result<(Owner, u64), Fault> {
+    let live = find(ctx, args, args[2])?.ok_or_else(|| no_such_index(args[2]))?;
+    let id = parse_i64(args[3]).and_then(|id| u64::try_from(id).ok());
+    Ok((owner(ctx, live.id), id.ok_or(Fault::error("Bad cursor ID"))?))
+}
+
+/// `FT.CURSOR READ index cursor [COUNT count]`
+fn read_cursor(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let count = match args[4..] {
+        [] => None,
+        [option, count] if is_option(option, "COUNT") => {
+            let count = parse_i64(count).and_then(|it| usize::try_from(it).ok());
+            Some(count.filter(|it| *it > 0).ok_or(Fault::error("ERR COUNT must be positive"))?)
+        }
+        _ => return Err(Fault::error("ERR syntax error")),
+    };
+    let (owner, id) = cursor(ctx, args)?;
+    let rows = ctx.caller.server.search().cursors().read(&owner, id, count);
+    reply_with_cursor(ctx, rows.ok_or_else(|| format!("Cursor not found, id: {id}"))?)
+}
+
+/// `FT.CURSOR DEL index cursor`
+fn delete_cursor(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let (owner, id) = cursor(ctx, args)?;
+    if !ctx.caller.server.search().cursors().delete(&owner, id) {
+        return Err(Fault::error("Cursor does not exist"));
+    }
+    ctx.reply.ok();
+    Ok(())
+}

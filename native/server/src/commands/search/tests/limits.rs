@@ -1,0 +1,124 @@
+//! Memory, time and the length of backlogs.
+
+use ferric_test_support::wait_until;
+
+use super::*;
+use crate::base::progress::Next;
+use crate::state::search::OUT_OF_MEMORY;
+
+fn document(number: usize) -> String {
+    format!("HSET d:{number} n {number} tag {number:0900}")
+}
+
+/// A store whose index has no memory left, and the number of its documents.
+fn exhausted() -> (Store, usize) {
+    let mut store = open_with(SimIo::new(), |options| options.max_memory = 1 << 20);
+    store.write(CREATE);
+    for number in 0..10_000 {
+        store.info("num_docs");
+        if store.say(&document(number)) == OUT_OF_MEMORY {
+            return (store, number);
+        }
+    }
+    panic!("no write was refused");
+}
+
+#[test]
+fn writes_that_could_grow_a_full_index_are_refused() {
+    let (mut store, _) = exhausted();
+    store.write("HSET other a 1; SET d:text 1; EXPIRE d:0 1000; SELECT 1; HSET d:new n 1");
+    assert_eq!(store.say("MOVE d:new 0"), OUT_OF_MEMORY);
+    store.write("SELECT 0");
+    let writes =
+        ["HSET d:0 n 1", "RENAME other d:new", "COPY other d:new", "FT.CREATE j SCHEMA a TAG"];
+    writes.iter().for_each(|write| assert_eq!(store.say(write), OUT_OF_MEMORY, "{write}"));
+    assert!(store.exec("SET first 1; HSET d:new n 1").starts_with("EXECABORT"));
+    assert!(store.eval("return redis.call('HSET', 'd:new', 'n', 1)").starts_with("OOM search"));
+    assert_eq!(store.say("EXISTS first d:new"), "0");
+    assert_eq!(store.found("@n:[0 1]"), "d:0 d:1");
+    assert_eq!(store.say(CREATE), "Index already exists");
+}
+
+#[test]
+fn deleting_documents_or_the_index_ends_the_refusals() {
+    let (mut store, count) = exhausted();
+    (0..count / 2).for_each(|number| _ = store.say(&format!("DEL d:{number}")));
+    store.write(&document(count));
+    let (mut store, count) = exhausted();
+    store.write(&format!(
+        "FT.DROPINDEX i; FT.CREATE j PREFIX 1 e: SCHEMA a TAG; {}",
+        document(count)
+    ));
+}
+
+#[test]
+fn a_build_without_memory_says_so_and_continues_with_more() {
+    let mut store = open_with(SimIo::new(), |options| options.max_memory = 1 << 20);
+    (0..5000).for_each(|number| _ = store.say(&document(number)));
+    store.write(CREATE);
+    let error = store.found("*");
+    assert!(error.starts_with("OOM index i is incomplete"), "{error:.99}");
+    assert_eq!(store.info("indexing"), "1");
+    store.server.engine().set_max_memory(64 << 20);
+    wait_until!(store.info("indexing") == "0");
+    assert_eq!(store.info("num_docs"), "5000");
+}
+
+#[test]
+fn writes_that_cannot_be_refused_do_not_grow_an_index_beyond_the_budget() {
+    let mut store = open_with(SimIo::new(), |options| options.max_memory = 1 << 20);
+    store.write(CREATE);
+    assert_eq!(store.found("*"), "");
+    store.eval("for n = 1, 5000 do redis.call('HSET', 'd:' .. n, 'tag', n .. ('x'):rep(900)) end");
+    let error = store.found("*");
+    assert!(error.starts_with("OOM index i is incomplete"), "{error:.99}");
+    assert!(store.server.search().memory().bytes() < 2 << 20);
+    store.eval("for n = 101, 5000 do redis.call('DEL', 'd:' .. n) end");
+    store.eval("for n = 1, 90 do redis.call('DEL', 'd:' .. n) end");
+    wait_until!(store.info("indexing") == "0");
+    assert_eq!(store.info("num_docs"), "10");
+}
+
+#[test]
+fn a_query_waits_for_a_build_until_its_timeout() {
+    let _simulation = simulated();
+    let mut store = open(SimIo::new());
+    store.write("HSET d:1 n 1");
+    // A build cannot pass a locked shard. This one does not hold the definitions.
+    let engine = store.server.engine().clone();
+    let mut access = engine.enter(0);
+    let shard = (access.reserved_key(crate::state::search::definitions::KEY).shard + 1) % 3;
+    access.begin(Some(&mut [shard].into_iter())).expect("not locked");
+    store.write(CREATE);
+    assert_eq!(
+        store.say("FT.SEARCH i * TIMEOUT 500"),
+        "TRYAGAIN index i is being built (0 % done)"
+    );
+    assert_eq!(store.info("indexing"), "1");
+    drop(access);
+    assert_eq!(store.found("*"), "d:1");
+}
+
+#[test]
+fn writers_wait_while_the_backlog_is_long() {
+    let _simulation = simulated();
+    let mut store = with_index();
+    let script = "for n = 1, 9000 do redis.call('HSET', 'd:' .. n, 'n', n) end";
+    assert_eq!(store.eval(script), "nil");
+    assert_eq!(store.feed(&command("HSET other n 1")).1.next, Next::Read);
+    assert_eq!(store.feed(&command("HSET d:0 n 0")).1.next, Next::Waiting);
+    let spare = store.server.connect(local_peer(4)).expect("accepted");
+    let mut writer = std::mem::replace(&mut store.session, spare);
+    wait(|wake| writer.wait_for_job(wake).is_none());
+    assert_eq!(proceed(&store, &mut writer, b"").as_ref().map(text), Some("1".into()));
+    assert!(store.server.search().backlog_keys() < 9000);
+    assert_eq!(store.info("num_docs"), "9001");
+}
+
+#[test]
+fn queries_leave_the_connection_threads() {
+    let mut store = with_index();
+    let Fixture { server, session, .. } = &mut *store;
+    let progress = server.execute(session, &command("FT.SEARCH i *"), &mut Vec::new(), false);
+    assert_eq!(progress.next, Next::Long);
+}

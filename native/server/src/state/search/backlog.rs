@@ -1,0 +1,168 @@
+//! The keys that have changed since an index has read them, and whether the index is built.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ferric_runtime::random::HashMap;
+
+/// Number of keys from which writes to an index wait for the indexer.
+pub(super) const THROTTLE_KEYS: usize = 8192;
+/// The memory of a backlog. Beyond it, the keys are forgotten and the database is scanned instead.
+/// Only writes that cannot wait get there: deletions, large transactions and replicated writes.
+const MAX_BYTES: usize = 64 << 20;
+/// The memory that a key takes besides its bytes.
+const KEY_OVERHEAD_BYTES: usize = 96;
+
+/// Why an index does not answer queries yet.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Building {
+    /// Its saved copy is being read.
+    Loading,
+    /// This fraction of the database has been scanned.
+    Scanning(f64),
+    /// Like `Scanning`, but the scan waits for memory.
+    OutOfMemory(f64),
+}
+
+impl Building {
+    /// From 0 to 1.
+    pub(crate) fn fraction(self) -> f64 {
+        match self {
+            Building::Loading => 0.0,
+            Building::Scanning(fraction) | Building::OutOfMemory(fraction) => fraction,
+        }
+    }
+}
+
+/// Writers lock this under their shard's lock, so nothing may be locked or awaited under it.
+pub(super) struct Backlog {
+    /// The keys by the number of their last change, so that documents are added in write order.
+    order: BTreeMap<u64, Arc<[u8]>>,
+    numbers: HashMap<Arc<[u8]>, u64>,
+    bytes: usize,
+    /// The number of changes so far.
+    changes: u64,
+    /// The number of keys that have been taken.
+    taken: u64,
+    /// Counts the requests for a scan. A build that began before the last one is void.
+    scan_requests: u64,
+    building: Option<Building>,
+}
+
+impl Backlog {
+    pub(super) fn new() -> Backlog {
+        Backlog {
+            order: BTreeMap::new(),
+            numbers: HashMap::default(),
+            bytes: 0,
+            changes: 0,
+            taken: 0,
+            scan_requests: 0,
+            building: Some(Building::Loading),
+        }
+    }
+
+    pub(super) fn add(&mut self, key: &[u8]) {
+        self.changes += 1;
+        let known = self.numbers.get(key).and_then(|number| self.order.remove(number));
+        let key = known.unwrap_or_else(|| {
+            self.bytes += key.len() + KEY_OVERHEAD_BYTES;
+            key.into()
+        });
+        self.numbers.insert(Arc::clone(&key), self.changes);
+        self.order.insert(self.changes, key);
+        if self.bytes > MAX_BYTES && self.len() > 1 {
+            self.request_scan();
+        }
+    }
+
+    /// Removes and returns the `count` oldest keys.
+    pub(super) fn take(&mut self, count: usize) -> Vec<Arc<[u8]>> {
+        let oldest = std::iter::from_fn(|| self.order.pop_first()).take(count);
+        let keys: Vec<_> = oldest.map(|(_, key)| key).collect();
+        for key in &keys {
+            self.numbers.remove(key);
+            self.bytes -= key.len() + KEY_OVERHEAD_BYTES;
+        }
+        self.taken += keys.len() as u64;
+        if self.order.is_empty() {
+            self.numbers.shrink_to(THROTTLE_KEYS / 8);
+        }
+        keys
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.order.values().map(|key| &**key)
+    }
+
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        self.numbers.contains_key(key)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.order.len()
+    }
+
+    /// Whether writers should wait. The indexer takes no keys while it loads a file.
+    pub(super) fn is_long(&self) -> bool {
+        self.len() >= THROTTLE_KEYS && self.building != Some(Building::Loading)
+    }
+
+    pub(super) fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    pub(super) fn taken(&self) -> u64 {
+        self.taken
+    }
+
+    /// Notes that any key may have changed.
+    pub(super) fn request_scan(&mut self) {
+        *self = Backlog {
+            changes: self.changes + 1,
+            taken: self.taken,
+            scan_requests: self.scan_requests + 1,
+            building: Some(Building::Scanning(0.0)),
+            ..Backlog::new()
+        };
+    }
+
+    pub(super) fn scan_requests(&self) -> u64 {
+        self.scan_requests
+    }
+
+    pub(super) fn building(&self) -> Option<Building> {
+        self.building
+    }
+
+    /// Reports the state of the build that began after `scan_requests`, unless that is void.
+    pub(super) fn report(&mut self, scan_requests: u64, building: Option<Building>) {
+        if scan_requests == self.scan_requests {
+            self.building = building;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_taken_once_in_the_order_of_their_last_changes() {
+        let mut backlog = Backlog::new();
+        [b"a", b"b", b"c", b"a"].iter().for_each(|key| backlog.add(*key));
+        assert_eq!(backlog.take(9).concat(), b"bca");
+        assert_eq!((backlog.len(), backlog.bytes, backlog.changes()), (0, 0, 4));
+    }
+
+    #[test]
+    fn an_overflow_asks_for_a_scan_and_voids_the_running_build() {
+        let mut backlog = Backlog::new();
+        (0..=64).for_each(|number| backlog.add(&vec![number; 1 << 20]));
+        assert!(backlog.bytes <= MAX_BYTES);
+        backlog.report(0, None);
+        assert_eq!(backlog.building(), Some(Building::Scanning(0.0)));
+        backlog.report(1, None);
+        assert_eq!(backlog.building(), None);
+    }
+}

@@ -1,0 +1,223 @@
+//! Brings a new index up to date, a step at a time.
+//!
+//! If the index has been saved, the log says which keys have changed since. Without that part of
+//! the log, or without a saved copy, the database is scanned. A scan reads every document again
+//! and then removes those that it has not met, so it repairs any index. It spares only the work of
+//! linking unchanged vectors.
+
+use ferric_commands::Fault;
+use ferric_engine::feed::{Event, FeedError, Position};
+use ferric_engine::{Engine, Lsn};
+use ferric_runtime::random::random_u64;
+
+use super::Search;
+use super::backlog::Building;
+use super::documents::{self, kind_of};
+use super::index::{BATCH_KEYS, Contents, LiveIndex};
+use super::saved::{self, Written};
+
+/// Keys of the database that one step of a scan visits.
+const SCAN_KEYS: usize = 1024;
+/// Bytes of the log that one step reads.
+const REPLAY_BYTES: u64 = 4 << 20;
+
+/// The progress of a build.
+pub(super) struct Build {
+    /// The requests for a scan that this build answers.
+    scan_requests: u64,
+    step: Step,
+    /// The count of keys taken from the backlog at which the next step is due, however long that is.
+    due_at: u64,
+    loaded: Option<Written>,
+}
+
+enum Step {
+    Load,
+    /// Reads the log up to `end`. Later changes are in the backlog.
+    Replay {
+        position: Position,
+        end: Lsn,
+    },
+    BeginScan,
+    Scan {
+        cursor: u64,
+        visited: u64,
+    },
+    /// Removes the documents that the scan has not met.
+    EndScan,
+    Done,
+}
+
+impl Build {
+    pub(super) fn new() -> Build {
+        Build { scan_requests: 0, step: Step::Load, due_at: 0, loaded: None }
+    }
+
+    /// The file from which the index has been loaded.
+    pub(super) fn take_loaded(&mut self) -> Option<Written> {
+        self.loaded.take()
+    }
+
+    /// Takes the next step, if there is one. Returns whether it has made progress.
+    pub(super) fn advance(
+        &mut self,
+        search: &Search,
+        engine: &Engine,
+        live: &LiveIndex,
+    ) -> Result<bool, Fault> {
+        let backlog = live.backlog.lock();
+        let scan_requests = backlog.scan_requests();
+        if scan_requests != self.scan_requests {
+            (self.scan_requests, self.step) = (scan_requests, Step::BeginScan);
+        }
+        // The keys of earlier steps come first, which bounds the backlog. But writers that keep it
+        // long must not stop the build.
+        if backlog.len() > BATCH_KEYS && backlog.taken() < self.due_at {
+            return Ok(false);
+        }
+        self.due_at = backlog.taken() + 2 * SCAN_KEYS as u64;
+        drop(backlog);
+        let report = |building| live.backlog.lock().report(scan_requests, building);
+        self.step = match &mut self.step {
+            Step::Done => return Ok(false),
+            Step::Load => load(search, engine, live, &mut self.loaded)?,
+            Step::BeginScan => {
+                let Some(mut contents) = live.try_write() else { return Ok(false) };
+                (contents.scan_version, contents.consistent_at) = (random_u64(), None);
+                search.count_scan();
+                report(Some(Building::Scanning(0.0)));
+                Step::Scan { cursor: 0, visited: 0 }
+            }
+            Step::Replay { position, end } => match replay(engine, live, position) {
+                Ok(Replayed::UpTo(reached)) if reached >= *end => Step::Done,
+                // The rest is not committed yet.
+                Ok(Replayed::UpTo(_)) => return Ok(false),
+                Ok(Replayed::Part) => return Ok(true),
+                Ok(Replayed::Rearranged) => Step::BeginScan,
+                Err(error) => {
+                    log::info!("search index {} is checked: {error}", live.display_name());
+                    Step::BeginScan
+                }
+            },
+            Step::Scan { cursor, visited } => {
+                let keys = documents::wait_for_writers(engine, live.db)?.max(1);
+                let fraction = (*visited as f64 / keys as f64).min(0.99);
+                if !search.memory().allows_growth(engine) {
+                    report(Some(Building::OutOfMemory(fraction)));
+                    return Ok(false);
+                }
+                report(Some(Building::Scanning(fraction)));
+                let (kind, mut found) = (kind_of(live.definition.key_type()), Vec::new());
+                let mut access = documents::enter(engine, 0);
+                *cursor = access.scan_names(live.db, *cursor, SCAN_KEYS, &mut |key, meta| {
+                    *visited += 1;
+                    if meta.kind == kind && live.definition.covers(key) {
+                        found.push(key.to_vec());
+                    }
+                })?;
+                let mut backlog = live.backlog.lock();
+                found.iter().for_each(|key| backlog.add(key));
+                if *cursor != 0 {
+                    return Ok(true);
+                }
+                Step::EndScan
+            }
+            Step::EndScan => {
+                let Some(mut contents) = live.try_write() else { return Ok(false) };
+                end_scan(engine, live, &mut contents);
+                Step::Done
+            }
+        };
+        if matches!(self.step, Step::Done) {
+            report(None);
+        }
+        Ok(true)
+    }
+}
+
+/// Installs the saved copy, if there is a usable one.
+fn load(
+    search: &Search,
+    engine: &Engine,
+    live: &LiveIndex,
+    loaded: &mut Option<Written>,
+) -> Result<Step, Fault> {
+    // A writer that began before the index existed does not add to its backlog.
+    documents::wait_for_writers(engine, live.db)?;
+    let end = engine.written();
+    let copy = match saved::load(search.directory(), engine, live) {
+        Ok(Some(copy)) => copy,
+        Ok(None) => return Ok(Step::BeginScan),
+        Err(error) => {
+            let name = live.display_name();
+            log::warn!("search index {name} is rebuilt, because its file is unusable: {error}");
+            return Ok(Step::BeginScan);
+        }
+    };
+    let mut contents = live.contents.write();
+    (contents.index, contents.judged_ms) = (copy.index, copy.head.judged_ms);
+    (contents.consistent_at, contents.depends_on) = (None, end);
+    *loaded = Some(Written { head: copy.head, revision: contents.revision });
+    live.note_memory(&contents, engine);
+    let mut backlog = live.backlog.lock();
+    copy.backlog.iter().for_each(|key| backlog.add(key));
+    backlog.report(0, Some(Building::Scanning(0.0)));
+    Ok(match copy.position {
+        Ok(position) => Step::Replay { position, end },
+        Err(why) => {
+            log::info!("search index {} is checked: {why}", live.display_name());
+            Step::BeginScan
+        }
+    })
+}
+
+enum Replayed {
+    Part,
+    /// All of the committed log, which ends here.
+    UpTo(Lsn),
+    /// The database has been flushed or swapped.
+    Rearranged,
+}
+
+/// Adds the keys that the next part of the log changes to the backlog.
+fn replay(
+    engine: &Engine,
+    live: &LiveIndex,
+    position: &mut Position,
+) -> Result<Replayed, FeedError> {
+    let (mut reader, mut added) = (engine.read_changes(position.clone(), None, true)?, 0);
+    let replayed = loop {
+        if reader.work() >= REPLAY_BYTES || added >= SCAN_KEYS {
+            break Replayed::Part;
+        }
+        match reader.read()? {
+            None => break Replayed::UpTo(reader.end()),
+            Some(
+                Event::Put { space, key, .. }
+                | Event::Changed { space, key, .. }
+                | Event::Delete { space, key },
+            ) if space == live.db && live.definition.covers(key) => {
+                live.backlog.lock().add(key);
+                added += 1;
+            }
+            Some(Event::Flush { space }) if space == live.db => break Replayed::Rearranged,
+            Some(Event::Swap { spaces: (a, b) }) if a == live.db || b == live.db => {
+                break Replayed::Rearranged;
+            }
+            Some(_) => {}
+        }
+    };
+    position.clone_from(reader.position());
+    Ok(replayed)
+}
+
+fn end_scan(engine: &Engine, live: &LiveIndex, contents: &mut Contents) {
+    let unmet = contents.index.versions().filter(|(_, version)| *version != contents.scan_version);
+    let mut gone: Vec<Box<[u8]>> = unmet.map(|(key, _)| key.into()).collect();
+    gone.retain(|key| !live.backlog.lock().contains(key));
+    contents.modify(|index| gone.iter().for_each(|key| _ = index.remove(key)));
+    // A key may have been missed because of a deletion that is not committed yet.
+    (contents.consistent_at, contents.depends_on) = (None, engine.written());
+    contents.judged_ms = contents.judged_ms.max(engine.clock_ms());
+    live.note_memory(contents, engine);
+}

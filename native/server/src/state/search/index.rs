@@ -1,0 +1,250 @@
+//! One index on one node, and how changed keys enter it.
+//!
+//! For every key that is not in the backlog, the index has the current value. Keys leave the
+//! backlog only under the write lock of the contents.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use ferric_commands::{Fault, Outcome};
+use ferric_engine::{Access, Engine, Lsn};
+use ferric_runtime::sync::{Mutex, RwLock, RwLockWriteGuard};
+use ferric_search::{Definition, Index, Stamp};
+
+use super::backlog::{Backlog, Building};
+use super::definitions::StoredIndex;
+use super::documents::Reader;
+use super::memory::Memory;
+
+/// Keys that are read between two checks of the time, and fetched from disk together.
+pub(super) const BATCH_KEYS: usize = 256;
+/// How far the clock may be set back before expired keys are looked for again. The engine's time
+/// stands still for this long.
+const CLOCK_TOLERANCE_MS: u64 = 1000;
+/// How long the indexer waits for running queries. New ones queue up behind it meanwhile.
+const BACKGROUND_TIMEOUT: Duration = Duration::from_millis(10);
+
+/// An index that follows its keys.
+pub(crate) struct LiveIndex {
+    pub(crate) id: u64,
+    pub(crate) db: u16,
+    pub(crate) name: Vec<u8>,
+    pub(crate) definition: Arc<Definition>,
+    pub(super) backlog: Mutex<Backlog>,
+    /// Locked before shards, except by a transaction, which gives up after a timeout.
+    pub(super) contents: RwLock<Contents>,
+    /// The number of transactions that wait for the contents.
+    pub(super) transactions: AtomicUsize,
+    memory: Arc<Memory>,
+    /// This index's part of `memory`.
+    bytes: AtomicUsize,
+}
+
+pub(super) struct Contents {
+    pub(super) index: Index,
+    /// If the index equals a state of the database: the number of changes in that state.
+    pub(super) consistent_at: Option<u64>,
+    /// The log position that the documents depend on, and the absence of others.
+    pub(super) depends_on: Lsn,
+    /// The latest time at which keys may have been left out as expired.
+    pub(super) judged_ms: u64,
+    /// The version of the documents that have been read since the last scan began.
+    pub(super) scan_version: u64,
+    /// Counts the modifications, to tell whether the saved copy is current.
+    pub(super) revision: u64,
+    /// Set during a modification, and therefore after a panic in one.
+    is_torn: bool,
+    /// Documents have been left out for lack of memory.
+    is_incomplete: bool,
+}
+
+impl Contents {
+    /// Modifies the index.
+    pub(super) fn modify<R>(&mut self, change: impl FnOnce(&mut Index) -> R) -> R {
+        let was_torn = std::mem::replace(&mut self.is_torn, true);
+        let result = change(&mut self.index);
+        (self.is_torn, self.revision) = (was_torn, self.revision + 1);
+        result
+    }
+
+    pub(super) fn has_due(&self, now_ms: u64) -> bool {
+        self.index.due(now_ms).next().is_some()
+    }
+
+    /// Whether a query that needs this many changes can use the index as it is.
+    pub(super) fn is_current(&self, changes: u64, engine: &Engine, access: &Access<'_>) -> bool {
+        self.consistent_at >= Some(changes)
+            && !self.has_due(access.expiry_clock_ms())
+            && !self.needs_scan(engine)
+    }
+
+    /// Whether only a scan can make the index right.
+    pub(super) fn needs_scan(&self, engine: &Engine) -> bool {
+        self.is_torn
+            || self.is_incomplete
+            || engine.clock_ms() + CLOCK_TOLERANCE_MS < self.judged_ms
+    }
+}
+
+impl LiveIndex {
+    pub(super) fn new(
+        stored: &StoredIndex,
+        definition: Arc<Definition>,
+        memory: &Arc<Memory>,
+    ) -> LiveIndex {
+        let contents = Contents {
+            index: Index::new(Arc::clone(&definition)),
+            consistent_at: None,
+            depends_on: 0,
+            judged_ms: 0,
+            scan_version: 0,
+            revision: 0,
+            is_torn: false,
+            is_incomplete: false,
+        };
+        LiveIndex {
+            id: stored.id,
+            db: stored.db,
+            name: stored.name.clone(),
+            definition,
+            backlog: Mutex::new(Backlog::new()),
+            contents: RwLock::new(contents),
+            transactions: AtomicUsize::new(0),
+            memory: Arc::clone(memory),
+            bytes: AtomicUsize::new(0),
+        }
+    }
+
+    pub(crate) fn building(&self) -> Option<Building> {
+        self.backlog.lock().building()
+    }
+
+    /// Locks the contents for background work, unless that would make queries wait for long.
+    pub(super) fn try_write(&self) -> Option<RwLockWriteGuard<'_, Contents>> {
+        self.contents.try_write_for(BACKGROUND_TIMEOUT)
+    }
+
+    /// The name, for messages.
+    pub(crate) fn display_name(&self) -> String {
+        self.name.escape_ascii().to_string()
+    }
+
+    /// Requests a scan if [`Contents::needs_scan`].
+    pub(super) fn scan_if_needed(&self, contents: &mut Contents, engine: &Engine) {
+        // A paused scan starts again once it has memory.
+        let is_paused = || matches!(self.building(), Some(Building::OutOfMemory(_)));
+        if !contents.needs_scan(engine) || !contents.is_torn && is_paused() {
+            return;
+        }
+        if contents.is_torn {
+            contents.index = Index::new(Arc::clone(&self.definition));
+        }
+        (contents.is_torn, contents.is_incomplete) = (false, false);
+        (contents.judged_ms, contents.consistent_at) = (0, None);
+        self.backlog.lock().request_scan();
+    }
+
+    pub(super) fn note_memory(&self, contents: &Contents, engine: &Engine) {
+        let bytes = contents.index.memory_bytes();
+        self.memory.replace(self.bytes.swap(bytes, Relaxed), bytes);
+        self.memory.publish(engine);
+    }
+
+    /// Reads a batch of keys that have changed or expired, and returns how many. If that leaves no
+    /// others, the index is consistent.
+    ///
+    /// # Errors
+    /// A key cannot be read now. It is at the end of the backlog then.
+    pub(super) fn update(
+        &self,
+        contents: &mut Contents,
+        engine: &Engine,
+        access: &mut Access<'_>,
+    ) -> Result<usize, Fault> {
+        let now_ms = access.expiry_clock_ms();
+        let mut keys = self.backlog.lock().take(BATCH_KEYS);
+        keys.extend(contents.index.due(now_ms).take(BATCH_KEYS - keys.len()).map(Arc::from));
+        self.read_keys(contents, engine, access, &keys)?;
+        let backlog = self.backlog.lock();
+        if backlog.len() == 0 {
+            contents.consistent_at = Some(backlog.changes());
+        }
+        Ok(keys.len())
+    }
+
+    /// Gives the index the values of these keys. Those that cannot be read return to the backlog.
+    fn read_keys(
+        &self,
+        contents: &mut Contents,
+        engine: &Engine,
+        access: &mut Access<'_>,
+        keys: &[Arc<[u8]>],
+    ) -> Outcome {
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let definition = &*self.definition;
+        let mut reader = Reader {
+            read_ahead: 0,
+            db: self.db,
+            shards: engine.shards() as u16,
+            key_type: definition.key_type(),
+            wants_field: &|name| definition.reads_field(name),
+            touches: false,
+            transactions: &self.transactions,
+        };
+        let (version, mut unread, mut outcome) = (contents.scan_version, Vec::new(), Ok(()));
+        contents.consistent_at = None;
+        contents.judged_ms = contents.judged_ms.max(engine.clock_ms());
+        // Replicated writes, and those of a migration, are never refused.
+        let (may_grow, mut is_incomplete) = (self.memory.allows_growth(engine), false);
+        contents.modify(|index| {
+            for (number, key) in keys.iter().enumerate() {
+                match reader.read(access, key, keys[number + 1..].iter().map(|key| &**key)) {
+                    Ok(None) => _ = index.remove(key),
+                    Ok(Some(_)) if !may_grow && index.stamp(key).is_none() => is_incomplete = true,
+                    Ok(Some(value)) => {
+                        let after = |last_ms: u64| last_ms.saturating_add(1);
+                        let ends_ms = value.expiry_ms.into_iter().chain(value.field_expiry_ms);
+                        let stamp = Stamp {
+                            version,
+                            expires_at_ms: value.expiry_ms.map(after),
+                            refresh_at_ms: ends_ms.min().map(after),
+                        };
+                        index.put(key, value.with_source(|it| definition.extract(it)), stamp);
+                    }
+                    Err(Fault::Error(cause)) => {
+                        unread.push(key);
+                        outcome = Err(self.unreadable(key, &cause));
+                    }
+                    Err(fault) => {
+                        // The failed key goes last, so that it does not hold up the others.
+                        unread.extend(keys[number + 1..].iter().chain([key]));
+                        outcome = Err(fault);
+                        break;
+                    }
+                }
+            }
+        });
+        contents.depends_on = contents.depends_on.max(access.depends_on());
+        contents.is_incomplete |= is_incomplete;
+        self.note_memory(contents, engine);
+        let mut backlog = self.backlog.lock();
+        unread.into_iter().for_each(|key| backlog.add(key));
+        outcome
+    }
+
+    fn unreadable(&self, key: &[u8], cause: &str) -> Fault {
+        let (name, key) = (self.display_name(), key[..key.len().min(128)].escape_ascii());
+        let cause = cause.trim_start_matches("ERR ");
+        format!("ERR index {name} cannot read {key} ({cause}); delete or overwrite that key").into()
+    }
+}
+
+impl Drop for LiveIndex {
+    fn drop(&mut self) {
+        self.memory.replace(*self.bytes.get_mut(), 0);
+    }
+}

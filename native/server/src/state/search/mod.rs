@@ -1,0 +1,366 @@
+//! Search indexes.
+//!
+//! Only their [definitions] are logged. Each node derives the indexes from its own keys: a write
+//! adds its key to a [backlog], which the [indexer] and queries work off, so a query's [view] is
+//! never behind. A [saved] copy shortens the [build] after a restart.
+
+mod backlog;
+mod build;
+pub(crate) mod cursors;
+pub(crate) mod definitions;
+pub(crate) mod documents;
+pub(crate) mod index;
+mod indexer;
+pub(crate) mod memory;
+mod registry;
+pub(crate) mod saved;
+pub(crate) mod view;
+pub(crate) mod waiters;
+
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use ferric_commands::{Fault, Outcome, Rerun};
+use ferric_engine::{Access, Engine};
+use ferric_runtime::sync::{Condvar, Mutex};
+use ferric_runtime::thread::{Builder, JoinHandle};
+
+pub(crate) use backlog::Building;
+use cursors::Cursors;
+use documents::retry_until_loaded;
+use index::{BATCH_KEYS, LiveIndex};
+use indexer::Indexer;
+use memory::Memory;
+use registry::Registry;
+use saved::Directory;
+use waiters::{Awaited, Waiters};
+
+use crate::base::job::Job;
+
+/// The length of a backlog at which a writer wakes the indexer.
+const WAKE_KEYS: usize = BATCH_KEYS;
+/// How long the indexer waits for the shard of the definitions.
+const RELOAD_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The reply to a write that could grow an index.
+pub(crate) const OUT_OF_MEMORY: &str = "OOM search indexes have reached half of the memory budget: \
+     delete documents, drop an index, or raise FERRICSTORE_MAX_MEMORY";
+
+const UNCOMMITTED: Fault =
+    Fault::error("ERR an index cannot be used in the transaction that creates it");
+
+/// The indexes of one opening of the store.
+pub(crate) struct Search {
+    /// Whether there is any index. Without one, a write reads nothing else.
+    is_active: AtomicBool,
+    /// See [`Registry::first_bytes`].
+    first_bytes: [AtomicBool; 256],
+    registry: ArcSwap<Registry>,
+    /// The stored definitions may differ from the registry.
+    is_outdated: AtomicBool,
+    /// Some backlog is so long that writers have to wait.
+    is_throttled: AtomicBool,
+    memory: Arc<Memory>,
+    cursors: Cursors,
+    waiters: Waiters,
+    scans: AtomicU64,
+    store: OnceLock<Store>,
+    /// The indexer, from the first index on.
+    thread: Mutex<Option<JoinHandle<Indexer>>>,
+    is_woken: Mutex<bool>,
+    woken: Condvar,
+}
+
+struct Store {
+    /// Weak, because the engine's observer holds the indexes.
+    engine: Weak<Engine>,
+    reserved_space: u16,
+    directory: Directory,
+}
+
+impl Default for Search {
+    fn default() -> Search {
+        let memory = Arc::default();
+        Search {
+            is_active: AtomicBool::new(false),
+            first_bytes: [const { AtomicBool::new(false) }; 256],
+            registry: ArcSwap::default(),
+            is_outdated: AtomicBool::new(false),
+            is_throttled: AtomicBool::new(false),
+            cursors: Cursors::new(&memory),
+            memory,
+            waiters: Waiters::default(),
+            scans: AtomicU64::new(0),
+            store: OnceLock::new(),
+            thread: Mutex::new(None),
+            is_woken: Mutex::new(false),
+            woken: Condvar::new(),
+        }
+    }
+}
+
+impl Search {
+    /// Reads the definitions of a store that has been opened, and begins to build the indexes.
+    pub(crate) fn open(self: &Arc<Self>, engine: &Arc<Engine>, directory: Directory) {
+        self.store.get_or_init(|| Store {
+            engine: Arc::downgrade(engine),
+            reserved_space: engine.reserved_space(),
+            directory,
+        });
+        self.is_outdated.store(true, SeqCst);
+        self.reload_if_outdated(engine);
+        if !self.is_active() && !self.is_outdated.load(SeqCst) {
+            self.remove_unused_files(&self.registry.load());
+        }
+        self.tend();
+    }
+
+    /// Saves the indexes. See [`ferric_engine::Observer::closing`].
+    pub(crate) fn close(&self) {
+        let thread = self.thread.lock().take();
+        self.wake();
+        if let (Some(Ok(indexer)), Some(engine)) = (thread.map(JoinHandle::join), self.engine()) {
+            indexer.finish(self, &engine);
+        }
+        self.waiters.release_all();
+    }
+
+    /// Starts the indexer if it is needed. Called periodically.
+    pub(crate) fn tend(self: &Arc<Self>) {
+        if (self.is_active() || self.is_outdated.load(SeqCst))
+            && let Err(error) = self.start_indexer()
+        {
+            log::error!("cannot start the thread for search indexes: {error}");
+        }
+    }
+
+    fn start_indexer(self: &Arc<Self>) -> std::io::Result<()> {
+        let mut thread = self.thread.lock();
+        if thread.is_none() && self.is_open() {
+            let search = Arc::clone(self);
+            let run = move || Indexer::default().run(&search);
+            *thread = Some(Builder::named("ferric-search").spawn(run)?);
+        }
+        Ok(())
+    }
+
+    fn engine(&self) -> Option<Arc<Engine>> {
+        self.store.get()?.engine.upgrade()
+    }
+
+    fn is_open(&self) -> bool {
+        self.engine().is_some_and(|engine| !engine.is_closed())
+    }
+
+    fn directory(&self) -> &Directory {
+        &self.store.get().expect("the indexer starts after the store is open").directory
+    }
+
+    fn remove_unused_files(&self, registry: &Registry) {
+        if let Err(error) = self.directory().retain(registry.live().map(|live| live.id)) {
+            log::warn!("cannot remove the files of dropped search indexes: {error}");
+        }
+    }
+
+    fn wake(&self) {
+        *self.is_woken.lock() = true;
+        self.woken.notify_one();
+    }
+
+    fn sleep(&self, timeout: Duration) {
+        let mut is_woken = self.is_woken.lock();
+        if !*is_woken {
+            self.woken.wait_for(&mut is_woken, timeout);
+        }
+        *is_woken = false;
+    }
+
+    /// Whether [`Search::changed`] has to be called.
+    #[inline]
+    pub(crate) fn is_active(&self) -> bool {
+        self.is_active.load(Relaxed)
+    }
+
+    /// Notes a change of a key, under its shard's lock. A build locks each shard after its index
+    /// has been registered, so it finds the changes for which this function has missed the index.
+    #[inline]
+    pub(crate) fn changed(&self, space: u16, key: &[u8]) {
+        let may_be_covered = |byte: &u8| self.first_bytes[usize::from(*byte)].load(Relaxed);
+        if key.first().is_none_or(may_be_covered) {
+            self.add_to_backlogs(space, key);
+        }
+    }
+
+    #[inline(never)]
+    fn add_to_backlogs(&self, db: u16, key: &[u8]) {
+        for live in self.registry.load().covering(db, key) {
+            let mut backlog = live.backlog.lock();
+            backlog.add(key);
+            let (len, is_long) = (backlog.len(), backlog.is_long());
+            drop(backlog);
+            if is_long {
+                self.set_throttled(true);
+            } else if len == WAKE_KEYS {
+                self.wake();
+            }
+        }
+    }
+
+    /// See [`ferric_engine::Observer::replicated`].
+    pub(crate) fn replicated(&self, space: u16, key: &[u8]) {
+        if self.is_active() {
+            self.changed(space, key);
+        }
+        if key == definitions::KEY && self.store.get().is_some_and(|it| it.reserved_space == space)
+        {
+            self.note_definitions_changed();
+        }
+    }
+
+    /// See [`ferric_engine::Observer::rearranged`].
+    pub(crate) fn rearranged(&self, after: &[Option<u16>]) {
+        for live in self.registry.load().live() {
+            if after.get(usize::from(live.db)) != Some(&Some(live.db)) {
+                live.backlog.lock().request_scan();
+                self.wake();
+            }
+        }
+    }
+
+    /// Must be called when the definitions are written, while their shard is locked.
+    pub(crate) fn note_definitions_changed(&self) {
+        self.is_outdated.store(true, SeqCst);
+        self.wake();
+    }
+
+    fn reload_if_outdated(&self, engine: &Engine) {
+        if !self.is_outdated.swap(false, SeqCst) {
+            return;
+        }
+        let mut access = documents::enter(engine, 0);
+        access.set_lock_timeout(RELOAD_TIMEOUT);
+        match retry_until_loaded(&mut access, |access| self.reload(access)) {
+            Err(Fault::Error(text)) => log::error!("{}", text.trim_start_matches("ERR ")),
+            Err(_) => self.is_outdated.store(true, SeqCst),
+            Ok(()) => {}
+        }
+    }
+
+    /// Makes the registry match the stored definitions. Their shard's lock orders the calls.
+    fn reload(&self, access: &mut Access<'_>) -> Outcome {
+        let key = access.reserved_key(definitions::KEY);
+        let mut locked = access.acquire(&key)?;
+        let (version, definitions) = definitions::load(&mut locked, &key)?;
+        let registry = self.registry.load();
+        if version != registry.version {
+            // The reserved key space follows the databases.
+            let next = registry.successor((version, definitions), key.space, &self.memory);
+            let flags = self.first_bytes.iter().zip(next.first_bytes());
+            flags.for_each(|(flag, is_covered)| flag.store(is_covered, SeqCst));
+            self.is_active.store(next.live().next().is_some(), SeqCst);
+            self.registry.store(Arc::new(next));
+            self.wake();
+        }
+        Ok(())
+    }
+
+    /// The index that has this name in the stored definitions.
+    pub(crate) fn find(
+        self: &Arc<Self>,
+        access: &mut Access<'_>,
+        db: u16,
+        name: &[u8],
+    ) -> Result<Option<Arc<LiveIndex>>, Fault> {
+        let reserved = access.reserved_key(definitions::KEY).space;
+        let is_uncommitted = access
+            .written_keys(reserved)
+            .is_some_and(|mut keys| keys.any(|key| key == definitions::KEY));
+        if is_uncommitted {
+            let stored = definitions::read(access)?.into_iter().find(|it| it.is(db, name));
+            let Some(stored) = stored else { return Ok(None) };
+            let registry = self.registry.load();
+            let live = registry.live().find(|live| live.id == stored.id);
+            return live.map(|live| Some(Arc::clone(live))).ok_or(UNCOMMITTED);
+        }
+        let (version, mut registry) = (definitions::version(access)?, self.registry.load_full());
+        if version != registry.version {
+            self.reload(access)?;
+            self.tend();
+            registry = self.registry.load_full();
+            // The reply must depend on the definitions that it is computed from.
+            if definitions::version(access)? != registry.version {
+                return Err(Fault::Rerun(Rerun::Contended));
+            }
+        }
+        let unusable = |why| format!("ERR this release cannot use the index ({why}); drop it");
+        Ok(registry.get(db, name).cloned().transpose().map_err(unusable)?)
+    }
+
+    /// A job that ends when a state has been reached, or at the deadline.
+    pub(crate) fn wait(
+        self: &Arc<Self>,
+        awaited: Awaited,
+        deadline: Instant,
+    ) -> Result<Job, Fault> {
+        self.start_indexer().map_err(|error| format!("ERR cannot start a thread: {error}"))?;
+        let job = self.waiters.add(awaited, deadline);
+        self.wake();
+        if self.is_open() { Ok(job) } else { Err(Fault::Failed) }
+    }
+
+    fn set_throttled(&self, is_throttled: bool) {
+        if self.is_throttled.load(Relaxed) != is_throttled {
+            self.is_throttled.store(is_throttled, Relaxed);
+        }
+    }
+
+    /// Whether writes to some indexed keys have to wait or are refused.
+    #[inline]
+    pub(crate) fn limits_writes(&self) -> bool {
+        self.is_active() && (self.is_throttled.load(Relaxed) || self.memory.is_full())
+    }
+
+    /// Whether any index covers a key.
+    pub(crate) fn covers(&self, db: u16, key: &[u8]) -> bool {
+        self.registry.load().covering(db, key).next().is_some()
+    }
+
+    /// An index of a key whose backlog is so long that writers have to wait.
+    pub(crate) fn lagging(&self, db: u16, key: &[u8]) -> Option<Arc<LiveIndex>> {
+        self.registry.load().covering(db, key).find(|live| live.backlog.lock().is_long()).cloned()
+    }
+
+    pub(crate) fn memory(&self) -> &Memory {
+        &self.memory
+    }
+
+    pub(crate) fn cursors(&self) -> &Cursors {
+        &self.cursors
+    }
+
+    fn count_scan(&self) {
+        self.scans.fetch_add(1, Relaxed);
+    }
+
+    /// The number of database scans that builds have begun.
+    pub(crate) fn scans(&self) -> u64 {
+        self.scans.load(Relaxed)
+    }
+
+    pub(crate) fn index_count(&self) -> u64 {
+        self.registry.load().live().count() as u64
+    }
+
+    /// The number of indexes that are being built.
+    pub(crate) fn building_count(&self) -> u64 {
+        self.registry.load().live().filter(|live| live.building().is_some()).count() as u64
+    }
+
+    /// The number of keys in all backlogs.
+    pub(crate) fn backlog_keys(&self) -> u64 {
+        self.registry.load().live().map(|live| live.backlog.lock().len() as u64).sum()
+    }
+}

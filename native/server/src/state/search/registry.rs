@@ -1,0 +1,94 @@
+//! The indexes of one version of the definitions, by name and by prefix.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ferric_runtime::random::HashMap;
+
+use super::definitions::StoredIndex;
+use super::index::LiveIndex;
+use super::memory::Memory;
+
+/// An index, or why this release cannot use its definition.
+pub(super) type Entry = Result<Arc<LiveIndex>, String>;
+
+#[derive(Default)]
+pub(super) struct Registry {
+    pub(super) version: u64,
+    databases: BTreeMap<u16, Database>,
+}
+
+#[derive(Default)]
+struct Database {
+    by_name: HashMap<Vec<u8>, Entry>,
+    by_prefix: HashMap<Vec<u8>, Vec<Arc<LiveIndex>>>,
+    /// The lengths of the prefixes, ascending.
+    lengths: Vec<usize>,
+}
+
+impl Database {
+    fn add(&mut self, name: Vec<u8>, entry: Entry) {
+        if let Ok(live) = &entry {
+            for prefix in live.definition.prefixes() {
+                self.by_prefix.entry(prefix.clone()).or_default().push(Arc::clone(live));
+                if let Err(position) = self.lengths.binary_search(&prefix.len()) {
+                    self.lengths.insert(position, prefix.len());
+                }
+            }
+        }
+        self.by_name.insert(name, entry);
+    }
+}
+
+impl Registry {
+    /// The registry for other definitions, in a store with this many databases. Indexes that remain
+    /// are shared with this one.
+    pub(super) fn successor(
+        &self,
+        (version, definitions): (u64, Vec<StoredIndex>),
+        databases: u16,
+        memory: &Arc<Memory>,
+    ) -> Registry {
+        let mut next = Registry { version, ..Registry::default() };
+        for stored in definitions.into_iter().filter(|stored| stored.db < databases) {
+            let entry = match self.get(stored.db, &stored.name) {
+                Some(Ok(live)) if live.id == stored.id => Ok(Arc::clone(live)),
+                _ => stored.parse().map(|it| Arc::new(LiveIndex::new(&stored, it, memory))),
+            };
+            next.databases.entry(stored.db).or_default().add(stored.name, entry);
+        }
+        next
+    }
+
+    pub(super) fn get(&self, db: u16, name: &[u8]) -> Option<&Entry> {
+        self.databases.get(&db)?.by_name.get(name)
+    }
+
+    pub(super) fn contains(&self, live: &Arc<LiveIndex>) -> bool {
+        matches!(self.get(live.db, &live.name), Some(Ok(own)) if Arc::ptr_eq(own, live))
+    }
+
+    pub(super) fn live(&self) -> impl Iterator<Item = &Arc<LiveIndex>> {
+        self.databases.values().flat_map(|database| database.by_name.values().flatten())
+    }
+
+    /// The indexes that cover a key. One with several matching prefixes is repeated.
+    pub(super) fn covering(&self, db: u16, key: &[u8]) -> impl Iterator<Item = &Arc<LiveIndex>> {
+        self.databases.get(&db).into_iter().flat_map(move |database| {
+            let prefixes = database.lengths.iter().map_while(|len| key.get(..*len));
+            prefixes.filter_map(|prefix| database.by_prefix.get(prefix)).flatten()
+        })
+    }
+
+    /// Whether a key that begins with this byte may be covered.
+    pub(super) fn first_bytes(&self) -> [bool; 256] {
+        let mut is_covered = [false; 256];
+        for prefix in self.databases.values().flat_map(|database| database.by_prefix.keys()) {
+            match prefix.first() {
+                Some(byte) => is_covered[usize::from(*byte)] = true,
+                None => return [true; 256],
+            }
+        }
+        is_covered
+    }
+}
