@@ -153,6 +153,7 @@ defmodule FerricStore.MixProject do
               "Streams",
               "Messages",
               "Change feed",
+              "Search",
               "Transactions and pipelines",
               "Locks and limits",
               "Scripts",

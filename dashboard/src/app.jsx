@@ -5,6 +5,7 @@ import { text } from "./format.js";
 import { nextHistory } from "./history.js";
 import { useLoaded } from "./hooks.js";
 import { Console } from "./pages/console.jsx";
+import { Indexes } from "./pages/indexes.jsx";
 import { Keys } from "./pages/keys.jsx";
 import { Clients, SlowLog, Users } from "./pages/lists.jsx";
 import { Nodes } from "./pages/nodes.jsx";
@@ -16,6 +17,7 @@ import "./app.css";
 const PAGES = [
   ["overview", "Overview", Overview],
   ["keys", "Keys", Keys],
+  ["indexes", "Indexes", Indexes],
   ["console", "Console", Console],
   ["top", "Top keys", TopKeys],
   ["clients", "Clients", Clients],

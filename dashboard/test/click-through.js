@@ -116,6 +116,28 @@ test("the hottest and the largest key come first", async (context) => {
   await shows(card("Largest keys").getByRole("row").nth(1), "shop:catalogue");
 });
 
+test("an index is listed and answers a query", async () => {
+  const documents = Array.from({ length: 30 }, (_, n) => `HSET book:${n} year ${n} title "Grüße ${MARKUP}"`);
+  cli("SELECT 3", "FT.CREATE books PREFIX 1 book: SCHEMA title TEXT year NUMERIC SORTABLE", ...documents);
+  await follow("Indexes");
+  await shows(card("Search indexes"), "No indexes");
+  await page.getByLabel("Database").fill("3");
+  await press("Show");
+  await shows(card("Search indexes"), "title TEXT, year NUMERIC");
+  await shows(card("Search indexes"), "Ready");
+  await page.getByLabel("Query", { exact: true }).fill("grüße @year:[5 +inf]");
+  await press("Run");
+  await shows(card("Try a query"), "Matches: 25");
+  await press("Load more");
+  await card("Try a query").getByRole("link").nth(24).waitFor();
+  await shows(card("Try a query"), `title: Grüße ${MARKUP}`);
+  await screenshot("indexes");
+  await page.getByLabel("Query", { exact: true }).fill("@nothing:{a}");
+  await press("Run");
+  await shows(card("Try a query").getByRole("alert"), "nothing");
+  cli("SELECT 3", "FLUSHDB");
+});
+
 test("each type has a viewer", async () => {
   await follow("Keys");
   await page.getByLabel("Pattern").fill("shop:*");
@@ -275,6 +297,7 @@ test("each page has its content, and fits a phone", async () => {
     "Slow log": "KEYS slow:*",
     Users: "+@read",
     Keys: "shop:tags",
+    Indexes: "No indexes",
     "Top keys": "Largest keys",
     Nodes: "follower",
     Overview: "Garbage",

@@ -278,6 +278,7 @@ defmodule FerricStore.CompositionTest do
       fields: FerricStore.httl("hash", ["field", "expiring"]) |> Enum.map(&is_integer/1),
       groups: {FerricStore.xinfo_groups("stream"), FerricStore.xpending("stream", "group")},
       idempotence: idempotence(),
+      indexes: FerricStore.command(["FT._LIST"]),
       libraries: libraries |> Enum.map(& &1["library_name"]) |> Enum.sort(),
       listeners: listeners,
       messages: messages(),

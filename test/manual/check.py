@@ -12,7 +12,7 @@ import single_server
 from machines import CHECKOUT, Network
 from pages import Page
 
-FOLDERS = ("getting-started", "operations")
+PAGES = ("getting-started/*.md", "operations/*.md", "guides/search.md")
 UNCHECKED_PAGES = {
     "deployment": "it needs Docker, Kubernetes and systemd; see the steps images and package",
 }
@@ -24,6 +24,7 @@ SCENARIOS = (
     single_server.damage,
     single_server.object_storage,
     single_server.trial_restore,
+    single_server.search,
     single_server.security,
     single_server.troubleshooting,
     cluster.runbook,
@@ -37,7 +38,7 @@ def main(selected: list[str]) -> None:
     scenarios = {it.__name__: it for it in SCENARIOS}
     if not set(selected) <= set(scenarios):
         raise SystemExit(f"unknown scenario; choose from {', '.join(scenarios)}")
-    files = [file for folder in FOLDERS for file in (CHECKOUT / "docs" / folder).glob("*.md")]
+    files = [file for pattern in PAGES for file in (CHECKOUT / "docs").glob(pattern)]
     pages = {it.stem: Page(it.read_text()) for it in files if it.stem not in UNCHECKED_PAGES}
 
     for name in selected or scenarios:

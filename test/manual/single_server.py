@@ -1,4 +1,4 @@
-"""Scenarios for the procedures in docs/operations that need one server."""
+"""Scenarios for the procedures in the manual that need one server."""
 
 from machines import RELEASE, Network, Terminal
 from pages import Example, Page
@@ -31,6 +31,18 @@ def backup(network: Network, pages: dict[str, Page]) -> None:
     server.run(*restore)
     server.serve(start)
     shell.expect("redis-cli GET day", '"monday"')
+
+
+def search(network: Network, pages: dict[str, Page]) -> None:
+    examples = pages["search"].section("Search and vector queries")
+    server, shell = terminals(network)
+    server.serve()
+    shell.run(*examples)
+    server.interrupt()
+
+    server.serve()
+    shell.run(*examples[-2:])
+    shell.expect("redis-cli INFO ferricstore", "search_scans:0")
 
 
 def troubleshooting(network: Network, pages: dict[str, Page]) -> None:
