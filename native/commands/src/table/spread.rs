@@ -46,6 +46,8 @@ pub enum Merge {
     Concatenate,
     /// The elements of the arrays, in the order of their keys.
     ByKey,
+    /// The results of a search command, of which each group sends its part.
+    Search,
 }
 
 /// A command on the leader that has no keys and is not listed here needs a chosen group, so that it
@@ -68,6 +70,11 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
             Spread::Shared(First)
         }
         "ferricstore.once|get" => Spread::Shared(FirstValue),
+        "ft.create" | "ft._createifnx" | "ft.dropindex" | "ft._dropindexifx" => {
+            Spread::Shared(First)
+        }
+        "ft.search" | "ft.aggregate" | "ft.info" => Spread::Shared(Merge::Search),
+        "ft._list" | "ft.cursor|read" | "ft.cursor|del" => Spread::Any,
         "scan" => Spread::Scan,
         "acl|load" | "ferricstore.token|create" | "ferricstore.token|revoke" => Spread::First,
         "ping" | "time" | "script|show" | "function|list" | "function|dump" | "function|stats"

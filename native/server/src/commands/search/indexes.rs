@@ -5,11 +5,15 @@ use std::time::Duration;
 
 use ferric_commands::notifications::Class;
 use ferric_engine::{Key, Op, Part};
+use ferric_resp::Encoder;
 use ferric_runtime::time;
-use ferric_search::{Definition, INDEX_EXISTS, Progress, UNKNOWN_INDEX};
+use ferric_search::{Definition, INDEX_EXISTS, Index, Progress, UNKNOWN_INDEX};
 use ferric_values::pattern::is_option;
 
-use super::{DEFAULT_TIMEOUT, deadline, fault_of, find, permit, view_request, wait_for_build};
+use super::{
+    DEFAULT_TIMEOUT, deadline, fault_of, find, permit, replies_with_part, view_request,
+    wait_for_build,
+};
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::state::search::definitions::{self, CORRUPT, StoredIndex};
 use crate::state::search::documents::retry_until_loaded;
@@ -193,11 +197,17 @@ fn delete_documents(ctx: &mut Context<'_, '_>, live: &Arc<LiveIndex>) -> Outcome
 fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let live = find(ctx, args, args[1])?.ok_or(Fault::error(UNKNOWN_INDEX))?;
     let (request, now_ms) = (view_request(ctx, DEFAULT_TIMEOUT), ctx.now_ms());
-    let (done, reply) = (Progress { indexing: false, fraction: 1.0 }, &mut *ctx.reply);
-    let written = live.view(ctx.access, request, |view| {
-        view.index.write_info(args[1], view.now_ms(), done, reply);
+    let is_part = replies_with_part(ctx);
+    let write = |index: &Index, now_ms, progress, reply: &mut Encoder| -> Outcome {
+        match is_part {
+            true => reply.bulk(&index.info_part(now_ms, progress).map_err(|it| it.to_string())?),
+            false => index.write_info(args[1], now_ms, progress, reply),
+        }
         Ok(())
-    });
+    };
+    let (done, reply) = (Progress { indexing: false, fraction: 1.0 }, &mut *ctx.reply);
+    let written =
+        live.view(ctx.access, request, |view| Ok(write(view.index, view.now_ms(), done, reply)?));
     let build_deadline = deadline(ctx, INFO_TIMEOUT);
     let progress = match written {
         Ok(()) => return Ok(()),
@@ -211,7 +221,7 @@ fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         Err(Stop::Fault(Fault::Error(_))) => Progress { indexing: true, fraction: 1.0 },
         Err(stop) => return Err(fault_of(ctx, &live, stop, DEFAULT_TIMEOUT)),
     };
-    live.peek(ctx.access, |index| index.write_info(args[1], now_ms, progress, ctx.reply))
+    live.peek(ctx.access, |index| write(index, now_ms, progress, ctx.reply))?
 }
 
 /// `FT._LIST`

@@ -61,6 +61,11 @@ fn permit(ctx: &Context<'_, '_>, args: Args<'_>, definition: &Definition, writes
     Err(NO_PERMISSION)
 }
 
+/// Whether the command has come from a node that merges the replies of several groups.
+fn replies_with_part(ctx: &Context<'_, '_>) -> bool {
+    ctx.caller.session.forward.is_remote && ctx.caller.server.is_sharded()
+}
+
 /// The end of a command's time, which includes its waits.
 fn deadline(ctx: &Context<'_, '_>, timeout: Duration) -> Instant {
     ctx.caller.session.stopped().unwrap_or_else(time::now) + timeout

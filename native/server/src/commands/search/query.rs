@@ -9,8 +9,8 @@ use ferric_search::{Definition, Reply, Request, no_such_index};
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use super::{DEFAULT_TIMEOUT, MAX_TIMEOUT, fault_of, find, view_request};
-use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
+use super::{DEFAULT_TIMEOUT, MAX_TIMEOUT, fault_of, find, replies_with_part, view_request};
+use crate::node::context::{Args, Caller, Context, Fault, Handlers, Outcome};
 use crate::state::search::cursors::Owner;
 use crate::state::search::view::Stop;
 
@@ -44,18 +44,26 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
     };
     let view_request = view_request(ctx, timeout);
     let interrupted = &|| time::now() >= view_request.deadline;
-    let context = |now_ms| ferric_search::Context { now_ms, visible: None, interrupted };
+    // After a split, the other group's keys remain until they have been trimmed.
+    let (is_part, is_owned) = (replies_with_part(ctx), ctx.caller.owned_keys());
+    let visible = is_owned.as_deref().map(|it| it as _);
+    let context = |now_ms| ferric_search::Context { now_ms, visible, interrupted };
     let page = live.view(ctx.access, view_request, |view| {
-        let hits = view.index.query(&request, &context(view.now_ms()));
-        let mut page = hits.map_err(Stop::of_search)?.into_page();
+        let hits = view.index.query(&request, &context(view.now_ms())).map_err(Stop::of_search)?;
+        let mut page = if is_part { hits.into_part() } else { hits.into_page() };
         if page.needs_documents() {
             view.load(&mut page)?;
         }
         Ok((page, view.now_ms()))
     });
-    let rows =
-        page.and_then(|(page, now_ms)| page.finish(&context(now_ms)).map_err(Stop::of_search));
-    let rows = rows.map_err(|stop| fault_of(ctx, &live, stop, timeout))?;
+    let (page, now_ms) = page.map_err(|stop| fault_of(ctx, &live, stop, timeout))?;
+    if is_part {
+        let part = page.finish_part(&context(now_ms)).map_err(|error| error.to_string())?;
+        request.cursor().inspect(|_| ctx.reply.array(1));
+        ctx.reply.bulk(&part);
+        return Ok(());
+    }
+    let rows = page.finish(&context(now_ms)).map_err(|error| error.to_string())?;
     let Some(options) = request.cursor() else {
         rows.write(ctx.reply);
         return Ok(());

@@ -35,7 +35,7 @@ impl Server {
             }
             return self.call_now(session, &permit, args, out, long).0;
         }
-        match self.resume_forwarded(session, &permit, out, false) {
+        match self.resume_forwarded(session, &permit, out, false, long) {
             Resumed::Ready => {}
             Resumed::Answered => return Progress::of(Next::Read),
             Resumed::Unknown => return unknown_outcome(out, start),

@@ -76,7 +76,7 @@ impl Server {
         if permit.routes {
             session.freshness.note_input(bytes.len());
             let (resumed, limits) =
-                (self.resume_forwarded(session, &permit, out, true), self.limits(session));
+                (self.resume_forwarded(session, &permit, out, true, long), self.limits(session));
             match resumed {
                 Resumed::Ready | Resumed::Answered => session.requeue(&limits),
                 Resumed::Unknown | Resumed::Stopped(Next::Control(Control::Close)) => {

@@ -42,7 +42,8 @@ pub(super) fn merge(how: Merge, parts: &[PartReply], out: &mut Vec<u8>) {
     match (how, replies().find(|reply| is_error(reply))) {
         (Merge::FirstSuccess, _) => merged.raw(replies().find(|it| !is_error(it)).unwrap_or(first)),
         (_, Some(error)) => merged.raw(error),
-        (Merge::First, _) => merged.raw(first),
+        // The parts of a search go to `merge_search` instead.
+        (Merge::First | Merge::Search, _) => merged.raw(first),
         (Merge::FirstValue, _) => merged.raw(values().next().unwrap_or(first)),
         (Merge::RandomValue, _) => {
             let chosen = random_u64() as usize % values().count().max(1);

@@ -17,6 +17,7 @@ pub(crate) mod drain;
 mod introduction;
 mod login;
 mod merge;
+mod merge_search;
 pub(crate) mod replies;
 pub(crate) mod round;
 pub(crate) mod router;

@@ -6,6 +6,7 @@ use ferric_commands::table::{Flag, keys_of};
 use ferric_resp::Encoder;
 
 use super::drain::Permit;
+use super::merge_search;
 use super::round::{
     Answer, Phase, Purpose, Question, Round, Wait, deadline_after, encode, with_first,
 };
@@ -47,6 +48,7 @@ impl Server {
         permit: &Permit<'_>,
         out: &mut Vec<u8>,
         takes_mail: bool,
+        long: bool,
     ) -> Resumed {
         session.forward.held = None;
         session.forward.reads = None;
@@ -59,6 +61,10 @@ impl Server {
             session.return_to_input(command, waiter.silent, Wait::of(&waiter));
         }
         if session.forward.round.scatter.is_some() {
+            let mut commands = session.forward.round.commands.iter();
+            if !long && commands.any(|(entry, _)| merge_search::applies_to(entry)) {
+                return Resumed::Stopped(Next::Long);
+            }
             return self.resume_scattered(session, out, takes_mail);
         }
         let (update, unblock) = match &session.forward.stream {

@@ -12,14 +12,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferric_commands::table::{Merge, Spread};
+use ferric_resp::Protocol;
 use ferric_sharding::SlotSet;
 use smallvec::SmallVec;
 
-use super::has_effects;
 use super::merge::{PartReply, merge, scan_reply};
-use super::round::{Purpose, Round, each_reply};
+use super::round::{Purpose, Round, each_reply, with_first};
 use super::slot::Update;
 use super::streams::Stream;
+use super::{has_effects, merge_search};
 use crate::base::clock::steady_ms;
 use crate::node::server::Server;
 use crate::node::session::Session;
@@ -127,13 +128,19 @@ impl Scatter {
     }
 
     /// Appends the replies that are next in order. Returns whether all have been returned.
-    fn emit(&mut self, round: &mut Round, out: &mut Vec<u8>) -> bool {
+    fn emit(&mut self, round: &mut Round, protocol: Protocol, out: &mut Vec<u8>) -> bool {
         while let Some(outcome) = self.outcomes.get_mut(round.answered).filter(|it| it.missing == 0)
         {
             let Outcome { reply, parts, .. } = std::mem::take(outcome);
             match round.commands.get(round.answered).map(|(entry, _)| entry.spread) {
                 None => {}
                 Some(_) if parts.is_empty() => out.extend_from_slice(&reply),
+                Some(Spread::Shared(Merge::Search)) => {
+                    let entry = round.commands[round.answered].0;
+                    with_first(round.bytes_of(round.answered), |args| {
+                        merge_search::merge((entry, args), &parts, protocol, out);
+                    });
+                }
                 Some(Spread::Scattered(how) | Spread::All(how) | Spread::Shared(how)) => {
                     merge(how, &parts, out);
                 }
@@ -167,7 +174,8 @@ impl Scatter {
     ) -> Option<Stage> {
         let received = self.receive(server, session);
         loop {
-            let is_answered = self.emit(&mut session.forward.round, out);
+            let protocol = session.protocol();
+            let is_answered = self.emit(&mut session.forward.round, protocol, out);
             if let Err(stage) = received {
                 return Some(stage);
             } else if !self.legs.is_empty() {

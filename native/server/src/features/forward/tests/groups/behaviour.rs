@@ -10,7 +10,7 @@ use super::{Splitting, UPPER, split, two_groups};
 use crate::state::clients::Transport;
 
 const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
-const SECOND_IS_DOWN: &str =
+pub(super) const SECOND_IS_DOWN: &str =
     "CLUSTERDOWN This node cannot reach a leader of group 8192 (slots 8192-16383)";
 
 fn fill(world: &mut World, count: usize) {
@@ -19,7 +19,7 @@ fn fill(world: &mut World, count: usize) {
 }
 
 /// Nothing arrives from or at this node, also on links that are opened later.
-fn cut_off(world: &mut World, node: usize, ms: u64) {
+pub(super) fn cut_off(world: &mut World, node: usize, ms: u64) {
     for _ in 0..ms / 100 {
         world.now_ms += 100;
         world.review();

@@ -1,6 +1,7 @@
 //! Clusters of several groups. Node 0 leads the first group at first, and node 3 is the second one.
 
 mod behaviour;
+mod search;
 mod seeded;
 
 use ferric_sharding::{Change, Node, Phase, Split};

@@ -1,0 +1,77 @@
+//! Search with several groups.
+
+use ferric_test_support::wait_until;
+
+use super::super::client::Client;
+use super::super::world::{TIMEOUT_MS, World};
+use super::behaviour::{SECOND_IS_DOWN, cut_off};
+use super::{Splitting, UPPER, two_groups};
+
+const CREATE: &str = "FT.CREATE i SCHEMA n NUMERIC tag TAG";
+const DOCUMENTS: &str = "HSET a n 1 tag x; HSET b n 2 tag x; HSET c n 3 tag y; HSET d n 4 tag x";
+
+/// The world does not wait for threads, so no query may have to wait for a build.
+fn wait_for_builds(world: &World) {
+    for server in world.servers.iter().filter(|server| server.serves()) {
+        wait_until!(server.search().index_count() == 1 && server.search().building_count() == 0);
+    }
+}
+
+#[test]
+fn results_of_all_groups_are_merged_on_any_node() {
+    let (mut world, [mut writer]) = two_groups([1]);
+    writer.run(&mut world, &format!("{CREATE}; {DOCUMENTS}"));
+    wait_for_builds(&world);
+    for mut client in [
+        Client::socket(&world, 0),
+        Client::socket(&world, 1),
+        Client::socket(&world, 3),
+        Client::in_cluster_mode(&world, 3),
+    ] {
+        let mut run = |command| client.run(&mut world, command);
+        assert!(run("FT.INFO i").contains("num_docs 4 "));
+        let page = run("FT.SEARCH i @tag:{x} SORTBY n DESC LIMIT 1 2 NOCONTENT");
+        assert_eq!(page, "[3 b a]");
+        let sums = run("FT.AGGREGATE i * GROUPBY 1 @tag REDUCE SUM 1 @n AS sum WITHCURSOR COUNT 1");
+        assert!(sums.contains("x sum 7") && sums.contains("y sum 3") && sums.ends_with(" 0]"));
+        assert_eq!(run("FT.SEARCH j *"), "j: no such index");
+        assert!(run("HELLO 3; FT.SEARCH i * LIMIT 0 0").contains("total_results=4"));
+    }
+    assert!(
+        writer
+            .run(&mut world, "MULTI; FT.SEARCH i *; EXEC")
+            .contains("FT.SEARCH concerns all groups")
+    );
+    assert_eq!(writer.run(&mut world, "FT.DROPINDEX i DD; FT._LIST; DBSIZE"), "OK; []; 0");
+}
+
+#[test]
+fn a_split_keeps_the_index_and_shows_each_document_once() {
+    let mut world = World::new();
+    let mut client = Client::socket(&world, 1);
+    client.run(&mut world, &format!("{CREATE}; {DOCUMENTS}"));
+    let mut splitting = Splitting::new(&world, 0, UPPER);
+    // Before the trim, both groups have all documents.
+    for steps in [Splitting::STEPS - 1, Splitting::STEPS] {
+        splitting.run_until(&mut world, steps);
+        world.pass(300);
+        wait_for_builds(&world);
+        assert_eq!(client.run(&mut world, "FT.SEARCH i * SORTBY n NOCONTENT"), "[4 a b c d]");
+    }
+}
+
+#[test]
+fn an_error_names_the_group_that_does_not_answer() {
+    let (mut world, [mut client]) = two_groups([1]);
+    client.run(&mut world, CREATE);
+    wait_for_builds(&world);
+    cut_off(&mut world, 3, 3 * TIMEOUT_MS);
+    client.send("FT.SEARCH i *");
+    let reply = (0..50).find_map(|_| {
+        client.step(&world);
+        world.commit();
+        cut_off(&mut world, 3, 100);
+        client.take()
+    });
+    assert_eq!(reply.as_deref(), Some(SECOND_IS_DOWN));
+}
