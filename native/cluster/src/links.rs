@@ -11,6 +11,7 @@ use ferric_consensus::{FrameId, Message, wire};
 use ferric_engine::replica::FrameInfo;
 use parking_lot::Mutex;
 
+use crate::configuration::is_fork_of;
 use crate::event::Event;
 use crate::handshake::{Handshake, refused};
 use crate::hello::{Hello, Purpose};
@@ -220,8 +221,11 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
         Err(refused(&format!("that address belongs to {}", hello.name)))
     } else if hello.cluster == own.cluster || purpose.admits(own.cluster, hello.cluster) {
         shared.check_version(&hello, purpose).map(|()| handshake.finish())
-    } else if hello.cluster == 0 || own.cluster == 0 {
+    } else if hello.cluster == 0 || own.cluster == 0 || is_fork_of(own.cluster, hello.cluster) {
         Err(Error::new(ErrorKind::NotConnected, "it has not joined this cluster"))
+    } else if is_fork_of(hello.cluster, own.cluster) {
+        // Part of every split, so it must not be logged as a problem.
+        Err(Error::new(ErrorKind::NotConnected, "it has left for a new group"))
     } else {
         Err(refused("it belongs to another cluster"))
     };

@@ -11,6 +11,7 @@ use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 
 use crate::backlog::Backlog;
 use crate::channel::Channel;
+use crate::configuration::is_fork_of;
 use crate::event::{Event, Received};
 use crate::handshake::Handshake;
 use crate::hello::{Hello, Purpose};
@@ -96,7 +97,11 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     // leader's heartbeats reveal.
     if purpose == Purpose::Group || !is_member && node.is_forking(now_ms()) {
         // The state machine has nothing to learn from another group.
-    } else if !is_member && node.connected.lock().contains(&name) {
+    } else if !is_member
+        && node.connected.lock().contains(&name)
+        // A learner may notice its fork later than the other learners do.
+        && !is_fork_of(hello.cluster, own.cluster)
+    {
         node.warnings.warn(&format!(
             "ignored a node that is named {name} but is no member, because the connection to that \
              member is still open; if it is a copy, stop it"
