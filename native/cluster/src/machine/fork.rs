@@ -33,7 +33,10 @@ impl<E: Environment> Machine<E> {
         }
         let names_this_node = |change: &Change| Roster::of(change).is_some_and(|it| it.forks(id));
         let stored = self.membership.iter().flat_map(|it| it.changes.iter().cloned());
-        let forks = stored.chain(message.changes()).filter(|(_, change)| names_this_node(change));
+        // An earlier fork may name this node too, if it was still blank then and was added again.
+        let forks = stored.chain(message.changes()).filter(|(frame, change)| {
+            frame.number >= member.members_of.number && names_this_node(change)
+        });
         if let Some(last) = forks.map(|(frame, _)| frame.number).min() {
             message.truncate_after(last);
             frames.truncate(message.frames().map(|frame| frame.len as usize).sum());

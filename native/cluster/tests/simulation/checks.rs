@@ -64,6 +64,11 @@ impl History {
         self.committed.last_key_value().map_or(0, |(number, _)| *number)
     }
 
+    /// The term of the last committed frame.
+    pub fn commit_term(&self) -> u64 {
+        self.committed.last_key_value().map_or(0, |(_, (id, _))| id.term)
+    }
+
     pub fn configurations(&self) -> impl DoubleEndedIterator<Item = (u64, &Members)> {
         self.configurations.iter().map(|(frame, (members, _))| (*frame, members))
     }

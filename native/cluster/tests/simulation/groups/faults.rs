@@ -173,7 +173,7 @@ impl Run {
         Ok(())
     }
 
-    fn lose_map(&mut self, at: usize) -> Outcome {
+    pub fn lose_map(&mut self, at: usize) -> Outcome {
         self.servers[at].maps.saved = Rc::default();
         if self.world.nodes[at].process.is_some() { self.world.start(at) } else { Ok(()) }
     }

@@ -13,7 +13,6 @@ use super::clients::TIMEOUT_MS;
 use super::coverage::Hit;
 use super::keys::{ABSENT, KEYS, RECORD, has, keys_in, list, slot_of};
 use super::messages::Message;
-use super::splitter::Splitter;
 use crate::checks::{Outcome, Write};
 use crate::store::Store;
 use crate::world::name_of;
@@ -73,7 +72,6 @@ pub struct Leader {
     held: Vec<Request>,
     /// Each waits until its position is committed.
     replies: Vec<(u64, Request, Reply)>,
-    pub splitter: Splitter,
     trim_at: u64,
     describe_at: u64,
 }
@@ -135,7 +133,6 @@ impl Run {
             uncommitted: VecDeque::new(),
             held: Vec::new(),
             replies: Vec::new(),
-            splitter: Splitter::default(),
             trim_at: 0,
             describe_at: 0,
         });

@@ -74,6 +74,17 @@ impl Run {
         });
     }
 
+    /// Whether every member of every group can route every slot.
+    pub fn has_current_maps(&self) -> bool {
+        let mut nodes = self.ledger.active().flat_map(|(_, group)| &group.nodes);
+        nodes.all(|node| {
+            self.ledger.active().filter(|(_, it)| it.record.is_sharded()).all(|(_, group)| {
+                let known = self.servers[*node].maps.map.group(group.record.id());
+                known.is_some_and(|it| (it.epoch, it.cluster) == (group.record.epoch, group.tag))
+            })
+        })
+    }
+
     /// Sends the node's map to one of the nodes that it knows, if that is due.
     pub fn exchange_maps(&mut self, at: usize) {
         let (maps, world) = (&mut self.servers[at].maps, &mut self.world);

@@ -77,7 +77,7 @@ impl Run {
                 }
             }
             Message::Question => self.answer(at, from),
-            Message::Answer(answer) => self.receive_answer(at, from, answer)?,
+            Message::Answer(answer) => self.receive_answer(at, from, answer),
             Message::Activate(id, map) => self.activate(at, id, &map),
         }
         Ok(())

@@ -12,6 +12,7 @@ mod ledger;
 mod maps;
 mod messages;
 mod operator;
+mod regressions;
 mod splitter;
 mod tests;
 
@@ -33,6 +34,7 @@ use ledger::Ledger;
 use maps::MapCache;
 use messages::Envelope;
 use operator::Operator;
+use splitter::Splitter;
 
 const MAX_GROUPS: usize = 16;
 /// The seeds that are multiples of this go on until they have [`MAX_GROUPS`].
@@ -58,6 +60,8 @@ struct Scenario {
     fault_rarity: u32,
     /// The share of stages that begin with a fault.
     aimed_faults: f64,
+    /// How long a round of the splitter waits for answers.
+    answer_timeout_ms: u64,
     /// Multiplies the time between two exchanges of maps.
     map_delay: u64,
     /// How many keys one step of the trim visits.
@@ -79,6 +83,7 @@ impl Scenario {
             faults: rng.u32(..) | rng.u32(..),
             fault_rarity: [20, 60, 200][rng.usize(..3)],
             aimed_faults: [0.15, 0.3, 0.6][rng.usize(..3)],
+            answer_timeout_ms: [150, 250, 1500][rng.usize(..3)],
             map_delay: [1, 1, 5][rng.usize(..3)],
             trim_keys: [6, 16, 32][rng.usize(..3)],
             page_ms: [20, 200][rng.usize(..2)],
@@ -125,6 +130,7 @@ struct Server {
     start_count: u32,
     maps: MapCache,
     leader: Option<Leader>,
+    splitter: Splitter,
 }
 
 struct Run {
@@ -190,6 +196,12 @@ impl Run {
         self.world.end_faults()?;
         let end = self.world.now + RECOVERY_MS;
         self.pass_until(end, "the end of all splits", Run::is_restored)?;
+        if self.breaks(Broken::ListedNodesAreNotAsked) {
+            // The fault that exposes this rule is too rare otherwise.
+            (0..self.servers.len()).try_for_each(|at| self.lose_map(at))?;
+        }
+        self.scenario.map_delay = 1;
+        self.pass_until(end, "current maps", Run::has_current_maps)?;
         let writes = self.totals.writes;
         (0..KEYS).for_each(|key| self.put(key));
         self.pass_until(end, "the last writes", |run| run.clients.running == 0)?;
@@ -227,6 +239,7 @@ impl Run {
             let (server, node) = (&mut self.servers[at], &self.world.nodes[at]);
             if std::mem::replace(&mut server.start_count, node.start_count) != node.start_count {
                 server.maps.restart();
+                server.splitter = Splitter::default();
             }
             self.follow_role(at);
             if self.servers[at].leader.is_some() && self.is_running(at) {

@@ -18,8 +18,9 @@ use crate::world::{NODE_CAPACITY, address_of, name_of};
 struct Plan {
     id: u64,
     group: usize,
-    /// The frame that it was written to.
+    /// The number and the term of the frame that it was written to.
     position: u64,
+    term: u64,
     nodes: Vec<usize>,
 }
 
@@ -90,13 +91,16 @@ impl Run {
             self.world.nodes[*at].contacts.clone_from(&self.ledger.groups[group].nodes);
             self.world.start(*at)?;
         }
-        self.operator.plans.push(Plan { id, group, position, nodes });
+        let term = self.world.nodes[at].store().expect("it leads").borrow().last().term;
+        self.operator.plans.push(Plan { id, group, position, term, nodes });
         Ok(())
     }
 
     fn conclude_plans(&mut self) -> Outcome {
         for plan in std::mem::take(&mut self.operator.plans) {
-            let is_decided = self.world.histories[plan.group].commit_index() >= plan.position;
+            let history = &self.world.histories[plan.group];
+            let is_decided =
+                history.commit_index() >= plan.position || history.commit_term() > plan.term;
             let split = self.ledger.groups[plan.group].record.split.as_ref();
             let has_ended = is_decided && split.is_none_or(|split| split.id != plan.id);
             if self.ledger.splits.get(&plan.id) == Some(&true) {

@@ -17,8 +17,6 @@ use crate::world::{index_of, name_of};
 
 /// The range of the pause between two rounds.
 const PAUSE_MS: std::ops::Range<u64> = 5..80;
-/// How long a round waits for answers.
-const ANSWER_TIMEOUT_MS: u64 = 250;
 /// A leader aborts a split that it has seen frozen for this long.
 const FREEZE_TIMEOUT_MS: u64 = 5000;
 /// A learner that lacks more frames has not caught up.
@@ -35,43 +33,42 @@ pub struct Answer {
     record: Option<Rc<Record>>,
 }
 
+/// Lives as long as the node's process, so a round may end in a later leadership than it began in.
 #[derive(Default)]
 pub struct Splitter {
     round: Option<Round>,
     next_round_at: u64,
-    frozen_since: Option<u64>,
+    /// The ID of a split, and when it was first seen frozen.
+    frozen: Option<(u64, u64)>,
 }
 
 struct Round {
-    /// The committed record when the round began.
-    record: Rc<Record>,
-    /// In some rounds, the leader's status is as old as the record.
-    status: Option<Status>,
+    /// The split as it was when the round began.
+    split: Split,
     /// By node. They may be late answers to the questions of earlier rounds.
     answers: BTreeMap<usize, Answer>,
     until: u64,
 }
 
 impl Run {
-    /// Begins or ends a round, if that is due.
+    /// Begins or ends a round on a serving leader, if that is due.
     pub fn split(&mut self, at: usize) -> Outcome {
-        let now = self.world.now;
-        let leader = self.leader(at);
-        let splitter = &mut leader.splitter;
-        if let Some(round) = &splitter.round {
-            return if now >= round.until { self.end_round(at) } else { Ok(()) };
+        let (now, record) = (self.world.now, Rc::clone(&self.leader(at).committed));
+        let splitter = &mut self.servers[at].splitter;
+        if let Some(Round { split, answers, until }) = &splitter.round {
+            let has_all = split.nodes.iter().all(|it| answers.contains_key(&index_of(&it.name)));
+            return if has_all || now >= *until { self.end_round(at, &record) } else { Ok(()) };
         }
-        let record = Rc::clone(&leader.committed);
-        splitter.frozen_since = record.frozen().and(splitter.frozen_since.or(Some(now)));
         let Some(split) = record.split.as_ref().filter(|_| now >= splitter.next_round_at) else {
             return Ok(());
         };
+        let earlier = splitter.frozen.filter(|(id, _)| *id == split.id);
+        splitter.frozen = record.frozen().and(earlier.or(Some((split.id, now))));
+        let (answers, until) = (BTreeMap::new(), now + self.scenario.answer_timeout_ms);
+        splitter.round = Some(Round { split: split.clone(), answers, until });
         for node in &split.nodes {
             self.send(at, index_of(&node.name), Message::Question);
         }
-        let status = self.world.rng.bool().then(|| self.world.nodes[at].status()).flatten();
-        let (answers, until) = (BTreeMap::new(), now + ANSWER_TIMEOUT_MS);
-        self.leader(at).splitter.round = Some(Round { record, status, answers, until });
         Ok(())
     }
 
@@ -90,25 +87,22 @@ impl Run {
         self.send(at, to, Message::Answer(Answer { id, tag, leads, record }));
     }
 
-    pub fn receive_answer(&mut self, at: usize, from: usize, answer: Answer) -> Outcome {
-        let leader = self.servers[at].leader.as_mut();
-        let Some(round) = leader.and_then(|it| it.splitter.round.as_mut()) else { return Ok(()) };
-        round.answers.insert(from, answer);
-        let mut nodes = round.record.split.iter().flat_map(|split| &split.nodes);
-        if nodes.all(|node| round.answers.contains_key(&index_of(&node.name))) && self.serves(at) {
-            return self.end_round(at);
+    pub fn receive_answer(&mut self, at: usize, from: usize, answer: Answer) {
+        if let Some(round) = &mut self.servers[at].splitter.round {
+            round.answers.insert(from, answer);
         }
-        Ok(())
     }
 
-    fn end_round(&mut self, at: usize) -> Outcome {
-        let (now, pause) = (self.world.now, self.world.rng.u64(PAUSE_MS));
-        let splitter = &mut self.leader(at).splitter;
-        splitter.next_round_at = now + pause;
-        let is_overdue = splitter.frozen_since.is_some_and(|at| now > at + FREEZE_TIMEOUT_MS);
-        let Round { record, status, answers, .. } = splitter.round.take().expect("a round");
-        let split = record.split.as_ref().expect("a round has a split");
-        let status = status.or_else(|| self.world.nodes[at].status()).expect("it runs");
+    /// `record` is the committed one. It and the leader's status are newer than the answers.
+    fn end_round(&mut self, at: usize, record: &Record) -> Outcome {
+        let (now, splitter) = (self.world.now, &mut self.servers[at].splitter);
+        splitter.next_round_at = now + self.world.rng.u64(PAUSE_MS);
+        let is_overdue = splitter.frozen.is_some_and(|(_, since)| now > since + FREEZE_TIMEOUT_MS);
+        let Round { split: asked, answers, .. } = splitter.round.take().expect("a round");
+        let Some(split) = record.split.as_ref().filter(|split| split.id == asked.id) else {
+            return Ok(());
+        };
+        let status = self.world.nodes[at].status().expect("it runs");
         let nodes = split.nodes.iter().map(|node| {
             let answer = answers.get(&index_of(&node.name));
             let state = answer.map(|it| self.state_of(at, split, &node.name, it, &status));
