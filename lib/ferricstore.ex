@@ -235,7 +235,8 @@ defmodule FerricStore do
       iex> FerricStore.command(["DBSIZE"], db: 5)
       0
 
-  Connection commands such as `SELECT` do not apply here. Use the `:db` option instead.
+  Connection commands such as `SELECT` do not apply here. Use the `:db` option instead, and
+  in a sharded cluster `:group` instead of `FERRICSTORE.GROUP USE`.
 
   The state that `MULTI`, `WATCH` and `CLIENT SETNAME` set up lasts between calls, but applies only to
   the process's raw commands: this function and `pipeline/2` with a list. Prefer `transaction/2`.
@@ -252,7 +253,7 @@ defmodule FerricStore do
 
   @doc """
   Returns the store's statistics, such as keys, bytes, commands and group commits. See
-  `FerricStore.HTTP.Metrics`.
+  `FerricStore.HTTP.Metrics`. In a cluster they are this node's, and so cover only its group.
   """
   @spec stats(Store.name()) :: map()
   defdelegate stats(store \\ FerricStore), to: Store

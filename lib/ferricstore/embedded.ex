@@ -13,13 +13,15 @@ defmodule FerricStore.Embedded do
   @typedoc """
   The options that every function accepts: the name of a store, the zero-based number of one of its
   databases, and how many milliseconds the call may wait. Those that run one command also accept
-  `:once`, an id under which the call can be retried.
+  `:once`, an id under which the call can be retried. `command/2`, the change feed, exports and
+  migrations accept `:group`, the ID of one group of a sharded cluster.
   """
   @type target :: [
           store: Store.name(),
           db: non_neg_integer(),
           timeout: timeout(),
-          once: Once.option() | nil
+          once: Once.option() | nil,
+          group: non_neg_integer() | nil
         ]
 
   @typedoc "A failed command, with its Redis error message."
@@ -32,9 +34,13 @@ defmodule FerricStore.Embedded do
   """
   @spec command([Argument.t()], target()) :: term() | error()
   def command(arguments, target) do
-    case Keyword.pop(target, :once) do
-      {nil, target} -> at(target, &Raw.run(&1, binaries(arguments)))
-      {once, target} -> at(target, &Once.run(&1, once, binaries(arguments)))
+    {group, target} = Keyword.pop(target, :group)
+
+    case {Keyword.pop(target, :once), group} do
+      {{nil, target}, nil} -> at(target, &Raw.run(&1, binaries(arguments)))
+      {{nil, target}, group} -> at(target, &Raw.run_on(&1, group, binaries(arguments)))
+      {{once, target}, nil} -> at(target, &Once.run(&1, once, binaries(arguments)))
+      _both -> raise ArgumentError, ":once cannot be combined with :group"
     end
   end
 

@@ -8,7 +8,8 @@ defmodule FerricStore.Migration do
 
   The store can be read meanwhile, and continues by itself after a restart. Writes return a
   `READONLY` error until `take_over/1`. [Live migration](live-migration.md) describes the cutover.
-  Every function also takes the options `:store` and `:timeout`.
+  Every function also takes the options `:store` and `:timeout`. In a sharded cluster it needs
+  `:group`, except that `take_over/1` covers all groups without it.
   """
 
   alias FerricStore.Embedded
@@ -75,7 +76,7 @@ defmodule FerricStore.Migration do
     Embedded.Scope.refuse_in_transaction!("FerricStore.Migration")
     {own, target} = Keyword.split(options, known)
     # A message about an unknown option would show all of them, the password included.
-    unknown = Keyword.keys(target) -- [:store, :timeout]
+    unknown = Keyword.keys(target) -- [:store, :timeout, :group]
     if unknown != [], do: raise(ArgumentError, "unknown options #{inspect(unknown)}")
     Embedded.command(["FERRICSTORE.FOLLOW" | words] ++ Enum.flat_map(own, &option/1), target)
   end

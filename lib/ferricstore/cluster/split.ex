@@ -186,7 +186,8 @@ defmodule FerricStore.Cluster.Split do
       "a new group of #{names} takes #{plan.count} slots: #{split.slots}",
       "each new node first receives all of its data, about #{mebibytes} MiB on disk",
       "afterwards a transaction, script or multi-key command needs keys of one slot, and groups " <>
-        "cannot be merged again"
+        "cannot be merged again",
+      "the change feed is then read per group, and each named consumer continues in both groups"
     ] ++
       if(fewer?,
         do: ["WARNING: the new group has fewer nodes than the #{plan.voters} of this one"],

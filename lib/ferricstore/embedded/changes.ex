@@ -32,6 +32,8 @@ defmodule FerricStore.Embedded.Changes do
             }
           | %{event: :delete, db: db(), key: binary()}
           | %{event: :flush, db: db()}
+          | %{event: :flush, db: db(), slots: String.t()}
+          | %{event: :split, group: non_neg_integer(), slots: String.t(), first_cursor: cursor()}
           | %{event: :swap, db: db(), other_db: db()}
           | %{event: :commit | :progress, cursor: cursor()}
 
@@ -40,7 +42,7 @@ defmodule FerricStore.Embedded.Changes do
   @temporary ["CLUSTERDOWN", "TRYAGAIN", "LOADING"]
   @atoms Map.new(
            ~w(event db other_db key type expires_at value cursor set changed delete flush swap
-              commit)a,
+              commit split group slots first_cursor)a,
            &{Atom.to_string(&1), &1}
          )
 
@@ -53,7 +55,7 @@ defmodule FerricStore.Embedded.Changes do
   """
   @spec changes_cursor(Embedded.target()) :: cursor() | Embedded.error()
   def changes_cursor(options \\ []) do
-    with [cursor, _events] <- Embedded.execute(["FERRICSTORE.CHANGES", "$"], options), do: cursor
+    with [cursor, _events] <- execute(["$"], options), do: cursor
   end
 
   @doc """
@@ -80,6 +82,8 @@ defmodule FerricStore.Embedded.Changes do
     * `:db` - only the changes of this database. Defaults to all, or to a sandbox's own
     * `:count` - how many changes to read at a time. Defaults to 100
     * `:timeout` - milliseconds to wait for a leader or the archive. Defaults to `:infinity`
+    * `:group` - the ID of the group to read, which a sharded cluster requires. A `:split` event
+      names a new group, and the cursor at which its feed begins
     * `:store` - the store's name
 
   The stream continues across a failover. It raises `FerricStore.Error` if it cannot go on, with the
@@ -88,6 +92,7 @@ defmodule FerricStore.Embedded.Changes do
   @spec changes(cursor(), keyword()) :: Enumerable.t(event())
   def changes(cursor, options \\ []) when is_binary(cursor) do
     {follow?, options} = Keyword.pop(options, :follow, false)
+    {group, options} = Keyword.pop(options, :group)
     {words, target} = Argument.options(options, [:match, :count])
     {store, db, timeout} = Embedded.resolve(target)
     if follow?, do: Scope.refuse_in_transaction!("changes with follow: true")
@@ -95,6 +100,7 @@ defmodule FerricStore.Embedded.Changes do
 
     feed = %{
       store: store,
+      group: group,
       timeout: timeout,
       follow?: follow?,
       words: words,
@@ -147,13 +153,20 @@ defmodule FerricStore.Embedded.Changes do
   # Reading has no effect, so it is repeated after any error that a new leader may end.
   defp attempt(feed, words, deadline) do
     timeout = if deadline == :infinity, do: :infinity, else: max(deadline - now(), 0)
-    reply = Embedded.execute(["FERRICSTORE.CHANGES" | words], store: feed.store, timeout: timeout)
+    reply = execute(words, store: feed.store, timeout: timeout, group: feed.group)
 
     if temporary?(reply) and timeout != 0 do
       Process.sleep(@retry_ms)
       attempt(feed, words, deadline)
     else
       Error.unwrap(reply)
+    end
+  end
+
+  defp execute(words, options) do
+    case Keyword.pop(options, :group) do
+      {nil, options} -> Embedded.execute(["FERRICSTORE.CHANGES" | words], options)
+      _group -> Embedded.command(["FERRICSTORE.CHANGES" | words], options)
     end
   end
 

@@ -21,6 +21,8 @@ defmodule FerricStore.Embedded.Export do
 
     * `modules: true` - the target has the modules for JSON and sketches
     * `skip_unsupported: true` - leave out what the target cannot hold, and list it in `:left_out`
+    * `:group` - in a sharded cluster, the ID of this node's group, and only its keys are written.
+      `bin/ferricstore export` writes all groups
 
   ```elixir
   {:ok, %{keys: 1200, left_out: []}} = FerricStore.export("/backups/dump.rdb", :redis8)

@@ -70,7 +70,7 @@ defmodule FerricStore.Embedded.Locks do
   defp try_once(site, key, kind, ttl) do
     claim = fn place ->
       with 0 <- Session.reply(place, ["EXISTS", key]),
-           {:ok, value} <- value(place, kind),
+           {:ok, value} <- value(site, place, kind),
            do: take(site, place, key, value, {kind, ttl})
     end
 
@@ -118,18 +118,29 @@ defmodule FerricStore.Embedded.Locks do
          do: reply
   end
 
-  defp value(_place, kind) when kind in [:plain, :renewed],
+  defp value(_site, _place, kind) when kind in [:plain, :renewed],
     do: {:ok, Base.encode64(:crypto.strong_rand_bytes(18))}
 
   # The counter never falls behind the store's clock in microseconds, so tokens keep growing even if
   # it is flushed, evicted, or lost in a crash with `durability: :async`.
-  defp value(place, :fenced) do
+  defp value(site, place, :fenced) do
+    # With several groups, the counter may be in another log than the lock. It then needs a commit of
+    # its own, and a session that does not watch the lock's group.
+    if site.parts.clustered and length(FerricStore.Cluster.Groups.list()) > 1 do
+      with {:ok, other} <- Scope.place(site, :shared),
+           do: draw_token(other, &{Session.reply(&1, &2), 0})
+    else
+      draw_token(place, &Session.call/2)
+    end
+  end
+
+  defp draw_token(place, call) do
     with [seconds, microseconds] <- Session.reply(place, ["TIME"]),
          time = seconds <> String.pad_leading(microseconds, 6, "0"),
          {added, _} when is_integer(added) <-
-           Session.call(place, ["ZADD", @counter, "GT", time, "last"]),
+           call.(place, ["ZADD", @counter, "GT", time, "last"]),
          {token, _} when is_float(token) <-
-           Session.call(place, ["ZINCRBY", @counter, "1", "last"]) do
+           call.(place, ["ZINCRBY", @counter, "1", "last"]) do
       {:ok, Integer.to_string(trunc(token))}
     else
       {{:error, _message} = error, _position} -> error

@@ -6,7 +6,7 @@ defmodule FerricStore.Embedded.Raw do
   session, which only raw commands use, so that this state never affects another function.
   """
 
-  alias FerricStore.Embedded.{Sandbox, Scope, Session}
+  alias FerricStore.Embedded.{Group, Sandbox, Scope, Session}
 
   @type error :: {:error, String.t()}
 
@@ -27,6 +27,16 @@ defmodule FerricStore.Embedded.Raw do
       {:error, _message} = refusal -> refusal
       :stateless -> Scope.run(site, arguments, kind(site))
       {:stateful, name} -> run_stateful(site, name, arguments)
+    end
+  end
+
+  @doc "Runs one command on one group of a sharded cluster."
+  @spec run_on(Scope.site(), non_neg_integer(), [binary(), ...]) :: term() | error()
+  def run_on(site, group, arguments) do
+    case classify(arguments) do
+      {:error, _message} = refusal -> refusal
+      :stateless -> Group.run(site, group, arguments)
+      {:stateful, name} -> {:error, "ERR #{name} cannot be combined with the group: option"}
     end
   end
 
@@ -97,6 +107,12 @@ defmodule FerricStore.Embedded.Raw do
 
       "CLIENT" when rest != [] ->
         classify_client(upcase(hd(rest)))
+
+      # It would also apply to the process's later calls of other functions.
+      "FERRICSTORE.GROUP" when rest != [] ->
+        if upcase(hd(rest)) == "USE",
+          do: {:error, "ERR #{name} USE is for connections; use the group: option instead"},
+          else: :stateless
 
       _other ->
         :stateless

@@ -109,13 +109,19 @@ defmodule FerricStore.REST.Runner do
   def admit([name | rest]) do
     name = upper(name)
 
-    if name in @refused or
-         (name == "CLIENT" and upper(List.first(rest, "")) in @refused_of_client),
-       do: {:error, "ERR #{name} is not supported over HTTP"},
-       else: :ok
+    cond do
+      name in @refused or (name == "CLIENT" and upper(List.first(rest, "")) in @refused_of_client) ->
+        {:error, "ERR #{name} is not supported over HTTP"}
+
+      name == "FERRICSTORE.GROUP" and upper(List.first(rest, "")) == "USE" ->
+        {:error, "ERR #{name} USE is not supported over HTTP; use a Redis client"}
+
+      true ->
+        :ok
+    end
   end
 
-  defp upper(word) when byte_size(word) <= 16, do: String.upcase(word, :ascii)
+  defp upper(word) when byte_size(word) <= 18, do: String.upcase(word, :ascii)
   defp upper(word), do: word
 
   # One growing binary: a list of many short results would take several times their size. It must
