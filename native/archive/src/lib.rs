@@ -5,6 +5,7 @@
 //! FORMAT.md specifies the objects, and the rules that keep several writers apart.
 
 mod error;
+mod groups;
 mod marker;
 mod objects;
 pub mod restore;
@@ -12,7 +13,8 @@ pub mod time;
 mod writer;
 
 pub use error::{Error, Result};
-pub use marker::marked_timeline;
+pub use groups::group_location;
+pub use marker::{marked_group, marked_timeline};
 pub use objects::{Archive, FlushMark, Frames, Report};
 pub use writer::{
     Archiver, Coordinator, Done, Phase, Role, Settings, Snapshotter, Status, Uploader, Verifier,

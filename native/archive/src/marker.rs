@@ -12,6 +12,8 @@ pub(crate) struct ArchiveMarker {
     /// The engine's timeline, and the archive's timeline that its log goes to. A restore leaves
     /// neither, because each server that starts on its result gets new ones.
     pub timelines: Option<(Timeline, Timeline)>,
+    /// The group of a sharded cluster whose archive has these timelines, or 0.
+    pub group: u16,
     /// The holder of the owner record that this directory succeeds, or 0.
     pub succeeds: u64,
     /// The parent for a link that may not have been published yet.
@@ -28,6 +30,16 @@ pub fn marked_timeline(marker: &Marker) -> Result<Option<Timeline>> {
         .map(|(_, timeline)| timeline))
 }
 
+/// The engine's timeline when a data directory was last archived, and the
+/// [group](crate::Settings::group) that it was archived as.
+///
+/// # Errors
+/// The marker cannot be read.
+pub fn marked_group(marker: &Marker) -> Result<Option<(Timeline, u16)>> {
+    let saved = ArchiveMarker::read(marker)?.map(|(saved, _)| saved);
+    Ok(saved.and_then(|saved| Some((saved.timelines?.0, saved.group))))
+}
+
 impl ArchiveMarker {
     /// Also returns whether the marker was written in another directory. `None` without a marker.
     pub(crate) fn read(marker: &Marker) -> Result<Option<(ArchiveMarker, bool)>> {
@@ -40,6 +52,7 @@ impl ArchiveMarker {
             };
             let saved = ArchiveMarker {
                 timelines: (value(0) != 0).then_some((Timeline(value(1)), Timeline(value(2)))),
+                group: value(0).saturating_sub(1) as u16,
                 succeeds: value(3),
                 parent: (parent.position.frame != 0).then_some(parent),
             };
@@ -49,8 +62,8 @@ impl ArchiveMarker {
 
     pub(crate) fn write(&self, marker: &Marker) -> std::io::Result<()> {
         let (history, timeline) = self.timelines.unwrap_or_default();
-        let mut values =
-            vec![self.timelines.is_some().into(), history.0, timeline.0, self.succeeds];
+        let kind = self.timelines.map_or(0, |_| 1 + u64::from(self.group));
+        let mut values = vec![kind, history.0, timeline.0, self.succeeds];
         if let Some(Parent { timeline, snapshot, position }) = self.parent {
             values.extend([timeline.0, snapshot.frame, snapshot.taken_ms, snapshot.epoch]);
             values.extend([position.frame, position.address]);

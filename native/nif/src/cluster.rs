@@ -107,6 +107,11 @@ impl Host for ErlangHost {
         }
     }
 
+    fn forked(&self) {
+        let server = self.server.lock().upgrade();
+        server.inspect(|server| server.forked());
+    }
+
     fn changed(&self, role: NodeRole) {
         self.links.lock().upgrade().inspect(|links| links.review());
         self.notify((atoms::ferric_standing(), atom_of(role)));

@@ -48,6 +48,11 @@ pub mod export {
     pub use crate::state::export::summary::{Error, Summary};
 }
 
+/// The stores of single groups of a sharded cluster.
+pub mod groups {
+    pub use crate::state::groups::listing::{describe, describe_directory, directory_name};
+}
+
 /// The links over which cluster nodes forward commands to their leader.
 pub mod forward {
     pub use crate::features::forward::inbound::{Inbound, Spawn};

@@ -105,10 +105,13 @@ fn run(command: &Command) -> Result<u8, OpenError> {
     }
     // A node of a cluster has its store one level down.
     let dir = store_dir(&PosixIo, &command.dir);
+    let io: Arc<dyn ferric_engine::io::Io> = Arc::new(PosixIo);
+    let group = ferric_server::groups::describe_directory(&io, &command.dir);
     match command.name {
         "check" => {
             let mut report = check(&dir, &mut settings)?;
             companions::verify(&mut report);
+            report.notes.extend(group);
             let text =
                 if command.json { json::check(&report) } else { text_report::check(&report) };
             Ok(print(&text, if report.is_intact() { EXIT_OK } else { EXIT_PROBLEM }))
@@ -116,6 +119,7 @@ fn run(command: &Command) -> Result<u8, OpenError> {
         "salvage" => {
             let mut report = salvage(&dir, &command.out, &mut settings)?;
             companions::verify(&mut report.found);
+            report.found.notes.extend(group);
             companions::replace_corrupt(&mut report, &command.out).map_err(|error| {
                 OpenError::Config(format!("cannot write to {}: {error}", command.out.display()))
             })?;
@@ -126,6 +130,7 @@ fn run(command: &Command) -> Result<u8, OpenError> {
         _ => {
             let mut report = stat(&dir, &mut settings)?;
             companions::note_unknown_files(&report.others, &mut report.notes);
+            report.notes.extend(group);
             let text = if command.json { json::stat(&report) } else { text_report::stat(&report) };
             Ok(print(&text, EXIT_OK))
         }

@@ -215,7 +215,7 @@ impl Job<'_, '_> {
         let position = log.position();
         let parent = Some(Parent { timeline: plan.timeline, snapshot: *id, position });
         let marker = Marker::new(Arc::clone(&self.request.io), dir, ARCHIVE_MARKER);
-        ArchiveMarker { timelines: None, succeeds: self.request.succeeds, parent }
+        ArchiveMarker { succeeds: self.request.succeeds, parent, ..ArchiveMarker::default() }
             .write(&marker)?;
         if self.tiering.is_none() {
             self.write_manifest(&log.manifest())?;

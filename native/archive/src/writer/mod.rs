@@ -49,6 +49,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub struct Settings {
     /// The name of this cluster node; `None` on a single server.
     pub node: Option<String>,
+    /// The group of a sharded cluster that the store belongs to, or 0. The marker records it.
+    pub group: u16,
     /// The number of databases.
     pub spaces: u16,
     /// Minimum time between two chunks, unless one is full.
@@ -78,6 +80,7 @@ impl Default for Settings {
     fn default() -> Settings {
         Settings {
             node: None,
+            group: 0,
             spaces: 16,
             interval_ms: 1000,
             chunk_bytes: 16 << 20,
@@ -164,6 +167,11 @@ impl Archiver {
         self.shared.limit_backlog(engine, archived);
     }
 
+    /// Lets an engine that cannot be attached yet accept writes as if its log were archived.
+    pub fn defer(&self, engine: &Engine) {
+        self.shared.limit_backlog(engine, engine.committed());
+    }
+
     /// See [`Workers`].
     pub fn workers(&self) -> Workers {
         let shared = || Arc::clone(&self.shared);
@@ -189,6 +197,16 @@ impl Archiver {
         self.spawn("ferric-archive", move || uploader.step())?;
         self.spawn("ferric-retain", move || snapshotter.step())?;
         self.spawn("ferric-verify", move || verifier.step())
+    }
+
+    /// Stops the store's earlier archiver, and continues in its place.
+    ///
+    /// # Errors
+    /// A thread cannot be spawned.
+    pub fn succeed(&self, earlier: &Archiver) -> std::io::Result<()> {
+        earlier.stop();
+        *self.restored.lock() = *earlier.restored.lock();
+        if earlier.is_started.load(Ordering::Relaxed) { self.start() } else { Ok(()) }
     }
 
     /// Identifies this process as the owner. A restore after [`Coordinator::replace`] needs it.

@@ -276,13 +276,14 @@ impl Coordinator {
             _ => saved.succeeds,
         };
         let parent = saved.parent.filter(|_| own.is_some() || saved.timelines.is_none());
-        self.enter(history, timeline, ArchiveMarker { timelines: None, succeeds, parent })
+        self.enter(history, timeline, ArchiveMarker { succeeds, parent, ..Default::default() })
     }
 
     /// Assigns `timeline` to the other workers, which continue it once the role is known.
     fn enter(&mut self, history: Timeline, timeline: Timeline, saved: ArchiveMarker) -> Result<()> {
         let shared = Arc::clone(&self.shared);
-        let saved = ArchiveMarker { timelines: Some((history, timeline)), ..saved };
+        let (timelines, group) = (Some((history, timeline)), shared.settings.group);
+        let saved = ArchiveMarker { timelines, group, ..saved };
         self.save(saved);
         let folder = shared.archive.folder(timeline);
         self.skew.into_iter().try_for_each(|skew| folder.add_skew(skew))?;

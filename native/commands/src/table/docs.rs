@@ -227,7 +227,7 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("ferricstore.consumer|get", "name:string"),
     ("ferricstore.consumer|set", "name:string cursor:string"),
     ("ferricstore.damaged", "[COUNT~count:integer]"),
-    ("ferricstore.export", "target:string [MODULES] [SKIP] [FILE~path:string]"),
+    ("ferricstore.export", "target:string [MODULES] [SKIP] [KEYSONLY] [FILE~path:string]"),
     ("ferricstore.follow|resume", "[RESYNC] [SKIP~name:string+]"),
     (
         "ferricstore.follow|start",

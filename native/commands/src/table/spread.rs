@@ -66,6 +66,7 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
         "script|kill" | "function|kill" => Spread::All(FirstSuccess),
         "flushall" | "flushdb" | "save" | "script|load" | "script|flush" | "function|load"
         | "function|delete" | "function|flush" | "function|restore" => Spread::All(First),
+        "ferricstore.backup" | "ferricstore.follow|stop" => Spread::All(First),
         "acl|setuser" | "acl|deluser" | "config|set" | "ferricstore.once|flush" => {
             Spread::Shared(First)
         }
@@ -80,6 +81,9 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
         "ping" | "time" | "script|show" | "function|list" | "function|dump" | "function|stats"
         | "pfselftest" => Spread::Any,
         "ferricstore.export" | "sync" | "psync" => Spread::Chosen,
+        "ferricstore.archive|snapshot" | "ferricstore.archive|verify" | "ferricstore.takeover" => {
+            Spread::Chosen
+        }
         "swapdb" => Spread::Never,
         "exec" | "once" => Spread::Keys,
         _ if command.runs != Runs::Leader => Spread::Any,
@@ -111,8 +115,8 @@ mod tests {
             chosen.flat_map(|it| it.full_name.split('|').next()).collect();
         families.sort_unstable();
         families.dedup();
-        let expected = "debug ferricstore.backup ferricstore.changes ferricstore.consumer \
-            ferricstore.export ferricstore.follow hotkeys psync replicaof slaveof sync";
+        let expected = "debug ferricstore.archive ferricstore.changes ferricstore.consumer \
+            ferricstore.export ferricstore.follow ferricstore.takeover hotkeys psync replicaof slaveof sync";
         assert_eq!(families.join(" "), expected);
     }
 

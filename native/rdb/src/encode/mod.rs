@@ -7,6 +7,7 @@
 mod file;
 mod group;
 mod hash;
+mod join;
 mod list;
 mod module;
 mod set;
@@ -14,6 +15,7 @@ mod sorted_set;
 mod stream;
 
 pub use group::{GroupContents, GroupSource, GroupWriter};
+pub use join::Joiner;
 pub use list::NodeSize;
 pub use module::ModuleWriter;
 pub use stream::{NodeLimits, StreamWriter};

@@ -6,6 +6,7 @@ use ferric_runtime::thread;
 
 use crate::base::job::Done;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
+use crate::node::server::Server;
 
 /// The command handlers.
 pub(crate) const HANDLERS: Handlers = &[
@@ -38,9 +39,20 @@ fn run(ctx: &mut Context<'_, '_>, start: impl FnOnce(&Archiver, Done)) -> Outcom
     let archiving = ctx.caller.server.archiving();
     let archiving =
         archiving.ok_or(Fault::error("ERR no archive is set: see FERRICSTORE_ARCHIVE"))?;
-    ctx.caller.job(|_, done| start(&archiving.archiver, done))?;
+    check_attached(ctx.caller.server)?;
+    ctx.caller.job(|_, done| start(&archiving.archiver(), done))?;
     ctx.reply.ok();
     Ok(())
+}
+
+/// Until a node knows its group, its archiver may be another group's.
+fn check_attached(server: &Server) -> Outcome {
+    match server.archiving() {
+        Some(archiving) if !archiving.is_attached() => {
+            Err(Fault::error("TRYAGAIN this node has not caught up with its leader yet"))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Takes the archive first, and then the cloud tier, which may delete the original's objects.
@@ -50,6 +62,7 @@ fn take_over(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     if server.archiving().is_none() && tier.is_none() {
         return Err(Fault::error("ERR this server has neither an archive nor a cloud tier"));
     }
+    check_attached(server)?;
     ctx.caller.job(|_, done| {
         let take_tier: Done = Box::new(move |outcome| match tier.filter(|_| outcome.is_ok()) {
             Some(tier) => {
@@ -60,7 +73,7 @@ fn take_over(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
             None => done(outcome),
         });
         match server.archiving() {
-            Some(archiving) => archiving.archiver.take_over(take_tier),
+            Some(archiving) => archiving.archiver().take_over(take_tier),
             None => take_tier(Ok(())),
         }
     })?;

@@ -86,20 +86,27 @@ fn sync(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         head = format!("{head}$EOF:{tail}\r\n");
         destination = Destination::Client;
     }
-    let request = Request { target: Target::ANY, skips_unsupported: false, is_functions_only };
+    let request = Request {
+        target: Target::ANY,
+        skips_unsupported: false,
+        is_functions_only,
+        is_keys_only: false,
+    };
     start_stream(ctx, request, destination, Framing::Sync { head: Some(head), tail })
 }
 
-/// `FERRICSTORE.EXPORT target [MODULES] [SKIP] [FILE path]`
+/// `FERRICSTORE.EXPORT target [MODULES] [SKIP] [KEYSONLY] [FILE path]`
 fn export(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let flavor = Flavor::named(args[1]).map_err(|why| format!("ERR {why}"))?;
     let target = Target { flavor, has_modules: false };
-    let mut request = Request { target, skips_unsupported: false, is_functions_only: false };
+    let mut request =
+        Request { target, skips_unsupported: false, is_functions_only: false, is_keys_only: false };
     let (mut options, mut path) = (args[2..].iter(), None);
     while let Some(option) = options.next() {
         match &option.to_ascii_lowercase()[..] {
             b"modules" => request.target.has_modules = true,
             b"skip" => request.skips_unsupported = true,
+            b"keysonly" => request.is_keys_only = true,
             b"file" => path = Some(*options.next().ok_or(SYNTAX)?),
             _ => return Err(SYNTAX),
         }

@@ -64,9 +64,12 @@ fn put_group(
     reply.bulk_str("nodes");
     reply.array(members.len());
     for member in members {
-        reply.map(2);
+        let announced = Announcement::parse(&member.announced).unwrap_or_default();
+        reply.map(3);
         field(reply, "name", &member.name);
-        field(reply, "host", &Announcement::parse(&member.announced).unwrap_or_default().host);
+        field(reply, "host", &announced.host);
+        reply.bulk_str("redis_cluster_port");
+        reply.integer(announced.cluster_port.into());
     }
 }
 

@@ -152,8 +152,19 @@ impl Server {
     pub fn reopen(&self, mut options: Options) -> Result<Arc<Server>, OpenError> {
         self.archiving().iter().for_each(|archiving| archiving.prepare(&mut options));
         let (engine, search) = Server::open_engine(options, self.observer(), self.settings_file())?;
-        self.archiving().iter().for_each(|archiving| archiving.attach(&engine));
+        self.attach_archive(&engine);
         Ok(self.replace(engine, Some(search)))
+    }
+
+    /// Call it when this node has left its cluster for a new group, with the same open store.
+    pub fn forked(&self) {
+        self.attach_archive(self.engine());
+    }
+
+    fn attach_archive(&self, engine: &Arc<Engine>) {
+        if let Some(Err(why)) = self.archiving().map(|archiving| archiving.attach(engine)) {
+            log::error!("nothing is archived: {why}");
+        }
     }
 
     fn replace(&self, engine: Arc<Engine>, search: Option<Arc<Search>>) -> Arc<Server> {

@@ -58,6 +58,9 @@ impl Server {
             server.warn_if_replicas_are_required();
         }
         server.start_archiving().map_err(OpenError::Config)?;
+        if is_single {
+            server.open_group_alone().map_err(OpenError::Config)?;
+        }
         Ok(server)
     }
 }

@@ -11,8 +11,10 @@ pub const USERS: &str = "users.acl";
 pub const SETTINGS: &str = "settings.conf";
 /// The configuration of a cluster node's last start.
 pub const STARTUP: &str = "STARTUP";
+/// In a backup or a restore of one group of a cluster: its slots, and those of the other groups.
+pub const GROUP_LIST: &str = "groups.txt";
 /// All of these file names.
-pub const NAMES: &[&str] = &[USERS, SETTINGS, STARTUP];
+pub const NAMES: &[&str] = &[USERS, SETTINGS, STARTUP, GROUP_LIST];
 
 /// Checks that a server would start with this text in the file called `name`.
 ///
@@ -22,8 +24,12 @@ pub fn verify(name: &str, path: &Path, text: &[u8]) -> Result<(), String> {
     if name == USERS {
         return acl::verify(path, text);
     }
-    // A node that cannot read its startup record writes a new one.
-    if name == STARTUP { Ok(()) } else { Config::detached().try_changes(text) }
+    // A node that cannot read its startup record writes a new one, and none reads the groups.
+    if [STARTUP, GROUP_LIST].contains(&name) {
+        Ok(())
+    } else {
+        Config::detached().try_changes(text)
+    }
 }
 
 #[cfg(test)]

@@ -123,6 +123,11 @@ impl Endpoint {
         Some(self.timeout.unwrap_or(DEFAULT_TIMEOUT)).filter(|timeout| !timeout.is_zero())
     }
 
+    /// Another server that takes the same login and TLS settings.
+    pub(crate) fn at(&self, host: &str, port: u16) -> Endpoint {
+        Endpoint { host: Some(host.to_owned()), port: Some(port), socket: None, ..self.clone() }
+    }
+
     /// Host and port.
     pub(crate) fn host_and_port(&self) -> (&str, u16) {
         (self.host.as_deref().unwrap_or("127.0.0.1"), self.port.unwrap_or(DEFAULT_PORT))

@@ -3,6 +3,7 @@
 pub(crate) mod command;
 mod connection;
 mod endpoint;
+pub(crate) mod groups;
 mod tls;
 
 pub(crate) use connection::{Connection, Receiver, Sender, items, pairs, text};

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ferric_archive::restore::{History, Ownership, histories};
-use ferric_archive::{marked_timeline, time};
+use ferric_archive::{group_location, marked_group, marked_timeline, time};
 use ferric_bucket::Location;
 use ferric_config::{Environment, Settings};
-use ferric_engine::io::PosixIo;
+use ferric_engine::io::{Io, PosixIo};
 use ferric_engine::origin::{ARCHIVE_MARKER, Marker, TAKE_OVER_COMMAND};
 use ferric_engine::{Clock, SystemClock};
 
@@ -25,7 +25,12 @@ const MAX_VERIFICATION_AGE_MS: u64 = 3 * 86_400_000;
 pub(super) fn examine(settings: &Settings, running: Option<&Environment>) -> Vec<Finding> {
     let location = settings.get("archive").text().and_then(|text| Location::parse(text).ok());
     let Some(location) = location else { return Vec::new() };
+    let data = Path::new(settings.get("data-dir").text().unwrap_or_default());
+    let group = marked_group(&Marker::new(Arc::new(PosixIo), data, ARCHIVE_MARKER));
+    let location = group_location(&location, group.ok().flatten().map_or(0, |(_, id)| id));
     let all = read(&location, settings);
+    let io: Arc<dyn Io> = Arc::new(PosixIo);
+    let part = ferric_server::groups::describe_directory(&io, data);
     let mut findings =
         match &all {
             Ok(all) => contents(&location, all),
@@ -34,7 +39,9 @@ pub(super) fn examine(settings: &Settings, running: Option<&Environment>) -> Vec
             )],
         };
     let device = |path: &Path| path.ancestors().find_map(|it| Some(it.metadata().ok()?.dev()));
-    let data = Path::new(settings.get("data-dir").text().unwrap_or_default());
+    findings.extend(part.map(|part| {
+        Finding::new(SUBJECT, part).advise("Run doctor on a node of each other group too.")
+    }));
     if matches!(&location, Location::Directory(dir) if device(dir) == device(data)) {
         findings.push(
             Finding::new(SUBJECT, "on the same file system as the data")

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ferric_config::{Environment, table};
 
 use super::finding::Finding;
-use crate::client::{Connection, Endpoint};
+use crate::client::{Connection, Endpoint, groups};
 use crate::import::follow::Status;
 use crate::{Outcome, variables};
 
@@ -39,5 +39,7 @@ fn ask(env: &Environment) -> Outcome<Option<Status>> {
     endpoint.timeout = Some(TIMEOUT);
     let mut connection = Connection::open(&endpoint)?;
     connection.set_timeout(Some(TIMEOUT))?;
+    let own = groups::list(&mut connection)?.into_iter().find(|group| group.is_own);
+    own.map_or(Ok(()), |group| group.choose(&mut connection))?;
     Status::ask(&mut connection)
 }

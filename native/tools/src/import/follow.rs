@@ -8,17 +8,18 @@ use ferric_resp::Value;
 use lexopt::{Parser, ValueExt};
 
 use super::options::{Options, password};
+use super::shards;
 use crate::client::command::encode;
-use crate::client::{Connection, Endpoint, pairs, text};
+use crate::client::{Connection, Endpoint, groups, pairs, text};
 use crate::{EXIT_FAILED, EXIT_OK, EXIT_PROBLEM, Outcome, print};
 
-const COMMAND: &str = "FERRICSTORE.FOLLOW";
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const COMMAND: &str = "FERRICSTORE.FOLLOW";
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two progress lines when the output is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
-const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// For how long the server may be unreachable, as it is during a restart.
-const OUTAGE_TIMEOUT: Duration = Duration::from_secs(300);
+pub(super) const OUTAGE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The lag up to which the server counts as caught up. A busy source never lets it reach zero.
 const SYNCED_LAG_MS: u64 = 100;
 
@@ -27,9 +28,10 @@ const SYNCED_LAG_MS: u64 = 100;
 pub(crate) struct Follow {
     /// `--follow` was given.
     pub is_wanted: bool,
-    source: Endpoint,
+    pub source: Endpoint,
     skips: Vec<String>,
-    until_synced: bool,
+    pub until_synced: bool,
+    pub cutover: bool,
 }
 
 impl Follow {
@@ -42,6 +44,7 @@ impl Follow {
             }
             "--skip" => self.skips.push(parser.value()?.string()?),
             "--until-synced" => self.until_synced = true,
+            "--cutover" => self.cutover = true,
             "--source-password" => {
                 self.source.password = Some(password(parser.value()?.string()?)?)
             }
@@ -55,8 +58,16 @@ impl Follow {
         Ok(true)
     }
 
-    fn start_command(&self, replace: bool) -> Result<Vec<Vec<u8>>, String> {
-        let (host, port) = self.source.host_and_port();
+    /// Whether an option was given that only a start uses.
+    pub(super) fn has_start_options(&self) -> bool {
+        self.until_synced || !self.skips.is_empty()
+    }
+
+    pub(super) fn start_command(
+        &self,
+        (host, port): (&str, u16),
+        replace: bool,
+    ) -> Result<Vec<Vec<u8>>, String> {
         let mut args = [COMMAND, "START", host, &port.to_string()].map(Vec::from).to_vec();
         let mut options =
             vec![("USER", self.source.user.clone()), ("PASSWORD", self.source.password.clone())];
@@ -78,7 +89,7 @@ impl Follow {
 }
 
 /// The reply to `FERRICSTORE.FOLLOW STATUS`.
-pub(crate) struct Status(serde_json::Map<String, serde_json::Value>);
+pub(crate) struct Status(pub(super) serde_json::Map<String, serde_json::Value>);
 
 impl Status {
     /// `None` if the server follows no source.
@@ -117,12 +128,12 @@ impl Status {
         }
     }
 
-    fn is_synced(&self) -> bool {
+    pub(super) fn is_synced(&self) -> bool {
         self.text("state") == "streaming" && self.number("lag_ms") <= SYNCED_LAG_MS
     }
 
     /// Warnings for the final summary.
-    fn warnings(&self) -> String {
+    pub(super) fn warnings(&self) -> String {
         let mut text = String::new();
         if let skipped @ 1.. = self.number("skipped") {
             text += &format!("{skipped} values or commands were skipped; see the server's log\n");
@@ -137,34 +148,53 @@ impl Status {
 /// Runs the command and returns its exit status.
 pub(super) fn run(options: &Options) -> u8 {
     let mut screen = Screen::new();
-    let outcome = start_and_watch(options, &mut screen);
+    let outcome = connect(options).and_then(|mut connection| {
+        let groups = groups::list(&mut connection)?;
+        if !groups.is_empty() {
+            return shards::run(options, &groups, &mut screen);
+        } else if options.follow.cutover {
+            return Err(
+                "--cutover is for several groups; this server needs REPLICAOF NO ONE".into()
+            );
+        }
+        let (last, summary) = start_and_watch(options, connection, &mut screen)?;
+        Ok(report(options, last, summary))
+    });
     screen.end();
-    let (last, summary) = match outcome {
-        Ok(ended) => ended,
+    match outcome {
+        Ok((text, is_whole)) => print(&text, if is_whole { EXIT_OK } else { EXIT_PROBLEM }),
         Err(error) => {
             eprintln!("ferricstore import: {error}");
-            return EXIT_FAILED;
+            EXIT_FAILED
         }
-    };
+    }
+}
+
+/// The output, and whether nothing was skipped.
+fn report(options: &Options, last: Status, summary: &str) -> (String, bool) {
     let is_whole = last.number("skipped") == 0;
     let text = match options.json {
         true => format!("{}\n", serde_json::Value::Object(last.0)),
         false => format!("{summary}\n{}", last.warnings()),
     };
-    print(&text, if is_whole { EXIT_OK } else { EXIT_PROBLEM })
+    (text, is_whole)
 }
 
-fn connect(options: &Options) -> Outcome<Connection> {
+pub(super) fn connect(options: &Options) -> Outcome<Connection> {
     let connection = Connection::open(&options.endpoint)?;
     connection.set_timeout(Some(REPLY_TIMEOUT))?;
     Ok(connection)
 }
 
 /// Returns the last status, and a sentence about the end.
-fn start_and_watch(options: &Options, screen: &mut Screen) -> Outcome<(Status, &'static str)> {
-    let mut connection = connect(options)?;
+fn start_and_watch(
+    options: &Options,
+    mut connection: Connection,
+    screen: &mut Screen,
+) -> Outcome<(Status, &'static str)> {
     let is_new = Status::ask(&mut connection)?.is_none();
-    connection.send(&encode(&options.follow.start_command(options.replace)?))?;
+    let source = options.follow.source.host_and_port();
+    connection.send(&encode(&options.follow.start_command(source, options.replace)?))?;
     if let error @ Value::Error(_) = connection.reply()? {
         return Err(text(&error).trim_start_matches("ERR ").replace("REPLACE", "--replace").into());
     }
@@ -177,7 +207,9 @@ fn start_and_watch(options: &Options, screen: &mut Screen) -> Outcome<(Status, &
         if is_new && !error.is_empty() && status.number("full_syncs") == 0 {
             // A typing mistake must not leave the server read-only.
             connection.ask(&[COMMAND, "STOP"])?;
-            return Err(format!("{}; nothing was changed", failure(&status)).into());
+            let is_shard = status.text("blocked_by") == "other-shards";
+            let splits = is_shard.then(|| shards::advice(options)).flatten().unwrap_or_default();
+            return Err(format!("{}; nothing was changed{splits}", failure(&status)).into());
         }
         if state == "stopped" {
             let ways = "The server stays read-only. REPLICAOF NO ONE ends the migration";
@@ -192,7 +224,7 @@ fn start_and_watch(options: &Options, screen: &mut Screen) -> Outcome<(Status, &
     }
 }
 
-fn failure(status: &Status) -> String {
+pub(super) fn failure(status: &Status) -> String {
     match (status.text("error"), status.text("blocked_by")) {
         (error, "") => {
             error.replace("FERRICSTORE.FOLLOW RESUME RESYNC", "this again with --replace")
@@ -225,7 +257,7 @@ fn poll(
 }
 
 /// Lines of progress on the standard error.
-struct Screen {
+pub(super) struct Screen {
     is_terminal: bool,
     /// The state of the last line, and when that was written.
     shown: Option<(String, Instant)>,
@@ -236,7 +268,7 @@ impl Screen {
         Screen { is_terminal: std::io::stderr().is_terminal(), shown: None }
     }
 
-    fn show(&mut self, state: &str, line: &str) {
+    pub(super) fn show(&mut self, state: &str, line: &str) {
         let same = self.shown.as_ref().filter(|(shown, _)| shown == state);
         let text = match (self.is_terminal, same) {
             (true, Some(_)) => format!("\r\x1b[K{line}"),

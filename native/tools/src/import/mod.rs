@@ -14,6 +14,7 @@ mod manifest;
 pub(crate) mod options;
 mod pipe;
 mod report;
+mod shards;
 mod snapshot;
 mod source;
 mod target;

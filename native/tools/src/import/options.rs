@@ -45,6 +45,8 @@ Live migration:
                      redis[s]://[[USER]:PASSWORD@]HOST[:PORT] as the server reaches it. Shows the
                      progress until REPLICAOF NO ONE. The migration continues if this command ends
     --until-synced   end as soon as the server has caught up
+    --cutover        of a Redis Cluster, whose shards the groups of this cluster follow: once its
+                     writers have stopped, wait for all groups and make them accept writes
     --replace        delete the server's own data first. Without it, the server must be empty
     --skip NAME      leave out this type or command if it cannot be applied; may be repeated
     --source-user NAME  --source-password WORD
@@ -124,7 +126,7 @@ pub(crate) fn parse(args: &[OsString]) -> Outcome<Option<Options>> {
             return Err("--follow cannot be used with FILE, --check, --db or --whole".into());
         }
         (false, _) if options.follow != Follow::default() => {
-            return Err("--skip, --until-synced and the --source options need --follow".into());
+            return Err("--skip, --until-synced, --cutover and --source-* need --follow".into());
         }
         (false, [file]) => options.file = file.into(),
         (false, _) => return Err("expected one FILE; see --help".into()),

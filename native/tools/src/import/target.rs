@@ -13,7 +13,7 @@ use super::pipe::Pipe;
 use super::report::Report;
 use super::{Failure, Options};
 use crate::client::command::encode;
-use crate::client::text;
+use crate::client::{groups, text};
 
 /// The number of connections. Each takes an equal range of hash slots, so the keys of a command
 /// mostly belong to one shard of the server, and do not block the other connections.
@@ -201,7 +201,11 @@ impl Target {
         };
         let text = String::from_utf8_lossy(&text).into_owned();
         let numbers = text.lines().filter_map(|line| line.strip_prefix("db")?.split_once(':'));
-        for number in numbers.filter_map(|(number, _)| number.parse::<u64>().ok()) {
+        let mut used: Vec<u64> = numbers.filter_map(|(number, _)| number.parse().ok()).collect();
+        if groups::is_sharded(&crate::client::text(&pipe.call("INFO", &["INFO", "cluster"])?)) {
+            used = used_by_any_group(pipe)?;
+        }
+        for number in used {
             if self.databases.is_empty() || self.databases.values().any(|to| *to == number) {
                 return Err(Failure::Refused(format!(
                     "database {number} of the server is not empty, and the file contains commands; \
@@ -296,6 +300,27 @@ impl Target {
         }
         result
     }
+}
+
+/// The databases that have keys. INFO describes only the node's own group.
+fn used_by_any_group(pipe: &mut Pipe) -> Result<Vec<u64>, Failure> {
+    let mut used = Vec::new();
+    for number in 0u64.. {
+        if let Value::Error(_) = pipe.call("SELECT", &["SELECT", &number.to_string()])? {
+            break;
+        }
+        pipe.database = number;
+        match pipe.call("DBSIZE", &["DBSIZE"])? {
+            Value::Integer(keys) => used.extend((keys > 0).then_some(number)),
+            other => {
+                let why = text(&other);
+                return Err(Failure::Refused(format!(
+                    "cannot check that the server is empty: {why}"
+                )));
+            }
+        }
+    }
+    Ok(used)
 }
 
 fn now_ms() -> i64 {

@@ -1,5 +1,6 @@
 //! `restore`: makes a data directory from an archive, and lists or verifies an archive.
 
+mod groups;
 pub(crate) mod listing;
 mod moment;
 
@@ -7,8 +8,8 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ferric_archive::Archive;
 use ferric_archive::restore::{Request, Target, histories, verify};
+use ferric_archive::{Archive, group_location};
 use ferric_bucket::Location;
 use ferric_config::{Environment, Settings, parse_size};
 use ferric_engine::history::Timeline;
@@ -16,6 +17,7 @@ use ferric_engine::io::PosixIo;
 use ferric_engine::origin::TAKE_OVER_COMMAND;
 use ferric_engine::{Clock, CloudTier, OWNERSHIP_FILES, SystemClock, tools};
 use ferric_server::archive::restore::{MARKER, restore};
+use ferric_sharding::{GroupId, SlotSet};
 use lexopt::{Parser, ValueExt};
 
 use crate::arguments::{Arg, next_arg, value_of};
@@ -36,6 +38,8 @@ it restores the latest state of the archive's owner. A server may be archiving m
     --frame N        the state after that frame of the log
     --before-flush   the state just before the last FLUSHALL or FLUSHDB that deleted keys
     --timeline ID    use this timeline instead of the owner's
+    --group ID       only this group of a cluster that has been split. Otherwise DIR gets a data
+                     directory group-ID for each group that existed at that time
     --local-limit SIZE
                      keep about SIZE in DIR, and put the rest into the cloud tier
     --bucket URL     that cloud tier; by default FERRICSTORE_CLOUD_TIER, or else ARCHIVE
@@ -43,7 +47,8 @@ it restores the latest state of the archive's owner. A server may be archiving m
     --verify         download and check every object; with DIR, check the restored store
     --progress       show progress on the standard error even if it is not a terminal
 
-Exit status: 0 = done, 1 = --verify has found damage, 2 = nothing was restored or checked.
+Exit status: 0 = done, 1 = --verify has found damage or groups are missing,
+2 = nothing was restored or checked.
 ";
 
 /// The memory budget for opening the restored store. Its index may exceed that.
@@ -56,6 +61,7 @@ struct Options {
     dir: Option<PathBuf>,
     target: Option<Target>,
     timeline: Option<Timeline>,
+    group: Option<GroupId>,
     local_limit: Option<u64>,
     bucket: Option<String>,
     lists: bool,
@@ -96,6 +102,7 @@ fn parse(args: &[OsString], now_ms: u64) -> Outcome<Option<Options>> {
             "--before-flush" => target = Some(Target::BeforeFlush),
             "--timeline" => options.timeline = Some(value_of(&option, &mut parser)?),
             "--local-limit" => options.local_limit = Some(local_limit(&parser.value()?.string()?)?),
+            "--group" => options.group = Some(value_of(&option, &mut parser)?),
             "--bucket" => options.bucket = Some(parser.value()?.string()?),
             "--list" => options.lists = true,
             "--verify" => options.verifies = true,
@@ -166,8 +173,33 @@ fn s3_settings() -> Outcome<Settings> {
 }
 
 fn execute(options: &Options) -> Outcome<u8> {
-    let location = Location::parse(&options.archive)?;
-    let archive = open(&location, s3_settings)?;
+    let root = Location::parse(&options.archive)?;
+    let others = match options.group {
+        None => open(&root, s3_settings)?.other_groups()?,
+        Some(_) => Vec::new(),
+    };
+    if !others.is_empty() {
+        return groups::execute(options, &root, &others);
+    }
+    let location = group_location(&root, options.group.unwrap_or(0));
+    let (status, slots) = execute_one(options, &location, options.dir.as_deref())?;
+    // The first group has been split, and the others have archived nothing here.
+    if options.group.is_none() && slots.is_some_and(|it| it != SlotSet::all() && it.contains(0)) {
+        return Ok(print(
+            "the archive has no other group; restore those from theirs\n",
+            EXIT_PROBLEM,
+        ));
+    }
+    Ok(status)
+}
+
+/// Acts on the archive of one store. Returns the exit status, and the slots that were restored.
+fn execute_one(
+    options: &Options,
+    location: &Location,
+    dir: Option<&Path>,
+) -> Outcome<(u8, Option<SlotSet>)> {
+    let archive = open(location, s3_settings)?;
     if !archive.is_in_use()? {
         return Err(format!("there is no archive at {location}").into());
     }
@@ -176,18 +208,18 @@ fn execute(options: &Options) -> Outcome<u8> {
         display.show(progress);
         Ok(())
     };
-    let Some(dir) = &options.dir else {
+    let Some(dir) = dir else {
         if options.lists {
             let mut all = histories(&archive)?;
             all.retain(|it| options.timeline.is_none_or(|timeline| timeline == it.timeline));
             print(&listing::show(&all), EXIT_OK);
         }
         if !options.verifies {
-            return Ok(EXIT_OK);
+            return Ok((EXIT_OK, None));
         }
         let found = verify(&archive, options.timeline, &mut progress)?;
         let status = if found.problems.is_empty() { EXIT_OK } else { EXIT_PROBLEM };
-        return Ok(print(&listing::show_verification(&found), status));
+        return Ok((print(&listing::show_verification(&found), status), None));
     };
     let is_new = check_empty(dir)?;
     let (tier, tier_location) = open_tier(options, dir)?.unzip();
@@ -219,14 +251,15 @@ fn execute(options: &Options) -> Outcome<u8> {
     );
     let status = print(&text, EXIT_OK);
     if !options.verifies {
-        return Ok(status);
+        return Ok((status, Some(summary.slots)));
     }
     let mut settings = tools::Settings::new(Arc::new(PosixIo));
     settings.cloud = tier;
     settings.progress = Box::new(|progress| display.show(progress));
     let mut report = tools::check(dir, &mut settings)?;
     crate::companions::verify(&mut report);
-    Ok(print(&text_report::check(&report), if report.is_intact() { EXIT_OK } else { EXIT_PROBLEM }))
+    let status = if report.is_intact() { EXIT_OK } else { EXIT_PROBLEM };
+    Ok((print(&text_report::check(&report), status), Some(summary.slots)))
 }
 
 /// Refuses a directory with anything but an unfinished restore. True if it does not exist.

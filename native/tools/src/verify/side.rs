@@ -9,7 +9,7 @@ use super::reply::{Keep, Reply};
 use super::summary::Summary;
 use crate::cli::format::quoted;
 use crate::client::command::{encode, put_bulk, put_count};
-use crate::client::{Connection, Endpoint};
+use crate::client::{Connection, Endpoint, groups};
 
 /// A server that is silent for this long has failed.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -39,6 +39,7 @@ struct Identity {
     /// The same on all nodes of a FerricStore cluster.
     cluster_id: Option<String>,
     is_ferricstore: bool,
+    is_sharded: bool,
 }
 
 impl Identity {
@@ -79,9 +80,14 @@ impl<'e> Side<'e> {
         let field = |name| info.lines().find_map(|it| it.strip_prefix(name)).map(String::from);
         self.identity = Identity {
             run_id: field("run_id:"),
-            cluster_id: field("ferricstore_cluster_id:"),
+            cluster_id: field("ferricstore_groups_id:").or(field("ferricstore_cluster_id:")),
+            is_sharded: groups::is_sharded(&info),
             is_ferricstore: field("ferricstore_version:").is_some(),
         };
+        if self.identity.is_sharded && field("cluster_enabled:").is_some_and(|it| it == "1") {
+            let why = "the Redis Cluster port shows only one group; use the ordinary port";
+            return Err(self.failure(why, false));
+        }
         Ok(())
     }
 
@@ -189,6 +195,17 @@ impl<'e> Side<'e> {
 
     /// The databases that have keys.
     pub(super) fn databases(&mut self) -> Result<BTreeSet<u64>, String> {
+        if self.identity.is_sharded {
+            // INFO describes only the node's own group.
+            return self.retrying(|side| {
+                let (mut used, mut db) = (BTreeSet::new(), 0);
+                while side.select(db)? {
+                    used.extend((side.ask(&[b"DBSIZE"])? != Reply::Integer(0)).then_some(db));
+                    db += 1;
+                }
+                Ok(used)
+            });
+        }
         let info = self.retrying(|side| side.ask(&[b"INFO", b"keyspace"]))?;
         let number = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse().ok();
         Ok(String::from_utf8_lossy(info.bytes()).lines().filter_map(number).collect())

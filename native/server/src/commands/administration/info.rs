@@ -365,6 +365,18 @@ fn cluster(text: &mut Text, ctx: &mut Context<'_, '_>) {
             text.field("ferricstore_cluster_id", ctx.access.timeline());
         }
     }
+    // The other sections describe this node, and so only its group's keys.
+    let groups = ctx.caller.server.groups();
+    let routes = groups.routes.load();
+    if routes.is_sharded {
+        text.field("ferricstore_groups", routes.slots.len());
+        text.field("ferricstore_groups_id", format_args!("{:016x}", routes.map.family));
+    }
+    let own = routes.own.filter(|_| routes.is_sharded).map(|at| &routes.slots[at]);
+    if let Some(slots) = own.or(groups.alone.get()) {
+        text.field("ferricstore_group", slots.first().unwrap_or(0));
+        text.field("ferricstore_group_slots", slots.len());
+    }
 }
 
 /// Databases that are not empty.

@@ -2,15 +2,17 @@
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_commands::families::help;
 use ferric_engine::DamagedKey;
+use ferric_sharding::Phase;
 use ferric_values::pattern::is_option;
 
 use crate::base::clock::steady_ms;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, engine_stats};
+use crate::state::groups::listing;
 use crate::state::sidecars;
 
 /// The command handlers.
@@ -53,15 +55,33 @@ fn backup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         (server.acl().file().path().to_owned(), sidecars::USERS),
         (server.settings_path().to_owned(), sidecars::SETTINGS),
     ];
-    let (files, attachments) = if server.has_catalog() {
+    let (files, mut attachments) = if server.has_catalog() {
         ctx.bound(usize::MAX, 0)?;
         (Vec::new(), server.catalog_files())
     } else {
         (own_files, Vec::new())
     };
+    let routes = server.groups().routes.load_full();
+    let is_part = routes.is_sharded && !ctx.caller.session.is_per_group();
+    let group = routes.record.id();
+    let mut path = PathBuf::from(path);
+    if ctx.caller.session.job().is_none() {
+        // Restored, such a record would lead to the original cluster's new group.
+        if routes.record.split.as_ref().is_some_and(|it| matches!(it.phase, Phase::HandedOver(_))) {
+            return Err(format!("TRYAGAIN group {group} is finishing a split").into());
+        }
+        if is_part {
+            ctx.bound(usize::MAX, 0)?;
+            let created = server.settings_file().io().create_dir(&path);
+            created.map_err(|error| format!("ERR group {group}: {}: {error}", path.display()))?;
+            path.push(listing::directory_name(group));
+        }
+    }
+    let slots = routes.is_sharded.then_some(&routes.record.slots).or(server.groups().alone.get());
+    attachments.extend(slots.map(|it| (sidecars::GROUP_LIST, listing::text(it, &routes.slots))));
     ctx.caller.job(|engine, done| {
         engine.backup_with(
-            path,
+            &path,
             files,
             attachments,
             Box::new(move |outcome| done(outcome.map(drop))),
@@ -70,6 +90,11 @@ fn backup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let stats = engine_stats(ctx);
     match (stats.damaged_keys, stats.corrupt_files) {
         (0, 0) => ctx.reply.ok(),
+        // Of the groups' replies, only an error is certain to reach the client.
+        _ if is_part => {
+            let advice = "run `ferricstore check` on it";
+            return Err(format!("ERR the backup of group {group} has corruption: {advice}").into());
+        }
         (0, count) => ctx.reply.simple(&format!(
             "OK, but {count} of the store's files are corrupt: run `ferricstore check` on the backup"
         )),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ferric_commands::arguments::{check_deadline, parse_i64_or_fault};
 use ferric_engine::Lsn;
-use ferric_engine::feed::{Archived, FeedError, Reader};
+use ferric_engine::feed::{Archived, Event, FeedError, Position, Reader};
 use ferric_resp::Encoder;
 use ferric_values::Kind;
 use ferric_values::pattern::{self, is_option};
@@ -17,6 +17,7 @@ use crate::node::context::{
 use crate::node::server::Server;
 use crate::state::blocked::Waiter;
 use crate::state::feed::cursor::{Cursor, Signer, fault_of};
+use crate::state::feed::splits::Coverage;
 
 pub(crate) const HANDLERS: Handlers = &[("ferricstore.changes", changes)];
 
@@ -35,11 +36,14 @@ struct Options<'a> {
     count: u64,
     block_ms: Option<u64>,
     pattern: Option<&'a [u8]>,
+    /// `None` unless this is one group of several.
+    coverage: Option<Coverage>,
 }
 
 impl<'a> Options<'a> {
     fn parse(args: Args<'a>, now_ms: u64) -> Result<Options<'a>, Fault> {
-        let mut options = Options { count: DEFAULT_COUNT, block_ms: None, pattern: None };
+        let mut options =
+            Options { count: DEFAULT_COUNT, block_ms: None, pattern: None, coverage: None };
         for pair in args.chunks(2) {
             let [name, value] = *pair else { return Err(SYNTAX) };
             if is_option(name, "count") {
@@ -68,13 +72,16 @@ struct Page {
     cursor: Cursor,
     /// The end of the committed log, if that has been reached.
     end: Option<Lsn>,
+    /// Where to resume after an error, if not at the reader's position.
+    stopped_at: Option<Position>,
 }
 
 fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let options = Options::parse(&args[2..], ctx.now_ms())?;
+    let mut options = Options::parse(&args[2..], ctx.now_ms())?;
     let server = ctx.caller.server;
     check_available(server)?;
     ctx.bound(options.pattern.map_or(0, <[u8]>::len), MAX_QUICK_PATTERN)?;
+    options.coverage = Coverage::read(ctx.access, &server.groups().routes.load().record)?;
     let cursor = Cursor::of_argument(ctx, args[1])?;
     // Also lease the starting position: the client retries from it if the reply is lost.
     server.feed().lease(ctx.access, cursor.position.address());
@@ -94,7 +101,7 @@ fn changes(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
         page = found;
     }
-    let Page { encoded, len, cursor, end } = page;
+    let Page { encoded, len, cursor, end, .. } = page;
     server.feed().lease(ctx.access, cursor.position.address());
     let text = Signer::of(server.engine()).sign(&cursor.position, cursor.owes_sync);
     if let (0, Some(end), Some(timeout_ms)) = (len, end, options.block_ms)
@@ -139,11 +146,12 @@ fn read(
     let is_wanted = |key: &[u8]| matches(key) && may_read(key);
     let reader = server.engine().read_changes(cursor.position.clone(), archived, ctx.long);
     let encoded = Encoder::with_buffer(Vec::new(), ctx.reply.protocol());
-    let mut page = Page { encoded, len: 0, cursor, end: None };
+    let mut page = Page { encoded, len: 0, cursor, end: None, stopped_at: None };
     let outcome = reader.and_then(|mut reader| {
         let limits = (options.count, ctx.long);
-        let outcome = page.fill(&mut reader, &Signer::of(server.engine()), limits, &is_wanted);
-        page.cursor.position.clone_from(reader.position());
+        let (signer, coverage) = (Signer::of(server.engine()), options.coverage.as_ref());
+        let outcome = page.fill(&mut reader, &signer, limits, coverage, &is_wanted);
+        page.cursor.position = page.stopped_at.take().unwrap_or_else(|| reader.position().clone());
         outcome
     });
     match outcome {
@@ -161,19 +169,41 @@ impl Page {
         reader: &mut Reader<'_>,
         signer: &Signer,
         (mut count, may_take_long): (u64, bool),
+        coverage: Option<&Coverage>,
         is_wanted: &dyn Fn(&[u8]) -> bool,
     ) -> Result<(), FeedError> {
         while count > 0 && self.encoded.len() < MAX_REPLY_BYTES && reader.work() < MAX_WORK {
             if reader.work() > MAX_QUICK_WORK && !may_take_long {
                 return Err(FeedError::WouldBlock);
             }
-            let Some(event) = reader.read()? else {
+            let (frame, was_at_end) =
+                (reader.position().next_frame(), reader.position().is_at_frame_end());
+            let split = coverage.filter(|_| was_at_end).and_then(|it| it.split_before(frame));
+            // A read that fails may have entered the frame, and the split would then be skipped.
+            let before = split.map(|_| reader.position().clone());
+            let outcome = reader.read();
+            self.stopped_at = before.filter(|_| outcome.is_err());
+            if let Some(split) = split.filter(|_| matches!(outcome, Ok(Some(_)))) {
+                let first = signer.for_timeline(split.child).sign(&split.position, false);
+                events::write_split(&mut self.encoded, &split.slots, &first);
+                (self.len, self.cursor.owes_sync) = (self.len + 1, true);
+            }
+            let Some(event) = outcome? else {
                 self.end = Some(reader.end());
                 break;
             };
-            if events::key_of(&event).is_none_or(is_wanted)
-                && events::write(&mut self.encoded, &event)
-            {
+            let is_shown = |key| is_wanted(key) && coverage.is_none_or(|it| it.has(key, frame));
+            let is_written = match (event, coverage) {
+                (Event::Flush { space }, Some(coverage)) => {
+                    events::write_flush(&mut self.encoded, space, &coverage.slots_at(frame));
+                    true
+                }
+                _ => {
+                    events::key_of(&event).is_none_or(is_shown)
+                        && events::write(&mut self.encoded, &event)
+                }
+            };
+            if is_written {
                 (self.len, count) = (self.len + 1, count - 1);
                 self.cursor.owes_sync = true;
             }

@@ -3,6 +3,7 @@
 use ferric_engine::Meta;
 use ferric_engine::feed::Event;
 use ferric_resp::Encoder;
+use ferric_sharding::SlotSet;
 use ferric_values::{Kind, string, type_name};
 
 /// The key of an event, if it has one.
@@ -43,6 +44,21 @@ pub(super) fn write(out: &mut Encoder, event: &Event<'_>) -> bool {
         Event::Nothing => return false,
     }
     true
+}
+
+/// A flush of one group of several, which has emptied only these slots.
+pub(super) fn write_flush(out: &mut Encoder, db: u16, slots: &SlotSet) {
+    begin(out, "flush", db, 1);
+    ["slots", &slots.to_string()].into_iter().for_each(|word| out.bulk_str(word));
+}
+
+/// Later changes of these slots are in the feed of a new group, after `first`.
+pub(super) fn write_split(out: &mut Encoder, slots: &SlotSet, first: &[u8]) {
+    out.map(4);
+    ["event", "split", "group"].into_iter().for_each(|word| out.bulk_str(word));
+    out.integer(slots.first().unwrap_or(0).into());
+    ["slots", &slots.to_string(), "first_cursor"].into_iter().for_each(|word| out.bulk_str(word));
+    out.bulk(first);
 }
 
 /// Marks the end of a frame.

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use ferric_archive::{Archive, Phase, Role, Status};
 use ferric_engine::origin::TAKE_OVER_COMMAND;
+use ferric_runtime::{thread, time};
 
 use crate::node::server::Server;
-use crate::state::archive::Archiving;
 
 pub(crate) use files::record_files;
 pub(crate) use start::before_opening;
@@ -21,42 +21,52 @@ pub(crate) use start::before_opening;
 /// How long a shutdown waits to record that it has stopped. Without that record, the next server
 /// waits a little longer.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+const ATTACH_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Server {
     /// Begins to archive a store that has just been opened for the first time.
     pub(crate) fn start_archiving(&self) -> Result<(), String> {
         let Some(archiving) = self.archiving() else { return Ok(()) };
-        archiving.attach(self.engine());
+        archiving.attach(self.engine())?;
         files::record_at_start(self);
         log::info!("archiving to {}", archiving.location);
-        archiving.archiver.start().map_err(|error| format!("cannot start the archiver: {error}"))
+        archiving.archiver().start().map_err(|error| format!("cannot start the archiver: {error}"))
     }
 
     /// The archive, for reading. Every node of a cluster has it.
     pub fn archive(&self) -> Option<Archive> {
-        self.archiving().map(|archiving| archiving.archiver.archive().clone())
+        self.archiving().map(|archiving| archiving.archiver().archive().clone())
     }
 
     /// The archiver's progress. Does no I/O.
     pub fn archive_status(&self) -> Option<Status> {
-        self.archiving().map(|archiving| archiving.archiver.status())
+        self.archiving().map(|archiving| archiving.archiver().status())
     }
 
     /// Waits until all earlier writes are restorable. Returns false on timeout.
     pub fn flush_archive(&self, timeout: Duration) -> bool {
-        self.archiving().is_some_and(|archiving| archiving.archiver.flush(timeout))
+        let (Some(archiving), began) = (self.archiving(), time::now()) else { return false };
+        while !archiving.is_attached() && time::since(began) < timeout {
+            thread::sleep(ATTACH_POLL_INTERVAL);
+        }
+        let left = timeout.saturating_sub(time::since(began));
+        archiving.is_attached() && archiving.archiver().flush(left)
     }
 
     /// Requests a snapshot upload without waiting for it. Does nothing without an archive.
     pub(crate) fn request_archive_snapshot(&self) {
-        self.archiving().iter().for_each(|archiving| archiving.archiver.snapshot(None));
+        self.archiving().iter().for_each(|archiving| archiving.archiver().snapshot(None));
     }
 
     /// Does the last upload before the store is finally closed.
     pub fn finish_archive(&self) {
-        let Some(Archiving { archiver, shutdown_timeout, .. }) = self.archiving() else { return };
+        let Some(archiving) = self.archiving() else { return };
+        let archiver = archiving.archiver();
         // A node that is not finalized also closes its store at every leader change.
-        if !archiver.flush(*shutdown_timeout) && archiver.status().phase != Phase::Waiting {
+        if archiving.is_attached()
+            && !archiver.flush(archiving.shutdown_timeout)
+            && archiver.status().phase != Phase::Waiting
+        {
             let why = archiver.status().error.unwrap_or_else(|| "timed out".into());
             log::warn!("stopping before the archive is complete: {why}");
         }

@@ -21,11 +21,13 @@ use ferric_engine::tools::Progress;
 use ferric_engine::{CloudTier, Engine, Options, record_backup_files};
 use ferric_runtime::channel::recv;
 use ferric_runtime::time;
+use ferric_sharding::{Record, SlotSet};
 
 use super::files::stored_files;
 use crate::base::machine::budget;
 use crate::node::server::Server;
 use crate::state::acl::File;
+use crate::state::groups::{listing, stored};
 use crate::state::sidecars;
 
 /// The marker of a restore that has not finished.
@@ -49,6 +51,8 @@ pub struct Summary {
     pub keys: u64,
     /// Bytes that are only in the cloud tier.
     pub remote_bytes: u64,
+    /// The slots of the store's group. All, unless its cluster had been split.
+    pub slots: SlotSet,
 }
 
 impl Display for Summary {
@@ -57,6 +61,9 @@ impl Display for Summary {
         let (keys, dir, time) =
             (self.keys, self.dir.display(), ferric_archive::time::show(*time_ms));
         write!(out, "restored {keys} keys to {dir}: frame {frame} of {time}, timeline {timeline}")?;
+        if self.slots != SlotSet::all() {
+            write!(out, "\n{}", listing::describe(&self.slots))?;
+        }
         notes.iter().try_for_each(|note| write!(out, "\n{note}"))
     }
 }
@@ -148,7 +155,7 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
     let engine = Engine::open(options)?;
     let (stats, recovered) = (engine.stats(), engine.committed().frame - 1);
     let (keys, remote_bytes) = (stats.keys, stats.cloud.map_or(0, |cloud| cloud.remote_bytes));
-    let files = stored_files(&engine);
+    let (files, record) = (stored_files(&engine), forget_split(&engine));
     let (sender, checkpointed) = mpsc::channel();
     engine.checkpoint(Box::new(move |outcome| drop(sender.send(outcome))));
     let checkpointed = recv(&checkpointed)?;
@@ -157,7 +164,11 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
         return Err(format!("frame {} does not continue the snapshot", recovered + 1).into());
     }
     checkpointed?;
-    for (name, text) in files? {
+    let (mut files, record) = (files?, record?);
+    if record.is_sharded() {
+        files.push((sidecars::GROUP_LIST, listing::text(&record.slots, &[])));
+    }
+    for (name, text) in files {
         let file = File::new(Arc::clone(io), dir.join(name));
         if name == sidecars::STARTUP || !file.exists() {
             file.write(&text)?;
@@ -168,8 +179,18 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
     // Each server started on this directory, or on a copy of it, gets its own timeline.
     match io.remove(&dir.join(TIMELINE_FILE)) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
-        _ => Ok(Summary { restored, dir, keys, remote_bytes }),
+        _ => Ok(Summary { restored, dir, keys, remote_bytes, slots: record.slots }),
     }
+}
+
+/// A split in progress has the addresses of its new nodes, which belong to the original cluster.
+/// Returns the group's record.
+fn forget_split(engine: &Engine) -> Result<Record, String> {
+    let mut record = stored::read(engine)?;
+    if record.split.take().is_some() {
+        stored::write(engine, &record)?;
+    }
+    Ok(record)
 }
 
 /// [`restore`] for a server that is about to open its store with `engine`.

@@ -80,7 +80,7 @@ impl Archiving {
         {
             return Err("its parent directory does not exist; mount or create it".into());
         }
-        let archive = self.archiver.archive();
+        let archive = self.archiver().archive().clone();
         let of_cluster = engine.identity.filter(|_| engine.replication.is_some());
         let found = poll(engine, OUTAGE_TIMEOUT, || {
             let is_own = || of_cluster.map_or(Ok(false), |it| archive.belongs_to(&it.to_bytes()));
@@ -131,7 +131,10 @@ impl Archiving {
 
     /// Waits until the owner has stopped or is fenced, and restores its latest state.
     fn replace_owner(&self, engine: &Options) -> Result<(), Box<dyn std::error::Error>> {
-        let (mut coordinator, mut attempts) = (self.archiver.workers().coordinator, 0);
+        if !self.archiver().archive().other_groups()?.is_empty() {
+            return Err("it holds a cluster of several groups; use `ferricstore restore`".into());
+        }
+        let (mut coordinator, mut attempts) = (self.archiver().workers().coordinator, 0);
         let replaced = poll(engine, OWNER_TIMEOUT, || {
             attempts += 1;
             if attempts == 2 {
@@ -144,10 +147,10 @@ impl Archiving {
              `ferricstore restore`",
         )?;
         // From now on the archiver answers the challenges of other replacements.
-        self.archiver.start()?;
+        self.archiver().start()?;
         log::info!("{} is empty; restoring the archive {}", engine.dir.display(), self.location);
-        let (archive, holder) = (self.archiver.archive(), self.archiver.holder());
-        let summary = restore::at_start(archive, Target::Latest, engine, holder)?;
+        let (archive, holder) = (self.archiver().archive().clone(), self.archiver().holder());
+        let summary = restore::at_start(&archive, Target::Latest, engine, holder)?;
         let level =
             if summary.restored.notes.is_empty() { log::Level::Info } else { log::Level::Warn };
         log::log!(level, "{summary}");

@@ -39,6 +39,8 @@ pub struct Request {
     pub skips_unsupported: bool,
     /// Leave out all keys.
     pub is_functions_only: bool,
+    /// Leave out what all groups of a cluster have in common: functions and search indexes.
+    pub is_keys_only: bool,
 }
 
 /// Exports a backup or a stopped store, without changing it.

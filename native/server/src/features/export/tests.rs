@@ -269,7 +269,8 @@ impl Write for SharedBytes {
 
 fn export_store(disk: &SimIo) -> Result<Vec<u8>, Error> {
     let target = Target { flavor: Flavor::Redis8, has_modules: true };
-    let request = Request { target, skips_unsupported: false, is_functions_only: false };
+    let request =
+        Request { target, skips_unsupported: false, is_functions_only: false, is_keys_only: false };
     let (options, sink) = (Options::new("store", Arc::new(disk.clone())), SharedBytes::default());
     export_directory(options, request, Box::new(sink.clone())).map(|_| sink.0.lock().clone())
 }
@@ -345,4 +346,18 @@ fn definitions_of_search_indexes_are_exported() {
     assert_eq!(copy.say("FT._LIST"), "");
     copy.say("SELECT 2");
     assert_eq!(copy.say("FT.SEARCH index @tag:{x}"), "1 7:a tag x");
+}
+
+#[test]
+fn an_export_leaves_out_the_keys_that_await_a_trim() {
+    use ferric_sharding::{Record, Trim};
+
+    let mut fixture = Fixture::new();
+    fixture.run("MSET a 1 b 1");
+    let (slots, trim) = ("0-8191".parse().expect("slots"), Some(Trim::default()));
+    let record = Record { epoch: 1, slots, trim, ..Record::default() };
+    crate::state::groups::stored::write(fixture.server.engine(), &record).expect("written");
+    let (file, summary) = export(&fixture, "redis7");
+    assert!(summary.contains("0-8191"), "{summary}");
+    assert_eq!(load(&file).run("KEYS *"), "*1\r\n$1\r\nb\r\n");
 }

@@ -8,11 +8,14 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_commands::Fault;
 use ferric_commands::families::dump::{Encoding, Loss, write_value};
+use ferric_commands::slot::slot_of;
 use ferric_engine::{Entry, PageSource, ReadError, ReadOnlyStore, ScanError};
 use ferric_rdb::encode::{NodeSize, Writer};
+use ferric_sharding::SlotSet;
 
 use super::Request;
 use crate::state::export::summary::{Error, Losses, Summary, key_name};
+use crate::state::groups;
 use crate::state::replicaof::records::is_partial_copy;
 use crate::state::scripts::stored;
 use crate::state::search::definitions;
@@ -34,6 +37,8 @@ struct Walk {
     encoding: Encoding,
     writer: Writer,
     keys: u64,
+    /// The group's slots, while its store has keys of other groups.
+    owned: Option<SlotSet>,
     losses: Losses,
 }
 
@@ -56,15 +61,18 @@ impl Source {
         let mut writer = Writer::file(target.flavor.file_version(), sink);
         writer.auxiliary("ferricstore-ver", env!("CARGO_PKG_VERSION"));
         writer.auxiliary("ctime", (now_ms / 1000).to_string());
-        let libraries = stored::read(engine, now_ms, engine.shards() as u16)
+        let mut libraries = stored::read(engine, now_ms, engine.shards() as u16)
             .map_err(|why| Error::Failed(format!("cannot read the function libraries: {why}")))?
             .texts;
+        libraries.retain(|_| !request.is_keys_only);
+        let record = groups::stored::read(engine).map_err(Error::Failed)?;
         libraries.iter().for_each(|text| writer.library(text));
-        if !request.is_functions_only {
+        if !request.is_functions_only && !request.is_keys_only {
             self.write_search_indexes(&mut writer)?;
         }
         let encoding = Encoding { target, list_node: LIST_NODE, now_ms };
-        let mut walk = Walk { request, encoding, writer, keys: 0, losses: Losses::default() };
+        let (owned, losses) = (record.trim.map(|_| record.slots.clone()), Losses::default());
+        let mut walk = Walk { request, encoding, writer, keys: 0, owned, losses };
         for db in (0..self.databases).filter(|_| !request.is_functions_only) {
             self.write_database(&mut walk, db)?;
         }
@@ -74,7 +82,8 @@ impl Source {
             return Err(Error::Unsupported(format!("{name} cannot hold {}", left_out.join("; "))));
         }
         walk.writer.end_file().map_err(|error| Error::Failed(format!("cannot write: {error}")))?;
-        Ok(Summary { keys: walk.keys, libraries: libraries.len() as u64, left_out })
+        let slots = record.is_sharded().then_some(record.slots);
+        Ok(Summary { keys: walk.keys, libraries: libraries.len() as u64, left_out, slots })
     }
 
     fn write_search_indexes(&self, writer: &mut Writer) -> Result<(), Error> {
@@ -135,6 +144,9 @@ impl Walk {
         entry: Entry<'_>,
         pages: &mut dyn PageSource,
     ) -> Result<(), Fault> {
+        if self.owned.as_ref().is_some_and(|slots| !slots.contains(slot_of(key))) {
+            return Ok(());
+        }
         let losses = self.request.target.losses(entry, pages, self.encoding.now_ms)?;
         losses.iter().for_each(|loss| self.losses.add(*loss, db, key));
         if self.is_refused() || losses.iter().any(|loss| matches!(loss, Loss::Value(_))) {

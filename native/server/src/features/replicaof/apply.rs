@@ -13,7 +13,7 @@ use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::thread;
 
 use super::prefetch::{self, Reads};
-use super::{End, Hooks};
+use super::{End, Hooks, slots};
 use crate::base::progress::Next;
 use crate::execution::nested::nested;
 use crate::node::context::{Args, Context, Fault, Outcome};
@@ -370,7 +370,12 @@ fn transact(ctx: &mut Context<'_, '_>, work: &mut Work) -> Result<Result<(), Fai
     ctx.access.begin(None)?;
     ctx.access.let_transaction_wait();
     work.skipped.clear();
+    let own_slots = slots::of_group(ctx.caller.server);
     for (at, (entry, args)) in queue {
+        if let Some(Err(message)) = own_slots.as_ref().map(|it| slots::check_keys(it, entry, &args))
+        {
+            return Ok(Err(Failure::Command { at: Some(at), name: String::new(), message }));
+        }
         ctx.reply.clear();
         nested(ctx, entry, &args)?;
         let error = match ctx.reply.as_slice() {

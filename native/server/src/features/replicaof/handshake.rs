@@ -2,8 +2,8 @@
 
 use std::io::{BufRead, Read};
 
-use super::End;
 use super::apply::Applier;
+use super::{End, slots};
 use crate::state::replicaof::connection::Connection;
 use crate::state::replicaof::records::{Consent, Data, Link, Position};
 use crate::state::replicaof::shown;
@@ -29,6 +29,7 @@ pub(super) fn run(
     let server = applier.store().get()?;
     let source = applier.source();
     let [user, password] = server.config().source_login();
+    let own_slots = slots::of_group(&server);
     drop(server);
     let user = source.user.clone().unwrap_or(user);
     let password = source.password.clone().unwrap_or(password);
@@ -55,7 +56,9 @@ pub(super) fn run(
     let cluster = if may_be_clustered { ask(&[b"CLUSTER", b"INFO"])?.ok() } else { None };
     let shards = field(cluster.as_deref(), "cluster_size");
     let is_shard = shards.map_or(field(info, "cluster_enabled") == Some("1"), |it| it != "1");
-    if is_shard && !source.is_skipped("other-shards") {
+    if let Some(own) = &own_slots {
+        slots::check_source(own, ask(&[b"CLUSTER", b"NODES"])?).map_err(End::stopped)?;
+    } else if is_shard && !source.is_skipped("other-shards") {
         let message = "the source is a node of a Redis Cluster, and has only its own shard's keys";
         return Err(End::Stopped { name: "other-shards".into(), message: message.into() });
     }

@@ -15,6 +15,7 @@ mod apply;
 mod connection;
 mod handshake;
 mod prefetch;
+mod slots;
 pub(crate) mod snapshot;
 mod status;
 mod stream;
@@ -39,6 +40,7 @@ use apply::Applier;
 
 pub(crate) use apply::run_work;
 pub use connection::Tls;
+pub use slots::Shard;
 pub(crate) use status::as_replica;
 pub use status::{Field, Status};
 

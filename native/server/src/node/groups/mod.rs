@@ -3,6 +3,8 @@
 //! A leader keeps its group's record in memory. Only a freeze takes effect before it is committed,
 //! so whatever a leader serves or tells others is committed. Every node keeps a map of all groups.
 
+mod alone;
+mod feed;
 mod map;
 pub(crate) mod place;
 mod record;

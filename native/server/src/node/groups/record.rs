@@ -15,8 +15,8 @@ use crate::node::catalog::explain;
 use crate::node::context::Fault;
 use crate::node::server::Server;
 use crate::state::groups::Followed;
+use crate::state::groups::stored::KEY;
 
-const KEY: &[u8] = b"group";
 /// How long the moving slots wait for running commands, before the freeze is put off.
 const FREEZE_TIMEOUT: Duration = Duration::from_millis(200);
 const POLL_INTERVAL: Duration = Duration::from_micros(200);
@@ -118,6 +118,7 @@ impl Server {
             self.refresh_record()?;
             return Err("a long command is still running on the leader".into());
         }
+        self.note_split_in_feed(&before, &after)?;
         // If this fails, slots stay frozen until the next refresh finds what has been committed.
         self.commit_record(after)
     }

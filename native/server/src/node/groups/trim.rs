@@ -40,7 +40,7 @@ impl Server {
         Ok(trim.deleted - before.deleted)
     }
 
-    fn trim_batch(&self, slots: &SlotSet, trim: Trim) -> Result<Trim, String> {
+    pub(super) fn trim_batch(&self, slots: &SlotSet, trim: Trim) -> Result<Trim, String> {
         let Trim { database, cursor, .. } = trim;
         let trimmed = self.with_access(|access| {
             access.set_blocking(true);

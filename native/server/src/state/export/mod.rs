@@ -51,7 +51,11 @@ pub(crate) enum Framing {
 }
 
 pub(crate) fn put_summary(reply: &mut Encoder, summary: &Summary) {
-    reply.map(3);
+    reply.map(3 + usize::from(summary.slots.is_some()));
+    if let Some(slots) = &summary.slots {
+        reply.bulk_str("slots");
+        reply.bulk_str(&slots.to_string());
+    }
     for (name, count) in [("keys", summary.keys), ("libraries", summary.libraries)] {
         reply.bulk_str(name);
         reply.integer(count as i64);

@@ -17,6 +17,8 @@ pub struct Summary {
     pub libraries: u64,
     /// A line for each kind of data that was left out.
     pub left_out: Vec<String>,
+    /// The slots that were exported, if the store is one group of several.
+    pub slots: Option<ferric_sharding::SlotSet>,
 }
 
 /// The cause of a failed export.

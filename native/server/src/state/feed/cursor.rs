@@ -20,7 +20,7 @@ const FOREIGN: Fault =
     Fault::error("NOCURSOR the cursor belongs to another store, or has been altered");
 const DIVERGED: Fault = Fault::error(
     "NOCURSOR the cursor belongs to another history of this store, as from before a restore or a \
-     forced recovery",
+     forced recovery, or to another group",
 );
 const EXPIRED: Fault =
     Fault::error("NOCURSOR the cursor has expired: the changes after it are no longer kept");
@@ -59,6 +59,11 @@ impl Signer {
     pub(crate) fn of(engine: &Engine) -> Signer {
         let keyed = Sha256::new().chain_update(engine.identity().to_bytes());
         Signer { keyed, timeline: engine.timeline() }
+    }
+
+    /// The signer of another group. All groups of a cluster have the same identity.
+    pub(crate) fn for_timeline(&self, timeline: Timeline) -> Signer {
+        Signer { keyed: self.keyed.clone(), timeline }
     }
 
     /// Returns the signed text of a cursor.

@@ -10,6 +10,7 @@ pub(crate) mod cursor;
 mod losses;
 pub(crate) mod retention;
 mod sleepers;
+pub(crate) mod splits;
 
 use std::sync::Arc;
 

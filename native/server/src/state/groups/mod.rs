@@ -1,6 +1,8 @@
 //! A node's knowledge of the groups of its cluster. See [`crate::node::groups`].
 
+pub(crate) mod listing;
 pub(crate) mod routes;
+pub(crate) mod stored;
 pub(crate) mod violations;
 
 use std::sync::Arc;
@@ -26,6 +28,8 @@ pub(crate) struct Groups {
     /// The record that a follower's read has last found in the store.
     pub(crate) followed: ArcSwapOption<Followed>,
     pub(crate) violations: Violations,
+    /// On a single server: the slots of the group that its store comes from.
+    pub(crate) alone: std::sync::OnceLock<SlotSet>,
 }
 
 /// What the routes are made of.
@@ -71,6 +75,7 @@ impl Default for Groups {
             is_stalled: AtomicBool::new(false),
             followed: ArcSwapOption::empty(),
             violations: Violations::default(),
+            alone: std::sync::OnceLock::new(),
         }
     }
 }

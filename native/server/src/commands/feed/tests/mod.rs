@@ -6,6 +6,7 @@ mod cursors;
 mod replicas;
 mod retention;
 mod seeded;
+mod splits;
 
 use ferric_engine::io::sim::SimIo;
 use ferric_resp::Value;

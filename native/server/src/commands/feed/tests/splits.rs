@@ -1,0 +1,100 @@
+//! The feed across a split, on one server that plays the parent, and a copy that plays the child.
+
+use ferric_sharding::{Change, Node, Phase, Split};
+
+use super::*;
+
+const ID: u64 = 7;
+/// Of the keys `a` and `b`, this has the slot of `a`.
+const MOVED: &str = "8192-16383";
+
+fn change(store: &Store, change: Change) {
+    store.server.change_group(change).expect("allowed");
+}
+
+fn freeze(store: &Store) {
+    let nodes = vec![Node { name: "new".into(), address: "host:1".into() }];
+    let slots = MOVED.parse().expect("slots");
+    change(
+        store,
+        Change::Plan(Split { id: ID, slots, nodes, trim_rate: 0, phase: Phase::Copying }),
+    );
+    change(store, Change::Freeze(ID));
+}
+
+fn trim(store: &Store) {
+    while store.server.group_record().expect("readable").trim.is_some() {
+        store.server.trim_group().expect("trimmed");
+    }
+}
+
+#[test]
+fn a_split_is_announced_once_and_its_trim_has_no_events() {
+    let mut store = open(SimIo::new());
+    let start = store.cursor();
+    store.write("SET a 1; SET b 1");
+    freeze(&store);
+    change(&store, Change::HandOver(ID, 9));
+    trim(&store);
+    assert_eq!(store.server.engine().stats().keys, 1);
+    store.write("SET b 2");
+    let expected =
+        "set 0 a string nil 1, |, set 0 b string nil 1, |, split, |, set 0 b string nil 2, |";
+    for options in ["", "COUNT 1"] {
+        assert_eq!(store.events(&mut start.clone(), options), expected);
+    }
+    store.write("FLUSHDB");
+    let events = store.page(&mut start.clone(), "MATCH nothing");
+    let slots: Vec<_> = events.iter().filter_map(|it| it.get("slots")).collect();
+    assert_eq!(slots, [MOVED, "0-8191"]);
+}
+
+#[test]
+fn an_aborted_split_leaves_the_feed_alone() {
+    let mut store = open(SimIo::new());
+    let mut cursor = store.cursor();
+    freeze(&store);
+    change(&store, Change::Abort);
+    change(&store, Change::Finish(ID));
+    store.write("SET a 1");
+    freeze(&store);
+    change(&store, Change::HandOver(ID, 9));
+    assert_eq!(store.events(&mut cursor, ""), "set 0 a string nil 1, |, split, |");
+}
+
+#[test]
+fn a_new_group_continues_at_the_announced_cursor_with_the_named_consumers() {
+    let mut parent = open(SimIo::new());
+    let mut cursor = parent.cursor();
+    parent.write("FERRICSTORE.CONSUMER SET search $; SET a 1; SET b 1");
+    freeze(&parent);
+    let options = ServerOptions { node: Some("new".into()), ..ServerOptions::default() };
+    let mut child = Store(Fixture::over_with(parent.disk.snapshot(), options, manual));
+    child.server.engine().begin_timeline(ferric_engine::history::Timeline(9));
+    change(&parent, Change::HandOver(ID, 9));
+    change(&child, Change::Activate(ID));
+    trim(&child);
+    child.write("SET a 2");
+    let events = parent.page(&mut cursor, "");
+    let split = events.iter().find(|it| it["event"] == "split").expect("announced");
+    let mut first = split["first_cursor"].clone();
+    assert_eq!(
+        (&*split["group"], child.say("FERRICSTORE.CONSUMER GET search")),
+        ("8192", first.clone())
+    );
+    assert!(parent.say(&format!("FERRICSTORE.CHANGES {first}")).contains("another group"));
+    assert_eq!(child.events(&mut first, ""), "set 0 a string nil 2, |");
+}
+
+#[test]
+fn a_single_server_on_a_groups_store_says_so_and_hides_the_moved_keys() {
+    let mut store = open(SimIo::new());
+    store.write("SET a 1; SET b 1");
+    freeze(&store);
+    change(&store, Change::HandOver(ID, 9));
+    let mut alone = open(store.disk.snapshot());
+    assert_eq!(alone.say("KEYS *"), "b");
+    assert!(alone.say("INFO cluster").contains("ferricstore_group_slots:8192"));
+    alone.write("SET a mine");
+    assert_eq!(open(alone.disk.snapshot()).say("GET a"), "mine");
+}

@@ -1,0 +1,106 @@
+//! Where in its log a group has lost slots.
+//!
+//! A split's position is the end of the log when its slots were frozen. Both groups have that
+//! frame, and no reader runs while slots are frozen. So the parent's feed has the moved keys
+//! exactly up to there, and the new group's feed from there on.
+
+use ferric_commands::slot::slot_of;
+use ferric_commands::{Fault, Outcome};
+use ferric_engine::Access;
+use ferric_engine::feed::Position;
+use ferric_engine::history::Timeline;
+use ferric_sharding::{Record, SlotSet};
+use ferric_values::string;
+
+const KEY: &[u8] = b"feed splits";
+const UNREADABLE: Fault = Fault::error("ERR the change feed's list of splits is corrupt");
+
+pub(crate) struct Split {
+    /// The timelines of the parent and, from the handover on, of the new group.
+    pub parent: Timeline,
+    pub child: Timeline,
+    pub slots: SlotSet,
+    pub position: Position,
+}
+
+impl Split {
+    /// False if the split is in progress or was aborted.
+    pub(crate) fn has_left(&self, own: &SlotSet) -> bool {
+        self.slots.intersection(own).is_empty()
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        let mut position = Vec::new();
+        self.position.encode(&mut position);
+        out.extend([self.parent.0, self.child.0].map(u64::to_le_bytes).as_flattened());
+        for field in [self.slots.to_string().as_bytes(), &position] {
+            out.extend((field.len() as u32).to_le_bytes().iter().chain(field));
+        }
+    }
+
+    fn decode(bytes: &mut &[u8]) -> Option<Split> {
+        let mut number = || Some(u64::from_le_bytes(bytes.split_off(..8)?.try_into().ok()?));
+        let (parent, child) = (Timeline(number()?), Timeline(number()?));
+        let mut field = || {
+            let len = u32::from_le_bytes(bytes.split_off(..4)?.try_into().ok()?);
+            bytes.split_off(..len as usize)
+        };
+        let slots = str::from_utf8(field()?).ok()?.parse().ok()?;
+        Some(Split { parent, child, slots, position: Position::decode(field()?)? })
+    }
+}
+
+/// From the oldest to the newest. Each but the last has taken slots, which bounds their number.
+pub(crate) fn read(access: &mut Access<'_>) -> Result<Vec<Split>, Fault> {
+    let key = access.reserved_key(KEY);
+    let value = access.acquire(&key)?.get(&key)?.map(|entry| entry.image().into_owned());
+    let (mut bytes, mut splits) = (value.as_deref().unwrap_or_default(), Vec::new());
+    while !bytes.is_empty() {
+        splits.push(Split::decode(&mut bytes).ok_or(UNREADABLE)?);
+    }
+    Ok(splits)
+}
+
+pub(crate) fn write(access: &mut Access<'_>, splits: &[Split]) -> Outcome {
+    let (key, mut bytes) = (access.reserved_key(KEY), Vec::new());
+    splits.iter().for_each(|split| split.encode(&mut bytes));
+    Ok(access.acquire(&key)?.put(&key, string::meta(0), &bytes)?)
+}
+
+/// The slots that a group's feed covers over time.
+pub(crate) struct Coverage {
+    own: SlotSet,
+    splits: Vec<Split>,
+}
+
+impl Coverage {
+    /// `None` if the feed has always covered all slots.
+    pub(crate) fn read(access: &mut Access<'_>, record: &Record) -> Result<Option<Self>, Fault> {
+        if !record.is_sharded() {
+            return Ok(None);
+        }
+        let mut splits = read(access)?;
+        splits.retain(|it| it.parent == access.timeline() && it.has_left(&record.slots));
+        Ok(Some(Coverage { own: record.slots.clone(), splits }))
+    }
+
+    fn sets_at(&self, frame: u64) -> impl Iterator<Item = &SlotSet> {
+        let later = self.splits.iter().filter(move |it| frame < it.position.next_frame());
+        std::iter::once(&self.own).chain(later.map(|split| &split.slots))
+    }
+
+    /// Whether the key belonged to this group when the frame was written.
+    pub(crate) fn has(&self, key: &[u8], frame: u64) -> bool {
+        let slot = slot_of(key);
+        self.sets_at(frame).any(|slots| slots.contains(slot))
+    }
+
+    pub(crate) fn slots_at(&self, frame: u64) -> SlotSet {
+        self.sets_at(frame).flat_map(SlotSet::iter).collect()
+    }
+
+    /// The split that lies just before this frame.
+    pub(crate) fn split_before(&self, frame: u64) -> Option<&Split> {
+        self.splits.iter().find(|split| split.position.next_frame() == frame)
+    }
+}

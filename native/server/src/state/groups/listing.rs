@@ -1,0 +1,42 @@
+//! Tells an operator that a directory holds only one group of a cluster, without opening its store.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use ferric_engine::io::Io;
+use ferric_sharding::{GroupId, Map, SlotSet};
+
+use crate::state::acl::File;
+use crate::state::sidecars::GROUP_LIST;
+
+/// A node's file with the tag of its cluster, and its map.
+const MAP_FILE: &str = "GROUPS";
+
+/// The name of a group's directory in a backup or a restore of all groups.
+pub fn directory_name(id: GroupId) -> String {
+    format!("group-{id}")
+}
+
+/// The sentence for the store of the group that has these slots.
+pub fn describe(slots: &SlotSet) -> String {
+    let id = slots.first().unwrap_or(0);
+    format!("this store is only part of a cluster: group {id}, with the slots {slots}")
+}
+
+/// The contents of [`GROUP_LIST`]: that sentence, and a line for each known group.
+pub(crate) fn text(own: &SlotSet, all: &[SlotSet]) -> Vec<u8> {
+    let line = |it: &SlotSet| format!("{} {it}\n", directory_name(it.first().unwrap_or(0)));
+    (describe(own) + "\n" + &all.iter().map(line).collect::<String>()).into_bytes()
+}
+
+/// [`describe`] for a node's data directory, a backup or a restore. `None` if it has all slots.
+pub fn describe_directory(io: &Arc<dyn Io>, dir: &Path) -> Option<String> {
+    let read = |name| File::new(Arc::clone(io), dir.join(name)).read().ok();
+    let of_node = read(MAP_FILE).and_then(|bytes| {
+        let (tag, map) = bytes.split_first_chunk()?;
+        let map = Map::decode(map).filter(Map::is_sharded)?;
+        let own = map.groups().iter().find(|it| it.cluster == u64::from_le_bytes(*tag))?;
+        Some(describe(&own.slots))
+    });
+    of_node.or_else(|| Some(String::from_utf8(read(GROUP_LIST)?).ok()?.lines().next()?.to_owned()))
+}

@@ -1,0 +1,45 @@
+//! The group's record in a store that no leader serves: a backup, a restore or a follower's.
+
+use std::borrow::Cow;
+
+use ferric_engine::{Engine, ReadError};
+use ferric_sharding::Record;
+use ferric_values::string;
+
+/// The record's key in the reserved key space.
+pub(crate) const KEY: &[u8] = b"group";
+
+/// Waits for the disk.
+///
+/// # Errors
+/// The record cannot be read.
+pub(crate) fn read(engine: &Engine) -> Result<Record, String> {
+    let (mut access, mut attempts) = (engine.enter(0), 0);
+    let key = access.reserved_key(KEY);
+    loop {
+        match access.read(&key, false, |entry| entry.map(|it| Cow::into_owned(it.image()))) {
+            Err(ReadError::Cold) => access.wait_for_missing(attempts),
+            Err(error) => return Err(format!("cannot read the group's slots: {error}")),
+            Ok(None) => return Ok(Record::default()),
+            Ok(Some(bytes)) => {
+                return Record::decode(&bytes)
+                    .ok_or_else(|| "the group's slots are corrupt".into());
+            }
+        }
+        attempts += 1;
+    }
+}
+
+/// Replaces the record of a store that has no clients, after a [`read`].
+///
+/// # Errors
+/// The store accepts no writes.
+pub(crate) fn write(engine: &Engine, record: &Record) -> Result<(), String> {
+    let failed = |error: &dyn std::fmt::Debug| format!("cannot store the group's slots: {error:?}");
+    let mut access = engine.enter(0);
+    let key = access.reserved_key(KEY);
+    access.set_blocking(true);
+    access.set_adds_data(false);
+    let mut locked = access.acquire(&key).map_err(|error| failed(&error))?;
+    locked.put(&key, string::meta(0), &record.encode()).map_err(|error| failed(&error))
+}
