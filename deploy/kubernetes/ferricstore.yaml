@@ -97,6 +97,7 @@ spec:
       labels:
         app.kubernetes.io/name: ferricstore
         app.kubernetes.io/instance: "ferricstore"
+        ferricstore/store: "ferricstore"
       annotations:
         prometheus.io/port: "6380"
         prometheus.io/scrape: "true"

@@ -143,6 +143,61 @@ class Values(unittest.TestCase):
         self.assertEqual(container(render("image: {tag: latest}"))["imagePullPolicy"], "Always")
 
 
+class Groups(unittest.TestCase):
+    def setUp(self):
+        self.objects = render("groups: 3")
+        self.groups = {item["metadata"]["name"]: item for item in stateful_sets(self.objects)}
+
+    def of_kind(self, kind):
+        return [item["spec"] for item in self.objects if item["kind"] == kind]
+
+    def selected_by(self, labels):
+        return [
+            name
+            for name, group in self.groups.items()
+            if labels.items() <= pod([group])["metadata"]["labels"].items()
+        ]
+
+    def test_adding_groups_does_not_restart_the_first(self):
+        self.assertEqual(list(self.groups), ["shop", "shop-g2", "shop-g3"])
+        self.assertEqual([self.groups["shop"]], stateful_sets(render()))
+
+    def test_each_group_has_its_own_pods_failure_domains_and_disruption_budget(self):
+        for name, group in self.groups.items():
+            affinity = pod([group])["spec"]["affinity"]["podAntiAffinity"]
+            [rule] = affinity["requiredDuringSchedulingIgnoredDuringExecution"]
+            for selector in [group["spec"]["selector"], rule["labelSelector"]]:
+                self.assertEqual(self.selected_by(selector["matchLabels"]), [name])
+        budgets = [it["selector"]["matchLabels"] for it in self.of_kind("PodDisruptionBudget")]
+        self.assertCountEqual(map(self.selected_by, budgets), [[name] for name in self.groups])
+
+    def test_services_and_the_network_policy_cover_all_groups(self):
+        [policy] = self.of_kind("NetworkPolicy")
+        peers = policy["ingress"][0]["from"][0]
+        selectors = [it["podSelector"]["matchLabels"] for it in [policy, peers]]
+        for labels in selectors + [it["selector"] for it in self.of_kind("Service")]:
+            self.assertEqual(self.selected_by(labels), list(self.groups))
+
+    def test_a_later_group_lists_the_first_and_itself(self):
+        listed = settings([self.groups["shop-g3"]])["CLUSTER_NODES"].split()
+        pods = [f"{group}-{number}" for group in ["shop", "shop-g3"] for number in range(3)]
+        self.assertEqual(listed, [f"store@{it}.shop-nodes.?.svc.cluster.local" for it in pods])
+        self.assertEqual(self.groups["shop-g3"]["spec"]["serviceName"], "shop-nodes")
+
+    def test_values_from_before_groups_mean_one_group(self):
+        self.assertEqual(render("groups: null"), render())
+
+    def test_groups_that_cannot_work_are_refused(self):
+        for message, values in {
+            "at least 1": "groups: 0",
+            "whole number": "groups: 1.5",
+            "3 or 5 replicas": "{groups: 2, replicas: 1}",
+            "fullnameOverride": f"{{groups: 2, fullnameOverride: {'a' * 50}}}",
+        }.items():
+            with self.subTest(message), self.assertRaisesRegex(ValueError, message):
+                render(values)
+
+
 class Users(unittest.TestCase):
     def test_no_user_or_group_is_fixed_on_openshift_or_on_request(self):
         for objects in [

@@ -1,5 +1,8 @@
 # 1, 3 or 5. It cannot be changed later, because the chart does not add or remove members.
 replicas: 3
+# The number of groups, each with `replicas` pods. The pods of a further group are not ready until
+# `cluster split` gives them slots; see deploy/README.md. It can be raised, but not lowered.
+groups: 1
 
 # The name of the objects. By default the release's, followed by the chart's name or alias if the
 # chart is a dependency. It cannot be changed later: the volumes and the nodes are named after it.
@@ -146,7 +149,7 @@ updateStrategy:
 seccompProfile:
   type: RuntimeDefault
 
-# No two nodes have the same value of this label. "" lets them share a machine, for a try.
+# No two nodes of a group have the same value of this label. "" lets them share a machine, for a try.
 antiAffinityKey: kubernetes.io/hostname
 nodeSelector: {}
 tolerations: []

@@ -21,6 +21,64 @@ app.kubernetes.io/name: ferricstore
 app.kubernetes.io/instance: {{ include "ferricstore.name" . | quote }}
 {{- end }}
 
+{{/* The number of groups. `--reuse-values` leaves it unset for a release of an earlier chart. */}}
+{{- define "ferricstore.groups" -}}
+{{- include "ferricstore.text" (list "groups" .Values.groups) | default "1" }}
+{{- end }}
+
+{{/* Selects the pods of all groups. */}}
+{{- define "ferricstore.storeLabel" -}}
+ferricstore/store: {{ include "ferricstore.name" . | quote }}
+{{- end }}
+
+{{/* Pods of earlier versions of the chart lack that label, and have only one group. */}}
+{{- define "ferricstore.selector" -}}
+{{- include (eq (int (include "ferricstore.groups" .)) 1 | ternary "ferricstore.labels" "ferricstore.storeLabel") . }}
+{{- end }}
+
+{{/* The name of a group's objects, given the root context and its index from 0. */}}
+{{- define "ferricstore.groupName" -}}
+{{- $name := include "ferricstore.name" (first .) }}
+{{- if last . }}
+{{- $name = printf "%s-g%d" $name (add1 (last .)) }}
+{{- end }}
+{{- if gt (len $name) 52 }}
+{{- fail (printf "the name %s is longer than 52 characters: set fullnameOverride" $name) }}
+{{- end }}
+{{- $name }}
+{{- end }}
+
+{{/* Selects the pods of one group, given the same. */}}
+{{- define "ferricstore.groupLabels" -}}
+app.kubernetes.io/name: ferricstore
+app.kubernetes.io/instance: {{ include "ferricstore.groupName" . | quote }}
+{{- end }}
+
+{{/* Refuses a number of groups that would lose data or interrupt the Services. */}}
+{{- define "ferricstore.checkGroups" -}}
+{{- $groups := int (include "ferricstore.groups" .) }}
+{{- if lt $groups 1 }}
+{{- fail "groups must be a whole number of at least 1" }}
+{{- end }}
+{{- $name := include "ferricstore.name" . }}
+{{- $next := printf "%s-g%d" $name (add1 $groups) }}
+{{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $next }}
+{{- if eq $name (dig "spec" "template" "metadata" "labels" "ferricstore/store" "" $found) }}
+{{- fail (printf "groups cannot be lowered: delete the StatefulSet %s first if it has no slots" $next) }}
+{{- end }}
+{{- if gt $groups 1 }}
+{{- if eq (int .Values.replicas) 1 }}
+{{- fail "several groups need 3 or 5 replicas, because a single server is not a cluster" }}
+{{- end }}
+{{- range until (int .Values.replicas) }}
+{{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .) }}
+{{- if and $pod (not (dig "metadata" "labels" "ferricstore/store" "" $pod)) }}
+{{- fail "upgrade with groups: 1 first, and raise it when all pods have been replaced" }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/* The ports for clients that are open, by their names. */}}
 {{- define "ferricstore.ports" -}}
 {{- range $name, $setting := dict "redis" "PORT" "tls" "TLS_PORT" "http" "HTTP_PORT" "https" "HTTPS_PORT" "redis-cluster" "REDIS_CLUSTER_PORT" "sentinel" "SENTINEL_PORT" }}

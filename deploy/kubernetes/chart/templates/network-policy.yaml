@@ -6,11 +6,11 @@ metadata:
   labels: {{- include "ferricstore.labels" . | nindent 4 }}
 spec:
   podSelector:
-    matchLabels: {{- include "ferricstore.labels" . | nindent 6 }}
+    matchLabels: {{- include "ferricstore.selector" . | nindent 6 }}
   ingress:
     - from:
         - podSelector:
-            matchLabels: {{- include "ferricstore.labels" . | nindent 14 }}
+            matchLabels: {{- include "ferricstore.selector" . | nindent 14 }}
     - ports:
         - port: {{ include "ferricstore.setting" (list $ "HEALTH_PORT") }}
         {{- range include "ferricstore.ports" . | fromYaml }}

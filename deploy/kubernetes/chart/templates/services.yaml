@@ -6,7 +6,7 @@ metadata:
   labels: {{- include "ferricstore.labels" . | nindent 4 }}
 spec:
   type: {{ .Values.serviceType }}
-  selector: {{- include "ferricstore.labels" . | nindent 4 }}
+  selector: {{- include "ferricstore.selector" . | nindent 4 }}
   ports:
     {{- range $name, $port := include "ferricstore.ports" . | fromYaml }}
     - { name: {{ $name }}, port: {{ $port }} }
@@ -21,7 +21,7 @@ metadata:
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{- include "ferricstore.labels" . | nindent 4 }}
+  selector: {{- include "ferricstore.selector" . | nindent 4 }}
   ports:
     - { name: health, port: {{ include "ferricstore.setting" (list $ "HEALTH_PORT") }} }
     - { name: cluster, port: {{ include "ferricstore.setting" (list $ "CLUSTER_PORT") }} }

@@ -22,11 +22,19 @@
 {{- if ne (int $founded) $replicas }}
 {{- fail (printf "replicas must stay %v: the chart cannot add or remove nodes" $founded) }}
 {{- end }}
+{{- include "ferricstore.checkGroups" . }}
+{{- range $index := until (int (include "ferricstore.groups" .)) }}
+{{- $group := include "ferricstore.groupName" (list $ $index) }}
+{{- $labels := include "ferricstore.groupLabels" (list $ $index) }}
+{{- with $ }}
+{{- if $index }}
+---
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ quote $name }}
-  labels: {{- include "ferricstore.labels" . | nindent 4 }}
+  name: {{ quote $group }}
+  labels: {{- $labels | nindent 4 }}
   annotations:
     ferricstore/nodes: {{ quote $replicas }}
 spec:
@@ -38,10 +46,11 @@ spec:
   minReadySeconds: 30
   updateStrategy: {{- toYaml .Values.updateStrategy | nindent 4 }}
   selector:
-    matchLabels: {{- include "ferricstore.labels" . | nindent 6 }}
+    matchLabels: {{- $labels | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "ferricstore.labels" . | nindent 8 }}
+      labels: {{- $labels | nindent 8 }}
+        {{- include "ferricstore.storeLabel" . | nindent 8 }}
       annotations:
         {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" (include "ferricstore.setting" (list . "HEALTH_PORT")) }}
         {{- include "ferricstore.strings" (list "podAnnotations" .Values.podAnnotations) | fromJson | mergeOverwrite $scrape | toYaml | nindent 8 }}
@@ -59,7 +68,7 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: {{ quote . }}
               labelSelector:
-                matchLabels: {{- include "ferricstore.labels" $ | nindent 18 }}
+                matchLabels: {{- $labels | nindent 18 }}
       {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{ include "ferricstore.strings" (list "nodeSelector" .) }}
@@ -95,8 +104,11 @@ spec:
               value: store@$(POD_NAME).{{ include "ferricstore.domain" . }}
             - name: FERRICSTORE_CLUSTER_NODES
               value: >-
+                {{- /* Without the first group, a later one would found a cluster of its own. */}}
+                {{- range $listed := list $name $group | uniq }}
                 {{- range until $replicas }}
-                store@{{ $name }}-{{ . }}.{{ include "ferricstore.domain" $ }}
+                store@{{ $listed }}-{{ . }}.{{ include "ferricstore.domain" $ }}
+                {{- end }}
                 {{- end }}
             {{- end }}
           ports:
@@ -148,3 +160,5 @@ spec:
         resources:
           requests:
             storage: {{ include "ferricstore.text" (list "storage.size" .Values.storage.size) | quote }}
+{{- end }}
+{{- end }}
