@@ -17,11 +17,12 @@ const HELP: &str = "\
 Splits a cluster into groups under load, and checks that the history is linearizable and that
 nothing is lost or applied twice.
 
-  --scene NAME       faults: an aborted split, and two with kills and partitions in every phase
+  --scene NAME       faults: two splits with kills and partitions in every phase
+                     abort:  an aborted split, and then one with the same nodes
                      quiet:  a split without faults, and then the outage of each group
                      disk:   the disk space after a split
                      short:  small groups, with kills and an outage (the default)
-  --loopback         run `faults` without namespaces, which need root, and without partitions
+  --loopback         run those two without namespaces, which need root, and so without partitions
   --max-pause-ms N   fail if a split without faults delays a request for longer
   --megabytes N      the data of `disk` (64)
   --seed N           the faults and the clients' behavior; by default another one each time
@@ -56,6 +57,7 @@ fn run() -> Result<ExitCode, Box<dyn Error>> {
     };
     let scene = match options.text("scene").unwrap_or("short") {
         "faults" => Scene::Faults,
+        "abort" => Scene::Abort,
         "quiet" => Scene::Quiet,
         "disk" => Scene::Disk,
         "short" => Scene::Short,
@@ -80,7 +82,7 @@ fn run() -> Result<ExitCode, Box<dyn Error>> {
         return Ok(play(Network::namespaces_for(MAX_NODES)?, Path::new(&dir)));
     }
     let mut scratch = Scratch::new("sharding")?;
-    let status = if scene != Scene::Faults || options.has("loopback") {
+    let status = if !matches!(scene, Scene::Faults | Scene::Abort) || options.has("loopback") {
         play(Network::loopback()?, scratch.path())
     } else {
         match network::enter(scratch.path()) {

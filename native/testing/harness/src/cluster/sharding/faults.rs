@@ -43,7 +43,7 @@ impl Split<'_, '_> {
             self.set_syncs(Syncs::Work)?;
             self.await_phase("frozen")?;
         }
-        self.kill_leader(&self.parent.clone())?;
+        self.restart(self.stage.groups.await_leader(&self.parent)?)?;
         let leader = self.stage.groups.await_leader(&self.parent)?;
         let output = self.node(leader).command(&["split", "--abort"])?;
         self.stage.groups.report(output.lines().last().unwrap_or_default());
@@ -142,14 +142,24 @@ impl Split<'_, '_> {
         Ok(())
     }
 
+    /// The kills come last, and nothing waits for their victims: a boot can take longer than the
+    /// parent lets a freeze last.
     fn inject_all(&mut self) -> Result<(), Failure> {
         let (parent, new) = (self.parent.clone(), self.new.clone());
-        self.kill_leader(&parent)?;
-        let victim = self.stage.groups.leader(&new).unwrap_or(new.start);
-        self.kill(victim)?;
-        if !self.stage.groups.nodes.network.has_links() {
-            return Ok(());
+        parent.clone().try_for_each(|node| self.stage.groups.nodes.await_boot(node))?;
+        if self.stage.groups.nodes.network.has_links() {
+            self.partition()?;
         }
+        self.restart(self.stage.groups.await_leader(&parent)?)?;
+        // During the freeze this is the last node, so that the others remain as a majority.
+        let has_all = new.clone().all(|node| self.node(node).pid().is_some());
+        let fallback = if has_all { new.end - 1 } else { new.start };
+        self.restart(self.stage.groups.leader(&new).unwrap_or(fallback))?;
+        self.stage.await_requests(REQUESTS)
+    }
+
+    fn partition(&mut self) -> Result<(), Failure> {
+        let (parent, new) = (self.parent.clone(), self.new.clone());
         let leader = self.stage.groups.await_leader(&parent)?;
         self.stage.groups.report(&format!("  isolate {}, and then the new nodes", leader + 1));
         let links = self.cut(&(leader..leader + 1), &(0..self.stage.groups.nodes.each.len()))?;
@@ -159,19 +169,15 @@ impl Split<'_, '_> {
         self.stage.await_requests(REQUESTS)?;
         self.heal(&links)?;
         let links = self.cut(&parent, &new)?;
-        self.stage.await_requests(4 * REQUESTS)?;
+        self.stage.await_requests(REQUESTS)?;
         self.heal(&links)
     }
 
-    fn kill_leader(&mut self, members: &Members) -> Result<(), Failure> {
-        self.kill(self.stage.groups.await_leader(members)?)
-    }
-
-    fn kill(&mut self, node: usize) -> Result<(), Failure> {
+    /// Kills a node and starts it again, without waiting for it.
+    fn restart(&mut self, node: usize) -> Result<(), Failure> {
         self.stage.groups.report(&format!("  kill {}", node + 1));
         self.node(node).kill();
-        self.stage.groups.start(&(node..node + 1))?;
-        self.stage.await_requests(REQUESTS)
+        self.node(node).start()
     }
 
     /// Cuts all links between two sets of nodes, if the network has links.

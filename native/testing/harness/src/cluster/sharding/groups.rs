@@ -1,9 +1,11 @@
 //! The nodes of a cluster by group, and the operator's commands that split it.
 
+use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::Path;
-use std::time::Instant;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use ferric_resp::Value;
 use serde_json::Value as Json;
@@ -13,11 +15,15 @@ use crate::cluster::Failure;
 use crate::cluster::caller::{Answer, Caller};
 use crate::cluster::network::{NODES, Network};
 use crate::cluster::node::{Node, RunningCommand};
-use crate::cluster::nodes::Nodes;
+use crate::cluster::nodes::{Nodes, TIMEOUT};
 use crate::rng::Rng;
 
 const SETTINGS: [(&str, &str); 2] = [("DISTRIBUTION", "off"), ("MAX_MEMORY", "128mb")];
 const SLOTS: u64 = 16_384;
+/// Each poll starts a program and asks every node.
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How many different states of a group count as progress during one wait.
+const MAX_STATES: usize = 100;
 /// Enough keys to have one in every group.
 pub(super) const PROBE_KEYS: usize = 64;
 
@@ -63,6 +69,15 @@ impl Groups {
     pub(super) fn append(&mut self, count: usize) -> Result<Members, Failure> {
         let first = self.nodes.each.len();
         (0..count).try_for_each(|_| self.nodes.append())?;
+        // The shortest lists that work: a node without data keeps connecting to all that it lists.
+        let listings: Vec<String> = self.nodes.each.iter().map(Node::listing).collect();
+        for (index, node) in self.nodes.each.iter_mut().enumerate() {
+            let listed = match index < NODES {
+                true => listings[..NODES].join(","),
+                false => format!("{},{}", listings[index % NODES], listings[index]),
+            };
+            node.set(&[("CLUSTER_NODES", &listed)]);
+        }
         Ok(first..first + count)
     }
 
@@ -129,13 +144,20 @@ impl Groups {
         what: &str,
         condition: impl Fn(&Json) -> bool,
     ) -> Result<Json, Failure> {
-        let mut last = Json::Null;
-        let found = self.nodes.wait_for(what, || {
-            let Some(leader) = self.leader(members) else { return Ok(None) };
-            last = self.listed_by(leader)?.into_iter().find(|it| it["own"] == true).into();
-            Ok((last["ready"] == true && condition(&last)).then(|| last.clone()))
-        });
-        found.map_err(|error| Failure::Broken(format!("{error}; the group is {last}")))
+        let (mut last, mut seen, mut progress) = (Json::Null, HashSet::new(), Instant::now());
+        while progress.elapsed() < TIMEOUT {
+            let listed = self.listed_by(self.await_leader(members)?)?;
+            last = listed.into_iter().find(|it| it["own"] == true).into();
+            if last["ready"] == true && condition(&last) {
+                return Ok(last);
+            }
+            // On a slow machine, the copies alone take longer than the timeout.
+            if seen.len() < MAX_STATES && seen.insert(last["state"].to_string()) {
+                progress = Instant::now();
+            }
+            thread::sleep(STATUS_POLL_INTERVAL);
+        }
+        Err(Failure::Broken(format!("timed out waiting until {what}; the group is {last}")))
     }
 
     /// Waits until every member reaches every group, and the status shows exactly the expected

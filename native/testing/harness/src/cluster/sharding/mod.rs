@@ -31,7 +31,9 @@ const ROLLED_BACK_REQUESTS: u64 = 500;
 /// A test with a cluster of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scene {
-    /// An aborted split, and two splits with faults in every phase.
+    /// An aborted split, and then one with the same nodes.
+    Abort,
+    /// Two splits with faults in every phase.
     Faults,
     /// A split without faults, and then the outage of each group.
     Quiet,
@@ -64,6 +66,7 @@ pub fn run(
 ) -> Result<(), Failure> {
     let mut run = Run::new(Groups::found(network, &plan.release, dir)?, dir, rng);
     match scene {
+        Scene::Abort => abort_and_repeat(&mut run)?,
         Scene::Faults => {
             split_in_held_phases(&mut run)?;
             let parent = rng.pick(&run.groups.each).clone();
@@ -98,13 +101,23 @@ fn split_quietly(run: &mut Run, plan: &Plan, count: usize) -> Result<(), Failure
     }
 }
 
-fn split_in_held_phases(run: &mut Run) -> Result<(), Failure> {
+/// Starts nodes with which a split can be held in its phases.
+fn start_holdable(run: &mut Run) -> Result<Members, Failure> {
     let new = run.groups.append(NODES)?;
     run.groups.nodes.each[new.end - 1].use_faulty_disk()?;
-    run.groups.start(&new)?;
+    run.groups.start(&new).map(|()| new)
+}
+
+fn abort_and_repeat(run: &mut Run) -> Result<(), Failure> {
+    let new = start_holdable(run)?;
     run.stage("abort a split", Conditions::Faults, |stage| {
         Split { stage, parent: 0..NODES, new: new.clone() }.abort()
     })?;
+    quiet::split(run, &(0..NODES), &new).map(drop)
+}
+
+fn split_in_held_phases(run: &mut Run) -> Result<(), Failure> {
+    let new = start_holdable(run)?;
     run.stage("split with faults in every phase", Conditions::Faults, |stage| {
         Split { stage, parent: 0..NODES, new }.in_held_phases()
     })
