@@ -8,12 +8,17 @@ source "$ROOT/scripts/lib/ports.sh"
 source "$ROOT/scripts/lib/waiting.sh"
 
 NODES=(1 2 3)
+# Consecutive nodes form a group. The groups are numbered from 0 here.
+GROUP_SIZE=3
 
 # run_node <number>: becomes that node.
 run_node() {
   local other others=()
+  # Without nodes of the first group in its list, a later group would found a cluster of its own.
   for other in "${NODES[@]}"; do
-    others+=("$CLUSTER_NAME$other@127.0.0.1:$((CLUSTER_PORT + 200 + other))")
+    case "$(((other - 1) / GROUP_SIZE))" in
+      0 | $((($1 - 1) / GROUP_SIZE))) others+=("$(listing "$other")") ;;
+    esac
   done
   FERRICSTORE_CLUSTER_NODES="$(IFS=,; echo "${others[*]}")"
   export FERRICSTORE_CLUSTER_NODES FERRICSTORE_CLUSTER_PORT=$((CLUSTER_PORT + 200 + $1))
@@ -22,6 +27,38 @@ run_node() {
   export FERRICSTORE_DATA_DIR="$CLUSTER_DATA/$1" RELEASE_TMP="$CLUSTER_DATA/$1/tmp"
   mkdir -p "$RELEASE_TMP"
   exec setpriv --pdeathsig TERM "$RELEASE/bin/ferricstore" start
+}
+
+# listing <number>: as FERRICSTORE_CLUSTER_NODES and `cluster split` name that node.
+listing() { echo "$CLUSTER_NAME$1@127.0.0.1:$((CLUSTER_PORT + 200 + $1))"; }
+
+# use_groups <count> [<nodes in each>]: before the cluster is prepared. The nodes of all groups but
+# the first wait for `split_off`.
+use_groups() {
+  GROUP_SIZE="${2:-3}"
+  mapfile -t NODES < <(seq $(($1 * GROUP_SIZE)))
+}
+
+# nodes_of <group>
+nodes_of() { seq $(($1 * GROUP_SIZE + 1)) $((($1 + 1) * GROUP_SIZE)); }
+
+# wait_for_group <group>
+wait_for_group() {
+  local node
+  for node in $(nodes_of "$1"); do wait_until "node $node is ready" is_ready "$node"; done
+}
+
+# split_off <group> <parent> [<option>...]: returns when the nodes of that group, which must have
+# been started, serve their slots.
+split_off() {
+  local node new=()
+  wait_for_group "$2"
+  for node in $(nodes_of "$1"); do
+    wait_until "node $node has booted" is_live "$node"
+    new+=("$(listing "$node")")
+  done
+  on_node $(($2 * GROUP_SIZE + 1)) cluster split --yes "${new[@]}" "${@:3}" || return
+  wait_for_group "$1"
 }
 
 # prepare_cluster <name> [<further offset>...]: instead of setting these, for a cluster that is thrown away.
@@ -98,6 +135,8 @@ transfer_to() { on_node "$1" cluster transfer-leader "$CLUSTER_NAME$1@127.0.0.1"
 note_leader() { LEADER="$(leader)"; }
 
 is_ready() { [[ "$(ask "$1" /health/ready)" == "HTTP/1.1 200"* ]]; }
+
+is_live() { [[ "$(ask "$1" /health/live)" == "HTTP/1.1 200"* ]]; }
 
 # run_haproxy: becomes HAProxy, which sends new clients to the node that leads, or else to any.
 run_haproxy() {
