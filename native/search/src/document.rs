@@ -45,6 +45,7 @@ pub(crate) enum Value {
     },
     Numbers(Vec<f64>),
     Points(Vec<Point>),
+    /// The elements of one or more vectors.
     Vector(Vector),
 }
 
@@ -91,7 +92,7 @@ fn from_json(field: &Field, found: Vec<&Json>, stop_words: &StopWords) -> Result
     let mut values = match (&field.kind, found.as_slice()) {
         // As in Redis, another field that is null has no value but is not missing.
         (_, []) | (FieldType::Vector(_), [Json::Null]) => return Ok(None),
-        (FieldType::Vector(options), _) => return json_vector(options, &found).map(Some),
+        (FieldType::Vector(options), _) => return json_vectors(options, &found).map(Some),
         (_, [Json::Array(elements)]) => elements.iter().collect(),
         _ => found,
     };
@@ -121,16 +122,27 @@ fn json_number(value: &Json) -> Option<f64> {
     }
 }
 
-fn json_vector(options: &VectorOptions, found: &[&Json]) -> Result<Value> {
-    let elements = match found {
-        [Json::Array(elements)] if elements.len() == options.dimensions => {
-            elements.iter().map(|element| Some(json_number(element)? as f32)).collect()
+/// A path can select several vectors, or one array of them.
+fn json_vectors(options: &VectorOptions, found: &[&Json]) -> Result<Value> {
+    let arrays = match found {
+        [Json::Array(inner)] if matches!(inner.front(), Some(Json::Array(_))) => {
+            inner.iter().collect()
         }
-        _ => None,
+        _ => found.to_vec(),
     };
-    let elements =
-        elements.ok_or_else(|| invalid!("expected one array of {} numbers", options.dimensions))?;
-    vector::prepare(options, elements).map(Value::Vector)
+    check_count(arrays.len().saturating_mul(options.dimensions))?;
+    let prepare = |array: &Json| {
+        let elements = match array {
+            Json::Array(elements) if elements.len() == options.dimensions => {
+                elements.iter().map(|element| Some(json_number(element)? as f32)).collect()
+            }
+            _ => None,
+        };
+        let expected = || invalid!("expected an array of {} numbers", options.dimensions);
+        vector::prepare(options, elements.ok_or_else(expected)?)
+    };
+    let vectors = arrays.into_iter().map(prepare).collect::<Result<Vec<_>>>()?;
+    Ok(Value::Vector(vectors.concat().into()))
 }
 
 /// A hash field has one string, and a JSON path any number.

@@ -15,7 +15,7 @@ pub const MAX_GRAPH_DEGREE: usize = 512;
 /// `EF_CONSTRUCTION` of a graph, which bounds one step of maintenance.
 pub const MAX_EF_CONSTRUCTION: usize = 4096;
 
-/// Words, tags, numbers or locations in one field of a document.
+/// Words, tags, numbers, locations or elements of vectors in one field of a document.
 pub const MAX_FIELD_VALUES: usize = 1 << 20;
 
 /// Bytes of a query, and of the parameters that it uses as words and tags.

@@ -1,10 +1,12 @@
 //! The reply of `FT.INFO`.
 //!
-//! RedisVL reads `index_definition` and `attributes` by position, so their order is Redis's.
+//! RedisVL reads `index_definition` and `attributes` by position, and node-redis 4 everything up to
+//! `stopwords_list`. The order is therefore fixed, and the statistics of structures that only Redis
+//! has are reported as zero or empty.
 
 use ferric_resp::{Encoder, Protocol};
 
-use super::statistics::{COUNT_NAMES, SIZE_NAMES, Statistics};
+use super::statistics::Statistics;
 use super::{Index, Progress};
 use crate::error::Error;
 use crate::results::{decode_parts, encode_part};
@@ -89,16 +91,38 @@ fn write(name: &[u8], definition: &Definition, statistics: &Statistics, out: &mu
         ),
         ("attributes", Item::List(attributes.collect())),
     ];
+    let [documents, changes, terms, records, backlog] = statistics.counts;
     let megabytes = |bytes| Item::Number(bytes as f64 / f64::from(1 << 20));
-    pairs.extend(COUNT_NAMES.into_iter().zip(statistics.counts.map(Item::Count)));
-    pairs.extend(SIZE_NAMES.into_iter().zip(statistics.sizes.map(megabytes)));
-    pairs.push(("hash_indexing_failures", Item::Count(statistics.failures.count)));
-    pairs.push(("indexing", Item::Count(statistics.progress.indexing.into())));
-    pairs.push(("percent_indexed", Item::Number(statistics.progress.fraction)));
+    let ratio = |a: u64, b: u64| Item::Number(a as f64 / b.max(1) as f64);
+    let [inverted_bytes, vector_bytes, table_bytes, all_bytes] = statistics.sizes;
+    pairs.extend([
+        ("num_docs", Item::Count(documents)),
+        ("max_doc_id", Item::Count(changes)),
+        ("num_terms", Item::Count(terms)),
+        ("num_records", Item::Count(records)),
+        ("inverted_sz_mb", megabytes(inverted_bytes)),
+        ("vector_index_sz_mb", megabytes(vector_bytes)),
+        ("total_inverted_index_blocks", Item::Count(0)),
+        ("offset_vectors_sz_mb", megabytes(0)),
+        ("doc_table_size_mb", megabytes(table_bytes)),
+        ("sortable_values_size_mb", megabytes(0)),
+        ("key_table_size_mb", megabytes(0)),
+        ("records_per_doc_avg", ratio(records, documents)),
+        ("bytes_per_record_avg", ratio(inverted_bytes, records)),
+        ("offsets_per_term_avg", Item::Number(0.0)),
+        ("offset_bits_per_record_avg", Item::Number(0.0)),
+        ("hash_indexing_failures", Item::Count(statistics.failures.count)),
+        ("indexing", Item::Count(statistics.progress.indexing.into())),
+        ("percent_indexed", Item::Number(statistics.progress.fraction)),
+        ("gc_stats", Item::Map(Vec::new())),
+        ("cursor_stats", Item::Map(Vec::new())),
+    ]);
     if definition.has_own_stop_words {
         let words = definition.stop_words.iter().map(Item::Text);
         pairs.push(("stopwords_list", Item::List(words.collect())));
     }
+    pairs.push(("total_index_memory_sz_mb", megabytes(all_bytes)));
+    pairs.push(("graph_backlog", Item::Count(backlog)));
     pairs.push(("Index Errors", Item::Map(errors(statistics))));
     Item::Map(pairs).write(out);
 }

@@ -5,12 +5,6 @@ use std::io;
 use super::{Failures, FieldIndex, Index};
 use crate::blocks::{BlockReader, BlockWriter};
 
-pub(super) const COUNT_NAMES: [&str; 5] =
-    ["num_docs", "max_doc_id", "num_terms", "num_records", "graph_backlog"];
-
-pub(super) const SIZE_NAMES: [&str; 4] =
-    ["inverted_sz_mb", "vector_index_sz_mb", "doc_table_size_mb", "total_index_memory_sz_mb"];
-
 /// How far the caller is with indexing the existing keys, for `FT.INFO`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Progress {
@@ -21,9 +15,10 @@ pub struct Progress {
 }
 
 pub(super) struct Statistics {
-    pub counts: [u64; COUNT_NAMES.len()],
-    /// In bytes.
-    pub sizes: [u64; SIZE_NAMES.len()],
+    /// Documents, changes, distinct words, postings and the steps left for the graphs.
+    pub counts: [u64; 5],
+    /// Bytes of the inverted indexes, of the vectors, of the table and of everything.
+    pub sizes: [u64; 4],
     pub progress: Progress,
     pub failures: Failures,
     /// Empty if there is none.

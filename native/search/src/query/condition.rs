@@ -43,10 +43,13 @@ impl Parser<'_> {
         }
     }
 
-    /// As in Redis, a condition that does not fit the schema matches nothing in dialect 1.
+    /// As in Redis, a condition matches nothing if its field is `NOINDEX`, and in dialect 1 if it
+    /// does not fit the schema.
     fn resolve(&self, field: &FieldName, kind: &str) -> Result<Option<usize>> {
+        let found = self.definition.field_named(&field.name);
+        let is_unindexed = found.is_some_and(|at| !self.definition.fields[at].indexed);
         match self.require(field, Some(kind)) {
-            Err(_) if self.options.dialect == 1 => Ok(None),
+            Err(_) if is_unindexed || self.options.dialect == 1 => Ok(None),
             result => result.map(Some),
         }
     }

@@ -2,7 +2,7 @@
 
 use super::parse::Parser;
 use super::{Clause, Pattern, Proximity};
-use crate::error::{Error, Result, invalid};
+use crate::error::{Error, Result, excerpt, invalid};
 use crate::limits::MAX_PATTERN_BYTES;
 use crate::words::{self, fold, is_word_byte};
 
@@ -27,6 +27,7 @@ impl Parser<'_> {
             return if self.in_field { Err(self.scanner.error()) } else { Ok(Some(Clause::All)) };
         }
         let parameter = self.parameter()?;
+        let number = &self.scanner.rest[..self.scanner.number_len()];
         let word = match parameter {
             Some(value) => self.count_bytes(value.len()).map(|()| fold(value))?,
             None => self.word_or_number()?,
@@ -34,6 +35,10 @@ impl Parser<'_> {
         let star_after = self.scanner.accept_adjacent("*");
         if star_before || star_after {
             return Ok(Some(self.word_clause(Pattern::affixed(star_before, word, star_after))));
+        }
+        // In a document, the sign and the point of a number separate words.
+        if parameter.is_none() && word == fold(number) && !word.iter().copied().all(is_word_byte) {
+            return self.phrase_of(&word);
         }
         if parameter.is_none() {
             return Ok((!self.is_stop_word(&word)).then(|| self.stemmed(word)));
@@ -78,13 +83,21 @@ impl Parser<'_> {
     }
 
     fn phrase(&mut self) -> Result<Option<Clause>> {
+        let start = self.scanner.offset() + 1;
         let text = self.scanner.quoted()?;
+        if self.options.dialect == 1 {
+            self.refuse_stop_words(text, start)?;
+        }
         if text.is_empty() {
             if !self.scope.iter().any(|field| self.definition.fields[*field].index_empty) {
                 return Err(empty_not_indexed());
             }
             return Ok(Some(self.word_clause(Pattern::Exact(Vec::new()))));
         }
+        self.phrase_of(text)
+    }
+
+    fn phrase_of(&mut self, text: &[u8]) -> Result<Option<Clause>> {
         let words = self.words_of(text)?.into_iter();
         let mut clauses: Vec<_> =
             words.map(|word| self.word_clause(Pattern::Exact(word))).collect();
@@ -93,6 +106,21 @@ impl Parser<'_> {
         }
         // A filter on a phrase of stop words must not widen the query by disappearing.
         Ok(clauses.pop().or(Some(Clause::Nothing)))
+    }
+
+    /// Redis OM expects this error for a stop word in a phrase, and explains it to its user.
+    fn refuse_stop_words(&self, phrase: &[u8], start: usize) -> Result<()> {
+        let mut rest = phrase;
+        loop {
+            let offset = start + phrase.len() - rest.len();
+            let word = words::take_word(&mut rest);
+            if !word.is_empty() && self.is_stop_word(&fold(&word)) {
+                return Err(invalid!("Syntax error at offset {offset} near {}", excerpt(&word)));
+            }
+            if rest.split_off_first().is_none() {
+                return Ok(());
+            }
+        }
     }
 
     fn fuzzy(&mut self) -> Result<Clause> {

@@ -100,7 +100,7 @@ impl Codec {
             let negated_product = |other| Metric::InnerProduct.raw_distance(&self.center, other);
             (step, negated_product(vector) - negated_product(&self.center) / 2.0)
         } else {
-            // |x - y|² = |x|² + |y|² - 2 x·y, which also orders normalized vectors by their angle.
+            // |x - y|² = |x|² + |y|² - 2 x·y, which orders normalized vectors by angle.
             let square: i32 = bytes.iter().map(|byte| i32::from(*byte).pow(2)).sum();
             (step * std::f32::consts::SQRT_2, square as f32 * step * step)
         };

@@ -17,9 +17,10 @@ use std::sync::Arc;
 
 use roaring::RoaringBitmap;
 
-use crate::blocks::{BlockReader, BlockWriter};
+use crate::blocks::{BlockReader, BlockWriter, ensure};
 use crate::index::column::Column;
 use crate::index::{DocId, SHARED_BYTES};
+use crate::limits::MAX_FIELD_VALUES;
 use crate::schema::{GraphOptions, VectorOptions};
 use codec::Codec;
 pub(crate) use distance::Metric;
@@ -41,9 +42,13 @@ pub(crate) type Vector = Arc<[f32]>;
 
 pub(crate) struct VectorIndex {
     options: VectorOptions,
-    /// Empty for a document without a vector.
+    /// Each document's vectors, end to end.
     vectors: Column<Vector>,
+    vector_bytes: usize,
+    /// The number of documents with exactly one vector.
     count: usize,
+    /// The documents with several. They are not in the graph, and always compared exactly.
+    multiple: RoaringBitmap,
     graph: Option<Box<Graph>>,
     /// The graph that will replace `graph`.
     successor: Option<Box<Graph>>,
@@ -57,7 +62,9 @@ impl VectorIndex {
         VectorIndex {
             options,
             vectors: Column::default(),
+            vector_bytes: 0,
             count: 0,
+            multiple: RoaringBitmap::new(),
             graph: None,
             successor: None,
             steps: 0,
@@ -72,7 +79,7 @@ impl VectorIndex {
     pub fn memory_bytes(&self, slots: usize) -> usize {
         let graphs = self.graph.iter().chain(&self.successor);
         slots * Column::<Vector>::SLOT_BYTES
-            + self.count * (SHARED_BYTES + self.options.dimensions * size_of::<f32>())
+            + self.vector_bytes
             + graphs.map(|graph| graph.memory_bytes()).sum::<usize>()
     }
 
@@ -81,7 +88,13 @@ impl VectorIndex {
             return;
         }
         self.remove(id);
+        self.vector_bytes += SHARED_BYTES + size_of_val(&*vector);
+        let is_single = vector.len() == self.options.dimensions;
         self.vectors.set(id, vector);
+        if !is_single {
+            self.multiple.insert(id);
+            return;
+        }
         self.count += 1;
         for graph in self.graph.iter_mut().chain(&mut self.successor) {
             graph.unlinked.insert(id);
@@ -89,7 +102,12 @@ impl VectorIndex {
     }
 
     pub fn remove(&mut self, id: DocId) {
-        if self.vectors.take(id).is_empty() {
+        let old = self.vectors.take(id);
+        if old.is_empty() {
+            return;
+        }
+        self.vector_bytes -= SHARED_BYTES + size_of_val(&*old);
+        if self.multiple.remove(id) {
             return;
         }
         self.count -= 1;
@@ -135,10 +153,11 @@ impl VectorIndex {
     }
 
     fn new_graph(&self, options: GraphOptions, present: &RoaringBitmap) -> Box<Graph> {
-        let ids = present.iter().step_by(1 + self.count / CENTER_SAMPLE_VECTORS);
+        let single = present - &self.multiple;
+        let ids = single.iter().step_by(1 + self.count / CENTER_SAMPLE_VECTORS);
         let sample: Vec<_> = ids.map(|id| &**self.vectors.get(id)).collect();
         let codec = Codec::new(self.options.metric, self.options.dimensions, &sample);
-        Box::new(Graph::new(codec, options, present.clone()))
+        Box::new(Graph::new(codec, options, single))
     }
 
     fn step(&mut self, present: &RoaringBitmap) -> diskann::ANNResult<()> {
@@ -158,17 +177,17 @@ impl VectorIndex {
 
     /// An unfinished successor is not saved. Maintenance begins it again after loading.
     pub fn save(&self, present: &RoaringBitmap, out: &mut BlockWriter<'_>) -> io::Result<()> {
-        present
-            .iter()
-            .try_for_each(|id| out.write_all(bytemuck::cast_slice(self.vectors.get(id))))?;
+        for vector in present.iter().map(|id| self.vectors.get(id)) {
+            out.count(vector.len())?;
+            out.write_all(bytemuck::cast_slice(vector))?;
+        }
         out.count(self.graph.iter().len())?;
         self.graph.iter().try_for_each(|graph| graph.save(out))
     }
 
     pub fn load(&mut self, present: &RoaringBitmap, input: &mut BlockReader<'_>) -> io::Result<()> {
         for id in present {
-            self.vectors.set(id, load_vector(self.options.dimensions, input)?);
-            self.count += 1;
+            self.set(id, load_vector(self.options.dimensions, input)?);
         }
         if let (1, Some(options)) = (input.u32()?, self.options.graph) {
             let mut graph = self.new_graph(options, present);
@@ -182,7 +201,10 @@ impl VectorIndex {
 const _: () = assert!(cfg!(target_endian = "little"), "vectors are saved as they are in memory");
 
 fn load_vector(dimensions: usize, input: &mut BlockReader<'_>) -> io::Result<Vector> {
-    let mut vector: Vector = std::iter::repeat_n(0.0, dimensions).collect();
+    let len = input.u32()? as usize;
+    let is_valid = (1..=MAX_FIELD_VALUES).contains(&len) && len.is_multiple_of(dimensions);
+    ensure(is_valid, "a vector has another length")?;
+    let mut vector: Vector = std::iter::repeat_n(0.0, len).collect();
     input.read_exact(bytemuck::cast_slice_mut(Arc::make_mut(&mut vector)))?;
     Ok(vector)
 }

@@ -35,10 +35,10 @@ pub(crate) struct Candidates<'a> {
 }
 
 impl VectorIndex {
-    /// The distance of a document's vector from `query`, if it has one.
+    /// The distance from `query` of a document's nearest vector, if it has any.
     pub fn distance(&self, id: DocId, query: &[f32]) -> Option<f32> {
-        let vector = self.vectors.get(id);
-        (!vector.is_empty()).then(|| self.options.metric.distance(query, vector))
+        let vectors = self.vectors.get(id).chunks_exact(query.len());
+        vectors.map(|vector| self.options.metric.distance(query, vector)).reduce(f32::min)
     }
 
     /// The `count` nearest candidates, in no order. With a `width`, the graph may be used. Of
@@ -127,7 +127,8 @@ impl VectorIndex {
         candidates: Candidates<'_>,
     ) -> Result<Option<(Vec<Neighbor>, RoaringBitmap)>> {
         let Some(graph) = &self.graph else { return Ok(None) };
-        let linked = candidates.ids.difference_len(&graph.unlinked) as usize;
+        let unlinked = (&graph.unlinked & candidates.ids) | (&self.multiple & candidates.ids);
+        let linked = (candidates.ids.len() - unlinked.len()) as usize;
         if linked <= MAX_EXACT_VECTORS {
             return Ok(None);
         }
@@ -144,7 +145,7 @@ impl VectorIndex {
                 let mut nearest: Vec<_> =
                     found.into_iter().take(width).filter_map(neighbor).collect();
                 nearest.sort_by(|a, b| a.distance.total_cmp(&b.distance));
-                return Ok(Some((nearest, &graph.unlinked & candidates.ids)));
+                return Ok(Some((nearest, unlinked)));
             }
             unfiltered *= 2;
         }
@@ -158,9 +159,10 @@ impl VectorIndex {
         mut add: impl FnMut(Neighbor),
     ) -> Result<()> {
         for id in candidates.ids {
-            candidates.meter.spend(1 + query.len() / DIMENSIONS_PER_WORK)?;
-            if (candidates.visible)(id) {
-                let distance = self.options.metric.distance(query, self.vectors.get(id));
+            candidates.meter.spend(1 + self.vectors.get(id).len() / DIMENSIONS_PER_WORK)?;
+            if (candidates.visible)(id)
+                && let Some(distance) = self.distance(id, query)
+            {
                 add(Neighbor { id, distance });
             }
         }

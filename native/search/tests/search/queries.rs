@@ -7,7 +7,7 @@ fn library() -> Fixture {
         "SCHEMA t TEXT b TEXT WEIGHT 3 NOSTEM g TAG c TAG CASESENSITIVE SEPARATOR | INDEXEMPTY \
          INDEXMISSING n NUMERIC x NUMERIC NOINDEX l GEO",
         &[
-            r"1 t `The Running foxes of Åland` b hens g `Red, sky blue,a-b.c` c A|b n 1 l 179.9,0",
+            r"1 t `The Running foxes of Åland` b hens x 1 g `Red, sky blue,a-b.c` c A|b n 1 l 179.9,0",
             r"2 t `fox runs, hens\-house run` g red,1.5 c `` n -2.5 l `-179.9 0`",
             "3 t `quick brown hens` b fox g *,$p n inf",
         ],
@@ -55,6 +55,7 @@ fn query_matches_the_expected_documents() {
         ("@n:[(-2.5 (inf]", "1"),
         ("@n:[(inf +inf]", ""),
         ("@n:[2 1]", ""),
+        ("@x:[-inf inf]", ""),
         ("@n>=1 @n!=1", "3"),
         ("@n<1|@n==1", "12"),
         ("@n:[-$two $two]", "1"),
@@ -88,6 +89,14 @@ fn prefix_operators_extend_further_in_dialect_1() {
 }
 
 #[test]
+fn number_in_a_text_query_matches_as_it_is_written_in_documents() {
+    let index = Fixture::new("SCHEMA t TEXT", &["1 t `pi 3.14 -7`", "2 t `14 3`", r"3 t 3\.14"]);
+    assert_eq!(index.keys("`3.14 -7`"), ["1"]);
+    assert_eq!(index.keys("3.14"), ["1"]);
+    assert_eq!(index.keys(r"3\.14"), ["3"]);
+}
+
+#[test]
 fn options_change_how_words_match() {
     let index = library();
     assert_eq!(index.keys("running VERBATIM"), ["1"]);
@@ -107,6 +116,7 @@ fn invalid_or_unsupported_request_names_its_cause() {
         ("", "No query string"),
         ("(a", "Syntax error at offset 2"),
         ("a)", "Syntax error at offset 1 near )"),
+        (r#"`@t:"fox of hens"`"#, "Syntax error at offset 8 near of"),
         ("@g:{}", "Syntax error"),
         ("@g:{a", "Syntax error"),
         ("@t:*", "Syntax error"),
@@ -118,7 +128,7 @@ fn invalid_or_unsupported_request_names_its_cause() {
         ("* PARAMS 4 p a p b", "Duplicate parameter `p`"),
         ("@z:{a} DIALECT 2", "Unknown field at offset 0 near z"),
         ("@t:{a} DIALECT 2", "Expected a TAG field"),
-        ("@x:[1] DIALECT 2", "`x` is NOINDEX"),
+        ("@x>1 DIALECT 2", "`x` is NOINDEX"),
         (r#"@g:{""} DIALECT 2"#, "INDEXEMPTY"),
         ("ismissing(@g) DIALECT 2", "INDEXMISSING"),
         ("a=>{$phonetic:true}", "Attribute `phonetic` is not supported"),

@@ -74,7 +74,10 @@ fn info_has_the_positions_that_libraries_read() {
          distance_metric COSINE M :16 ef_construction :200]] num_docs :2 ",
     );
     assert_contains(&index.info(9), "num_docs :1 ");
-    assert_contains(&index.info(9), "indexing :0 percent_indexed 1 stopwords_list [x]");
+    assert_contains(
+        &index.info(9),
+        "indexing :0 percent_indexed 1 gc_stats [] cursor_stats [] stopwords_list [x]",
+    );
     index.protocol = Protocol::Resp3;
     assert_contains(
         &index.info(0),

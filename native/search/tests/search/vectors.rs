@@ -81,7 +81,27 @@ fn clause_returns_its_distance_under_its_alias() {
 }
 
 #[test]
-fn json_vector_is_one_array_of_the_right_length() {
+fn document_with_several_vectors_has_the_distance_of_its_nearest() {
+    for path in ["$.v", "$.v[*]"] {
+        let options = "TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2 EF_CONSTRUCTION 8";
+        let mut index =
+            Fixture::new(&format!("ON JSON SCHEMA {path} AS v VECTOR HNSW 8 {options}"), &[]);
+        for key in 0..1100 {
+            index.put(&format!(r#"{key} {{"v":[[{}]]}}"#, key + 2), Stamp::default());
+        }
+        index.index.maintain(usize::MAX);
+        index.put(r#"9 {"v":[[5000],[1],[7]]}"#, Stamp::default());
+        index.reload();
+        assert!(!index.index.needs_maintenance());
+        let nearest = "`*=>[KNN 2 @v $q AS d]` RETURN 1 d DIALECT 2 PARAMS 2 q V:0";
+        assert_eq!(index.search(nearest), "[:2 9 [d 1] 0 [d 4]]");
+        index.index.remove(b"9");
+        assert_eq!(index.search(nearest), "[:2 0 [d 4] 1 [d 9]]");
+    }
+}
+
+#[test]
+fn json_vector_is_an_array_of_the_right_length() {
     let index = Fixture::new(
         "ON JSON SCHEMA $.v AS v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC COSINE",
         &[r#"1 {"v":[0,0]}"#, r#"2 {"v":[2.5,0]}"#, r#"3 {"v":[1]}"#, r#"4 {"v":[1,"2"]}"#],
