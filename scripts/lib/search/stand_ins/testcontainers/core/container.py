@@ -1,0 +1,3 @@
+from testcontainers import Container
+
+DockerContainer = Container

@@ -1,0 +1,3 @@
+from testcontainers import Container
+
+LogMessageWaitStrategy = Container
