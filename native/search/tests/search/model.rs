@@ -10,8 +10,8 @@ use ferric_test_support::seeds;
 
 use crate::support::{CONTEXT, Fixture, arguments, slices};
 
-const SCHEMA: &str = "SCHEMA g TAG INDEXMISSING n NUMERIC t TEXT l GEO u NUMERIC u AS w TEXT NOINDEX \
-    v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2";
+const SCHEMA: &str = "SCHEMA g TAG INDEXMISSING n NUMERIC t TEXT l GEO u NUMERIC \
+    u AS w TEXT NOINDEX v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2";
 const TAGS: [&str; 6] = ["ab", "abc", "bc", "c-d", "x", "xab"];
 
 /// Words with their stems.

@@ -7,7 +7,8 @@ fn library() -> Fixture {
         "SCHEMA t TEXT b TEXT WEIGHT 3 NOSTEM g TAG c TAG CASESENSITIVE SEPARATOR | INDEXEMPTY \
          INDEXMISSING n NUMERIC x NUMERIC NOINDEX l GEO",
         &[
-            r"1 t `The Running foxes of Åland` b hens x 1 g `Red, sky blue,a-b.c` c A|b n 1 l 179.9,0",
+            "1 t `The Running foxes of Åland` b hens x 1 g `Red, sky blue,a-b.c` c A|b n 1 \
+             l 179.9,0",
             r"2 t `fox runs, hens\-house run` g red,1.5 c `` n -2.5 l `-179.9 0`",
             "3 t `quick brown hens` b fox g *,$p n inf",
         ],
