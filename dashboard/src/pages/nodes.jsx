@@ -1,5 +1,5 @@
 import * as api from "../api.js";
-import { count, seconds } from "../format.js";
+import { count, seconds, size } from "../format.js";
 import { useLoaded } from "../hooks.js";
 import { Card, Facts, Problem, Table } from "../parts/basics.jsx";
 
@@ -13,6 +13,7 @@ export function Nodes({ figures: { cluster, node, version, uptime_ms, durability
   return (
     <>
       <Problem error={error} />
+      {data?.groups?.some((group) => group.epoch > 0 || group.split) && <Groups groups={data.groups} />}
       <Card title="Nodes" note={!cluster && "This is a single server. Set FERRICSTORE_CLUSTER_NODES to run a cluster."}>
         <Table
           columns={["Node", "Role", "Version", "#Lag", "Disk", "#Sync", "State"]}
@@ -41,6 +42,26 @@ export function Nodes({ figures: { cluster, node, version, uptime_ms, durability
         />
       </Card>
     </>
+  );
+}
+
+/** The server sends booleans as text. */
+function Groups({ groups }) {
+  const rows = groups.map(({ id, own, slots, keys, bytes, leader, members, ready, state }) => [
+    own === "true" ? `${id} (this node's)` : id,
+    slots,
+    typeof keys === "number" ? count(keys) : "",
+    typeof bytes === "number" ? size(bytes) : "",
+    leader ?? "",
+    members.map((name) => <div key={name}>{name}</div>),
+    <span key="state" class={ready === "true" ? undefined : "bad"}>
+      {state}
+    </span>,
+  ]);
+  return (
+    <Card title="Groups" note="The table of nodes below shows this node's group.">
+      <Table columns={["Group", "Slots", "#Keys", "#Bytes", "Leader", "Members", "State"]} rows={rows} />
+    </Card>
   );
 }
 

@@ -1,0 +1,37 @@
+// Looks at the groups of a split cluster in Chromium. scripts/check dashboard starts two groups of
+// one node, with half of the slots each.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { after, test } from "node:test";
+import { chromium } from "playwright-core";
+
+const { CHROMIUM, TOOL, FIRST_URL, SECOND_PID, FERRICSTORE_PASSWORD, SCREENSHOTS } = process.env;
+
+// The tag `b` has slot 3300, and `a` has 15495.
+execFileSync(TOOL, ["cli", "-e", "MSET", "{b}1", "x", "{a}1", "x", "{a}2", "x", "{a}3", "x"]);
+
+const browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--disable-quic"] });
+const page = await browser.newPage({ viewport: { width: 1280, height: 860 } });
+page.setDefaultTimeout(60_000);
+after(() => browser.close());
+
+const rows = page.getByRole("region", { name: "Groups", exact: true }).locator("tbody tr");
+const cells = async (row) => (await rows.nth(row).getByRole("cell").allInnerTexts()).join("|");
+
+test("each group shows its slots, keys, bytes, leader and members", async () => {
+  await page.goto(FIRST_URL);
+  await page.getByLabel("Password").fill(FERRICSTORE_PASSWORD);
+  await page.getByLabel("Password").press("Enter");
+  await page.getByRole("link", { name: "Nodes", exact: true }).click();
+  await rows.nth(1).waitFor();
+  assert.match(await cells(0), /^0 \(this node's\)\|0-8191\|1\|[\d.]+\s\w*B\|(\w+_1@[\d.]+)\|\1\|ready$/);
+  assert.match(await cells(1), /^8192\|8192-16383\|3\|[\d.]+\s\w*B\|(\w+_2@[\d.]+)\|\1\|ready$/);
+  await page.screenshot({ path: `${SCREENSHOTS}/dashboard-groups.png` });
+});
+
+test("a group that is down is marked, and shows no stale figures", async () => {
+  process.kill(Number(SECOND_PID), "SIGKILL");
+  await rows.nth(1).locator(".bad").waitFor();
+  assert.match(await cells(1), /^8192\|8192-16383\|\|\|\|\w+_2@[\d.]+\|UNREACHABLE/);
+});
