@@ -51,13 +51,13 @@ wait_for_group() {
 # split_off <group> <parent> [<option>...]: returns when the nodes of that group, which must have
 # been started, serve their slots.
 split_off() {
-  local node new=()
+  local node listings=()
   wait_for_group "$2"
   for node in $(nodes_of "$1"); do
     wait_until "node $node has booted" is_live "$node"
-    new+=("$(listing "$node")")
+    listings+=("$(listing "$node")")
   done
-  on_node $(($2 * GROUP_SIZE + 1)) cluster split --yes "${new[@]}" "${@:3}" || return
+  on_node $(($2 * GROUP_SIZE + 1)) cluster split --yes "${listings[@]}" "${@:3}" || return
   wait_for_group "$1"
 }
 
