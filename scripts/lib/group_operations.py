@@ -118,7 +118,7 @@ def start_restored(name, source, **settings):
         shutil.copytree(f"{source}/group-{group}", f"{WORK}/{name}{group}")
         nodes.append(Node(f"{name}{group}", **settings).launch())
     for node in nodes:
-        wait_until("the group leads", lambda node=node: node.client().info()["ferricstore_group"])
+        wait_until("the group leads", lambda it=node: "ferricstore_group" in it.client().info())
     tool("cluster", "meet", nodes[1].spec, node=nodes[0])
     return nodes
 
@@ -162,7 +162,7 @@ def check_tools(parent, expected):
     check("import names what spans slots", "CROSSSLOT" in tool(*arguments, status=1), True)
     check("import runs a transaction", other("MGET", "a", "b"), ["2", "2"])
     other("FLUSHALL")
-    tool("import", "-p", parent.port, dump)
+    tool("import", "-p", parent.port, "--replace", dump)
     check("import fills all groups", contents(parent.client()), expected)
     redis.kill()
 
@@ -176,7 +176,8 @@ def across_a_split():
     client, values = parent.connect(), random.Random(seed())
     client("FUNCTION", "LOAD", LIBRARY)
     for batch in range(24):
-        client.pipeline([("SET", f"k{batch}:{n}", values.randbytes(10_000).hex()) for n in range(99)])
+        keys = [f"k{batch}:{number}" for number in range(99)]
+        client.pipeline([("SET", key, values.randbytes(10_000).hex()) for key in keys])
     wait_until("the tier has data", lambda: int(client.info()["cloud_tier_remote_bytes"]) > 0)
     scanned = contents(client)
     cursor = client("FERRICSTORE.CHANGES", "$")[0]
@@ -204,6 +205,7 @@ def across_a_split():
     check_feed(parent, cursor, scanned, expected)
     lock = 'IO.inspect(FerricStore.lock("a:lock", fn _token -> :ran end))'
     check("a fenced lock works", ":ran" in tool("rpc", lock, node=parent), True)
+    client("DEL", "ferricstore:fencing-token")
 
     child.kill()
     child.launch().connect()("SET", "a", "restarted")
@@ -241,7 +243,8 @@ def across_a_split():
         node.kill()
     tool("restore", "--group", CHILD, archive, f"{WORK}/one")
     single = Server(PROGRAM, f"{WORK}/one").launch()
-    check("a restored group archives as itself", single.connect()("MGET", "a", "b"), ["taken", None])
+    found = single.connect()("MGET", "a", "b")
+    check("a restored group archives as itself", found, ["taken", None])
     single.kill()
 
 
@@ -278,7 +281,8 @@ def from_a_redis_cluster():
         admin("CLUSTER", "MEET", HOST, source[0].port, buses[0])
     for admin in admins:
         wait_until("the source is up", lambda it=admin: "state:ok" in it("CLUSTER", "INFO"))
-    wait_until("it replicates", lambda: admins[3]("CLUSTER", "REPLICATE", admins[2]("CLUSTER", "MYID")))
+    replicate = ("CLUSTER", "REPLICATE", admins[2]("CLUSTER", "MYID"))
+    wait_until("it replicates", lambda: admins[3](*replicate))
     wait_until("it has synced", lambda: admins[3].info()["master_link_status"] == "up")
     stop = threading.Event()
     writer = threading.Thread(target=write_until, args=(stop, source), daemon=True)
@@ -295,7 +299,8 @@ def from_a_redis_cluster():
         tool("cluster", "split", node.spec, "--slots", slots, "--yes", node=first)
     tool(*follow, "--until-synced")
     check("clients cannot write", "READONLY" in str(client.exchange([("SET", "a", 1)])), True)
-    check("a cutover waits for the writers", "written to" in tool(*follow, "--cutover", status=2), True)
+    refusal = tool(*follow, "--cutover", status=2)
+    check("a cutover waits for the writers", "written to" in refusal, True)
 
     last, master = first.group(shards[2][0]), f"{HOST}:{source[3].port}"
     with subprocess.Popen([PROGRAM, *map(str, follow)], stderr=subprocess.DEVNULL) as watching:
@@ -310,13 +315,15 @@ def from_a_redis_cluster():
         check("the watching command ends", watching.wait(TIMEOUT_S), 0)
     for admin, (group, _) in zip([*admins[:2], admins[3]], shards):
         check(f"shard {group} has keys", admin("DBSIZE") > 0, True)
-        check("the digests are equal", first.group(group)("DEBUG", "DIGEST"), admin("DEBUG", "DIGEST"))
+        digest = first.group(group)("DEBUG", "DIGEST")
+        check("the digests are equal", digest, admin("DEBUG", "DIGEST"))
     check("all groups accept writes", client("MSET", "a", 1, "b", 1, "c", 1), "OK")
 
     # The key "b" has slot 3300, which moves to the second shard.
     tool(*follow, "--replace", "--until-synced")
     admins[1]("CLUSTER", "SETSLOT", 3300, "IMPORTING", admins[0]("CLUSTER", "MYID"))
-    check("a cutover refuses a moving slot", "changing" in tool(*follow, "--cutover", status=2), True)
+    refusal = tool(*follow, "--cutover", status=2)
+    check("a cutover refuses a moving slot", "changing" in refusal, True)
     admins[1].pipeline([("ASKING",), ("SET", "b", 1)])
     second = first.group(shards[1][0])
     wait_until(

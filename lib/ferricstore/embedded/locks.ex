@@ -124,8 +124,8 @@ defmodule FerricStore.Embedded.Locks do
   # The counter never falls behind the store's clock in microseconds, so tokens keep growing even if
   # it is flushed, evicted, or lost in a crash with `durability: :async`.
   defp value(site, place, :fenced) do
-    # With several groups, the counter may be in another log than the lock. It then needs a commit of
-    # its own, and a session that does not watch the lock's group.
+    # With several groups, the counter may be in another log than the lock. It then needs a commit
+    # of its own, and a session that does not watch the lock's group.
     if site.parts.clustered and length(FerricStore.Cluster.Groups.list()) > 1 do
       with {:ok, other} <- Scope.place(site, :shared),
            do: draw_token(other, &{Session.reply(&1, &2), 0})

@@ -109,11 +109,13 @@ defmodule FerricStore.REST.Runner do
   def admit([name | rest]) do
     name = upper(name)
 
+    subcommand = if name in ["CLIENT", "FERRICSTORE.GROUP"], do: upper(List.first(rest, ""))
+
     cond do
-      name in @refused or (name == "CLIENT" and upper(List.first(rest, "")) in @refused_of_client) ->
+      name in @refused or (name == "CLIENT" and subcommand in @refused_of_client) ->
         {:error, "ERR #{name} is not supported over HTTP"}
 
-      name == "FERRICSTORE.GROUP" and upper(List.first(rest, "")) == "USE" ->
+      name == "FERRICSTORE.GROUP" and subcommand == "USE" ->
         {:error, "ERR #{name} USE is not supported over HTTP; use a Redis client"}
 
       true ->

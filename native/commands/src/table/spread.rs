@@ -116,7 +116,8 @@ mod tests {
         families.sort_unstable();
         families.dedup();
         let expected = "debug ferricstore.archive ferricstore.changes ferricstore.consumer \
-            ferricstore.export ferricstore.follow ferricstore.takeover hotkeys psync replicaof slaveof sync";
+            ferricstore.export ferricstore.follow ferricstore.takeover hotkeys psync replicaof \
+            slaveof sync";
         assert_eq!(families.join(" "), expected);
     }
 

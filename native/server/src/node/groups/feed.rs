@@ -55,8 +55,8 @@ impl Server {
         }
     }
 
-    /// On a new group: the parent's named consumers continue at its first cursor, so that the trim's
-    /// compaction keeps their events. Those that could not read the parent's feed are dropped.
+    /// On a new group: the parent's named consumers continue at its first cursor, so that the
+    /// trim's compaction keeps their events. Those that could not read the parent's feed are dropped.
     fn begin_feed(&self, access: &mut Access<'_>, split: &Split) -> Outcome {
         self.feed().lease(access, split.position.address());
         let (signer, key) = (Signer::of(self.engine()), access.reserved_key(consumers::KEY));
