@@ -139,9 +139,12 @@ defmodule FerricStore.Cluster do
   @spec groups() :: [Groups.summary()] | nil
   defdelegate groups(), to: Groups, as: :summaries
 
-  @doc "Tells the groups of each other after a restore, given any node of another group."
+  @doc """
+  Tells the groups of each other after a restore, given any node of another group. If they know this
+  group as other nodes, it replaces those with `force: true`, unless one of them is running.
+  """
   @spec meet(String.t(), keyword()) :: outcome()
-  defdelegate meet(node, options \\ []), to: Groups
+  defdelegate meet(node, options \\ []), to: FerricStore.Cluster.Meeting
 
   @doc """
   Makes this node the only member of a new cluster, after a majority has been lost for good.

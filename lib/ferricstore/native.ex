@@ -160,6 +160,10 @@ defmodule FerricStore.Native do
   @spec group_exchange(cluster_node(), binary()) :: {:ok, binary()} | {:error, String.t()}
   defnif group_exchange(node, map)
 
+  @doc "Like `group_exchange/2` on a leader, whose cluster replaces any other as its group."
+  @spec group_take_over(cluster_node(), binary()) :: {:ok, binary()} | {:error, String.t()}
+  defnif group_take_over(node, map)
+
   @doc "The ID of the group that has the lowest of these slots."
   @spec group_owner(cluster_node(), String.t()) ::
           {:ok, non_neg_integer() | nil} | {:error, String.t()}

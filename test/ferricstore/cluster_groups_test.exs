@@ -13,7 +13,7 @@ defmodule FerricStore.ClusterGroupsTest do
     call(old, FerricStore.Store, :await, [FerricStore])
     wait_until(fn -> call(old, FerricStore.Cluster, :standing, []) == :leader end)
     new = start_node(directory, "b@127.0.0.1", [first, second])
-    %{old: old, new: new, second: second}
+    %{old: old, new: new, second: second, directory: directory}
   end
 
   # Returns the outcome and the output of `ferricstore cluster`.
@@ -79,5 +79,27 @@ defmodule FerricStore.ClusterGroupsTest do
     # The scripts of the table use a key that they do not declare.
     assert Enum.sort(Keyword.keys(others)) ==
              ~w(changes changes_cursor eval evalsha fcall swapdb)a
+  end
+
+  test "a restored copy of a group replaces it only by force, and not while it runs", nodes do
+    %{old: old, new: new, second: second, directory: directory} = nodes
+    assert {:ok, _output} = cluster(old, ["split", second, "--slots", "8192-16383", "--yes"])
+    assert :ok = command(old, ~w(SET b backup))
+    assert :ok = command(old, ["FERRICSTORE.BACKUP", Path.join(directory, "backup")])
+    assert :ok = command(old, ~w(SET b original))
+    File.rename!(Path.join(directory, "backup/group-0"), Path.join(directory, "c@127.0.0.1"))
+    copy = start_node(directory, "c@127.0.0.1", ["c@127.0.0.1:#{free_port()}"])
+    call(copy, FerricStore.Store, :await, [FerricStore])
+
+    assert {{:error, running}, _output} = cluster(copy, ["meet", second, "--force"])
+    assert running =~ "group 0 is a@127.0.0.1, which is still running"
+    assert command(new, ~w(GET b)) == "original"
+
+    :peer.stop(old)
+    wait_until(fn -> match?([%{leader: nil}, _], call(new, FerricStore.Cluster, :groups, [])) end)
+    assert {{:error, down}, _output} = cluster(copy, ["meet", second])
+    assert down =~ "add --force"
+    assert {:ok, _output} = cluster(copy, ["meet", second, "--force"])
+    wait_until(fn -> command(new, ~w(GET b)) == "backup" end)
   end
 end

@@ -48,6 +48,23 @@ defmodule FerricStore.Cluster.ClockSkew do
   def describe(offset) when offset > 0, do: "#{div(offset, 1000)} s ahead of the leader's"
   def describe(offset), do: "#{div(-offset, 1000)} s behind the leader's"
 
+  @doc """
+  On a leader: refuses a node that is about to lead if its clock differs, given its status and when
+  that was asked for.
+
+      iex> FerricStore.Cluster.ClockSkew.check(%{name: "d", clock_ms: 9_000}, 70_000, 70_010)
+      {:error, "the clock of d is 61 s behind the leader's; correct it"}
+      iex> FerricStore.Cluster.ClockSkew.check(%{name: "d", clock_ms: 75_000}, 70_000, 79_000)
+      :ok
+  """
+  @spec check(map(), integer(), integer()) :: :ok | {:error, String.t()}
+  def check(node, asked, answered \\ System.os_time(:millisecond)) do
+    case describe(-offset(asked, node.clock_ms, answered)) do
+      nil -> :ok
+      skew -> {:error, "the clock of #{node.name} is #{skew}; correct it"}
+    end
+  end
+
   @impl GenServer
   def init(nil) do
     :persistent_term.put(__MODULE__, 0)

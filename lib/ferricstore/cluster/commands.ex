@@ -19,6 +19,7 @@ defmodule FerricStore.Cluster.Commands do
       [--slots RANGES] [--trim-rate KEYS_PER_SECOND] [--yes]
     split [--abort]              wait for a split that has begun, or give it up
     meet NAME@HOST[:PORT]        join restored groups, given a node of another one
+      [--force]
     finalize [--users-from NAME] end a rolling upgrade
     recover [--force]            restart a cluster that has lost its majority from this node
     scrub                        verify this node's data files now
@@ -70,7 +71,7 @@ defmodule FerricStore.Cluster.Commands do
   defp change(["recover"]), do: {[:force], &Cluster.recover/1}
   defp change(["strict", "on"]), do: {[:timeout], &Cluster.strict(true, &1)}
   defp change(["strict", "off"]), do: {[:timeout], &Cluster.strict(false, &1)}
-  defp change(["meet", node]), do: {[:timeout], &Cluster.meet(node, &1)}
+  defp change(["meet", node]), do: {[:timeout, :force], &Cluster.meet(node, &1)}
   defp change(["split"]), do: {[:timeout, :abort], &resume_split/1}
   defp change(["split" | nodes]), do: {[:timeout, :slots, :trim_rate, :yes], &split(nodes, &1)}
   defp change(_unknown), do: nil

@@ -5,7 +5,7 @@ defmodule FerricStore.Cluster.Groups do
   """
 
   alias FerricStore.{Cluster, Native, Store}
-  alias FerricStore.Cluster.{Membership, Peers, Split, Splitter}
+  alias FerricStore.Cluster.{Membership, Peers, Report, Split, Splitter}
 
   @typedoc "A group, as this node's map has it."
   @type group :: %{
@@ -114,6 +114,7 @@ defmodule FerricStore.Cluster.Groups do
   @doc "What a group's leader has described, in a few words."
   @spec state(map()) :: String.t()
   def state(%{record: %{inherited: true}}), do: "waiting for its slots"
+  def state(%{disk: disk}) when disk != :healthy, do: "its leader's disk is #{disk}"
   def state(%{record: %{split: %{}}, step: step}), do: "splitting: #{step}"
   def state(%{record: %{trim: %{deleted: keys}}}), do: "trimming: #{keys} keys deleted"
   def state(_leader), do: "ready"
@@ -135,32 +136,6 @@ defmodule FerricStore.Cluster.Groups do
         {failure, reason} -> {failure, "group #{group.id}: #{reason}"}
       end
     end)
-  end
-
-  @doc "See `FerricStore.Cluster.meet/2`."
-  @spec meet(String.t(), keyword()) :: Cluster.outcome()
-  def meet(node, options) do
-    with {:ok, peer} <- Membership.peer(node) do
-      Membership.repeat(options, fn ->
-        with :ok <- exchange(peer) do
-          known = list() |> Enum.map(& &1.slot_count) |> Enum.sum()
-          {:done, "this node knows #{length(list())} groups, with #{known} of #{@slots} slots"}
-        end
-      end)
-    end
-  end
-
-  @doc "Exchanges maps with another node."
-  @spec exchange(Peers.peer()) :: :ok | {:error | :not_yet, String.t()}
-  def exchange(peer) do
-    with {:ok, own} <- Native.group_exchange(Cluster.node(), ""),
-         {:ok, {:ok, other}} <- Peers.call(peer, {:groups, {:exchange, own}}),
-         {:ok, _merged} <- Native.group_exchange(Cluster.node(), other) do
-      :ok
-    else
-      {:ok, {:error, reason}} -> {:error, "#{peer.name}: #{reason}"}
-      {:error, reason} -> {:not_yet, "cannot exchange maps with #{peer.name}: #{reason}"}
-    end
   end
 
   @doc "On a leader: whether a membership change is compatible with the groups."
@@ -206,18 +181,30 @@ defmodule FerricStore.Cluster.Groups do
       }
 
       {step, mark} = Splitter.progress()
-      leader = %{leader: Cluster.status().name, record: record, step: step, mark: mark}
+      %{name: name, disk: disk} = Cluster.status()
+      leader = %{leader: name, disk: disk, record: record, step: step, mark: mark}
       {:ok, Map.merge(sizes, leader)}
     end
   end
 
   def answer(:progress) do
-    status = Cluster.status()
+    status = Report.local()
     {:ok, Map.put(status, :record, if(status.standing == :leader, do: record()))}
+  end
+
+  # Those that are not replicated, and that all groups must share.
+  def answer(:settings) do
+    store = Application.get_env(:ferricstore, :store) || []
+    disabled = Enum.sort(store[:disabled_commands] || [])
+
+    {:ok,
+     [{"FERRICSTORE_DATABASES", store[:databases]}, {"FERRICSTORE_DISABLED_COMMANDS", disabled}]}
   end
 
   def answer(:violations), do: {:ok, Native.group_violations(Cluster.node())}
   def answer({:exchange, map}), do: Native.group_exchange(Cluster.node(), map)
+  def answer({:take_over, map}), do: Native.group_take_over(Cluster.node(), map)
+  def answer(:view), do: {:ok, {Cluster.status().tag, Native.group_list(Cluster.node())}}
   def answer({:plan, split}), do: Split.plan(split)
   def answer(:finalize), do: Membership.finalize(timeout: 30_000)
 

@@ -5,7 +5,7 @@ defmodule FerricStore.Cluster.Split do
   """
 
   alias FerricStore.{Cluster, Native}
-  alias FerricStore.Cluster.{Groups, Membership, Peers}
+  alias FerricStore.Cluster.{ClockSkew, Groups, Membership, Peers}
 
   # Keys per second.
   @trim_rate 50_000
@@ -158,11 +158,22 @@ defmodule FerricStore.Cluster.Split do
     group = Enum.find(Groups.list(), &List.keymember?(&1.members, name, 0))
     empty = "stop it, and start it with an empty data directory and a member in its node list"
 
+    asked = System.os_time(:millisecond)
+
     case group || Peers.call(%{name: name, address: address}, :status) do
-      %{id: id} -> {:error, "#{name} is already a member of group #{id}"}
-      {:error, reason} -> {:error, "the leader cannot reach #{name} at #{address}: #{reason}"}
-      {:ok, %{cluster: nil} = node} -> check_version(node, leader)
-      {:ok, _node} -> {:error, "#{name} belongs to a cluster; #{empty}"}
+      %{id: id} ->
+        {:error, "#{name} is already a member of group #{id}"}
+
+      {:error, reason} ->
+        {:error, "the leader cannot reach #{name} at #{address}: #{reason}"}
+
+      {:ok, %{cluster: nil} = node} ->
+        with :ok <- check_version(node, leader),
+             :ok <- ClockSkew.check(node, asked),
+             do: check_settings(%{name: name, address: address})
+
+      {:ok, _node} ->
+        {:error, "#{name} belongs to a cluster; #{empty}"}
     end
   end
 
@@ -171,6 +182,19 @@ defmodule FerricStore.Cluster.Split do
       is_map_key(node, :tag) and node.max_cluster_version >= leader.cluster_version,
       "#{node.name} runs an older version"
     )
+  end
+
+  defp check_settings(peer) do
+    {:ok, own} = Groups.answer(:settings)
+
+    case Peers.call(peer, {:groups, :settings}) do
+      {:ok, {:ok, theirs}} ->
+        names = Enum.map_join(own -- theirs, " and ", &elem(&1, 0))
+        check(names == "", "restart #{peer.name} with this group's #{names}")
+
+      _failure ->
+        {:not_yet, "#{peer.name} does not answer"}
+    end
   end
 
   defp check(true, _problem), do: :ok
@@ -238,7 +262,10 @@ defmodule FerricStore.Cluster.Split do
     end)
   end
 
-  defp outcome(nil, _answers), do: {:done, "no split is in progress"}
+  defp outcome(nil, answers) do
+    groups = Enum.map_join(answers, ", ", fn {group, _answer} -> group.id end)
+    {:done, "no split is in progress; the groups are: #{groups}"}
+  end
 
   defp outcome(split, answers) do
     {first, _rest} = Integer.parse(split.slots)

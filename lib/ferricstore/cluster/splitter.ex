@@ -9,7 +9,7 @@ defmodule FerricStore.Cluster.Splitter do
   use GenServer
   require Logger
   alias FerricStore.{Cluster, Native}
-  alias FerricStore.Cluster.{Groups, Peers}
+  alias FerricStore.Cluster.{ClockSkew, Groups, Meeting, Peers}
 
   # In milliseconds. Clients wait during the steps that follow at the short interval.
   @interval 100
@@ -78,7 +78,7 @@ defmodule FerricStore.Cluster.Splitter do
     if now() - state.searched_at >= @search_interval do
       if Enum.sum(Enum.map(Groups.list(), & &1.slot_count)) < 16_384 do
         for {name, address} <- Application.get_env(:ferricstore, :cluster)[:nodes] || [],
-            do: Task.start(fn -> Groups.exchange(%{name: name, address: address}) end)
+            do: Task.start(fn -> Meeting.exchange(%{name: name, address: address}) end)
       end
 
       %{state | searched_at: now()}
@@ -104,6 +104,7 @@ defmodule FerricStore.Cluster.Splitter do
     peers = for {name, address} <- split.nodes, do: %{name: name, address: address}
     # Clients are waiting, and the fork needs no answers.
     forks? = split.phase == :frozen and Cluster.status().fork == nil
+    asked = System.os_time(:millisecond)
     answers = if forks?, do: Enum.map(peers, & &1.name), else: ask(peers, split)
     # Read last, because another leader may have changed the members while the nodes were asked.
     leader = Cluster.status()
@@ -111,7 +112,8 @@ defmodule FerricStore.Cluster.Splitter do
     observed = %{changing: leader.changing, fork: leader.fork, nodes: nodes}
 
     outcome =
-      with {:ok, step} <- Native.group_next_step(Cluster.node(), split.id, observed),
+      with :ok <- check_clocks(answers, asked, split),
+           {:ok, step} <- Native.group_next_step(Cluster.node(), split.id, observed),
            do: perform(step, split)
 
     case outcome do
@@ -124,6 +126,14 @@ defmodule FerricStore.Cluster.Splitter do
         if split.phase in [:frozen, :handed_over], do: short_interval(nodes), else: @interval
     end
   end
+
+  # One of the new nodes is about to lead, and its clock then expires keys.
+  defp check_clocks(answers, asked, %{phase: :copying}) do
+    checks = for {:ok, {:ok, node}} <- answers, do: ClockSkew.check(node, asked)
+    Enum.find(checks, :ok, &(&1 != :ok))
+  end
+
+  defp check_clocks(_answers, _asked, _split), do: :ok
 
   # Once the new group serves, only a node that has missed the fork is waited for.
   defp short_interval(nodes) do
@@ -207,6 +217,9 @@ defmodule FerricStore.Cluster.Splitter do
 
         %{blank: false, replica: %{silent: false, lag: lag}} when lag > @max_lag ->
           {"#{name} is catching up: #{lag} frames behind", lag}
+
+        %{blank: true} ->
+          {"#{name} is waiting for a snapshot; if that lasts, see its log and disk space", nil}
 
         _other ->
           nil

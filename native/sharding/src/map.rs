@@ -32,7 +32,10 @@ pub struct Member {
 pub struct Group {
     /// See [`crate::Record::epoch`].
     pub epoch: u64,
-    /// Orders the descriptions of one epoch.
+    /// Orders the Raft clusters that have claimed to be this group. It is 0 for one that has not
+    /// met another group yet, as after a restore, so that a copy never displaces the original.
+    pub generation: u64,
+    /// Orders the descriptions of one epoch and generation.
     pub version: u64,
     /// Its slots in that epoch. Never empty.
     pub slots: SlotSet,
@@ -127,12 +130,33 @@ impl Map {
 
     /// Stores a serving leader's description of its own group, under a version that replaces any
     /// other of that epoch. Returns whether the map has changed.
-    pub fn describe(&mut self, family: u64, mut group: Group) -> bool {
+    ///
+    /// The entry of another Raft cluster stays, unless this leader is where one of its members was.
+    pub fn describe(&mut self, family: u64, group: Group) -> bool {
+        let leader = group.members.iter().find(|member| member.name == group.leader);
+        let is_leader = |member: &Member| {
+            leader.is_some_and(|it| (&it.name, &it.address) == (&member.name, &member.address))
+        };
+        let is_displaced = self.family == family
+            && self.group(group.id()).is_some_and(|known| {
+                known.cluster != group.cluster && !known.members.iter().any(is_leader)
+            });
+        !is_displaced && self.take_over(family, group)
+    }
+
+    /// Like [`Map::describe`], but also replaces the entry of any other Raft cluster.
+    pub fn take_over(&mut self, family: u64, mut group: Group) -> bool {
         // The log is the authority: the map is left from another cluster in this directory.
         if self.family != family {
             *self = Map { family, groups: Vec::new() };
         }
-        let known = self.group(group.id()).filter(|known| known.epoch == group.epoch);
+        let known = self.group(group.id());
+        let has_met = self.groups.iter().any(|other| other.id() != group.id());
+        group.generation = match known {
+            Some(known) if known.cluster != group.cluster => known.generation.max(1) + 1,
+            _ => known.map_or(0, |known| known.generation).max(has_met.into()),
+        };
+        let known = known.filter(|known| known.epoch == group.epoch);
         group.version = known.map_or(0, |known| known.version);
         if known == Some(&group) {
             return false;
@@ -145,7 +169,8 @@ impl Map {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::default();
         out.number(FORMAT).number(self.family).list(&self.groups, |out, group| {
-            out.number(group.epoch).number(group.version).number(group.cluster).text(&group.leader);
+            out.number(group.epoch).number(group.generation).number(group.version);
+            out.number(group.cluster).text(&group.leader);
             group.slots.write(out);
             out.list(&group.members, |out, member| {
                 out.text(&member.name).text(&member.address).text(&member.announced);
@@ -161,13 +186,13 @@ impl Map {
         input.number().filter(|format: &u64| *format == FORMAT)?;
         let family = input.number()?;
         let groups = input.list(|input| {
-            let (epoch, version, cluster) = (input.number()?, input.number()?, input.number()?);
-            let (leader, slots) = (input.text()?, SlotSet::read(input)?);
+            let (epoch, generation, version) = (input.number()?, input.number()?, input.number()?);
+            let (cluster, leader, slots) = (input.number()?, input.text()?, SlotSet::read(input)?);
             let members = input.list(|it| {
                 let (name, address, announced) = (it.text()?, it.text()?, it.text()?);
                 Some(Member { name, address, announced, id: it.text()?, is_reachable: it.flag()? })
             })?;
-            Some(Group { epoch, version, slots, cluster, leader, members })
+            Some(Group { epoch, generation, version, slots, cluster, leader, members })
         })?;
         groups.is_sorted_by(|a, b| a.id() < b.id()).then_some(Map { family, groups })
     }
@@ -178,8 +203,9 @@ mod tests {
     use super::*;
 
     fn group(epoch: u64, slots: &str) -> Group {
-        let (slots, members) = (slots.parse().expect("slots"), vec![Member::default()]);
-        Group { epoch, version: 0, slots, cluster: 1, leader: "a".into(), members }
+        let slots = slots.parse().expect("slots");
+        let members = vec![Member { name: "a".into(), ..Member::default() }];
+        Group { epoch, generation: 0, version: 0, slots, cluster: 1, leader: "a".into(), members }
     }
 
     fn map(family: u64, groups: &[Group]) -> Map {
@@ -210,5 +236,25 @@ mod tests {
         let restored = Group { cluster: 0, ..group(1, "0-99") };
         assert!(own.describe(1, restored.clone()) && !own.describe(1, restored));
         assert_eq!(own.group(0).map(|it| (it.version, it.cluster)), Some((71, 0)));
+    }
+
+    #[test]
+    fn a_copy_of_a_group_displaces_it_only_on_request_and_then_for_good() {
+        let original = group(1, "0-99");
+        let members = vec![Member { name: "a".into(), address: "b:1".into(), ..Member::default() }];
+        let copy = Group { cluster: 2, members, ..original.clone() };
+        let owner = |map: &Map| map.group(0).map(|it| it.cluster);
+
+        let mut shared = map(1, &[group(1, "100-199")]);
+        assert!(shared.describe(1, original.clone()));
+        let mut own = map(1, &[Group { version: 70, ..copy.clone() }]);
+        assert_eq!((shared.merge(&own), own.merge(&shared)), (Some(false), Some(true)));
+        assert!(!own.describe(1, copy.clone()));
+        assert_eq!(owner(&own), Some(1));
+
+        assert!(own.take_over(1, copy));
+        assert_eq!(shared.merge(&own), Some(true));
+        assert!(!shared.describe(1, original));
+        assert_eq!(owner(&shared), Some(2));
     }
 }

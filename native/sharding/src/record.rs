@@ -367,7 +367,7 @@ mod tests {
         let frozen = after(&[Change::Plan(split("100-16383")), Change::Freeze(7)]);
         let entry = |slots: &str, cluster| {
             let (slots, leader, members) = (slots.parse().expect("slots"), String::new(), vec![]);
-            Group { epoch: 1, version: 0, slots, cluster, leader, members }
+            Group { epoch: 1, generation: 0, version: 0, slots, cluster, leader, members }
         };
         let phase = |map: &Map| Some(frozen.corrected_by(map)?.split?.phase);
         let mut map = Map::default();

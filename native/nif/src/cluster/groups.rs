@@ -338,6 +338,19 @@ fn group_exchange<'a>(
     })
 }
 
+/// Merges an encoded map, and makes this leader's cluster the group with its ID.
+#[rustler::nif(schedule = "DirtyIo")]
+fn group_take_over<'a>(
+    env: Env<'a>,
+    node: ResourceArc<ClusterNode>,
+    encoded: Binary<'_>,
+) -> Result<Term<'a>, String> {
+    with_server(env, &node, |server| {
+        server.take_over_group(&Map::decode(&encoded).ok_or("the map of groups is malformed")?)?;
+        Ok(binary(env, &server.group_map().encode()))
+    })
+}
+
 /// The ID of the group that has the lowest of these slots.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn group_owner(node: ResourceArc<ClusterNode>, slots: String) -> Result<Option<u16>, String> {

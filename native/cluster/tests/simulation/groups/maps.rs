@@ -53,7 +53,15 @@ impl MapCache {
 
 pub fn entry(epoch: u64, slots: &SlotSet, cluster: u64, names: Vec<String>) -> Group {
     let members = names.into_iter().map(|name| Member { name, ..Member::default() }).collect();
-    Group { epoch, version: 0, slots: slots.clone(), cluster, leader: String::new(), members }
+    Group {
+        epoch,
+        generation: 0,
+        version: 0,
+        slots: slots.clone(),
+        cluster,
+        leader: String::new(),
+        members,
+    }
 }
 
 impl Run {

@@ -77,6 +77,19 @@ pub(super) fn merge(how: Merge, parts: &[PartReply], out: &mut Vec<u8>) {
     *out = merged.into_inner();
 }
 
+/// Ends an error for a command that has effects.
+pub(super) const PARTLY_APPLIED: &str = "; the other groups may have applied the command";
+
+/// Extends an error, which begins at `start`, if it hides that other groups have succeeded.
+pub(super) fn note_partial_success(parts: &[PartReply], start: usize, out: &mut Vec<u8>) {
+    let Some([b'-', text @ .., b'\r', b'\n']) = out.get(start..) else { return };
+    if !text.ends_with(PARTLY_APPLIED.as_bytes()) && parts.iter().any(|it| !is_error(&it.reply)) {
+        out.truncate(out.len() - 2);
+        out.extend_from_slice(PARTLY_APPLIED.as_bytes());
+        out.extend_from_slice(b"\r\n");
+    }
+}
+
 /// The reply to a SCAN at `cursor`, given that of `owner`, which was scanned or skipped.
 pub(super) fn scan_reply(cursor: ScanCursor, owner: &Group, reply: &[u8]) -> Vec<u8> {
     let mut elements = replies_in(reply);
@@ -95,4 +108,23 @@ pub(super) fn scan_reply(cursor: ScanCursor, owner: &Group, reply: &[u8]) -> Vec
     merged.bulk_str(&cursor.after(owner, local).pack().to_string());
     merged.raw(keys);
     merged.into_inner()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_says_if_another_group_has_applied_the_command() {
+        let merged = |replies: [&str; 2]| {
+            let parts = replies.map(|it| PartReply { keys: Vec::new(), reply: it.into() });
+            let mut out = b":1\r\n".to_vec();
+            merge(Merge::First, &parts, &mut out);
+            note_partial_success(&parts, 4, &mut out);
+            String::from_utf8(out.split_off(4)).expect("text")
+        };
+        assert_eq!(merged(["+OK\r\n", "-OOM x\r\n"]), format!("-OOM x{PARTLY_APPLIED}\r\n"));
+        assert_eq!(merged(["-OOM x\r\n", "-OOM x\r\n"]), "-OOM x\r\n");
+        assert_eq!(merged(["+OK\r\n", "+OK\r\n"]), "+OK\r\n");
+    }
 }

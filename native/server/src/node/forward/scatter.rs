@@ -16,7 +16,7 @@ use ferric_resp::Protocol;
 use ferric_sharding::SlotSet;
 use smallvec::SmallVec;
 
-use super::merge::{PartReply, merge, scan_reply};
+use super::merge::{PartReply, merge, note_partial_success, scan_reply};
 use super::round::{Purpose, Round, each_reply, with_first};
 use super::slot::Update;
 use super::streams::Stream;
@@ -142,7 +142,11 @@ impl Scatter {
                     });
                 }
                 Some(Spread::Scattered(how) | Spread::All(how) | Spread::Shared(how)) => {
+                    let start = out.len();
                     merge(how, &parts, out);
+                    if has_effects(round.commands[round.answered].0) {
+                        note_partial_success(&parts, start, out);
+                    }
                 }
                 Some(_) => merge(Merge::First, &parts, out),
             }

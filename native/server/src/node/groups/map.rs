@@ -60,6 +60,21 @@ impl Server {
         is_related.then_some(()).ok_or_else(|| "the groups belong to different clusters".into())
     }
 
+    /// Like [`Server::merge_group_map`], but this node's group replaces any other Raft cluster with
+    /// its ID, which stops serving when it learns of that.
+    ///
+    /// # Errors
+    /// This node is not the leader, or the other belongs to an unrelated cluster.
+    pub fn take_over_group(&self, map: &Map) -> Result<(), String> {
+        let _changing = self.groups().changing.lock();
+        self.refresh_record()?;
+        self.merge_group_map(map)?;
+        self.correct_record()?;
+        self.change_routes(|sources| self.describe_with(sources, Map::take_over));
+        self.review_leader(steady_ms());
+        Ok(())
+    }
+
     /// Returns whether the map is this cluster's. A node that has none yet trusts only its own group.
     pub(crate) fn receive_map(&self, map: &Map, is_from_own_group: bool, now_ms: u64) -> bool {
         let mut is_related = false;
@@ -89,6 +104,10 @@ impl Server {
 
     /// Returns whether the map has changed.
     pub(super) fn describe_group(&self, sources: &mut Sources) -> bool {
+        self.describe_with(sources, Map::describe)
+    }
+
+    fn describe_with(&self, sources: &mut Sources, put: fn(&mut Map, u64, Group) -> bool) -> bool {
         let (name, Sources { map, record, tag, .. }) = (self.node_name(), sources);
         let Some(record) = record.as_ref().filter(|it| it.family != 0 && !it.is_inherited_by(name))
         else {
@@ -97,8 +116,8 @@ impl Server {
         let mut members = self.group_members();
         let child = new_group(record, &mut members);
         let (epoch, slots, leader) = (record.epoch, record.slots.clone(), name.to_owned());
-        let own = Group { epoch, version: 0, slots, cluster: *tag, leader, members };
-        map.describe(record.family, own) | child.is_some_and(|child| map.offer(&child))
+        let own = Group { epoch, generation: 0, version: 0, slots, cluster: *tag, leader, members };
+        put(map, record.family, own) | child.is_some_and(|child| map.offer(&child))
     }
 }
 
@@ -113,5 +132,13 @@ fn new_group(record: &Record, members: &mut Vec<Member>) -> Option<Group> {
         ..Member::default()
     });
     let (epoch, slots, leader) = (record.epoch, split.slots.clone(), String::new());
-    Some(Group { epoch, version: 0, slots, cluster, leader, members: members.collect() })
+    Some(Group {
+        epoch,
+        generation: 0,
+        version: 0,
+        slots,
+        cluster,
+        leader,
+        members: members.collect(),
+    })
 }

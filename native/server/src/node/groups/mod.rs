@@ -12,7 +12,7 @@ mod trim;
 
 use std::sync::Arc;
 
-use ferric_sharding::Map;
+use ferric_sharding::{Map, Record};
 
 use crate::node::server::Server;
 use crate::state::groups::Sources;
@@ -72,9 +72,23 @@ impl Server {
     pub fn tend_groups(&self) -> Result<(), String> {
         let mut upkeep = self.groups().changing.lock();
         let saved = self.save_map(&mut upkeep.saved);
+        self.compact_after_trim(&mut upkeep.was_trimming);
         if !self.serves() || !self.forwards() {
             return saved;
         }
+        let record = self.correct_record()?;
+        if self.groups().routes.load().is_displaced {
+            return Err(format!(
+                "another cluster has taken the place of group {}, and gets its commands; stop this \
+                 one, or else stop that one and run `cluster meet NODE --force` here",
+                record.id()
+            ));
+        }
+        self.copy_first_catalog(&mut upkeep).and(saved)
+    }
+
+    /// Accounts for a split that only the map has. The caller holds `changing`.
+    fn correct_record(&self) -> Result<Record, String> {
         let record = self.refresh_record()?;
         let corrected = record.corrected_by(&self.groups().routes.load().map);
         if let Some(corrected) = corrected.filter(|_| !record.is_inherited_by(self.node_name())) {
@@ -82,8 +96,8 @@ impl Server {
                 "this group's log lacks a split that the others know of; its slots are now {}",
                 corrected.slots
             );
-            self.commit_record(corrected)?;
+            return self.commit_record(corrected);
         }
-        self.copy_first_catalog(&mut upkeep).and(saved)
+        Ok(record)
     }
 }

@@ -27,7 +27,12 @@ impl Server {
         let record = self.group_record()?;
         let Some(before) = record.trim else { return Ok(0) };
         let mut trim = before;
-        for _ in 0..BATCHES_PER_STEP {
+        // At a low rate, a whole step would be followed by minutes without progress.
+        let per_second = usize::try_from(trim.keys_per_second).unwrap_or(usize::MAX) / BATCH_KEYS;
+        let is_limited = trim.keys_per_second > 0;
+        for _ in
+            0..if is_limited { per_second.clamp(1, BATCHES_PER_STEP) } else { BATCHES_PER_STEP }
+        {
             if trim.database < self.databases() {
                 trim = self.trim_batch(&record.slots, trim)?;
             }
@@ -66,6 +71,22 @@ impl Server {
         let (cursor, deleted) = trimmed.map_err(explain)?;
         let database = database + u16::from(cursor == 0);
         Ok(Trim { database, cursor, deleted: trim.deleted + deleted, ..trim })
+    }
+
+    /// Compacts this node's store when a trim has ended. That leaves every segment about half full,
+    /// which a large store would tolerate for as long as it is being written to.
+    pub(super) fn compact_after_trim(&self, was_trimming: &mut bool) {
+        // A leader reports a record that cannot be read.
+        let Some(Ok(record)) = self.is_sharded().then(|| self.stored_group_record()) else {
+            return;
+        };
+        let is_trimming = record.trim.is_some();
+        if std::mem::replace(was_trimming, is_trimming) && !is_trimming {
+            self.engine().compact_now(Box::new(|result| match result {
+                Ok(()) => log::info!("freed the disk space of the other group's keys"),
+                Err(error) => log::warn!("cannot compact after the split: {error}"),
+            }));
+        }
     }
 
     /// The upper slots of `own` that hold about half of the bytes, by a sample. Reads from disk.

@@ -55,6 +55,8 @@ pub(crate) struct Upkeep {
     pub(crate) revisions: (u64, u64),
     /// The last revisions that were found to have the same items.
     pub(crate) equal_revisions: (u64, u64),
+    /// The stored record had a trim.
+    pub(crate) was_trimming: bool,
 }
 
 /// A stored record, with what it lets this node read.

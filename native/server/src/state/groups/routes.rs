@@ -36,6 +36,8 @@ pub(crate) struct Routes {
     served: SlotSet,
     /// The group serves all of its slots.
     is_whole: bool,
+    /// Another Raft cluster has taken the place of this group.
+    pub(crate) is_displaced: bool,
     /// Commands that span slots are refused.
     pub(crate) is_strict: bool,
     /// See [`Sources::guard`].
@@ -55,6 +57,12 @@ impl Routes {
                 false => served.without(&group.slots),
             };
         }
+        let is_displaced = map.family == record.family
+            && !record.is_inherited_by(name)
+            && map.group(record.id()).is_some_and(|group| group.cluster != *tag);
+        if is_displaced {
+            served = SlotSet::default();
+        }
         let own = map.groups().iter().position(|group| group.cluster == *tag);
         let is_sharded = map.is_sharded() || own.is_none() && !map.groups().is_empty();
         let (is_whole, owners) = (served == record.slots, map.owners());
@@ -67,6 +75,7 @@ impl Routes {
             is_sharded,
             is_strict: is_sharded || record.refuses_several_slots() || !is_whole,
             is_whole,
+            is_displaced,
             served,
             record,
             _guard: Arc::clone(guard),

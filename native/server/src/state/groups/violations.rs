@@ -51,7 +51,7 @@ impl Violation {
                 "CROSSSLOT A pattern of SORT must have the hash tag of its key".into()
             }
             Violation::Nested(name) => format!(
-                "CROSSSLOT {} concerns all groups, so it cannot run in a transaction or script",
+                "CROSSSLOT {} concerns all groups, so it cannot run in a transaction, script or ONCE",
                 upper(name)
             ),
             Violation::NoGroup => format!(

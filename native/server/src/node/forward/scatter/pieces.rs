@@ -222,7 +222,7 @@ impl Scatter {
                 }
             };
             if (continues || has_replies[piece.command]) && entry.is_some_and(has_effects) {
-                error += "; the other groups may have applied the command";
+                error += crate::node::forward::merge::PARTLY_APPLIED;
             }
             if let Part::Scan(_, owner) = &mut piece.part {
                 *owner = None;

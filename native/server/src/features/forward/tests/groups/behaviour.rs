@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ferric_sharding::Change;
+use ferric_sharding::{Change, Group};
 
 use super::super::client::Client;
 use super::super::world::{TIMEOUT_MS, World};
@@ -287,6 +287,25 @@ fn a_group_that_is_down_is_named_and_catches_up_with_the_users() {
     (0..2).for_each(|_| world.servers[3].tend_groups().expect("copied"));
     assert!(world.servers[3].acl().find(b"shop").is_none());
     assert_eq!(client.run(&mut world, "GET a"), "1");
+}
+
+#[test]
+fn a_group_that_has_been_replaced_serves_nothing_until_it_takes_over_again() {
+    let (mut world, [mut client]) = two_groups([3]);
+    assert_eq!(client.run(&mut world, "SET a 1"), "OK");
+    let (server, mut map) = (world.servers[3].clone(), world.servers[3].group_map());
+    let own = map.group(8192).expect("the second group").clone();
+    assert!(map.take_over(map.family, Group { cluster: 77, members: Vec::new(), ..own }));
+    server.merge_group_map(&map).expect("the same cluster");
+    world.pass(100);
+    assert!(server.tend_groups().is_err_and(|why| why.contains("taken the place of group 8192")));
+    client.send("GET a");
+    client.step(&world);
+    world.pass(100);
+    assert_eq!(client.take(), None);
+
+    server.take_over_group(&map).expect("it leads");
+    assert_eq!(client.run(&mut world, "GET b"), "1");
 }
 
 #[test]
