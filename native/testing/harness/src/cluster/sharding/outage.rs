@@ -2,8 +2,6 @@
 
 use std::ops::RangeInclusive;
 
-use ferric_resp::Value;
-
 use super::groups::{Groups, Members, PROBE_KEYS, patient_caller};
 use super::workloads::scan;
 use crate::cluster::Failure;
@@ -15,7 +13,7 @@ pub(super) fn check(groups: &mut Groups, down: &Members) -> Result<(), Failure> 
     let entry = groups.await_entry(down, "the group is ready", |_| true)?;
     let slots = entry["slots"].as_str().and_then(parse_slots);
     let slots = slots.ok_or_else(|| Failure::Broken(format!("invalid slots in {entry}")))?;
-    let (lost, kept) = divide_keys(&mut groups.caller(), &slots).map_err(Failure::Broken)?;
+    let (lost, kept) = divide_keys(&slots).map_err(Failure::Broken)?;
     let name = format!("group {} ", entry["id"]);
     groups.report(&format!("kill all nodes of {name}"));
     groups.nodes.each[down.clone()].iter_mut().for_each(Node::kill);
@@ -60,25 +58,22 @@ fn check_node(caller: &mut Caller, name: &str, lost: &str, kept: &[String]) -> R
 }
 
 /// Existing keys within these slots, and outside them.
-fn divide_keys(
-    caller: &mut Caller,
-    slots: &[RangeInclusive<i64>],
-) -> Result<(Vec<String>, Vec<String>), String> {
-    let (mut within, mut outside) = (Vec::new(), Vec::new());
-    for key in (0..PROBE_KEYS).map(scan::key) {
-        match caller.read(vec!["CLUSTER", "KEYSLOT", &key])? {
-            Value::Integer(slot) if slots.iter().any(|it| it.contains(&slot)) => within.push(key),
-            Value::Integer(_) => outside.push(key),
-            other => return Err(format!("CLUSTER KEYSLOT was answered {other:?}")),
-        }
-    }
+fn divide_keys(slots: &[RangeInclusive<u16>]) -> Result<(Vec<String>, Vec<String>), String> {
+    let is_within = |key: &String| slots.iter().any(|range| range.contains(&slot_of(key)));
+    let (within, outside): (Vec<_>, Vec<_>) = (0..PROBE_KEYS).map(scan::key).partition(is_within);
     match within.is_empty() || outside.is_empty() {
         true => Err(format!("the slots {slots:?} have all or none of {PROBE_KEYS} keys")),
         false => Ok((within, outside)),
     }
 }
 
-fn parse_slots(text: &str) -> Option<Vec<RangeInclusive<i64>>> {
+/// The slot of a key without a hash tag: its CRC-16/XMODEM, as in Redis Cluster.
+fn slot_of(key: &str) -> u16 {
+    let shift = |crc: u16, _| (crc << 1) ^ ((crc >> 15) * 0x1021);
+    key.bytes().fold(0, |crc, byte| (0..8).fold(crc ^ (u16::from(byte) << 8), shift)) % 16_384
+}
+
+fn parse_slots(text: &str) -> Option<Vec<RangeInclusive<u16>>> {
     let range = |range: &str| {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
         Some(first.trim().parse().ok()?..=last.trim().parse().ok()?)
