@@ -28,10 +28,13 @@ pub(super) fn check(groups: &mut Groups, megabytes: u64) -> Result<(), Failure> 
         let command = [b"MSET".to_vec()].into_iter().chain(pairs).collect();
         caller.read(command).map_err(Failure::Broken)?;
     }
-    // Compacted, so that neither garbage nor preallocated space makes the bound easier to meet.
+    // Compacted, so that garbage does not make the bound easier to meet.
     compact(groups)?;
     let before = usage(groups).into_iter().min().unwrap_or_default();
     groups.report(&format!("one group has {} MiB on each disk", before / MEBIBYTE));
+    if before < megabytes * MEBIBYTE {
+        return Err(Failure::Program("the measured files do not hold all of the data".into()));
+    }
 
     let (parent, new) = (groups.each[0].clone(), groups.append(1)?);
     groups.start(&new)?;
@@ -81,9 +84,15 @@ fn usage(groups: &Groups) -> Vec<u64> {
     groups.nodes.each.iter().map(|node| allocated_bytes(&node.data)).collect()
 }
 
-/// A running node deletes files at any time, and those count as empty.
+/// Leaves out the files that are preallocated whatever the size of the data: the reserve, the spare
+/// and the active segment, which is empty after a compaction. A running node deletes files at any
+/// time, and those count as empty.
 fn allocated_bytes(path: &Path) -> u64 {
     let own = fs::symlink_metadata(path).map_or(0, |metadata| metadata.blocks() * BLOCK_BYTES);
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    own + entries.map(|entry| allocated_bytes(&entry.path())).sum::<u64>()
+    let names: Vec<String> = entries.map(|it| it.file_name().to_string_lossy().into()).collect();
+    let active = names.iter().filter(|name| name.starts_with("segment-")).max();
+    let has_data =
+        |name: &&String| !name.starts_with("reserve-") && *name != "spare" && Some(*name) != active;
+    own + names.iter().filter(has_data).map(|name| allocated_bytes(&path.join(name))).sum::<u64>()
 }
