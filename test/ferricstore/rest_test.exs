@@ -34,6 +34,15 @@ defmodule FerricStore.RESTTest do
              {200, ~S({"result":"OK"})}
   end
 
+  test "an index is created and searched" do
+    {_store, port} = start()
+    assert {200, _} = post(port, "/", ~S(["HSET", "a", "text", "green tea"]))
+    assert {200, _} = post(port, "/", ~S(["FT.CREATE", "i", "SCHEMA", "text", "TEXT"]))
+
+    assert post(port, "/", ~S(["FT.SEARCH", "i", "tea"])) ==
+             {200, ~S({"result":[1,"a",["text","green tea"]]})}
+  end
+
   test "bytes that are not UTF-8 are refused or encoded, and never replaced" do
     {store, port} = start()
     FerricStore.sadd("set", [<<255>>], store: store)

@@ -26,6 +26,30 @@ defmodule FerricStore.Embedded.ClusterTest do
     assert for({row, it} <- seen, it != expected[row], do: {row, it, expected[row]}) == []
   end
 
+  test "a search on any node sees the last write, also after a transfer", %{nodes: nodes} do
+    [leader, follower, other] = roles(nodes)
+    :ok = api(follower, :create_index, ["cities", [size: :numeric], [prefix: "city:"]])
+
+    for size <- 1..9, node = Enum.at([leader, follower, other], rem(size, 3)) do
+      1 = api(other, :hset, ["city:#{size}", %{"size" => size}])
+      replies = api(node, :pipeline, [[["READONLY"], ~w(FT.SEARCH cities * LIMIT 0 0)]])
+      assert [:ok, %{"total_results" => ^size}] = replies
+    end
+
+    call(leader, FerricStore.Cluster, :transfer_leader, [])
+    wait_until(fn -> hd(roles(nodes)) != leader end)
+    for node <- nodes, do: assert(%{total: 9} = api(node, :search, ["cities", "*"]))
+    # The former leader reopens its store, which resets the count of scans, and loads its file.
+    loaded = ~r/search_indexes:1\r\nsearch_indexes_building:0\r\n.*search_scans:0/s
+
+    wait_until(fn ->
+      text = api(leader, :command, [~w(INFO ferricstore)])
+      is_binary(text) and text =~ loaded
+    end)
+
+    :ok = api(leader, :drop_index, ["cities", [documents: true]])
+  end
+
   test "a follower's cache has hits, and never an old value", %{nodes: nodes} do
     [leader, follower, other] = roles(nodes)
     hits = fn -> call(follower, FerricStore.HotCache, :figures, [FerricStore]).hits end

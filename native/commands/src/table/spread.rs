@@ -46,7 +46,7 @@ pub enum Merge {
     Concatenate,
     /// The elements of the arrays, in the order of their keys.
     ByKey,
-    /// The results of a search command, of which each group sends its part.
+    /// By the rules of the search commands, which the server has.
     Search,
 }
 
@@ -71,11 +71,9 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
             Spread::Shared(First)
         }
         "ferricstore.once|get" => Spread::Shared(FirstValue),
-        "ft.create" | "ft._createifnx" | "ft.dropindex" | "ft._dropindexifx" => {
-            Spread::Shared(First)
-        }
-        "ft.search" | "ft.aggregate" | "ft.info" => Spread::Shared(Merge::Search),
-        "ft._list" | "ft.cursor|read" | "ft.cursor|del" => Spread::Any,
+        "ft.create" | "ft._createifnx" | "ft.dropindex" | "ft._dropindexifx" | "ft._list"
+        | "ft.search" | "ft.aggregate" | "ft.info" => Spread::Shared(Merge::Search),
+        "ft.cursor|read" | "ft.cursor|del" => Spread::Any,
         "scan" => Spread::Scan,
         "acl|load" | "ferricstore.token|create" | "ferricstore.token|revoke" => Spread::First,
         "ping" | "time" | "script|show" | "function|list" | "function|dump" | "function|stats"

@@ -38,6 +38,9 @@ const INFO_TIMEOUT: Duration = Duration::from_millis(200);
 /// Keys that `DD` fetches from disk together.
 const DELETE_BATCH_KEYS: usize = 256;
 
+const EXISTS_DIFFERENTLY: Fault =
+    Fault::error("Index already exists with another definition; drop it to replace it");
+
 /// `FT.CREATE index [option ...] SCHEMA field ...`
 fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (db, name, search) = (ctx.db, args[1], ctx.caller.server.search());
@@ -46,13 +49,16 @@ fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     let key = ctx.access.reserved_key(definitions::KEY);
     // Programs create their indexes at every start, so this error comes before all others.
-    let check_name = |indexes: &[StoredIndex]| match indexes.iter().any(|it| it.is(db, name)) {
-        true => Err(Fault::error(INDEX_EXISTS)),
-        false => Ok(()),
+    let is_part = replies_with_part(ctx);
+    let check_name = |indexes: &[StoredIndex]| match indexes.iter().find(|it| it.is(db, name)) {
+        // Another group may lack the index, and then gets a different one.
+        Some(index) if is_part && index.arguments != args[2..] => Err(EXISTS_DIFFERENTLY),
+        Some(_) => Err(Fault::error(INDEX_EXISTS)),
+        None => Ok(()),
     };
     check_name(&definitions::read(ctx.access)?)?;
     let definition = Definition::parse(&args[2..]).map_err(|error| error.to_string())?;
-    permit(ctx, args, &definition, false)?;
+    permit(ctx, args, &definition, true)?;
     if search.limits_writes() && search.memory().is_full() && !ctx.caller.session.is_source {
         return Err(Fault::error(OUT_OF_MEMORY));
     }
@@ -99,7 +105,7 @@ fn drop_if_exists(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// Replies with OK instead of one error.
 fn accept(ctx: &mut Context<'_, '_>, fault: Fault, harmless: &'static str) -> Outcome {
-    if fault != Fault::error(harmless) {
+    if !matches!(&fault, Fault::Error(text) if text.starts_with(harmless)) {
         return Err(fault);
     }
     ctx.reply.ok();
@@ -128,7 +134,7 @@ fn remove_definition(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     let known = known.ok_or(Fault::error(UNKNOWN_INDEX))?;
     // A definition that this release cannot parse must be removable too.
-    known.parse().iter().try_for_each(|it| permit(ctx, args, it, false))?;
+    known.parse().iter().try_for_each(|it| permit(ctx, args, it, true))?;
     let mut locked = ctx.access.acquire(&key)?;
     let (_, mut indexes) = definitions::load(&mut locked, &key)?;
     let position = indexes.iter().position(|it| it.id == known.id);

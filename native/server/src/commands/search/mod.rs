@@ -13,10 +13,10 @@ use ferric_search::Definition;
 
 use crate::node::context::{Args, Context, Fault, Outcome, Rerun};
 use crate::state::acl::CallOrigin;
+use crate::state::search::Building;
 use crate::state::search::index::LiveIndex;
 use crate::state::search::view::{Stop, ViewRequest};
 use crate::state::search::waiters::Awaited;
-use crate::state::search::{Building, OUT_OF_MEMORY};
 
 /// The time limit of a query without `TIMEOUT`, and the highest one.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -99,10 +99,7 @@ fn fault_of(
     let deadline = deadline(ctx, timeout);
     let (has_time, name) = (time::now() < deadline, live.display_name());
     match stop {
-        Stop::Building(Building::OutOfMemory(_)) => {
-            let remedy = OUT_OF_MEMORY.split_once(": ").map_or("", |(_, remedy)| remedy);
-            format!("OOM index {name} is incomplete for lack of memory: {remedy}").into()
-        }
+        Stop::Building(Building::OutOfMemory(_)) => format!("OOM {}", live.lacks_memory()).into(),
         Stop::Building(_) if has_time => wait_for_build(ctx, live, deadline),
         Stop::Building(building) => {
             let percent = (building.fraction() * 100.0) as u32;

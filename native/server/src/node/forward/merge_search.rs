@@ -1,24 +1,35 @@
-//! Makes one reply of the parts that several groups have sent for FT.SEARCH, FT.AGGREGATE or FT.INFO.
+//! Makes one reply of those that several groups have given to a search command.
 //!
-//! A part is a bulk string, or with `WITHCURSOR` an array of one. No cursor is opened then, because
-//! its reads could not return to this node: the first reply has all rows.
+//! An index that only some groups have, because one was down, counts as missing. Creating or
+//! dropping it again then completes the change.
+//!
+//! A group's part of a result is a bulk string, or with `WITHCURSOR` an array of one. No cursor is
+//! opened then, because its reads could not return to this node: the first reply has all rows.
 
 use std::time::Duration;
 
 use ferric_commands::Args;
-use ferric_commands::table::{CommandEntry, Merge, Spread};
+use ferric_commands::table::{CommandEntry, Flag, Merge, Spread};
 use ferric_resp::{Encoder, Protocol};
 use ferric_runtime::time;
-use ferric_search::{Context, Index, Reply};
+use ferric_search::{Context, INDEX_EXISTS, Index, Reply, UNKNOWN_INDEX, no_such_index};
 
 use super::merge::PartReply;
+use super::round::replies_in;
 
 /// The time for the steps of an aggregation, after the groups have answered.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+const IN_ARRAY: &[u8] = b"*1\r\n";
+const IN_SOME_GROUPS: &[u8] = b" in some groups; repeat FT.CREATE or FT.DROPINDEX\r\n";
+
 /// Whether a command's replies are merged here, which takes too long for a connection's thread.
 pub(super) fn applies_to(entry: &CommandEntry) -> bool {
     entry.spread == Spread::Shared(Merge::Search)
+}
+
+fn is_error(reply: &[u8], text: &str) -> bool {
+    reply.trim_ascii_end().strip_prefix(b"-") == Some(text.as_bytes())
 }
 
 /// The contents of a bulk string.
@@ -34,8 +45,22 @@ pub(super) fn merge(
     protocol: Protocol,
     out: &mut Vec<u8>,
 ) {
-    if let Some(error) = parts.iter().find(|part| part.reply.starts_with(b"-")) {
-        return out.extend_from_slice(&error.reply);
+    let replies = || parts.iter().map(|part| &part.reply[..]);
+    let has_success = replies().any(|reply| !reply.starts_with(b"-"));
+    let writes = entry.has(Flag::Write);
+    let is_done_already = |reply: &[u8]| {
+        writes && [INDEX_EXISTS, UNKNOWN_INDEX].iter().any(|text| is_error(reply, text))
+    };
+    let errors = || replies().filter(|reply| reply.starts_with(b"-"));
+    let error = errors().find(|reply| !is_done_already(reply));
+    if let Some(error) = error.or(errors().next().filter(|_| !has_success)) {
+        let missing = [UNKNOWN_INDEX, &no_such_index(args.get(1).copied().unwrap_or_default())];
+        if has_success && missing.iter().any(|text| is_error(error, text)) {
+            return out.extend([error.trim_ascii_end(), IN_SOME_GROUPS].concat());
+        }
+        return out.extend_from_slice(error);
+    } else if writes {
+        return out.extend_from_slice(b"+OK\r\n");
     }
     let mut merged = Encoder::with_buffer(std::mem::take(out), protocol);
     if let Err(error) = write(entry, args, parts, &mut merged) {
@@ -50,7 +75,15 @@ fn write(
     parts: &[PartReply],
     out: &mut Encoder,
 ) -> Result<(), String> {
-    const IN_ARRAY: &[u8] = b"*1\r\n";
+    if entry.command.name == "ft._list" {
+        let is_common =
+            |name: &&[u8]| parts.iter().all(|it| replies_in(&it.reply).any(|it| it == *name));
+        let first = parts.iter().take(1).flat_map(|part| replies_in(&part.reply));
+        let names: Vec<&[u8]> = first.filter(is_common).collect();
+        out.set(names.len());
+        names.iter().for_each(|name| out.raw(name));
+        return Ok(());
+    }
     let has_cursor = parts.iter().any(|part| part.reply.starts_with(IN_ARRAY));
     let parts =
         parts.iter().map(|it| contents(it.reply.strip_prefix(IN_ARRAY).unwrap_or(&it.reply)));

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use ferric_runtime::random::HashMap;
 
-/// Number of keys from which writes to an index wait for the indexer.
-pub(super) const THROTTLE_KEYS: usize = 8192;
+/// The range of the number of keys from which writes to an index wait for the indexer.
+const MIN_THROTTLE_KEYS: usize = 32;
+const MAX_THROTTLE_KEYS: usize = 8192;
 /// The memory of a backlog. Beyond it, the keys are forgotten and the database is scanned instead.
 /// Only writes that cannot wait get there: deletions, large transactions and replicated writes.
 const MAX_BYTES: usize = 64 << 20;
@@ -40,6 +41,7 @@ pub(super) struct Backlog {
     order: BTreeMap<u64, Arc<[u8]>>,
     numbers: HashMap<Arc<[u8]>, u64>,
     bytes: usize,
+    throttle_keys: usize,
     /// The number of changes so far.
     changes: u64,
     /// The number of keys that have been taken.
@@ -55,6 +57,7 @@ impl Backlog {
             order: BTreeMap::new(),
             numbers: HashMap::default(),
             bytes: 0,
+            throttle_keys: MIN_THROTTLE_KEYS,
             changes: 0,
             taken: 0,
             scan_requests: 0,
@@ -86,7 +89,7 @@ impl Backlog {
         }
         self.taken += keys.len() as u64;
         if self.order.is_empty() {
-            self.numbers.shrink_to(THROTTLE_KEYS / 8);
+            self.numbers.shrink_to(MAX_THROTTLE_KEYS / 8);
         }
         keys
     }
@@ -105,7 +108,12 @@ impl Backlog {
 
     /// Whether writers should wait. The indexer takes no keys while it loads a file.
     pub(super) fn is_long(&self) -> bool {
-        self.len() >= THROTTLE_KEYS && self.building != Some(Building::Loading)
+        self.len() >= self.throttle_keys && self.building != Some(Building::Loading)
+    }
+
+    /// Sets the length at which writers wait, within its range.
+    pub(super) fn set_throttle(&mut self, keys: usize) {
+        self.throttle_keys = keys.clamp(MIN_THROTTLE_KEYS, MAX_THROTTLE_KEYS);
     }
 
     pub(super) fn changes(&self) -> u64 {

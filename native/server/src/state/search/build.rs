@@ -14,7 +14,7 @@ use super::Search;
 use super::backlog::Building;
 use super::documents::{self, kind_of};
 use super::index::{BATCH_KEYS, Contents, LiveIndex};
-use super::saved::{self, Written};
+use super::saved::{self, Head, Written};
 
 /// Keys of the database that one step of a scan visits.
 const SCAN_KEYS: usize = 1024;
@@ -29,10 +29,17 @@ pub(super) struct Build {
     /// The count of keys taken from the backlog at which the next step is due, however long that is.
     due_at: u64,
     loaded: Option<Written>,
+    /// That has been logged.
+    has_lacked_memory: bool,
 }
 
 enum Step {
     Load,
+    /// Looks for the positions of the saved copy in the log.
+    Verify {
+        head: Head,
+        end: Lsn,
+    },
     /// Reads the log up to `end`. Later changes are in the backlog.
     Replay {
         position: Position,
@@ -50,7 +57,13 @@ enum Step {
 
 impl Build {
     pub(super) fn new() -> Build {
-        Build { scan_requests: 0, step: Step::Load, due_at: 0, loaded: None }
+        Build {
+            scan_requests: 0,
+            step: Step::Load,
+            due_at: 0,
+            loaded: None,
+            has_lacked_memory: false,
+        }
     }
 
     /// The file from which the index has been loaded.
@@ -81,6 +94,15 @@ impl Build {
         self.step = match &mut self.step {
             Step::Done => return Ok(false),
             Step::Load => load(search, engine, live, &mut self.loaded)?,
+            // A cluster node learns only from its leader that the end of its log is committed.
+            Step::Verify { end, .. } if engine.durable() < *end => return Ok(false),
+            Step::Verify { head, end } => match head.verify(engine) {
+                Ok(position) => Step::Replay { position, end: *end },
+                Err(why) => {
+                    log::info!("search index {} is checked: {why}", live.display_name());
+                    Step::BeginScan
+                }
+            },
             Step::BeginScan => {
                 let Some(mut contents) = live.try_write() else { return Ok(false) };
                 (contents.scan_version, contents.consistent_at) = (random_u64(), None);
@@ -102,8 +124,13 @@ impl Build {
             Step::Scan { cursor, visited } => {
                 let keys = documents::wait_for_writers(engine, live.db)?.max(1);
                 let fraction = (*visited as f64 / keys as f64).min(0.99);
-                if !search.memory().allows_growth(engine) {
-                    report(Some(Building::OutOfMemory(fraction)));
+                if search.memory().headroom(engine) == 0 {
+                    let documents = live.contents.try_read().map(|it| it.index.document_count());
+                    let indexed = (documents.unwrap_or(0) as f64 / keys as f64).min(0.99);
+                    report(Some(Building::OutOfMemory(fraction.max(indexed))));
+                    if !std::mem::replace(&mut self.has_lacked_memory, true) {
+                        log::error!("{}", live.lacks_memory());
+                    }
                     return Ok(false);
                 }
                 report(Some(Building::Scanning(fraction)));
@@ -130,6 +157,7 @@ impl Build {
         };
         if matches!(self.step, Step::Done) {
             report(None);
+            self.has_lacked_memory = false;
         }
         Ok(true)
     }
@@ -157,18 +185,12 @@ fn load(
     let mut contents = live.contents.write();
     (contents.index, contents.judged_ms) = (copy.index, copy.head.judged_ms);
     (contents.consistent_at, contents.depends_on) = (None, end);
-    *loaded = Some(Written { head: copy.head, revision: contents.revision });
+    *loaded = Some(Written { head: copy.head.clone(), revision: contents.revision });
     live.note_memory(&contents, engine);
     let mut backlog = live.backlog.lock();
     copy.backlog.iter().for_each(|key| backlog.add(key));
     backlog.report(0, Some(Building::Scanning(0.0)));
-    Ok(match copy.position {
-        Ok(position) => Step::Replay { position, end },
-        Err(why) => {
-            log::info!("search index {} is checked: {why}", live.display_name());
-            Step::BeginScan
-        }
-    })
+    Ok(Step::Verify { head: copy.head, end })
 }
 
 enum Replayed {

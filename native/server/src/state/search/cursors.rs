@@ -19,7 +19,8 @@ const BUDGET_DIVISOR: u64 = 8;
 const MAX_IDLE: Duration = Duration::from_secs(300);
 
 const TOO_MANY: Fault = Fault::error(
-    "OOM too many rows wait in cursors; read them to their end, or remove them with FT.CURSOR DEL",
+    "OOM too many rows wait in cursors; read or delete them, or wait until they have been idle for \
+     their MAXIDLE, at most five minutes",
 );
 
 /// The index and the user that a cursor belongs to.

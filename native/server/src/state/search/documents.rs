@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ferric_commands::stored::{Snapshot, paged_bytes, with_elements};
 use ferric_commands::{Fault, Rerun, slot};
-use ferric_engine::{Access, Engine, Entry, Keep, Key, Part};
+use ferric_engine::{Access, Engine, Entry, Keep, Key, Meta, Part};
 use ferric_search::{KeyType, Source};
 use ferric_values::hash::{Hash, Live};
 use ferric_values::json::{Document, Json};
@@ -145,8 +145,28 @@ impl Reader<'_> {
 
     fn read_resident(&self, access: &mut Access<'_>, name: &[u8]) -> Result<Option<Value>, Fault> {
         let (key, now_ms) = (self.key(access, name), access.expiry_clock_ms());
+        if now_ms == 0 || access.is_clock_steady() {
+            return self.read_at(access, key, now_ms);
+        }
+        // A lookup deletes an expired key. After a jump of the clock, that would be every key of
+        // the index that has a TTL, although the engine itself waits for the clock to settle.
+        access.set_replaying(true);
+        let value = self.read_at(access, key, now_ms);
+        access.set_replaying(false);
+        value
+    }
+
+    fn read_at(
+        &self,
+        access: &mut Access<'_>,
+        key: Key<'_>,
+        now_ms: u64,
+    ) -> Result<Option<Value>, Fault> {
         let mut locked = access.acquire(&key)?;
-        if locked.value_info(&key)?.is_none_or(|info| info.meta.kind != kind_of(self.key_type)) {
+        let is_document = |meta: Meta| {
+            meta.kind == kind_of(self.key_type) && !(1..now_ms).contains(&meta.end_ms())
+        };
+        if !locked.value_info(&key)?.is_some_and(|info| is_document(info.meta)) {
             return Ok(None);
         }
         let entry = if self.touches { locked.get(&key)? } else { locked.peek(&key)? };

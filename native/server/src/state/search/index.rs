@@ -23,6 +23,8 @@ pub(super) const BATCH_KEYS: usize = 256;
 /// How far the clock may be set back before expired keys are looked for again. The engine's time
 /// stands still for this long.
 const CLOCK_TOLERANCE_MS: u64 = 1000;
+/// One backlog may take the memory that is left divided by this.
+const HEADROOM_DIVISOR: usize = 4;
 /// How long the indexer waits for running queries. New ones queue up behind it meanwhile.
 const BACKGROUND_TIMEOUT: Duration = Duration::from_millis(10);
 
@@ -131,6 +133,15 @@ impl LiveIndex {
         self.name.escape_ascii().to_string()
     }
 
+    /// The message for [`Building::OutOfMemory`].
+    pub(crate) fn lacks_memory(&self) -> String {
+        format!(
+            "index {} is incomplete, because it does not fit in the memory budget: delete keys \
+             with DEL, drop an index without DD, or raise FERRICSTORE_MAX_MEMORY",
+            self.display_name()
+        )
+    }
+
     /// Requests a scan if [`Contents::needs_scan`].
     pub(super) fn scan_if_needed(&self, contents: &mut Contents, engine: &Engine) {
         // A paused scan starts again once it has memory.
@@ -150,6 +161,12 @@ impl LiveIndex {
         let bytes = contents.index.memory_bytes();
         self.memory.replace(self.bytes.swap(bytes, Relaxed), bytes);
         self.memory.publish(engine);
+        // Acknowledged writes must fit when they are indexed. Until many documents have shown how
+        // large they are, only few more are accepted.
+        let documents = contents.index.document_count();
+        let fitting =
+            self.memory.headroom(engine) / HEADROOM_DIVISOR / (bytes / documents.max(1)).max(1);
+        self.backlog.lock().set_throttle(fitting.min(documents));
     }
 
     /// Reads a batch of keys that have changed or expired, and returns how many. If that leaves no
@@ -199,12 +216,17 @@ impl LiveIndex {
         contents.consistent_at = None;
         contents.judged_ms = contents.judged_ms.max(engine.clock_ms());
         // Replicated writes, and those of a migration, are never refused.
-        let (may_grow, mut is_incomplete) = (self.memory.allows_growth(engine), false);
+        let max_bytes = contents.index.memory_bytes().saturating_add(self.memory.headroom(engine));
+        let mut is_incomplete = false;
         contents.modify(|index| {
             for (number, key) in keys.iter().enumerate() {
                 match reader.read(access, key, keys[number + 1..].iter().map(|key| &**key)) {
                     Ok(None) => _ = index.remove(key),
-                    Ok(Some(_)) if !may_grow && index.stamp(key).is_none() => is_incomplete = true,
+                    Ok(Some(_))
+                        if index.memory_bytes() >= max_bytes && index.stamp(key).is_none() =>
+                    {
+                        is_incomplete = true;
+                    }
                     Ok(Some(value)) => {
                         let after = |last_ms: u64| last_ms.saturating_add(1);
                         let ends_ms = value.expiry_ms.into_iter().chain(value.field_expiry_ms);

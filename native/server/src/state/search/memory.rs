@@ -35,9 +35,9 @@ impl Memory {
         self.is_full.store(bytes >= write_limit(engine), Relaxed);
     }
 
-    /// Whether documents may be added at all.
-    pub(super) fn allows_growth(&self, engine: &Engine) -> bool {
-        self.bytes() < hard_limit(engine)
+    /// The bytes for which documents may still be added.
+    pub(super) fn headroom(&self, engine: &Engine) -> usize {
+        usize::try_from(hard_limit(engine).saturating_sub(self.bytes())).unwrap_or(usize::MAX)
     }
 }
 

@@ -203,7 +203,8 @@ impl Search {
             drop(backlog);
             if is_long {
                 self.set_throttled(true);
-            } else if len == WAKE_KEYS {
+            }
+            if len == WAKE_KEYS {
                 self.wake();
             }
         }

@@ -106,7 +106,7 @@ impl Head {
     }
 
     /// The position from which the log has the changes that the copy lacks, or why it has not.
-    fn verify(&self, engine: &Engine) -> std::result::Result<Position, String> {
+    pub(super) fn verify(&self, engine: &Engine) -> std::result::Result<Position, String> {
         if self.timeline != engine.timeline().0 {
             return Err("its file belongs to another history of the store".into());
         }
@@ -130,8 +130,6 @@ pub(super) struct Loaded {
     pub(super) index: Index,
     pub(super) backlog: Vec<Vec<u8>>,
     pub(super) head: Head,
-    /// Where the log continues, or why the copy must be checked against the database instead.
-    pub(super) position: std::result::Result<Position, String>,
 }
 
 /// Reads the copy of an index, if it has one.
@@ -154,7 +152,7 @@ pub(super) fn load(dir: &Directory, engine: &Engine, live: &LiveIndex) -> Result
     let mut keys = &keys[..];
     let backlog = std::iter::from_fn(|| take_bytes(&mut keys).map(<[u8]>::to_vec)).collect();
     let index = Index::load(Arc::clone(&live.definition), &mut input)?;
-    Ok(Some(Loaded { index, backlog, position: head.verify(engine), head }))
+    Ok(Some(Loaded { index, backlog, head }))
 }
 
 /// Saves an index, given its last file. Returns `None` if it is not built, or its keys are locked.

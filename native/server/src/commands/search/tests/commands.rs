@@ -94,7 +94,7 @@ fn a_script_queries_its_own_writes_and_waits_for_a_build() {
 }
 
 #[test]
-fn a_user_needs_every_key_of_the_index() {
+fn a_user_needs_every_key_of_an_index_and_write_access_to_create_or_drop_it() {
     let mut store = with_index();
     for (keys, may_read, may_delete) in [
         ("~d:1 ~d:2", false, false),
@@ -108,6 +108,11 @@ fn a_user_needs_every_key_of_the_index() {
         store.write("AUTH u x");
         for command in ["FT.SEARCH i *", "FT.AGGREGATE i *", "FT.INFO i"] {
             assert_eq!(!store.say(command).starts_with("NOPERM"), may_read, "{keys}: {command}");
+        }
+        if !may_delete {
+            for write in ["FT.DROPINDEX i", "FT.CREATE j PREFIX 1 d: SCHEMA a TAG"] {
+                assert!(store.say(write).starts_with("NOPERM"), "{keys}: {write}");
+            }
         }
         assert!(store.say("FT.CREATE all SCHEMA a TAG").starts_with("NOPERM"));
         assert_eq!(store.say("FT.DROPINDEX i DD") == "OK", may_delete, "{keys}");

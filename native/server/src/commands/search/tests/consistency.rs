@@ -57,17 +57,16 @@ fn a_key_that_the_indexer_expires_has_its_event() {
 }
 
 #[test]
-fn keys_that_a_wrong_clock_has_hidden_from_a_follower_return() {
+fn a_clock_that_jumps_ahead_hides_documents_but_deletes_none() {
     let clock = std::sync::Arc::new(ManualClock::new(now_ms()));
     let mut store = open_with(SimIo::new(), |options| options.clock = clock.clone());
-    // As on a follower, expired keys are hidden but stay.
-    let _hold = store.server.engine().hold_expiry();
     store.write(&format!("{CREATE}; HSET d:1 n 1; EXPIRE d:1 10000"));
     assert_eq!(store.found("*"), "d:1");
-    clock.set(now_ms() + 20_000_000);
+    clock.step(20_000_000);
+    assert!(!store.server.engine().is_clock_steady());
     assert_eq!(store.found("*"), "");
-    clock.set(now_ms());
-    assert_eq!(store.found("*"), "d:1");
+    clock.step(-20_000_000);
+    assert_eq!((store.found("*"), store.say("EXISTS d:1")), ("d:1".into(), "1".into()));
 }
 
 #[test]

@@ -40,6 +40,17 @@ fn writes_that_could_grow_a_full_index_are_refused() {
 }
 
 #[test]
+fn a_bulk_load_is_refused_before_its_backlog_outgrows_the_budget() {
+    // In a simulation, the indexer runs only while the client waits.
+    let _simulation = simulated();
+    let mut store = open_with(SimIo::new(), |options| options.max_memory = 1 << 20);
+    store.write(CREATE);
+    assert_eq!(store.found("*"), "");
+    let accepted = (0..10_000).take_while(|it| store.say(&document(*it)) != OUT_OF_MEMORY).count();
+    assert_eq!(store.say("FT.SEARCH i * LIMIT 0 0"), accepted.to_string());
+}
+
+#[test]
 fn deleting_documents_or_the_index_ends_the_refusals() {
     let (mut store, count) = exhausted();
     (0..count / 2).for_each(|number| _ = store.say(&format!("DEL d:{number}")));
@@ -53,12 +64,15 @@ fn deleting_documents_or_the_index_ends_the_refusals() {
 
 #[test]
 fn a_build_without_memory_says_so_and_continues_with_more() {
+    let log = crate::testing::CapturedLog::start();
     let mut store = open_with(SimIo::new(), |options| options.max_memory = 1 << 20);
     (0..5000).for_each(|number| _ = store.say(&document(number)));
     store.write(CREATE);
     let error = store.found("*");
     assert!(error.starts_with("OOM index i is incomplete"), "{error:.99}");
-    assert_eq!(store.info("indexing"), "1");
+    assert_eq!((store.info("indexing"), store.say("FT.DROPINDEX i DD")), ("1".into(), error));
+    assert_ne!(store.info("percent_indexed"), "0");
+    assert_eq!(log.lines_with("index i is incomplete").len(), 1);
     store.server.engine().set_max_memory(64 << 20);
     wait_until!(store.info("indexing") == "0");
     assert_eq!(store.info("num_docs"), "5000");
@@ -72,7 +86,7 @@ fn writes_that_cannot_be_refused_do_not_grow_an_index_beyond_the_budget() {
     store.eval("for n = 1, 5000 do redis.call('HSET', 'd:' .. n, 'tag', n .. ('x'):rep(900)) end");
     let error = store.found("*");
     assert!(error.starts_with("OOM index i is incomplete"), "{error:.99}");
-    assert!(store.server.search().memory().bytes() < 2 << 20);
+    assert!(store.server.search().memory().bytes() < 1 << 20);
     store.eval("for n = 101, 5000 do redis.call('DEL', 'd:' .. n) end");
     store.eval("for n = 1, 90 do redis.call('DEL', 'd:' .. n) end");
     wait_until!(store.info("indexing") == "0");

@@ -135,3 +135,25 @@ fn a_follower_keeps_its_index_current_and_takes_over_without_a_scan() {
     group.crash(2);
     assert_eq!(group.leader.found("@tag:{a}"), "d:2");
 }
+
+#[test]
+fn a_restarted_node_uses_its_file_once_it_knows_that_its_log_is_committed() {
+    let _simulation = simulated();
+    let mut group = Group::replicated();
+    group.leader.say(CREATE);
+    group.commit();
+    group.leader.say("HSET d:1 tag a");
+    group.commit();
+    assert_eq!(group.leader.found("*"), "d:1");
+    // As when another node takes over: no checkpoint records how far the log is committed.
+    group.leader.server.engine().abandon("another node leads");
+    assert!(group.leader.server.engine().close().is_err());
+    let (disk, outbox) = (group.leader.disk.clone(), Default::default());
+    let node = crate::testing::group::replica((disk, Default::default()), &outbox, (None, None));
+    thread::sleep(Duration::from_secs(1));
+    let (engine, search) = (node.server.engine(), node.server.search());
+    assert_eq!(search.building_count(), 1);
+    engine.commit(engine.log_end().frames.last().expect("an uncommitted frame").number);
+    wait_until!(search.building_count() == 0);
+    assert_eq!(node.scans(), 0);
+}

@@ -75,3 +75,23 @@ fn an_error_names_the_group_that_does_not_answer() {
     });
     assert_eq!(reply.as_deref(), Some(SECOND_IS_DOWN));
 }
+
+#[test]
+fn an_index_that_only_some_groups_have_is_completed_by_repeating_the_command() {
+    let (mut world, [mut client]) = two_groups([1]);
+    let flush_one = "FERRICSTORE.GROUP USE 8192; FLUSHDB";
+    let mut operator = Client::socket(&world, 0);
+    client.run(&mut world, CREATE);
+    wait_for_builds(&world);
+    assert_eq!(operator.run(&mut world, flush_one), "OK; OK");
+    let replies = client.run(&mut world, "FT._LIST; FT.SEARCH i *");
+    assert_eq!(replies, "[]; i: no such index in some groups; repeat FT.CREATE or FT.DROPINDEX");
+    let replies = client.run(&mut world, &format!("{CREATE}; {CREATE}; FT._LIST"));
+    assert_eq!(replies, "OK; Index already exists; [i]");
+
+    operator.run(&mut world, flush_one);
+    assert!(client.run(&mut world, "FT.CREATE i SCHEMA a TEXT").contains("another definition"));
+    operator.run(&mut world, flush_one);
+    let replies = client.run(&mut world, "FT.DROPINDEX i; FT.DROPINDEX i");
+    assert_eq!(replies, "OK; Unknown index name");
+}
