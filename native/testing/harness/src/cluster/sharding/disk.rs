@@ -40,6 +40,9 @@ pub(super) fn check(groups: &mut Groups, megabytes: u64) -> Result<(), Failure> 
     groups.start(&new)?;
     groups.split(&parent, &new)?;
     groups.await_health()?;
+    // A follower keeps the last GiB of its log for the other nodes until it leads. That would be
+    // all of this data.
+    groups.compare_members()?;
     let shares = || usage(groups).into_iter().map(|bytes| bytes as f64 / before as f64);
     // A follower applies the trim later than its leader, and old segments are deleted later still.
     let shrunk = groups.nodes.wait_for("each node has at most 0.6 of the data", || {
