@@ -331,11 +331,23 @@ impl Node {
 
     /// The digest of all data. The node must be the leader.
     pub(super) fn digest(&self) -> Result<String, Failure> {
+        self.digest_after("")
+    }
+
+    /// The digest, on a connection that first sends these lines, which must be answered with OK.
+    pub(super) fn digest_after(&self, commands: &str) -> Result<String, Failure> {
         // DEBUG is only allowed for local clients.
         let mut command = self.endpoint.command(Path::new("redis-cli"));
-        command.args(["-h", "127.0.0.1", "-p", &self.endpoint.port.to_string(), "DEBUG", "DIGEST"]);
-        let output = command.output().map_err(Failure::io("redis-cli"))?;
-        let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+        command.args(["-h", "127.0.0.1", "-p", &self.endpoint.port.to_string()]);
+        let mut run = || {
+            let (input, mut writer) = std::io::pipe()?;
+            std::io::Write::write_all(&mut writer, format!("{commands}DEBUG DIGEST\n").as_bytes())?;
+            drop(writer);
+            command.stdin(input).output()
+        };
+        let output = run().map_err(Failure::io("redis-cli"))?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        let text = text.trim_start_matches("OK\n").trim().to_owned();
         match text.len() == DIGEST_DIGITS && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             true => Ok(text),
             false => Err(self.broken(&format!("answered DEBUG DIGEST with '{text}'"))),

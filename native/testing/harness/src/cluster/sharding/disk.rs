@@ -9,6 +9,7 @@ use ferric_resp::Value;
 use super::groups::{Groups, patient_caller};
 use crate::cluster::Failure;
 use crate::cluster::caller::Answer;
+use crate::cluster::node::Node;
 use crate::rng::Rng;
 
 const VALUE_BYTES: usize = 4096;
@@ -29,7 +30,7 @@ pub(super) fn check(groups: &mut Groups, megabytes: u64) -> Result<(), Failure> 
         caller.read(command).map_err(Failure::Broken)?;
     }
     // Compacted, so that garbage does not make the bound easier to meet.
-    compact(groups)?;
+    groups.nodes.each.iter().try_for_each(compact)?;
     let before = usage(groups).into_iter().min().unwrap_or_default();
     groups.report(&format!("one group has {} MiB on each disk", before / MEBIBYTE));
     if before < megabytes * MEBIBYTE {
@@ -40,14 +41,15 @@ pub(super) fn check(groups: &mut Groups, megabytes: u64) -> Result<(), Failure> 
     groups.start(&new)?;
     groups.split(&parent, &new)?;
     groups.await_health()?;
-    // A follower keeps the last GiB of its log for the other nodes until it leads. That would be
-    // all of this data.
-    groups.compare_members()?;
     let shares = || usage(groups).into_iter().map(|bytes| bytes as f64 / before as f64);
-    // A follower applies the trim later than its leader, and old segments are deleted later still.
-    let shrunk = groups.nodes.wait_for("each node has at most 0.6 of the data", || {
-        compact(groups)?;
-        Ok(shares().all(|share| share <= MAX_SHARE).then_some(()))
+    // A follower keeps the last GiB of its log for the other nodes, which would be all of this data.
+    // So each node leads until it has shrunk.
+    let shrunk = groups.nodes.each.iter().try_for_each(|node| {
+        node.command(&["transfer-leader", &node.name])?;
+        groups.nodes.wait_for("a leader has at most 0.6 of the data", || {
+            compact(node)?;
+            Ok((allocated_bytes(&node.data) as f64 <= before as f64 * MAX_SHARE).then_some(()))
+        })
     });
     groups.report(&format!("the nodes have {:.2?} of that", shares().collect::<Vec<_>>()));
     shrunk?;
@@ -72,15 +74,13 @@ fn value(number: u64) -> Vec<u8> {
 }
 
 /// Each node compacts its own files.
-fn compact(groups: &Groups) -> Result<(), Failure> {
-    for node in &groups.nodes.each {
-        let mut caller = patient_caller(&[node.endpoint.clients()]);
-        let commands = [vec!["FERRICSTORE.CHECKPOINT"], vec!["FERRICSTORE.MERGE", "NOW"]];
-        if !matches!(caller.ask(&commands), Answer::Done(_)) {
-            return Err(node.broken(&format!("did not compact: {:?}", caller.refusals)));
-        }
+fn compact(node: &Node) -> Result<(), Failure> {
+    let mut caller = patient_caller(&[node.endpoint.clients()]);
+    let commands = [vec!["FERRICSTORE.CHECKPOINT"], vec!["FERRICSTORE.MERGE", "NOW"]];
+    match caller.ask(&commands) {
+        Answer::Done(_) => Ok(()),
+        _ => Err(node.broken(&format!("did not compact: {:?}", caller.refusals))),
     }
-    Ok(())
 }
 
 fn usage(groups: &Groups) -> Vec<u64> {

@@ -193,10 +193,11 @@ impl Groups {
     /// Makes each member the leader of its group in turn. All must have the same data.
     pub(super) fn compare_members(&self) -> Result<(), Failure> {
         for members in self.each.iter().filter(|members| members.len() > 1) {
-            let mut first = None;
+            let (mut first, entry) = (None, self.await_entry(members, "it is ready", |_| true)?);
+            let choice = format!("FERRICSTORE.GROUP USE {}\n", entry["id"]);
             for node in &self.nodes.each[members.clone()] {
                 node.command(&["transfer-leader", &node.name])?;
-                let digest = node.digest()?;
+                let digest = node.digest_after(&choice)?;
                 if *first.get_or_insert_with(|| digest.clone()) != digest {
                     return Err(node.broken("has other data than the first node of its group"));
                 }
