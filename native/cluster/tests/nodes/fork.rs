@@ -84,7 +84,16 @@ impl Forked {
             assert_eq!(Some(self.member(n).node.tag()), tag);
         }
         assert_eq!(get(&self.wait_for_value(0, b"parent", b"1"), b"child"), None);
-        wait_for("it can vote", || self.member(LATE).node.status().can_vote.then_some(()));
+        // A status is published periodically, and an old one may describe the previous store.
+        put(&self.members[1..], b"joined", b"1");
+        (1..=LATE).for_each(|n| drop(self.wait_for_value(n, b"joined", b"1")));
+        wait_for("all can vote, and the leader knows it", || {
+            let all: Vec<Status> = (1..=LATE).map(|n| self.member(n).node.status()).collect();
+            let replicas = all.iter().flat_map(|it| &it.peers).filter_map(|peer| peer.replica);
+            let current = replicas.filter(|it| it.lag == 0 && !it.is_recovering).count();
+            let can_vote = all.iter().all(|it| it.can_vote && it.last == all[0].last);
+            (can_vote && current == LATE - 1).then_some(())
+        });
         self.kill(1);
         put(&self.members[1..], b"child", b"2");
     }
