@@ -135,7 +135,7 @@ impl Routes {
         }
     }
 
-    /// The error line for a command that has waited in vain on the leader.
+    /// The error line for a command that has timed out waiting on the leader.
     pub(crate) fn stalled(&self) -> String {
         match &self.record.split {
             Some(split) => format!(
