@@ -4,6 +4,7 @@ defmodule FerricStore.REST.Idempotency do
   get the first response. The key is the id of a `ONCE` command.
   """
 
+  alias FerricStore.Cluster
   alias FerricStore.Embedded.{Once, Session}
   alias FerricStore.REST.{JSON, Runner}
 
@@ -23,6 +24,17 @@ defmodule FerricStore.REST.Idempotency do
     do: {:error, "ERR idempotency-seconds needs an idempotency-key"}
 
   def of(_request), do: {:ok, nil}
+
+  @doc """
+  Returns the arguments that keep the attempts of a request in the slot of `key`, whatever its id.
+  """
+  @spec in_slot_of(binary()) :: [binary()]
+  def in_slot_of(key) do
+    # A leader of release 8adf7f8a does not know the option, and has no groups.
+    if match?(%{cluster_version: version} when version < 3, Cluster.status()),
+      do: [],
+      else: ["KEY", key]
+  end
 
   @doc "Runs the commands of a request under an id. `body` identifies a pipeline."
   @spec run(Session.place(), Once.t(), {atom(), term()}, binary(), boolean()) :: Runner.outcome()

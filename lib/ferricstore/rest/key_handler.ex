@@ -222,14 +222,17 @@ defmodule FerricStore.REST.KeyHandler do
         id =
           Once.digest([commands | for({name, tags} <- Enum.sort(conditions), do: [name, tags])])
 
-        marked = {[Once.mark(once, id)], commands}
+        slot = Idempotency.in_slot_of(key)
+
+        {marked, lookup} =
+          {{[Once.mark(once, id) ++ slot], commands}, Once.lookup(once, id) ++ slot}
 
         # The conditions no longer hold once an attempt has succeeded, even a concurrent one.
-        with nil <- stored(place, once, id, first) do
+        with nil <- stored(place, lookup, first) do
           case attempt(place, key, marked, conditions, @attempts) do
             {204, _headers, _body} = done -> done
             {:error, _message} = error -> tap(error, fn _ -> Client.close() end)
-            refusal -> tap(stored(place, once, id, first) || refusal, fn _ -> Client.close() end)
+            refusal -> tap(stored(place, lookup, first) || refusal, fn _ -> Client.close() end)
           end
         end
 
@@ -238,8 +241,8 @@ defmodule FerricStore.REST.KeyHandler do
     end
   end
 
-  defp stored(place, once, id, first) do
-    with [:ok | replies] <- Session.reply(place, Once.lookup(once, id)),
+  defp stored(place, lookup, first) do
+    with [:ok | replies] <- Session.reply(place, lookup),
          do: outcome(first, replies)
   end
 

@@ -238,7 +238,7 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("ferricstore.follow|stop", "[FORCE]"),
     ("ferricstore.group|use", "group:string"),
     ("ferricstore.hotkeys", "[COUNT~count:integer]"),
-    ("ferricstore.once|get", "id:string request:string"),
+    ("ferricstore.once|get", "id:string request:string [KEY~key:string]"),
     ("ferricstore.replay", "enabled=<ON | OFF>"),
     ("ferricstore.token|create", "username:string [EX~seconds:integer]"),
     ("ferricstore.token|revoke", "token:string"),
@@ -498,7 +498,7 @@ const SYNOPSES: &[(&str, &str)] = &[
     (
         "once",
         "id:string seconds:integer [subject=<call=(command:string [arg:string+]) | \
-         FOR~request:string>]",
+         named=(FOR~request:string [KEY~key:string])>]",
     ),
     ("persist", "key:key"),
     ("pexpire", "key:key milliseconds:integer [condition=<NX | XX | GT | LT>]@7.0.0"),

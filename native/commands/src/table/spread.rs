@@ -11,6 +11,8 @@ pub enum Spread {
     Scattered(Merge),
     /// The owner of the slot of its first argument, a channel.
     Channel,
+    /// The owner of the slot in which transactions with this id of `ONCE` run.
+    OnceId,
     /// All groups, for their data. A client of the Redis Cluster port asks each group itself.
     All(Merge),
     /// All groups, on every port: they must have the same state, or only make sense together.
@@ -34,8 +36,6 @@ pub enum Merge {
     First,
     /// The first reply that is no error, or else the first error.
     FirstSuccess,
-    /// The first reply that is not null.
-    FirstValue,
     /// A random reply that is not null.
     RandomValue,
     /// The sum of integers.
@@ -53,7 +53,7 @@ pub enum Merge {
 /// A command on the leader that has no keys and is not listed here needs a chosen group, so that it
 /// never acts on one group silently.
 pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
-    use Merge::{ByKey, Concatenate, First, FirstSuccess, FirstValue, Min, RandomValue, Sum};
+    use Merge::{ByKey, Concatenate, First, FirstSuccess, Min, RandomValue, Sum};
     match full_name {
         "mget" => Spread::Scattered(ByKey),
         "mset" => Spread::Scattered(First),
@@ -70,7 +70,7 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
         "acl|setuser" | "acl|deluser" | "config|set" | "ferricstore.once|flush" => {
             Spread::Shared(First)
         }
-        "ferricstore.once|get" => Spread::Shared(FirstValue),
+        "ferricstore.once|get" => Spread::OnceId,
         "ft.create" | "ft._createifnx" | "ft.dropindex" | "ft._dropindexifx" | "ft._list"
         | "ft.search" | "ft.aggregate" | "ft.info" => Spread::Shared(Merge::Search),
         "ft.cursor|read" | "ft.cursor|del" => Spread::Any,

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ferric_commands::families::help;
 use ferric_commands::table::{CommandEntry, Flag, keys_of};
 use ferric_engine::Op;
+use ferric_values::pattern::is_option;
 
 use crate::execution::cold;
 use crate::execution::nested::nested;
@@ -109,8 +110,11 @@ fn run(
     })
 }
 
-/// `FERRICSTORE.ONCE GET id request`
+/// `FERRICSTORE.ONCE GET id request [KEY key]`
 fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    if args.len() > 4 && !matches!(args[4..], [option, _] if is_option(option, "key")) {
+        return Err(Fault::error("ERR syntax error"));
+    }
     call::check_id(args[2])?;
     ctx.bound(args[3].len(), attempt::MAX_HASHED_BYTES)?;
     let call = Call { id: args[2], seconds: 0, subject: Subject::Transaction(Some(args[3])) };
@@ -146,7 +150,7 @@ fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let lines = [
         "FLUSH",
         "    Forget the ids of all users. Retries then run again.",
-        "GET <id> <request>",
+        "GET <id> <request> [KEY <key>]",
         "    Return the reply of the transaction that began with ONCE <id> ... FOR <request>.",
     ];
     help(ctx.reply, "FERRICSTORE.ONCE", &lines)

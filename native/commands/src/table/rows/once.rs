@@ -52,7 +52,7 @@ static SUBCOMMANDS: &[Command] = &[
     },
     Command {
         name: "get",
-        arity: 4,
+        arity: -4,
         flags: &[Readonly, NoScript, NoMulti],
         categories: &["write", "slow"],
         summary: "Returns the reply of a transaction that was marked with an id and a request.",

@@ -59,6 +59,7 @@ pub(super) fn is_mark(args: Args<'_>) -> bool {
     match args[WRAPPED_AT..] {
         [] => true,
         [option, _] => is_option(option, "for"),
+        [option, _, key, _] => is_option(option, "for") && is_option(key, "key"),
         _ => false,
     }
 }

@@ -44,7 +44,6 @@ pub(super) fn merge(how: Merge, parts: &[PartReply], out: &mut Vec<u8>) {
         (_, Some(error)) => merged.raw(error),
         // The parts of a search go to `merge_search` instead.
         (Merge::First | Merge::Search, _) => merged.raw(first),
-        (Merge::FirstValue, _) => merged.raw(values().next().unwrap_or(first)),
         (Merge::RandomValue, _) => {
             let chosen = random_u64() as usize % values().count().max(1);
             merged.raw(values().nth(chosen).unwrap_or(first));

@@ -84,6 +84,17 @@ fn check_sort(slot: u16, args: Args<'_>) -> Result<(), Violation> {
     Ok(())
 }
 
+/// What decides the slot of a transaction that begins with `ONCE id seconds FOR request [KEY key]`.
+/// Its attempts may have different commands, and would otherwise miss each other's record.
+fn once_key<'a>(entry: &CommandEntry, args: &[&'a [u8]]) -> Option<&'a [u8]> {
+    match *args {
+        [_, _, _, option, _, _, key] | [_, key, _, option, _] => {
+            (entry.is(Trait::Wraps) && is_option(option, "for")).then_some(key)
+        }
+        _ => None,
+    }
+}
+
 impl Session {
     /// Whether commands without keys act on one group: the client has chosen one, or asks each
     /// group itself.
@@ -144,6 +155,7 @@ impl Session {
                 Err(_) => Place::Any,
             },
             Spread::Channel => Place::Slot(slot_of(args[1])),
+            Spread::OnceId => Place::Slot(slot_of(args.get(5).unwrap_or(&args[2]))),
             Spread::First => Place::Slot(0),
             Spread::Any => Place::Any,
             Spread::Never => return Err(Violation::Unsupported),
@@ -170,6 +182,9 @@ impl Session {
                 place = Place::Slot(0);
             }
         }
+        if let Some(key) = queue.first().and_then(|(entry, args)| once_key(entry, args)) {
+            one.add(key).map_err(|_| Violation::OnceId(shown(key)))?;
+        }
         Ok(one.slot().map_or(place, Place::Slot))
     }
 
@@ -181,7 +196,7 @@ impl Session {
             Spread::All(_) if entry.command.name.starts_with("wait") => true,
             Spread::All(_) | Spread::Scan | Spread::Chosen => self.is_per_group(),
             Spread::Shared(_) => entry.command.runs != Runs::Leader && !is_for_leader(entry, args),
-            Spread::First | Spread::Never => false,
+            Spread::First | Spread::OnceId | Spread::Never => false,
         };
         if is_allowed { Ok(()) } else { Err(Violation::Nested(&entry.full_name)) }
     }

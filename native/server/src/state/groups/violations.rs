@@ -21,6 +21,8 @@ pub(crate) enum Violation {
     Undeclared(String),
     /// This pattern of SORT can name keys of other slots.
     Pattern(String),
+    /// This id of `ONCE … FOR` lacks the slot of its transaction.
+    OnceId(String),
     /// This command, in a transaction or script, concerns all groups.
     Nested(&'static str),
     /// The client has not chosen a group.
@@ -50,6 +52,9 @@ impl Violation {
             Violation::Pattern(_) => {
                 "CROSSSLOT A pattern of SORT must have the hash tag of its key".into()
             }
+            Violation::OnceId(_) => {
+                "CROSSSLOT The id of ONCE must have the hash tag of the transaction's keys".into()
+            }
             Violation::Nested(name) => format!(
                 "CROSSSLOT {} concerns all groups, so it cannot run in a transaction, script or ONCE",
                 upper(name)
@@ -71,6 +76,7 @@ impl Violation {
             }
             Violation::Undeclared(key) => format!("\"{key}\" lacks the slot of the script's keys"),
             Violation::Pattern(pattern) => format!("\"{pattern}\" lacks the hash tag of the key"),
+            Violation::OnceId(id) => format!("the id \"{id}\" lacks the hash tag of the keys"),
             Violation::Nested(name) => format!("{name} in a transaction or script"),
             Violation::NoGroup => "it needs FERRICSTORE.GROUP USE".into(),
             Violation::Unsupported => "it cannot work with several groups".into(),
