@@ -227,7 +227,8 @@ impl Server {
     /// The function libraries, the group's slots, or the users and settings cannot be loaded.
     pub fn begin_leading(&self) -> Result<(), String> {
         self.opening().has_led.store(true, Ordering::SeqCst);
-        let catalog = self.lead_group().and(self.lead_catalog());
+        let catalog =
+            self.lead_group().and(self.lead_catalog()).and(self.copy_catalog_after_outage());
         self.restore_functions().map_err(|error| error.to_string()).and(catalog)
     }
 }

@@ -1,9 +1,17 @@
 //! The catalog in a cluster of several groups. Commands change it in every group, but the first
 //! group is the authority: the others copy its catalog when theirs differs, as after an outage.
 
-use super::{Stored, explain};
+use std::time::Duration;
+
+use ferric_runtime::{thread, time};
+
+use super::{Catalog, Stored, explain};
 use crate::node::server::Server;
 use crate::state::groups::Upkeep;
+
+/// How long a group that returns waits for the first one. It has to serve without that group too.
+const FIRST_GROUP_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Server {
     /// Whether this node leads a group that takes its users and settings from the first one.
@@ -23,12 +31,35 @@ impl Server {
         if !is_steady || upkeep.equal_revisions == revisions {
             return Ok(());
         }
+        if self.copy_catalog(&first, revisions.0)? {
+            upkeep.equal_revisions = revisions;
+        }
+        Ok(())
+    }
+
+    /// Copies the first group's catalog before a group that was down serves again, so that it does
+    /// not accept users who have been deleted meanwhile.
+    pub(crate) fn copy_catalog_after_outage(&self) -> Result<(), String> {
+        let (router, routes) = (self.router(), self.groups().routes.load_full());
+        if routes.record.id() == 0 || routes.map.group(0).is_none() || !router.is_returning() {
+            return Ok(());
+        }
+        let deadline = time::now() + FIRST_GROUP_TIMEOUT;
+        while router.first_catalog().is_none() && !router.is_down(0) && time::now() < deadline {
+            thread::sleep(POLL_INTERVAL);
+        }
+        let Some(first) = router.first_catalog() else { return Ok(()) };
+        self.copy_catalog(&first, self.catalog_revision()).map(drop)
+    }
+
+    /// Copies `first` if this group's catalog is still at `revision`. Returns whether the two were
+    /// equal.
+    fn copy_catalog(&self, first: &Catalog, revision: u64) -> Result<bool, String> {
         let copied = self.with_access(|access| {
             let stored = self.read_catalog(access)?;
-            let Stored::Installed(own) = &stored else { return Ok(()) };
-            if own.items() == first.items() {
-                upkeep.equal_revisions = revisions;
-            } else if own.header.revision == revisions.0 {
+            let Stored::Installed(own) = &stored else { return Ok(false) };
+            let is_equal = own.items() == first.items();
+            if !is_equal && own.header.revision == revision {
                 let mut next = own.next();
                 for name in own.items().keys().chain(first.items().keys()) {
                     if own.items().get(name) != first.items().get(name) {
@@ -39,7 +70,7 @@ impl Server {
                 self.engine().sync_soon();
                 log::info!("copied the users and settings of the first group");
             }
-            Ok(())
+            Ok(is_equal)
         });
         copied.map_err(|fault| format!("cannot copy users and settings: {}", explain(fault)))
     }

@@ -104,6 +104,8 @@ pub(super) struct State {
     /// Since when Raft knows a leader that no link confirms.
     elected_since: Option<u64>,
     is_down: bool,
+    /// This node has known a leader since it started.
+    had_leader: bool,
     /// One per waiting client; emptied at every review.
     pub(super) held: Vec<Arc<Slot>>,
     drained: VecDeque<u64>,
@@ -118,6 +120,11 @@ pub(super) struct Peer {
 }
 
 impl State {
+    /// Whether other groups may have given up waiting for this node's, as far as it can tell.
+    pub(super) fn is_returning(&self) -> bool {
+        !self.had_leader || self.is_down
+    }
+
     fn note_role(&mut self, role: Role, leadership: u64) {
         if role == Role::Leads {
             self.drained.retain(|other| *other != leadership);
@@ -313,6 +320,7 @@ impl Server {
         }
         let is_cut_off = if leadership.is_some() {
             (state.leaderless_since, state.elected_since, state.is_down) = (None, None, false);
+            state.had_leader = true;
             false
         } else {
             state.note_leaderless(self.knows_leader(), router.timeout_ms(), now_ms)

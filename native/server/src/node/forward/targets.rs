@@ -77,6 +77,11 @@ impl Router {
         self.state.lock().demand.groups.get(&id).is_some_and(|need| need.is_down)
     }
 
+    /// Whether this node's group has had no leader since the node started, or for a long time.
+    pub(crate) fn is_returning(&self) -> bool {
+        self.state.lock().is_returning()
+    }
+
     /// The catalog of the first group's leader, if that is another group and it is responding.
     pub(crate) fn first_catalog(&self) -> Option<Arc<Catalog>> {
         let link = self.foreign_link(0).filter(|link| !link.is_suspect())?;
@@ -141,6 +146,7 @@ impl Server {
         if routes.map.groups().is_empty() {
             return false;
         }
+        let is_returning = state.is_returning();
         let (State { peers, demand, .. }, timeout_ms) = (state, router.timeout_ms());
         let (listens, serves) = (self.mesh().has_own_interests(), self.serves());
         let (mut targets, mut wanted) = (Targets::new(), Vec::new());
@@ -155,6 +161,8 @@ impl Server {
             let is_needed = need.is_recent(now_ms)
                 || listens
                 || serves
+                // Its next leader first copies the users of that group.
+                || is_returning && group.id() == 0
                 || group.members.iter().any(|member| is_used(&member.name));
             need.note(is_needed && link.is_none(), timeout_ms, now_ms);
             let is_searching = link.is_none_or(|link| link.is_suspect());

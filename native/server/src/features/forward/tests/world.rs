@@ -110,6 +110,7 @@ pub(super) struct World {
     pub disk: SimIo,
     /// The disks of the further groups.
     pub group_disks: Vec<SimIo>,
+    group_leases: Vec<Arc<AtomicUsize>>,
     durability: Durability,
 }
 
@@ -130,6 +131,7 @@ impl World {
             lease,
             disk: SimIo::new(),
             group_disks: Vec::new(),
+            group_leases: Vec::new(),
             durability,
         };
         (0..NODES).for_each(|_| world.add_node(Arc::clone(&world.lease)));
@@ -161,6 +163,12 @@ impl World {
         self.servers[node].begin_leading().expect("it can lead");
         self.group_disks.push(disk);
         lease.store(node, SeqCst);
+        self.group_leases.push(lease);
+    }
+
+    /// Gives the only node of a further group its lease, or takes that away.
+    pub(super) fn set_group_lease(&self, node: usize, has_lease: bool) {
+        self.group_leases[node - NODES].store(if has_lease { node } else { NO_LEADER }, SeqCst);
     }
 
     fn options(&self, disk: &SimIo) -> Options {

@@ -290,6 +290,42 @@ fn a_group_that_is_down_is_named_and_catches_up_with_the_users() {
 }
 
 #[test]
+fn a_group_that_returns_has_the_current_users_before_it_serves() {
+    let (mut world, [mut client]) = two_groups([0]);
+    assert_eq!(client.run(&mut world, "ACL SETUSER shop on >word"), "OK");
+    world.set_group_lease(3, false);
+    world.pass(2 * TIMEOUT_MS);
+    assert!(client.run(&mut world, "ACL DELUSER shop").starts_with(SECOND_IS_DOWN));
+    world.pass(200);
+    assert!(world.servers[3].acl().find(b"shop").is_some());
+    world.servers[3].begin_leading().expect("it can lead");
+    assert!(world.servers[3].acl().find(b"shop").is_none());
+}
+
+#[test]
+fn attempts_of_a_named_request_stay_in_the_slot_of_their_id() {
+    let (mut world, [mut client]) = two_groups([1]);
+    let mut attempt = |mark: &str, command: &str| {
+        let replies = client.run(&mut world, &format!("MULTI; ONCE {mark}; {command}; EXEC"));
+        replies.rsplit("; ").next().expect("replies").to_owned()
+    };
+    let refusal = "CROSSSLOT The id of ONCE must have the hash tag of the transaction's keys";
+    assert_eq!(attempt("{a}1 60 FOR pay", "INCRBY a 10"), "[OK 10]");
+    assert_eq!(attempt("{a}1 60 FOR pay", "INCRBY {a}other 20"), "[OK 10]");
+    assert_eq!(attempt("{a}1 60 FOR pay", "PING"), "[OK 10]");
+    assert!(attempt("{a}1 60 FOR pay", "INCRBY b 20").ends_with(refusal));
+    assert!(attempt("2 60 FOR pay KEY a", "INCR b").ends_with(refusal));
+    assert_eq!(attempt("2 60 FOR pay KEY b", "INCR b"), "[OK 1]");
+
+    cut_off(&mut world, 3, 3 * TIMEOUT_MS);
+    assert_eq!(client.run(&mut world, "FERRICSTORE.ONCE GET 2 pay KEY b"), "[OK 1]");
+    assert_eq!(client.run(&mut world, "FERRICSTORE.ONCE GET 2 pay b"), "ERR syntax error");
+    world.pipes.retain(|pipe| !pipe.is_stalled);
+    world.pass(500);
+    assert_eq!(client.run(&mut world, "FERRICSTORE.ONCE GET {a}1 pay"), "[OK 10]");
+}
+
+#[test]
 fn a_group_that_has_been_replaced_serves_nothing_until_it_takes_over_again() {
     let (mut world, [mut client]) = two_groups([3]);
     assert_eq!(client.run(&mut world, "SET a 1"), "OK");
