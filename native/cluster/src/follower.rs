@@ -105,6 +105,10 @@ impl Store for Follower {
         self.engine.keepable_log()
     }
 
+    fn read_from(&self) -> u64 {
+        self.engine.read_from()
+    }
+
     fn keep_from(&mut self, position: u64) {
         self.engine.keep_from(position);
     }

@@ -8,6 +8,7 @@ mod guard;
 mod members;
 mod queries;
 mod read_index;
+mod retention;
 mod role;
 #[cfg(test)]
 mod tests;
@@ -114,6 +115,8 @@ pub struct ReplicaSet {
     /// member that this leader's latest heartbeat reported on.
     witnessed: BTreeMap<u64, FrameId>,
     last_named: u64,
+    /// The address from which the latest leader has said that it keeps the log, or 0.
+    kept_from: u64,
     /// The last frame whose membership change was in effect at the start. A member that has lost
     /// its log receives such frames again.
     members_of: u64,
@@ -199,6 +202,7 @@ impl ReplicaSet {
             was_founded_alone: members_of == 0 && members.voters == [settings.node],
             lossy: BTreeSet::new(),
             witnessed: BTreeMap::new(),
+            kept_from: 0,
             last_named: 0,
             promised_ticks: match settings.promised_ms {
                 ms if ms > settings.election_ms() => ms.div_ceil(settings.tick),
@@ -288,6 +292,7 @@ impl ReplicaSet {
         if kind == MessageType::MsgHeartbeat {
             message.commit = self.trusted_commit(&message);
             self.note_named_member(&message);
+            self.note_kept(&message);
         }
         if kind == MessageType::MsgRequestPreVoteResponse && message.reject {
             // The sender's commit index is valid even if it has missed a term, but `raft` would
@@ -553,6 +558,7 @@ impl ReplicaSet {
 
     fn address(&mut self, mut message: RaftMessage) -> Message {
         self.name_member(&mut message);
+        self.name_kept(&mut message);
         let (leader, term, sent) = self.last_contact;
         let last_contact = if (leader, term) == (message.to, message.term) { sent } else { 0 };
         Message {

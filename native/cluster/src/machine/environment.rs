@@ -100,6 +100,9 @@ pub trait Store {
     /// How many bytes of log the store can afford to retain for other nodes.
     fn keepable_log(&self) -> u64;
 
+    /// On a leader: a position before which its own readers do not need the log.
+    fn read_from(&self) -> u64;
+
     /// Compaction must keep the log from this position on.
     fn keep_from(&mut self, position: u64);
 

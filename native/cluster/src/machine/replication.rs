@@ -248,6 +248,7 @@ impl<E: Environment> Machine<E> {
         let wanted = open.set.wanted_from(retained_bytes).into_iter();
         if let Some(frame) = wanted.chain(held).min_by_key(|frame| frame.id.number) {
             open.store.keep_from(frame.address);
+            open.set.announce_kept(frame.address.min(open.store.read_from()));
             let horizon = self.membership.as_ref().map_or(0, |membership| membership.horizon);
             open.set.compacted((frame.id.number - 1).max(horizon));
         }

@@ -45,6 +45,9 @@ pub trait Engine {
     fn keepable_log(&self) -> u64 {
         u64::MAX
     }
+    fn read_from(&self) -> u64 {
+        0
+    }
     fn keep_from(&mut self, address: u64);
     /// `None` if compaction has removed the frame, or it is corrupt.
     fn read_frame(&self, frame: &Frame) -> Option<Vec<u8>>;
@@ -263,6 +266,10 @@ impl machine::Store for Handle {
 
     fn keepable_log(&self) -> u64 {
         self.0.borrow().engine.keepable_log()
+    }
+
+    fn read_from(&self) -> u64 {
+        self.0.borrow().engine.read_from()
     }
 
     fn keep_from(&mut self, position: u64) {

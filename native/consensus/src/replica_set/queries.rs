@@ -1,7 +1,6 @@
 //! Queries about the state of a member.
 
 use super::ReplicaSet;
-use crate::frame::Frame;
 
 impl ReplicaSet {
     /// The time until which no other leader can be elected, unless a majority loses its connection
@@ -45,33 +44,6 @@ impl ReplicaSet {
     #[must_use]
     pub fn matched(&self, member: u64) -> u64 {
         self.raft.raft.prs().get(member).map_or(0, |progress| progress.matched)
-    }
-
-    /// The first frame that some member may still lack, but no more than `max_bytes` bytes before the
-    /// end of the log. Earlier frames may be forgotten; see [`ReplicaSet::compacted`].
-    #[must_use]
-    pub fn wanted_from(&self, max_bytes: u64) -> Option<Frame> {
-        let (log, progress) = (self.raft.store(), self.raft.raft.prs());
-        let last = log.frame(log.last().number)?;
-        // A follower may become leader soon, and does not know which frames the others have.
-        let matched =
-            progress.iter().map(|(_, member)| member.matched).min().filter(|_| self.leads());
-        let oldest = log.before().number + 1;
-        let mut from = matched.map_or(oldest, |matched| matched.max(oldest));
-        let is_near = |frame: &Frame| frame.address + max_bytes >= last.address;
-        if !log.frame(from).as_ref().is_some_and(is_near) {
-            // Binary search: addresses increase with frame numbers.
-            let (mut far, mut near) = (from, last.id.number);
-            while near - far > 1 {
-                let middle = far + (near - far) / 2;
-                match log.frame(middle) {
-                    Some(frame) if is_near(&frame) => near = middle,
-                    _ => far = middle,
-                }
-            }
-            from = near;
-        }
-        log.frame(from)
     }
 
     /// The best transferee: among the electable members that have responded recently, the one with

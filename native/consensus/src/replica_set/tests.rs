@@ -554,3 +554,21 @@ fn a_member_that_cannot_write_frames_still_votes() {
     group.tick(&[full, other], 4 * ELECTION);
     assert!(group.set(other).leads());
 }
+
+#[test]
+fn a_follower_keeps_the_log_that_its_leader_keeps() {
+    let mut group = Group::new(&[1, 2, 3]);
+    let leader = group.elect();
+    let follower = leader % 3 + 1;
+    let frames: Vec<Frame> = (0..5).map(|_| group.write(leader)).collect();
+    let mut kept = |announced: u64, max_bytes: u64| {
+        group.set(leader).announce_kept(announced);
+        group.tick(&[1, 2, 3], 2);
+        group.set(follower).wanted_from(max_bytes).map(|frame| frame.id.number)
+    };
+    assert_eq!(kept(0, 1 << 30), Some(1));
+    assert_eq!(kept(frames[2].address, 1 << 30), Some(frames[2].id.number));
+    assert_eq!(kept(frames[2].address + 1, 1 << 30), Some(frames[2].id.number));
+    assert_eq!(kept(frames[2].address, 4096), Some(frames[3].id.number));
+    assert_eq!(kept(u64::MAX, 1 << 30), Some(frames[4].id.number));
+}

@@ -304,6 +304,10 @@ impl Engine for Real {
         self.engine.keepable_log()
     }
 
+    fn read_from(&self) -> u64 {
+        self.engine.read_from()
+    }
+
     fn keep_from(&mut self, address: u64) {
         self.engine.keep_from(address);
     }

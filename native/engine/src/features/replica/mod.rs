@@ -97,6 +97,12 @@ impl Engine {
         self.core().retention.require_from(address);
     }
 
+    /// On a leader: an address before which no reader of the log needs it, such as a consumer of
+    /// changes or the archive. They would continue on the next leader. It may be far too low.
+    pub fn read_from(&self) -> Lsn {
+        self.core().retention.read_from()
+    }
+
     /// The identity that all stores with this log share.
     pub fn identity(&self) -> Identity {
         self.identity

@@ -16,6 +16,8 @@ use crate::store::retained_segments::RetainedSegments;
 pub(crate) struct Retention {
     /// See [`LogHolds::required`].
     required_from: AtomicU64,
+    /// See [`Retention::read_from`].
+    read_from: AtomicU64,
     pins: Pins,
     /// The log segments that new records may refer to.
     segments: RetainedSegments,
@@ -28,9 +30,10 @@ pub(crate) struct Retention {
 
 impl Retention {
     pub(super) fn new(options: &Options) -> Retention {
-        let (pins, segments, leaving) = Default::default();
+        let (read_from, pins, segments, leaving) = Default::default();
+        let required_from = u64::MAX.into();
         let is_replayable = options.replayable || options.replication.is_some();
-        Retention { required_from: u64::MAX.into(), pins, segments, is_replayable, leaving }
+        Retention { required_from, read_from, pins, segments, is_replayable, leaving }
     }
 
     #[inline]
@@ -50,6 +53,11 @@ impl Retention {
 
     pub(crate) fn require_from(&self, address: Lsn) {
         self.required_from.store(address, Ordering::Relaxed);
+    }
+
+    /// Where this leader's readers were when compaction last asked, or 0 if it has not.
+    pub(crate) fn read_from(&self) -> Lsn {
+        self.read_from.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_leaving(&self, ranges: Vec<Range<u64>>) {
@@ -77,10 +85,15 @@ impl Core {
     /// Asks all holders. The caller must hold no lock, and may have to wait for the disk.
     pub(crate) fn log_holds(&self) -> LogHolds {
         let (log, observer) = (&self.log, self.expiry.observer());
+        // Taken first, because a reader that comes later begins there.
+        let (leads, durable) = (!log.follows(), log.durable());
         let pinned = self.retention.pins.lowest(log).unwrap_or(Lsn::MAX);
         // A follower keeps what its leader keeps.
         let ask = || observer.needs_log_from(&mut Access::new(self, self.time.now_ms()));
-        let preferred = (!log.follows()).then(ask).flatten().unwrap_or(Lsn::MAX);
+        let preferred = leads.then(ask).flatten().unwrap_or(Lsn::MAX);
+        if leads {
+            self.retention.read_from.store(durable.min(pinned).min(preferred), Ordering::Relaxed);
+        }
         LogHolds {
             required: self.retention.required_from.load(Ordering::Relaxed),
             pinned,

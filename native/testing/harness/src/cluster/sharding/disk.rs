@@ -42,11 +42,8 @@ pub(super) fn check(groups: &mut Groups, megabytes: u64) -> Result<(), Failure> 
     groups.split(&parent, &new)?;
     groups.await_health()?;
     let shares = || usage(groups).into_iter().map(|bytes| bytes as f64 / before as f64);
-    // A follower keeps the last GiB of its log for the other nodes, which would be all of this data.
-    // So each node leads until it has shrunk.
     let shrunk = groups.nodes.each.iter().try_for_each(|node| {
-        node.command(&["transfer-leader", &node.name])?;
-        groups.nodes.wait_for("a leader has at most 0.6 of the data", || {
+        groups.nodes.wait_for("a node has at most 0.6 of the data", || {
             compact(node)?;
             Ok((allocated_bytes(&node.data) as f64 <= before as f64 * MAX_SHARE).then_some(()))
         })
