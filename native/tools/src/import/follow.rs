@@ -17,7 +17,7 @@ pub(super) const COMMAND: &str = "FERRICSTORE.FOLLOW";
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between two progress lines when the output is not a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
-pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// For how long the server may be unreachable, as it is during a restart.
 pub(super) const OUTAGE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The lag up to which the server counts as caught up. A busy source never lets it reach zero.

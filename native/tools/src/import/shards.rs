@@ -7,15 +7,13 @@ use std::time::{Duration, Instant};
 
 use ferric_resp::Value;
 use ferric_server::replicaof::Shard;
-use ferric_sharding::SlotSet;
+use ferric_sharding::{GroupId, SlotSet};
 
-use super::follow::{
-    COMMAND, OUTAGE_TIMEOUT, POLL_INTERVAL, REPLY_TIMEOUT, Screen, Status, connect, failure,
-};
+use super::follow::{COMMAND, OUTAGE_TIMEOUT, POLL_INTERVAL, Screen, Status, connect, failure};
 use super::options::Options;
 use crate::Outcome;
 use crate::client::groups::{Group, check_coverage};
-use crate::client::{Connection, Endpoint, text};
+use crate::client::{Connection, Endpoint, redis_cluster};
 
 /// How often the source is asked for its masters.
 const LAYOUT_INTERVAL: Duration = Duration::from_secs(1);
@@ -74,22 +72,6 @@ impl<'a> Follower<'a> {
     }
 }
 
-fn ask_source(node: &Endpoint, command: &[&str]) -> Outcome<String> {
-    let mut connection = Connection::open(node)?;
-    connection.set_timeout(Some(REPLY_TIMEOUT))?;
-    let reply = connection.ask(command).map_err(|why| format!("the source {node}: {why}"))?;
-    Ok(text(&reply).into_owned())
-}
-
-fn layout(node: &Endpoint) -> Outcome<Vec<Shard>> {
-    let shards = Shard::parse_all(&ask_source(node, &["CLUSTER", "NODES"])?);
-    let mut shards = shards.ok_or("cannot read the source's CLUSTER NODES")?;
-    for shard in shards.iter_mut().filter(|shard| shard.host.is_empty()) {
-        node.host_and_port().0.clone_into(&mut shard.host);
-    }
-    Ok(shards)
-}
-
 /// Checks that the groups have the shards' slots. Both are sorted by their first slots.
 ///
 /// # Errors
@@ -118,7 +100,8 @@ fn check_match(groups: &[SlotSet], shards: &[Shard]) -> Result<(), String> {
 
 /// The splits that a cluster of one group needs, as further lines of a message.
 pub(super) fn advice(options: &Options) -> Option<String> {
-    let why = check_match(&[SlotSet::all()], &layout(&options.follow.source).ok()?).err()?;
+    let why = check_match(&[SlotSet::all()], &redis_cluster::shards(&options.follow.source).ok()?)
+        .err()?;
     Some(format!("\nTo move all shards into a cluster, {why}"))
 }
 
@@ -130,7 +113,7 @@ pub(super) fn run(
 ) -> Outcome<(String, bool)> {
     let slots: Vec<_> = groups.iter().map(|group| group.slots.clone()).collect();
     check_coverage(slots.iter())?;
-    let shards = layout(&options.follow.source).map_err(|why| {
+    let shards = redis_cluster::shards(&options.follow.source).map_err(|why| {
         format!("{why}. Several groups can only follow a Redis Cluster, or import a file")
     })?;
     check_match(&slots, &shards)?;
@@ -167,7 +150,10 @@ fn start(followers: &mut [Follower<'_>], shards: &[Shard], screen: &mut Screen) 
         if follower.status(screen)?.is_some() {
             continue;
         }
-        ask_source(&options.follow.source.at(&shard.host, shard.port), &["CLUSTER", "NODES"])?;
+        redis_cluster::ask(
+            &options.follow.source.at(&shard.host, shard.port),
+            &["CLUSTER", "NODES"],
+        )?;
         if !options.replace && follower.connection.ask(&["DBSIZE"])? != Value::Integer(0) {
             return Err(format!("group {id} is not empty; --replace deletes its data").into());
         }
@@ -188,8 +174,12 @@ fn watch(
     let mut last: Vec<Status> = followers.iter().map(|_| Status(Default::default())).collect();
     loop {
         let (mut lines, mut states, mut is_synced) = (Vec::new(), String::new(), true);
+        let mut ended = None;
         for (follower, last) in followers.iter_mut().zip(&mut last) {
-            let Some(status) = follower.status(screen)? else { continue };
+            let Some(status) = follower.status(screen)? else {
+                ended = Some(follower.group.id);
+                continue;
+            };
             follower.check_running(&status)?;
             lines.push(format!("group {}: {}", follower.group.id, status.line()));
             states += status.text("state");
@@ -200,14 +190,16 @@ fn watch(
             return Ok((last, "the migration has ended, and all groups accept writes"));
         }
         screen.show(&states, &lines.join("; "));
-        if follow.until_synced && is_synced {
+        if let Some(id) = ended.filter(|_| follow.until_synced) {
+            return Err(not_following(id).into());
+        } else if follow.until_synced && is_synced {
             return Ok((last, "all groups have caught up, and follow until --cutover"));
         }
         // During a cutover, a group that has taken over must not be started again.
         if asked.elapsed() >= LAYOUT_INTERVAL && lines.len() == followers.len() {
             let masters = shards.iter().map(|it| follow.source.at(&it.host, it.port));
             let mut nodes = [follow.source.clone()].into_iter().chain(masters);
-            if let Some(current) = nodes.find_map(|node| layout(&node).ok()) {
+            if let Some(current) = nodes.find_map(|node| redis_cluster::shards(&node).ok()) {
                 if !current.iter().map(|shard| &shard.slots).eq(slots) {
                     return Err(format!("the source's slots have changed\n{ABORT}").into());
                 }
@@ -230,11 +222,13 @@ fn watch(
 fn offsets(source: &Endpoint, shards: &[Shard]) -> Outcome<Vec<u64>> {
     let offset = |shard: &Shard| -> Outcome<u64> {
         let master = source.at(&shard.host, shard.port);
-        let own = layout(&master)?.into_iter().find(|it| it.is_own && it.port == shard.port);
+        let own = redis_cluster::shards(&master)?
+            .into_iter()
+            .find(|it| it.is_own && it.port == shard.port);
         if own.is_none_or(|it| it.slots != shard.slots || it.is_resharding) {
             return Err(format!("the slots of the source {master} are changing").into());
         }
-        let info = ask_source(&master, &["INFO", "replication"])?;
+        let info = redis_cluster::ask(&master, &["INFO", "replication"])?;
         let offset =
             info.lines().find_map(|it| it.strip_prefix("master_repl_offset:")?.parse().ok());
         Ok(offset.ok_or_else(|| format!("the source {master} reports no offset"))?)
@@ -242,8 +236,15 @@ fn offsets(source: &Endpoint, shards: &[Shard]) -> Outcome<Vec<u64>> {
     shards.iter().map(offset).collect()
 }
 
-/// Takes over once every group has all of its master's writes, and no master has new ones. It can
-/// be repeated after an interruption.
+/// A group keeps no record of where it has stopped following, so nothing shows that it is current.
+fn not_following(id: GroupId) -> String {
+    format!(
+        "group {id} no longer follows its master, and may lack writes. Copy again with --replace \
+         --until-synced. After an interrupted cutover, run `verify` and then FERRICSTORE.FOLLOW STOP"
+    )
+}
+
+/// Takes over once every group has all of its master's writes, and no master has new ones.
 fn cut_over(
     followers: &mut [Follower<'_>],
     shards: &[Shard],
@@ -264,6 +265,8 @@ fn cut_over(
         }
         if last.iter().all(Option::is_none) {
             return Err("no group follows a source; nothing was changed".into());
+        } else if let Some(ended) = last.iter().position(Option::is_none) {
+            return Err(not_following(followers[ended].group.id).into());
         }
         // Any steady writer shows in this time.
         std::thread::sleep(POLL_INTERVAL);
@@ -274,9 +277,9 @@ fn cut_over(
         for follower in followers.iter_mut() {
             let id = follower.group.id;
             let stopped = follower.connection.ask(&[COMMAND, "STOP"]);
-            stopped.map_err(|why| format!("group {id}: {why}; run this again to finish"))?;
+            stopped.map_err(|why| format!("group {id}: {why}; finish with {COMMAND} STOP"))?;
         }
-        return Ok(last.into_iter().map(|it| it.unwrap_or(Status(Default::default()))).collect());
+        return Ok(last.into_iter().flatten().collect());
     }
     Err("the source is still being written to; stop or pause its writers first".into())
 }

@@ -8,6 +8,7 @@ mod probe;
 mod recheck;
 mod reply;
 mod report;
+mod server;
 mod side;
 mod summary;
 
@@ -21,7 +22,8 @@ use crate::{EXIT_FAILED, EXIT_OK, Outcome, print};
 use options::Options;
 use recheck::{Comparer, Databases};
 use report::Report;
-use side::{Keys, Side};
+use server::Keys;
+use side::Side;
 
 /// Each worker has its own connections to both servers, so that neither server waits for the other.
 const WORKERS: usize = 4;
@@ -50,24 +52,24 @@ pub(crate) fn run(args: &[OsString]) -> u8 {
     }
 }
 
-fn connect(options: &Options) -> Result<[Side<'_>; 2], String> {
+fn connect(options: &Options) -> Result<[Side; 2], String> {
     let [a, b] = &options.endpoints;
     Ok([Side::open(a, options.retry)?, Side::open(b, options.retry)?])
 }
 
 fn compare(options: &Options) -> Outcome<Report> {
     let mut scanners = connect(options)?;
-    scanners.iter_mut().try_for_each(Side::detect_features)?;
+    let features = [scanners[0].detect_features()?, scanners[1].detect_features()?];
     refuse_one_store(options, &scanners)?;
-    let is_current = scanners.iter().all(|side| side.features.expiry_time);
+    let is_current = features.iter().all(|it| it.expiry_time);
     let default_tolerance_ms = if is_current { 0 } else { REDIS_6_TOLERANCE_MS };
     let tolerance_ms = options.expiry_tolerance_ms.unwrap_or(default_tolerance_ms);
     let report = Report::new(options.show);
     let mut comparers = Vec::new();
     for _ in 0..WORKERS {
         let mut sides = connect(options)?;
-        for (side, scanner) in sides.iter_mut().zip(&scanners) {
-            side.features = probe::Features { stream_counters: is_current, ..scanner.features };
+        for (side, features) in sides.iter_mut().zip(features) {
+            side.set_features(probe::Features { stream_counters: is_current, ..features });
         }
         comparers.push(Comparer::new(sides, &report, tolerance_ms, options.recheck));
     }
@@ -97,7 +99,7 @@ fn compare(options: &Options) -> Outcome<Report> {
 }
 
 /// A database always equals itself, which would look like a successful migration.
-fn refuse_one_store(options: &Options, [a, b]: &[Side<'_>; 2]) -> Result<(), String> {
+fn refuse_one_store(options: &Options, [a, b]: &[Side; 2]) -> Result<(), String> {
     let pairs = &options.databases;
     let has_twins = pairs.is_empty() || pairs.iter().any(|(of_a, of_b)| of_a == of_b);
     match a.is_same_store(b) && has_twins && !options.allows_same {
@@ -110,7 +112,7 @@ fn refuse_one_store(options: &Options, [a, b]: &[Side<'_>; 2]) -> Result<(), Str
 
 fn scan(
     options: &Options,
-    [a, b]: &mut [Side<'_>; 2],
+    [a, b]: &mut [Side; 2],
     sender: SyncSender<Batch>,
     report: &Report,
 ) -> Result<(), String> {

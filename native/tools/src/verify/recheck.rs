@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::report::{Report, Subject};
-use super::side::{Keys, Side};
+use super::server::Keys;
+use super::side::Side;
 use super::summary::Summary;
 
 /// Rechecks without a change after which a difference counts.
@@ -29,7 +30,7 @@ struct Suspect {
 
 /// Compares keys over one connection to each server.
 pub(super) struct Comparer<'c> {
-    pub sides: [Side<'c>; 2],
+    pub sides: [Side; 2],
     report: &'c Report,
     tolerance_ms: u64,
     pause: Duration,
@@ -39,7 +40,7 @@ pub(super) struct Comparer<'c> {
 
 impl<'c> Comparer<'c> {
     pub(super) fn new(
-        sides: [Side<'c>; 2],
+        sides: [Side; 2],
         report: &'c Report,
         tolerance_ms: u64,
         pause: Duration,

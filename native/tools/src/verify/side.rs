@@ -1,214 +1,60 @@
-//! A connection to one of the two servers, and the queries that `verify` sends to it.
+//! One of the two sides of a comparison: a server, or all masters of a Redis Cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use super::probe::{Features, Probe};
-use super::reply::{Keep, Reply};
+use ferric_commands::slot::slot_of;
+use ferric_sharding::SlotSet;
+
+use super::probe::Features;
+use super::server::{Keys, Server};
 use super::summary::Summary;
-use crate::cli::format::quoted;
-use crate::client::command::{encode, put_bulk, put_count};
-use crate::client::{Connection, Endpoint, groups};
+use crate::client::groups::check_coverage;
+use crate::client::{Endpoint, redis_cluster};
 
-/// A server that is silent for this long has failed.
-const TIMEOUT: Duration = Duration::from_secs(300);
-/// The approximate limit on the bytes of replies that one pipeline requests.
-const PIPELINE_BYTES: u64 = 32 << 20;
-const SCAN_COUNT: &[u8] = b"500";
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// Prefixes of transient errors, as during a restart or a failover.
-const TRANSIENT_ERRORS: [&str; 5] =
-    ["BUSY ", "CLUSTERDOWN ", "LOADING ", "MASTERDOWN ", "TRYAGAIN "];
+/// The servers with their slots. Together they have each slot once.
+pub(super) struct Side(Vec<(SlotSet, Server)>);
 
-pub(super) type Keys = Vec<Vec<u8>>;
-
-/// An error whose text names the server.
-struct Error {
-    text: String,
-    /// A retry over a new connection may succeed.
-    is_temporary: bool,
-}
-
-type Result<T, E = Error> = std::result::Result<T, E>;
-
-/// The server's identity. It is empty if the user may not run INFO.
-#[derive(Clone, Default)]
-struct Identity {
-    run_id: Option<String>,
-    /// The same on all nodes of a FerricStore cluster.
-    cluster_id: Option<String>,
-    is_ferricstore: bool,
-    is_sharded: bool,
-}
-
-impl Identity {
-    fn is_same_process(&self, other: &Identity) -> bool {
-        self.run_id.is_some() && self.run_id == other.run_id
-    }
-}
-
-pub(super) struct Side<'e> {
-    endpoint: &'e Endpoint,
-    connection: Connection,
-    identity: Identity,
-    /// Counts the reconnections after which an earlier cursor of SCAN would skip keys.
-    restarts: u64,
-    retry: Duration,
-    pub features: Features,
-    /// The selected database; `None` if the server does not have the one that was asked for.
-    db: Option<u64>,
-}
-
-impl<'e> Side<'e> {
-    /// Connects once. If the connection is lost later, reconnection is attempted for `retry`.
-    pub(super) fn open(endpoint: &'e Endpoint, retry: Duration) -> Result<Side<'e>, String> {
-        let connection = Connection::open(endpoint).map_err(|error| error.to_string())?;
-        connection.set_timeout(Some(TIMEOUT)).map_err(|error| error.to_string())?;
-        let (identity, features) = Default::default();
-        let mut side =
-            Side { endpoint, connection, identity, restarts: 0, retry, features, db: Some(0) };
-        side.handshake().map_err(|error| error.text)?;
-        Ok(side)
-    }
-
-    fn handshake(&mut self) -> Result<()> {
-        // Keeps the comparison from changing what is evicted. Older servers refuse it.
-        self.call(&[b"CLIENT", b"NO-TOUCH", b"ON"])?;
-        let info = self.call(&[b"INFO"])?;
-        let info = String::from_utf8_lossy(info.bytes());
-        let field = |name| info.lines().find_map(|it| it.strip_prefix(name)).map(String::from);
-        self.identity = Identity {
-            run_id: field("run_id:"),
-            cluster_id: field("ferricstore_groups_id:").or(field("ferricstore_cluster_id:")),
-            is_sharded: groups::is_sharded(&info),
-            is_ferricstore: field("ferricstore_version:").is_some(),
-        };
-        if self.identity.is_sharded && field("cluster_enabled:").is_some_and(|it| it == "1") {
-            let why = "the Redis Cluster port shows only one group; use the ordinary port";
-            return Err(self.failure(why, false));
+impl Side {
+    /// Connects once. If a connection is lost later, reconnection is attempted for `retry`.
+    pub(super) fn open(endpoint: &Endpoint, retry: Duration) -> Result<Side, String> {
+        let named = Server::open(endpoint, retry)?;
+        if !named.is_redis_cluster() {
+            return Ok(Side(vec![(SlotSet::all(), named)]));
         }
-        Ok(())
+        let shards = redis_cluster::shards(endpoint).map_err(|error| error.to_string())?;
+        check_coverage(shards.iter().map(|shard| &shard.slots))
+            .map_err(|why| format!("{endpoint}: {}", why.replace("group", "shard")))?;
+        let masters = shards.into_iter().map(|shard| {
+            Ok((shard.slots, Server::open(&endpoint.at(&shard.host, shard.port), retry)?))
+        });
+        masters.collect::<Result<_, _>>().map(Side)
     }
 
-    pub(super) fn is_same_store(&self, other: &Side<'_>) -> bool {
-        let (own, theirs) = (&self.identity, &other.identity);
-        own.is_same_process(theirs)
-            || own.cluster_id.is_some() && own.cluster_id == theirs.cluster_id
-            || self.endpoint == other.endpoint
+    fn servers(&mut self) -> impl Iterator<Item = &mut Server> {
+        self.0.iter_mut().map(|(_, server)| server)
     }
 
-    fn reconnect(&mut self) -> Result<()> {
-        let new = Side::open(self.endpoint, self.retry);
-        let new = new.map_err(|text| Error { text, is_temporary: true })?;
-        // FerricStore's cursors are valid on any node and after a restart.
-        let keeps_cursors = new.identity.is_same_process(&self.identity)
-            || new.identity.is_ferricstore && self.identity.is_ferricstore;
-        let restarts = self.restarts + u64::from(!keeps_cursors);
-        *self = Side { features: self.features, restarts, ..new };
-        Ok(())
+    pub(super) fn is_same_store(&self, other: &Side) -> bool {
+        self.0.iter().any(|(_, own)| other.0.iter().any(|(_, theirs)| own.is_same_store(theirs)))
     }
 
-    /// Retries a query from its beginning until it succeeds, fails permanently or `retry` has
-    /// passed.
-    fn retrying<T>(&mut self, mut ask: impl FnMut(&mut Self) -> Result<T>) -> Result<T, String> {
-        let mut failed_at = None;
-        loop {
-            // The server's idle timeout may have passed while the other server was read.
-            let is_lost = failed_at.is_some() || self.connection.has_ended();
-            let connected = if is_lost { self.reconnect() } else { Ok(()) };
-            let error = match connected.and_then(|()| ask(self)) {
-                Ok(answer) => return Ok(answer),
-                Err(error) => error,
-            };
-            let is_first = failed_at.is_none();
-            let waited = failed_at.get_or_insert_with(Instant::now).elapsed();
-            if !error.is_temporary || waited >= self.retry {
-                return Err(error.text);
-            }
-            if is_first {
-                eprintln!("ferricstore verify: {}; trying again", error.text);
-            }
-            std::thread::sleep(RETRY_INTERVAL);
-        }
+    /// What all of its servers support.
+    pub(super) fn detect_features(&mut self) -> Result<Features, String> {
+        self.servers().try_for_each(Server::detect_features)?;
+        let expiry_time = self.servers().all(|server| server.features.expiry_time);
+        let field_expiry = self.servers().all(|server| server.features.field_expiry);
+        Ok(Features { expiry_time, field_expiry, ..Features::default() })
     }
 
-    pub(super) fn detect_features(&mut self) -> Result<(), String> {
-        self.retrying(|side| {
-            side.ask(&[b"PING"])?;
-            side.features.expiry_time = !is_unknown(&side.call(&[b"PEXPIRETIME"])?);
-            side.features.field_expiry = !is_unknown(&side.call(&[b"HPEXPIRETIME"])?);
-            Ok(())
-        })
-    }
-
-    fn failure(&self, error: impl std::fmt::Display, is_temporary: bool) -> Error {
-        Error { text: format!("{}: {error}", self.endpoint), is_temporary }
-    }
-
-    fn refusal(&self, subject: impl std::fmt::Display, why: &str) -> Error {
-        let is_temporary = TRANSIENT_ERRORS.iter().any(|start| why.starts_with(start));
-        self.failure(format!("{subject}: {why}"), is_temporary)
-    }
-
-    fn send(&mut self, commands: &[u8]) -> Result<()> {
-        self.connection.send(commands).map_err(|error| self.failure(error, true))
-    }
-
-    fn read(&mut self, keep: Keep) -> Result<Reply> {
-        Reply::read(self.connection.input(), keep).map_err(|error| match error.kind() {
-            ErrorKind::WouldBlock => self.failure("no reply in time", false),
-            // The reply is malformed.
-            ErrorKind::Other => self.failure(error, false),
-            _ => self.failure(error, true),
-        })
-    }
-
-    /// The reply may be an error.
-    fn call(&mut self, args: &[&[u8]]) -> Result<Reply> {
-        self.send(&encode(args))?;
-        self.read(Keep::ALL)
-    }
-
-    fn ask(&mut self, args: &[&[u8]]) -> Result<Reply> {
-        let reply = self.call(args)?;
-        self.accept(args[0], reply)
-    }
-
-    fn accept(&self, command: &[u8], reply: Reply) -> Result<Reply> {
-        match reply {
-            Reply::Error(text) => Err(self.refusal(command.escape_ascii(), &text)),
-            reply => Ok(reply),
-        }
-    }
-
-    /// False if the server has no such database, which then counts as empty.
-    fn select(&mut self, db: u64) -> Result<bool> {
-        if self.db != Some(db) {
-            self.db = match self.call(&[b"SELECT", db.to_string().as_bytes()])? {
-                Reply::Error(text) if text.contains("out of range") => None,
-                reply => self.accept(b"SELECT", reply).map(|_| Some(db))?,
-            };
-        }
-        Ok(self.db.is_some())
+    pub(super) fn set_features(&mut self, features: Features) {
+        self.servers().for_each(|server| server.features = features);
     }
 
     /// The databases that have keys.
     pub(super) fn databases(&mut self) -> Result<BTreeSet<u64>, String> {
-        if self.identity.is_sharded {
-            // INFO describes only the node's own group.
-            return self.retrying(|side| {
-                let (mut used, mut db) = (BTreeSet::new(), 0);
-                while side.select(db)? {
-                    used.extend((side.ask(&[b"DBSIZE"])? != Reply::Integer(0)).then_some(db));
-                    db += 1;
-                }
-                Ok(used)
-            });
-        }
-        let info = self.retrying(|side| side.ask(&[b"INFO", b"keyspace"]))?;
-        let number = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse().ok();
-        Ok(String::from_utf8_lossy(info.bytes()).lines().filter_map(number).collect())
+        let each = self.servers().map(Server::databases).collect::<Result<Vec<_>, _>>()?;
+        Ok(each.into_iter().flatten().collect())
     }
 
     /// Calls `each` with the keys of a database, some at a time, while it returns true.
@@ -217,106 +63,39 @@ impl<'e> Side<'e> {
         db: u64,
         mut each: impl FnMut(Keys) -> bool,
     ) -> Result<(), String> {
-        let (mut cursor, mut restarts) = (b"0".to_vec(), self.restarts);
-        loop {
-            let reply = self.retrying(|side| {
-                if std::mem::replace(&mut restarts, side.restarts) != side.restarts {
-                    cursor = b"0".to_vec();
-                }
-                side.select(db)?
-                    .then(|| side.ask(&[b"SCAN", &cursor, b"COUNT", SCAN_COUNT]))
-                    .transpose()
-            })?;
-            let Some(reply) = reply else { return Ok(()) };
-            cursor = reply.at(0).bytes().to_vec();
-            let keys: Keys = reply.at(1).items().iter().map(|key| key.bytes().to_vec()).collect();
-            if !keys.is_empty() && !each(keys) || cursor == b"0" {
-                return Ok(());
-            }
-        }
+        self.servers().try_for_each(|server| server.scan(db, &mut each))
     }
 
     /// Those of `keys` that the database does not have.
     pub(super) fn missing(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<Keys, String> {
-        self.retrying(|side| side.try_missing(db, keys))
-    }
-
-    fn try_missing(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<Keys> {
-        if !self.select(db)? {
-            return Ok(keys.to_vec());
-        }
-        let mut commands = Vec::new();
-        for key in keys {
-            put_count(&mut commands, 2);
-            put_bulk(&mut commands, b"EXISTS");
-            put_bulk(&mut commands, key);
-        }
-        self.send(&commands)?;
         let mut missing = Vec::new();
-        for key in keys {
-            let reply = self.read(Keep::ALL)?;
-            if self.accept(b"EXISTS", reply)? != Reply::Integer(1) {
-                missing.push(key.clone());
-            }
+        for (slots, server) in &mut self.0 {
+            missing.extend(server.missing(db, &keys_in(slots, keys).1)?);
         }
         Ok(missing)
     }
 
-    /// Reads keys, with one step of each in every pipeline.
+    /// A summary for each key, in their order.
     pub(super) fn summarize(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<Vec<Summary>, String> {
-        self.retrying(|side| side.try_summarize(db, keys))
-    }
-
-    fn try_summarize(&mut self, db: u64, keys: &[Vec<u8>]) -> Result<Vec<Summary>> {
-        if !self.select(db)? {
-            let missing = Summary { kind: super::summary::MISSING.into(), ..Summary::default() };
-            return Ok(vec![missing; keys.len()]);
-        }
-        let mut probes: Vec<_> = keys.iter().map(|key| Probe::new(key, self.features)).collect();
-        let mut commands = Vec::new();
-        loop {
-            let (mut asked, mut expected) = (Vec::new(), 0);
-            commands.clear();
-            for probe in probes.iter_mut().filter(|probe| !probe.is_done()) {
-                if expected >= PIPELINE_BYTES {
-                    break;
-                }
-                expected += probe.expected_bytes();
-                asked.push((probe.request(&mut commands), probe));
-            }
-            if asked.is_empty() {
-                return Ok(probes.into_iter().map(|probe| probe.summary).collect());
-            }
-            self.send(&commands)?;
-            for (keep, probe) in asked {
-                let taken = probe.take(&self.read(keep)?);
-                taken
-                    .map_err(|why| self.refusal(format!("db {db} {}", quoted(probe.key)), &why))?;
+        let mut summaries = vec![Summary::default(); keys.len()];
+        for (slots, server) in &mut self.0 {
+            let (positions, own) = keys_in(slots, keys);
+            for (position, summary) in positions.into_iter().zip(server.summarize(db, &own)?) {
+                summaries[position] = summary;
             }
         }
+        Ok(summaries)
     }
 
     /// The hash of each function library's code, by its name.
     pub(super) fn libraries(&mut self) -> Result<BTreeMap<Vec<u8>, u128>, String> {
-        self.retrying(Side::try_libraries)
-    }
-
-    fn try_libraries(&mut self) -> Result<BTreeMap<Vec<u8>, u128>> {
-        self.select(0)?;
-        let reply = self.call(&[b"FUNCTION", b"LIST", b"WITHCODE"])?;
-        if is_unknown(&reply) {
-            return Ok(BTreeMap::new());
-        }
-        let reply = self.accept(b"FUNCTION LIST", reply);
-        let reply =
-            reply.map_err(|it| Error { text: it.text + "; --db compares keys only", ..it })?;
-        let library = |library: &Reply| {
-            (library.field("library_name").bytes().to_vec(), library.field("library_code").hash())
-        };
-        Ok(reply.items().iter().map(library).collect())
+        let each = self.servers().map(Server::libraries).collect::<Result<Vec<_>, _>>()?;
+        Ok(each.into_iter().flatten().collect())
     }
 }
 
-fn is_unknown(reply: &Reply) -> bool {
-    matches!(reply, Reply::Error(text) if text.starts_with("ERR unknown command"))
+/// Those of `keys` that have one of these slots, and their positions.
+fn keys_in(slots: &SlotSet, keys: &[Vec<u8>]) -> (Vec<usize>, Keys) {
+    let own = keys.iter().enumerate().filter(|(_, key)| slots.contains(slot_of(key)));
+    own.map(|(position, key)| (position, key.clone())).unzip()
 }
