@@ -161,7 +161,13 @@ defmodule FerricStore.Cluster do
     options = defaults |> Map.merge(options) |> Map.update!(:listen, &List.wrap/1)
     {bucket, options} = Map.pop(options, :bucket, fn -> %{cloud_tier: nil, s3: []} end)
 
-    case Native.cluster_start(Map.merge(options, bucket.())) do
+    started =
+      case Store.DataDirectory.look_as_node(options.data_dir) do
+        :ok -> Native.cluster_start(Map.merge(options, bucket.()))
+        {:error, {:config, message}} -> {:error, message}
+      end
+
+    case started do
       {:ok, node} ->
         :persistent_term.put(__MODULE__, node)
         {:ok, %{name: options.name, standing: nil}}

@@ -160,6 +160,11 @@ defmodule FerricStore.Native do
   @spec group_exchange(cluster_node(), binary()) :: {:ok, binary()} | {:error, String.t()}
   defnif group_exchange(node, map)
 
+  @doc "On a leader: the ID of the group in an encoded map that its store can stand for."
+  @spec group_to_replace(cluster_node(), binary()) ::
+          {:ok, non_neg_integer()} | {:error, String.t()}
+  defnif group_to_replace(node, map)
+
   @doc "Like `group_exchange/2` on a leader, whose cluster replaces any other as its group."
   @spec group_take_over(cluster_node(), binary()) :: {:ok, binary()} | {:error, String.t()}
   defnif group_take_over(node, map)

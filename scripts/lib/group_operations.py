@@ -116,7 +116,14 @@ def start_restored(name, source, **settings):
     nodes = []
     for group in (0, CHILD):
         shutil.copytree(f"{source}/group-{group}", f"{WORK}/{name}{group}")
-        nodes.append(Node(f"{name}{group}", **settings).launch())
+        nodes.append(Node(f"{name}{group}", **settings))
+    # As before the restore, the second group lists the first one too.
+    spare = Node(f"{name}-spare", **settings)
+    for node in (nodes[1], spare):
+        node.configure(cluster_nodes=",".join(it.spec for it in (*nodes, spare)))
+    nodes.append(spare)
+    for node in nodes:
+        node.launch()
     for node in nodes:
         wait_until("the group leads", lambda it=node: "ferricstore_group" in it.client().info())
     tool("cluster", "meet", nodes[1].spec, node=nodes[0])
@@ -217,6 +224,10 @@ def across_a_split():
     timelines = tool("restore", "--list", archive).count("timeline ")
     check("each group has written one timeline", timelines, 2)
     tool("restore", archive, f"{WORK}/latest")
+    tool("restore", archive, f"{WORK}/latest", status=2)
+    for group in (0, CHILD):
+        Path(f"{WORK}/latest/group-{group}/RESTORING").write_text("interrupted")
+    tool("restore", archive, f"{WORK}/latest")
     tool("restore", "--to", moment, archive, f"{WORK}/earlier")
     check("a time before the split has one group", os.listdir(f"{WORK}/earlier"), ["group-0"])
     check_tools(parent, latest)
@@ -236,16 +247,48 @@ def across_a_split():
         node.kill()
     nodes = start_restored("from-archive", f"{WORK}/latest", **settings)
     check("the restores are a cluster", contents(nodes[1].connect()), latest)
-    nodes[0].client()("MSET", "a", "taken", "b", "over")
+    wait_until("it has two voters", lambda: nodes[0].client()("MSET", "a", "taken", "b", "over"))
     for node, group in zip(nodes, (0, CHILD)):
         wait_until("it takes over", lambda n=node, g=group: n.group(g)("FERRICSTORE.TAKEOVER"))
         await_archive(node)
+    for node in nodes:
         node.kill()
     tool("restore", "--group", CHILD, archive, f"{WORK}/one")
     single = Server(PROGRAM, f"{WORK}/one").launch()
     found = single.connect()("MGET", "a", "b")
     check("a restored group archives as itself", found, ["taken", None])
     single.kill()
+    split_again(archive, moment, before, settings)
+
+
+def split_again(archive, moment, before, settings):
+    """Undoes the split by a restore, and then makes another group with the same ID."""
+    tool("restore", "--to", moment, "--group", 0, archive, f"{WORK}/again0")
+    parent = Node("again0", **settings).launch()
+    wait_until("it takes over", lambda: parent.connect()("FERRICSTORE.TAKEOVER"))
+    child = Node("again1", **settings).join(parent)
+    tool("cluster", "split", child.spec, "--slots", f"{CHILD}-16383", "--yes", node=parent)
+    parent.client()("MSET", "a", "again", "b", "again")
+    for node in (parent, child):
+        wait_until("it owns", lambda it=node: it.client().info()["archive_role"] == "owner")
+        await_archive(node)
+        node.kill()
+    tool("restore", archive, f"{WORK}/second")
+    nodes = start_restored("from-second", f"{WORK}/second")
+    expected = before | {(0, "a"): "again", (0, "b"): "again"}
+    check("a restore has the second split's groups", contents(nodes[1].connect()), expected)
+    for node in nodes:
+        node.kill()
+
+    # The group of the first split returns, and takes its folder back.
+    earlier = Node(f"from-archive{CHILD}-again", **settings)
+    shutil.copytree(f"{WORK}/latest/group-{CHILD}", earlier.directory, dirs_exist_ok=True)
+    wait_until("it has started", earlier.launch().connect)
+    wait_until("it takes over", lambda: earlier.group(CHILD)("FERRICSTORE.TAKEOVER"))
+    await_archive(earlier)
+    earlier.kill()
+    refusal = tool("restore", archive, f"{WORK}/mixed", status=2)
+    check("a restore does not mix the two splits", "an earlier split" in refusal, True)
 
 
 def write_until(stop, source):
@@ -317,7 +360,15 @@ def from_a_redis_cluster():
         check(f"shard {group} has keys", admin("DBSIZE") > 0, True)
         digest = first.group(group)("DEBUG", "DIGEST")
         check("the digests are equal", digest, admin("DEBUG", "DIGEST"))
+    tool("verify", source[0].port, first.port)
     check("all groups accept writes", client("MSET", "a", 1, "b", 1, "c", 1), "OK")
+    report = tool("verify", first.port, source[1].port, "--recheck-ms", 10, status=1)
+    check("verify covers all shards", [f'"{key}"' in report for key in "abc"], [True] * 3)
+
+    tool(*follow, "--replace", "--until-synced")
+    first.group(shards[1][0])("REPLICAOF", "NO", "ONE")
+    refusal = tool(*follow, "--cutover", status=2)
+    check("a cutover needs every group", f"group {shards[1][0]} no longer" in refusal, True)
 
     # The key "b" has slot 3300, which moves to the second shard.
     tool(*follow, "--replace", "--until-synced")

@@ -13,7 +13,7 @@ defmodule FerricStore.ClusterGroupsTest do
     call(old, FerricStore.Store, :await, [FerricStore])
     wait_until(fn -> call(old, FerricStore.Cluster, :standing, []) == :leader end)
     new = start_node(directory, "b@127.0.0.1", [first, second])
-    %{old: old, new: new, second: second, directory: directory}
+    %{old: old, new: new, first: first, second: second, directory: directory}
   end
 
   # Returns the outcome and the output of `ferricstore cluster`.
@@ -79,6 +79,49 @@ defmodule FerricStore.ClusterGroupsTest do
     # The scripts of the table use a key that they do not declare.
     assert Enum.sort(Keyword.keys(others)) ==
              ~w(changes changes_cursor eval evalsha fcall swapdb)a
+  end
+
+  test "a group that has lost all directories serves nothing until it is given up", nodes do
+    %{old: old, new: new, second: second, directory: directory} = nodes
+    assert {:ok, _output} = cluster(old, ["split", second, "--slots", "8192-16383", "--yes"])
+    assert :ok = command(old, ~w(MSET a kept b lost))
+    :peer.stop(old)
+    File.rm_rf!(Path.join(directory, "a@127.0.0.1"))
+
+    empty = start_node(directory, "a@127.0.0.1", [nodes.first])
+    call(empty, FerricStore.Store, :await, [FerricStore])
+    wait_until(fn -> "#{call(empty, FerricStore.Cluster, :status, []).problem}" =~ "group 0" end)
+
+    for arguments <- [~w(GET a), ~w(SET b new), ~w(DBSIZE)],
+        do: assert({:error, "CLUSTERDOWN this node belongs" <> _} = command(empty, arguments))
+
+    assert {{:error, reason}, _output} = cluster(empty, ["meet", second])
+    assert reason =~ "add --force"
+    assert {:ok, _output} = cluster(empty, ["meet", second, "--force"])
+    assert call(empty, FerricStore.Cluster, :status, []).problem == nil
+    wait_until(fn -> command(new, ~w(MGET a b)) == ["kept", nil] end)
+    assert :ok = command(empty, ~w(SET b new))
+    assert command(empty, ~w(MGET a b)) == ["kept", "new"]
+  end
+
+  test "the parent's backup from before a split can replace the group that it made", nodes do
+    %{old: old, new: new, second: second, directory: directory} = nodes
+    assert {:ok, _output} = cluster(old, ["split", second, "--slots", "8192-16383", "--yes"])
+    assert :ok = command(old, ~w(MSET a backup d backup))
+    assert :ok = command(old, ["FERRICSTORE.BACKUP", Path.join(directory, "backup")])
+    third = "c@127.0.0.1:#{free_port()}"
+    lost = start_node(directory, "c@127.0.0.1", [second, third])
+    assert {:ok, _output} = cluster(new, ["split", third, "--slots", "15000-16383", "--yes"])
+    assert :ok = command(old, ~w(MSET a lost d kept))
+    :peer.stop(lost)
+    File.rm_rf!(Path.join(directory, "c@127.0.0.1"))
+    File.rename!(Path.join(directory, "backup/group-8192"), Path.join(directory, "c@127.0.0.1"))
+
+    copy = start_node(directory, "c@127.0.0.1", [third])
+    call(copy, FerricStore.Store, :await, [FerricStore])
+    wait_until(fn -> "#{call(copy, FerricStore.Cluster, :status, []).problem}" =~ "15000" end)
+    assert {:ok, _output} = cluster(copy, ["meet", second, "--force"])
+    wait_until(fn -> command(old, ~w(MGET a d)) == ["backup", "kept"] end)
   end
 
   test "a restored copy of a group replaces it only by force, and not while it runs", nodes do

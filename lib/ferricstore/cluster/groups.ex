@@ -197,12 +197,24 @@ defmodule FerricStore.Cluster.Groups do
     store = Application.get_env(:ferricstore, :store) || []
     disabled = Enum.sort(store[:disabled_commands] || [])
 
+    {_name, archive} =
+      List.keyfind(store[:parameters] || [], "archive", 0, {nil, store[:archive]})
+
     {:ok,
-     [{"FERRICSTORE_DATABASES", store[:databases]}, {"FERRICSTORE_DISABLED_COMMANDS", disabled}]}
+     [
+       {"FERRICSTORE_DATABASES", store[:databases]},
+       {"FERRICSTORE_DISABLED_COMMANDS", disabled},
+       {"FERRICSTORE_ARCHIVE", archive not in [nil, ""]}
+     ]}
   end
 
   def answer(:violations), do: {:ok, Native.group_violations(Cluster.node())}
   def answer({:exchange, map}), do: Native.group_exchange(Cluster.node(), map)
+
+  def answer({:to_replace, map}) do
+    with {:ok, _record} <- record(), do: Native.group_to_replace(Cluster.node(), map)
+  end
+
   def answer({:take_over, map}), do: Native.group_take_over(Cluster.node(), map)
   def answer(:view), do: {:ok, {Cluster.status().tag, Native.group_list(Cluster.node())}}
   def answer({:plan, split}), do: Split.plan(split)
@@ -213,8 +225,9 @@ defmodule FerricStore.Cluster.Groups do
   end
 
   # The map comes first, so that the new group never takes itself for the only one.
-  def answer({:activate, id, map}) do
-    with {:ok, _merged} <- answer({:exchange, map}), do: answer({:change, {:activate, id}})
+  def answer({:activate, id, owns_archive?, map}) do
+    with {:ok, _merged} <- answer({:exchange, map}),
+         do: answer({:change, {:activate, id, owns_archive?}})
   end
 
   def answer(_unknown), do: {:error, "this version does not support the request"}

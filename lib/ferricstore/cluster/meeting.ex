@@ -2,7 +2,8 @@ defmodule FerricStore.Cluster.Meeting do
   @moduledoc """
   Joins groups that do not know where the others are, as after a restore. A restored copy of a group
   looks like its original, so it takes that one's place only if it runs where the original ran, or
-  if the operator forces it while the original is down.
+  if the operator forces it while the original is down. By force, an empty store or one from before
+  the group's split can do so too.
   """
 
   alias FerricStore.{Cluster, Native}
@@ -15,8 +16,9 @@ defmodule FerricStore.Cluster.Meeting do
 
     with {:ok, peer} <- Membership.peer(node) do
       Membership.repeat(options, fn ->
-        with {:ok, %{record: record}} <- Peers.call_leader({:groups, :describe}),
-             :ok <- exchange(peer, record.id, force?) do
+        with {:ok, map} <- ask(peer, {:exchange, ""}),
+             {:ok, id} <- Peers.call_leader({:groups, {:to_replace, map}}),
+             :ok <- exchange(peer, id, force?) do
           groups = Groups.list()
           known = groups |> Enum.map(& &1.slot_count) |> Enum.sum()
           {:done, "this node knows #{length(groups)} groups, with #{known} of 16384 slots"}

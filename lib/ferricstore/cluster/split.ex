@@ -279,7 +279,7 @@ defmodule FerricStore.Cluster.Split do
         {:done, "group #{first} serves the slots #{split.slots}"}
 
       true ->
-        {:error, "the split was aborted; stop its nodes, and empty their data directories"}
+        {:error, "the split was aborted"}
     end
   end
 
@@ -288,12 +288,17 @@ defmodule FerricStore.Cluster.Split do
   def abort(options) do
     with {:ok, {group, split}} <- Membership.repeat(options, &find_split/0),
          {:ok, _record} <- ask(group, {:change, :abort}, options) do
-      names = Enum.map_join(split.nodes, ", ", &elem(&1, 0))
+      # In a restored backup, the split's nodes may be a live group of the original cluster.
+      copies =
+        for {name, _address} <- split.nodes, List.keymember?(group.members, name, 0), do: name
+
+      advice =
+        if copies != [], do: "; stop #{Enum.join(copies, ", ")}, and empty their data directories"
 
       Membership.repeat(options, fn ->
         case Groups.call(group, :describe) do
           {:ok, %{record: %{split: nil}}} ->
-            {:done, "the split is aborted; stop #{names}, and empty their data directories"}
+            {:done, "the split is aborted#{advice}"}
 
           {:ok, leader} ->
             {:not_yet, leader.step}

@@ -251,9 +251,9 @@ defmodule FerricStore.Cluster.Splitter do
     end
   end
 
-  defp perform({:activate, name, address}, split) do
+  defp perform({:activate, name, address, owns_archive?}, split) do
     with {:ok, map} <- Native.group_exchange(Cluster.node(), ""),
-         request = {:groups, {:activate, split.id, map}},
+         request = {:groups, {:activate, split.id, owns_archive?, map}},
          {:ok, {:ok, _record}} <- Peers.call(%{name: name, address: address}, request) do
       {:ok, "the new group serves its slots"}
     else
@@ -262,8 +262,14 @@ defmodule FerricStore.Cluster.Splitter do
     end
   end
 
-  defp run(operation, text),
-    do: with(:ok <- Native.cluster_run(Cluster.node(), operation), do: {:ok, text})
+  defp run(operation, text) do
+    case Native.cluster_run(Cluster.node(), operation) do
+      :ok -> {:ok, text}
+      # The split's previous step is still being committed.
+      {_failure, "another membership change" <> _rest} -> {:not_yet, text}
+      failure -> failure
+    end
+  end
 
   defp now, do: System.monotonic_time(:millisecond)
 end

@@ -34,6 +34,18 @@ defmodule FerricStore.Store.DataDirectory do
     end
   end
 
+  @doc "Refuses the directory of a new cluster node if it has nothing but stores one level down."
+  @spec look_as_node(Path.t()) :: :ok | {:error, {:config, String.t()}}
+  def look_as_node(directory) do
+    # The node itself judges what an earlier one has left.
+    with false <- Enum.any?(["MEMBER" | @node_stores], &File.exists?(Path.join(directory, &1))),
+         {:error, _reason} = error <- look_for_strays(directory) do
+      error
+    else
+      _nothing_to_refuse -> :ok
+    end
+  end
+
   @doc "Appends the remedy to an error that says that `directory` is not writable."
   @spec with_remedy(String.t(), Path.t()) :: String.t()
   def with_remedy(message, directory) do
@@ -99,9 +111,16 @@ defmodule FerricStore.Store.DataDirectory do
   defp judge(directory, others, []),
     do: {:warning, "creating a new store in #{directory}, which has other files: #{list(others)}"}
 
-  defp judge(directory, _others, stores) do
-    {:warning,
-     "creating a new store in #{directory}; ignoring the stores one level down: #{list(stores)}"}
+  defp judge(directory, others, stores) do
+    if others == stores and Enum.all?(stores, &(&1 =~ ~r/\Agroup-\d+\z/)) do
+      {:error,
+       {:config,
+        "#{directory} contains the stores of several groups: #{list(stores)}. " <>
+          "Start a cluster on each of them, and join those with `cluster meet`"}}
+    else
+      {:warning,
+       "creating a new store in #{directory}; ignoring the stores one level down: #{list(stores)}"}
+    end
   end
 
   defp list(names) do

@@ -78,6 +78,26 @@ pub(crate) fn next_step(own: &Hello, others: &[&Hello]) -> Step {
     }
 }
 
+/// [`next_step`] for a node with a seed, whose list may also name the nodes of other clusters. Those
+/// do not list it in turn. Removes them from the list of `own`.
+pub(crate) fn next_step_among_clusters(own: &mut Hello, others: &[&Hello]) -> Step {
+    let (partners, strangers): (Vec<&Hello>, Vec<&Hello>) =
+        others.iter().partition(|other| other.nodes.contains(&own.name));
+    let is_rival = |it: &&&Hello| it.cluster != 0 || ![0, own.seed].contains(&it.seed);
+    let is_joining = partners.iter().any(|partner| partner.ids.contains(&own.node));
+    if let Some(Hello { name, .. }) = partners.iter().find(is_rival).filter(|_| !is_joining) {
+        return Step::Wait(format!(
+            "this node holds one group's data, and {name} has other data. If {name} is of another \
+             group, list only each group's own nodes in FERRICSTORE_CLUSTER_NODES"
+        ));
+    }
+    let mut partners: Vec<Hello> = partners.into_iter().cloned().collect();
+    for hello in partners.iter_mut().chain([&mut *own]) {
+        hello.nodes.retain(|name| strangers.iter().all(|stranger| stranger.name != *name));
+    }
+    next_step(own, &partners.iter().collect::<Vec<_>>())
+}
+
 /// How `own` joins the cluster of `member` with an empty log, if it may.
 fn offer(member: &Hello, own: &Hello) -> Option<Step> {
     match &member.initial {
@@ -137,6 +157,20 @@ mod tests {
         assert_eq!(next_step(&b, &[&a]), Step::JoinFixed(7, vec![3, 5, 9]));
         // A node with a new disk is not mistaken for its predecessor.
         assert!(reason(&Hello { node: 4, ..b }, &[&a, &c]).contains("`cluster replace b`"));
+    }
+
+    #[test]
+    fn one_of_several_clusters_starts_again_without_the_nodes_that_do_not_list_it() {
+        let [a, b, c] = hellos();
+        let (seed, running) = (Hello { seed: 1, ..b }, Hello { cluster: 7, ..a.clone() });
+        for stranger in [running.clone(), Hello { seed: 2, ..a.clone() }, a] {
+            let (mut own, stranger) = (seed.clone(), Hello { nodes: vec!["a".into()], ..stranger });
+            assert_eq!(next_step_among_clusters(&mut own, &[&stranger, &c]), Step::Create);
+            assert_eq!(own.nodes, ["b", "c"]);
+        }
+        // It may be a member of the very cluster that the seed is a backup of.
+        let step = next_step_among_clusters(&mut seed.clone(), &[&running, &c]);
+        assert!(matches!(step, Step::Wait(reason) if reason.contains("a has other data")));
     }
 
     #[test]

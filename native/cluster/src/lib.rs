@@ -63,6 +63,9 @@ pub struct Settings {
     /// Names and peer addresses, `host:port`. A new cluster consists of these nodes, which must all
     /// have the same list. Later the list only says how to reach them.
     pub nodes: Vec<(String, String)>,
+    /// A store in `dir` is one of several clusters' that list each other's nodes. A new cluster on
+    /// it leaves out the nodes that do not list this one.
+    pub lists_other_clusters: bool,
     /// The addresses, `host:port`, on which this node listens for peers.
     pub listen: Vec<String>,
     /// This node's client address, `host:port`. Other nodes redirect clients to it while it leads.

@@ -5,6 +5,7 @@ mod links;
 mod operations;
 mod status;
 
+use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use ferric_net::Links;
 use ferric_server::Server;
 use ferric_server::discovery::{Member, Members};
 use ferric_server::gate::{self, Gate, ReplicaWatcher};
+use ferric_server::groups::describe_directory;
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
 use rustler::types::LocalPid;
@@ -292,6 +294,7 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
     let settings = Settings {
         name: options.name.clone(),
         nodes: options.nodes,
+        lists_other_clusters: describe_directory(&io, Path::new(&options.data_dir)).is_some(),
         listen: options.listen,
         clients: options.clients,
         announced: options.announced,

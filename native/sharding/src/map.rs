@@ -92,6 +92,12 @@ impl Map {
         self.groups.binary_search_by_key(&id, Group::id).ok().map(|at| &self.groups[at])
     }
 
+    /// The group that has a member with this name.
+    pub fn group_of(&self, name: &str) -> Option<&Group> {
+        // A new group's nodes are also in entries of its parent from before the handover.
+        self.groups.iter().rfind(|group| group.members.iter().any(|member| member.name == name))
+    }
+
     /// Whether a split has handed over slots.
     pub fn is_sharded(&self) -> bool {
         self.groups.iter().any(|group| group.epoch > 0)

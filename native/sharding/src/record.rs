@@ -1,7 +1,7 @@
 //! What a group's own log says about its slots. Every other account of them is a cache.
 
 use crate::codec::{Reader, Writer};
-use crate::map::{GroupId, Map};
+use crate::map::{Group, GroupId, Map};
 use crate::slots::SlotSet;
 
 /// The first field of the encoding.
@@ -22,6 +22,11 @@ pub struct Record {
     pub split: Option<Split>,
     /// Set while the store may hold keys of other groups.
     pub trim: Option<Trim>,
+    /// The ID of the split that has made this group, or 0. After a restore to a time before a
+    /// split, another one may make a group with the same ID.
+    pub origin: u64,
+    /// The groups that were split off this one, each with its `origin`.
+    pub children: Vec<(GroupId, u64)>,
 }
 
 /// A node of a new group.
@@ -106,7 +111,16 @@ pub enum Change {
 impl Default for Record {
     fn default() -> Record {
         let slots = SlotSet::all();
-        Record { family: 0, epoch: 0, slots, is_strict: false, split: None, trim: None }
+        Record {
+            family: 0,
+            epoch: 0,
+            slots,
+            is_strict: false,
+            split: None,
+            trim: None,
+            origin: 0,
+            children: Vec::new(),
+        }
     }
 }
 
@@ -182,6 +196,7 @@ impl Record {
             {
                 split.phase = Phase::HandedOver(cluster);
                 (next.epoch, next.slots) = (self.epoch + 1, self.slots.without(&split.slots));
+                next.children.extend(split.slots.first().map(|child| (child, id)));
                 next.trim = Some(Trim { keys_per_second: split.trim_rate, ..Trim::default() });
             }
             (Change::Finish(id), Some(split))
@@ -229,7 +244,8 @@ impl Record {
                 }
                 let trim = Some(Trim { keys_per_second: split.trim_rate, ..Trim::default() });
                 let (epoch, slots) = (self.epoch + 1, split.slots.clone());
-                Ok(Record { epoch, slots, split: None, trim, ..self.clone() })
+                let (origin, children) = (id, Vec::new());
+                Ok(Record { epoch, slots, split: None, trim, origin, children, ..self.clone() })
             }
             _ => Ok(self.clone()),
         }
@@ -253,6 +269,25 @@ impl Record {
         })
     }
 
+    /// The group that has a member named `name`, if this record is from before that group's split
+    /// or from no split at all. A store with it then has an earlier state of the group, or none.
+    pub fn predates<'m>(&self, map: &'m Map, name: &str) -> Option<&'m Group> {
+        let is_ancestor = |group: &Group| {
+            self.family == map.family
+                && self.epoch < group.epoch
+                && self.id() != group.id()
+                && group.slots.without(&self.slots).is_empty()
+        };
+        let is_candidate = map.is_sharded() && !self.is_inherited_by(name);
+        map.group_of(name).filter(|group| is_candidate && (self.family == 0 || is_ancestor(group)))
+    }
+
+    /// The record with which a store replaces a group that it [predates](Record::predates).
+    pub fn replacing(family: u64, group: &Group) -> Record {
+        let (epoch, slots, trim) = (group.epoch, group.slots.clone(), Some(Trim::default()));
+        Record { family, epoch, slots, is_strict: true, trim, ..Record::default() }
+    }
+
     /// The value of the record's key.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::default();
@@ -273,6 +308,8 @@ impl Record {
             out.number(trim.database).number(trim.cursor);
             out.number(trim.deleted).number(trim.keys_per_second);
         });
+        out.number(self.origin);
+        out.list(&self.children, |out, (id, origin)| _ = out.number(*id).number(*origin));
         out.finish()
     }
 
@@ -305,14 +342,16 @@ impl Record {
                 keys_per_second: input.number()?,
             })
         });
-        Some(Record { family, epoch, slots, is_strict, split, trim: trim?.pop() })
+        let (trim, origin) = (trim?.pop(), input.number()?);
+        let children = input.list(|input| Some((input.number()?, input.number()?)))?;
+        Some(Record { family, epoch, slots, is_strict, split, trim, origin, children })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::map::Group;
+    use crate::map::Member;
 
     fn split(slots: &str) -> Split {
         let nodes = vec![Node { name: "new".into(), address: "host:1".into() }];
@@ -382,5 +421,27 @@ mod tests {
     fn a_group_keeps_its_lowest_slot() {
         let refusal = Record::default().apply(Change::Plan(split("0-5")), "old");
         assert!(refusal.is_err_and(|why| why.contains("slot 0 cannot move")));
+    }
+
+    #[test]
+    fn only_an_earlier_store_with_a_group_s_slots_can_replace_it() {
+        let steps = [Change::Plan(split("100-16383")), Change::Freeze(7), Change::HandOver(7, 9)];
+        let earlier = Record { family: 7, ..Record::default() };
+        let (parent, mut map) = (after(&steps), Map::default());
+        let members = vec![Member { name: "b".into(), ..Member::default() }];
+        let (slots, leader) = (split("100-16383").slots, "b".into());
+        let child =
+            Group { epoch: 1, generation: 1, version: 1, slots, cluster: 9, leader, members };
+        map.take_over(7, child.clone());
+
+        let replaced = |record: &Record, name| record.predates(&map, name).map(Group::id);
+        assert_eq!([&earlier, &Record::default()].map(|it| replaced(it, "b")), [Some(100); 2]);
+        assert_eq!(replaced(&earlier, "a"), None);
+        let unrelated = Record { family: 8, ..earlier };
+        for record in [parent.clone(), unrelated, Record::replacing(7, &child)] {
+            assert_eq!(replaced(&record, "b"), None);
+        }
+        assert_eq!(parent.children, [(100, 7)]);
+        assert_eq!(Record::decode(&parent.encode()), Some(parent));
     }
 }

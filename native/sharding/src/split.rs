@@ -125,7 +125,8 @@ fn copy_to((node, report): (Node, NodeReport)) -> Step {
         NodeState::Blank => Step::Add(node),
         NodeState::Unreachable => Step::Wait(format!("cannot reach {name} at {}", node.address)),
         NodeState::Elsewhere { .. } => Step::Wait(format!(
-            "{name} holds other data; stop it, and start it with an empty data directory"
+            "{name} belongs to another cluster or group; abort the split, unless that data is not \
+             needed and {name} can start with an empty data directory"
         )),
         NodeState::Copying | NodeState::CaughtUp => Step::Wait(format!("copying to {name}")),
     }

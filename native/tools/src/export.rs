@@ -244,7 +244,7 @@ fn parts(source: &Source) -> Result<Vec<Part>, Error> {
 }
 
 /// The stores in a backup or a restore of all groups, the first group's first.
-fn group_directories(dir: &Path) -> Vec<PathBuf> {
+pub(crate) fn group_directories(dir: &Path) -> Vec<PathBuf> {
     let names = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|it| it.file_name());
     let id = |name: OsString| name.to_str()?.strip_prefix("group-")?.parse().ok();
     let mut ids: Vec<GroupId> = names.filter_map(id).collect();

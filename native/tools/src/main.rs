@@ -103,6 +103,13 @@ fn run(command: &Command) -> Result<u8, OpenError> {
         settings.cloud =
             Some(cloud_tier::open(location, &command.dir, 0).map_err(OpenError::Config)?);
     }
+    if let Some(first) = export::group_directories(&command.dir).first()
+        && !command.dir.join("STORE").exists()
+    {
+        let (dir, first) = (command.dir.display(), first.display());
+        let text = format!("{dir} has a store for each group; name one at a time, such as {first}");
+        return Err(OpenError::Config(text));
+    }
     // A node of a cluster has its store one level down.
     let dir = store_dir(&PosixIo, &command.dir);
     let io: Arc<dyn ferric_engine::io::Io> = Arc::new(PosixIo);

@@ -56,6 +56,18 @@ defmodule FerricStore.Store.DataDirectoryTest do
     assert text =~ "only the store #{directory}/today"
   end
 
+  test "neither a server nor a node starts empty above the stores of groups" do
+    groups = directory(["group-0/STORE", "group-8192/STORE"])
+
+    for look <- [&DataDirectory.look/1, &DataDirectory.look_as_node/1] do
+      assert {:error, {:config, text}} = look.(groups)
+      assert text =~ "several groups: group-0, group-8192"
+      assert {:error, {:config, _text}} = look.(directory(["group-0/STORE"]))
+    end
+
+    assert DataDirectory.look_as_node(directory(["store/STORE"])) == :ok
+  end
+
   test "a single server opens neither a node's directory nor its store" do
     node = directory(["MEMBER", "store/STORE", "other"])
 

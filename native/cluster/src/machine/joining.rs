@@ -134,10 +134,14 @@ impl<E: Environment> Machine<E> {
     }
 
     fn try_to_join(&mut self) -> Result<(), String> {
-        let own = self.published.own.read().clone();
+        let mut own = self.published.own.read().clone();
         let others: Vec<&Hello> = self.known.values().map(|known| &known.hello).collect();
         let blank = self.member.member().clone();
-        let member = match bootstrap::next_step(&own, &others) {
+        let step = match self.settings.lists_other_clusters && own.seed != 0 {
+            true => bootstrap::next_step_among_clusters(&mut own, &others),
+            false => bootstrap::next_step(&own, &others),
+        };
+        let member = match step {
             Step::Wait(reason) => return Err(reason),
             Step::Create => self.create(&own)?,
             Step::Join(configuration) => configuration.install(blank),
@@ -153,14 +157,15 @@ impl<E: Environment> Machine<E> {
         Ok(())
     }
 
-    /// MEMBER for a new cluster of all listed nodes.
+    /// MEMBER for a new cluster of all nodes that `own` lists.
     fn create(&mut self, own: &Hello) -> Result<Member, String> {
         let cluster = self.new_cluster_id();
         let hello = |name: &String| match self.known.get(name) {
             Some(known) if *name != own.name => &known.hello,
             _ => own,
         };
-        let nodes = self.settings.nodes.iter().map(|(name, address)| Entry {
+        let listed = self.settings.nodes.iter().filter(|(name, _)| own.nodes.contains(name));
+        let nodes = listed.map(|(name, address)| Entry {
             id: hello(name).node,
             name: name.clone(),
             address: address.clone(),

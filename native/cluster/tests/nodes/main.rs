@@ -62,6 +62,7 @@ impl Member {
             election: ELECTION,
             read_index: true,
             retained_bytes: RETAINED_LOG_BYTES,
+            lists_other_clusters: false,
             segment_shift: 16,
         };
         let (stop, reopen) = channel();

@@ -123,6 +123,7 @@ impl World {
             secret: Vec::new(),
             dir: DIR.into(),
             retained_bytes: self.scenario.retained_bytes,
+            lists_other_clusters: false,
             io: Arc::new(self.nodes[at].disk.io.clone()),
             election: Duration::from_millis(self.nodes[at].election_ms),
             read_index: self.scenario.read_index,

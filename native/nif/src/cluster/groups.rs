@@ -92,7 +92,8 @@ enum ChangeTerm {
     Plan(SplitTerm),
     Freeze(u64),
     HandOver(u64, u64),
-    Activate(u64),
+    /// With whether the parent owns its archive.
+    Activate(u64, bool),
     Abort,
     Finish(u64),
 }
@@ -123,7 +124,8 @@ enum StepTerm {
     Replace(String),
     Commit(ChangeTerm),
     Fork,
-    Activate(String, String),
+    /// A new node's name and address, and whether this group owns its archive.
+    Activate(String, String, bool),
     Remove(String),
     Wait(String),
 }
@@ -217,16 +219,23 @@ fn group_change(
     node: ResourceArc<ClusterNode>,
     change: ChangeTerm,
 ) -> Result<RecordTerm, String> {
+    let inherits = if let ChangeTerm::Activate(id, true) = change { Some(id) } else { None };
     let change = match change {
         ChangeTerm::Strict(is_strict) => Change::Strict(is_strict),
         ChangeTerm::Plan(split) => Change::Plan(split.plan()?),
         ChangeTerm::Freeze(id) => Change::Freeze(id),
         ChangeTerm::HandOver(id, tag) => Change::HandOver(id, tag),
-        ChangeTerm::Activate(id) => Change::Activate(id),
+        ChangeTerm::Activate(id, _) => Change::Activate(id),
         ChangeTerm::Abort => Change::Abort,
         ChangeTerm::Finish(id) => Change::Finish(id),
     };
-    with_server(env, &node, |server| Ok(node.record_term(&server.change_group(change)?)))
+    with_server(env, &node, |server| {
+        let record = server.change_group(change)?;
+        if inherits == Some(record.origin) {
+            server.inherit_archive();
+        }
+        Ok(node.record_term(&record))
+    })
 }
 
 /// Checks a split without beginning it. Empty slots are chosen. Returns the slots that would move,
@@ -258,7 +267,8 @@ fn group_next_step(
     id: u64,
     observed: ObservedTerm,
 ) -> Result<StepTerm, String> {
-    let record = with_server(env, &node, Server::group_record)?;
+    let (record, owns_archive) =
+        with_server(env, &node, |server| Ok((server.group_record()?, server.owns_archive())))?;
     let split = record.split.filter(|split| split.id == id).ok_or("the split has ended")?;
     let nodes = observed.nodes.into_iter().map(|(is_member, state)| {
         let state = match state {
@@ -281,7 +291,7 @@ fn group_next_step(
         Step::Commit(Change::Finish(id)) => StepTerm::Commit(ChangeTerm::Finish(id)),
         Step::Commit(other) => return Err(format!("{other:?} is no step of a split")),
         Step::Fork => StepTerm::Fork,
-        Step::Activate(node) => StepTerm::Activate(node.name, node.address),
+        Step::Activate(node) => StepTerm::Activate(node.name, node.address, owns_archive),
         Step::Remove(node) => StepTerm::Remove(node.name),
         Step::Wait(reason) => StepTerm::Wait(reason),
     })
@@ -336,6 +346,17 @@ fn group_exchange<'a>(
         }
         Ok(binary(env, &server.group_map().encode()))
     })
+}
+
+/// The ID of the group in an encoded map that this leader's store can stand for.
+#[rustler::nif(schedule = "DirtyIo")]
+fn group_to_replace(
+    env: Env<'_>,
+    node: ResourceArc<ClusterNode>,
+    encoded: Binary<'_>,
+) -> Result<u16, String> {
+    let map = Map::decode(&encoded).ok_or("the map of groups is malformed")?;
+    with_server(env, &node, |server| server.group_to_replace(&map))
 }
 
 /// Merges an encoded map, and makes this leader's cluster the group with its ID.

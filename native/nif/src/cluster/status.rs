@@ -131,6 +131,7 @@ fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
         "it refuses writes until a second node has the data; add one, or list only this node in \
          FERRICSTORE_CLUSTER_NODES",
     );
+    let loss = server.as_ref().and_then(|server| server.group_loss());
     NodeStatus {
         name: node.name.clone(),
         id: hex(status.id),
@@ -152,7 +153,7 @@ fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
             Disk::Stalled => DiskState::Stalled,
             Disk::Failed => DiskState::Failed,
         },
-        problem: status.problem.or_else(|| unlinked.or(alone).map(str::to_owned)),
+        problem: status.problem.or(loss).or_else(|| unlinked.or(alone).map(str::to_owned)),
         can_vote: status.can_vote,
         removed: status.is_removed,
         sync_ms: (status.syncs.count > 0).then_some(status.syncs.recent_ms),

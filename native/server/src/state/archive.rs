@@ -53,6 +53,18 @@ struct Current {
     /// Counts openings and forks. A search for the group ends with the next one.
     attempt: u64,
     is_attached: bool,
+    /// See [`Archiving::take_over_for_new_group`].
+    takes_over: bool,
+}
+
+impl Current {
+    fn take_over_if_due(&mut self) {
+        if self.is_attached && std::mem::take(&mut self.takes_over) {
+            self.archiver.take_over(Box::new(|outcome| {
+                outcome.unwrap_or_else(|why| log::warn!("cannot take over the archive: {why}"));
+            }));
+        }
+    }
 }
 
 impl Writer {
@@ -76,6 +88,7 @@ impl Writer {
         }
         current.archiver.attach(engine);
         current.is_attached = true;
+        current.take_over_if_due();
         Ok(())
     }
 
@@ -186,7 +199,13 @@ impl Archiving {
         let shutdown_timeout = Duration::from_secs(number("archive-shutdown-timeout")?);
         let marker = Marker::new(Arc::clone(&io), data_dir, ARCHIVE_MARKER);
         let archiver = Arc::new(Archiver::new(Archive::new(bucket), settings.clone(), marker));
-        let current = Mutex::new(Current { archiver, group: 0, attempt: 0, is_attached: false });
+        let current = Mutex::new(Current {
+            archiver,
+            group: 0,
+            attempt: 0,
+            is_attached: false,
+            takes_over: false,
+        });
         let (root, s3, data_dir) = (location.clone(), options.s3.clone(), data_dir.to_owned());
         let writer = Arc::new(Writer { root, s3, settings, io, data_dir, current });
         Ok(Some(Archiving { location, writer, restores, shutdown_timeout }))
@@ -199,6 +218,14 @@ impl Archiving {
     /// False while a node does not know its group.
     pub(crate) fn is_attached(&self) -> bool {
         self.writer.current.lock().is_attached
+    }
+
+    /// Makes a new group the owner of its folder. That may hold an earlier group with the same ID,
+    /// whose split a restore has undone.
+    pub(crate) fn take_over_for_new_group(&self) {
+        let mut current = self.writer.current.lock();
+        current.takes_over = true;
+        current.take_over_if_due();
     }
 
     pub(crate) fn prepare(&self, engine: &mut Options) {

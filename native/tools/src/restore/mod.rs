@@ -16,8 +16,8 @@ use ferric_engine::history::Timeline;
 use ferric_engine::io::PosixIo;
 use ferric_engine::origin::TAKE_OVER_COMMAND;
 use ferric_engine::{Clock, CloudTier, OWNERSHIP_FILES, SystemClock, tools};
-use ferric_server::archive::restore::{MARKER, restore};
-use ferric_sharding::{GroupId, SlotSet};
+use ferric_server::archive::restore::{MARKER, Summary, restore};
+use ferric_sharding::GroupId;
 use lexopt::{Parser, ValueExt};
 
 use crate::arguments::{Arg, next_arg, value_of};
@@ -44,10 +44,11 @@ it restores the latest state of the archive's owner. A server may be archiving m
                      keep about SIZE in DIR, and put the rest into the cloud tier
     --bucket URL     that cloud tier; by default FERRICSTORE_CLOUD_TIER, or else ARCHIVE
     --list           show the timelines, their times, gaps, flushes and last verification
-    --verify         download and check every object; with DIR, check the restored store
+    --verify         download and check every object; with DIR, check the restored store.
+                     Only a restore to DIR shows that a whole group is missing
     --progress       show progress on the standard error even if it is not a terminal
 
-Exit status: 0 = done, 1 = --verify has found damage or groups are missing,
+Exit status: 0 = done, 1 = --verify has found damage or DIR lacks groups,
 2 = nothing was restored or checked.
 ";
 
@@ -182,9 +183,11 @@ fn execute(options: &Options) -> Outcome<u8> {
         return groups::execute(options, &root, &others);
     }
     let location = group_location(&root, options.group.unwrap_or(0));
-    let (status, slots) = execute_one(options, &location, options.dir.as_deref())?;
+    let (status, summary) = execute_one(options, &location, options.dir.as_deref())?;
     // The first group has been split, and the others have archived nothing here.
-    if options.group.is_none() && slots.is_some_and(|it| it != SlotSet::all() && it.contains(0)) {
+    if options.group.is_none()
+        && summary.is_some_and(|it| it.group.is_sharded() && it.group.id() == 0)
+    {
         return Ok(print(
             "the archive has no other group; restore those from theirs\n",
             EXIT_PROBLEM,
@@ -193,12 +196,12 @@ fn execute(options: &Options) -> Outcome<u8> {
     Ok(status)
 }
 
-/// Acts on the archive of one store. Returns the exit status, and the slots that were restored.
+/// Acts on the archive of one store. Returns the exit status, and what was restored.
 fn execute_one(
     options: &Options,
     location: &Location,
     dir: Option<&Path>,
-) -> Outcome<(u8, Option<SlotSet>)> {
+) -> Outcome<(u8, Option<Summary>)> {
     let archive = open(location, s3_settings)?;
     if !archive.is_in_use()? {
         return Err(format!("there is no archive at {location}").into());
@@ -251,7 +254,7 @@ fn execute_one(
     );
     let status = print(&text, EXIT_OK);
     if !options.verifies {
-        return Ok((status, Some(summary.slots)));
+        return Ok((status, Some(summary)));
     }
     let mut settings = tools::Settings::new(Arc::new(PosixIo));
     settings.cloud = tier;
@@ -259,7 +262,7 @@ fn execute_one(
     let mut report = tools::check(dir, &mut settings)?;
     crate::companions::verify(&mut report);
     let status = if report.is_intact() { EXIT_OK } else { EXIT_PROBLEM };
-    Ok((print(&text_report::check(&report), status), Some(summary.slots)))
+    Ok((print(&text_report::check(&report), status), Some(summary)))
 }
 
 /// Refuses a directory with anything but an unfinished restore. True if it does not exist.

@@ -89,7 +89,9 @@ impl<'c> Batch<'c> {
                 }
                 None
             }
-            Ownership::Waits if self.server.groups().is_stalled.load(Relaxed) => {
+            Ownership::Waits
+                if routes.has_lost_group() || self.server.groups().is_stalled.load(Relaxed) =>
+            {
                 Some(self.fail(entry, routes.stalled().as_bytes()))
             }
             Ownership::Waits => Some(self.hold(self.server.router().hold())),

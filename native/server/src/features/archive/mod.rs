@@ -43,6 +43,16 @@ impl Server {
         self.archiving().map(|archiving| archiving.archiver().status())
     }
 
+    /// Whether this store is the owner of its archive.
+    pub fn owns_archive(&self) -> bool {
+        self.archive_status().is_some_and(|status| status.role == Role::Owner)
+    }
+
+    /// Call it on a new group's leader once it has its slots, if its parent owns its archive.
+    pub fn inherit_archive(&self) {
+        self.archiving().inspect(|archiving| archiving.take_over_for_new_group());
+    }
+
     /// Waits until all earlier writes are restorable. Returns false on timeout.
     pub fn flush_archive(&self, timeout: Duration) -> bool {
         let (Some(archiving), began) = (self.archiving(), time::now()) else { return false };

@@ -51,8 +51,8 @@ pub struct Summary {
     pub keys: u64,
     /// Bytes that are only in the cloud tier.
     pub remote_bytes: u64,
-    /// The slots of the store's group. All, unless its cluster had been split.
-    pub slots: SlotSet,
+    /// The store's group. It has all slots, unless its cluster had been split.
+    pub group: Record,
 }
 
 impl Display for Summary {
@@ -61,8 +61,8 @@ impl Display for Summary {
         let (keys, dir, time) =
             (self.keys, self.dir.display(), ferric_archive::time::show(*time_ms));
         write!(out, "restored {keys} keys to {dir}: frame {frame} of {time}, timeline {timeline}")?;
-        if self.slots != SlotSet::all() {
-            write!(out, "\n{}", listing::describe(&self.slots))?;
+        if self.group.slots != SlotSet::all() {
+            write!(out, "\n{}", listing::describe(&self.group.slots))?;
         }
         notes.iter().try_for_each(|note| write!(out, "\n{note}"))
     }
@@ -70,6 +70,19 @@ impl Display for Summary {
 
 pub(super) fn is_interrupted(io: &dyn Io, dir: &Path) -> bool {
     io.open(&dir.join(MARKER), OpenMode::Read).is_ok()
+}
+
+/// Marks a restored directory as unfinished again, or removes that mark. No server opens it
+/// meanwhile, and another restore may replace it.
+///
+/// # Errors
+/// The marker cannot be written or removed.
+pub fn set_unfinished(io: &dyn Io, dir: &Path, is_unfinished: bool) -> std::io::Result<()> {
+    match is_unfinished {
+        true => io.open(&dir.join(MARKER), OpenMode::Create)?.write_durable(BEGUN, 0)?,
+        false => io.remove(&dir.join(MARKER))?,
+    }
+    io.sync_dir(dir)
 }
 
 /// Restores into a directory that has no store, or only an unfinished restore. Existing user and
@@ -179,7 +192,7 @@ fn finish(mut options: Options, restored: Restored) -> Outcome<Summary> {
     // Each server started on this directory, or on a copy of it, gets its own timeline.
     match io.remove(&dir.join(TIMELINE_FILE)) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
-        _ => Ok(Summary { restored, dir, keys, remote_bytes, slots: record.slots }),
+        _ => Ok(Summary { restored, dir, keys, remote_bytes, group: record }),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::sync::atomic::Ordering::Relaxed;
 
-use ferric_sharding::{Group, Map, Member, Phase, Record};
+use ferric_sharding::{Group, GroupId, Map, Member, Phase, Record};
 
 use crate::base::clock::steady_ms;
 use crate::node::server::Server;
@@ -60,14 +60,30 @@ impl Server {
         is_related.then_some(()).ok_or_else(|| "the groups belong to different clusters".into())
     }
 
+    /// The group of `map` that this leader's store can stand for: the one that it is, or the one of
+    /// this node's name if it is older than that group, or empty.
+    ///
+    /// # Errors
+    /// This node is not the leader, or its store has nothing to do with these groups.
+    pub fn group_to_replace(&self, map: &Map) -> Result<GroupId, String> {
+        let (record, name) = (self.group_record()?, self.node_name());
+        match record.predates(map, name) {
+            Some(group) => Ok(group.id()),
+            None if record.family != 0 => Ok(record.id()),
+            None => Err(format!("this cluster was never split, and no group has a node {name}")),
+        }
+    }
+
     /// Like [`Server::merge_group_map`], but this node's group replaces any other Raft cluster with
-    /// its ID, which stops serving when it learns of that.
+    /// its ID, which stops serving when it learns of that. See [`Server::group_to_replace`].
     ///
     /// # Errors
     /// This node is not the leader, or the other belongs to an unrelated cluster.
     pub fn take_over_group(&self, map: &Map) -> Result<(), String> {
         let _changing = self.groups().changing.lock();
-        self.refresh_record()?;
+        if let Some(lost) = self.refresh_record()?.predates(map, self.node_name()) {
+            self.commit_record(Record::replacing(map.family, lost))?;
+        }
         self.merge_group_map(map)?;
         self.correct_record()?;
         self.change_routes(|sources| self.describe_with(sources, Map::take_over));
@@ -80,7 +96,14 @@ impl Server {
         let mut is_related = false;
         let has_changed = self.change_routes(|sources| {
             let logged = sources.record.as_ref().map_or(0, |record| record.family);
-            let is_known = is_from_own_group || [logged, sources.map.family].contains(&map.family);
+            let is_known = is_from_own_group
+                || [logged, sources.map.family].contains(&map.family)
+                || map.groups().iter().any(|group| group.cluster == sources.tag);
+            if !is_known && logged == 0 && sources.map.groups().is_empty() {
+                // Every data directory of a group was emptied, and its nodes formed a new cluster.
+                let lost = Record::default().predates(map, self.node_name()).map(Group::id);
+                return lost.is_some() && std::mem::replace(&mut sources.lost_group, lost) != lost;
+            }
             let merged = is_known.then(|| sources.map.merge(map)).flatten();
             is_related = merged.is_some();
             merged == Some(true)

@@ -53,6 +53,11 @@ impl Server {
         self.groups().routes.load().is_sharded
     }
 
+    /// Why this node serves nothing, if the other groups know it as a member of one that it is not.
+    pub fn group_loss(&self) -> Option<String> {
+        self.groups().routes.load().loss()
+    }
+
     /// Whether the map gives this slot to another group.
     pub(crate) fn is_foreign_slot(&self, slot: u16) -> bool {
         let routes = self.groups().routes.load();
@@ -72,8 +77,10 @@ impl Server {
     pub fn tend_groups(&self) -> Result<(), String> {
         let mut upkeep = self.groups().changing.lock();
         let saved = self.save_map(&mut upkeep.saved);
-        self.compact_after_trim(&mut upkeep.was_trimming);
-        if !self.serves() || !self.forwards() {
+        self.compact_after_trim(&mut upkeep.trimming_ms);
+        if let Some(loss) = self.group_loss() {
+            return Err(loss);
+        } else if !self.serves() || !self.forwards() {
             return saved;
         }
         let record = self.correct_record()?;

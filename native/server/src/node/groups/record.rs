@@ -172,7 +172,7 @@ impl Server {
         let allows =
             |it: &Followed| slot.map_or(it.is_unrestricted, |slot| it.served.contains(slot));
         let is_allowed = access.read(&key, true, |entry| {
-            let Some(entry) = entry else { return true };
+            let Some(entry) = entry else { return !self.groups().routes.load().has_lost_group() };
             let encoded = entry.image();
             if let Some(known) = followed.load().as_deref().filter(|it| it.encoded == *encoded) {
                 return allows(known);

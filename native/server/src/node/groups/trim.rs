@@ -6,6 +6,7 @@ use ferric_engine::Op;
 use ferric_runtime::random::random_u64;
 use ferric_sharding::{Change, SlotSet, Trim};
 
+use crate::base::clock::steady_ms;
 use crate::node::catalog::explain;
 use crate::node::server::Server;
 
@@ -16,6 +17,8 @@ const BATCH_KEYS: usize = 256;
 const SAMPLES: u64 = 2000;
 /// With fewer keys, the slots are halved instead.
 const MIN_SAMPLED_KEYS: u64 = 1000;
+/// A follower compacts later, when it has heard how much of the log its leader's compaction keeps.
+const FOLLOWER_DELAY_MS: u64 = 3000;
 
 impl Server {
     /// Deletes some keys that belong to other groups, without events, and stores how far that has
@@ -75,13 +78,15 @@ impl Server {
 
     /// Compacts this node's store when a trim has ended. That leaves every segment about half full,
     /// which a large store would tolerate for as long as it is being written to.
-    pub(super) fn compact_after_trim(&self, was_trimming: &mut bool) {
+    pub(super) fn compact_after_trim(&self, trimming_ms: &mut Option<u64>) {
         // A leader reports a record that cannot be read.
         let Some(Ok(record)) = self.is_sharded().then(|| self.stored_group_record()) else {
             return;
         };
-        let is_trimming = record.trim.is_some();
-        if std::mem::replace(was_trimming, is_trimming) && !is_trimming {
+        let (now_ms, delay_ms) = (steady_ms(), if self.serves() { 0 } else { FOLLOWER_DELAY_MS });
+        if record.trim.is_some() {
+            *trimming_ms = Some(now_ms);
+        } else if trimming_ms.take_if(|at_ms| now_ms >= *at_ms + delay_ms).is_some() {
             self.engine().compact_now(Box::new(|result| match result {
                 Ok(()) => log::info!("freed the disk space of the other group's keys"),
                 Err(error) => log::warn!("cannot compact after the split: {error}"),

@@ -12,7 +12,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use ferric_commands::notifications::Post;
 use ferric_commands::slot::slot_of;
 use ferric_runtime::sync::Mutex;
-use ferric_sharding::{Map, Record, SlotSet};
+use ferric_sharding::{GroupId, Map, Record, SlotSet};
 
 use routes::Routes;
 use violations::Violations;
@@ -40,6 +40,8 @@ pub(crate) struct Sources {
     pub(crate) record: Option<Record>,
     /// When `record` was first seen by a review.
     pub(crate) record_since_ms: Option<u64>,
+    /// The group that other groups take this node for, although it knows of no split.
+    pub(crate) lost_group: Option<GroupId>,
     /// The tag of this node's cluster.
     pub(crate) tag: u64,
     /// Every snapshot holds this. Freezing slots replaces it, and waits for the holders of the old one.
@@ -55,8 +57,8 @@ pub(crate) struct Upkeep {
     pub(crate) revisions: (u64, u64),
     /// The last revisions that were found to have the same items.
     pub(crate) equal_revisions: (u64, u64),
-    /// The stored record had a trim.
-    pub(crate) was_trimming: bool,
+    /// When the stored record last had a trim, until the store has been compacted after it.
+    pub(crate) trimming_ms: Option<u64>,
 }
 
 /// A stored record, with what it lets this node read.

@@ -38,6 +38,8 @@ pub(crate) struct Routes {
     is_whole: bool,
     /// Another Raft cluster has taken the place of this group.
     pub(crate) is_displaced: bool,
+    /// The group that the others take this node for, although its store is from before that group.
+    lost_group: Option<GroupId>,
     /// Commands that span slots are refused.
     pub(crate) is_strict: bool,
     /// See [`Sources::guard`].
@@ -60,7 +62,12 @@ impl Routes {
         let is_displaced = map.family == record.family
             && !record.is_inherited_by(name)
             && map.group(record.id()).is_some_and(|group| group.cluster != *tag);
-        if is_displaced {
+        // A node that has not led has the default record, which says nothing about its store.
+        let lost_group = match record.family {
+            0 => sources.lost_group.filter(|_| map.groups().is_empty()),
+            _ => record.predates(map, name).filter(|it| it.cluster != *tag).map(Group::id),
+        };
+        if is_displaced || lost_group.is_some() {
             served = SlotSet::default();
         }
         let own = map.groups().iter().position(|group| group.cluster == *tag);
@@ -76,6 +83,7 @@ impl Routes {
             is_strict: is_sharded || record.refuses_several_slots() || !is_whole,
             is_whole,
             is_displaced,
+            lost_group,
             served,
             record,
             _guard: Arc::clone(guard),
@@ -135,8 +143,25 @@ impl Routes {
         }
     }
 
+    pub(crate) fn has_lost_group(&self) -> bool {
+        self.lost_group.is_some()
+    }
+
+    /// Why this node serves nothing, if its store has taken the place of a group's.
+    pub(crate) fn loss(&self) -> Option<String> {
+        self.lost_group.map(|id| {
+            format!(
+                "this node belongs to group {id} of a sharded cluster, but lacks its data; restore \
+                 it, or continue with this store by `cluster meet NODE --force`"
+            )
+        })
+    }
+
     /// The error line for a command that has timed out waiting on the leader.
     pub(crate) fn stalled(&self) -> String {
+        if let Some(loss) = self.loss() {
+            return format!("CLUSTERDOWN {loss}");
+        }
         match &self.record.split {
             Some(split) => format!(
                 "CLUSTERDOWN The new group {} has not started yet. See bin/ferricstore cluster \
