@@ -15,6 +15,8 @@ use crate::client::{Connection, Endpoint, groups};
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// The approximate limit on the bytes of replies that one pipeline requests.
 const PIPELINE_BYTES: u64 = 32 << 20;
+/// A proxy may accept any SELECT.
+const MAX_DATABASES: u64 = 1 << 16;
 const SCAN_COUNT: &[u8] = b"500";
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Prefixes of transient errors, as during a restart or a failover.
@@ -41,6 +43,7 @@ struct Identity {
     is_ferricstore: bool,
     is_sharded: bool,
     is_redis_cluster: bool,
+    refuses_info: bool,
 }
 
 impl Identity {
@@ -84,6 +87,7 @@ impl Server {
         // Keeps the comparison from changing what is evicted. Older servers refuse it.
         self.call(&[b"CLIENT", b"NO-TOUCH", b"ON"])?;
         let info = self.call(&[b"INFO"])?;
+        let refuses_info = matches!(&info, Reply::Error(text) if text.starts_with("NOPERM"));
         let info = String::from_utf8_lossy(info.bytes());
         let field = |name| info.lines().find_map(|it| it.strip_prefix(name)).map(String::from);
         let is_cluster = field("cluster_enabled:").is_some_and(|it| it == "1");
@@ -91,6 +95,7 @@ impl Server {
             run_id: field("run_id:"),
             cluster_id: field("ferricstore_groups_id:").or(field("ferricstore_cluster_id:")),
             is_redis_cluster: field("ferricstore_version:").is_none() && is_cluster,
+            refuses_info,
             is_sharded: groups::is_sharded(&info),
             is_ferricstore: field("ferricstore_version:").is_some(),
         };
@@ -213,20 +218,24 @@ impl Server {
 
     /// The databases that have keys.
     pub(super) fn databases(&mut self) -> Result<BTreeSet<u64>, String> {
-        if self.identity.is_sharded || self.identity.run_id.is_none() {
-            // INFO describes only the node's own group, or is not allowed.
-            return self.retrying(|server| {
-                let (mut used, mut db) = (BTreeSet::new(), 0);
-                while server.select(db)? {
-                    used.extend((server.ask(&[b"DBSIZE"])? != Reply::Integer(0)).then_some(db));
-                    db += 1;
-                }
-                Ok(used)
-            });
+        // With several groups, INFO describes only the node's own.
+        if self.identity.is_sharded || self.identity.refuses_info {
+            return self.retrying(Server::probe_databases);
         }
         let info = self.retrying(|server| server.ask(&[b"INFO", b"keyspace"]))?;
         let number = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse().ok();
         Ok(String::from_utf8_lossy(info.bytes()).lines().filter_map(number).collect())
+    }
+
+    fn probe_databases(&mut self) -> Result<BTreeSet<u64>> {
+        let mut used = BTreeSet::new();
+        for db in 0..MAX_DATABASES {
+            if !self.select(db)? {
+                return Ok(used);
+            }
+            used.extend((self.ask(&[b"DBSIZE"])? != Reply::Integer(0)).then_some(db));
+        }
+        Err(self.failure("it accepts any database; name those to compare with --db", false))
     }
 
     /// Calls `each` with the keys of a database, some at a time, while it returns true.
