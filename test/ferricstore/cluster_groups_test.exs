@@ -47,6 +47,13 @@ defmodule FerricStore.ClusterGroupsTest do
     for wrong <- [~w(--slots 0-100), ~w(--slots 9-16384), ~w(--trim-rate -1), ["a@127.0.0.1"]],
         do: assert({{:error, _reason}, ""} = cluster(old, ["split", second, "--yes" | wrong]))
 
+    assert :ok = command(old, ~w(CONFIG SET min-replicas-to-write 1))
+
+    assert {{:error, "min-replicas-to-write is 1" <> _}, ""} =
+             cluster(old, ["split", second, "--yes"])
+
+    assert :ok = command(old, ~w(CONFIG SET min-replicas-to-write 0))
+
     assert {{:error, "no split is in progress"}, ""} = cluster(old, ~w(split --abort))
     assert {:ok, output} = cluster(old, ["split", second, "--slots", "100-9999", "--yes"])
     assert output =~ "takes 9900 slots: 100-9999"

@@ -131,6 +131,7 @@ defmodule FerricStore.Cluster.Split do
     with :ok <- check_finalized(leader),
          {:ok, {slots, count}} <- Native.group_plan(Cluster.node(), split),
          :ok <- check_size(leader, split.nodes),
+         :ok <- check_replicas(split.nodes),
          :ok <- split.nodes |> Stream.map(&check_node(&1, leader)) |> Enum.find(:ok, &(&1 != :ok)) do
       voters = Enum.count(leader.members, & &1.voter)
       {:ok, Map.merge(parent, %{split: %{split | slots: slots}, count: count, voters: voters})}
@@ -152,6 +153,21 @@ defmodule FerricStore.Cluster.Split do
       length(leader.members) + length(nodes) <= @max_nodes,
       "a group and its new nodes can be at most #{@max_nodes} together"
     )
+  end
+
+  # The new group would refuse every write to its slots.
+  defp check_replicas(nodes) do
+    case FerricStore.command(~w(CONFIG GET min-replicas-to-write)) do
+      %{"min-replicas-to-write" => text} ->
+        check(
+          length(nodes) > String.to_integer(text),
+          "min-replicas-to-write is #{text}, so the new group needs more nodes"
+        )
+
+      # CONFIG may be a disabled command.
+      {:error, _message} ->
+        :ok
+    end
   end
 
   defp check_node({name, address}, leader) do
