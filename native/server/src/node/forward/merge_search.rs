@@ -14,7 +14,7 @@ use ferric_resp::{Encoder, Protocol};
 use ferric_runtime::time;
 use ferric_search::{Context, INDEX_EXISTS, Index, Reply, UNKNOWN_INDEX, no_such_index};
 
-use super::merge::PartReply;
+use super::merge::{PartReply, note_partial_success};
 use super::round::replies_in;
 
 /// The time for the steps of an aggregation, after the groups have answered.
@@ -58,7 +58,12 @@ pub(super) fn merge(
         if has_success && missing.iter().any(|text| is_error(error, text)) {
             return out.extend([error.trim_ascii_end(), IN_SOME_GROUPS].concat());
         }
-        return out.extend_from_slice(error);
+        let start = out.len();
+        out.extend_from_slice(error);
+        if writes {
+            note_partial_success(parts, start, out);
+        }
+        return;
     } else if writes {
         return out.extend_from_slice(b"+OK\r\n");
     }
