@@ -116,18 +116,23 @@ def has_booted(node):
 
 
 def compare(clusters, load, keys, options):
-    writers = [cluster.writers(load, keys, options.clients) for cluster in clusters]
-    runs = [[], []]
+    """Two groups get the same clients as one, and then as many for each group."""
+    one, two = clusters
+    sides = [(one, options.clients), (two, options.clients), (two, 2 * options.clients)]
+    writers = [cluster.writers(load, keys, clients) for cluster, clients in sides]
+    runs = [[] for _ in sides]
     for number in range(options.runs):
-        # Each goes first in turn, so that a drift of the machine favors neither.
-        for side in (0, 1) if number % 2 else (1, 0):
-            runs[side].append(clusters[side].measure(writers[side], load.depth, options.seconds))
-    ratios = [two.cpu_us / one.cpu_us for one, two in zip(*runs)]
-    medians = [Run(*map(median, zip(*side))) for side in runs]
-    cells = [f"{it.cpu_us:.1f} µs, {it.rate:,.0f}/s, {it.p99_ms:.1f} ms" for it in medians]
-    spread = f"{median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f})"
-    verdict = "met" if median(ratios) <= load.target else "MISSED"
-    row = [load.name, load.depth, *cells, spread, f"{load.target}: {verdict}"]
+        # Each goes first in turn, so that a drift of the machine favors none.
+        for side in ((number + it) % len(sides) for it in range(len(sides))):
+            runs[side].append(sides[side][0].measure(writers[side], load.depth, options.seconds))
+    row = [load.name, load.depth, load.target]
+    for side in runs:
+        figures = Run(*map(median, zip(*side)))
+        row.append(f"{figures.cpu_us:.1f} µs, {figures.rate:,.0f}/s, {figures.p99_ms:.1f} ms")
+        if side is not runs[0]:
+            ratios = [it.cpu_us / first.cpu_us for first, it in zip(runs[0], side)]
+            verdict = "met" if median(ratios) <= load.target else "MISSED"
+            row.append(f"{median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f}): {verdict}")
     print(f"| {' | '.join(map(str, row))} |", flush=True)
 
 
@@ -141,8 +146,8 @@ def parse_options():
     parser.add_argument("--keys", type=int, default=100_000)
     options = parser.parse_args()
     depth = max(load.depth for load in LOADS)
-    if min(options.runs, options.clients) < 1 or options.keys < options.clients * depth:
-        parser.error(f"it needs a run, a client, and {depth} keys for each client")
+    if min(options.runs, options.clients) < 1 or options.keys < 2 * options.clients * depth:
+        parser.error(f"it needs a run, a client, and {2 * depth} keys for each client")
     return options
 
 
@@ -155,8 +160,9 @@ def main():
         cluster.prepare(keys)
     print(f"SET of {len(VALUE)} bytes, {options.clients} clients, {options.runs} paired runs.")
     print("Medians of the CPU time per write on all nodes, the rate, and a pipeline's p99.\n")
-    print("| Clients | Pipeline | One group | Two groups | CPU ratio (range) | Target |")
-    print("|---|--:|--:|--:|--:|---|")
+    heading = "Clients | Pipeline | Target | One group | Two groups | CPU ratio (range)"
+    print(f"| {heading} | Two groups, twice the clients | CPU ratio (range) |")
+    print("|---" + "|--:" * 7 + "|")
     for load in LOADS:
         compare(clusters, load, keys, options)
     print()
