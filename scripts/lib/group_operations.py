@@ -9,6 +9,7 @@ import tempfile
 import threading
 import time
 from pathlib import Path
+from urllib.request import Request, urlopen
 
 from support import (
     HOST,
@@ -159,6 +160,8 @@ def check_tools(parent, expected):
     other = parent.client()
     other.pipeline([("SELECT", 5), ("SET", "a", 1)])
     tool("verify", parent.port, redis.port, status=1)
+    other("ACL", "SETUSER", "reader", "on", ">word", "~*", "+@read", "+@connection", "+function|list")
+    tool("verify", f"redis://reader:word@{HOST}:{parent.port}", redis.port, status=1)
     log = f"{WORK}/log.aof"
     commands = [["MULTI"], ["SET", "a", 2], ["SET", "b", 2], ["EXEC"], ["RENAME", "a", "b"]]
     with open(log, "wb") as file:
@@ -174,11 +177,26 @@ def check_tools(parent, expected):
     redis.kill()
 
 
+def check_idempotency(node):
+    """The id need not have the slot of the key, in either group."""
+
+    def put(key):
+        url = f"http://{HOST}:{node.env['FERRICSTORE_HTTP_PORT']}/v1/keys/{key}"
+        headers = {"Idempotency-Key": f"request for {key}", "If-None-Match": "*"}
+        with urlopen(Request(url, b"first", headers, method="PUT"), timeout=TIMEOUT_S) as response:
+            return response.status
+
+    keys, client = ["{a}put", "{b}put"], node.client()
+    check("a PUT with an id works in both groups", list(map(put, keys)), [204, 204])
+    check("a retry gets the first status", list(map(put, keys)), [204, 204])
+    check("both keys were written", client("DEL", *keys), 2)
+
+
 def across_a_split():
     archive, tier = f"{WORK}/archive", f"{WORK}/tier"
     settings = {"archive": archive, "archive_interval_ms": 100}
     tiered = {**settings, "cloud_tier": tier, "cloud_tier_local_limit": "16mb"}
-    parent = Node("parent", **tiered).launch()
+    parent = Node("parent", http_port=free_port(), **tiered).launch()
     child = Node("child", **tiered).join(parent)
     client, values = parent.connect(), random.Random(seed())
     client("FUNCTION", "LOAD", LIBRARY)
@@ -210,6 +228,7 @@ def across_a_split():
         check("the split ends", split.wait(TIMEOUT_S), 0)
     check("the tier survives the trim", contents(client), expected)
     check_feed(parent, cursor, scanned, expected)
+    check_idempotency(parent)
     lock = 'IO.inspect(FerricStore.lock("a:lock", fn _token -> :ran end))'
     check("a fenced lock works", ":ran" in tool("rpc", lock, node=parent), True)
     client("DEL", "ferricstore:fencing-token")
@@ -281,9 +300,9 @@ def split_again(archive, moment, before, settings):
         node.kill()
 
     # The group of the first split returns, and takes its folder back.
-    earlier = Node(f"from-archive{CHILD}-again", **settings)
+    earlier = Node("first-split", **settings)
     shutil.copytree(f"{WORK}/latest/group-{CHILD}", earlier.directory, dirs_exist_ok=True)
-    wait_until("it has started", earlier.launch().connect)
+    earlier.launch()
     wait_until("it takes over", lambda: earlier.group(CHILD)("FERRICSTORE.TAKEOVER"))
     await_archive(earlier)
     earlier.kill()

@@ -119,6 +119,24 @@ with_secrets() {
 check_single() { with_secrets deploy/single ferricstore; }
 check_supplied() { with_secrets deploy/cluster node1 node2 node3; }
 
+check_sharded() {
+  local -x FERRICSTORE_PASSWORD=secret REDISCLI_AUTH=secret FERRICSTORE_COOKIE=another-secret
+  copy_files . "$IMAGE"
+  quietly podman_compose deploy/sharded up -d
+  await_cluster node1 node2 node3
+  expect '^OK$' redis MSET a 1 b 2
+  quietly podman exec "$(container_of node1)" ferricstore cluster split --yes store@node{4,5,6}
+  await_cluster node{1..6}
+  expect '^8192 .* ready$' podman exec "$(container_of node2)" ferricstore cluster status
+  expect '^OK' redis FERRICSTORE.BACKUP /backups/first
+  quietly podman_compose deploy/sharded down --timeout 100
+  quietly podman_compose deploy/sharded up -d
+  await_cluster node{1..6}
+  expect '^"1","2"$' redis --csv MGET a b
+  quietly podman exec "$(container_of node1)" ferricstore check /backups/first/group-8192
+  echo "ok: deploy/sharded splits, and keeps both groups and their backup over down and up"
+}
+
 check_fresh() {
   local -x REDISCLI_AUTH
   local node
