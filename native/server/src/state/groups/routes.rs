@@ -152,7 +152,8 @@ impl Routes {
         self.lost_group.map(|id| {
             format!(
                 "this node belongs to group {id} of a sharded cluster, but lacks its data; restore \
-                 it, or continue with this store by `cluster meet NODE --force`"
+                 it, join with this store by `cluster meet NODE --force`, or stop the other groups \
+                 and restart this one"
             )
         })
     }
