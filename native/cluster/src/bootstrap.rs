@@ -78,11 +78,11 @@ pub(crate) fn next_step(own: &Hello, others: &[&Hello]) -> Step {
     }
 }
 
-/// [`next_step`] for a node with a seed, whose list may also name the nodes of other clusters. Those
-/// do not list it in turn. Removes them from the list of `own`.
+/// [`next_step`] for a node with a seed, among the nodes of other clusters. Only nodes that list
+/// each other belong together. Removes the others from the list of `own`.
 pub(crate) fn next_step_among_clusters(own: &mut Hello, others: &[&Hello]) -> Step {
     let (partners, strangers): (Vec<&Hello>, Vec<&Hello>) =
-        others.iter().partition(|other| other.nodes.contains(&own.name));
+        others.iter().partition(|it| it.nodes.contains(&own.name) && own.nodes.contains(&it.name));
     let is_rival = |it: &&&Hello| it.cluster != 0 || ![0, own.seed].contains(&it.seed);
     let is_joining = partners.iter().any(|partner| partner.ids.contains(&own.node));
     if let Some(Hello { name, .. }) = partners.iter().find(is_rival).filter(|_| !is_joining) {
@@ -168,6 +168,8 @@ mod tests {
             assert_eq!(next_step_among_clusters(&mut own, &[&stranger, &c]), Step::Create);
             assert_eq!(own.nodes, ["b", "c"]);
         }
+        let mut first = Hello { nodes: vec!["b".into()], ..seed.clone() };
+        assert_eq!(next_step_among_clusters(&mut first, &[&running, &c]), Step::Create);
         // It may be a member of the very cluster that the seed is a backup of.
         let step = next_step_among_clusters(&mut seed.clone(), &[&running, &c]);
         assert!(matches!(step, Step::Wait(reason) if reason.contains("a has other data")));

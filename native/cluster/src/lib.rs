@@ -64,7 +64,7 @@ pub struct Settings {
     /// have the same list. Later the list only says how to reach them.
     pub nodes: Vec<(String, String)>,
     /// A store in `dir` is one of several clusters' that list each other's nodes. A new cluster on
-    /// it leaves out the nodes that do not list this one.
+    /// it has only the nodes that it lists, and that list it.
     pub lists_other_clusters: bool,
     /// The addresses, `host:port`, on which this node listens for peers.
     pub listen: Vec<String>,
