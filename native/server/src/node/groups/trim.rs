@@ -99,19 +99,7 @@ impl Server {
     /// # Errors
     /// The store cannot be read.
     pub fn upper_half(&self, own: &SlotSet) -> Result<SlotSet, String> {
-        let mut sizes = self.sample_sizes()?;
-        sizes.retain(|(slot, _)| own.contains(*slot));
-        sizes.sort_unstable();
-        let mut lower = sizes.iter().map(|(_, bytes)| bytes).sum::<u64>() / 2;
-        let middle = sizes.iter().find(|(_, bytes)| {
-            lower = lower.saturating_sub(*bytes);
-            lower == 0
-        });
-        let upper: SlotSet = match middle {
-            Some((middle, _)) => own.iter().filter(|slot| slot > middle).collect(),
-            None => SlotSet::default(),
-        };
-        Ok(if upper.is_empty() { own.iter().skip(own.len().div_ceil(2)).collect() } else { upper })
+        Ok(upper_half_by(own, self.sample_sizes()?))
     }
 
     /// The slots and sizes of random keys. Empty if there are too few to tell anything.
@@ -135,5 +123,33 @@ impl Server {
             }
         }
         Ok(sizes)
+    }
+}
+
+/// The upper slots of `own` that come closest to half of these sizes, each of which has its slot.
+fn upper_half_by(own: &SlotSet, mut sizes: Vec<(u16, u64)>) -> SlotSet {
+    sizes.retain(|(slot, _)| own.contains(*slot));
+    sizes.sort_unstable();
+    let (total, mut lower) = (sizes.iter().map(|(_, bytes)| bytes).sum::<u64>(), 0);
+    let cuts = sizes.chunk_by(|a, b| a.0 == b.0).filter_map(|of_slot| {
+        lower += of_slot.iter().map(|(_, bytes)| bytes).sum::<u64>();
+        (lower < total).then_some((lower.abs_diff(total - lower), of_slot[0].0))
+    });
+    match cuts.min() {
+        Some((_, last_kept)) => own.iter().filter(|slot| *slot > last_kept).collect(),
+        None => own.iter().skip(own.len().div_ceil(2)).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_slot_goes_to_the_side_that_has_less_besides() {
+        let upper = |sizes: &[(u16, u64)]| upper_half_by(&SlotSet::all(), sizes.into()).to_string();
+        assert_eq!(upper(&[(10, 40), (20, 30), (20, 28), (30, 2)]), "11-16383");
+        assert_eq!(upper(&[(10, 2), (20, 58), (30, 40)]), "21-16383");
+        assert_eq!([upper(&[]), upper(&[(5, 9)])], ["8192-16383"; 2]);
     }
 }

@@ -81,7 +81,8 @@ impl Split<'_, '_> {
     /// Splits, and kills the parent's leader, a new node or both as soon as each phase is logged.
     pub(super) fn at_transitions(&mut self) -> Result<(), Failure> {
         let logged_before = TRANSITIONS.map(|text| self.count_logged(text));
-        let mut command = self.stage.groups.begin_split(self.parent.start, &self.new, &[])?;
+        let options = ["--slots", &self.upper_slots()?];
+        let mut command = self.stage.groups.begin_split(self.parent.start, &self.new, &options)?;
         for (text, before) in TRANSITIONS.into_iter().zip(logged_before) {
             let Some(leader) = self.await_logged(text, &before, &mut command)? else { continue };
             let new = self.pick_new();
@@ -125,11 +126,23 @@ impl Split<'_, '_> {
         Err(Failure::Broken(format!("timed out waiting until the parent logs '{text}'")))
     }
 
+    /// The upper half of the parent's slots. Half of the bytes could be a few slots with long lists,
+    /// and hardly any checked write would then move.
+    fn upper_slots(&self) -> Result<String, Failure> {
+        let listed = self.stage.groups.listed_by(self.parent.start)?;
+        let own = listed.iter().find(|group| group["own"] == true);
+        let range =
+            own.and_then(|group| Some((group["id"].as_u64()?, group["slot_count"].as_u64()?)));
+        let (first, count) =
+            range.ok_or(Failure::Broken("a node does not list its group".into()))?;
+        Ok(format!("{}-{}", first + count / 2, first + count - 1))
+    }
+
     /// Begins a split that cannot finish its copy. Returns the links that will hold the freeze.
     fn hold_copy(&mut self) -> Result<(RunningCommand, Links), Failure> {
+        let options = ["--trim-rate", TRIM_RATE, "--slots", &self.upper_slots()?];
         let among_new = self.cut(&self.new.clone(), &self.new.clone())?;
         self.set_syncs(Syncs::Hang)?;
-        let options = ["--trim-rate", TRIM_RATE];
         let command = self.stage.groups.begin_split(self.parent.start, &self.new, &options)?;
         self.await_phase("copying")?;
         Ok((command, among_new))
