@@ -166,8 +166,9 @@ defmodule FerricStore.Native do
   defnif group_to_replace(node, map)
 
   @doc "Like `group_exchange/2` on a leader, whose cluster replaces any other as its group."
-  @spec group_take_over(cluster_node(), binary()) :: {:ok, binary()} | {:error, String.t()}
-  defnif group_take_over(node, map)
+  @spec group_take_over(cluster_node(), binary(), [{binary(), binary()}]) ::
+          {:ok, binary()} | {:error, String.t()}
+  defnif group_take_over(node, map, users)
 
   @doc "The ID of the group that has the lowest of these slots."
   @spec group_owner(cluster_node(), String.t()) ::

@@ -92,6 +92,7 @@ defmodule FerricStore.ClusterGroupsTest do
     %{old: old, new: new, second: second, directory: directory} = nodes
     assert {:ok, _output} = cluster(old, ["split", second, "--slots", "8192-16383", "--yes"])
     assert :ok = command(old, ~w(MSET a kept b lost))
+    assert :ok = command(old, ~w(ACL SETUSER shop on >word))
     :peer.stop(old)
     File.rm_rf!(Path.join(directory, "a@127.0.0.1"))
 
@@ -109,6 +110,20 @@ defmodule FerricStore.ClusterGroupsTest do
     wait_until(fn -> command(new, ~w(MGET a b)) == ["kept", nil] end)
     assert :ok = command(empty, ~w(SET b new))
     assert command(empty, ~w(MGET a b)) == ["kept", "new"]
+    assert Enum.sort(command(empty, ~w(ACL USERS))) == ["default", "shop"]
+  end
+
+  test "an empty store can replace a later group too", nodes do
+    %{old: old, new: new, second: second, directory: directory} = nodes
+    assert {:ok, _output} = cluster(old, ["split", second, "--slots", "8192-16383", "--yes"])
+    assert :ok = command(old, ~w(MSET a lost b kept))
+    :peer.stop(new)
+    File.rm_rf!(Path.join(directory, "b@127.0.0.1"))
+
+    empty = start_node(directory, "b@127.0.0.1", [second])
+    call(empty, FerricStore.Store, :await, [FerricStore])
+    assert {:ok, _output} = cluster(empty, ["meet", nodes.first, "--force"])
+    wait_until(fn -> command(old, ~w(MGET a b)) == [nil, "kept"] end)
   end
 
   test "the parent's backup from before a split can replace the group that it made", nodes do

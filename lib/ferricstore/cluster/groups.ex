@@ -215,7 +215,8 @@ defmodule FerricStore.Cluster.Groups do
     with {:ok, _record} <- record(), do: Native.group_to_replace(Cluster.node(), map)
   end
 
-  def answer({:take_over, map}), do: Native.group_take_over(Cluster.node(), map)
+  def answer({:take_over, map, users}), do: Native.group_take_over(Cluster.node(), map, users)
+  def answer(:users), do: {:ok, Native.catalog_items(Store.handle(FerricStore))}
   def answer(:view), do: {:ok, {Cluster.status().tag, Native.group_list(Cluster.node())}}
   def answer({:plan, split}), do: Split.plan(split)
   def answer(:finalize), do: Membership.finalize(timeout: 30_000)

@@ -42,15 +42,16 @@ defmodule FerricStore.Cluster.Meeting do
          original = Enum.find(theirs, &(&1.id == id and not Groups.own?(&1))),
          :ok <- if(original, do: check_original(original, force?), else: :ok),
          {:ok, map} <- ask(peer, {:exchange, ""}),
-         {:ok, merged} <- merge(map, original),
+         {:ok, merged} <- merge(peer, map, original),
          {:ok, _map} <- ask(peer, {:exchange, merged}),
          do: :ok
   end
 
-  defp merge(map, nil), do: Native.group_exchange(Cluster.node(), map)
+  defp merge(_peer, map, nil), do: Native.group_exchange(Cluster.node(), map)
 
-  defp merge(map, _original) do
-    with {:ok, merged} <- Peers.call_leader({:groups, {:take_over, map}}),
+  defp merge(peer, map, _original) do
+    with {:ok, users} <- ask(peer, :users),
+         {:ok, merged} <- Peers.call_leader({:groups, {:take_over, map, users}}),
          do: Native.group_exchange(Cluster.node(), merged)
   end
 
@@ -63,6 +64,10 @@ defmodule FerricStore.Cluster.Meeting do
 
       group.id == own_id ->
         {:error, "#{peer.name} belongs to another copy of this group"}
+
+      # This store is older than the group that it stands for, and takes itself for an ancestor.
+      Groups.own?(known) ->
+        :ok
 
       true ->
         {:error, "group #{known.id} is #{names(known)}; to replace it, meet on #{peer.name}"}

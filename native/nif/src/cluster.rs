@@ -86,6 +86,8 @@ struct ErlangHost {
     responder: Arc<Responder>,
     server: Arc<Mutex<Weak<Server>>>,
     links: Arc<Mutex<Weak<Links>>>,
+    /// The node had no cluster when it started.
+    is_new: bool,
 }
 
 impl ErlangHost {
@@ -101,10 +103,11 @@ impl Host for ErlangHost {
     }
 
     fn prepare(&self) {
-        let server = self.server.lock().upgrade();
-        if let Some(server) = server
-            && let Err(why) = server.begin_leading()
-        {
+        let Some(server) = self.server.lock().upgrade() else { return };
+        if self.is_new {
+            server.await_other_groups();
+        }
+        if let Err(why) = server.begin_leading() {
             self.notify((atoms::error(), why));
         }
     }
@@ -276,6 +279,7 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
         responder: Arc::clone(&responder),
         server: Arc::clone(&server),
         links: Arc::clone(&links),
+        is_new: !Path::new(&options.data_dir).join("MEMBER").exists(),
     };
     let io = match open_backend(Backend::Posix) {
         Ok(io) => io,

@@ -365,9 +365,12 @@ fn group_take_over<'a>(
     env: Env<'a>,
     node: ResourceArc<ClusterNode>,
     encoded: Binary<'_>,
+    users: Vec<(Binary<'a>, Binary<'a>)>,
 ) -> Result<Term<'a>, String> {
+    let map = Map::decode(&encoded).ok_or("the map of groups is malformed")?;
+    let users = users.iter().map(|(name, value)| (name.to_vec(), value.to_vec())).collect();
     with_server(env, &node, |server| {
-        server.take_over_group(&Map::decode(&encoded).ok_or("the map of groups is malformed")?)?;
+        server.take_over_group(&map, &users)?;
         Ok(binary(env, &server.group_map().encode()))
     })
 }

@@ -91,6 +91,8 @@ impl Archiving {
 
     fn check_empty(&self, engine: &Options, data_dir: &Path) -> Result<(), String> {
         let (location, dir) = (&self.location, data_dir.display());
+        // It only chooses the advice, so a failed listing is not reported.
+        let has_groups = || self.archiver().archive().other_groups().is_ok_and(|it| !it.is_empty());
         match self.has_other_store(engine) {
             Ok(false) => {
                 // An unmounted volume is indistinguishable from a new archive.
@@ -105,6 +107,12 @@ impl Archiving {
             Err(why) => Err(format!(
                 "{dir} is empty, and the archive {location}, which may have its data, cannot be \
                  read: {why}"
+            )),
+            Ok(true) if engine.replication.is_some() && has_groups() => Err(format!(
+                "this node has no data, but the archive {location} holds a cluster of several \
+                 groups. To restore a lost one, empty the data directories of its nodes only, and \
+                 run `ferricstore restore --group ID {location} {dir}` on one. To start a new \
+                 cluster, give it an archive of its own"
             )),
             Ok(true) if engine.replication.is_some() => Err(format!(
                 "this node has no data, but the archive {location} holds another store, not its \

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ferric_runtime::{thread, time};
 
-use super::{Catalog, Stored, explain};
+use super::{Items, Stored, explain};
 use crate::node::server::Server;
 use crate::state::groups::Upkeep;
 
@@ -31,7 +31,7 @@ impl Server {
         if !is_steady || upkeep.equal_revisions == revisions {
             return Ok(());
         }
-        if self.copy_catalog(&first, revisions.0)? {
+        if self.copy_catalog(first.items(), revisions.0)? {
             upkeep.equal_revisions = revisions;
         }
         Ok(())
@@ -49,21 +49,31 @@ impl Server {
             thread::sleep(POLL_INTERVAL);
         }
         let Some(first) = router.first_catalog() else { return Ok(()) };
-        self.copy_catalog(&first, self.catalog_revision()).map(drop)
+        self.copy_catalog(first.items(), self.catalog_revision()).map(drop)
+    }
+
+    /// Gives a store that replaces a lost group the users and settings of the other groups. If it is
+    /// the first group, they would otherwise copy its own, which may have no password.
+    pub(crate) fn copy_cluster_catalog(&self, items: &Items) -> Result<(), String> {
+        self.copy_catalog(items, self.catalog_revision())?;
+        let is_copied = self.catalog_items() == *items;
+        is_copied
+            .then_some(())
+            .ok_or_else(|| "this cluster's users have just changed; try again".into())
     }
 
     /// Copies `first` if this group's catalog is still at `revision`. Returns whether the two were
     /// equal.
-    fn copy_catalog(&self, first: &Catalog, revision: u64) -> Result<bool, String> {
+    fn copy_catalog(&self, first: &Items, revision: u64) -> Result<bool, String> {
         let copied = self.with_access(|access| {
             let stored = self.read_catalog(access)?;
             let Stored::Installed(own) = &stored else { return Ok(false) };
-            let is_equal = own.items() == first.items();
+            let is_equal = own.items() == first;
             if !is_equal && own.header.revision == revision {
                 let mut next = own.next();
-                for name in own.items().keys().chain(first.items().keys()) {
-                    if own.items().get(name) != first.items().get(name) {
-                        next.set(name, first.items().get(name).cloned());
+                for name in own.items().keys().chain(first.keys()) {
+                    if own.items().get(name) != first.get(name) {
+                        next.set(name, first.get(name).cloned());
                     }
                 }
                 self.disconnect_revoked(&self.write_catalog(access, &stored, next)?);

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use ferric_sharding::{Group, GroupId, Map, Member, Phase, Record};
 
 use crate::base::clock::steady_ms;
+use crate::node::catalog::Items;
 use crate::node::server::Server;
 use crate::state::acl::File;
 use crate::state::groups::Sources;
@@ -76,12 +77,14 @@ impl Server {
 
     /// Like [`Server::merge_group_map`], but this node's group replaces any other Raft cluster with
     /// its ID, which stops serving when it learns of that. See [`Server::group_to_replace`].
+    /// `users` are the other node's, for a store that is older than the group.
     ///
     /// # Errors
     /// This node is not the leader, or the other belongs to an unrelated cluster.
-    pub fn take_over_group(&self, map: &Map) -> Result<(), String> {
+    pub fn take_over_group(&self, map: &Map, users: &Items) -> Result<(), String> {
         let _changing = self.groups().changing.lock();
         if let Some(lost) = self.refresh_record()?.predates(map, self.node_name()) {
+            self.copy_cluster_catalog(users)?;
             self.commit_record(Record::replacing(map.family, lost))?;
         }
         self.merge_group_map(map)?;

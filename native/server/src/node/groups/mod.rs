@@ -11,13 +11,19 @@ mod record;
 mod trim;
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use ferric_runtime::{thread, time};
 use ferric_sharding::{Map, Record};
 
 use crate::node::server::Server;
 use crate::state::groups::Sources;
 use crate::state::groups::routes::Routes;
 use crate::state::groups::violations::ViolationReport;
+
+/// Other groups try to connect several times within this.
+const CONTACT_TIMEOUT: Duration = Duration::from_millis(700);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Server {
     /// This node's name. Empty on a single server.
@@ -56,6 +62,16 @@ impl Server {
     /// Why this node serves nothing, if the other groups know it as a member of one that it is not.
     pub fn group_loss(&self) -> Option<String> {
         self.groups().routes.load().loss()
+    }
+
+    /// Call it before a new cluster's first leader serves. If its nodes were a group whose data is
+    /// lost, the other groups are trying to reach them, and it must not acknowledge writes.
+    pub fn await_other_groups(&self) {
+        let deadline = time::now() + CONTACT_TIMEOUT;
+        let is_alone = || !self.has_groups() && self.group_loss().is_none();
+        while self.router().is_returning() && is_alone() && time::now() < deadline {
+            thread::sleep(POLL_INTERVAL);
+        }
     }
 
     /// Whether the map gives this slot to another group.

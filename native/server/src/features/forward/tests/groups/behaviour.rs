@@ -340,7 +340,7 @@ fn a_group_that_has_been_replaced_serves_nothing_until_it_takes_over_again() {
     world.pass(100);
     assert_eq!(client.take(), None);
 
-    server.take_over_group(&map).expect("it leads");
+    server.take_over_group(&map, &server.catalog_items()).expect("it leads");
     assert_eq!(client.run(&mut world, "GET b"), "1");
 }
 
