@@ -64,7 +64,8 @@ fn restore_all(options: &Options, root: &Location, others: &[GroupId], dir: &Pat
         status = status.max(EXIT_PROBLEM);
         text += &format!(
             "the groups {} have archives too, but the restored groups know of no such split; see \
-             --list, and restore them with --group if they have later writes\n",
+             --list, and restore them with --group if they have later writes, or else \
+             delete their folders\n",
             list(&unused)
         );
     }
