@@ -4,7 +4,7 @@ defmodule FerricStore.Cluster.Split do
   `FerricStore.Cluster.Splitter` does the work, whether or not anybody waits for it.
   """
 
-  alias FerricStore.{Cluster, Native}
+  alias FerricStore.{Cluster, Embedded, Native}
   alias FerricStore.Cluster.{ClockSkew, Groups, Membership, Peers}
 
   # Keys per second.
@@ -157,7 +157,7 @@ defmodule FerricStore.Cluster.Split do
 
   # The new group would refuse every write to its slots.
   defp check_replicas(nodes) do
-    case FerricStore.command(~w(CONFIG GET min-replicas-to-write)) do
+    case Embedded.command(~w(CONFIG GET min-replicas-to-write), []) do
       %{"min-replicas-to-write" => text} ->
         check(
           length(nodes) > String.to_integer(text),
