@@ -11,6 +11,17 @@ defmodule FerricStore.Docs.LinksTest do
     assert Enum.flat_map(files, &broken_links/1) == []
   end
 
+  # The published documentation omits the source folders.
+  test "the manual does not link to the README of a source folder" do
+    found =
+      for page <- markdown_files("docs"),
+          link <- links(page),
+          link =~ ~r{(^|/)(native|lib)/(.*/)?README\.md},
+          do: {page, link}
+
+    assert found == []
+  end
+
   test "missing files and headings are reported, and code is ignored" do
     dir = Path.join(System.tmp_dir!(), "ferricstore-links-#{System.pid()}")
     File.mkdir_p!(dir)
@@ -51,13 +62,17 @@ defmodule FerricStore.Docs.LinksTest do
   end
 
   defp broken_links(file) do
+    for link <- links(file), not resolves?(file, URI.parse(link)), do: {file, link}
+  end
+
+  @spec links(Path.t()) :: [String.t()]
+  defp links(file) do
     text = String.replace(prose(file), ~r/`[^`]*`/, "")
 
     for pattern <- [~r/\]\(([^)\s]+)/, ~r/\b(?:src|href)="([^"]+)"/, ~r/^\[[^\]]+\]: +(\S+)/m],
         [link] <- Regex.scan(pattern, text, capture: :all_but_first),
-        %URI{scheme: nil} = uri <- [URI.parse(link)],
-        not resolves?(file, uri),
-        do: {file, link}
+        URI.parse(link).scheme == nil,
+        do: link
   end
 
   defp resolves?(file, %URI{path: path, fragment: anchor}) do

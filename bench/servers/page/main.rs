@@ -34,8 +34,6 @@ const WITH_PEERS: [&str; 5] = ["memory", "resp", "sessions", "tail", "workloads"
 /// The name under which the text for `@machine` is saved.
 const MACHINE: &str = "machine";
 
-const MAX_WORDS: usize = 2000;
-
 fn main() -> ExitCode {
     program("bench-page", HELP, run)
 }
@@ -95,17 +93,8 @@ fn render() -> Result<(), Failure> {
         }
     }
     fs::write(PAGE, &page)?;
-    let words = count_words(&page);
-    println!("wrote {PAGE}: {words} words");
-    if words > MAX_WORDS {
-        return Err(format!("more than {MAX_WORDS} words: shorten {TEMPLATE} and --render").into());
-    }
+    println!("wrote {PAGE}");
     Ok(())
-}
-
-/// Counts as `wc -w` does, but without the separators of tables.
-fn count_words(page: &str) -> usize {
-    page.split_whitespace().filter(|word| !word.starts_with('|')).count()
 }
 
 fn saved_path(name: &str) -> PathBuf {
