@@ -135,6 +135,8 @@ spec:
             - { name: FERRICSTORE_HEALTH_PORT, value: "6380" }
             - { name: FERRICSTORE_PORT, value: "6379" }
             - { name: FERRICSTORE_SENTINEL_DATA_PORT, value: "6383" }
+            - name: FERRICSTORE_CLUSTER_BOOTSTRAP
+              valueFrom: { configMapKeyRef: { name: ferricstore-groups, key: bootstrap, optional: true } }
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: POD_NAMESPACE

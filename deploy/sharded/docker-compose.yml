@@ -1,14 +1,18 @@
 # Two groups of three nodes behind HAProxy. In this directory:
 #   FERRICSTORE_PASSWORD=… FERRICSTORE_COOKIE=… docker compose up -d
+#   docker compose exec node1 ferricstore cluster bootstrap
 #   docker compose exec node1 ferricstore cluster split --yes store@node4 store@node5 store@node6
-# Nodes 4 to 6 are not ready before that split. The nodes share one machine and disk, so this adds
-# no capacity. For separate machines, see docs/operations/sharding.md.
+# Only the first start needs the last two, and nodes 4 to 6 are not ready before the split. The nodes
+# share one machine and disk, so this adds no capacity. For separate machines, see
+# docs/operations/sharding.md.
 x-settings: &settings
   FERRICSTORE_COOKIE: ${FERRICSTORE_COOKIE:?choose a secret that only the nodes know}
   FERRICSTORE_PASSWORD: ${FERRICSTORE_PASSWORD:?choose a password}
   FERRICSTORE_HTTP_PORT: "6382"
   FERRICSTORE_BIND_SCHEDULERS: "off"
   FERRICSTORE_DISTRIBUTION: "off"
+  # A group that starts without its volumes must not form a new cluster.
+  FERRICSTORE_CLUSTER_BOOTSTRAP: "off"
   # By default, each node would use 60 % of the machine's memory.
   FERRICSTORE_MAX_MEMORY: ${FERRICSTORE_MAX_MEMORY:-512mb}
   # For clients in Redis Cluster mode; see docs/guides/cluster-and-sentinel-clients.md.

@@ -31,11 +31,14 @@ defmodule FerricStore.Cluster do
   # Between two lines that say what a node without a cluster waits for, in milliseconds.
   @patience 1_000
 
+  @conditions {__MODULE__, :conditions}
+
   @doc """
   A child specification. Options: `:name` (this node's), `:nodes` (names and addresses, `host:port`, of all), `:listen`
   (one address or several), `:clients` (where this node's clients connect), `:secret`, `:data_dir`, `:election_ms`,
   `:announced` (its addresses for Cluster and Sentinel clients),
-  `:read_index` (whether replies wait for a majority), and `:on_error`, a function that is called
+  `:bootstrap` (whether empty nodes form a cluster), `:reminder_dir` (where it notes its group),
+  `:durability` (its store's), `:read_index` (whether replies wait for a majority), and `:on_error`, a function that is called
   with a message if the node cannot start.
   """
   @spec start_link(keyword()) :: GenServer.on_start()
@@ -120,12 +123,26 @@ defmodule FerricStore.Cluster do
     * `:slots` - the slots to move, such as `"8192-16383"`. Default: about half of the data of this
       node's group
     * `:trim_rate` - how many moved keys each group deletes per second, or 0 for no limit. Default:
-      50,000
+      50,000. For a split that has begun, it changes the rate
     * `:confirm` - a function that is called after the plan has been reported, and returns whether
       to carry it out. With it, a first split needs `strict/2` to be on
   """
   @spec split([String.t()], keyword()) :: outcome()
   defdelegate split(nodes, options \\ []), to: Split, as: :run
+
+  @doc """
+  Lets the listed nodes, which must all be running with empty data directories, form a new cluster
+  although `FERRICSTORE_CLUSTER_BOOTSTRAP` is off.
+  """
+  @spec bootstrap(keyword()) :: outcome()
+  defdelegate bootstrap(options \\ []), to: FerricStore.Cluster.Bootstrap, as: :run
+
+  @doc false
+  @spec conditions() :: FerricStore.Cluster.SplitPlan.conditions()
+  def conditions do
+    free = with {:ok, bytes} <- Native.group_free_space(__MODULE__.node()), do: bytes
+    Map.put(:persistent_term.get(@conditions), :free_bytes, if(is_integer(free), do: free))
+  end
 
   @doc "Gives up a split whose new group has not received its slots yet."
   @spec abort_split(keyword()) :: outcome()
@@ -158,6 +175,7 @@ defmodule FerricStore.Cluster do
     Process.flag(:trap_exit, true)
     {on_error, options} = options |> Map.new() |> Map.pop(:on_error)
     defaults = %{segment_size: 16 * 1024 * 1024, read_index: false, announced: ""}
+    defaults = Map.merge(defaults, %{bootstrap: true, reminder_dir: nil, durability: :quorum})
     options = defaults |> Map.merge(options) |> Map.update!(:listen, &List.wrap/1)
     {bucket, options} = Map.pop(options, :bucket, fn -> %{cloud_tier: nil, s3: []} end)
 
@@ -169,6 +187,7 @@ defmodule FerricStore.Cluster do
 
     case started do
       {:ok, node} ->
+        :persistent_term.put(@conditions, Map.take(options, [:bootstrap, :durability]))
         :persistent_term.put(__MODULE__, node)
         {:ok, %{name: options.name, standing: nil}}
 

@@ -134,15 +134,24 @@ defmodule FerricStore.Native do
   @spec group_change(cluster_node(), atom() | tuple()) :: {:ok, map()} | {:error, String.t()}
   defnif group_change(node, change)
 
-  @doc "Checks a split, and returns its slots, which it chooses if there are none, and their number."
+  @doc "Checks a split, chooses its slots if there are none, and measures both sides in steps."
   @spec group_plan(cluster_node(), map()) ::
-          {:ok, {String.t(), pos_integer()}} | {:error, String.t()}
+          {:ok, {:measuring, non_neg_integer()} | {:sides, map(), map()}} | {:error, String.t()}
   defnif group_plan(node, split)
 
-  @doc "The next step of the split with this ID, given what its nodes have answered."
-  @spec group_next_step(cluster_node(), pos_integer(), map()) ::
-          {:ok, atom() | tuple()} | {:error, String.t()}
-  defnif group_next_step(node, id, observed)
+  @doc "Whether these responses of its nodes suffice for the next step of the split with this ID."
+  @spec group_round_ends(cluster_node(), pos_integer(), [atom() | tuple()]) ::
+          {:ok, boolean()} | {:error, String.t()}
+  defnif group_round_ends(node, id, responses)
+
+  @doc "That step, a measure of the work done, and the pause if the step does not succeed."
+  @spec group_next_step(cluster_node(), pos_integer(), [atom() | tuple()]) ::
+          {:ok, map()} | {:error, String.t()}
+  defnif group_next_step(node, id, responses)
+
+  @doc "The free bytes on the disk of the node's data directory."
+  @spec group_free_space(cluster_node()) :: {:ok, non_neg_integer()} | {:error, String.t()}
+  defnif group_free_space(node)
 
   @doc "Deletes some keys that belong to other groups, and returns their number."
   @spec group_trim(cluster_node()) :: {:ok, non_neg_integer()} | {:error, String.t()}

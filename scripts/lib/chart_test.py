@@ -162,6 +162,18 @@ class Groups(unittest.TestCase):
         self.assertEqual(list(self.groups), ["shop", "shop-g2", "shop-g3"])
         self.assertEqual([self.groups["shop"]], stateful_sets(render()))
 
+    def test_empty_pods_form_no_cluster_once_there_are_several_groups(self):
+        def bootstrap(values):
+            objects = render(values)
+            maps = {it["metadata"]["name"]: it["data"] for it in objects if "data" in it}
+            variables = container(objects)["env"]
+            [variable] = [it for it in variables if it["name"] == "FERRICSTORE_CLUSTER_BOOTSTRAP"]
+            source = variable.get("valueFrom", {}).get("configMapKeyRef")
+            return maps.get(source["name"], {}).get(source["key"]) if source else variable["value"]
+
+        self.assertEqual([bootstrap(""), bootstrap("groups: 2")], [None, "off"])
+        self.assertEqual(bootstrap("{groups: 2, settings: {CLUSTER_BOOTSTRAP: 'on'}}"), "on")
+
     def test_each_group_has_its_own_pods_failure_domains_and_disruption_budget(self):
         for name, group in self.groups.items():
             affinity = pod([group])["spec"]["affinity"]["podAntiAffinity"]

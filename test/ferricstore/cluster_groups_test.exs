@@ -27,6 +27,19 @@ defmodule FerricStore.ClusterGroupsTest do
     run(node, code, arguments: arguments)
   end
 
+  defp start_serving(directory, listed, options \\ []) do
+    node = start_node(directory, hd(String.split(listed, ":")), [listed], options)
+    call(node, FerricStore.Store, :await, [FerricStore])
+    wait_until(fn -> call(node, FerricStore.Cluster, :standing, []) == :leader end)
+    node
+  end
+
+  # Whether a node has written its current map of groups to disk.
+  defp saved?(node, directory, name) do
+    {:ok, map} = call(node, FerricStore.Cluster.Groups, :answer, [{:exchange, ""}])
+    String.ends_with?(File.read!(Path.join([directory, name, "GROUPS"])), map)
+  end
+
   defp command(node, arguments), do: call(node, FerricStore, :command, [arguments])
 
   test "a split needs a trial of strict mode and a valid plan, and then cannot be undone",
@@ -111,6 +124,97 @@ defmodule FerricStore.ClusterGroupsTest do
     assert :ok = command(empty, ~w(SET b new))
     assert command(empty, ~w(MGET a b)) == ["kept", "new"]
     assert Enum.sort(command(empty, ~w(ACL USERS))) == ["default", "shop"]
+  end
+
+  test "a group from before the split hears of it from a node whose store is not open", nodes do
+    %{old: old, new: new, first: first, second: second, directory: directory} = nodes
+    {volume, copy} = {Path.join(directory, "a@127.0.0.1"), Path.join(directory, "copy")}
+    assert :ok = command(old, ~w(MSET a old b old))
+    :peer.stop(old)
+    File.cp_r!(volume, copy)
+    old = start_serving(directory, first)
+    assert {:ok, _output} = cluster(old, ["split", second, "--slots", "8192-16383", "--yes"])
+    wait_until(fn -> saved?(new, directory, "b@127.0.0.1") end)
+    Enum.each([old, new], &:peer.stop/1)
+    File.rm_rf!(volume)
+    File.rename!(copy, volume)
+
+    start_without_store(directory, second)
+    stale = start_serving(directory, first)
+    assert [%{id: 0}, %{id: 8192}] = call(stale, FerricStore.Cluster.Groups, :list, [])
+    assert command(stale, ~w(GET b)) == "old"
+
+    wait_until(fn ->
+      match?({:ok, %{slots: "0-8191"}}, call(stale, FerricStore.Cluster.Groups, :record, []))
+    end)
+  end
+
+  test "an emptied node remembers its group while all others are down", nodes do
+    %{old: old, new: new, first: first, second: second, directory: directory} = nodes
+    assert {:ok, _output} = cluster(old, ["split", second, "--slots", "8192-16383", "--yes"])
+    Enum.each([old, new], &:peer.stop/1)
+    options = [reminder_dir: Path.join(directory, "tmp")]
+    reminder = Path.join(directory, "tmp/group-of-a@127.0.0.1")
+
+    alone = start_serving(directory, first, options)
+    assert :ok = command(alone, ~w(SET b alone))
+    wait_until(fn -> File.exists?(reminder) end)
+    :peer.stop(alone)
+    File.rm_rf!(Path.join(directory, "a@127.0.0.1"))
+
+    empty = start_serving(directory, first, options)
+    assert {:error, "CLUSTERDOWN this node belongs" <> reason} = command(empty, ~w(SET a new))
+    assert reason =~ "delete #{reminder}"
+    File.rm!(reminder)
+    wait_until(fn -> command(empty, ~w(SET a new)) == :ok end)
+  end
+
+  test "empty nodes that may not bootstrap form a cluster only on request", nodes do
+    all = for name <- ~w(c d), do: "#{name}@127.0.0.1:#{free_port()}"
+    first = start_node(nodes.directory, "c@127.0.0.1", all)
+    start_node(nodes.directory, "d@127.0.0.1", all, bootstrap: false)
+    problem = fn -> "#{call(first, FerricStore.Cluster, :status, []).problem}" end
+    wait_until(fn -> problem.() =~ "BOOTSTRAP is off on d@127.0.0.1" end)
+    assert {:ok, output} = cluster(first, ["bootstrap"])
+    assert output =~ "the cluster has been formed"
+    assert {{:error, "a@127.0.0.1 already belongs" <> _}, ""} = cluster(nodes.new, ["bootstrap"])
+  end
+
+  test "the plan counts a few large keys among many small ones, and shows both sides", nodes do
+    assert :ok = call(nodes.old, FerricStore, :mset, [for(n <- 1..10_000, do: {"key:#{n}", "x"})])
+    value = String.duplicate("x", 64 * 1024)
+
+    # The slots are 11298 and 15495.
+    for key <- ~w(d a),
+        do: assert(64 == command(nodes.old, ["RPUSH", key | List.duplicate(value, 64)]))
+
+    assert {{:error, "try the application" <> _}, plan} =
+             cluster(nodes.old, ["split", nodes.second])
+
+    assert plan =~ "takes 5085 slots: 11299-16383"
+    assert plan =~ ~r/gets about \d+ keys and 4 MiB, and group 0 keeps about \d+ keys and 4 MiB/
+    assert plan =~ "set FERRICSTORE_CLUSTER_BOOTSTRAP=off on a@127.0.0.1, b@127.0.0.1"
+  end
+
+  test "a split that loses its store ends with a sentence, and resumes at a new rate", nodes do
+    %{old: old, first: first, second: second, directory: directory} = nodes
+    assert :ok = call(old, FerricStore, :mset, [for(n <- 1..5_000, do: {"key:#{n}", "x"})])
+
+    # A leader that is deposed closes its store.
+    code = """
+    close = fn line ->
+      if line =~ "trimming", do: FerricStore.Native.close_engine(FerricStore.Store.handle(FerricStore))
+    end
+
+    FerricStore.Cluster.split([second], trim_rate: 1, timeout: 5_000, progress: close)
+    """
+
+    assert {:error, "no progress" <> _} = run(old, code, second: second)
+    :peer.stop(old)
+    old = start_serving(directory, first)
+    assert {:ok, output} = cluster(old, ~w(split --trim-rate 0))
+    assert output =~ "the trim's rate is now unlimited"
+    assert Enum.sum(for it <- call(old, FerricStore.Cluster, :groups, []), do: it.keys) == 5_000
   end
 
   test "an empty store can replace a later group too", nodes do

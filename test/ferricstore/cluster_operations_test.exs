@@ -1,7 +1,7 @@
 defmodule FerricStore.ClusterOperationsTest do
   # The decisions of the workflows. scripts/check lifecycle runs them on real nodes.
   use ExUnit.Case, async: true
-  alias FerricStore.Cluster.{Commands, Membership, Reconciler, Recovery, Report, Splitter}
+  alias FerricStore.Cluster.{Commands, Membership, Reconciler, Recovery, Report, Split, SplitPlan}
 
   doctest FerricStore.Cluster.ClockSkew
 
@@ -52,20 +52,22 @@ defmodule FerricStore.ClusterOperationsTest do
     assert Reconciler.due(%{leader | standing: :follower}, true) == []
   end
 
-  test "a new node that hangs does not prolong the pause of a split, unless it leads" do
-    split = %{phase: :frozen, nodes: for(name <- ~w(d e f), do: {name, "host"})}
-    answer = &{:ok, {:ok, %{leader: &1, record: &2}}}
-    electing = %{"d" => answer.(nil, nil), "e" => answer.(nil, nil)}
+  test "a split refuses a new node with too little disk space or a weaker durability" do
+    own = %{bootstrap: false, durability: :quorum, free_bytes: 0}
+    check = &SplitPlan.check_conditions({"d", Map.merge(own, Map.new(&1))}, own, 9 * 1024 * 1024)
+    assert check.(free_bytes: 9 * 1024 * 1024) == :ok
+    assert {:error, "d has 1 MiB of free disk space" <> _} = check.(free_bytes: 1024 * 1024)
+    assert {:error, "d has the durability async" <> _} = check.(durability: :async)
+  end
 
-    assert Splitter.enough?(electing, split)
-    refute Splitter.enough?(electing, %{split | phase: :copying})
-    refute Splitter.enough?(%{electing | "e" => {:error, "refused"}}, split)
-    refute Splitter.enough?(%{electing | "e" => answer.("f", nil)}, split)
+  test "a split makes progress while any group's trim scans, even if it deletes nothing" do
+    mark = fn cursor ->
+      trim = &%{split: nil, trim: %{deleted: 0, position: {0, &1}}}
+      group = &{%{id: &1}, {:ok, %{mark: nil, record: trim.(&2)}}}
+      elem(Split.progress([group.(0, 5), group.(100, cursor)]), 2)
+    end
 
-    # Once the new group serves, each node has to be seen before it is released.
-    serving = %{electing | "e" => answer.("e", {:ok, %{inherited: false}})}
-    refute Splitter.enough?(serving, %{split | phase: :handed_over})
-    assert Splitter.enough?(Map.put(serving, "f", {:error, "refused"}), split)
+    assert mark.(1) == mark.(1) and mark.(1) != mark.(2)
   end
 
   test "recovery is allowed only on the best survivor of a minority" do

@@ -9,6 +9,7 @@ defmodule FerricStore.Test.ClusterNodes do
 
   # With the default, a leader that is descheduled for a second is replaced in the middle of a test.
   @election_ms 5_000
+  @secret "a secret for these tests only"
 
   @doc "Starts the nodes, which are linked to the caller, and waits until one leads."
   @spec start(Path.t()) :: [pid()]
@@ -23,17 +24,42 @@ defmodule FerricStore.Test.ClusterNodes do
   end
 
   @doc "Starts one node with this list of nodes, and does not wait for its store."
-  @spec start_node(Path.t(), String.t(), [String.t()]) :: pid()
-  def start_node(directory, name, all) do
-    args = [~c"-pa" | :code.get_path()]
-
-    {:ok, node, _} =
-      :peer.start_link(%{connection: :standard_io, args: args, wait_boot: max_wait()})
-
-    secret = "a secret for these tests only"
-    cluster = [name: name, nodes: all, secret: secret, election_ms: @election_ms]
+  @spec start_node(Path.t(), String.t(), [String.t()], keyword()) :: pid()
+  def start_node(directory, name, all, more \\ []) do
+    node = start_vm()
+    cluster = [name: name, nodes: all, secret: @secret, election_ms: @election_ms] ++ more
     options = [data_dir: Path.join(directory, name), max_memory: "64mb", background: true]
     call(node, __MODULE__, :open, [[cluster: cluster] ++ options])
+    node
+  end
+
+  @doc "Starts the node that is listed as `name:port`, but never opens its store."
+  @spec start_without_store(Path.t(), String.t()) :: pid()
+  def start_without_store(directory, listed) do
+    [name, port] = String.split(listed, ":")
+    address = "127.0.0.1:#{port}"
+    options = [name: name, nodes: [{name, address}], listen: address, clients: ""]
+    options = options ++ [secret: @secret, election_ms: @election_ms]
+    node = start_vm()
+
+    code = """
+    {:ok, _} = Application.ensure_all_started(:ferricstore)
+    {:ok, cluster} = FerricStore.Cluster.start_link(options)
+    Process.unlink(cluster)
+    """
+
+    run(node, code, options: [data_dir: Path.join(directory, name)] ++ options)
+    node
+  end
+
+  defp start_vm do
+    options = %{
+      connection: :standard_io,
+      args: [~c"-pa" | :code.get_path()],
+      wait_boot: max_wait()
+    }
+
+    {:ok, node, _} = :peer.start_link(options)
     node
   end
 

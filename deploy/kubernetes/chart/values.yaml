@@ -29,7 +29,7 @@ backupClaimName: ""
 
 # The variables of docs/reference/configuration.md without FERRICSTORE_; "" leaves one at its default. The chart itself sets
 # FERRICSTORE_NODE_NAME and FERRICSTORE_CLUSTER_NODES. Here DISTRIBUTION defaults to off, and
-# CLUSTER_AUTO_REPLACE to on.
+# CLUSTER_AUTO_REPLACE to on. With several groups, CLUSTER_BOOTSTRAP defaults to off.
 settings:
   # BEGIN GENERATED from the table in native/config
   PORT: 6379
@@ -97,6 +97,7 @@ settings:
   CLUSTER_READS: ""
   CLUSTER_READ_STALENESS_MS: ""
   CLUSTER_AUTO_REPLACE: ""
+  CLUSTER_BOOTSTRAP: ""
   ELECTION_MS: ""
   REDIS_CLUSTER_PORT: ""
   REDIS_CLUSTER_TLS: ""

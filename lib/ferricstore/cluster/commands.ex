@@ -18,6 +18,9 @@ defmodule FerricStore.Cluster.Commands do
     split NAME@HOST[:PORT]...    move half of this group's data to a new group of empty nodes
       [--slots RANGES] [--trim-rate KEYS_PER_SECOND] [--yes]
     split [--abort]              wait for a split that has begun, or give it up
+    split --trim-rate KEYS_PER_SECOND
+                                 change the rate of its trim, and wait for it
+    bootstrap                    let empty nodes form a new cluster, if their settings forbid it
     meet NAME@HOST[:PORT]        join restored groups, given a node of another one
       [--force]
     finalize [--users-from NAME] end a rolling upgrade
@@ -68,17 +71,23 @@ defmodule FerricStore.Cluster.Commands do
   defp change(["transfer-leader"]), do: {[:timeout], &Cluster.transfer_leader(nil, &1)}
   defp change(["transfer-leader", name]), do: {[:timeout], &Cluster.transfer_leader(name, &1)}
   defp change(["finalize"]), do: {[:timeout, :users_from], &Cluster.finalize/1}
+  defp change(["bootstrap"]), do: {[:timeout], &Cluster.bootstrap/1}
   defp change(["recover"]), do: {[:force], &Cluster.recover/1}
   defp change(["strict", "on"]), do: {[:timeout], &Cluster.strict(true, &1)}
   defp change(["strict", "off"]), do: {[:timeout], &Cluster.strict(false, &1)}
   defp change(["meet", node]), do: {[:timeout, :force], &Cluster.meet(node, &1)}
-  defp change(["split"]), do: {[:timeout, :abort], &resume_split/1}
+  defp change(["split"]), do: {[:timeout, :abort, :trim_rate], &resume_split/1}
   defp change(["split" | nodes]), do: {[:timeout, :slots, :trim_rate, :yes], &split(nodes, &1)}
   defp change(_unknown), do: nil
 
   defp resume_split(options) do
     {abort?, options} = Keyword.pop(options, :abort, false)
-    if abort?, do: Cluster.abort_split(options), else: Cluster.split([], options)
+
+    cond do
+      not abort? -> Cluster.split([], options)
+      options[:trim_rate] -> {:error, "--abort takes no --trim-rate"}
+      true -> Cluster.abort_split(options)
+    end
   end
 
   defp split(nodes, options) do

@@ -5,7 +5,7 @@ defmodule FerricStore.Cluster.Groups do
   """
 
   alias FerricStore.{Cluster, Native, Store}
-  alias FerricStore.Cluster.{Membership, Peers, Report, Split, Splitter}
+  alias FerricStore.Cluster.{Membership, Peers, Report, SplitPlan, Splitter}
 
   @typedoc "A group, as this node's map has it."
   @type group :: %{
@@ -168,6 +168,10 @@ defmodule FerricStore.Cluster.Groups do
   def record,
     do: with({:error, reason} <- Native.group_record(Cluster.node()), do: {:not_yet, reason})
 
+  @doc "The answer for a leader's error. If it has lost its leadership, the next one is asked."
+  @spec failure(String.t()) :: {:error | :not_yet, String.t()}
+  def failure(reason), do: with({:ok, _record} <- record(), do: {:error, reason})
+
   @doc "Answers a request of this or another node. Most can only be answered by a leader."
   @spec answer(term()) :: term()
   def answer(:describe) do
@@ -208,6 +212,8 @@ defmodule FerricStore.Cluster.Groups do
      ]}
   end
 
+  def answer(:conditions), do: {:ok, Cluster.conditions()}
+  def answer(:bootstrap), do: Native.cluster_run(Cluster.node(), :bootstrap)
   def answer(:violations), do: {:ok, Native.group_violations(Cluster.node())}
   def answer({:exchange, map}), do: Native.group_exchange(Cluster.node(), map)
 
@@ -218,12 +224,17 @@ defmodule FerricStore.Cluster.Groups do
   def answer({:take_over, map, users}), do: Native.group_take_over(Cluster.node(), map, users)
   def answer(:users), do: {:ok, Native.catalog_items(Store.handle(FerricStore))}
   def answer(:view), do: {:ok, {Cluster.status().tag, Native.group_list(Cluster.node())}}
-  def answer({:plan, split}), do: Split.plan(split)
+  def answer({:plan, split}), do: SplitPlan.make(split)
   def answer(:finalize), do: Membership.finalize(timeout: 30_000)
 
   def answer({:change, change}) do
-    with {:ok, _record} <- record(), do: Native.group_change(Cluster.node(), change)
+    with {:ok, _record} <- record(),
+         {:error, reason} <- Native.group_change(Cluster.node(), change),
+         do: failure(reason)
   end
+
+  # Not a `:change`, which release 0.2.0 would leave unanswered.
+  def answer({:trim_rate, rate}), do: answer({:change, {:trim_rate, rate}})
 
   # The map comes first, so that the new group never takes itself for the only one.
   def answer({:activate, id, owns_archive?, map}) do

@@ -20,6 +20,10 @@ defmodule FerricStore.Cluster.Member do
     * `:clients` - where Redis clients reach this node, if it runs `FerricStore.Server`
     * `:election_ms` - the election timeout. Defaults to 1,000
     * `:read_index` - whether the leader has a majority confirm each read. Defaults to `false`
+    * `:bootstrap` - whether nodes that are all empty form a new cluster by themselves, and not only
+      on `FerricStore.Cluster.bootstrap/1`. Defaults to `true`. Turn it off with several groups
+    * `:reminder_dir` - a directory outside the data's volume, where a node of one of several groups
+      notes its group, so that it notices when its data is missing
 
   The nodes need no Erlang distribution. A new cluster starts once all of its nodes are running, and
   `start_link` waits for that unless the store has `background: true`. A VM can run one node, and
@@ -29,7 +33,8 @@ defmodule FerricStore.Cluster.Member do
   use Supervisor
   alias FerricStore.{Cluster, Resident, Store}
 
-  @defaults [:name, :nodes, :secret, :listen, clients: "", election_ms: 1_000, read_index: false]
+  @defaults [:name, :nodes, :secret, :listen, :reminder_dir] ++
+              [clients: "", election_ms: 1_000, read_index: false, bootstrap: true]
 
   defmodule HandOver do
     @moduledoc false
@@ -55,7 +60,7 @@ defmodule FerricStore.Cluster.Member do
     check!(Keyword.get(store, :name, FerricStore) == FerricStore, "needs the default store name")
     check!(store[:data_dir] not in [nil, :memory], "needs a :data_dir on disk")
     node = [data_dir: to_string(store[:data_dir])] ++ node_options(cluster)
-    node = node ++ Store.CloudTier.cluster_options(store)
+    node = node ++ Keyword.take(store, [:durability]) ++ Store.CloudTier.cluster_options(store)
     store = Keyword.put(store, :clustered, true)
     # Supervisors report their arguments, which include secrets.
     Supervisor.start_link(__MODULE__, {Resident.conceal(node), Resident.conceal(store)})
@@ -93,6 +98,8 @@ defmodule FerricStore.Cluster.Member do
     check!(is_list(options[:nodes]), "needs nodes: as a list")
     check!(options[:election_ms] in 100..60_000, "needs election_ms: from 100 to 60,000")
     check!(is_boolean(options[:read_index]), "needs read_index: as a boolean")
+    check!(is_boolean(options[:bootstrap]), "needs bootstrap: as a boolean")
+    check!(is_binary(options[:reminder_dir] || ""), "needs reminder_dir: as a string")
     nodes = Enum.map(options[:nodes], &parse_node/1)
     own = List.keyfind(nodes, options[:name], 0)
     check!(own != nil, "needs its name #{options[:name]} among the nodes")

@@ -51,7 +51,10 @@ defmodule FerricStore.Cluster.Peers do
   end
 
   defp status?({:leader, _cluster, request}), do: status?(request)
-  defp status?({:groups, request}), do: request in [:describe, :progress, :violations]
+
+  defp status?({:groups, request}),
+    do: request in [:describe, :progress, :violations, :conditions]
+
   defp status?(request), do: request in [:status, :thaw]
 
   @doc "Asks several nodes at once. The results are in their order."

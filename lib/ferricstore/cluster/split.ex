@@ -1,23 +1,21 @@
 defmodule FerricStore.Cluster.Split do
   @moduledoc """
-  The operator's side of a split: strict mode, the plan, its progress, and aborting it.
+  The operator's side of a split: strict mode, confirming the plan, progress, and aborting it.
   `FerricStore.Cluster.Splitter` does the work, whether or not anybody waits for it.
   """
 
-  alias FerricStore.{Cluster, Embedded, Native}
-  alias FerricStore.Cluster.{ClockSkew, Groups, Membership, Peers}
+  alias FerricStore.{Cluster, Native}
+  alias FerricStore.Cluster.{Groups, Membership, Peers, SplitPlan}
 
   # Keys per second.
   @trim_rate 50_000
-  # As in native/cluster/src/configuration.rs.
-  @max_nodes 15
-  @mebibyte 1024 * 1024
+  @max_trim_rate 1_000_000_000
 
   @doc "See `FerricStore.Cluster.strict/2`."
   @spec strict(boolean(), keyword()) :: Cluster.outcome()
   def strict(on?, options) when is_boolean(on?) do
     Membership.drive(options, fn leader ->
-      with :ok <- check_finalized(leader),
+      with :ok <- SplitPlan.check_finalized(leader),
            {:ok, _record} <- Peers.call_leader({:groups, {:change, {:strict, on?}}}),
            do: {:done, "strict mode is #{if on?, do: "on", else: "off"}"}
     end)
@@ -36,7 +34,7 @@ defmodule FerricStore.Cluster.Split do
     end
   end
 
-  # Each node has counted them while it led.
+  # Each node has counted those that it has executed, as a leader or in reads on a follower.
   defp violations do
     own = Cluster.status().name
     members = Groups.list() |> Enum.flat_map(& &1.members) |> Enum.uniq_by(&elem(&1, 0))
@@ -57,36 +55,85 @@ defmodule FerricStore.Cluster.Split do
 
   @doc "See `FerricStore.Cluster.split/2`."
   @spec run([String.t()], keyword()) :: Cluster.outcome()
-  def run([], options), do: follow(nil, options)
-
   def run(nodes, options) do
     {confirm, options} = Keyword.pop(options, :confirm)
     {slots, options} = Keyword.pop(options, :slots)
-    {rate, options} = Keyword.pop(options, :trim_rate, @trim_rate)
-    print = options[:progress] || fn _line -> :ok end
+    {rate, options} = Keyword.pop(options, :trim_rate)
+    valid? = rate == nil or rate in 0..@max_trim_rate
 
     with {:ok, nodes} <- parse_nodes(nodes),
-         :ok <- check(rate in 0..1_000_000_000, "the trim rate must be from 0 to 1000000000"),
-         {:ok, group} <- parent(slots) do
+         :ok <- check(valid?, "the trim rate must be from 0 to #{@max_trim_rate}") do
       id = :rand.uniform(Bitwise.bsl(1, 62))
-      split = %{id: id, slots: slots || "", nodes: nodes, trim_rate: rate, phase: :copying}
+      split = %{id: id, slots: slots || "", nodes: nodes, phase: :copying}
 
-      case ask(group, {:plan, split}, options) do
-        {:ok, %{begun: split}} ->
-          follow(split, options)
+      if nodes == [] or trimming?(split),
+        do: resume(nil, rate, options),
+        else: begin(Map.put(split, :trim_rate, rate || @trim_rate), rate, confirm, options)
+    end
+  end
 
-        {:ok, plan} ->
-          Enum.each(describe_plan(plan), print)
+  defp begin(split, rate, confirm, options) do
+    with {:ok, group} <- parent(split.slots),
+         {:ok, plan} <- ask(group, {:plan, split}, options) do
+      case plan do
+        %{begun: begun} ->
+          resume(begun, rate, options)
+
+        %{record: record, split: planned} ->
+          lines = SplitPlan.describe(plan) ++ if(record.epoch == 0, do: violations(), else: [])
+          Enum.each(lines, &print(options, &1))
 
           with :ok <- confirm(plan, confirm),
-               {:ok, _record} <- ask(group, {:change, {:plan, plan.split}}, options),
-               do: follow(plan.split, options)
-
-        {:error, reason} ->
-          {:error, reason}
+               {:ok, _record} <- ask(group, {:change, {:plan, planned}}, options),
+               do: follow(planned, options)
       end
     end
   end
+
+  # An interrupted command may be run again when its nodes have become a group, too.
+  defp trimming?(split) do
+    made? = &(Enum.sort(&1.members) == Enum.sort(split.nodes) and split.slots in ["", &1.slots])
+
+    Enum.any?(Groups.list(), &(&1.id != 0 and made?.(&1))) and
+      Enum.any?(Groups.call_all(:describe), &match?({_group, {:ok, %{record: %{trim: %{}}}}}, &1))
+  end
+
+  defp resume(split, nil, options), do: follow(split, options)
+
+  defp resume(split, rate, options) do
+    with :ok <- Membership.repeat(options, fn -> change_rate(split, rate) end),
+         do: follow(split, options)
+  end
+
+  defp change_rate(split, rate) do
+    answers = involved(Groups.call_all(:describe), split)
+    records = for {group, {:ok, %{record: record}}} <- answers, do: {group, record}
+    busy = for {group, record} <- records, record.split || record.trim, do: group
+    changes = for group <- busy, do: {group, Groups.call(group, {:trim_rate, rate})}
+
+    # From the pause on, a new group has its own record, and takes a rate only with its slots.
+    starting? =
+      Enum.any?(records, fn {_group, record} -> record.inherited end) or
+        Enum.any?(changes, &awaits_group?(&1, records))
+
+    case Enum.find(changes ++ answers, &(not match?({_group, {:ok, _answer}}, &1))) do
+      _any when starting? -> {:not_yet, "waiting for the new group to take its slots"}
+      {group, {failure, reason}} -> {failure, "group #{group.id}: #{reason}"}
+      nil when busy == [] -> {:done, "no trim is running, so its rate has no effect"}
+      nil when rate == 0 -> {:done, "the trim's rate is now unlimited"}
+      nil -> {:done, "the trim's rate is now #{rate} keys a second"}
+    end
+  end
+
+  defp awaits_group?({_group, {:ok, %{split: %{phase: phase} = split}}}, records)
+       when phase in [:frozen, :handed_over],
+       do: not Enum.any?(records, fn {group, _record} -> group.id == new_id(split) end)
+
+  defp awaits_group?(_change, _records), do: false
+
+  defp new_id(split), do: split.slots |> Integer.parse() |> elem(0)
+
+  defp print(options, line), do: if(options[:progress], do: options[:progress].(line))
 
   defp ask(group, request, options) do
     Membership.repeat(options, fn ->
@@ -104,137 +151,19 @@ defmodule FerricStore.Cluster.Split do
     end)
   end
 
-  defp parent(nil) do
+  defp parent("") do
     group = Enum.find(Groups.list(), &Groups.own?/1)
     if group, do: {:ok, group}, else: {:error, "this node's group has no slots"}
   end
 
   defp parent(slots) do
     with {:ok, id} <- Native.group_owner(Cluster.node(), slots) do
-      if group = Enum.find(Groups.list(), &(&1.id == id)), do: {:ok, group}, else: parent(nil)
-    end
-  end
-
-  @doc "On the parent's leader: checks a split, and chooses its slots if it has none."
-  @spec plan(map()) :: {:ok, map()} | {:error | :not_yet, String.t()}
-  def plan(split) do
-    with {:ok, %{record: record} = parent} <- Groups.answer(:describe) do
-      # An interrupted command may be run again.
-      if record.split && Enum.sort(record.split.nodes) == Enum.sort(split.nodes) &&
-           record.split.phase != :aborting,
-         do: {:ok, %{begun: record.split}},
-         else: plan(split, parent, Cluster.status())
-    end
-  end
-
-  defp plan(split, parent, leader) do
-    with :ok <- check_finalized(leader),
-         {:ok, {slots, count}} <- Native.group_plan(Cluster.node(), split),
-         :ok <- check_size(leader, split.nodes),
-         :ok <- check_replicas(split.nodes),
-         :ok <- split.nodes |> Stream.map(&check_node(&1, leader)) |> Enum.find(:ok, &(&1 != :ok)) do
-      voters = Enum.count(leader.members, & &1.voter)
-      {:ok, Map.merge(parent, %{split: %{split | slots: slots}, count: count, voters: voters})}
-    end
-  end
-
-  defp check_finalized(leader) do
-    check(
-      leader.cluster_version == leader[:max_cluster_version],
-      "the cluster is not finalized; upgrade all nodes and run `cluster finalize`"
-    )
-  end
-
-  defp check_size(%{changing: true}, _nodes),
-    do: {:not_yet, "waiting for the membership change to commit"}
-
-  defp check_size(leader, nodes) do
-    check(
-      length(leader.members) + length(nodes) <= @max_nodes,
-      "a group and its new nodes can be at most #{@max_nodes} together"
-    )
-  end
-
-  # The new group would refuse every write to its slots.
-  defp check_replicas(nodes) do
-    case Embedded.command(~w(CONFIG GET min-replicas-to-write), []) do
-      %{"min-replicas-to-write" => text} ->
-        check(
-          length(nodes) > String.to_integer(text),
-          "min-replicas-to-write is #{text}, so the new group needs more nodes"
-        )
-
-      # CONFIG may be a disabled command.
-      {:error, _message} ->
-        :ok
-    end
-  end
-
-  defp check_node({name, address}, leader) do
-    group = Enum.find(Groups.list(), &List.keymember?(&1.members, name, 0))
-    empty = "stop it, and start it with an empty data directory and a member in its node list"
-
-    asked = System.os_time(:millisecond)
-
-    case group || Peers.call(%{name: name, address: address}, :status) do
-      %{id: id} ->
-        {:error, "#{name} is already a member of group #{id}"}
-
-      {:error, reason} ->
-        {:error, "the leader cannot reach #{name} at #{address}: #{reason}"}
-
-      {:ok, %{cluster: nil} = node} ->
-        with :ok <- check_version(node, leader),
-             :ok <- ClockSkew.check(node, asked),
-             do: check_settings(%{name: name, address: address})
-
-      {:ok, _node} ->
-        {:error, "#{name} belongs to a cluster; #{empty}"}
-    end
-  end
-
-  defp check_version(node, leader) do
-    check(
-      is_map_key(node, :tag) and node.max_cluster_version >= leader.cluster_version,
-      "#{node.name} runs an older version"
-    )
-  end
-
-  defp check_settings(peer) do
-    {:ok, own} = Groups.answer(:settings)
-
-    case Peers.call(peer, {:groups, :settings}) do
-      {:ok, {:ok, theirs}} ->
-        names = Enum.map_join(own -- theirs, " and ", &elem(&1, 0))
-        check(names == "", "restart #{peer.name} with this group's #{names}")
-
-      _failure ->
-        {:not_yet, "#{peer.name} does not answer"}
+      if group = Enum.find(Groups.list(), &(&1.id == id)), do: {:ok, group}, else: parent("")
     end
   end
 
   defp check(true, _problem), do: :ok
   defp check(false, problem), do: {:error, problem}
-
-  defp describe_plan(%{record: record, split: split} = plan) do
-    names = Enum.map_join(split.nodes, ", ", &elem(&1, 0))
-    mebibytes = div(plan.disk_bytes || 0, @mebibyte)
-    fewer? = length(split.nodes) < plan.voters
-
-    [
-      "group #{record.id} has the slots #{record.slots}, and #{plan.keys} keys",
-      "a new group of #{names} takes #{plan.count} slots: #{split.slots}",
-      "each new node first receives all of its data, about #{mebibytes} MiB on disk",
-      "afterwards a transaction, script or multi-key command needs keys of one slot, and groups " <>
-        "cannot be merged again",
-      "the change feed is then read per group, and each named consumer continues in both groups"
-    ] ++
-      if(fewer?,
-        do: ["WARNING: the new group has fewer nodes than the #{plan.voters} of this one"],
-        else: []
-      ) ++
-      if(record.epoch == 0, do: violations(), else: [])
-  end
 
   defp confirm(_plan, nil), do: :ok
 
@@ -246,30 +175,34 @@ defmodule FerricStore.Cluster.Split do
   # Waits until no group is splitting or trimming.
   defp follow(split, options) do
     Membership.repeat(options, fn ->
-      answers = Groups.call_all(:describe)
-      answers = if split, do: involved(answers, split), else: answers
+      answers = involved(Groups.call_all(:describe), split)
+      done? = &match?({_group, {:ok, %{record: %{split: nil, trim: nil}}}}, &1)
 
-      case Enum.find(
-             answers,
-             &(not match?({_group, {:ok, %{record: %{split: nil, trim: nil}}}}, &1))
-           ) do
-        {group, {:ok, leader}} ->
-          {:progress, "group #{group.id}: #{Groups.state(leader)}",
-           {leader.mark, leader.record.trim}}
-
-        {_group, {_failure, reason}} ->
-          {:not_yet, reason}
-
-        nil ->
-          outcome(split, answers)
+      case Enum.reject(answers, done?) do
+        [] -> outcome(split, answers)
+        unfinished -> progress(unfinished)
       end
     end)
   end
 
+  @doc "One line for the groups' descriptions, and a mark that changes while any of them works."
+  @spec progress([{Groups.group(), term()}]) :: {:progress, String.t(), term()}
+  def progress(answers) do
+    line =
+      Enum.map_join(answers, "; ", fn
+        {group, {:ok, leader}} -> "group #{group.id}: #{Groups.state(leader)}"
+        {_group, {_failure, reason}} -> reason
+      end)
+
+    {:progress, line, for({_group, {:ok, it}} <- answers, do: {it.mark, it.record.trim})}
+  end
+
+  defp involved(answers, nil), do: answers
+
   # Groups that take no part in a split need not be running.
   defp involved(answers, split) do
-    {first, _rest} = Integer.parse(split.slots)
-    {:ok, owner} = Native.group_owner(Cluster.node(), split.slots)
+    first = new_id(split)
+    {:ok, owner} = Native.group_owner(Cluster.node(), "#{first}")
 
     Enum.filter(answers, fn
       {_group, {:ok, %{record: %{split: %{id: id}}}}} when id != split.id -> false
@@ -284,7 +217,7 @@ defmodule FerricStore.Cluster.Split do
   end
 
   defp outcome(split, answers) do
-    {first, _rest} = Integer.parse(split.slots)
+    first = new_id(split)
     epochs = for {group, {:ok, leader}} <- answers, do: {group.epoch, leader.record.epoch}
 
     cond do
@@ -317,7 +250,7 @@ defmodule FerricStore.Cluster.Split do
             {:done, "the split is aborted#{advice}"}
 
           {:ok, leader} ->
-            {:not_yet, leader.step}
+            {:progress, leader.step, leader.mark}
 
           failure ->
             failure

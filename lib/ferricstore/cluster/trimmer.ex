@@ -17,27 +17,40 @@ defmodule FerricStore.Cluster.Trimmer do
   def start_link(_options), do: GenServer.start_link(__MODULE__, nil)
 
   @impl GenServer
-  def init(nil), do: {:ok, nil, @interval}
+  def init(nil), do: {:ok, %{logged: nil, last: nil}, @interval}
 
   @impl GenServer
-  def handle_info(_timeout, logged) do
+  def handle_info(_timeout, state) do
     case Cluster.standing() == :leader and Groups.record() do
-      {:ok, %{trim: %{keys_per_second: rate}, inherited: false}} -> trim(rate, logged)
-      _nothing_to_trim -> {:noreply, nil, @interval}
+      {:ok, %{trim: %{keys_per_second: rate}, inherited: false}} ->
+        # The rate may change during a long pause.
+        case pause(state.last, rate) do
+          0 -> trim(state)
+          pause -> {:noreply, state, min(pause, @interval)}
+        end
+
+      _nothing_to_trim ->
+        {:noreply, %{logged: nil, last: nil}, @interval}
     end
   end
 
-  defp trim(rate, logged) do
-    case :timer.tc(fn -> Native.group_trim(Cluster.node()) end) do
-      {_took, {:ok, _deleted}} when rate == 0 ->
-        {:noreply, nil, 0}
+  defp pause(last, rate) when last == nil or rate == 0, do: 0
+  defp pause({began, deleted}, rate), do: max(began + div(deleted * 1000, rate) - now(), 0)
 
-      {took_us, {:ok, deleted}} ->
-        {:noreply, nil, max(div(deleted * 1000, rate) - div(took_us, 1000), 0)}
+  defp trim(state) do
+    began = now()
 
-      {_took, {:error, reason}} ->
-        if reason != logged, do: Logger.warning("cannot delete the moved keys yet: #{reason}")
-        {:noreply, reason, @interval}
+    case Native.group_trim(Cluster.node()) do
+      {:ok, deleted} ->
+        {:noreply, %{logged: nil, last: {began, deleted}}, 0}
+
+      {:error, reason} ->
+        if reason != state.logged,
+          do: Logger.warning("cannot delete the moved keys yet: #{reason}")
+
+        {:noreply, %{state | logged: reason}, @interval}
     end
   end
+
+  defp now, do: System.monotonic_time(:millisecond)
 end

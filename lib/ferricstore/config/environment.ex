@@ -97,6 +97,8 @@ defmodule FerricStore.Config.Environment do
       data_dir: values.data_dir,
       election_ms: values.election_ms,
       auto_replace: values.cluster_auto_replace,
+      bootstrap: values.cluster_bootstrap,
+      durability: values.durability,
       read_index: to_string(values.cluster_reads) == "read-index"
     ]
   end

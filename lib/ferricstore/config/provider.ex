@@ -24,6 +24,9 @@ defmodule FerricStore.Config.Provider do
 
     case FerricStore.Config.Environment.parse(environment) do
       {:ok, settings} ->
+        # Unlike the data directory, this one is there when a volume has not been mounted.
+        reminder = [reminder_dir: environment["RELEASE_TMP"]]
+        settings = Keyword.update!(settings, :cluster, &(&1 && &1 ++ reminder))
         logger = if level = settings[:log_level], do: [logger: [level: level]], else: []
         [ferricstore: Keyword.merge(control(environment), [{:serve, true} | settings])] ++ logger
 

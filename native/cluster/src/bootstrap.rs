@@ -71,6 +71,11 @@ pub(crate) fn next_step(own: &Hello, others: &[&Hello]) -> Step {
             let (old, seed) = (&old.name, &seed.name);
             return Step::Wait(format!("upgrade {old}: it cannot receive the data of {seed}"));
         }
+    } else if let Some(Hello { name, .. }) = all.iter().find(|node| node.refuses_bootstrap) {
+        return Step::Wait(format!(
+            "no listed node has data, and FERRICSTORE_CLUSTER_BOOTSTRAP is off on {name}; mount or \
+             restore the data, or run `cluster bootstrap` to start without any"
+        ));
     }
     match seed.or(all.first()) {
         Some(creator) if creator.name == own.name => Step::Create,
@@ -173,6 +178,14 @@ mod tests {
         // It may be a member of the very cluster that the seed is a backup of.
         let step = next_step_among_clusters(&mut seed.clone(), &[&running, &c]);
         assert!(matches!(step, Step::Wait(reason) if reason.contains("a has other data")));
+    }
+
+    #[test]
+    fn one_node_that_refuses_keeps_all_from_starting_without_data() {
+        let [a, b, mut c] = hellos();
+        c.refuses_bootstrap = true;
+        assert!(reason(&a, &[&b, &c]).contains("`cluster bootstrap`"));
+        assert_eq!(next_step(&Hello { seed: 1, ..a }, &[&b, &c]), Step::Create);
     }
 
     #[test]

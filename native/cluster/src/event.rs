@@ -87,6 +87,8 @@ pub enum Command {
     Finalize,
     /// Makes this node the only member of a new cluster, with its own log.
     Recover,
+    /// Lets this node form a new cluster without data, although its settings forbid that.
+    Bootstrap,
     /// Has these learners leave with the log as it is now, and form a cluster of their own. Does
     /// nothing until the learners of an earlier fork have been removed.
     Fork(Vec<String>),
@@ -103,6 +105,7 @@ impl std::fmt::Display for Command {
             Command::Transfer(None) => f.write_str("transfer leadership"),
             Command::CheckFinalize | Command::Finalize => f.write_str("finalize"),
             Command::Recover => f.write_str("recover"),
+            Command::Bootstrap => f.write_str("bootstrap"),
             Command::Fork(names) => write!(f, "fork a group of {}", names.join(", ")),
         }
     }

@@ -68,6 +68,8 @@ pub struct Hello {
     pub version: u32,
     /// The fingerprint of the data that a blank node holds, or 0.
     pub seed: u64,
+    /// It takes no part in a new cluster without data; see [`crate::Settings::may_bootstrap`].
+    pub refuses_bootstrap: bool,
     /// The frame of the last membership change that it has applied.
     pub members_of: u64,
     /// The members after that change.
@@ -101,6 +103,7 @@ impl Hello {
             "address": self.address,
             "version": self.version,
             "seed": self.seed,
+            "refuses_bootstrap": self.refuses_bootstrap,
             "members_of": self.members_of,
             "ids": self.ids,
             "acknowledged": acknowledged.collect::<Vec<_>>(),
@@ -132,6 +135,7 @@ impl Hello {
             address: word("address").unwrap_or_default(),
             version: number("version").map_or(Some(FIRST_VERSION), |it| it.try_into().ok())?,
             seed: number("seed").unwrap_or(0),
+            refuses_bootstrap: value.get("refuses_bootstrap") == Some(&Value::Bool(true)),
             members_of: number("members_of").unwrap_or(0),
             ids: list("ids").into_iter().flatten().filter_map(Value::as_u64).collect(),
             acknowledged: list("acknowledged").into_iter().flatten().filter_map(entry).collect(),
@@ -157,6 +161,7 @@ mod tests {
             clients: "127.0.0.1:6379".into(),
             announced: "host 1 2 3".into(),
             version: 2,
+            refuses_bootstrap: true,
             ids: vec![1],
             acknowledged: vec![(1, FrameId { number: 9, term: 2 })],
             ..Hello::default()

@@ -66,6 +66,9 @@ pub struct Settings {
     /// A store in `dir` is one of several clusters' that list each other's nodes. A new cluster on
     /// it has only the nodes that it lists, and that list it.
     pub lists_other_clusters: bool,
+    /// Whether nodes without data may form a new cluster by themselves. Otherwise each needs a
+    /// [`Command::Bootstrap`].
+    pub may_bootstrap: bool,
     /// The addresses, `host:port`, on which this node listens for peers.
     pub listen: Vec<String>,
     /// This node's client address, `host:port`. Other nodes redirect clients to it while it leads.

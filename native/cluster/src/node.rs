@@ -14,6 +14,7 @@ use ferric_engine::{CloudTier, Engine, OpenError};
 
 use crate::channel::Channel;
 use crate::cluster_view::ClusterView;
+use crate::configuration::Configuration;
 use crate::driver::{self, Driver};
 use crate::event::{Command, Event, Refusal};
 use crate::hello::Purpose;
@@ -184,6 +185,13 @@ impl Node {
     #[must_use]
     pub fn tag(&self) -> u64 {
         self.shared.tag()
+    }
+
+    /// Whether this node's cluster was started on existing data, as in a restore.
+    #[must_use]
+    pub fn is_seeded(&self) -> bool {
+        let configuration = Configuration::decode(&self.shared.snapshot_header.read());
+        configuration.is_some_and(|it| it.membership.seed != 0)
     }
 
     /// Sends an event and waits for the reply. `None` if the node's thread is blocked or has

@@ -1,11 +1,13 @@
 //! The NIFs that run a cluster node beside its store; see `ferric_cluster`.
 
+mod announcer;
 mod groups;
 mod links;
 mod operations;
+mod splits;
 mod status;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -19,7 +21,9 @@ use ferric_net::Links;
 use ferric_server::Server;
 use ferric_server::discovery::{Member, Members};
 use ferric_server::gate::{self, Gate, ReplicaWatcher};
-use ferric_server::groups::describe_directory;
+use ferric_server::groups::{Announcement, describe_directory};
+use ferric_server::opening::Current;
+use ferric_sharding::Driver;
 use hmac::{Hmac, KeyInit, Mac};
 use parking_lot::Mutex;
 use rustler::types::LocalPid;
@@ -28,6 +32,7 @@ use sha2::Sha256;
 
 use crate::cloud_tier::CloudTierTerm;
 use crate::{atoms, waiting};
+use announcer::Announcer;
 use operations::Responder;
 
 /// Bytes of log retained for offline nodes.
@@ -48,6 +53,15 @@ pub(crate) struct ClusterNode {
     /// Where it listens for its peers.
     address: String,
     responder: Arc<Responder>,
+    io: Arc<dyn Io>,
+    data_dir: PathBuf,
+    /// Where it keeps the reminder of its group.
+    reminder_dir: Option<PathBuf>,
+    /// Until the store is open for the first time.
+    announcer: Mutex<Option<Announcer>>,
+    /// Unlike `server`, it also finds one while the store is being reopened.
+    latest: Mutex<Current>,
+    driver: Mutex<Driver>,
 }
 
 #[rustler::resource_impl]
@@ -64,6 +78,8 @@ struct NodeOptions {
     announced: String,
     secret: String,
     data_dir: String,
+    reminder_dir: Option<String>,
+    bootstrap: bool,
     election_ms: u64,
     read_index: bool,
     segment_size: u64,
@@ -104,9 +120,7 @@ impl Host for ErlangHost {
 
     fn prepare(&self) {
         let Some(server) = self.server.lock().upgrade() else { return };
-        if self.is_new {
-            server.await_other_groups();
-        }
+        server.await_other_groups(self.is_new);
         if let Err(why) = server.begin_leading() {
             self.notify((atoms::error(), why));
         }
@@ -238,10 +252,15 @@ impl ClusterNode {
         let own = Peer { name: self.name.clone(), address: self.address.clone() };
         server.set_gate(Arc::new(NodeGate(Arc::clone(&self.node), self.signer.clone(), own)));
         server.load_group_map();
+        if let Some(directory) = &self.reminder_dir {
+            server.load_reminder(directory, self.node.is_seeded());
+        }
         server.follow_catalog();
         let peers = links::Members { node: Arc::downgrade(&self.node), messenger };
         let links = Arc::new(Links::start(server, Arc::new(peers), self.election)?);
         *self.links.lock() = Arc::downgrade(&links);
+        *self.latest.lock() = server.current();
+        *self.announcer.lock() = None;
         Ok(links)
     }
 
@@ -295,16 +314,18 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
     };
     let own = options.nodes.iter().find(|(name, _)| *name == options.name);
     let address = own.map(|(_, address)| address.clone()).unwrap_or_default();
+    let data_dir = PathBuf::from(options.data_dir);
     let settings = Settings {
         name: options.name.clone(),
         nodes: options.nodes,
-        lists_other_clusters: describe_directory(&io, Path::new(&options.data_dir)).is_some(),
+        lists_other_clusters: describe_directory(&io, &data_dir).is_some(),
+        may_bootstrap: options.bootstrap,
         listen: options.listen,
         clients: options.clients,
         announced: options.announced,
         secret: options.secret.into_bytes(),
-        dir: options.data_dir.into(),
-        io,
+        dir: data_dir.clone(),
+        io: Arc::clone(&io),
         election,
         read_index: options.read_index,
         retained_bytes: RETAINED_LOG_BYTES,
@@ -313,8 +334,11 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
     match Node::start(settings, Arc::new(host)) {
         Ok(node) => {
             drop(tier.map(|tier| node.use_cloud_tier(tier)));
+            let node = Arc::new(node);
+            let announcement = Announcement::read(&io, &data_dir, node.tag());
             let node = ClusterNode {
-                node: Arc::new(node),
+                announcer: Mutex::new(announcement.map(|it| Announcer::start(&node, it))),
+                node,
                 server,
                 links,
                 election,
@@ -322,6 +346,11 @@ fn cluster_start(env: Env<'_>, options: NodeOptions) -> Term<'_> {
                 name: options.name,
                 address,
                 responder,
+                io,
+                data_dir,
+                reminder_dir: options.reminder_dir.map(PathBuf::from),
+                latest: Mutex::default(),
+                driver: Mutex::default(),
             };
             (atoms::ok(), ResourceArc::new(node)).encode(env)
         }

@@ -48,9 +48,11 @@ pub mod export {
     pub use crate::state::export::summary::{Error, Summary};
 }
 
-/// The stores of single groups of a sharded cluster.
+/// The data directories and stores of single groups of a sharded cluster.
 pub mod groups {
+    pub use crate::node::groups::survey::Measurement;
     pub use crate::state::groups::listing::{describe, describe_directory, directory_name};
+    pub use crate::state::groups::saved::Announcement;
 }
 
 /// The links over which cluster nodes forward commands to their leader.

@@ -6,13 +6,22 @@
 
 mod codec;
 mod cursor;
+mod driver;
+mod knowledge;
 mod map;
 mod record;
+mod sizes;
 mod slots;
 mod split;
 
 pub use cursor::ScanCursor;
+pub use driver::{
+    Answer, Decision, Driver, Follower, Limits, Parent, RecordSummary, Response,
+    has_enough_responses,
+};
+pub use knowledge::{ANNOUNCEMENT_INTERVAL_MS, Knowledge, Loss, Receipt, Reminder};
 pub use map::{Group, GroupId, Map, Member, Owners};
 pub use record::{Change, Node, Phase, Record, Split, Trim};
+pub use sizes::{Size, SlotSizes};
 pub use slots::{SLOTS, SlotSet};
-pub use split::{NodeReport, NodeState, Observed, Step, next_step};
+pub use split::Step;

@@ -98,6 +98,11 @@ impl Map {
         self.groups.iter().rfind(|group| group.members.iter().any(|member| member.name == name))
     }
 
+    /// The members of all groups but that of the cluster with this tag.
+    pub fn members_outside(&self, cluster: u64) -> impl Iterator<Item = &Member> {
+        self.groups.iter().filter(move |it| it.cluster != cluster).flat_map(|it| &it.members)
+    }
+
     /// Whether a split has handed over slots.
     pub fn is_sharded(&self) -> bool {
         self.groups.iter().any(|group| group.epoch > 0)

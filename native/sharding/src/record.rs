@@ -53,14 +53,6 @@ pub struct Split {
     pub phase: Phase,
 }
 
-impl Split {
-    /// Whether a new node's committed record shows that its group has taken these slots. A record
-    /// that is merely not inherited does not: a node that has lost its store has the default one.
-    pub fn is_active_in(&self, record: &Record) -> bool {
-        self.slots.first() == Some(record.id())
-    }
-}
-
 /// The phases of a split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
@@ -104,8 +96,10 @@ pub enum Change {
     Abort,
     /// Forgets a split that has been handed over or aborted.
     Finish(u64),
-    /// Stores the progress of the trim. `None` ends it.
+    /// Stores the progress of the trim, but not its rate. `None` ends it.
     Trimmed(Option<Trim>),
+    /// Sets [`Trim::keys_per_second`] of the running trim, and of the one that a split will begin.
+    TrimRate(u64),
 }
 
 impl Default for Record {
@@ -176,12 +170,22 @@ impl Record {
                 return Err("strict mode cannot be turned off during or after a split".into());
             }
             (Change::Strict(is_strict), _) => next.is_strict = is_strict,
+            (Change::Plan(split), Some(begun)) if split.id == begun.id => {}
             (Change::Plan(split), _) => {
                 self.check_plan(&split)?;
                 next.family = if self.family == 0 { split.id } else { self.family };
                 next.split = Some(split);
             }
-            (Change::Trimmed(trim), _) => next.trim = self.trim.and(trim),
+            (Change::Trimmed(trim), _) => {
+                next.trim = self.trim.zip(trim).map(|(before, after)| Trim {
+                    keys_per_second: before.keys_per_second,
+                    ..after
+                });
+            }
+            (Change::TrimRate(rate), split) => {
+                split.iter_mut().for_each(|split| split.trim_rate = rate);
+                next.trim.iter_mut().for_each(|trim| trim.keys_per_second = rate);
+            }
             (Change::Abort, Some(Split { phase: Phase::HandedOver(_), .. })) => {
                 return Err("the new group already owns its slots".into());
             }
@@ -394,11 +398,19 @@ mod tests {
     }
 
     #[test]
-    fn a_new_node_without_a_record_does_not_count_as_active() {
-        let (split, frozen) =
-            (split("100"), after(&[Change::Plan(split("100")), Change::Freeze(7)]));
-        assert!(!split.is_active_in(&Record::default()) && !split.is_active_in(&frozen));
-        assert!(split.is_active_in(&frozen.apply(Change::Activate(7), "new").expect("allowed")));
+    fn a_step_of_the_trim_keeps_a_rate_that_has_changed_meanwhile() {
+        let mut steps = vec![Change::Plan(split("100")), Change::TrimRate(8), Change::Freeze(7)];
+        let rate = |record: Record| record.trim.map(|trim| trim.keys_per_second);
+        assert_eq!(after(&steps).apply(Change::Activate(7), "new").map(rate), Ok(Some(8)));
+        steps.extend([Change::HandOver(7, 9), Change::TrimRate(0)]);
+        steps.push(Change::Trimmed(Some(Trim { keys_per_second: 8, ..Trim::default() })));
+        assert_eq!(rate(after(&steps)), Some(0));
+    }
+
+    #[test]
+    fn a_plan_whose_outcome_was_unknown_can_be_repeated() {
+        let steps = [Change::Plan(split("100")), Change::Freeze(7), Change::Plan(split("100"))];
+        assert_eq!(after(&steps), after(&steps[..2]));
     }
 
     #[test]

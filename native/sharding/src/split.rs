@@ -1,11 +1,11 @@
 //! Derives the next step of a split from the parent's committed record and what its leader sees.
-//! There is no other state, so any later leader continues where an earlier one has stopped.
+//! It needs no other state, so any later leader continues where an earlier one has stopped.
 
 use crate::record::{Change, Node, Phase, Split};
 
 /// What a node of the new group has answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeState {
+pub(crate) enum NodeState {
     /// Nothing.
     Unreachable,
     /// It has no data, and the parent has no member with its ID.
@@ -20,14 +20,14 @@ pub enum NodeState {
         cluster: u64,
         /// It leads that cluster, and has committed a frame of its own.
         leads: bool,
-        /// Its group has committed that it owns the slots; see [`Split::is_active_in`].
+        /// Its group has committed that it owns the slots.
         is_active: bool,
     },
 }
 
 /// One node of the new group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NodeReport {
+pub(crate) struct NodeReport {
     /// The parent has a member with its name.
     pub is_member: bool,
     /// Its answer.
@@ -36,7 +36,7 @@ pub struct NodeReport {
 
 /// What the parent's leader sees.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Observed {
+pub(crate) struct Observed {
     /// A membership change is in progress.
     pub is_changing: bool,
     /// The tag of the new group's cluster, once the fork is committed.
@@ -65,7 +65,7 @@ pub enum Step {
 }
 
 /// The next step of a split, which must come from a committed record.
-pub fn next_step(split: &Split, observed: &Observed) -> Step {
+pub(crate) fn next_step(split: &Split, observed: &Observed) -> Step {
     let find = |wanted: &dyn Fn(&NodeReport) -> bool| {
         let mut nodes = split.nodes.iter().zip(&observed.nodes);
         nodes.find(|(_, report)| wanted(report)).map(|(node, report)| (node.clone(), *report))

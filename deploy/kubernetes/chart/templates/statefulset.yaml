@@ -96,6 +96,10 @@ spec:
             {{- end }}
             {{- end }}
             {{- if gt $replicas 1 }}
+            {{- if not (include "ferricstore.setting" (list . "CLUSTER_BOOTSTRAP")) }}
+            - name: FERRICSTORE_CLUSTER_BOOTSTRAP
+              valueFrom: { configMapKeyRef: { name: {{ $name }}-groups, key: bootstrap, optional: true } }
+            {{- end }}
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: POD_NAMESPACE

@@ -35,6 +35,10 @@ impl<E: Environment> Machine<E> {
     pub(super) fn run(&mut self, command: Command) -> Outcome {
         let plan = match &command {
             Command::Recover => return self.recover(),
+            Command::Bootstrap => {
+                self.allow_bootstrap();
+                return Ok(());
+            }
             _ if self.leading().is_none() => return not_yet("this node is not the leader"),
             Command::Transfer(name) => return self.transfer(name.as_deref()),
             _ if self.is_changing() => return not_yet("another membership change is in progress"),

@@ -73,6 +73,7 @@ impl<E: Environment> Machine<E> {
             clients: settings.clients.clone(),
             announced: settings.announced.clone(),
             version: VERSION,
+            refuses_bootstrap: !settings.may_bootstrap,
             acknowledged: member.member().acknowledged.clone(),
             ..Hello::default()
         };
@@ -131,6 +132,12 @@ impl<E: Environment> Machine<E> {
         self.published.opening.lock().identity =
             Some(stored.unwrap_or_else(|| bootstrap::identity(member.cluster)));
         self.published.joined.notify_all();
+    }
+
+    /// Lets this node take part in a new cluster without data, until its process ends.
+    pub(super) fn allow_bootstrap(&mut self) {
+        self.published.own.write().refuses_bootstrap = false;
+        self.bootstrap();
     }
 
     fn try_to_join(&mut self) -> Result<(), String> {

@@ -63,6 +63,7 @@ impl Member {
             read_index: true,
             retained_bytes: RETAINED_LOG_BYTES,
             lists_other_clusters: false,
+            may_bootstrap: true,
             segment_shift: 16,
         };
         let (stop, reopen) = channel();

@@ -124,6 +124,7 @@ impl World {
             dir: DIR.into(),
             retained_bytes: self.scenario.retained_bytes,
             lists_other_clusters: false,
+            may_bootstrap: self.nodes[at].may_bootstrap,
             io: Arc::new(self.nodes[at].disk.io.clone()),
             election: Duration::from_millis(self.nodes[at].election_ms),
             read_index: self.scenario.read_index,

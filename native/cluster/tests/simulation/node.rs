@@ -152,6 +152,7 @@ pub struct Node {
     pub was_rolled_back: bool,
     /// The other nodes in its settings, if it is to become part of a new group.
     pub contacts: Vec<usize>,
+    pub may_bootstrap: bool,
     pub record: Record,
 }
 
@@ -189,6 +190,7 @@ impl Node {
             is_old: false,
             was_rolled_back: false,
             contacts: Vec::new(),
+            may_bootstrap: true,
             record: Record::default(),
         }
     }

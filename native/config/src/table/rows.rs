@@ -364,6 +364,10 @@ const CLUSTER: &[Setting] = &[
         "Whether the leader replaces a member that returns with an empty data directory, as \
          `cluster replace` does, while a majority is healthy.",
     ),
+    setting("cluster-bootstrap", Bool, "true").doc(
+        "Whether nodes that all have empty data directories form a new cluster by themselves. \
+         Otherwise they wait for `cluster bootstrap`. Turn it off with several groups.",
+    ),
     setting("election-ms", integer(100, 60_000), "1000")
         .doc("Raft election timeout in milliseconds."),
     parameter("min-replicas-to-write", integer(0, I32_MAX), "0")

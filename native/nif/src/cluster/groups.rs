@@ -1,6 +1,6 @@
-//! The NIFs with which Elixir shows and splits the groups of a cluster; see `ferric_sharding`.
+//! The NIFs with which Elixir shows and changes the groups of a cluster; see `ferric_sharding`.
 //!
-//! All of them may wait for the disk. They fail while the node's store is not open.
+//! All of them may wait for the disk. Most fail while the node's store is not open.
 
 use std::sync::Arc;
 
@@ -8,10 +8,7 @@ use ferric_cluster::Node;
 use ferric_cluster::machine::Peer;
 use ferric_server::Server;
 use ferric_server::discovery::id_of;
-use ferric_sharding::{
-    Change, Map, Member, NodeReport, NodeState, Observed, Phase, Record, SlotSet, Split, Step,
-    next_step,
-};
+use ferric_sharding::{Change, Map, Member, Phase, Record, SlotSet, Split};
 use rustler::{Atom, Binary, Env, NifMap, NifTaggedEnum, NifUnitEnum, ResourceArc, Term};
 
 use super::ClusterNode;
@@ -63,9 +60,9 @@ struct RecordTerm {
 }
 
 #[derive(NifMap)]
-struct SplitTerm {
+pub(super) struct SplitTerm {
     id: u64,
-    slots: String,
+    pub(super) slots: String,
     nodes: Vec<NodeTerm>,
     trim_rate: u64,
     phase: PhaseTerm,
@@ -83,11 +80,13 @@ enum PhaseTerm {
 #[rustler(encode)]
 struct TrimTerm {
     deleted: u64,
+    /// The database and the cursor of its scan.
+    position: (u16, u64),
     keys_per_second: u64,
 }
 
 #[derive(NifTaggedEnum)]
-enum ChangeTerm {
+pub(super) enum ChangeTerm {
     Strict(bool),
     Plan(SplitTerm),
     Freeze(u64),
@@ -96,38 +95,7 @@ enum ChangeTerm {
     Activate(u64, bool),
     Abort,
     Finish(u64),
-}
-
-#[derive(NifTaggedEnum)]
-#[rustler(decode)]
-enum StateTerm {
-    Unreachable,
-    Blank,
-    Copying,
-    CaughtUp,
-    Elsewhere(u64, bool, bool),
-}
-
-#[derive(NifMap)]
-#[rustler(decode)]
-struct ObservedTerm {
-    changing: bool,
-    fork: Option<u64>,
-    /// Whether each is a member, and its state.
-    nodes: Vec<(bool, StateTerm)>,
-}
-
-#[derive(NifTaggedEnum)]
-#[rustler(encode)]
-enum StepTerm {
-    Add(String, String),
-    Replace(String),
-    Commit(ChangeTerm),
-    Fork,
-    /// A new node's name and address, and whether this group owns its archive.
-    Activate(String, String, bool),
-    Remove(String),
-    Wait(String),
+    TrimRate(u64),
 }
 
 #[derive(NifMap)]
@@ -168,7 +136,7 @@ impl SplitTerm {
     }
 
     /// The split as it begins.
-    fn plan(self) -> Result<Split, String> {
+    pub(super) fn plan(self) -> Result<Split, String> {
         let node = |(name, address)| ferric_sharding::Node { name, address };
         let (slots, nodes) = (self.slots.parse()?, self.nodes.into_iter().map(node).collect());
         Ok(Split { id: self.id, slots, nodes, trim_rate: self.trim_rate, phase: Phase::Copying })
@@ -181,6 +149,11 @@ impl ClusterNode {
         server.ok_or_else(|| "the store is not open".into())
     }
 
+    fn group_map(&self) -> Map {
+        let server = self.latest.lock().get();
+        server.map(|server| server.group_map()).unwrap_or_default()
+    }
+
     fn record_term(&self, record: &Record) -> RecordTerm {
         let trim = record.trim;
         RecordTerm {
@@ -190,14 +163,17 @@ impl ClusterNode {
             strict: record.is_strict,
             inherited: record.is_inherited_by(&self.name),
             split: record.split.as_ref().map(SplitTerm::of),
-            trim: trim
-                .map(|it| TrimTerm { deleted: it.deleted, keys_per_second: it.keys_per_second }),
+            trim: trim.map(|it| TrimTerm {
+                deleted: it.deleted,
+                position: (it.database, it.cursor),
+                keys_per_second: it.keys_per_second,
+            }),
         }
     }
 }
 
 /// Runs `work` on the open server, and then wakes the embedded callers that it has released.
-fn with_server<T>(
+pub(super) fn with_server<T>(
     env: Env<'_>,
     node: &ClusterNode,
     work: impl FnOnce(&Server) -> Result<T, String>,
@@ -228,6 +204,7 @@ fn group_change(
         ChangeTerm::Activate(id, _) => Change::Activate(id),
         ChangeTerm::Abort => Change::Abort,
         ChangeTerm::Finish(id) => Change::Finish(id),
+        ChangeTerm::TrimRate(rate) => Change::TrimRate(rate),
     };
     with_server(env, &node, |server| {
         let record = server.change_group(change)?;
@@ -235,65 +212,6 @@ fn group_change(
             server.inherit_archive();
         }
         Ok(node.record_term(&record))
-    })
-}
-
-/// Checks a split without beginning it. Empty slots are chosen. Returns the slots that would move,
-/// and their number.
-#[rustler::nif(schedule = "DirtyIo")]
-fn group_plan(
-    env: Env<'_>,
-    node: ResourceArc<ClusterNode>,
-    split: SplitTerm,
-) -> Result<(String, usize), String> {
-    let mut split = split;
-    with_server(env, &node, |server| {
-        let record = server.group_record()?;
-        if split.slots.is_empty() && record.slots.len() == 1 {
-            return Err(format!("group {} has only one slot", record.id()));
-        } else if split.slots.is_empty() {
-            split.slots = server.upper_half(&record.slots)?.to_string();
-        }
-        let split = split.plan()?;
-        record.check_plan(&split).map(|()| (split.slots.to_string(), split.slots.len()))
-    })
-}
-
-/// The next step of the split with this ID.
-#[rustler::nif(schedule = "DirtyIo")]
-fn group_next_step(
-    env: Env<'_>,
-    node: ResourceArc<ClusterNode>,
-    id: u64,
-    observed: ObservedTerm,
-) -> Result<StepTerm, String> {
-    let (record, owns_archive) =
-        with_server(env, &node, |server| Ok((server.group_record()?, server.owns_archive())))?;
-    let split = record.split.filter(|split| split.id == id).ok_or("the split has ended")?;
-    let nodes = observed.nodes.into_iter().map(|(is_member, state)| {
-        let state = match state {
-            StateTerm::Unreachable => NodeState::Unreachable,
-            StateTerm::Blank => NodeState::Blank,
-            StateTerm::Copying => NodeState::Copying,
-            StateTerm::CaughtUp => NodeState::CaughtUp,
-            StateTerm::Elsewhere(cluster, leads, is_active) => {
-                NodeState::Elsewhere { cluster, leads, is_active }
-            }
-        };
-        NodeReport { is_member, state }
-    });
-    let (is_changing, fork) = (observed.changing, observed.fork);
-    Ok(match next_step(&split, &Observed { is_changing, fork, nodes: nodes.collect() }) {
-        Step::Add(node) => StepTerm::Add(node.name, node.address),
-        Step::Replace(node) => StepTerm::Replace(node.name),
-        Step::Commit(Change::Freeze(id)) => StepTerm::Commit(ChangeTerm::Freeze(id)),
-        Step::Commit(Change::HandOver(id, tag)) => StepTerm::Commit(ChangeTerm::HandOver(id, tag)),
-        Step::Commit(Change::Finish(id)) => StepTerm::Commit(ChangeTerm::Finish(id)),
-        Step::Commit(other) => return Err(format!("{other:?} is no step of a split")),
-        Step::Fork => StepTerm::Fork,
-        Step::Activate(node) => StepTerm::Activate(node.name, node.address, owns_archive),
-        Step::Remove(node) => StepTerm::Remove(node.name),
-        Step::Wait(reason) => StepTerm::Wait(reason),
     })
 }
 
@@ -314,7 +232,7 @@ fn group_tend(env: Env<'_>, node: ResourceArc<ClusterNode>) -> Result<Atom, Stri
 /// The groups in this node's map. Empty before the first split is planned.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn group_list(node: ResourceArc<ClusterNode>) -> Vec<GroupTerm> {
-    let map = node.server().map(|server| server.group_map()).unwrap_or_default();
+    let map = node.group_map();
     let owners = map.owners();
     let groups = map.groups().iter().enumerate().map(|(at, group)| {
         let slots = owners.slots_of(at);
@@ -379,7 +297,7 @@ fn group_take_over<'a>(
 #[rustler::nif(schedule = "DirtyCpu")]
 fn group_owner(node: ResourceArc<ClusterNode>, slots: String) -> Result<Option<u16>, String> {
     let first = slots.parse::<SlotSet>()?.first().unwrap_or(0);
-    let map = node.open_server()?.group_map();
+    let map = node.group_map();
     Ok(map.owners().of(first).map(|at| map.groups()[at].id()))
 }
 

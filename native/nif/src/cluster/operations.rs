@@ -29,6 +29,7 @@ enum Operation {
     CheckFinalize,
     Finalize,
     Recover,
+    Bootstrap,
     Fork(Vec<String>),
 }
 
@@ -80,6 +81,7 @@ fn cluster_run(env: Env<'_>, node: ResourceArc<ClusterNode>, operation: Operatio
         Operation::CheckFinalize => Command::CheckFinalize,
         Operation::Finalize => Command::Finalize,
         Operation::Recover => Command::Recover,
+        Operation::Bootstrap => Command::Bootstrap,
         Operation::Fork(names) => Command::Fork(names),
     };
     let server = node.server().filter(|_| matches!(command, Command::Transfer(_)));

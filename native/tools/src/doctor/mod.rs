@@ -5,6 +5,7 @@ mod cloud_tier;
 mod disk;
 mod env_file;
 mod finding;
+mod groups;
 mod libraries;
 mod machine;
 mod migration;
@@ -82,6 +83,7 @@ fn examine(mut arguments: Vec<String>, findings: &mut Vec<Finding>) -> Result<()
     findings.extend(running_env.and_then(|env| cloud_tier::usage(&env, &settings)));
     findings.extend(machine::examine(&read, cores, effective.max_clients as u64));
     findings.extend(settings::examine(&settings, effective, cores));
+    findings.extend(groups::examine(&settings, data));
     findings.extend(archive::examine(&settings, running.as_ref()));
     findings.extend(libraries::examine());
     findings.extend(migration);

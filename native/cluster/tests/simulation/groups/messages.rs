@@ -2,11 +2,10 @@
 
 use std::rc::Rc;
 
-use ferric_sharding::Map;
+use ferric_sharding::{Answer, Map};
 
 use super::coverage::Hit;
 use super::leader::{Reply, Request};
-use super::splitter::Answer;
 use super::{Due, Run};
 use crate::checks::Outcome;
 

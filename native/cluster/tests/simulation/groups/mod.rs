@@ -4,6 +4,7 @@
 
 mod broken;
 mod clients;
+mod cold_start;
 mod coverage;
 mod faults;
 mod keys;
@@ -27,6 +28,7 @@ use crate::real::WallClock;
 use crate::world::{CLOCK_SPEEDS, Kind, Summary, World};
 use broken::Broken;
 use clients::{Client, Clients};
+use cold_start::{Backup, ColdStarts};
 use coverage::{Coverage, Stages};
 use keys::{ABSENT, KEYS, has};
 use leader::Leader;
@@ -109,6 +111,7 @@ struct Totals {
     snapshots: u64,
     /// Transfers to a learner that has missed its fork.
     fork_snapshots: u64,
+    cold_starts: ColdStarts,
     simulated_ms: u64,
 }
 
@@ -142,6 +145,7 @@ struct Run {
     clients: Clients,
     operator: Operator,
     ledger: Ledger,
+    backups: Vec<Backup>,
     stages: Stages,
     coverage: Coverage,
     totals: Totals,
@@ -171,6 +175,7 @@ impl Run {
             clients: Clients::new(),
             operator: Operator::default(),
             ledger: Ledger::new(),
+            backups: Vec::new(),
             stages: Stages::default(),
             coverage,
             totals,
@@ -211,7 +216,8 @@ impl Run {
         (0..KEYS).for_each(|key| self.get(key));
         self.scan();
         self.pass_until(end, "the last reads", Run::is_restored)?;
-        self.check_stores()
+        self.check_stores()?;
+        self.start_cold()
     }
 
     fn pass_until(&mut self, end: u64, what: &str, is_done: impl Fn(&Run) -> bool) -> Outcome {
@@ -275,6 +281,7 @@ impl Run {
                 self.exchange_maps(at);
             }
         }
+        self.back_up();
         self.operate()?;
         if self.world.rng.u8(..25) == 0 {
             self.world.network.heal();

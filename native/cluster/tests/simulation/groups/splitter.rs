@@ -1,52 +1,38 @@
-//! A model of the process on the parent's leader that carries out the steps of a split.
+//! The process on the parent's leader that carries out a split. It asks the new nodes, and leaves
+//! all decisions to the [`Driver`] that ships.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ferric_cluster::{Command, Status};
+use ferric_cluster::{Command, Disk, PeerStatus, Status};
 use ferric_sharding::{
-    Change, Map, NodeReport, NodeState, Observed, Phase, Record, Split, Step, next_step,
+    Answer, Change, Driver, Follower, Limits, Map, Parent, Phase, Record, RecordSummary, Response,
+    Split, Step, has_enough_responses,
 };
 
 use super::Run;
 use super::broken::Broken;
-use super::keys::RECORD;
 use super::messages::Message;
 use crate::checks::Outcome;
 use crate::world::{index_of, name_of};
 
 /// The range of the pause between two rounds.
 const PAUSE_MS: std::ops::Range<u64> = 5..80;
-/// A leader aborts a split that it has seen frozen for this long.
-const FREEZE_TIMEOUT_MS: u64 = 5000;
-/// A learner that lacks more frames has not caught up.
-const MAX_LAG: u64 = 8;
-
-/// What a new node says about itself.
-#[derive(Debug)]
-pub struct Answer {
-    id: u64,
-    /// `None` while it is blank.
-    tag: Option<u64>,
-    leads: bool,
-    /// Its record, if that is known to be committed.
-    record: Option<Rc<Record>>,
-}
+/// Lower than the default ones, so that runs reach them.
+const LIMITS: Limits = Limits { max_frozen_ms: 5000, max_lag: 8 };
 
 /// Lives as long as the node's process, so a round may end in a later leadership than it began in.
 #[derive(Default)]
 pub struct Splitter {
+    driver: Option<Driver>,
     round: Option<Round>,
     next_round_at: u64,
-    /// The ID of a split, and when it was first seen frozen.
-    frozen: Option<(u64, u64)>,
 }
 
 struct Round {
     /// The split as it was when the round began.
     split: Split,
-    /// By node. They may be late answers to the questions of earlier rounds.
-    answers: BTreeMap<usize, Answer>,
+    /// They may be late answers to the questions of earlier rounds.
+    responses: Vec<Response>,
     until: u64,
 }
 
@@ -54,111 +40,90 @@ impl Run {
     /// Begins or ends a round on a serving leader, if that is due.
     pub fn split(&mut self, at: usize) -> Outcome {
         let (now, record) = (self.world.now, Rc::clone(&self.leader(at).committed));
-        let splitter = &mut self.servers[at].splitter;
-        if let Some(Round { split, answers, until }) = &splitter.round {
-            let has_all = split.nodes.iter().all(|it| answers.contains_key(&index_of(&it.name)));
-            return if has_all || now >= *until { self.end_round(at, &record) } else { Ok(()) };
+        if let Some(Round { split, responses, until }) = &self.servers[at].splitter.round {
+            let current = record.split.as_ref().filter(|current| current.id == split.id);
+            let has_enough = |split| has_enough_responses(split, &self.parent(at), responses);
+            let ends = now >= *until || current.is_none_or(has_enough);
+            return if ends { self.end_round(at, &record) } else { Ok(()) };
         }
+        let splitter = &mut self.servers[at].splitter;
         let Some(split) = record.split.as_ref().filter(|_| now >= splitter.next_round_at) else {
             return Ok(());
         };
-        let earlier = splitter.frozen.filter(|(id, _)| *id == split.id);
-        splitter.frozen = record.frozen().and(earlier.or(Some((split.id, now))));
-        let (answers, until) = (BTreeMap::new(), now + self.scenario.answer_timeout_ms);
-        splitter.round = Some(Round { split: split.clone(), answers, until });
+        let responses = vec![Response::Pending; split.nodes.len()];
+        let until = now + self.scenario.answer_timeout_ms;
+        splitter.round = Some(Round { split: split.clone(), responses, until });
         for node in &split.nodes {
             self.send(at, index_of(&node.name), Message::Question);
         }
         Ok(())
     }
 
-    pub fn answer(&mut self, at: usize, to: usize) {
-        let node = &self.world.nodes[at];
-        let Some(process) = &node.process else { return };
-        let own = process.published.own.read();
-        let (id, tag) = (own.node, (own.cluster != 0).then(|| self.tag(at)));
-        drop(own);
-        let record = node.store().and_then(|store| {
-            let engine = &store.borrow().engine;
-            let (id, _) = engine.read(RECORD).filter(|it| engine.is_committed(it.1))?;
-            Some(Rc::clone(&self.ledger.records[id as usize]))
-        });
-        let leads = self.world.serves(at);
-        self.send(at, to, Message::Answer(Answer { id, tag, leads, record }));
+    fn parent(&self, at: usize) -> Parent {
+        let status = self.world.nodes[at].status().expect("it runs");
+        let Status { term, is_changing, fork, members, peers, .. } = status;
+        let follower = |PeerStatus { name, id, snapshot, replica, .. }| Follower {
+            name,
+            id,
+            snapshot,
+            lag: replica.filter(|replica| !replica.is_silent).map(|replica| replica.lag),
+            is_recovering: replica.is_some_and(|replica| replica.is_recovering),
+        };
+        let members = members.into_iter().map(|member| (member.id, member.name)).collect();
+        let followers = peers.into_iter().map(follower).collect();
+        Parent { tag: self.tag(at), term, is_changing, fork, members, followers }
     }
 
-    pub fn receive_answer(&mut self, at: usize, from: usize, answer: Answer) {
-        if let Some(round) = &mut self.servers[at].splitter.round {
-            round.answers.insert(from, answer);
+    pub fn answer(&mut self, at: usize, to: usize) {
+        let Some(status) = self.world.nodes[at].status() else { return };
+        let leader = self.servers[at].leader.as_ref().filter(|_| self.serves(at));
+        let answer = Answer {
+            id: status.id,
+            cluster: (status.cluster != 0).then(|| self.tag(at)),
+            leader: status.leader,
+            last_frame: status.last,
+            is_healthy: status.can_vote && status.disk == Disk::Healthy,
+            record: leader.map(|leader| RecordSummary::of(&leader.committed, &name_of(at))),
+        };
+        self.send(at, to, Message::Answer(answer));
+    }
+
+    pub fn receive_answer(&mut self, at: usize, from: usize, mut answer: Answer) {
+        let is_hasty = self.breaks(Broken::HandsOverWithoutLeader);
+        let Some(Round { split, responses, .. }) = &mut self.servers[at].splitter.round else {
+            return;
+        };
+        if is_hasty && split.phase == Phase::Frozen {
+            let frozen_split = Some(split.id);
+            answer.record = Some(RecordSummary { group: 0, is_inherited: true, frozen_split });
+        }
+        if let Some(position) = split.nodes.iter().position(|node| node.name == name_of(from)) {
+            responses[position] = Response::Answer(answer);
         }
     }
 
     /// `record` is the committed one. It and the leader's status are newer than the answers.
     fn end_round(&mut self, at: usize, record: &Record) -> Outcome {
-        let (now, splitter) = (self.world.now, &mut self.servers[at].splitter);
+        let (now, parent) = (self.world.now, self.parent(at));
+        let limits = match self.breaks(Broken::FreezeHasNoTimeout) {
+            true => Limits { max_frozen_ms: u64::MAX, ..LIMITS },
+            false => LIMITS,
+        };
+        let splitter = &mut self.servers[at].splitter;
         splitter.next_round_at = now + self.world.rng.u64(PAUSE_MS);
-        let is_overdue = splitter.frozen.is_some_and(|(_, since)| now > since + FREEZE_TIMEOUT_MS);
-        let Round { split: asked, answers, .. } = splitter.round.take().expect("a round");
+        let Round { split: asked, responses, .. } = splitter.round.take().expect("a round");
         let Some(split) = record.split.as_ref().filter(|split| split.id == asked.id) else {
             return Ok(());
         };
-        let status = self.world.nodes[at].status().expect("it runs");
-        let nodes = split.nodes.iter().map(|node| {
-            let answer = answers.get(&index_of(&node.name));
-            let state = answer.map(|it| self.state_of(at, split, &node.name, it, &status));
-            let is_member = status.members.iter().any(|member| member.name == node.name);
-            NodeReport { is_member, state: state.unwrap_or(NodeState::Unreachable) }
-        });
-        let (is_changing, fork) = (status.is_changing, status.fork);
-        let observed = Observed { is_changing, fork, nodes: nodes.collect() };
-        let step = next_step(split, &observed);
-        log::debug!("{:?}, {observed:?}: {step:?}", split.phase);
+        let driver = splitter.driver.get_or_insert_with(|| Driver::new(limits));
+        let step = driver.decide(split, &parent, &responses, now).step;
+        log::debug!("{:?}, {responses:?}: {step:?}", split.phase);
+        self.totals.timeouts += u64::from(step == Step::Commit(Change::Abort));
         match step {
             Step::Commit(Change::HandOver(..)) if self.breaks(Broken::ActivatesBeforeHandOver) => {
                 self.take_step(at, split, Step::Activate(split.nodes[0].clone()))
             }
-            Step::Wait(_) | Step::Fork
-                if is_overdue
-                    && split.phase == Phase::Frozen
-                    && !self.breaks(Broken::FreezeHasNoTimeout) =>
-            {
-                self.totals.timeouts += 1;
-                self.take_step(at, split, Step::Commit(Change::Abort))
-            }
             step => self.take_step(at, split, step),
-        }
-    }
-
-    fn state_of(
-        &self,
-        at: usize,
-        split: &Split,
-        name: &str,
-        it: &Answer,
-        own: &Status,
-    ) -> NodeState {
-        let is_member = own.members.iter().any(|member| member.id == it.id);
-        let peer = own.peers.iter().find(|peer| peer.name == name && peer.id == Some(it.id));
-        let is_caught_up = peer.and_then(|peer| peer.replica).is_some_and(|replica| {
-            !replica.is_silent && !replica.is_recovering && replica.lag <= MAX_LAG
-        });
-        match it.tag {
-            None if !is_member => NodeState::Blank,
-            Some(cluster) if cluster != self.tag(at) => {
-                let record = it.record.as_deref();
-                let is_active = record.is_some_and(|record| split.is_active_in(record));
-                let frozen = record.and_then(|record| record.frozen().and(record.split.as_ref()));
-                let is_forked = is_active || frozen.is_some_and(|frozen| frozen.id == split.id);
-                let is_hasty =
-                    split.phase == Phase::Frozen && self.breaks(Broken::HandsOverWithoutLeader);
-                NodeState::Elsewhere {
-                    cluster,
-                    leads: it.leads && is_forked || is_hasty,
-                    is_active,
-                }
-            }
-            Some(_) if is_member && is_caught_up => NodeState::CaughtUp,
-            _ => NodeState::Copying,
         }
     }
 

@@ -61,6 +61,7 @@ fn splits_keep_their_invariants_under_faults() {
     println!("Splits, seeds {seeds:?}: {:?}\n{}", report.totals, report.coverage);
     assert!(!is_complete || report.coverage.missing().is_empty(), "a fault has missed a stage");
     assert!(!is_complete || report.totals.fork_snapshots > 0 && report.totals.timeouts > 0);
+    assert!(!is_complete || report.totals.cold_starts.has_every_kind());
     let large = seeds.filter(|seed| seed.is_multiple_of(LARGE_RUN_INTERVAL));
     assert_eq!(report.totals.large_runs, large.count() as u64);
 }
@@ -76,7 +77,7 @@ fn a_seed_repeats_its_splits() {
 
 #[test]
 fn broken_rules_of_sharding_are_caught() {
-    assert!((1..=7).all(|invariant| RULES.iter().any(|rule| rule.1 == invariant)));
+    assert!((1..=9).all(|invariant| RULES.iter().any(|rule| rule.1 == invariant)));
     let only: Option<String> = from_env("FERRIC_TEST_RULE");
     let is_missed = |(rule, _, expected, likely): &&(Broken, u8, &str, u64)| {
         let mut seeds =

@@ -187,6 +187,17 @@ fn a_pipeline_waits_for_one_read_index_and_until_that_is_applied() {
 }
 
 #[test]
+fn a_follower_counts_its_reads_that_a_split_would_refuse() {
+    let mut pair = Pair::new();
+    assert_eq!(
+        pair.read_alone("SINTERCARD 2 x y\nSINTERCARD 2 {x}1 {x}2\nMGET a b\n"),
+        ":0 :0 1 1"
+    );
+    let (total, kinds) = pair.follower.server.slot_violations();
+    assert_eq!((total, &*kinds[0].command), (1, "sintercard"));
+}
+
+#[test]
 fn a_barrier_does_not_cover_input_that_arrives_after_its_request() {
     let mut pair = Pair::new();
     assert_eq!(pair.read("GET a\nGET b\nGET"), WAITING);

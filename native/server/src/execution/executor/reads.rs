@@ -72,7 +72,8 @@ impl Batch<'_> {
             }
         }
         self.session.forward.generation = self.server.generation();
-        self.reading = Reading::Here(match self.session.place_of(entry, args) {
+        let place = self.session.place_of(entry, args);
+        self.reading = Reading::Here(match place {
             Ok(Place::Slot(slot)) => Some(slot),
             _ => None,
         });
@@ -80,7 +81,13 @@ impl Batch<'_> {
         if std::mem::take(&mut self.reading) == Reading::Rejected {
             return None;
         }
-        self.follower_reads += u64::from(matches!(ran, Ran::Done | Ran::Streaming));
+        if matches!(ran, Ran::Done | Ran::Streaming) {
+            self.follower_reads += 1;
+            // The leader never sees this command, so it cannot count it.
+            if let Err(violation) = place {
+                self.server.groups().violations.note(entry, violation);
+            }
+        }
         Some(ran)
     }
 

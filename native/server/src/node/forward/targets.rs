@@ -161,8 +161,8 @@ impl Server {
             let is_needed = need.is_recent(now_ms)
                 || listens
                 || serves
-                // Its next leader first copies the users of that group.
-                || is_returning && group.id() == 0
+                // Groups that start exchange maps, and copy the first one's users, before they serve.
+                || is_returning
                 || group.members.iter().any(|member| is_used(&member.name));
             need.note(is_needed && link.is_none(), timeout_ms, now_ms);
             let is_searching = link.is_none_or(|link| link.is_suspect());

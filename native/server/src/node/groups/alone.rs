@@ -1,6 +1,6 @@
 //! One group's store under a single server, as when a backup is inspected.
 
-use ferric_sharding::Record;
+use ferric_sharding::{Record, Trim};
 
 use crate::node::server::Server;
 use crate::state::groups::{listing, stored};
@@ -14,7 +14,8 @@ impl Server {
         let Some(record) = record.ok().filter(Record::is_sharded) else { return Ok(()) };
         log::warn!("{}", listing::describe(&record.slots));
         self.groups().alone.get_or_init(|| record.slots.clone());
-        let Some(mut trim) = record.trim else { return Ok(()) };
+        let Some(trim) = record.trim else { return Ok(()) };
+        let mut trim = Trim { keys_per_second: 0, ..trim };
         log::info!("deleting the keys that belong to other groups");
         while trim.database < self.databases() {
             trim = self.trim_batch(&record.slots, trim)?;

@@ -10,30 +10,28 @@ use crate::node::catalog::Items;
 use crate::node::server::Server;
 use crate::state::acl::File;
 use crate::state::groups::Sources;
-
-/// The file in the data directory. It begins with the tag of the cluster, so that one which is left
-/// from an earlier cluster is ignored. No backup has it.
-const FILE: &str = "GROUPS";
+use crate::state::groups::saved::{self, MAP_FILE};
 
 impl Server {
     fn map_file(&self) -> File {
         let settings = self.settings_file();
-        File::new(settings.io().clone(), settings.path().with_file_name(FILE))
+        File::new(settings.io().clone(), settings.path().with_file_name(MAP_FILE))
     }
 
     /// Reads the saved map. Call it after [`Server::set_gate`].
     pub fn load_group_map(&self) {
         let file = self.map_file();
-        let saved = file.read().unwrap_or_else(|error| {
+        let bytes = file.read().unwrap_or_else(|error| {
             if error.kind() != ErrorKind::NotFound {
                 log::warn!("cannot read {}: {error}", file.path().display());
             }
             Vec::new()
         });
-        let own = saved.strip_prefix(&self.cluster_tag().to_le_bytes());
-        if let Some(map) = own.and_then(Map::decode) {
-            self.change_routes(|sources| sources.map.merge(&map) == Some(true));
-        }
+        let own = saved::decode(&bytes).filter(|(tag, _)| *tag == self.cluster_tag());
+        self.change_routes(|sources| {
+            sources.listening_since_ms = steady_ms();
+            own.is_some_and(|(_, map)| sources.knowledge.map.merge(&map) == Some(true))
+        });
     }
 
     /// Writes the map unless the file has it, which is then in `saved`.
@@ -94,22 +92,13 @@ impl Server {
         Ok(())
     }
 
-    /// Returns whether the map is this cluster's. A node that has none yet trusts only its own group.
+    /// Returns whether the map is this cluster's.
     pub(crate) fn receive_map(&self, map: &Map, is_from_own_group: bool, now_ms: u64) -> bool {
         let mut is_related = false;
         let has_changed = self.change_routes(|sources| {
-            let logged = sources.record.as_ref().map_or(0, |record| record.family);
-            let is_known = is_from_own_group
-                || [logged, sources.map.family].contains(&map.family)
-                || map.groups().iter().any(|group| group.cluster == sources.tag);
-            if !is_known && logged == 0 && sources.map.groups().is_empty() {
-                // Every data directory of a group was emptied, and its nodes formed a new cluster.
-                let lost = Record::default().predates(map, self.node_name()).map(Group::id);
-                return lost.is_some() && std::mem::replace(&mut sources.lost_group, lost) != lost;
-            }
-            let merged = is_known.then(|| sources.map.merge(map)).flatten();
-            is_related = merged.is_some();
-            merged == Some(true)
+            let receipt = sources.knowledge.receive(map, is_from_own_group, self.node_name());
+            is_related = receipt.is_related;
+            receipt.has_changed
         });
         if has_changed {
             self.review_leader(now_ms);
@@ -134,16 +123,16 @@ impl Server {
     }
 
     fn describe_with(&self, sources: &mut Sources, put: fn(&mut Map, u64, Group) -> bool) -> bool {
-        let (name, Sources { map, record, tag, .. }) = (self.node_name(), sources);
-        let Some(record) = record.as_ref().filter(|it| it.family != 0 && !it.is_inherited_by(name))
-        else {
-            return false;
-        };
+        let (name, knowledge) = (self.node_name(), &mut sources.knowledge);
+        let record = knowledge.record().filter(|it| it.family != 0 && !it.is_inherited_by(name));
+        let Some(record) = record else { return false };
+        let (family, cluster) = (record.family, knowledge.tag);
         let mut members = self.group_members();
         let child = new_group(record, &mut members);
         let (epoch, slots, leader) = (record.epoch, record.slots.clone(), name.to_owned());
-        let own = Group { epoch, generation: 0, version: 0, slots, cluster: *tag, leader, members };
-        put(map, record.family, own) | child.is_some_and(|child| map.offer(&child))
+        let own = Group { epoch, generation: 0, version: 0, slots, cluster, leader, members };
+        let map = &mut knowledge.map;
+        put(map, family, own) | child.is_some_and(|child| map.offer(&child))
     }
 }
 

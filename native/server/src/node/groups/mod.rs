@@ -8,22 +8,18 @@ mod feed;
 mod map;
 pub(crate) mod place;
 mod record;
+mod start;
+pub(crate) mod survey;
 mod trim;
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use ferric_runtime::{thread, time};
 use ferric_sharding::{Map, Record};
 
 use crate::node::server::Server;
 use crate::state::groups::Sources;
 use crate::state::groups::routes::Routes;
 use crate::state::groups::violations::ViolationReport;
-
-/// Other groups try to connect several times within this.
-const CONTACT_TIMEOUT: Duration = Duration::from_millis(700);
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Server {
     /// This node's name. Empty on a single server.
@@ -35,7 +31,8 @@ impl Server {
     fn change_routes(&self, change: impl FnOnce(&mut Sources) -> bool) -> bool {
         let groups = self.groups();
         let (mut sources, tag) = (groups.sources.lock(), self.cluster_tag());
-        let has_changed = (std::mem::replace(&mut sources.tag, tag) != tag) | change(&mut sources);
+        let is_new_cluster = std::mem::replace(&mut sources.knowledge.tag, tag) != tag;
+        let has_changed = is_new_cluster | change(&mut sources);
         if has_changed {
             groups.routes.store(Arc::new(Routes::new(&sources, self.node_name())));
             drop(sources);
@@ -59,19 +56,9 @@ impl Server {
         self.groups().routes.load().is_sharded
     }
 
-    /// Why this node serves nothing, if the other groups know it as a member of one that it is not.
+    /// Why this node serves nothing, if it belongs to a group whose data it lacks.
     pub fn group_loss(&self) -> Option<String> {
         self.groups().routes.load().loss()
-    }
-
-    /// Call it before a new cluster's first leader serves. If its nodes were a group whose data is
-    /// lost, the other groups are trying to reach them, and it must not acknowledge writes.
-    pub fn await_other_groups(&self) {
-        let deadline = time::now() + CONTACT_TIMEOUT;
-        let is_alone = || !self.has_groups() && self.group_loss().is_none();
-        while self.router().is_returning() && is_alone() && time::now() < deadline {
-            thread::sleep(POLL_INTERVAL);
-        }
     }
 
     /// Whether the map gives this slot to another group.
@@ -80,7 +67,7 @@ impl Server {
         routes.is_foreign(routes.owners.of(slot))
     }
 
-    /// How many commands this node has seen as a leader that a split refuses, and their kinds.
+    /// How many commands this node has executed or refused that a split refuses, and their kinds.
     pub fn slot_violations(&self) -> (u64, Vec<ViolationReport>) {
         (self.groups().violations.total(), self.groups().violations.report())
     }
@@ -93,8 +80,10 @@ impl Server {
     pub fn tend_groups(&self) -> Result<(), String> {
         let mut upkeep = self.groups().changing.lock();
         let saved = self.save_map(&mut upkeep.saved);
+        self.tend_reminder();
         self.compact_after_trim(&mut upkeep.trimming_ms);
-        if let Some(loss) = self.group_loss() {
+        // A follower that has just replaced a lost node lacks its group until it has the map.
+        if let Some(loss) = self.group_loss().filter(|_| self.serves()) {
             return Err(loss);
         } else if !self.serves() || !self.forwards() {
             return saved;
@@ -113,14 +102,15 @@ impl Server {
     /// Accounts for a split that only the map has. The caller holds `changing`.
     fn correct_record(&self) -> Result<Record, String> {
         let record = self.refresh_record()?;
-        let corrected = record.corrected_by(&self.groups().routes.load().map);
-        if let Some(corrected) = corrected.filter(|_| !record.is_inherited_by(self.node_name())) {
-            log::warn!(
-                "this group's log lacks a split that the others know of; its slots are now {}",
-                corrected.slots
-            );
-            return self.commit_record(corrected);
-        }
-        Ok(record)
+        let corrected = self.groups().sources.lock().knowledge.correction(self.node_name());
+        let Some(corrected) = corrected else { return Ok(record) };
+        log::error!(
+            "this group's log lacks a split that the others know of, so it has gone back in time \
+             and lost its writes since then. Its slots are now {}. It deletes its keys of the \
+             slots {}, with any writes to them that it has acknowledged since it went back",
+            corrected.slots,
+            record.slots.without(&corrected.slots)
+        );
+        self.commit_record(corrected)
     }
 }

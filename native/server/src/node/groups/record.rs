@@ -67,10 +67,11 @@ impl Server {
     fn install_record(&self, record: Option<Record>) -> bool {
         let serves = self.serves();
         self.change_routes(|sources| {
-            if sources.record == record {
+            if sources.knowledge.record() == record.as_ref() {
                 return false;
             }
-            (sources.record, sources.record_since_ms) = (record, None);
+            sources.knowledge.set_record(record);
+            sources.record_since_ms = None;
             self.groups().is_stalled.store(false, Relaxed);
             // A leader must not decline a command without naming its new owner.
             _ = serves && self.describe_group(sources);
@@ -110,6 +111,9 @@ impl Server {
         if matches!(change, Change::Plan(_) | Change::Freeze(_)) && self.engine().has_source() {
             return Err("a group cannot be split during a live migration".into());
         }
+        if let Some(loss) = self.group_loss().filter(|_| matches!(change, Change::Plan(_))) {
+            return Err(loss);
+        }
         let after = before.apply(change, self.node_name())?;
         if after == before {
             return Ok(after);
@@ -128,7 +132,8 @@ impl Server {
         let mut earlier = Arc::default();
         self.change_routes(|sources| {
             earlier = std::mem::take(&mut sources.guard);
-            (sources.record, sources.record_since_ms) = (Some(frozen.clone()), None);
+            sources.knowledge.set_record(Some(frozen.clone()));
+            sources.record_since_ms = None;
             self.groups().is_stalled.store(false, Relaxed);
             true
         });

@@ -4,13 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ferric_engine::io::Io;
-use ferric_sharding::{GroupId, Map, SlotSet};
+use ferric_sharding::{GroupId, SlotSet};
 
+use super::saved::{self, MAP_FILE};
 use crate::state::acl::File;
 use crate::state::sidecars::GROUP_LIST;
-
-/// A node's file with the tag of its cluster, and its map.
-const MAP_FILE: &str = "GROUPS";
 
 /// The name of a group's directory in a backup or a restore of all groups.
 pub fn directory_name(id: GroupId) -> String {
@@ -33,9 +31,8 @@ pub(crate) fn text(own: &SlotSet, all: &[SlotSet]) -> Vec<u8> {
 pub fn describe_directory(io: &Arc<dyn Io>, dir: &Path) -> Option<String> {
     let read = |name| File::new(Arc::clone(io), dir.join(name)).read().ok();
     let of_node = read(MAP_FILE).and_then(|bytes| {
-        let (tag, map) = bytes.split_first_chunk()?;
-        let map = Map::decode(map).filter(Map::is_sharded)?;
-        let own = map.groups().iter().find(|it| it.cluster == u64::from_le_bytes(*tag))?;
+        let (tag, map) = saved::decode(&bytes).filter(|(_, map)| map.is_sharded())?;
+        let own = map.groups().iter().find(|it| it.cluster == tag)?;
         Some(describe(&own.slots))
     });
     of_node.or_else(|| Some(String::from_utf8(read(GROUP_LIST)?).ok()?.lines().next()?.to_owned()))

@@ -2,9 +2,12 @@
 
 pub(crate) mod listing;
 pub(crate) mod routes;
+pub(crate) mod saved;
 pub(crate) mod stored;
 pub(crate) mod violations;
 
+use std::collections::VecDeque;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -12,7 +15,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use ferric_commands::notifications::Post;
 use ferric_commands::slot::slot_of;
 use ferric_runtime::sync::Mutex;
-use ferric_sharding::{GroupId, Map, Record, SlotSet};
+use ferric_sharding::{Knowledge, SlotSet, SlotSizes};
 
 use routes::Routes;
 use violations::Violations;
@@ -28,6 +31,8 @@ pub(crate) struct Groups {
     /// The record that a follower's read has last found in the store.
     pub(crate) followed: ArcSwapOption<Followed>,
     pub(crate) violations: Violations,
+    /// The unfinished ones, the latest first.
+    pub(crate) surveys: Mutex<VecDeque<Survey>>,
     /// On a single server: the slots of the group that its store comes from.
     pub(crate) alone: std::sync::OnceLock<SlotSet>,
 }
@@ -35,15 +40,13 @@ pub(crate) struct Groups {
 /// What the routes are made of.
 #[derive(Default)]
 pub(crate) struct Sources {
-    pub(crate) map: Map,
-    /// The record as of this node's last leadership. `None` if it could not be read.
-    pub(crate) record: Option<Record>,
-    /// When `record` was first seen by a review.
+    pub(crate) knowledge: Knowledge,
+    /// When its record was first seen by a review.
     pub(crate) record_since_ms: Option<u64>,
-    /// The group that other groups take this node for, although it knows of no split.
-    pub(crate) lost_group: Option<GroupId>,
-    /// The tag of this node's cluster.
-    pub(crate) tag: u64,
+    /// Since when the other groups can reach this node.
+    pub(crate) listening_since_ms: u64,
+    /// The file of its reminder, if it keeps one.
+    pub(crate) reminder_path: Option<PathBuf>,
     /// Every snapshot holds this. Freezing slots replaces it, and waits for the holders of the old one.
     pub(crate) guard: Arc<()>,
 }
@@ -61,6 +64,22 @@ pub(crate) struct Upkeep {
     pub(crate) trimming_ms: Option<u64>,
 }
 
+/// A measurement of all keys for the plan of a split.
+#[derive(Default)]
+pub(crate) struct Survey {
+    /// The ID of that split.
+    pub(crate) split: u64,
+    pub(crate) database: u16,
+    pub(crate) cursor: u64,
+    pub(crate) keys: u64,
+    pub(crate) sizes: SlotSizes,
+}
+
+impl Survey {
+    /// Beyond this many, the one that has been left for longest is dropped.
+    pub(crate) const MAX_UNFINISHED: usize = 4;
+}
+
 /// A stored record, with what it lets this node read.
 pub(crate) struct Followed {
     pub(crate) encoded: Vec<u8>,
@@ -71,7 +90,7 @@ pub(crate) struct Followed {
 
 impl Default for Groups {
     fn default() -> Groups {
-        let sources = Sources { record: Some(Record::default()), ..Sources::default() };
+        let sources = Sources::default();
         Groups {
             routes: ArcSwap::from_pointee(Routes::new(&sources, "")),
             sources: Mutex::new(sources),
@@ -79,6 +98,7 @@ impl Default for Groups {
             is_stalled: AtomicBool::new(false),
             followed: ArcSwapOption::empty(),
             violations: Violations::default(),
+            surveys: Mutex::default(),
             alone: std::sync::OnceLock::new(),
         }
     }

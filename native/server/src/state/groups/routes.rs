@@ -1,8 +1,9 @@
 //! An immutable snapshot of who serves which slot. One call of the executor uses one snapshot.
 
+use std::path::Path;
 use std::sync::Arc;
 
-use ferric_sharding::{Group, GroupId, Map, Owners, Record, SlotSet};
+use ferric_sharding::{Group, GroupId, Knowledge, Loss, Map, Owners, Record, SlotSet};
 
 use super::Sources;
 
@@ -38,8 +39,8 @@ pub(crate) struct Routes {
     is_whole: bool,
     /// Another Raft cluster has taken the place of this group.
     pub(crate) is_displaced: bool,
-    /// The group that the others take this node for, although its store is from before that group.
-    lost_group: Option<GroupId>,
+    /// Why this node serves nothing, if its store is from before its group.
+    loss: Option<String>,
     /// Commands that span slots are refused.
     pub(crate) is_strict: bool,
     /// See [`Sources::guard`].
@@ -49,27 +50,10 @@ pub(crate) struct Routes {
 impl Routes {
     /// The routes of the node with this name.
     pub(crate) fn new(sources: &Sources, name: &str) -> Routes {
-        let Sources { map, record, tag, guard, .. } = sources;
-        let mut served = record.as_ref().map(|it| it.served_by(name)).unwrap_or_default();
-        let record = record.clone().unwrap_or_default();
-        // A log that has lost a handover must not serve those slots until it is corrected.
-        for group in map.groups().iter().filter(|it| it.epoch > record.epoch) {
-            served = match group.id() == record.id() {
-                true => served.intersection(&group.slots),
-                false => served.without(&group.slots),
-            };
-        }
-        let is_displaced = map.family == record.family
-            && !record.is_inherited_by(name)
-            && map.group(record.id()).is_some_and(|group| group.cluster != *tag);
-        // A node that has not led has the default record, which says nothing about its store.
-        let lost_group = match record.family {
-            0 => sources.lost_group.filter(|_| map.groups().is_empty()),
-            _ => record.predates(map, name).filter(|it| it.cluster != *tag).map(Group::id),
-        };
-        if is_displaced || lost_group.is_some() {
-            served = SlotSet::default();
-        }
+        let Sources { knowledge, reminder_path, guard, .. } = sources;
+        let Knowledge { map, tag, .. } = knowledge;
+        let (record, served) =
+            (knowledge.record().cloned().unwrap_or_default(), knowledge.served(name));
         let own = map.groups().iter().position(|group| group.cluster == *tag);
         let is_sharded = map.is_sharded() || own.is_none() && !map.groups().is_empty();
         let (is_whole, owners) = (served == record.slots, map.owners());
@@ -82,8 +66,8 @@ impl Routes {
             is_sharded,
             is_strict: is_sharded || record.refuses_several_slots() || !is_whole,
             is_whole,
-            is_displaced,
-            lost_group,
+            is_displaced: knowledge.is_displaced(name),
+            loss: knowledge.loss(name).map(|loss| explain(loss, reminder_path.as_deref())),
             served,
             record,
             _guard: Arc::clone(guard),
@@ -144,18 +128,12 @@ impl Routes {
     }
 
     pub(crate) fn has_lost_group(&self) -> bool {
-        self.lost_group.is_some()
+        self.loss.is_some()
     }
 
     /// Why this node serves nothing, if its store has taken the place of a group's.
     pub(crate) fn loss(&self) -> Option<String> {
-        self.lost_group.map(|id| {
-            format!(
-                "this node belongs to group {id} of a sharded cluster, but lacks its data; restore \
-                 it, join with this store by `cluster meet NODE --force`, or stop the other groups \
-                 and restart this one"
-            )
-        })
+        self.loss.clone()
     }
 
     /// The error line for a command that has timed out waiting on the leader.
@@ -172,4 +150,18 @@ impl Routes {
             None => self.unreachable(None),
         }
     }
+}
+
+fn explain(loss: Loss, reminder: Option<&Path>) -> String {
+    let (id, otherwise) = match loss {
+        Loss::Announced(id) => (id, "stop the other groups and restart this one".into()),
+        Loss::Remembered(id) => {
+            let path = reminder.unwrap_or(Path::new("")).display();
+            (id, format!("delete {path} to give up the other groups"))
+        }
+    };
+    format!(
+        "this node belongs to group {id} of a sharded cluster, but lacks its data; mount or restore \
+         it, join with this store by `cluster meet NODE --force`, or {otherwise}"
+    )
 }

@@ -104,7 +104,7 @@ struct Sample {
     at_ms: u64,
 }
 
-/// The violations that this node has seen as a leader since it started.
+/// The violations that this node has seen since it started, as a leader or in its own reads.
 #[derive(Default)]
 pub(crate) struct Violations {
     total: AtomicU64,

@@ -1,0 +1,226 @@
+defmodule FerricStore.Cluster.SplitPlan do
+  @moduledoc """
+  Checks a split on the leader of its group before it begins, and describes it to the operator.
+  """
+
+  alias FerricStore.{Cluster, Embedded, Native, Store}
+  alias FerricStore.Cluster.{ClockSkew, Groups, Peers}
+
+  # As in native/cluster/src/configuration.rs.
+  @max_nodes 15
+  @mebibyte 1024 * 1024
+  # The plan warns if one side has more than this share of the bytes.
+  @uneven 0.8
+
+  @typedoc "What a node answers to `{:groups, :conditions}`. Release 0.2.0 does not."
+  @type conditions :: %{bootstrap: boolean(), durability: atom(), free_bytes: integer() | nil}
+
+  @doc "Checks a split, and chooses its slots if it has none. To be repeated after `:progress`."
+  @spec make(map()) ::
+          {:ok, map()} | {:progress, String.t(), term()} | {:error | :not_yet, String.t()}
+  def make(split) do
+    with {:ok, %{record: record} = parent} <- Groups.answer(:describe) do
+      # An interrupted command may be run again.
+      if record.split && Enum.sort(record.split.nodes) == Enum.sort(split.nodes) &&
+           record.split.phase != :aborting,
+         do: {:ok, %{begun: record.split}},
+         else: make(split, parent, Cluster.status())
+    end
+  end
+
+  defp make(split, parent, leader) do
+    with :ok <- check_finalized(leader),
+         {:ok, kept, moved} <- measure(split),
+         :ok <- check_size(leader, split.nodes),
+         :ok <- check_replicas(split.nodes),
+         :ok <- first_failure(split.nodes, &check_node(&1, leader)),
+         new =
+           conditions(for {name, address} <- split.nodes, do: %{name: name, address: address}),
+         own = Cluster.conditions(),
+         :ok <- first_failure(new, &check_conditions(&1, own, snapshot_bytes())) do
+      all = [{leader.name, own} | conditions(leader.peers)] ++ new
+
+      plan = %{
+        split: %{split | slots: moved.slots},
+        count: moved.slot_count,
+        voters: Enum.count(leader.members, & &1.voter),
+        sides: {kept, moved},
+        warnings: warnings(all, own)
+      }
+
+      {:ok, Map.merge(parent, plan)}
+    end
+  end
+
+  defp measure(split) do
+    case Native.group_plan(Cluster.node(), split) do
+      {:ok, {:sides, kept, moved}} -> {:ok, kept, moved}
+      {:ok, {:measuring, keys}} -> {:progress, "measuring the slots: #{keys} keys so far", keys}
+      {:error, reason} -> Groups.failure(reason)
+    end
+  end
+
+  defp first_failure(items, check), do: items |> Stream.map(check) |> Enum.find(:ok, &(&1 != :ok))
+
+  @doc "Whether a leader's cluster has the version that strict mode and splits need."
+  @spec check_finalized(map()) :: :ok | {:error, String.t()}
+  def check_finalized(leader) do
+    check(
+      leader.cluster_version == leader[:max_cluster_version],
+      "the cluster is not finalized; upgrade all nodes and run `cluster finalize`"
+    )
+  end
+
+  defp check_size(%{changing: true}, _nodes),
+    do: {:not_yet, "waiting for the membership change to commit"}
+
+  defp check_size(leader, nodes) do
+    check(
+      length(leader.members) + length(nodes) <= @max_nodes,
+      "a group and its new nodes can be at most #{@max_nodes} together"
+    )
+  end
+
+  # The new group would refuse every write to its slots.
+  defp check_replicas(nodes) do
+    case Embedded.command(~w(CONFIG GET min-replicas-to-write), []) do
+      %{"min-replicas-to-write" => text} ->
+        check(
+          length(nodes) > String.to_integer(text),
+          "min-replicas-to-write is #{text}, so the new group needs more nodes"
+        )
+
+      # CONFIG may be a disabled command.
+      {:error, _message} ->
+        :ok
+    end
+  end
+
+  defp check_node({name, address}, leader) do
+    group = Enum.find(Groups.list(), &List.keymember?(&1.members, name, 0))
+    empty = "stop it, and start it with an empty data directory and a member in its node list"
+
+    asked = System.os_time(:millisecond)
+
+    case group || Peers.call(%{name: name, address: address}, :status) do
+      %{id: id} ->
+        {:error, "#{name} is already a member of group #{id}"}
+
+      {:error, reason} ->
+        {:error, "the leader cannot reach #{name} at #{address}: #{reason}"}
+
+      {:ok, %{cluster: nil} = node} ->
+        with :ok <- check_version(node, leader),
+             :ok <- ClockSkew.check(node, asked),
+             do: check_settings(%{name: name, address: address})
+
+      {:ok, _node} ->
+        {:error, "#{name} belongs to a cluster; #{empty}"}
+    end
+  end
+
+  defp check_version(node, leader) do
+    check(
+      is_map_key(node, :tag) and node.max_cluster_version >= leader.cluster_version,
+      "#{node.name} runs an older version"
+    )
+  end
+
+  defp check_settings(peer) do
+    {:ok, own} = Groups.answer(:settings)
+
+    case Peers.call(peer, {:groups, :settings}) do
+      {:ok, {:ok, theirs}} ->
+        names = Enum.map_join(own -- theirs, " and ", &elem(&1, 0))
+        check(names == "", "restart #{peer.name} with this group's #{names}")
+
+      _failure ->
+        {:not_yet, "#{peer.name} does not answer"}
+    end
+  end
+
+  defp conditions(peers) do
+    answers = Enum.zip(peers, Peers.call_all(peers, {:groups, :conditions}))
+    for {peer, {:ok, {:ok, conditions}}} <- answers, do: {peer.name, conditions}
+  end
+
+  defp snapshot_bytes do
+    figures = Store.figures(FerricStore) || %{}
+    max((figures[:disk_bytes] || 0) - (figures[:disk_reserve_bytes] || 0), 0)
+  end
+
+  @doc "Whether a new node can take a copy of so many bytes, and keeps this group's promises."
+  @spec check_conditions({String.t(), conditions()}, conditions(), non_neg_integer()) ::
+          :ok | {:error, String.t()}
+  def check_conditions({name, %{durability: :async}}, %{durability: :quorum}, _bytes) do
+    {:error,
+     "#{name} has the durability async, so a crash could lose acknowledged writes to the moved " <>
+       "slots; restart it with FERRICSTORE_DURABILITY=quorum, like this group"}
+  end
+
+  def check_conditions({name, %{free_bytes: free}}, _own, bytes) do
+    check(
+      free == nil or free >= bytes,
+      "#{name} has #{mebibytes(free)} MiB of free disk space, and first receives all " <>
+        "#{mebibytes(bytes)} MiB of this group; free some space or enlarge its disk"
+    )
+  end
+
+  defp warnings(nodes, own) do
+    differing = for {name, it} <- nodes, it.durability != own.durability, do: name
+    bootstrapping = for {name, %{bootstrap: true}} <- nodes, do: name
+
+    for {[_ | _] = names, before, rest} <- [
+          {differing, "the durability of", " is not #{own.durability}, unlike the leader's"},
+          {bootstrapping, "set FERRICSTORE_CLUSTER_BOOTSTRAP=off on",
+           ", or a group that starts without its volumes may answer for all slots"}
+        ],
+        do: "#{before} #{Enum.join(names, ", ")}#{rest}"
+  end
+
+  @doc "The lines that show a plan. That of a leader of release 0.2.0 has no sizes."
+  @spec describe(map()) :: [String.t()]
+  def describe(%{record: record, split: split} = plan) do
+    names = Enum.map_join(split.nodes, ", ", &elem(&1, 0))
+
+    fewer =
+      if length(split.nodes) < plan.voters,
+        do: ["the new group has fewer nodes than the #{plan.voters} of this one"]
+
+    List.flatten([
+      "group #{record.id} has the slots #{record.slots}, and #{plan.keys} keys",
+      "a new group of #{names} takes #{plan.count} slots: #{split.slots}",
+      describe_sides(plan[:sides], record.id),
+      "each new node first receives all data, about #{mebibytes(plan.disk_bytes)} MiB on disk",
+      "afterwards a transaction, script or multi-key command needs keys of one slot, and groups " <>
+        "cannot be merged again",
+      "the change feed is then read per group, and each named consumer continues in both groups",
+      Enum.map(
+        (fewer || []) ++ uneven(plan[:sides]) ++ (plan[:warnings] || []),
+        &"WARNING: #{&1}"
+      )
+    ])
+  end
+
+  defp describe_sides(nil, _id), do: []
+
+  defp describe_sides({kept, moved}, id) do
+    "the new group gets about #{moved.keys} keys and #{mebibytes(moved.bytes)} MiB, and group " <>
+      "#{id} keeps about #{kept.keys} keys and #{mebibytes(kept.bytes)} MiB in #{kept.slots}"
+  end
+
+  defp uneven(nil), do: []
+
+  defp uneven({kept, moved}) do
+    {larger, total} = {max(kept.bytes, moved.bytes), kept.bytes + moved.bytes}
+
+    if total >= @mebibyte and larger > @uneven * total,
+      do: ["one group will have #{div(100 * larger, total)} % of the data"],
+      else: []
+  end
+
+  defp mebibytes(bytes), do: div(bytes || 0, @mebibyte)
+
+  defp check(true, _problem), do: :ok
+  defp check(false, problem), do: {:error, problem}
+end
