@@ -22,7 +22,7 @@ defmodule FerricStore.ReleaseScripts do
       bench          Measures a server, or two side by side
       doctor         Checks this machine and the settings
       health         Reports whether the running server is ready
-      cluster status [--json] | add NAME[:PORT] | replace NAME | remove NAME | transfer-leader [NAME] | finalize | recover | scrub
+      cluster status [--json] | add NAME[:PORT] | replace NAME | remove NAME | transfer-leader [NAME] | finalize | recover | accept-copy | scrub
                      Shows or changes the cluster of the running server\
   """
 

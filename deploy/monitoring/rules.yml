@@ -89,6 +89,15 @@ groups:
           summary: This node's store was corrupt, and has been replaced from another node.
           description: No data was lost. Check the disk for errors, and replace it if this recurs.
 
+      - alert: FerricStoreDiverged
+        expr: ferricstore_cluster_diverged_stores > 0
+        labels: { severity: critical }
+        annotations:
+          summary: The cluster has lost acknowledged writes, and this node has kept them.
+          description: >-
+            Another node was probably restored from an older copy. `cluster status` names the
+            directory with the writes. Follow "A node has diverged" in the cluster runbook.
+
       - alert: FerricStoreArchiveBehind
         expr: ferricstore_archive_lag_seconds > 60
         for: 2m

@@ -41,6 +41,17 @@ tests:
           - { labels: '{alertname="FerricStoreRepaired", instance="repaired"}', value: 1 }
           - { labels: '{alertname="FerricStoreCorruptFiles", instance="corrupt"}', value: 1 }
 
+  - name: a diverged store alerts until it is removed
+    interval: 1m
+    input_series:
+      - { series: 'ferricstore_cluster_diverged_stores{instance="kept"}', values: 0 1x19 }
+      - { series: 'ferricstore_cluster_diverged_stores{instance="removed"}', values: 1x9 0x10 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="FerricStoreDiverged", instance="kept"}', value: 1 }
+
   - name: a disk with little usable space is named, however much of it is garbage
     interval: 1m
     input_series:

@@ -170,6 +170,13 @@ defmodule FerricStore.Cluster do
   @spec recover(keyword()) :: outcome()
   defdelegate recover(options \\ []), to: Recovery
 
+  @doc """
+  Lets this node count toward a majority although its data directory is a copy, and some voters are
+  missing. Acknowledged writes can be lost, so it only reports that unless `force: true`.
+  """
+  @spec accept_copy(keyword()) :: outcome()
+  defdelegate accept_copy(options \\ []), to: Recovery
+
   @impl GenServer
   def init(options) do
     Process.flag(:trap_exit, true)

@@ -18,6 +18,8 @@ defmodule FerricStore.Docs.MetricsTest do
     cluster_version: 2,
     members: [%{voter: true}],
     repairs: 0,
+    diverged_stores: [],
+    doubtful_discards: 0,
     sync_count: 1,
     sync_total_ms: 1,
     peers: [%{name: "b", heard_ms: 1, replica: %{lag: 0}}]

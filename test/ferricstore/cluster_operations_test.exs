@@ -70,6 +70,18 @@ defmodule FerricStore.ClusterOperationsTest do
     assert mark.(1) == mark.(1) and mark.(1) != mark.(2)
   end
 
+  test "a majority that needs a copy is told to accept it instead of recovering" do
+    answers = [{:ok, status("b", can_vote: false, copy: true)}, {:error, "refused"}]
+    assert {:error, advice} = check(status("a", []), answers)
+    assert advice =~ "`cluster accept-copy` on b"
+  end
+
+  test "the status names the stores that hold lost writes" do
+    own = status("a", diverged_stores: ["/data/diverged-1"])
+    overview = Report.overview(own, [{:ok, status("b", [])}, {:error, "refused"}])
+    assert Report.table(overview) =~ "ready; LOST WRITES are kept in /data/diverged-1"
+  end
+
   test "recovery is allowed only on the best survivor of a minority" do
     {own, down} = {status("a", []), {:error, "refused"}}
     assert check(own, [down, down]) == :ok

@@ -20,6 +20,8 @@ defmodule FerricStore.DeployTest do
       cluster_version: 2,
       members: [],
       repairs: 0,
+      diverged_stores: [],
+      doubtful_discards: 0,
       sync_count: 1,
       sync_total_ms: 1,
       peers: [%{name: "b", heard_ms: nil, replica: %{lag: 0}}]

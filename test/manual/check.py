@@ -30,6 +30,7 @@ SCENARIOS = (
     cluster.runbook,
     cluster.sharding,
     cluster.version,
+    cluster.rollback,
     cluster.upgrade,
 )
 

@@ -127,6 +127,43 @@ def recover_majority(page: Page, nodes: list[Node]) -> None:
     expect_service(nodes)
 
 
+def rollback(network: Network, pages: dict[str, Page]) -> None:
+    """The manual's example: B is restored from a copy, and A returns with the lost write."""
+    page = pages["cluster-repair"]
+    nodes = a, b, c = [Node(network, pages) for _ in range(3)]
+    start_all(nodes)
+    a.shell.run("redis-cli -e SET day monday")
+    expect_service(nodes)
+    c.stop()
+    b.stop()
+    b.shell.run("cp -a /data /tmp/copy")
+    start_all([b])
+    await_ready([a])
+    a.shell.run("redis-cli -e SET paid wednesday")
+    a.stop()
+    b.erase()
+    b.shell.run("cp -a /tmp/copy/. /data")
+    for node in (b, c):
+        node.start()
+    c.shell.poll("bin/ferricstore cluster status | grep 'is a copy'")
+    b.shell.run(*page.section("Copies of a node's directory"))
+    expect_service([b, c])
+    a.start()
+    expect_service(nodes)
+    c.shell.expect("bin/ferricstore cluster status", "LOST WRITES are kept in /data/diverged-1")
+    a.shell.expect(http_get("/metrics"), "\nferricstore_cluster_diverged_stores 1\n")
+
+    copy, start, verify = page.section("A node has diverged")
+    single = a.machine.terminal()
+    single.run(*a.shell.run("export -p | grep FERRICSTORE_").splitlines(), copy)
+    single.serve(start)
+    a.shell.expect(verify, "paid", status=1)
+    a.shell.expect("redis-cli -p 6400 GET paid", '"wednesday"')
+    single.interrupt()
+    a.shell.run("rm -r /tmp/lost /data/diverged-1")
+    a.shell.poll(http_get("/metrics") + " | grep -x 'ferricstore_cluster_diverged_stores 0'")
+
+
 def sharding(network: Network, pages: dict[str, Page]) -> None:
     page = pages["sharding"]
     old = [Node(network, pages) for _ in range(3)]

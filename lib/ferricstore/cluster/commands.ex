@@ -25,6 +25,7 @@ defmodule FerricStore.Cluster.Commands do
       [--force]
     finalize [--users-from NAME] end a rolling upgrade
     recover [--force]            restart a cluster that has lost its majority from this node
+    accept-copy [--force]        let this node vote although its data directory is a copy
     scrub                        verify this node's data files now
   Changes take --timeout SECONDS: how long to wait without progress (60).\
   """
@@ -73,6 +74,7 @@ defmodule FerricStore.Cluster.Commands do
   defp change(["finalize"]), do: {[:timeout, :users_from], &Cluster.finalize/1}
   defp change(["bootstrap"]), do: {[:timeout], &Cluster.bootstrap/1}
   defp change(["recover"]), do: {[:force], &Cluster.recover/1}
+  defp change(["accept-copy"]), do: {[:force], &Cluster.accept_copy/1}
   defp change(["strict", "on"]), do: {[:timeout], &Cluster.strict(true, &1)}
   defp change(["strict", "off"]), do: {[:timeout], &Cluster.strict(false, &1)}
   defp change(["meet", node]), do: {[:timeout, :force], &Cluster.meet(node, &1)}

@@ -1,6 +1,7 @@
 defmodule FerricStore.Cluster.Recovery do
   @moduledoc """
-  Forced recovery of a cluster that has lost its majority: `FerricStore.Cluster.recover/1`.
+  The commands that give a cluster a majority again, at the risk of losing writes:
+  `FerricStore.Cluster.recover/1` and `FerricStore.Cluster.accept_copy/1`.
   """
 
   alias FerricStore.{Cluster, Native}
@@ -28,6 +29,43 @@ defmodule FerricStore.Cluster.Recovery do
     end
   end
 
+  @doc "See `FerricStore.Cluster.accept_copy/1`."
+  @spec accept_copy(keyword()) :: Cluster.outcome()
+  def accept_copy(options) do
+    options = Keyword.validate!(options, progress: fn _line -> :ok end, force: false)
+
+    case Report.overview() do
+      nil ->
+        {:error, "this server is not part of a cluster"}
+
+      %{local: %{copy: false}} ->
+        {:error, "this node's data directory is not a copy, or has been confirmed"}
+
+      overview ->
+        overview |> Report.table() |> String.trim_trailing() |> options[:progress].()
+
+        options[:progress].(
+          "If #{overview.local.name} acknowledged writes after its copy was made, the cluster " <>
+            "loses those that only the missing nodes have. Start these nodes instead if you can."
+        )
+
+        if options[:force],
+          do: accept(options[:progress]),
+          else: {:error, "nothing was changed; to go ahead, run `cluster accept-copy --force`"}
+    end
+  end
+
+  defp accept(progress) do
+    case Native.cluster_run(Cluster.node(), :accept_copy) do
+      :ok ->
+        progress.("this node now counts toward a majority")
+        :ok
+
+      {_refused, reason} ->
+        {:error, reason}
+    end
+  end
+
   @doc "Whether the node with the status `own` is the one to recover from, among `Report`'s nodes."
   @spec check(map(), [map()]) :: Cluster.outcome()
   def check(own, nodes) do
@@ -42,6 +80,10 @@ defmodule FerricStore.Cluster.Recovery do
 
       leader = Enum.find_value(survivors, & &1.status.leader) ->
         {:error, "the cluster has a leader, #{leader}; use `cluster replace` or `cluster remove`"}
+
+      copy = Enum.find(survivors, &(&1.status[:copy] && majority?(survivors, voters))) ->
+        {:error,
+         "a majority is running; start all voters, or run `cluster accept-copy` on #{copy.name}"}
 
       best && {best.status.term, best.status.last} > {own.term, own.last} ->
         {:error, "#{best.name} has a longer log; run the command there"}
@@ -58,6 +100,11 @@ defmodule FerricStore.Cluster.Recovery do
         :ok
     end
   end
+
+  # Whether accepting all copies would give the survivors a majority.
+  defp majority?(survivors, voters),
+    do:
+      2 * Enum.count(survivors, &(&1.voter and (&1.status.can_vote or &1.status[:copy]))) > voters
 
   defp risk(own, nodes) do
     others = for %{name: name} <- nodes, name != own.name, do: name

@@ -143,8 +143,14 @@ defmodule FerricStore.Cluster.Report do
     # Nodes of version 0.1.0 report no commit.
     build = [status[:version], status[:commit]]
     cells = [node.name, node.role] ++ build ++ [status[:last], node.lag, status[:disk], sync]
-    Enum.map(cells, &to_string(&1 || "-")) ++ [state(node) <> clock(status)]
+    Enum.map(cells, &to_string(&1 || "-")) ++ [state(node) <> kept(status) <> clock(status)]
   end
+
+  # Nodes of version 0.2.0 keep none.
+  defp kept(%{diverged_stores: [_ | _] = stores}),
+    do: "; LOST WRITES are kept in #{Enum.join(stores, ", ")}"
+
+  defp kept(_status), do: ""
 
   defp clock(status) do
     skew = ClockSkew.describe(status[:clock_offset_ms])
@@ -179,6 +185,8 @@ defmodule FerricStore.Cluster.Report do
           committed: status[:agreed],
           disk: status[:disk],
           corruption: status[:corruption],
+          copy: status[:copy],
+          diverged_stores: status[:diverged_stores],
           sync_ms: status[:sync_ms],
           clock_offset_ms: status[:clock_offset_ms],
           clock_steps: status[:clock_steps]
@@ -201,8 +209,9 @@ defmodule FerricStore.Cluster.Report do
     problem = if status.problem, do: "not ready: #{status.problem}\n"
     disk = if status.disk != :healthy, do: "disk: #{status.disk}\n"
     corruption = if status[:corruption], do: "store: #{status.corruption}\n"
+    kept = for store <- status[:diverged_stores] || [], do: "lost writes are kept in #{store}\n"
     peers = for peer <- status.peers, do: "  #{peer.name} at #{peer.address}#{condition(peer)}\n"
-    "#{summary(status)}#{problem}#{disk}#{corruption}other nodes:\n#{peers}"
+    "#{summary(status)}#{problem}#{disk}#{corruption}#{kept}other nodes:\n#{peers}"
   end
 
   defp summary(status) do

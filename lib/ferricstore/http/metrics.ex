@@ -97,6 +97,18 @@ defmodule FerricStore.HTTP.Metrics do
         {"", "", status.repairs}
       ]),
       metric(
+        "cluster_diverged_stores",
+        :gauge,
+        "Earlier stores of this node that hold acknowledged writes which the cluster has lost.",
+        [{"", "", length(status.diverged_stores)}]
+      ),
+      metric(
+        "cluster_doubtful_discards_total",
+        :counter,
+        "Times that this node discarded its last frames, and could not rule out their commit.",
+        [{"", "", status.doubtful_discards}]
+      ),
+      metric(
         "cluster_clock_offset_seconds",
         :gauge,
         "How far this node's clock is ahead of the leader's.",

@@ -6,7 +6,7 @@
 //! this is equivalent to having the change in the frame, and a backup carries no membership.
 
 use ferric_consensus::member::Member;
-use ferric_consensus::{Change, FrameId, Members};
+use ferric_consensus::{Change, FrameId, History, Members};
 use ferric_engine::Format;
 use ferric_engine::replica::Identity;
 use sha2::{Digest, Sha256};
@@ -210,6 +210,8 @@ pub struct Configuration {
     pub members_of: FrameId,
     /// The membership, without changes after that frame.
     pub membership: Membership,
+    /// The terms of the sender's log. Release 0.2.0 sends none, and ignores them.
+    pub history: History,
 }
 
 impl Configuration {
@@ -217,13 +219,15 @@ impl Configuration {
         let mut membership = membership.clone();
         membership.changes.retain(|(frame, _)| frame.number <= member.members_of.number);
         let Member { cluster, members_of, .. } = *member;
-        Configuration { cluster, members: member.members.clone(), members_of, membership }
+        let (members, history) = (member.members.clone(), member.history.clone());
+        Configuration { cluster, members, members_of, membership, history }
     }
 
     /// Returns `member` with this configuration.
     pub(crate) fn install(self, member: Member) -> Member {
-        let Configuration { cluster, members, members_of, membership } = self;
-        Member { cluster, members, members_of, extension: membership.encode(), ..member }
+        let Configuration { cluster, members, members_of, membership, history } = self;
+        let extension = membership.encode();
+        Member { cluster, members, members_of, extension, history, divergence: None, ..member }
     }
 
     /// Whether a blank node may start with this configuration and an empty log. Otherwise it needs
@@ -243,6 +247,9 @@ impl Configuration {
             });
         }
         out.frame(self.members_of).bytes(&self.membership.encode());
+        if !self.history.terms().is_empty() {
+            out.bytes(&self.history.encode());
+        }
         out.finish()
     }
 
@@ -255,7 +262,11 @@ impl Configuration {
         let members =
             Members { voters: ids()?, learners: ids()?, leaving: ids()?, demoted: ids()? };
         let (members_of, membership) = (input.frame()?, Membership::decode(input.bytes()?)?);
-        Some(Configuration { cluster, members, members_of, membership })
+        let history = match input.0.is_empty() {
+            true => History::default(),
+            false => History::decode(input.bytes()?)?,
+        };
+        Some(Configuration { cluster, members, members_of, membership, history })
     }
 }
 
@@ -287,6 +298,18 @@ mod tests {
         let bytes = sent.encode();
         assert_eq!(Configuration::decode(&bytes), Some(sent));
         assert!((0..bytes.len()).all(|len| Configuration::decode(&bytes[..len]).is_none()));
+    }
+
+    #[test]
+    fn the_history_follows_what_release_0_2_0_reads_of_a_configuration() {
+        let membership = Membership::new(Identity::new(1, 2, 20), roster([1]));
+        let first = FrameId { number: 1, term: 1 };
+        let term = ferric_consensus::TermStart { first, id: 7, is_doubtful: false };
+        let member = Member { history: [term].into_iter().collect(), ..Member::default() };
+        let sent = Configuration::of(&member, &membership);
+        let without = Configuration::of(&Member::default(), &membership);
+        assert!(sent.encode().starts_with(&without.encode()));
+        assert_eq!(Configuration::decode(&sent.encode()), Some(sent));
     }
 
     #[test]

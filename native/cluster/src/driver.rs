@@ -1,15 +1,16 @@
 //! Runs the state machine on a thread, with a real clock, sockets and store.
 
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 use ferric_consensus::{FrameId, Message};
 
+use crate::Settings;
 use crate::event::Event;
 use crate::follower::Follower;
 use crate::links::Link;
-use crate::machine::{Environment, Machine, Peer};
+use crate::machine::{Environment, Machine, ORIGIN_MARKER, OriginValues, Peer, origin_marker};
 use crate::platform::now_ms;
 use crate::shared::{Input, Shared};
 use crate::snapshot_transfer;
@@ -41,11 +42,20 @@ pub(crate) fn run(mut machine: Machine<Driver>, inputs: &Receiver<Input>) {
 pub(crate) struct Driver {
     shared: Arc<Shared>,
     links: Vec<Link>,
+    /// To the thread that writes the marker, which the state machine must not wait for.
+    origin: SyncSender<OriginValues>,
 }
 
 impl Driver {
-    pub(crate) fn new(shared: &Arc<Shared>) -> Driver {
-        Driver { shared: Arc::clone(shared), links: Vec::new() }
+    pub(crate) fn start(shared: &Arc<Shared>, settings: &Settings) -> std::io::Result<Driver> {
+        let (origin, queue) = sync_channel::<OriginValues>(0);
+        let (marker, published) = (origin_marker(settings), Arc::clone(&shared.published));
+        std::thread::Builder::new().name("ferric-origin".into()).spawn(move || {
+            for error in queue.iter().filter_map(|values| marker.write(&values).err()) {
+                published.warnings.warn(&format!("cannot write {ORIGIN_MARKER}: {error}"));
+            }
+        })?;
+        Ok(Driver { shared: Arc::clone(shared), links: Vec::new(), origin })
     }
 
     /// Returns false if the thread cannot be started.
@@ -125,6 +135,10 @@ impl Environment for Driver {
                 log::warn!("cannot delete a corrupt store that has been replaced: {error}");
             }
         });
+    }
+
+    fn save_origin(&mut self, values: OriginValues) -> bool {
+        self.origin.try_send(values).is_ok()
     }
 
     fn reopen(&mut self) {

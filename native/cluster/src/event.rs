@@ -68,7 +68,7 @@ pub struct Snapshot {
     pub header: Vec<u8>,
 }
 
-/// An operator's command. All but [`Command::Recover`] must run on the leader.
+/// An operator's command. Those that change the members or the leader must run on the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Adds the blank node with this name and address as a learner.
@@ -89,6 +89,8 @@ pub enum Command {
     Recover,
     /// Lets this node form a new cluster without data, although its settings forbid that.
     Bootstrap,
+    /// Lets this node count toward a majority although its directory is a copy.
+    AcceptCopy,
     /// Has these learners leave with the log as it is now, and form a cluster of their own. Does
     /// nothing until the learners of an earlier fork have been removed.
     Fork(Vec<String>),
@@ -106,6 +108,7 @@ impl std::fmt::Display for Command {
             Command::CheckFinalize | Command::Finalize => f.write_str("finalize"),
             Command::Recover => f.write_str("recover"),
             Command::Bootstrap => f.write_str("bootstrap"),
+            Command::AcceptCopy => f.write_str("accept a copy"),
             Command::Fork(names) => write!(f, "fork a group of {}", names.join(", ")),
         }
     }

@@ -3,7 +3,7 @@
 use std::io::Result;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use ferric_consensus::FrameId;
+use ferric_consensus::{FrameId, History};
 use serde_json::{Value, json};
 
 use crate::configuration::{Configuration, FIRST_VERSION, is_fork_of};
@@ -76,6 +76,8 @@ pub struct Hello {
     pub ids: Vec<u64>,
     /// Other members, each with a committed frame that it has acknowledged.
     pub acknowledged: Vec<(u64, FrameId)>,
+    /// The terms of its log. Release 0.2.0 sends none, and must be sent none with Raft's messages.
+    pub history: Option<History>,
     /// The configuration of a new cluster, for members that have yet to join.
     pub initial: Option<Box<Configuration>>,
 }
@@ -107,6 +109,7 @@ impl Hello {
             "members_of": self.members_of,
             "ids": self.ids,
             "acknowledged": acknowledged.collect::<Vec<_>>(),
+            "history": self.history.as_ref().map(|it| BASE64_STANDARD.encode(it.encode())),
             "initial": self.initial.as_ref().map(|it| BASE64_STANDARD.encode(it.encode())),
             "purpose": Purpose::NAMES.iter().find(|(it, _)| *it == purpose).map(|(_, name)| name),
         });
@@ -118,7 +121,7 @@ impl Hello {
         let word = |name: &str| Some(value.get(name)?.as_str()?.to_owned());
         let list = |name: &str| value.get(name)?.as_array();
         let number = |name: &str| value.get(name)?.as_u64();
-        let initial = word("initial").and_then(|text| BASE64_STANDARD.decode(text).ok());
+        let bytes = |name: &str| BASE64_STANDARD.decode(word(name)?).ok();
         let names = list("nodes")?.iter().map(|name| name.as_str().map(str::to_owned));
         let entry = |entry: &Value| {
             let [id, number, term] = [0, 1, 2].map(|at| entry.get(at)?.as_u64());
@@ -139,7 +142,8 @@ impl Hello {
             members_of: number("members_of").unwrap_or(0),
             ids: list("ids").into_iter().flatten().filter_map(Value::as_u64).collect(),
             acknowledged: list("acknowledged").into_iter().flatten().filter_map(entry).collect(),
-            initial: initial.and_then(|bytes| Configuration::decode(&bytes)).map(Box::new),
+            history: bytes("history").and_then(|it| History::decode(&it)),
+            initial: bytes("initial").and_then(|it| Configuration::decode(&it)).map(Box::new),
         };
         let purpose = word("purpose")?;
         let (purpose, _) = Purpose::NAMES.iter().find(|(_, name)| *name == purpose)?;
@@ -163,6 +167,7 @@ mod tests {
             version: 2,
             refuses_bootstrap: true,
             ids: vec![1],
+            history: Some(History::default()),
             acknowledged: vec![(1, FrameId { number: 9, term: 2 })],
             ..Hello::default()
         }

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use ferric_consensus::{FrameId, Message, wire};
+use ferric_consensus::{FrameId, History, Message, wire};
 use ferric_engine::replica::FrameInfo;
 use parking_lot::Mutex;
 
@@ -68,6 +68,15 @@ struct Queued {
     _listed: Option<UnsentGuard>,
 }
 
+/// An open connection for Raft's messages.
+struct Connection {
+    stream: Stream,
+    /// Release 0.2.0 does not.
+    takes_histories: bool,
+    /// The history that was last sent on it.
+    history: Option<History>,
+}
+
 impl Link {
     /// Starts the threads that maintain the connections. They exit when the link or the node is
     /// dropped.
@@ -124,7 +133,7 @@ fn maintain(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiv
     let mut unsent = None;
     loop {
         let Some(node) = shared.upgrade() else { return };
-        let connected = connect(&node, peer, purpose);
+        let connected = open(&node, peer, purpose);
         let is_blank = node.own.read().cluster == 0;
         let is_forking = node.is_forking(platform::now_ms());
         // Before bootstrap, the node already logs which peers it is waiting for.
@@ -139,7 +148,7 @@ fn maintain(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiv
             node.warnings.warn(&format!("cannot connect to peer {name} at {address}: {error}"));
         }
         drop(node);
-        if let Ok(mut stream) = connected
+        if let Ok(mut connection) = connected
             && !is_blank
         {
             // Appends and heartbeats from before this connection must not arrive: a peer that has
@@ -149,7 +158,7 @@ fn maintain(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiv
             let kept = earlier.filter(|it: &Queued| is_recent && !it.message.is_from_leader());
             let _noted =
                 (purpose == Purpose::Control).then(|| ConnectedGuard::note(shared, &peer.name));
-            unsent = serve(shared, &mut stream, kept.collect(), queue);
+            unsent = serve(shared, &mut connection, kept.collect(), queue);
             if unsent.is_some() {
                 continue;
             }
@@ -168,7 +177,7 @@ fn maintain(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiv
 /// Sends messages until the connection ends or the node stops. Returns an unsent message, if any.
 fn serve(
     shared: &Weak<Shared>,
-    stream: &mut Stream,
+    connection: &mut Connection,
     mut first: VecDeque<Queued>,
     queue: &Receiver<Queued>,
 ) -> Option<Queued> {
@@ -180,11 +189,11 @@ fn serve(
         };
         // A write to a connection that the peer has closed is lost without an error. A connection
         // in steady use is not checked.
-        if sent.elapsed() > IDLE_THRESHOLD && stream.has_ended() {
+        if sent.elapsed() > IDLE_THRESHOLD && connection.stream.has_ended() {
             return message.ok();
         }
         match message {
-            Ok(queued) => match send(shared, stream, &queued.message, &mut out) {
+            Ok(queued) => match send(shared, connection, &queued.message, &mut out) {
                 Err(error) if error.kind() != ErrorKind::NotFound => return None,
                 _ => sent = Instant::now(),
             },
@@ -195,6 +204,10 @@ fn serve(
 }
 
 pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Stream> {
+    open(shared, peer, purpose).map(|connection| connection.stream)
+}
+
+fn open(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<Connection> {
     // Resolved on every attempt, because a node that has moved has a new address.
     let addresses = shared.resolver.resolve(&peer.address)?;
     let mut outcome = Err(Error::from(ErrorKind::NotFound));
@@ -229,10 +242,11 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
     } else {
         Err(refused("it belongs to another cluster"))
     };
+    let takes_histories = hello.history.is_some();
     if purpose != Purpose::Group {
         shared.notify(Event::HandshakeDone(Box::new(hello)));
     }
-    outcome
+    outcome.map(|stream| Connection { stream, takes_histories, history: None })
 }
 
 /// Sends a message and the frames that it lists, which are read from the log. `out` is a buffer.
@@ -241,11 +255,17 @@ pub(crate) fn connect(shared: &Shared, peer: &Peer, purpose: Purpose) -> Result<
 /// `NotFound` if compaction has removed a frame and nothing was sent; otherwise a connection error.
 fn send(
     shared: &Weak<Shared>,
-    stream: &mut Stream,
+    connection: &mut Connection,
     message: &Message,
     out: &mut Vec<u8>,
 ) -> Result<()> {
+    let Connection { stream, takes_histories, history } = connection;
     out.clear();
+    let changed =
+        message.history.as_ref().filter(|_| *takes_histories && message.history != *history);
+    if let Some(changed) = changed {
+        wire::push_history(out, changed);
+    }
     wire::push(out, message);
     let mut has_begun = false;
     for frame in message.frames() {
@@ -267,6 +287,9 @@ fn send(
                 has_begun = true;
             }
         }
+    }
+    if changed.is_some() {
+        *history = changed.cloned();
     }
     stream.write_all(out)
 }

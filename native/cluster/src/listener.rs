@@ -151,7 +151,7 @@ fn receive(
     stream.set_timeout(POLL_INTERVAL)?;
     let size = if purpose == Purpose::Frames { wire::MAX_CHUNK_BYTES } else { 4 << 10 };
     let mut source = RetryingReader { stream: BufReader::with_capacity(size, stream), is_wanted };
-    let mut buffer = Vec::new();
+    let (mut buffer, mut history) = (Vec::new(), None);
     while is_wanted() {
         while purpose == Purpose::Frames && !backlog.wait_for_space(POLL_INTERVAL) {
             if !is_wanted() {
@@ -159,9 +159,17 @@ fn receive(
             }
         }
         let packet = read_packet(&mut source, &mut buffer)?;
-        let Packet::Message(message) = wire::decode(packet).map_err(Error::other)? else {
-            return Err(Error::other("received a frame fragment without its message"));
+        let mut message = match wire::decode(packet).map_err(Error::other)? {
+            Packet::Message(message) => message,
+            Packet::History(changed) => {
+                history = Some(changed);
+                continue;
+            }
+            Packet::Chunk(_) => {
+                return Err(Error::other("received a frame fragment without its message"));
+            }
         };
+        message.history.clone_from(&history);
         let (mut awaited, mut frames) = (ExpectedChunks::new(&message), Vec::new());
         while !awaited.is_empty() {
             let packet = read_packet(&mut source, &mut buffer)?;

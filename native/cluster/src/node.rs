@@ -69,8 +69,8 @@ impl Node {
         let sockets = sockets.collect::<Result<Vec<_>, _>>()?;
         let (sender, inputs) = channel();
         let shared = Arc::new(Shared::new(sender, &settings, host));
-        let machine =
-            Machine::start(settings, Arc::clone(&shared.published), Driver::new(&shared))?;
+        let driver = Driver::start(&shared, &settings).map_err(io("starting a thread"))?;
+        let machine = Machine::start(settings, Arc::clone(&shared.published), driver)?;
         for socket in sockets {
             let shared = Arc::downgrade(&shared);
             let thread = std::thread::Builder::new().name("ferric-peers".into());

@@ -1,5 +1,7 @@
 //! The status that a node reports to operators.
 
+use std::path::PathBuf;
+
 use ferric_consensus::Disk;
 
 /// A node's role in its cluster.
@@ -39,8 +41,10 @@ pub struct Status {
     pub disk: Disk,
     /// Why the cluster cannot rely on this node at the moment.
     pub problem: Option<String>,
-    /// Its store is open and has every frame that it has acknowledged.
+    /// Its store is open and has every frame that it has acknowledged, and its vote counts.
     pub can_vote: bool,
+    /// Its directory is a copy that nobody has confirmed.
+    pub is_copy: bool,
     /// It is no longer a member.
     pub is_removed: bool,
     /// How long frames take to reach this node's disk.
@@ -57,6 +61,10 @@ pub struct Status {
     pub corruption: Option<String>,
     /// Corrupt stores that it has replaced since it started.
     pub repairs: u64,
+    /// The directories of its earlier stores that hold acknowledged writes which the cluster lacks.
+    pub diverged_stores: Vec<PathBuf>,
+    /// How often, since it started, it has discarded frames that may have been committed.
+    pub doubtful_discards: u64,
     /// The other nodes.
     pub peers: Vec<PeerStatus>,
 }

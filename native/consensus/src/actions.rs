@@ -31,6 +31,12 @@ pub struct Actions {
     pub read_index: Option<u64>,
     /// Members that need a snapshot, because compaction has removed frames that they lack.
     pub behind: Vec<u64>,
+    /// The leader's log differs from this one from this frame on, and never replaces it in place.
+    /// Keep the store, and continue on an empty one with [`crate::Log::needs_snapshot`].
+    pub diverged: Option<u64>,
+    /// The frames from this one on are about to be discarded, and this member cannot rule out that
+    /// they were committed. Repeated until they are gone.
+    pub doubtful: Option<u64>,
 }
 
 /// A node's role in its Raft group.

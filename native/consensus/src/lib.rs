@@ -8,6 +8,7 @@
 
 mod actions;
 mod frame;
+mod history;
 mod logger;
 pub mod member;
 mod message;
@@ -19,6 +20,7 @@ pub mod wire;
 
 pub use actions::{Actions, Refused, Role};
 pub use frame::{Change, Frame, FrameId, Members};
+pub use history::{History, MAX_TERMS, TermStart};
 pub use message::Message;
 pub use pending::TermAndVote;
-pub use replica_set::{Disk, Log, ReplicaSet, Settings};
+pub use replica_set::{Disk, Log, ReplicaSet, START_WAIT_ELECTIONS, Settings, Trust};

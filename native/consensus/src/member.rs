@@ -15,6 +15,7 @@ use ferric_engine::io::{File, Io, OpenMode};
 use thiserror::Error;
 
 use crate::frame::{FrameId, Members};
+use crate::history::History;
 use crate::pending::TermAndVote;
 
 /// The file's name, beside the store's directory.
@@ -64,8 +65,21 @@ pub struct Member {
     pub promised_ms: u64,
     /// Other members, each with a committed frame that it has acknowledged.
     pub acknowledged: Vec<(u64, FrameId)>,
+    /// The terms of the log: [`crate::Log::history`]. Release 0.2.0 drops them.
+    pub history: History,
+    /// Set while a log that differs from the leader's is being replaced.
+    pub divergence: Option<Divergence>,
     /// The caller's own state. Once it is not empty, it must never become empty again.
     pub extension: Vec<u8>,
+}
+
+/// How far a member has come with replacing a log of another history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Divergence {
+    /// Its store is being moved to the directory with this number, from 1 to 254.
+    Moving(u8),
+    /// It has an empty store.
+    AwaitsSnapshot,
 }
 
 /// Why MEMBER cannot be read or written.
@@ -281,7 +295,8 @@ fn encode(member: &Member, writes: u64) -> Result<Vec<u8>, MemberError> {
     // Older versions ignore what follows the name, and write zeros there.
     out.extend_from_slice(&member.stamp.to_le_bytes());
     out.extend_from_slice(&member.promised_ms.to_le_bytes());
-    let capacity = (BLOCK - 4 - 1 - out.len()) / 24;
+    // Leaves the extension's length, and a byte each for this count, the divergence and the history.
+    let capacity = (BLOCK - 4 - 3 - out.len()) / 24;
     if member.acknowledged.len() > capacity {
         return Err(MemberError::TooLarge("this many members"));
     }
@@ -289,6 +304,12 @@ fn encode(member: &Member, writes: u64) -> Result<Vec<u8>, MemberError> {
     for (id, FrameId { number, term }) in &member.acknowledged {
         out.extend([id, number, term].into_iter().flat_map(|it| it.to_le_bytes()));
     }
+    out.push(match member.divergence {
+        None => 0,
+        Some(Divergence::Moving(number)) => number,
+        Some(Divergence::AwaitsSnapshot) => u8::MAX,
+    });
+    out.extend(member.history.encode_within(BLOCK - 4 - out.len()));
     out.resize(BLOCK - 4, 0);
     out.extend_from_slice(&(extension.len() as u32).to_le_bytes());
     out.extend_from_slice(extension);
@@ -332,9 +353,16 @@ fn decode(block: &[u8]) -> Option<(u64, Member)> {
     let (promised_ms, rest) = rest.split_first_chunk()?;
     let (stamp, promised_ms) = (u64::from_le_bytes(*stamp), u64::from_le_bytes(*promised_ms));
     let (count, rest) = rest.split_first()?;
-    let (words, _) = rest.get(..usize::from(*count) * 24)?.as_chunks();
+    let (words, rest) = rest.split_at_checked(usize::from(*count) * 24)?;
+    let (words, _) = words.as_chunks();
     let entries = words.as_chunks().0.iter().map(|words| words.map(u64::from_le_bytes));
     let acknowledged = entries.map(|[id, number, term]| (id, FrameId { number, term })).collect();
+    let (divergence, rest) = rest.split_first()?;
+    let divergence = match *divergence {
+        0 => None,
+        u8::MAX => Some(Divergence::AwaitsSnapshot),
+        number => Some(Divergence::Moving(number)),
+    };
     let (cluster, group) = (u128::from_le_bytes(*cluster), u32::from_le_bytes(*group));
     let end = (end != FrameId::default()).then_some(end);
     let member = Member {
@@ -349,6 +377,8 @@ fn decode(block: &[u8]) -> Option<(u64, Member)> {
         stamp,
         promised_ms,
         acknowledged,
+        history: History::decode(rest)?,
+        divergence,
         extension: block.get(BLOCK..BLOCK + extension_len(block))?.to_vec(),
     };
     Some((writes, member))

@@ -3,6 +3,8 @@
 use raft::eraftpb::{Entry, Message as RaftMessage, MessageType};
 
 use crate::frame::{Change, Frame, FrameId};
+use crate::history::History;
+use crate::replica_set::Trust;
 
 /// A message between two members. [`crate::wire`] encodes it, and the frames that it lists follow
 /// it.
@@ -21,6 +23,15 @@ pub struct Message {
     pub(crate) impaired: bool,
     /// The sender's store has corrupt files.
     pub(crate) corrupt: bool,
+    /// Whether the sender is known to have all frames that it has acknowledged.
+    pub(crate) trust: Trust,
+    /// The sender leads, and holds its lease.
+    pub(crate) has_lease: bool,
+    /// The sender takes no frames until it has installed a snapshot.
+    pub(crate) needs_snapshot: bool,
+    /// The terms of the sender's log. They travel in a packet of their own, and not from release
+    /// 0.2.0 or earlier.
+    pub history: Option<History>,
 }
 
 impl Message {

@@ -2,6 +2,8 @@
 
 mod catch_up;
 mod disk;
+mod divergence;
+mod election;
 mod failover;
 mod founding;
 mod guard;
@@ -22,6 +24,7 @@ use raft::{Config, NO_LIMIT, RaftState, RawNode, Ready, StateRole};
 
 use crate::actions::{Actions, Refused, Role};
 use crate::frame::{Change, Frame, FrameId, Members};
+use crate::history::History;
 use crate::message::Message;
 use crate::pending::{Pending, Step, TermAndVote};
 use crate::reads::{Lease, Reads};
@@ -29,6 +32,8 @@ use crate::storage::{LogView, proposal};
 use catch_up::CatchUp;
 pub use disk::Disk;
 use disk::Health;
+use election::Election;
+pub use election::{START_WAIT_ELECTIONS, Trust};
 use failover::Suspicion;
 use read_index::ReadIndex;
 
@@ -56,6 +61,8 @@ pub struct Settings {
     pub promised_ms: u64,
     /// Whether a read index may rely on the leader's lease, rather than on a confirmation round.
     pub trusts_lease: bool,
+    /// What is known about the member's directory.
+    pub trust: Trust,
 }
 
 impl Settings {
@@ -79,6 +86,11 @@ pub struct Log {
     /// A frame that the log once contained, according to MEMBER. If it is missing, other frames
     /// that this node has acknowledged may be missing too.
     pub expected: FrameId,
+    /// The log's terms, according to MEMBER.
+    pub history: History,
+    /// The log is empty and must stay so: the configuration in MEMBER may be that of another
+    /// history, and only a snapshot replaces it. `expected` must say that frames are missing.
+    pub needs_snapshot: bool,
 }
 
 /// A member's view of its group.
@@ -131,6 +143,12 @@ pub struct ReplicaSet {
     founding_ticks: usize,
     health: Health,
     catch_up: CatchUp,
+    election: Election,
+    history: History,
+    /// The history that came with the latest message.
+    sender_history: Option<History>,
+    has_met_other_history: bool,
+    needs_snapshot: bool,
 }
 
 impl ReplicaSet {
@@ -151,6 +169,7 @@ impl ReplicaSet {
             view.push(*frame, change.as_ref().map(Change::encode));
         }
         let last = view.last();
+        let history = log.history.fitted(log.before, view.term_starts());
         // A membership change is only proposed once the previous one is committed. A node that
         // ignored this could be elected by long-removed members, while the new ones continue
         // without them.
@@ -211,6 +230,11 @@ impl ReplicaSet {
             founding_ticks: 0,
             health: Health::default(),
             catch_up: CatchUp::default(),
+            election: Election::new(settings.trust),
+            history,
+            sender_history: None,
+            has_met_other_history: false,
+            needs_snapshot: log.needs_snapshot,
             settings,
         };
         this.randomized_timeout = this.draw_timeout();
@@ -237,6 +261,7 @@ impl ReplicaSet {
         self.promised_ticks = self.promised_ticks.saturating_sub(1);
         self.watch_disk();
         self.watch_lag();
+        self.count_start_wait();
         if !self.leads() && self.silence >= 2 * self.settings.election_ticks {
             // `raft` forgets a silent leader only by campaigning, which some members never do.
             self.raft.raft.leader_id = raft::INVALID_ID;
@@ -272,16 +297,39 @@ impl ReplicaSet {
     /// No member of this group can have sent the message. Nothing has changed.
     pub fn receive(&mut self, message: Message, now: u64) -> Result<Actions, Refused> {
         self.now = now;
-        self.check(&message)?;
+        self.check_address(&message.raft)?;
+        if let Some(actions) = self.refuse_other_history(&message) {
+            return Ok(actions);
+        }
+        self.check(&message.raft)?;
         if message.is_read_index() {
             return Ok(self.receive_read_index(&message.raft));
         }
-        let promise_ms = message.promise_ms();
-        let Message { raft: mut message, sent, last_contact, end, lossy, impaired, corrupt } =
-            message;
-        if self.ignores(&message) || self.outranks(&message) {
+        if self.ignores(&message.raft)
+            || self.would_count_copy(&message)
+            || self.outranks(&message.raft)
+        {
             return Ok(self.drive());
         }
+        let (from, needs_snapshot) = (message.from(), message.needs_snapshot);
+        let doubtful = self.doubtful_frames(&message);
+        self.take_message(message);
+        let mut actions = self.drive_with(Actions { doubtful, ..Actions::default() });
+        if needs_snapshot && self.leads() && self.lossy.contains(&from) {
+            actions.send.retain(|message| !message.is_append() || message.to() != from);
+            actions.behind.push(from);
+        }
+        Ok(actions)
+    }
+
+    /// Passes a message to `raft`, and records what it says about its sender.
+    fn take_message(&mut self, message: Message) {
+        let promise_ms = message.promise_ms();
+        // A leader of release 0.2.0 does not say whether it holds its lease.
+        let has_majority = message.has_lease || message.history.is_none();
+        let Message { sent, last_contact, end, lossy, impaired, corrupt, trust, .. } = message;
+        self.sender_history = message.history;
+        let mut message = message.raft;
         let (kind, from, term) = (message.msg_type, message.from, message.term);
         if lossy && self.raft.raft.prs().get(from).is_some() {
             self.lossy.insert(from);
@@ -303,8 +351,7 @@ impl ReplicaSet {
         if self.leads() && term == self.raft.raft.term {
             self.resume_at_log_end(from, end, lossy);
         }
-        // This fails only for responses from a node that is no longer a member.
-        let _ = self.raft.step(message);
+        self.step(message, trust);
         let raft = &self.raft.raft;
         match kind {
             MessageType::MsgHeartbeat | MessageType::MsgAppend
@@ -317,17 +364,21 @@ impl ReplicaSet {
                 };
                 self.last_contact = (from, term, sent.max(earlier));
                 (self.silence, self.suspicion) = (0, None);
+                self.has_met_other_history = false;
                 self.note_leader_end(FrameId { number: end, term });
+                if has_majority {
+                    self.note_confirming_frame(FrameId { number: end, term });
+                }
             }
             MessageType::MsgHeartbeatResponse | MessageType::MsgAppendResponse
                 if term == raft.term && self.leads() && last_contact != 0 =>
             {
                 let until = last_contact.saturating_add(self.lease_length(promise_ms));
                 self.lease.extend(self.settings.node, from, until, raft.prs());
+                self.has_met_other_history = false;
             }
             _ => {}
         }
-        Ok(self.drive())
     }
 
     /// Reports that the leader's engine has sealed a frame, and is about to write it. `change` is
@@ -471,6 +522,7 @@ impl ReplicaSet {
             self.take(ready, &mut actions);
         }
         self.check_recovered();
+        self.check_confirmed();
         actions.behind = self.raft.mut_store().take_behind();
         actions
     }
@@ -518,6 +570,7 @@ impl ReplicaSet {
                 actions.write = Some(first.index);
             }
             self.pending.truncate(first.index);
+            self.note_terms(&entries);
             self.raft.mut_store().write(&entries);
         }
         for state in ready.take_read_states() {
@@ -542,6 +595,9 @@ impl ReplicaSet {
         for (now, message) in at_once.chain(later).collect::<Vec<_>>() {
             let kind = message.msg_type;
             let message = self.address(message);
+            if message.is_vote_request() {
+                self.election.begin_round();
+            }
             match kind {
                 _ if now => actions.send.push(message),
                 MessageType::MsgRequestVoteResponse | MessageType::MsgRequestPreVoteResponse => {
@@ -569,6 +625,10 @@ impl ReplicaSet {
             lossy: self.lost_until.is_some(),
             impaired: self.disk() != Disk::Healthy,
             corrupt: self.is_corrupt(),
+            trust: self.trust(),
+            has_lease: self.has_lease(self.now),
+            needs_snapshot: self.needs_snapshot,
+            history: Some(self.history.clone()),
         }
         .with_promise(self.settings.election_ms())
     }

@@ -72,6 +72,11 @@ impl LogView {
         Some(self.terms[next - 1].term)
     }
 
+    /// The first retained frame of each term.
+    pub(crate) fn term_starts(&self) -> impl Iterator<Item = FrameId> {
+        self.terms.iter().copied()
+    }
+
     pub(crate) fn has(&self, id: FrameId) -> bool {
         self.term_of(id.number) == Some(id.term)
     }

@@ -2,7 +2,8 @@
 //!
 //! A packet is a header of [`HEADER`] bytes and a body. The header gives the body's length, and
 //! [`body_len`] rejects an excessive length before a buffer is allocated. A message is followed by
-//! the chunks of the frames that it lists, in order.
+//! the chunks of the frames that it lists, in order. The sender's history rarely changes, so it has
+//! a packet of its own, which applies to all later messages on the connection.
 
 use std::collections::VecDeque;
 
@@ -10,7 +11,9 @@ use raft::eraftpb::{ConfChangeV2, Entry, EntryType, Message as RaftMessage, Mess
 use thiserror::Error;
 
 use crate::frame::{Change, Frame, FrameId};
+use crate::history::History;
 use crate::message::{Message, encode_location, frame_of};
+use crate::replica_set::Trust;
 use crate::storage::MAX_LISTED;
 
 /// Bytes of the header: the body's length, a checksum of all that follows, version, kind and flags.
@@ -31,11 +34,18 @@ const MAX_CONTEXT: usize = 32;
 const MAX_CHANGE: usize = 2 + 256 * 9 + Change::MAX_CONTEXT;
 
 const KIND_CHUNK: u8 = 0xff;
+const KIND_HISTORY: u8 = 0xfe;
 
 const REJECT: u8 = 1;
 const LOSSY: u8 = 2;
 const IMPAIRED: u8 = 4;
 const CORRUPT: u8 = 8;
+/// Release 0.2.0 ignores the following flags, and sends them as 0.
+const HAS_LEASE: u8 = 16;
+const NEEDS_SNAPSHOT: u8 = 32;
+/// The two highest bits of the flags are an index into [`TRUSTS`].
+const TRUST_SHIFT: u32 = 6;
+const TRUSTS: [Trust; 4] = [Trust::Confirmed, Trust::Unconfirmed, Trust::Starting, Trust::Copied];
 
 /// The message types that members exchange, indexed by their wire code. All others are local to a
 /// node.
@@ -77,6 +87,8 @@ pub enum Packet<'a> {
     Message(Box<Message>),
     /// A chunk of a frame.
     Chunk(Chunk<'a>),
+    /// The [`Message::history`] of the messages that follow.
+    History(History),
 }
 
 /// A chunk of a frame's bytes.
@@ -122,6 +134,9 @@ pub fn decode(packet: &[u8]) -> Result<Packet<'_>, Malformed> {
     let mut fields = Fields(body);
     let read = if kind == KIND_CHUNK {
         Packet::Chunk(read_chunk(&mut fields)?)
+    } else if kind == KIND_HISTORY {
+        let history = History::decode(std::mem::take(&mut fields.0));
+        Packet::History(history.ok_or(Malformed::Invalid("invalid history"))?)
     } else {
         let kind = KINDS.get(usize::from(kind)).ok_or(Malformed::Invalid("unknown kind"))?;
         Packet::Message(Box::new(read_message(&mut fields, *kind, flags)?))
@@ -140,17 +155,29 @@ pub fn encode(message: &Message) -> Vec<u8> {
     out
 }
 
-/// Appends a message to `out` as a packet.
+/// Appends a history to `out` as a packet. Release 0.2.0 refuses that packet.
+pub fn push_history(out: &mut Vec<u8>, history: &History) {
+    let at = out.len();
+    start(out, KIND_HISTORY, 0);
+    out.extend_from_slice(&history.encode());
+    finish(&mut out[at..]);
+}
+
+/// Appends a message to `out` as a packet, without its history.
 pub fn push(out: &mut Vec<u8>, message: &Message) {
     let at = out.len();
     let raft = &message.raft;
     let kind = KINDS.iter().position(|kind| *kind == raft.msg_type);
     debug_assert!(kind.is_some(), "{:?} is a local message type", raft.msg_type);
     let flag = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
+    let trust = TRUSTS.iter().position(|trust| *trust == message.trust).unwrap_or_default();
     let flags = flag(raft.reject, REJECT)
         | flag(message.lossy, LOSSY)
         | flag(message.impaired, IMPAIRED)
-        | flag(message.corrupt, CORRUPT);
+        | flag(message.corrupt, CORRUPT)
+        | flag(message.has_lease, HAS_LEASE)
+        | flag(message.needs_snapshot, NEEDS_SNAPSHOT)
+        | (trust as u8) << TRUST_SHIFT;
     start(out, kind.unwrap_or(KINDS.len()) as u8, flags);
     let numbers = [
         raft.to,
@@ -316,6 +343,10 @@ fn read_message(
         lossy: flags & LOSSY != 0,
         impaired: flags & IMPAIRED != 0,
         corrupt: flags & CORRUPT != 0,
+        trust: TRUSTS[usize::from(flags >> TRUST_SHIFT)],
+        has_lease: flags & HAS_LEASE != 0,
+        needs_snapshot: flags & NEEDS_SNAPSHOT != 0,
+        history: None,
     })
 }
 

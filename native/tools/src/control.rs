@@ -17,7 +17,7 @@ use crate::{EXIT_OK, Outcome, distribution, doctor, print, start};
 
 const CLUSTER_USAGE: &str = "\
 cluster status [--json] | add NAME[:PORT] | replace NAME | remove NAME | transfer-leader [NAME]
-        | bootstrap | finalize | recover | scrub | strict [on|off] | meet NAME[:PORT]
+        | bootstrap | finalize | recover | accept-copy | scrub | strict [on|off] | meet NAME[:PORT]
         | split [NAME[:PORT]...] [--slots RANGES] [--trim-rate KEYS] [--yes] [--abort]
 
 Shows or changes the cluster of the local server. See docs/operations/cluster.md.

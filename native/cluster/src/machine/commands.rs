@@ -39,6 +39,7 @@ impl<E: Environment> Machine<E> {
                 self.allow_bootstrap();
                 return Ok(());
             }
+            Command::AcceptCopy => return self.accept_copy(),
             _ if self.leading().is_none() => return not_yet("this node is not the leader"),
             Command::Transfer(name) => return self.transfer(name.as_deref()),
             _ if self.is_changing() => return not_yet("another membership change is in progress"),
@@ -310,6 +311,7 @@ impl<E: Environment> Machine<E> {
         // reopens.
         let acknowledged = Vec::new();
         let member = Member { cluster, members, extension, end: None, acknowledged, ..member };
+        let member = Member { divergence: None, ..member };
         self.published.own.write().acknowledged.clear();
         if let Err(error) = self.write_member(member) {
             self.suspend(&error);

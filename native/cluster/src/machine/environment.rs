@@ -3,6 +3,7 @@
 use ferric_consensus::{FrameId, Message};
 use ferric_engine::replica::LogEnd;
 
+use super::OriginValues;
 use crate::backlog::BacklogCharge;
 use crate::status::NodeRole;
 
@@ -49,6 +50,10 @@ pub trait Environment {
 
     /// Removes the stores that were set aside because they did not open.
     fn remove_quarantined_stores(&mut self);
+
+    /// Writes these values to the marker [`super::ORIGIN_MARKER`]. Returns false if earlier ones
+    /// are still being written.
+    fn save_origin(&mut self, values: OriginValues) -> bool;
 
     /// Asks the host to close the store and reopen it, as [`super::PublishedState::opening`] specifies.
     fn reopen(&mut self);

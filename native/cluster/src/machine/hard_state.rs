@@ -49,7 +49,8 @@ impl<E: Environment> Machine<E> {
         own.seed =
             self.seed.as_ref().filter(|_| member.cluster == 0).map_or(0, |it| it.fingerprint);
         own.members = if membership.is_some() { Vec::new() } else { member.members.voters.clone() };
-        own.members_of = member.members_of.number;
+        own.members_of = self.members_of().unwrap_or(0);
+        own.history = Some(member.history.clone());
         own.ids = self.roster().iter().map(|node| node.id).collect();
         own.initial = configuration.filter(|it| it.is_initial_for(member.node)).map(Box::new);
     }

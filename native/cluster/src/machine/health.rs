@@ -2,7 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
-use ferric_consensus::Disk;
+use ferric_consensus::member::Divergence;
+use ferric_consensus::{Disk, ReplicaSet, Trust};
 
 use super::peers::KnownPeer;
 use super::{Environment, Machine, OpenStore, Peer, Store};
@@ -82,7 +83,11 @@ impl<E: Environment> Machine<E> {
         (status.members, status.is_changing) =
             (members.collect(), !self.is_removed() && self.is_changing());
         status.fork = self.fork().map(|fork| tag_of(fork.cluster));
-        status.can_vote = self.open.as_ref().is_some_and(|open| !open.set.is_lossy());
+        status.is_copy = self.origin.trust == Trust::Copied;
+        status.can_vote = !status.is_copy
+            && (self.open.as_ref())
+                .is_some_and(|open| !open.set.is_lossy() && !open.set.has_met_other_history());
+        status.diverged_stores.clone_from(&self.diverged.stores);
         (status.is_removed, status.syncs) = (self.is_removed(), self.syncs);
         status.version = if member.cluster == 0 { 0 } else { self.version() };
         match &self.open {
@@ -103,6 +108,10 @@ impl<E: Environment> Machine<E> {
         let problem = match (&self.suspension, &self.open) {
             _ if self.is_removed() => "this node has been removed from the cluster",
             (Some(suspension), _) => &suspension.reason,
+            _ if self.diverged.obstacle.is_some() => self.diverged.obstacle.as_deref()?,
+            _ if member.divergence == Some(Divergence::AwaitsSnapshot) => {
+                "its store had diverged, and it waits for a snapshot from the leader"
+            }
             (None, Some(open)) => match problem_of(open) {
                 None if !member.members.votes(member.node) => "this node is not a voter yet",
                 problem => problem?,
@@ -207,8 +216,26 @@ fn problem_of<S>(OpenStore { set, .. }: &OpenStore<S>) -> Option<&'static str> {
         Disk::Failed => Some("the disk has failed"),
         Disk::Stalled => Some("the disk has stalled"),
         _ if set.is_lossy() => Some("restoring a lost log from the leader"),
-        _ if set.leader().is_none() => Some("no node is known to lead"),
-        _ if !set.is_caught_up() => Some("catching up with the leader"),
+        _ if set.leader().is_none() => Some(why_leaderless(set)),
+        _ if !set.is_caught_up() || set.trust() == Trust::Copied => {
+            Some("catching up with the leader")
+        }
         _ => None,
+    }
+}
+
+fn why_leaderless(set: &ReplicaSet) -> &'static str {
+    match set.trust() {
+        _ if set.has_met_other_history() => {
+            "no node is known to lead, and another node has a different history; start all nodes"
+        }
+        Trust::Copied => {
+            "no node is known to lead, and this node's directory is a copy; start all voters, or \
+             run `cluster accept-copy` here"
+        }
+        Trust::Starting => {
+            "no node is known to lead; after a start, it briefly waits for all voters"
+        }
+        Trust::Confirmed | Trust::Unconfirmed => "no node is known to lead",
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ferric_consensus::Members;
 use ferric_consensus::member::{Member, MemberFile};
 
+use super::origin::Origin;
 use super::{ELECTION_TICKS, Environment, Machine, PublishedState, health};
 use crate::bootstrap::{self, Step};
 use crate::configuration::{
@@ -65,6 +66,7 @@ impl<E: Environment> Machine<E> {
             seed => seed,
         };
         ownership::check(io, dir, &mut member)?;
+        let origin = Origin::read(&settings, member.member()).map_err(failed("reading"))?;
         let listed = settings.nodes.iter().find(|(name, _)| *name == settings.name);
         *published.own.write() = Hello {
             name: settings.name.clone(),
@@ -96,12 +98,15 @@ impl<E: Environment> Machine<E> {
             open: None,
             sending: Vec::new(),
             repair: super::repair::Repair::default(),
+            origin,
+            diverged: super::divergence::Diverged::default(),
             suspension: None,
             shortage: None,
             logged: health::LoggedHealth::default(),
             syncs: SyncStats::default(),
         };
         machine.publish_configuration();
+        machine.find_diverged_stores();
         machine.bootstrap();
         machine.update_peers(now);
         machine.publish_status(now);

@@ -3,6 +3,7 @@
 
 mod barriers;
 mod commands;
+mod divergence;
 mod environment;
 mod fork;
 mod hard_state;
@@ -10,6 +11,7 @@ mod health;
 mod joining;
 mod leadership;
 mod membership;
+mod origin;
 mod peers;
 mod published;
 mod reads;
@@ -25,6 +27,8 @@ use ferric_consensus::member::MemberFile;
 use ferric_consensus::{FrameId, ReplicaSet};
 
 pub use environment::{Environment, Peer, Store};
+pub(crate) use origin::marker as origin_marker;
+pub use origin::{ORIGIN_MARKER, OriginValues};
 pub use published::{OpenPlan, PublishedState};
 
 use crate::Settings;
@@ -65,6 +69,8 @@ pub struct Machine<E: Environment> {
     sending: Vec<snapshots::OutgoingSnapshot>,
     suspension: Option<hard_state::Suspension>,
     repair: repair::Repair,
+    origin: origin::Origin,
+    diverged: divergence::Diverged,
     shortage: Option<health::Shortage>,
     logged: health::LoggedHealth,
     syncs: SyncStats,
@@ -127,6 +133,8 @@ impl<E: Environment> Machine<E> {
         self.expire_barriers(now);
         self.lower_promise(now);
         self.record_witnessed(now);
+        self.update_origin(now);
+        self.watch_diverged_stores(now);
         self.watch_member_file(now);
         self.try_to_resume(now);
         self.continue_transfer(now);
@@ -186,6 +194,7 @@ impl<E: Environment> Machine<E> {
                 self.recreate_member_file();
                 self.record_end();
                 self.close();
+                self.set_diverged_store_aside();
                 let _ = answer.send(());
             }
             Event::LeadershipTransfer(answer) => self.transfer_leadership(answer),

@@ -48,8 +48,9 @@ impl<E: Environment> Machine<E> {
         if !self.is_removed()
             && member.cluster != 0
             && hello.cluster == member.cluster
-            && hello.members_of > member.members_of.number
+            && hello.members_of > self.members_of().unwrap_or(0)
             && !hello.ids.contains(&member.node)
+            && !self.has_other_history(&hello)
         {
             log::warn!("this node has been removed from the cluster");
             self.removed_at = Some(hello.members_of);
@@ -85,10 +86,12 @@ impl<E: Environment> Machine<E> {
     }
 
     /// A node that was removed while it was still blank can be added again under the same ID, so
-    /// only the latest configuration that it knows of counts.
+    /// only the latest configuration that it knows of counts. A removal that the node has not found
+    /// at that frame of its own log belongs to another history.
     pub(super) fn is_removed(&self) -> bool {
         let member = self.member.member();
-        let is_back = |at| member.members_of.number > at && member.members.contains(member.node);
+        let known = self.members_of().unwrap_or(0).max(self.origin.committed.number);
+        let is_back = |at| known > at && member.members.contains(member.node);
         self.removed_at.is_some_and(|at| !is_back(at))
     }
 
@@ -133,7 +136,7 @@ impl<E: Environment> Machine<E> {
         }
         for KnownPeer { hello, handshake_at, last_contact, .. } in self.known.values() {
             // A node that lags may have to answer a leader that joined later.
-            let is_newer = hello.members_of > member.members_of.number
+            let is_newer = Some(hello.members_of) > self.members_of()
                 && now < handshake_at.max(last_contact) + FORGET_AFTER_MS;
             let is_wanted = is_newer || peers.contains_key(&hello.name);
             if is_wanted && hello.cluster == member.cluster && !hello.address.is_empty() {

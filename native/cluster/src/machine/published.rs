@@ -24,7 +24,7 @@ pub struct OpenPlan {
     pub last_frame: Option<u64>,
     /// What a node without a cluster is waiting for.
     pub waiting_for: String,
-    /// The store is corrupt, and is not to be opened until it has been set aside.
+    /// The store is corrupt or has diverged, and is not to be opened until it has been set aside.
     pub is_withheld: bool,
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use ferric_consensus::member::Divergence;
 use ferric_consensus::{Actions, Frame, FrameId, Log, ReplicaSet, Role};
 use ferric_engine::replica::{FrameInfo, LogEnd};
 
@@ -26,6 +27,9 @@ impl<E: Environment> Machine<E> {
     pub(super) fn replicate(&mut self, store: E::Store, mut log: Log) {
         let member = self.member.member();
         log.expected = member.end.unwrap_or_default();
+        log.history = member.history.clone();
+        log.needs_snapshot = member.divergence == Some(Divergence::AwaitsSnapshot);
+        self.origin.raise_commit_index(&mut log);
         let settings = ferric_consensus::Settings {
             node: member.node,
             tick: self.tick_ms,
@@ -34,6 +38,7 @@ impl<E: Environment> Machine<E> {
             seed: self.env.random(),
             promised_ms: member.promised_ms,
             trusts_lease: !self.settings.read_index,
+            trust: self.origin.trust,
         };
         let (members, members_of) = (&member.members, member.members_of.number);
         let set = match ReplicaSet::new(settings, &log, member.hard_state, members, members_of) {
@@ -60,7 +65,7 @@ impl<E: Environment> Machine<E> {
             proposal: None,
             commits: VecDeque::new(),
         });
-        if let Err(error) = self.write_expected_end() {
+        if let Err(error) = self.write_history().and_then(|()| self.write_expected_end()) {
             return self.suspend(&error);
         }
         if self.suspension.take().is_some() {
@@ -90,11 +95,18 @@ impl<E: Environment> Machine<E> {
         }
         let frames: Vec<Frame> = message.frames().collect();
         let changes: Vec<_> = message.changes().collect();
+        let (sender, end) = (message.from(), open.set.last());
         let actions = match open.set.receive(message, now) {
             Ok(actions) => actions,
             Err(error) => return self.published.warnings.warn(&format!("ignored an {error}")),
         };
-        if let Some(from) = actions.write {
+        if let Some(first) = actions.diverged {
+            return self.diverge(sender, first);
+        }
+        if let Some(first) = actions.doubtful {
+            self.report_doubtful_frames(first, end);
+        }
+        if let Some((from, open)) = actions.write.zip(self.open.as_ref()) {
             if from <= open.last {
                 log::info!("discarding uncommitted frames from {from} on");
                 return self.reopen(Some(from - 1));
@@ -102,7 +114,10 @@ impl<E: Environment> Machine<E> {
             // A former leader's store accepts no frames until it has been reopened, which follows.
             let follows = open.role != NodeRole::Leader;
             let last = open.set.last().number;
-            if follows && let Err(error) = self.record_changes(from, changes) {
+            if follows
+                && let Err(error) =
+                    self.record_changes(from, changes).and_then(|()| self.write_history())
+            {
                 return self.suspend(&error);
             }
             if let Some(open) = self.open.as_mut().filter(|_| follows) {
@@ -205,7 +220,9 @@ impl<E: Environment> Machine<E> {
                 Err(error) => return self.suspend(&error),
             }
         }
-        if !steps_down && let Err(error) = self.write_expected_end() {
+        if !steps_down
+            && let Err(error) = self.write_history().and_then(|()| self.write_expected_end())
+        {
             return self.suspend(&error);
         }
         // A leadership transfer lets another node win at once, whatever is left of the lease.
@@ -290,6 +307,7 @@ impl<E: Environment> Machine<E> {
         self.withdraw();
         *self.published.leader.write() = None;
         if let Some(open) = self.open.take() {
+            self.origin.trust = open.set.trust();
             if let Some(LeadershipTransfer { answer, .. }) = &open.leader_transfer {
                 let _ = answer.send(true);
             }
@@ -308,6 +326,6 @@ fn log_of(end: &LogEnd) -> Log {
         before: FrameId { number: end.before.0, term: end.before.1.into() },
         frames: end.frames.iter().map(|frame| (frame_of(frame), None)).collect(),
         committed: end.committed,
-        expected: FrameId::default(),
+        ..Log::default()
     }
 }

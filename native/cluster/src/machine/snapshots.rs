@@ -200,6 +200,11 @@ impl<E: Environment> Machine<E> {
         if is_foreign || !(is_newer || repairs) || open.closing || open.role == NodeRole::Leader {
             return None;
         }
+        let history = sent.as_ref().map(|sent| sent.history.clone()).unwrap_or_default();
+        if history.excludes(open.set.history(), open.set.last_committed()) {
+            // This store must be kept. The sender's next heartbeat sees to that.
+            return None;
+        }
         // A node that has lost frames may have acknowledged more than the snapshot has.
         if !open.set.is_lossy() {
             // If the snapshot ends before the node's own log, the node has no vote until it catches
@@ -208,10 +213,12 @@ impl<E: Environment> Machine<E> {
         }
         // Changes that are not applied belong to the log that is being replaced.
         let own = self.membership.as_ref().map(|own| Configuration::of(&member, own));
+        let own = own.filter(|_| member.divergence.is_none());
         let newest = own.into_iter().chain(sent).max_by_key(|it| it.members_of.number);
-        Some(match newest {
+        let member = match newest {
             Some(configuration) => configuration.install(member),
             None => member,
-        })
+        };
+        Some(Member { history, divergence: None, ..member })
     }
 }

@@ -57,7 +57,10 @@ impl<E: Environment> Machine<E> {
             Some(open) => open.set.is_lossy() || !frame.is_after(open.set.last()),
             None => member.end.is_some_and(|end| !frame.is_after(end)),
         };
-        if is_covered {
+        // The node has committed other frames instead. Without its vote, neither history might
+        // have a majority.
+        let has_term = hello.history.as_ref().is_some_and(|it| it.term(frame.term).is_some());
+        if is_covered || has_term && self.has_other_history(hello) {
             return;
         }
         let member = Member { end: Some(frame), ..member.clone() };

@@ -2,6 +2,7 @@
 
 mod faults;
 mod fork;
+mod histories;
 mod membership;
 mod repair;
 

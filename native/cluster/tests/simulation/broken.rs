@@ -40,6 +40,18 @@ pub enum Broken {
     NothingIsKept,
     /// A backup links the segment that the store still writes to.
     BackupLinksTheLastSegment,
+    /// Messages arrive without their sender's history.
+    HistoriesAreNotSent,
+    /// Histories arrive without the IDs of their terms.
+    TermsHaveNoIds,
+    /// Histories do not show which elections were doubtful.
+    DoubtsAreNotSent,
+    /// The marker is written without the commit index.
+    CommitsAreNotSaved,
+    /// A copy of a node's files has their inodes and birth times.
+    CopiesLookOriginal,
+    /// Votes do not show that their senders have just started.
+    StartIsNotAwaited,
     /// A follower reads at once, without a read index.
     ReadsSkipTheBarrier,
     /// A barrier is released when the read index arrives, before its frame has been applied.
@@ -64,7 +76,7 @@ impl Broken {
 /// The rules that can be broken with model stores, each with the expected violation text and a seed
 /// that shows it. If a change makes that seed miss, the test searches for another, which is slower.
 pub const WITH_MODELS: [(Broken, &str, u64); 20] = [
-    (Broken::VotesAreForgotten, "two leaders", 1),
+    (Broken::VotesAreForgotten, "two leaders", 16),
     (Broken::AcknowledgesBeforeSync, "no majority", 1),
     (Broken::LeaderCommitsAlone, "no majority", 1),
     (Broken::AllOnDiskIsCommitted, "no majority", 1),
@@ -76,22 +88,32 @@ pub const WITH_MODELS: [(Broken, &str, u64); 20] = [
     (Broken::SnapshotHeaderIsStale, "different configuration", 3),
     (Broken::OldClusterIsHeard, "no majority", 56),
     (Broken::VersionIsMisreported, "cluster version exceeded", 3),
-    (Broken::SnapshotFailureIsNotReported, "no progress", 10),
+    (Broken::SnapshotFailureIsNotReported, "no progress", 9),
     (Broken::SnapshotWaitsForCommit, "no progress", 12),
     (Broken::NothingIsKept, "no progress", 32),
-    (Broken::ReadsSkipTheBarrier, "stale read", 1),
+    (Broken::ReadsSkipTheBarrier, "stale read", 2),
     (Broken::BarrierIsPassedEarly, "stale read", 2),
     (Broken::ReadsAreNotValidated, "uncommitted read", 1),
     (Broken::FramesAreNotAtomic, "partial frame", 2),
     (Broken::ReadsIgnoreTheReadLease, "stale read", 46),
 ];
 
+/// The same for runs in which whole nodes are rolled back.
+pub const WITH_ROLLBACKS: [(Broken, &str, u64); 6] = [
+    (Broken::HistoriesAreNotSent, "different data", 24),
+    (Broken::TermsHaveNoIds, "different data", 24),
+    (Broken::DoubtsAreNotSent, "unreported loss", 51),
+    (Broken::CommitsAreNotSaved, "unkept loss", 2),
+    (Broken::CopiesLookOriginal, "lost frame", 2),
+    (Broken::StartIsNotAwaited, "lost frame", 6),
+];
+
 /// The same for real stores, whose runs also change with the engine.
 pub const WITH_STORES: [(Broken, &str, u64); 8] = [
     (Broken::VotesAreForgotten, "two leaders", 7),
-    (Broken::AcknowledgesBeforeWrite, "no majority", 1),
-    (Broken::LeaderAcknowledgesBeforeSync, "lost frame", 3),
-    (Broken::ReadsSkipTheBarrier, "stale read", 1),
+    (Broken::AcknowledgesBeforeWrite, "no majority", 3),
+    (Broken::LeaderAcknowledgesBeforeSync, "lost frame", 8),
+    (Broken::ReadsSkipTheBarrier, "stale read", 5),
     (Broken::LeaderCommitsAlone, "no majority", 1),
     (Broken::BackupLinksTheLastSegment, "shared inode", 1),
     (Broken::ReadsAreNotValidated, "uncommitted read", 1),

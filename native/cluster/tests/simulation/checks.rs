@@ -31,6 +31,10 @@ pub struct History {
     pub cluster: u128,
     /// The history in which its log began.
     pub parent: Option<usize>,
+    /// Nodes have been rolled back so that frames may be lost. Nothing is checked here any more.
+    pub may_branch: bool,
+    /// The IDs of the nodes that have been rolled back as a whole.
+    pub rolled_back: BTreeSet<u64>,
     /// Committed frames with a digest of their records, by number.
     committed: BTreeMap<u64, (FrameId, u64)>,
     leaders: BTreeMap<u64, u64>,
@@ -54,6 +58,7 @@ impl History {
         let committed = self.committed.range(..=kept).map(|(number, frame)| (*number, *frame));
         let synced = self.synced.clone();
         let mut fork = History { committed: committed.collect(), synced, ..History::new(cluster) };
+        fork.may_branch = self.may_branch;
         for (write, commit) in self.acknowledged.iter().filter(|(_, commit)| *commit <= kept) {
             fork.acknowledge(*write, *commit);
         }
@@ -84,11 +89,11 @@ impl History {
     pub fn configure(&mut self, frame: u64, mut members: Members, roster: Roster) -> Outcome {
         let Members { voters, learners, leaving, demoted } = &mut members;
         [voters, learners, leaving, demoted].into_iter().for_each(|ids| ids.sort_unstable());
-        let is_first = self.configurations.is_empty();
+        let is_new = self.configurations.is_empty() || frame > self.commit_index();
         let own = (members, roster);
         match self.configurations.get(&frame) {
             Some(others) if *others == own => Ok(()),
-            None if is_first || frame > self.commit_index() => {
+            others if self.may_branch || others.is_none() && is_new => {
                 self.configurations.insert(frame, own);
                 Ok(())
             }
@@ -104,6 +109,7 @@ impl History {
     /// Records and checks a frame that a store has committed.
     pub fn commit(&mut self, id: FrameId, digest: u64) -> Outcome {
         match self.committed.get(&id.number) {
+            _ if self.may_branch => Ok(()),
             Some(frame) if *frame == (id, digest) => Ok(()),
             Some(frame) => Err(format!("lost frame: {id:?} is committed in place of {frame:?}")),
             None => {
@@ -139,7 +145,7 @@ impl History {
     /// `members_of`.
     pub fn check_applied(&self, commit: u64, members_of: u64) -> Outcome {
         match self.configurations.range(..=commit).next_back() {
-            Some((frame, _)) if *frame > members_of => {
+            Some((frame, _)) if *frame > members_of && !self.may_branch => {
                 Err(format!("different configuration: the change in frame {frame} was skipped"))
             }
             _ => Ok(()),
@@ -149,7 +155,7 @@ impl History {
     /// Checks that a node may truncate its log at this frame.
     pub fn discard(&self, id: FrameId) -> Outcome {
         match self.committed.get(&id.number) {
-            Some((committed, _)) if *committed == id => {
+            Some((committed, _)) if *committed == id && !self.may_branch => {
                 Err(format!("lost frame: {id:?} is discarded, but it is committed"))
             }
             _ => Ok(()),
@@ -158,7 +164,13 @@ impl History {
 
     /// Records and checks the election of a node whose log ends with `last`.
     pub fn lead(&mut self, node: u64, term: u64, last: FrameId) -> Outcome {
-        if let Some(other) = self.leaders.insert(term, node) {
+        if self.may_branch {
+            return Ok(());
+        }
+        // The votes for a node stay valid when it forgets a term of which no other has a frame.
+        let may_repeat = self.rolled_back.contains(&node) && self.commit_term() < term;
+        if let Some(other) = self.leaders.insert(term, node).filter(|it| *it != node || !may_repeat)
+        {
             return Err(format!("two leaders: {other} and {node} in term {term}"));
         }
         match self.committed.last_key_value() {
@@ -178,7 +190,7 @@ impl History {
 
     /// Checks a reply that a client gets from a node with this commit index.
     pub fn reply(&mut self, reply: Reply, commit: u64) -> Outcome {
-        if reply.write.id < reply.at_least {
+        if reply.write.id < reply.at_least && !self.may_branch {
             return Err(format!("stale read: {reply:?}"));
         }
         if reply.write.id > self.newest(reply.write.key) {
@@ -197,6 +209,11 @@ impl History {
             Some((write, _)) => Err(format!("lost write: {write:?} was acknowledged")),
             None => Ok(()),
         }
+    }
+
+    /// The IDs of the writes that clients know of.
+    pub fn acknowledged(&self) -> impl Iterator<Item = u64> {
+        self.acknowledged.iter().map(|(write, _)| write.id)
     }
 
     pub fn acknowledge(&mut self, write: Write, commit: u64) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use ferric_consensus::member::{Member, MemberFile};
@@ -66,7 +66,9 @@ pub struct Disk {
 
 impl Disk {
     pub fn new() -> Disk {
-        Disk::of(SimIo::new())
+        // Markers hold the birth time of files, which must be the same when a seed is repeated.
+        static EMPTY: LazyLock<SimIo> = LazyLock::new(SimIo::new);
+        Disk::of(EMPTY.snapshot())
     }
 
     fn of(io: SimIo) -> Disk {
@@ -93,6 +95,14 @@ impl Disk {
         Disk { io, fault_plan, logs, backups, is_full: false, was_full: false, hung_until: 0 }
     }
 
+    /// The whole disk at this instant, as a copy of its files or a snapshot of its volume.
+    pub fn duplicate(&self, has_new_files: bool) -> Disk {
+        let io = if has_new_files { self.io.copy_of_files() } else { self.io.volume_snapshot() };
+        let copy = |log: &RefCell<Log>| Rc::new(log.clone());
+        let logs = self.logs.iter().map(|(dir, log)| (dir.clone(), copy(log))).collect();
+        Disk { logs, ..Disk::of(io) }
+    }
+
     pub fn is_off(&self) -> bool {
         self.fault_plan.lock().is_off()
     }
@@ -111,7 +121,8 @@ impl Disk {
             let removed = if is_probe { self.io.remove_dir(&dir) } else { Ok(()) };
             synced.and(removed).is_err_and(|error| error.kind() != ErrorKind::NotFound)
         };
-        !["", "store", "store-2", "corrupt-1", "corrupt-2"].into_iter().any(is_broken)
+        let aside = ["corrupt-1", "corrupt-2", "diverged-1", "diverged-2"];
+        !["", "store", "store-2"].into_iter().chain(aside).any(is_broken)
     }
 
     pub fn cut_power(&mut self, seed: u64) {

@@ -6,9 +6,9 @@ use crate::broken::Broken;
 use crate::checks::Outcome;
 use crate::network::Network;
 use crate::real::MAX_CLOCK_ERROR_MS;
-use crate::world::{Due, ELECTION_MS, Kind, World};
+use crate::world::{Due, ELECTION_MS, Kind, Scenario, World};
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     Partition,
     SlowLink,
@@ -87,6 +87,13 @@ fn draw(faults: &[(Fault, u32)], mut lot: u32) -> Option<(usize, Fault)> {
         lot = lot.saturating_sub(*weight);
         is_drawn.then_some((index, *fault))
     })
+}
+
+impl Scenario {
+    pub fn disable(&mut self, fault: Fault) {
+        let index = OPTIONAL.iter().position(|(other, _)| *other == fault);
+        self.faults &= !(1 << index.expect("it is optional"));
+    }
 }
 
 impl World {

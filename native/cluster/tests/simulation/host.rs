@@ -52,6 +52,9 @@ impl World {
     /// Starts a server, after killing the one that runs. It may fail to start.
     pub fn start(&mut self, at: usize) -> Outcome {
         self.kill(at)?;
+        if self.nodes[at].is_held_down {
+            return Ok(());
+        }
         let settings = self.settings(at);
         let node = &mut self.nodes[at];
         node.start_count += 1;
@@ -217,6 +220,7 @@ impl World {
     }
 
     fn open_store(&mut self, at: usize) -> Outcome {
+        let earlier_writes = self.last_writes(at);
         let Node { process: Some(process), disk, record, wall_clock: clock, .. } =
             &mut self.nodes[at]
         else {
@@ -271,7 +275,8 @@ impl World {
         record.commit = record.commit.min(store.last().number);
         let (synced, last) = (record.synced, store.last());
         log::debug!("n{at} opens {:?} to {last:?}, committed {}", store.before, store.commit);
-        if synced.is_after(last) && !record.was_corrupt {
+        let may_branch = record.history.is_some_and(|it| self.histories[it].may_branch);
+        if synced.is_after(last) && !record.was_corrupt && !may_branch {
             return Err(format!("lost frame: {synced:?} was synced, but n{at} ends at {last:?}"));
         }
         if let Some(history) = record.history {
@@ -279,6 +284,7 @@ impl World {
         }
         process.store = Some(Rc::new(RefCell::new(store)));
         (process.host.phase, process.host.must_reopen) = (Phase::Opening, false);
+        self.note_opened(at, &dir, earlier_writes);
         Ok(())
     }
 }

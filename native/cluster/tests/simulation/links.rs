@@ -2,8 +2,8 @@
 
 use ferric_cluster::configuration::FIRST_VERSION;
 use ferric_cluster::{Event, Hello, Received};
-use ferric_consensus::Message;
 use ferric_consensus::wire::{self, Packet};
+use ferric_consensus::{History, Message, TermStart};
 
 use crate::broken::Broken;
 use crate::checks::Outcome;
@@ -14,6 +14,10 @@ const DIAL_MS: u64 = 200;
 /// The same after a fork, and how many attempts are made at that interval.
 const FORK_DIAL_MS: u64 = 10;
 const FORK_DIALS: u32 = 20;
+/// Where a packet has its flags, and some of them.
+const FLAGS_AT: usize = wire::HEADER - 1;
+const FLAGS_OF_OLD_RELEASES: u8 = 0x0f;
+const TRUST_FLAGS: u8 = 0xc0;
 
 /// An established connection: the start count and the cluster of the node that accepted it.
 pub type Connection = Option<(u32, u128)>;
@@ -25,6 +29,7 @@ pub struct Envelope {
     start_count: u32,
     cluster: u128,
     message: Vec<u8>,
+    history: Option<History>,
     frames: Vec<u8>,
 }
 
@@ -128,8 +133,9 @@ impl World {
             return Err(format!("cluster version exceeded: n{to} is asked for a read index"));
         }
         let count = message.frames().len() as u64;
-        let envelope =
-            Envelope { from, start_count, cluster, message: wire::encode(message), frames };
+        let (message, history) =
+            self.encode(message, self.nodes[from].is_old || self.nodes[to].is_old);
+        let envelope = Envelope { from, start_count, cluster, message, history, frames };
         let [first, second] = self.network.delays((from, to), count, self.now, &mut self.rng);
         if let Some(delay) = second {
             self.plan(to, delay, Due::Arrival(Box::new(envelope.clone())));
@@ -140,12 +146,34 @@ impl World {
         Ok(())
     }
 
+    /// A message and its history, as far as they reach the receiver.
+    fn encode(&self, message: &Message, has_old_node: bool) -> (Vec<u8>, Option<History>) {
+        let mut packet = wire::encode(message);
+        if has_old_node || self.breaks(Broken::StartIsNotAwaited) {
+            packet[FLAGS_AT] &= if has_old_node { FLAGS_OF_OLD_RELEASES } else { !TRUST_FLAGS };
+            let checksum = crc32c::crc32c(&packet[8..]);
+            packet[4..8].copy_from_slice(&checksum.to_le_bytes());
+        }
+        let changed = |change: fn(TermStart) -> TermStart| {
+            message.history.as_ref().map(|it| it.terms().iter().copied().map(change).collect())
+        };
+        let history = match self.broken {
+            _ if has_old_node => None,
+            Some(Broken::HistoriesAreNotSent) => None,
+            Some(Broken::TermsHaveNoIds) => changed(|term| TermStart { id: 0, ..term }),
+            Some(Broken::DoubtsAreNotSent) => changed(|it| TermStart { is_doubtful: false, ..it }),
+            _ => message.history.clone(),
+        };
+        (packet, history)
+    }
+
     pub fn arrive(&mut self, at: usize, envelope: Envelope) -> Outcome {
-        let Envelope { from, start_count, cluster, message, frames } = envelope;
-        let message = match wire::decode(&message) {
+        let Envelope { from, start_count, cluster, message, history, frames } = envelope;
+        let mut message = match wire::decode(&message) {
             Ok(Packet::Message(message)) => *message,
             _ => return Err(format!("malformed message: from n{from}")),
         };
+        message.history = history;
         let current = self.nodes[from].process.as_ref().and_then(|it| it.connections[at]);
         // A vote or a response may be sent again on the next connection.
         let is_repeated =

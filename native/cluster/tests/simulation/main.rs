@@ -17,6 +17,7 @@ mod node;
 mod operator;
 mod readers;
 mod real;
+mod rollbacks;
 mod seeds;
 mod snapshots;
 mod store;
@@ -237,7 +238,7 @@ fn a_seed_repeats_its_run() {
     }
 }
 
-fn catch(kind: Kind, rules: &[(Broken, &str, u64)], attempts: u64) {
+fn catch(run: impl Fn(u64, Broken) -> Outcome, rules: &[(Broken, &str, u64)], attempts: u64) {
     let only: Option<String> = from_env("FERRIC_TEST_RULE");
     let is_missed = |(rule, expected, likely): &&(Broken, &str, u64)| {
         if only.as_ref().is_some_and(|only| *only != format!("{rule:?}")) {
@@ -245,8 +246,7 @@ fn catch(kind: Kind, rules: &[(Broken, &str, u64)], attempts: u64) {
         }
         let caught =
             [*likely].into_iter().chain(seeds("FERRIC_TEST_ATTEMPTS", attempts)).find(|seed| {
-                let outcome = run(*seed, kind, Some(*rule), &mut Summary::default());
-                outcome.is_err_and(|error| {
+                run(*seed, *rule).is_err_and(|error| {
                     println!("{rule:?}, seed {seed}: {}", error.lines().next().unwrap_or_default());
                     error.starts_with(expected)
                 })
@@ -259,10 +259,12 @@ fn catch(kind: Kind, rules: &[(Broken, &str, u64)], attempts: u64) {
 
 #[test]
 fn broken_rules_are_caught_with_model_stores() {
-    catch(Kind::Model, &broken::WITH_MODELS, MAX_MODEL_ATTEMPTS);
+    let run = |seed, rule| run(seed, Kind::Model, Some(rule), &mut Summary::default());
+    catch(run, &broken::WITH_MODELS, MAX_MODEL_ATTEMPTS);
 }
 
 #[test]
 fn broken_rules_are_caught_with_real_stores() {
-    catch(Kind::Real, &broken::WITH_STORES, MAX_REAL_ATTEMPTS);
+    let run = |seed, rule| run(seed, Kind::Real, Some(rule), &mut Summary::default());
+    catch(run, &broken::WITH_STORES, MAX_REAL_ATTEMPTS);
 }

@@ -44,6 +44,7 @@ impl World {
     pub fn wipe(&mut self, at: usize) -> Outcome {
         log::debug!("n{at} is wiped");
         self.kill(at)?;
+        self.forget_directory(at);
         let node = &mut self.nodes[at];
         (node.disk, node.record) = (Disk::new(), Record::default());
         self.start(at)

@@ -79,6 +79,18 @@ impl Log {
         self.entries.len() as u64
     }
 
+    /// The number of each write's frame, and its ID.
+    pub fn writes(&self) -> impl Iterator<Item = (u64, u64)> {
+        let entries = self.entries.iter().zip(1..);
+        entries.flat_map(|(entry, number)| entry.writes().map(move |write| (number, write.id)))
+    }
+
+    /// Whether both logs have the same frames up to `last`.
+    pub fn begins_like(&self, other: &Log, last: u64) -> bool {
+        let mut pairs = self.entries.iter().zip(&other.entries).take(last as usize);
+        pairs.all(|(own, other)| own.0 == other.0)
+    }
+
     /// The log of a single server.
     pub fn of(writes: impl Iterator<Item = Write>) -> Log {
         let frames = writes.zip(1..).map(|(write, number)| Entry::new(number, 3, 0, &[write]));

@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 use ferric_cluster::configuration::{Configuration, Roster};
-use ferric_cluster::machine::{self, Machine, Peer, PublishedState};
+use ferric_cluster::machine::{self, Machine, ORIGIN_MARKER, OriginValues, Peer, PublishedState};
 use ferric_cluster::{Event, NodeRole, Status};
 use ferric_consensus::{FrameId, Members, Message};
+use ferric_engine::origin::Marker;
 use ferric_runtime::sim;
 use ferric_runtime::sync::Mutex;
 
@@ -34,6 +35,7 @@ enum Output {
     CancelSnapshot,
     RemoveOldStore,
     RemoveQuarantinedStores,
+    SaveOrigin(OriginValues),
     Reopen,
 }
 
@@ -102,6 +104,11 @@ impl machine::Environment for Environment {
         self.push(Output::RemoveQuarantinedStores);
     }
 
+    fn save_origin(&mut self, values: OriginValues) -> bool {
+        self.push(Output::SaveOrigin(values));
+        true
+    }
+
     fn reopen(&mut self) {
         self.push(Output::Reopen);
     }
@@ -150,6 +157,8 @@ pub struct Node {
     /// It runs the previous release.
     pub is_old: bool,
     pub was_rolled_back: bool,
+    /// It does not start.
+    pub is_held_down: bool,
     /// The other nodes in its settings, if it is to become part of a new group.
     pub contacts: Vec<usize>,
     pub may_bootstrap: bool,
@@ -189,6 +198,7 @@ impl Node {
             election_ms,
             is_old: false,
             was_rolled_back: false,
+            is_held_down: false,
             contacts: Vec::new(),
             may_bootstrap: true,
             record: Record::default(),
@@ -334,6 +344,7 @@ impl World {
                 Output::RemoveOldStore if self.nodes[at].disk.is_off() => {}
                 Output::RemoveOldStore => drop(self.nodes[at].disk.remove(&store_dir(spare))),
                 Output::RemoveQuarantinedStores => self.nodes[at].disk.remove_quarantined_stores(),
+                Output::SaveOrigin(values) => self.save_origin(at, values),
                 Output::Reopen => self.reopen(at),
             }
         }
@@ -341,6 +352,16 @@ impl World {
             self.plan_work(at);
         }
         Ok(())
+    }
+
+    fn save_origin(&mut self, at: usize, values: OriginValues) {
+        let disk = &self.nodes[at].disk;
+        let marker = Marker::new(Arc::new(disk.io.clone()), Path::new(DIR), ORIGIN_MARKER);
+        let values = if self.breaks(Broken::CommitsAreNotSaved) { &[][..] } else { &values };
+        if !disk.is_off() {
+            // The node only logs a failure.
+            let _ = marker.write(values);
+        }
     }
 
     pub fn plan_work(&mut self, at: usize) {
@@ -414,6 +435,7 @@ impl World {
     /// Checks what a node has done in its last step, and sends the replies that this allows.
     pub fn check_node(&mut self, at: usize) -> Outcome {
         self.check_configuration(at)?;
+        self.note_doubts(at);
         let Node { process: Some(process), record, .. } = &mut self.nodes[at] else {
             return Ok(());
         };
@@ -449,11 +471,15 @@ impl World {
             self.summary.replies += 1;
             history.reply(reply, commit)?;
         }
+        let status = process.published.status.lock();
         // A store may know of more committed frames than its node, until the node's first tick.
-        if process.published.status.lock().role != NodeRole::Leaderless {
+        if status.role != NodeRole::Leaderless {
             history.check_applied(commit, record.members_of)?;
         }
-        drop(store);
+        if !status.diverged_stores.is_empty() && !history.may_branch {
+            return Err("false alarm: a store of the only history has diverged".into());
+        }
+        drop((store, status));
         self.finish_reads(at)?;
         if elected.is_some() {
             self.summary.elections += 1;

@@ -22,6 +22,8 @@ pub struct Operator {
     led_at: Option<u64>,
     /// There is no way back to the previous release.
     has_finalized: bool,
+    /// How many copied directories have been accepted.
+    pub accepted: u32,
 }
 
 impl World {
@@ -93,6 +95,18 @@ impl World {
         self.command(at, Command::Recover)
     }
 
+    /// Accepts all directories that are copies, and returns whether there were any.
+    pub fn accept_copies(&mut self) -> Outcome<bool> {
+        let before = self.operator.accepted;
+        for at in 0..self.nodes.len() {
+            if self.nodes[at].status().is_some_and(|status| status.is_copy) {
+                self.operator.accepted += 1;
+                self.command(at, Command::AcceptCopy)?;
+            }
+        }
+        Ok(self.operator.accepted > before)
+    }
+
     pub fn roll_back_release(&mut self, at: usize) -> Outcome {
         let node = &mut self.nodes[at];
         if self.operator.has_finalized
@@ -133,8 +147,12 @@ impl World {
         let leads = |node: &Node| node.leads() && node.record.history == history;
         let led_at = *self.operator.led_at.get_or_insert(self.now);
         let Some(leader) = self.nodes.iter().position(leads) else {
-            if let Some(history) = history.filter(|_| self.now > led_at + LEADERLESS_MS) {
-                self.recover_lost_majority(history)?;
+            // Only patience shows that a cluster with copies or two histories needs no command.
+            let patience = if self.ledger.is_some() { 4 * LEADERLESS_MS } else { LEADERLESS_MS };
+            match history.filter(|_| self.now > led_at + patience) {
+                Some(_) if self.accept_copies()? => self.operator.led_at = None,
+                Some(history) => self.recover_lost_majority(history)?,
+                None => {}
             }
             return Ok(false);
         };
@@ -223,6 +241,7 @@ impl World {
         let best = self.survivors(history).into_iter().max_by_key(|(_, it)| (it.term, it.last));
         match best {
             Some((best, _)) if self.lacks_majority(history, |status| status.can_vote) => {
+                log::warn!("the operator forces a recovery: {}", self.describe());
                 self.operator.led_at = None;
                 self.recover(best)
             }

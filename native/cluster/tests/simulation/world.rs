@@ -21,6 +21,7 @@ use crate::node::{Input, Node};
 use crate::operator::Operator;
 use crate::readers::Readers;
 use crate::real::{EngineCounts, Flip, WallClock};
+use crate::rollbacks::Ledger;
 use crate::seeds::{SEED_WRITES, write_seed};
 
 pub const MAX_NODES: usize = 5;
@@ -151,6 +152,8 @@ pub struct World {
     /// Newly committed frames: the history, the number and the writes. Only runs with several
     /// groups have it, and they bring their own clients.
     pub journal: Option<Vec<(usize, u64, Vec<Write>)>>,
+    /// Only in runs in which whole nodes are rolled back.
+    pub ledger: Option<Ledger>,
     /// Ordered by time and then by scheduling order: the node, its start count, and the event.
     queue: BTreeMap<(u64, u64), (usize, u32, Due)>,
     scheduled: u64,
@@ -202,6 +205,7 @@ impl World {
             engine_counts: Rc::new(RefCell::new(summary.engines)),
             flips: Vec::new(),
             journal: None,
+            ledger: None,
             summary: std::mem::take(summary),
             queue: BTreeMap::new(),
             scheduled: 0,
@@ -245,10 +249,16 @@ impl World {
             self.run_clients()?;
         }
         self.end_faults()?;
+        self.converge(FAULT_PHASE_MS + RECOVERY_MS)?;
+        self.check_stores()
+    }
+
+    /// Follows the runbook until all nodes are healthy and have the same frames.
+    pub fn converge(&mut self, deadline: u64) -> Outcome {
         let mut stable_since = self.now;
         // Delayed messages may still disturb the cluster, and a write has to get through.
         while self.now < stable_since + 300 || !self.has_converged() || !self.is_verified() {
-            if self.now > FAULT_PHASE_MS + RECOVERY_MS {
+            if self.now > deadline {
                 return Err(format!("no progress: {}", self.describe()));
             }
             self.pass(100)?;
@@ -260,14 +270,16 @@ impl World {
                 self.run_clients()?;
             }
         }
-        self.check_stores()
+        Ok(())
     }
 
     /// Whether all nodes have committed every frame that any of them has.
     fn has_converged(&self) -> bool {
+        let first = self.nodes[0].store().map_or(0, |store| store.borrow().commit);
         self.nodes.iter().all(|node| {
             node.store().zip(node.record.history).is_some_and(|(store, history)| {
-                let (store, commit) = (store.borrow(), self.histories[history].commit_index());
+                let (store, history) = (store.borrow(), &self.histories[history]);
+                let commit = if history.may_branch { first } else { history.commit_index() };
                 store.commit == commit && store.last().number == commit && store.replies.is_empty()
             })
         })
@@ -339,7 +351,9 @@ impl World {
             let is_current = start_count == node.start_count || matches!(due, Due::Arrival(_));
             let Some(process) = node.process.as_ref().filter(|_| is_current) else { continue };
             if process.paused_until > self.now {
-                self.plan(at, process.paused_until - self.now, due);
+                // A pause without a set end is polled.
+                let rest = process.paused_until - self.now;
+                self.plan(at, if process.paused_until == u64::MAX { 500 } else { rest }, due);
                 continue;
             }
             match due {
@@ -359,7 +373,7 @@ impl World {
             }
         }
         self.advance_to(until);
-        Ok(())
+        self.compare_ready_nodes()
     }
 
     /// The threads of real stores run meanwhile. Their clock also advances while a step waits for
@@ -380,7 +394,7 @@ impl World {
     }
 
     /// Sends commands to every node that serves, and more of them when several do.
-    fn run_clients(&mut self) -> Outcome {
+    pub fn run_clients(&mut self) -> Outcome {
         let serving: Vec<usize> = (0..self.nodes.len()).filter(|at| self.serves(*at)).collect();
         for _ in 0..if serving.len() > 1 { 10 } else { 2 } {
             serving.iter().try_for_each(|at| self.run_client(*at))?;

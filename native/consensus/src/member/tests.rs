@@ -12,6 +12,8 @@ fn disk() -> SimIo {
 }
 
 fn member(term: u64) -> Member {
+    let frame = |term| FrameId { number: 3 * term, term };
+    let divergences = [None, Some(Divergence::Moving(2)), Some(Divergence::AwaitsSnapshot)];
     Member {
         cluster: 7 << 100,
         node: u64::MAX,
@@ -29,6 +31,8 @@ fn member(term: u64) -> Member {
         stamp: term + 2,
         promised_ms: 5000,
         acknowledged: (1..=15).map(|id| (id, FrameId { number: id + 1, term })).collect(),
+        history: (1..=term).map(|it| crate::TermStart::unknown(frame(it))).collect(),
+        divergence: divergences[term as usize % 3],
         extension: Vec::new(),
     }
 }

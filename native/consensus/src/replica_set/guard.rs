@@ -6,7 +6,6 @@ use raft::eraftpb::{Entry, Message as RaftMessage, MessageType};
 
 use super::{Disk, ReplicaSet};
 use crate::actions::Refused;
-use crate::message::Message;
 
 impl ReplicaSet {
     /// Whether this member may campaign. Other nodes only vote for a log that is on this node's
@@ -28,16 +27,20 @@ impl ReplicaSet {
         !self.leads() && (self.promised_ticks > 0 || yields)
     }
 
-    /// Rejects messages that would make `raft` panic, or confuse it.
-    pub(super) fn check(&self, message: &Message) -> Result<(), Refused> {
-        let (message, log) = (&message.raft, self.raft.store());
-        let committed = self.raft.raft.raft_log.committed;
+    /// Rejects messages that no member can have sent to this one.
+    pub(super) fn check_address(&self, message: &RaftMessage) -> Result<(), Refused> {
         if message.to != self.settings.node {
             return Err(Refused::InvalidMessage("it is addressed to another node"));
         }
         if message.from == 0 || message.from == self.settings.node || message.term == 0 {
             return Err(Refused::InvalidMessage("it has no sender or no term"));
         }
+        Ok(())
+    }
+
+    /// Rejects messages that would make `raft` panic, or confuse it.
+    pub(super) fn check(&self, message: &RaftMessage) -> Result<(), Refused> {
+        let (log, committed) = (self.raft.store(), self.committed());
         let contradicts = |entry: &Entry| {
             entry.index > log.before().number
                 && entry.index <= committed
@@ -57,9 +60,10 @@ impl ReplicaSet {
         Ok(())
     }
 
-    /// Whether this is an election message that this node must ignore, even if `raft` would not.
+    /// Whether this node must ignore a message, even if `raft` would not.
     pub(super) fn ignores(&self, message: &RaftMessage) -> bool {
         match message.msg_type {
+            MessageType::MsgAppend => self.needs_snapshot,
             MessageType::MsgTimeoutNow => !self.may_campaign(),
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
                 // This node may have responded to a leader just before it restarted, and that

@@ -1,5 +1,6 @@
 //! Individual scenarios, with members whose disk writes complete at once.
 
+mod divergence;
 mod failover;
 mod faults;
 mod read_index;
@@ -32,6 +33,7 @@ fn settings(node: u64) -> Settings {
         seed: node,
         promised_ms: 0,
         trusts_lease: true,
+        trust: Trust::Confirmed,
     }
 }
 

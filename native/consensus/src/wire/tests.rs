@@ -22,7 +22,8 @@ prop_compose! {
         numbers in any::<[u64; 10]>(),
         index in 0..u64::MAX / 2,
         reject in any::<bool>(),
-        (lossy, impaired, corrupt) in any::<(bool, bool, bool)>(),
+        [lossy, impaired, corrupt, has_lease, needs_snapshot] in any::<[bool; 5]>(),
+        trust in prop::sample::select(TRUSTS.to_vec()),
         context in prop::collection::vec(any::<u8>(), 0..=MAX_CONTEXT),
         mut entries in entries(),
     ) -> Message {
@@ -37,7 +38,10 @@ prop_compose! {
             msg_type, to, from, term, log_term, index, entries, commit, commit_term, reject,
             reject_hint, context, ..RaftMessage::default()
         };
-        Message { raft, sent, last_contact, end, lossy, impaired, corrupt }
+        Message {
+            raft, sent, last_contact, end, lossy, impaired, corrupt, trust, has_lease,
+            needs_snapshot, history: None,
+        }
     }
 }
 

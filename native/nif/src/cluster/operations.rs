@@ -30,6 +30,7 @@ enum Operation {
     Finalize,
     Recover,
     Bootstrap,
+    AcceptCopy,
     Fork(Vec<String>),
 }
 
@@ -82,6 +83,7 @@ fn cluster_run(env: Env<'_>, node: ResourceArc<ClusterNode>, operation: Operatio
         Operation::Finalize => Command::Finalize,
         Operation::Recover => Command::Recover,
         Operation::Bootstrap => Command::Bootstrap,
+        Operation::AcceptCopy => Command::AcceptCopy,
         Operation::Fork(names) => Command::Fork(names),
     };
     let server = node.server().filter(|_| matches!(command, Command::Transfer(_)));

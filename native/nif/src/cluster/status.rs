@@ -32,6 +32,8 @@ struct NodeStatus {
     disk: DiskState,
     problem: Option<String>,
     can_vote: bool,
+    /// Release 0.2.0 lacks this field, `diverged_stores` and `doubtful_discards`.
+    copy: bool,
     removed: bool,
     sync_ms: Option<f64>,
     sync_count: u64,
@@ -40,6 +42,8 @@ struct NodeStatus {
     changing: bool,
     corruption: Option<String>,
     repairs: u64,
+    diverged_stores: Vec<String>,
+    doubtful_discards: u64,
     clock_steps: u64,
     peers: Vec<Peer>,
 }
@@ -155,6 +159,7 @@ fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
         },
         problem: status.problem.or(loss).or_else(|| unlinked.or(alone).map(str::to_owned)),
         can_vote: status.can_vote,
+        copy: status.is_copy,
         removed: status.is_removed,
         sync_ms: (status.syncs.count > 0).then_some(status.syncs.recent_ms),
         sync_count: status.syncs.count,
@@ -163,6 +168,8 @@ fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
         changing: status.is_changing,
         corruption: status.corruption,
         repairs: status.repairs,
+        diverged_stores: status.diverged_stores.iter().map(|it| it.display().to_string()).collect(),
+        doubtful_discards: status.doubtful_discards,
         clock_steps: server.map_or(0, |server| server.engine().clock_steps()),
         peers: status.peers.into_iter().map(Peer::from).collect(),
     }
