@@ -123,4 +123,5 @@ def main():
             return
 
 
-main()
+if __name__ == "__main__":
+    main()
