@@ -9,22 +9,25 @@
 //! If all fields of a hash have an expiry, its metadata holds the latest one, and the engine
 //! expires the hash like any key (see `Meta::contents_expiry_ms`).
 //!
-//! The registry is in memory only. After a restart, and in another database after SWAPDB, a hash is
-//! registered again by its next change, or by a read that finds expired fields.
+//! The registry is in memory only. After a restart, a change of the leader or a SWAPDB, a [`scan`]
+//! fills it again. The background also reads the hashes that are due while they are on disk.
+
+pub mod scan;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use ferric_engine::{Access, Key, Locked, Meta, ReadError};
+use ferric_engine::{Access, Key, Locked, Meta};
 use ferric_values::hash::{EXPIRING, Edit, Hash};
-use ferric_values::{Collection, StoredValue, ValueChange, keyed};
+use ferric_values::{Collection, StoredValue, ValueChange};
 use parking_lot::Mutex;
 
 use crate::fault::{Fault, Rerun};
 use crate::notifications::{Class, Events};
 use crate::slot;
 use crate::stored::{commit_as, with_elements};
+use scan::Scan;
 
 /// Maximum number of registered hashes, which keeps the registry within about 100 MB.
 const MAX_HASHES: usize = 1 << 20;
@@ -38,10 +41,8 @@ const RETRY_MS: u64 = 500;
 /// The same delay after pages have been requested from the disk.
 const FETCH_MS: u64 = 1;
 
-/// The same delay for a hash with pages whose root is on disk: while the root is being loaded, and
-/// while it is left there.
-const LOAD_MS: u64 = 50;
-const EVICTED_ROOT_MS: u64 = 5000;
+/// How often the background fetches a hash that is evicted again, before it retries later.
+const MAX_FETCHES: u32 = 8;
 
 /// The background leaves a hash to the executor's calls for this long after it is due.
 const BACKGROUND_DELAY_MS: u64 = 1000;
@@ -61,17 +62,27 @@ pub struct FieldExpiry {
     /// A lower bound on all registered times.
     earliest_ms: AtomicU64,
     notes: Mutex<Notes>,
+    /// A hash has been registered since the server started.
+    is_used: AtomicBool,
+    is_scan_requested: AtomicBool,
+    /// Locked before the shards and `notes`.
+    scan: Mutex<Scan>,
 }
 
 #[derive(Default)]
 struct Notes {
     order: BTreeSet<(u64, Name)>,
     times: HashMap<Name, u64>,
+    /// Hashes that the background has to read from disk. As many again as `times` may hold.
+    unread: BTreeSet<Name>,
+    /// A hash has been left out, which only a scan finds again.
+    is_incomplete: bool,
 }
 
 impl Default for FieldExpiry {
     fn default() -> FieldExpiry {
-        FieldExpiry { earliest_ms: AtomicU64::new(u64::MAX), notes: Mutex::default() }
+        let (notes, is_used, is_scan_requested, scan) = Default::default();
+        FieldExpiry { earliest_ms: u64::MAX.into(), notes, is_used, is_scan_requested, scan }
     }
 }
 
@@ -80,17 +91,29 @@ impl FieldExpiry {
     pub fn note(&self, database: u16, key: &[u8], at_ms: u64) {
         let mut notes = self.notes.lock();
         let name: Name = (database, Arc::from(key));
+        self.is_used.store(true, Ordering::Relaxed);
         match notes.times.get(&name) {
             Some(&noted) if noted <= at_ms => return,
             Some(&noted) => {
                 notes.order.remove(&(noted, name.clone()));
             }
-            None if notes.times.len() >= MAX_HASHES => return,
+            None if notes.times.len() >= MAX_HASHES => return notes.is_incomplete = true,
             None => {}
         }
         notes.times.insert(name.clone(), at_ms);
         notes.order.insert((at_ms, name));
         self.publish(&notes);
+    }
+
+    /// Leaves a hash whose next expiry is unknown, or is due, to the background.
+    fn note_unread(&self, name: Name) {
+        let mut notes = self.notes.lock();
+        self.is_used.store(true, Ordering::Relaxed);
+        if notes.unread.len() >= MAX_HASHES {
+            notes.is_incomplete = true;
+        } else {
+            notes.unread.insert(name);
+        }
     }
 
     /// Registers a key whose whole value was replaced, if it may be a hash with field expiries.
@@ -137,9 +160,16 @@ impl FieldExpiry {
         shards: u16,
         events: &Events<'_>,
     ) -> bool {
-        self.earliest_ms.load(Ordering::Relaxed) < access.now_ms()
-            && !access.is_expiry_held()
-            && self.remove_some(access, shards, events, Caller::Background)
+        if access.is_expiry_held() {
+            return false;
+        }
+        let has_more = self.earliest_ms.load(Ordering::Relaxed) < access.now_ms()
+            && self.remove_some(access, shards, events, Caller::Background);
+        let unread = {
+            let unread = &mut self.notes.lock().unread;
+            if !unread.is_empty() && access.is_clock_steady() { unread.pop_first() } else { None }
+        };
+        unread.map_or(has_more, |name| self.visit(access, name, shards, events, Caller::Background))
     }
 
     /// True if it has stopped only because it has done its share.
@@ -159,35 +189,57 @@ impl FieldExpiry {
             Caller::Executor => (now_ms, MAX_HASHES_PER_CALL),
             Caller::Background => (now_ms.saturating_sub(BACKGROUND_DELAY_MS), 1),
         };
-        for _ in 0..max_hashes {
-            let Some((database, key)) = self.take(due_ms) else { return false };
+        (0..max_hashes).all(|_| {
+            self.take(due_ms).is_some_and(|name| self.visit(access, name, shards, events, caller))
+        })
+    }
+
+    /// Removes expired fields of a hash, and registers it again. False if the store is too busy.
+    fn visit(
+        &self,
+        access: &mut Access<'_>,
+        (database, key): Name,
+        shards: u16,
+        events: &Events<'_>,
+        caller: Caller,
+    ) -> bool {
+        let (now_ms, mut fetches) = (access.now_ms(), 0);
+        let outcome = loop {
             match remove_expired_fields(access, (database, &key), shards, events, caller) {
-                Ok(Some(next_ms)) => self.note(database, &key, next_ms),
-                Ok(None) => {}
-                Err(Fault::Rerun(Rerun::Cold)) => {
-                    if let Some(delay_ms) = handle_cold(access, (database, &key), shards) {
-                        self.note(database, &key, now_ms + delay_ms);
-                    }
+                Err(Fault::Rerun(Rerun::Cold))
+                    if caller == Caller::Background && fetches < MAX_FETCHES =>
+                {
+                    access.wait_for_missing(fetches);
+                    fetches += 1;
                 }
-                Err(Fault::Rerun(Rerun::Waiting)) if caller == Caller::Background => {
-                    access.wait_for_missing(0);
-                    // Behind the other hashes that are overdue.
-                    self.note(database, &key, due_ms.saturating_sub(1));
-                }
-                Err(Fault::Rerun(Rerun::Waiting)) => self.note(database, &key, now_ms + FETCH_MS),
-                Err(
-                    Fault::Rerun(Rerun::Busy)
-                    | Fault::Full
-                    | Fault::Rerun(Rerun::Long)
-                    | Fault::Rerun(Rerun::Contended)
-                    | Fault::Failed,
-                ) => {
-                    self.note(database, &key, now_ms + RETRY_MS);
-                    return false;
-                }
-                // The value is corrupt. A client that reads it gets the error.
-                Err(_) => {}
+                outcome => break outcome,
             }
+        };
+        match outcome {
+            Ok(Some(next_ms)) => self.note(database, &key, next_ms),
+            Ok(None) => {}
+            Err(Fault::Rerun(Rerun::Cold)) if caller == Caller::Executor => {
+                drop(access.take_missing());
+                self.note_unread((database, key));
+            }
+            Err(Fault::Rerun(Rerun::Waiting)) if caller == Caller::Background => {
+                access.wait_for_missing(0);
+                // Behind the other hashes that are overdue.
+                self.note(database, &key, now_ms.saturating_sub(BACKGROUND_DELAY_MS + 1));
+            }
+            Err(Fault::Rerun(Rerun::Waiting)) => self.note(database, &key, now_ms + FETCH_MS),
+            Err(Fault::Rerun(_) | Fault::Full | Fault::Failed) => {
+                drop(access.take_missing());
+                self.note(database, &key, now_ms + RETRY_MS);
+                return false;
+            }
+            // The cloud tier is unavailable, and each further attempt may wait for it.
+            Err(Fault::Ended(_)) => {
+                self.notes.lock().is_incomplete = true;
+                return false;
+            }
+            // The value is corrupt. A client that reads it gets the error.
+            Err(_) => {}
         }
         true
     }
@@ -196,23 +248,6 @@ impl FieldExpiry {
 /// Whether a value is a hash whose fields may have expiries.
 pub(crate) fn has_field_expiry(meta: Meta) -> bool {
     meta.kind == Hash::KIND as u8 && meta.flags & EXPIRING != 0
-}
-
-/// Returns when to look at a hash again that is on disk only, in milliseconds. It takes no memory,
-/// and its next use registers it anyway. But the expired fields of one with pages may be most of
-/// the disk, so its root is loaded once space is tight.
-fn handle_cold(access: &mut Access<'_>, (database, key): (u16, &[u8]), shards: u16) -> Option<u64> {
-    let key = access.key(database, slot::shard_of(key, shards), key);
-    let may_have_pages = match access.value_info(&key) {
-        Ok(info) => info.is_some_and(|info| keyed::is_root(info.meta)),
-        Err(error) => error == ReadError::Contended,
-    };
-    if may_have_pages && access.is_disk_tight() {
-        access.fetch_missing_in_background();
-        return Some(LOAD_MS);
-    }
-    drop(access.take_missing());
-    may_have_pages.then_some(EVICTED_ROOT_MS)
 }
 
 /// Removes a hash's expired fields, and the key with the last of them. Returns the earliest

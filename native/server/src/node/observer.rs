@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ferric_commands::field_expiry::FieldExpiry;
+use ferric_commands::field_expiry::scan::Layout;
 use ferric_commands::notifications::{Class, EventFilter, Events};
 use ferric_engine::{Access, Change, Changed, Lsn, Observer};
 use ferric_runtime::time;
@@ -23,6 +24,8 @@ use crate::state::transactions::watches::Watches;
 
 /// The time that one call of the engine's periodic task may spend on expired hash fields.
 const FIELD_EXPIRY_TIME: Duration = Duration::from_millis(25);
+/// The same for finding the hashes whose fields expire.
+const FIELD_SCAN_TIME: Duration = Duration::from_millis(10);
 
 /// Notifies watching, blocked, tracking and subscribed clients of the engine's changes.
 #[derive(Clone)]
@@ -65,10 +68,15 @@ impl KeyspaceObserver {
 
     /// Removes expired hash fields in the background, and then evicts keys if the data exceeds
     /// `maxmemory`.
-    pub(crate) fn expire_and_evict(&self, access: &mut Access<'_>, shards: u16) {
+    pub(crate) fn expire_and_evict(&self, access: &mut Access<'_>, layout: Layout) {
+        let began = time::now();
+        while self.gates.serves()
+            && self.field_expiry.scan_some(access, layout)
+            && time::since(began) < FIELD_SCAN_TIME
+        {}
         let (events, began) = (Events::new(self.config.events()), time::now());
         while self.gates.serves()
-            && self.field_expiry.remove_overdue(access, shards, &events)
+            && self.field_expiry.remove_overdue(access, layout.shards, &events)
             && time::since(began) < FIELD_EXPIRY_TIME
         {}
         self.config.eviction().in_background(access, &events);
@@ -143,6 +151,9 @@ impl Observer for KeyspaceObserver {
         self.watches.rearranged(after, has_key);
         self.blocked.rearranged(after, has_key);
         self.search.rearranged(after);
+        if (0..).zip(after).any(|(space, before)| before.is_some_and(|before| before != space)) {
+            self.field_expiry.request_scan();
+        }
     }
 
     fn follows_expiry(&self, change: Change) -> bool {

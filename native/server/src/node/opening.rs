@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
 
+use ferric_commands::field_expiry::scan::Layout;
 use ferric_commands::slot;
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::{Engine, Lsn, Missing, OpenError, Options};
@@ -239,12 +240,17 @@ impl Server {
         options.codec = Arc::new(ValueCodec { page_size });
         options.observer = Arc::clone(observer) as _;
         observer.feed.reopen();
-        let shards = options.shards;
+        // A node of a cluster scans when it begins to lead.
+        if options.replication.is_none() {
+            observer.field_expiry.request_scan();
+        }
+        let (shards, databases) = (options.shards, options.spaces);
         let (engine, regular) = (Engine::open(options)?, Arc::clone(observer));
+        let layout = Layout { shards, databases, reserved_space: engine.reserved_space() };
         engine.set_periodic_task(Box::new(move |access| {
             // This also ends a pause whose time is up, so that keys expire without any command.
             if !regular.pause.is_in_effect(steady_ms()) {
-                regular.expire_and_evict(access, shards);
+                regular.expire_and_evict(access, layout);
             }
             regular.tracking.tidy();
             regular.search.tend();
