@@ -114,6 +114,8 @@ impl EventFilter {
 pub struct Post<'a> {
     /// To a shard channel; patterns do not match these.
     pub shard: bool,
+    /// A keyspace event, which no client has published.
+    pub is_event: bool,
     /// The channel's name.
     pub channel: &'a [u8],
     /// The message.
@@ -257,7 +259,7 @@ impl<'s> Events<'s> {
         for note in &notes {
             match note {
                 Notification::Message { shard, channel, message } => {
-                    publish(Post { shard: *shard, channel, message });
+                    publish(Post { shard: *shard, is_event: false, channel, message });
                 }
                 Notification::Event { name, db, key } => {
                     let place = (*db, &key[..]);
@@ -285,11 +287,21 @@ impl<'s> Events<'s> {
         let wanted = self.wanted.0.load(Relaxed);
         if wanted & BY_KEY != 0 {
             let channel = [format!("__keyspace@{db}__:").as_bytes(), key].concat();
-            publish(Post { shard: false, channel: &channel, message: name.as_bytes() });
+            publish(Post {
+                shard: false,
+                is_event: true,
+                channel: &channel,
+                message: name.as_bytes(),
+            });
         }
         if wanted & BY_EVENT != 0 {
             let channel = format!("__keyevent@{db}__:{name}");
-            publish(Post { shard: false, channel: channel.as_bytes(), message: key });
+            publish(Post {
+                shard: false,
+                is_event: true,
+                channel: channel.as_bytes(),
+                message: key,
+            });
         }
     }
 }

@@ -64,8 +64,10 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
         "randomkey" => Spread::All(RandomValue),
         "wait" | "waitaof" | "script|exists" => Spread::All(Min),
         "script|kill" | "function|kill" => Spread::All(FirstSuccess),
-        "flushall" | "flushdb" | "save" | "script|load" | "script|flush" | "function|load"
-        | "function|delete" | "function|flush" | "function|restore" => Spread::All(First),
+        "flushall" | "flushdb" | "save" | "script|load" | "script|flush" => Spread::All(First),
+        "function|load" | "function|delete" | "function|flush" | "function|restore" => {
+            Spread::Shared(First)
+        }
         "ferricstore.backup" | "ferricstore.follow|stop" => Spread::All(First),
         "acl|setuser" | "acl|deluser" | "config|set" | "ferricstore.once|flush" => {
             Spread::Shared(First)

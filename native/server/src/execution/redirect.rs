@@ -40,8 +40,11 @@ pub(crate) fn check_slots(
     check_database(inner, inner_args)?;
     let mut slot = None;
     add_slots(&mut slot, inner, inner_args)?;
-    // Every node serves every shard channel.
-    let Some(slot) = slot.filter(|_| !entry.has(Flag::Pubsub)) else { return Ok(()) };
+    // Every node of a group serves its shard channels, and any node takes SPUBLISH.
+    let is_served = |slot| entry.command.name != "ssubscribe" || !server.is_foreign_slot(slot);
+    let Some(slot) = slot.filter(|slot| !(entry.has(Flag::Pubsub) && is_served(*slot))) else {
+        return Ok(());
+    };
     let reads_here = session.is_readonly() && !entry.has(Flag::Write);
     if reads_here && !server.is_foreign_slot(slot) {
         Ok(())

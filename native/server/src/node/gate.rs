@@ -229,6 +229,8 @@ impl Server {
         self.opening().has_led.store(true, Ordering::SeqCst);
         let catalog =
             self.lead_group().and(self.lead_catalog()).and(self.copy_catalog_after_outage());
-        self.restore_functions().map_err(|error| error.to_string()).and(catalog)
+        self.field_expiry().request_scan();
+        let functions = self.restore_functions().map_err(|error| error.to_string());
+        functions.and_then(|()| self.copy_libraries_after_outage()).and(catalog)
     }
 }

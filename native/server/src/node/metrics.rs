@@ -5,6 +5,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_engine::{Counters, Stats};
+use ferric_sharding::{Phase, Record};
 
 use crate::node::server::Server;
 
@@ -133,6 +134,20 @@ pub const METRICS: &[Metric] = &[
         |s| s.server.search().backlog_keys()),
     counter("search_scans", "Scans of the database that build or check a search index.",
         |s| s.server.search().scans()),
+    // Groups
+    gauge("known_groups", "Groups that this node knows of, or 0 before the first split.",
+        |s| s.server.groups().routes.load().map.groups().len() as u64),
+    gauge("unreachable_groups", "Other groups whose leader does not respond to this node.",
+        |s| s.server.unreachable_groups().0 as u64),
+    gauge("unreachable_slots", "Slots of those groups, and slots without a known group.",
+        |s| s.server.unreachable_groups().1 as u64),
+    gauge("split_phase",
+        "On a leader: 0 without a split, 1 copying, 2 slots paused, 3 handed over, 4 aborting.",
+        |s| s.of_record(split_phase)),
+    gauge("trim_active", "1 on a leader that has yet to delete the keys of other groups.",
+        |s| s.of_record(|record| record.trim.is_some().into())),
+    gauge("trim_deleted_keys", "On a leader: keys that the running trim has deleted.",
+        |s| s.of_record(|record| record.trim.map_or(0, |trim| trim.deleted))),
     // Not Prometheus metrics of their own
     number("coalesced", |s| s.stats.coalesced).info("coalesced_writes"),
     number("log_segments", |s| s.stats.segments).info("segments"),
@@ -154,6 +169,20 @@ impl Sources<'_> {
     fn counters(&self) -> &Counters {
         self.server.engine().counters()
     }
+
+    /// Reads the group's record, which only a leader has in memory. 0 on other nodes.
+    fn of_record(&self, read: fn(&Record) -> u64) -> u64 {
+        if self.server.serves() { read(&self.server.groups().routes.load().record) } else { 0 }
+    }
+}
+
+fn split_phase(record: &Record) -> u64 {
+    record.split.as_ref().map_or(0, |split| match split.phase {
+        Phase::Copying => 1,
+        Phase::Frozen => 2,
+        Phase::HandedOver(_) => 3,
+        Phase::Aborting => 4,
+    })
 }
 
 /// The function that reads a metric's value.

@@ -22,7 +22,7 @@ const MAX_QUICK_ITEMS: usize = 1000;
 /// Within a transaction the message is sent at the commit, because the transaction may be rerun.
 fn publish(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let shard = ctx.name == "spublish";
-    let post = Post { shard, channel: args[1], message: args[2] };
+    let post = Post { shard, is_event: false, channel: args[1], message: args[2] };
     let registry = ctx.caller.server.pubsub();
     ctx.bound(registry.work(post, MAX_QUICK_ITEMS), MAX_QUICK_ITEMS)?;
     let receivers = if ctx.access.is_in_transaction() {

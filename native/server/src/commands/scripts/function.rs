@@ -6,7 +6,7 @@ use ferric_values::pattern::{is_option, matches_ignoring_case};
 
 use super::cache::end;
 use super::eval::keys_and_arguments;
-use crate::execution::scripts::functions::{change, libraries};
+use crate::execution::scripts::functions::{change, libraries, may_be_repeated};
 use crate::execution::scripts::run::run;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::scripts::{Call, Code, Function, Kind, LibraryChange};
@@ -50,8 +50,9 @@ fn load(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     // Loading runs the library's code, which may take up to its time limit.
     ctx.bound(usize::MAX, 0)?;
     let known = libraries(ctx)?;
-    let library =
-        ctx.caller.server.scripts().load_library(code, |name| replace || !known.has(name))?;
+    let is_repeated = may_be_repeated(ctx) && known.has_text(code);
+    let is_free = |name: &[u8]| replace || is_repeated || !known.has(name);
+    let library = ctx.caller.server.scripts().load_library(code, is_free)?;
     // A reference held during the change would force a copy of the libraries.
     drop(known);
     let name = library.name.clone();

@@ -18,6 +18,7 @@ use crate::node::forward::round::{Purpose, Question};
 use crate::node::groups::place::{Place, SlotRule};
 use crate::node::session::ReplyMode;
 use crate::state::acl::tokens;
+use crate::state::clients::Transport;
 use crate::state::groups::routes::{Ownership, Position, Routes};
 use crate::state::groups::violations::Violation;
 
@@ -39,7 +40,7 @@ impl<'c> Batch<'c> {
             _ if !routes.is_sharded => None,
             Runs::Node if entry.spread == Spread::Chosen => self.check_own_group(routes, entry),
             Runs::Node => None,
-            Runs::Announced => self.announce_everywhere(entry, args),
+            Runs::Announced => self.announce_everywhere(routes, entry, args),
             Runs::Login => self.log_in_by_token(routes, entry, args),
         }
     }
@@ -213,9 +214,20 @@ impl<'c> Batch<'c> {
     }
 
     /// Runs a command such as SUBSCRIBE, and holds its reply until all leaders know its effect.
-    fn announce_everywhere(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Option<Ran> {
+    fn announce_everywhere(
+        &mut self,
+        routes: &Routes,
+        entry: &'static CommandEntry,
+        args: Args<'_>,
+    ) -> Option<Ran> {
         if self.session.forward.unverified.is_some() || self.server.is_cut_off() {
             return None;
+        }
+        if self.hears_no_channel(routes, entry, args) {
+            // Many clients subscribe again only on a new connection.
+            self.session.client().awaits_group.store(true, Relaxed);
+            let text = routes.unreachable(routes.owners.of(slot_of(args[1])));
+            return Some(self.fail(entry, text.as_bytes()));
         }
         let mark = self.reply.len();
         let ran = self.execute(entry, args);
@@ -226,6 +238,21 @@ impl<'c> Batch<'c> {
             self.reply.truncate(mark);
         }
         Some(ran)
+    }
+
+    /// Whether a command subscribes only to channels of groups that this node has given up on. An
+    /// embedded application cannot connect elsewhere, so it may wait for them.
+    fn hears_no_channel(&self, routes: &Routes, entry: &CommandEntry, args: Args<'_>) -> bool {
+        let is_unheard = |channel: &&[u8]| {
+            let owner = routes.group(routes.owners.of(slot_of(channel)));
+            // Keyspace events and invalidations come from the groups of their keys.
+            !channel.starts_with(b"__key")
+                && !channel.starts_with(b"__redis__:")
+                && owner.is_some_and(|group| self.server.router().is_down(group.id()))
+        };
+        matches!(entry.command.name, "subscribe" | "ssubscribe")
+            && self.session.peer().transport != Transport::Embedded
+            && args[1..].iter().all(is_unheard)
     }
 
     /// Only the first group has the tokens.

@@ -25,14 +25,23 @@ pub(crate) fn libraries(ctx: &mut Context<'_, '_>) -> Result<Arc<Libraries>, Fau
     Ok(libraries)
 }
 
+/// Whether the client may send its change to every group, as Redis Cluster clients do. Each of those
+/// commands reaches all groups, so the later ones must succeed although nothing is left to do.
+pub(crate) fn may_be_repeated(ctx: &Context<'_, '_>) -> bool {
+    ctx.caller.session.is_per_group() && ctx.caller.server.is_sharded()
+}
+
 /// Changes the libraries in the store and for all clients, or only for the open transaction.
 ///
 /// # Errors
 /// The change is invalid, or the store refuses the write.
 pub(crate) fn change(ctx: &mut Context<'_, '_>, change: LibraryChange<'_>) -> Outcome {
     let before = libraries(ctx)?;
-    let space = ctx.caller.server.engine().reserved_space();
-    stored::write(ctx, space, &before, &change, |libraries| libraries.check(&change))?;
+    if may_be_repeated(ctx) && before.reflects(&change) {
+        return Ok(());
+    }
+    let place = (ctx.caller.server.engine().reserved_space(), ctx.caller.server.shards());
+    stored::write(ctx.access, place, &before, &change)?;
     if ctx.access.is_in_transaction() {
         let mut after = (*before).clone();
         after.apply(change);

@@ -14,6 +14,7 @@ use ferric_sharding::Map;
 use super::{Endpoint, HEARTBEAT_MS, SUSPECT_MS, send_map};
 use crate::node::opening::Current;
 use crate::node::server::Server;
+use crate::state::forward::marks::{Mark, Origin};
 use crate::state::forward::mesh::Interest;
 use crate::state::forward::outbox::Outbox;
 use crate::state::forward::wire::{Added, Frames, Message, Role};
@@ -75,6 +76,10 @@ pub struct Inbound {
     /// The role, leadership ID and cluster tag last sent to the peer.
     status: Option<(Role, u64, u64)>,
     sent_map: Arc<[u8]>,
+    /// The version of the marks that the peer has been sent, if it takes them.
+    sent_marks: Option<u64>,
+    /// The next output has a reply, which marks must precede.
+    has_replied: bool,
     catalog_version: u64,
     now_ms: u64,
     received_ms: u64,
@@ -102,6 +107,8 @@ impl Inbound {
             scripts: server.scripts().all(),
             status: None,
             sent_map: Arc::default(),
+            sent_marks: None,
+            has_replied: false,
             catalog_version: 0,
             now_ms,
             received_ms: now_ms,
@@ -125,7 +132,22 @@ impl Inbound {
 
     fn handle(&mut self, message: Message<'_>) -> Result<(), LinkError> {
         match message {
-            Message::Heartbeat { takes_parts } => self.large_replies.is_enabled = takes_parts.0,
+            Message::Heartbeat { takes_parts, link: Added(link) } => {
+                self.large_replies.is_enabled = takes_parts.0;
+                if link != 0 && self.sent_marks.is_none() {
+                    self.sent_marks = Some(0);
+                    self.outbox.set_link(link);
+                }
+            }
+            Message::Mark { receiver, link, count } => {
+                let mark = Mark { receiver, link, count };
+                self.server.mesh().follow_mark(self.server.node_name(), mark);
+            }
+            Message::GetLibraries {} => {
+                let libraries = self.server.scripts().current_libraries();
+                let (digest, texts) = (libraries.digest(), &libraries.texts());
+                self.outbox.push(Message::Libraries { digest, texts });
+            }
             Message::Interest { kind, name, count } => {
                 self.server.mesh().set_remote(self.number, kind, name, count);
                 if kind == Interest::Monitor {
@@ -157,7 +179,15 @@ impl Inbound {
             self.send_catalog();
         }
         if self.status.replace((role, leadership, cluster)) != Some((role, leadership, cluster)) {
-            self.outbox.push(Message::Status { role, leadership, cluster: Added(cluster) });
+            let libraries = if role == Role::Leads { self.server.announced_libraries() } else { 0 };
+            self.outbox.push(Message::Status {
+                role,
+                leadership,
+                cluster: Added(cluster),
+                takes_marks: Added(true),
+                next_number: Added(self.outbox.next_number()),
+                libraries: Added(libraries),
+            });
         }
     }
 
@@ -254,6 +284,13 @@ impl Endpoint for Inbound {
     fn take_output(&mut self, buffer: &mut Vec<u8>) {
         self.outbox.take(buffer);
         self.large_replies.send_next(buffer);
+        if std::mem::take(&mut self.has_replied)
+            && !self.sent_map.is_empty()
+            && let Some(sent) = &mut self.sent_marks
+        {
+            let (name, is_wanted) = (self.server.node_name(), |origin| origin == Origin::Own);
+            self.server.mesh().prepend_marks(name, (buffer, sent), is_wanted);
+        }
         if !self.large_replies.is_empty() {
             self.outbox.wake();
         }

@@ -12,6 +12,8 @@ use crate::node::catalog::Catalog;
 use crate::node::forward::router::Link;
 use crate::node::opening::Current;
 use crate::node::server::Server;
+use crate::state::forward::inbox::{Arrival, Delivery};
+use crate::state::forward::marks::{Mark, Origin};
 use crate::state::forward::outbox::Outbox;
 use crate::state::forward::wire::{Added, Frames, Message};
 use crate::state::forward::{LinkError, Wake};
@@ -21,6 +23,12 @@ use crate::state::tracking::{Sending, Written};
 pub struct Outbound {
     server: Current,
     link: Arc<Link>,
+    /// The link's ID in the inbox and in marks, or 0 if the peer is this node.
+    id: u64,
+    /// The version of the marks that the peer has been sent, if it takes them.
+    sent_marks: Option<u64>,
+    /// When messages last arrived, or the peer last said that it holds none back.
+    advanced_ms: u64,
     frames: Frames,
     /// A batch of changed keys with the IDs of their writers, buffered until it is complete.
     changed: Vec<(Box<[u8]>, u64)>,
@@ -48,6 +56,9 @@ impl Outbound {
         Outbound {
             link: server.router().add(outbox, name, is_own),
             server: server.current(),
+            id: if is_own { 0 } else { server.mesh().inbox().open() },
+            sent_marks: None,
+            advanced_ms: now_ms,
             frames: Frames::default(),
             changed: Vec::new(),
             parts: HashMap::default(),
@@ -59,6 +70,11 @@ impl Outbound {
             is_own_group: false,
             is_silent: false,
         }
+    }
+
+    fn advance(&mut self, server: &Server, arrival: Arrival<'_>) {
+        self.advanced_ms = self.now_ms;
+        server.receive_in_order(self.id, arrival);
     }
 
     fn handle(&mut self, server: &Server, message: Message<'_>) -> Result<(), LinkError> {
@@ -99,13 +115,27 @@ impl Outbound {
             Message::ReplyPart { stream, bytes } => {
                 self.parts.entry(stream).or_default().extend_from_slice(bytes);
             }
-            Message::Status { role, leadership, cluster: Added(cluster) } => {
+            Message::Status {
+                role,
+                leadership,
+                cluster: Added(cluster),
+                takes_marks: Added(takes_marks),
+                next_number: Added(next_number),
+                libraries: Added(libraries),
+            } => {
                 let is_own_cluster = cluster == 0 || cluster == server.cluster_tag();
                 // An unrelated cluster may have taken over the address, with the same cookie.
                 if !is_own_cluster && !self.has_same_map {
                     return Err(LinkError::Ended);
                 }
                 self.is_own_group = is_own_cluster && !self.link.is_own();
+                if takes_marks && !self.link.is_own() {
+                    self.sent_marks.get_or_insert(0);
+                }
+                if let Some(count) = next_number.checked_sub(1) {
+                    self.advance(server, Arrival::Settled(count));
+                }
+                server.note_libraries(&self.link, libraries);
                 if server.router().note_status(&self.link, role, (leadership, cluster)) {
                     server.review_leader(self.now_ms);
                 }
@@ -124,12 +154,20 @@ impl Outbound {
             Message::ScriptsFlushed {} if self.is_own_group => server.scripts().flush_here(),
             // Each group gets SCRIPT FLUSH itself, and this one may have loaded scripts since.
             Message::ScriptsFlushed {} => {}
-            Message::Publish { shard, channel, message } => {
-                let Sending { limit, now_ms, .. } = sending();
-                server
-                    .pubsub()
-                    .publish_here(Post { shard, channel, message }, None, limit, || now_ms);
+            Message::Publish { shard, channel, message, number: Added(number), is_event } => {
+                // Earlier releases neither number messages nor tell events from others.
+                let is_event = is_event.0 || number == 0 && channel.starts_with(b"__key");
+                let post = Post { shard, is_event, channel, message };
+                let delivery = Delivery { post, is_foreign: !self.is_own_group, position: None };
+                self.advance(server, Arrival::Message(delivery, number));
             }
+            Message::After { link, count } => self.advance(server, Arrival::After { link, count }),
+            Message::Mark { receiver, link, count } => {
+                let mark = Mark { receiver, link, count };
+                server.mesh().keep_mark(mark, Origin::Link(self.id));
+                server.mesh().follow_mark(server.node_name(), mark);
+            }
+            Message::Libraries { digest, texts } => self.link.receive_libraries(digest, texts),
             Message::Monitor { line } => {
                 let Sending { limit, now_ms, .. } = sending();
                 server.observation().monitors.show_here(&line.into(), limit, now_ms);
@@ -179,7 +217,8 @@ impl Endpoint for Outbound {
         self.now_ms = now_ms;
         if now_ms >= self.heartbeat_ms {
             self.heartbeat_ms = now_ms + HEARTBEAT_MS;
-            self.link.outbox.push(Message::Heartbeat { takes_parts: Added(true) });
+            let heartbeat = Message::Heartbeat { takes_parts: Added(true), link: Added(self.id) };
+            self.link.outbox.push(heartbeat);
             let server = self.server.get().ok_or(LinkError::Ended)?;
             let (router, silence) = (server.router(), now_ms.saturating_sub(self.received_ms));
             // The peer's group may not know where this one is.
@@ -194,6 +233,11 @@ impl Endpoint for Outbound {
                 // Other clients may be changing keys. Nothing is cached again without a reply.
                 server.tracking().invalidate_all_here(Sending::now(server.config()));
             }
+            // Other leaders' messages wait for this peer's only as long as commands wait for it.
+            let patience_ms = if leads() { router.timeout_ms() } else { SUSPECT_MS };
+            if now_ms.saturating_sub(self.advanced_ms) > patience_ms {
+                server.receive_in_order(self.id, Arrival::Stalled);
+            }
             let is_superseded = is_suspect
                 && router.has_other_leader(&self.link)
                 && !self.link.streams.lock().is_empty();
@@ -204,6 +248,15 @@ impl Endpoint for Outbound {
 
     fn take_output(&mut self, buffer: &mut Vec<u8>) {
         self.link.outbox.take(buffer);
+        // Without a map there is one leader, whose links keep the order by themselves.
+        if let Some(sent) = &mut self.sent_marks
+            && !buffer.is_empty()
+            && !self.sent_map.is_empty()
+            && let Some(server) = self.server.get()
+        {
+            let is_wanted = |origin| origin != Origin::Link(self.id);
+            server.mesh().prepend_marks(server.node_name(), (buffer, sent), is_wanted);
+        }
     }
 }
 
@@ -211,7 +264,10 @@ impl Drop for Outbound {
     fn drop(&mut self) {
         let silent_since = self.is_silent.then_some(self.received_ms);
         match self.server.get() {
-            Some(server) => server.end_link(&self.link, silent_since, self.now_ms),
+            Some(server) => {
+                server.end_link(&self.link, silent_since, self.now_ms);
+                server.receive_in_order(self.id, Arrival::Closed);
+            }
             None => self.link.end(),
         }
     }

@@ -10,8 +10,8 @@ use crate::node::server::Server;
 use crate::state::groups::Upkeep;
 
 /// How long a group that returns waits for the first one. It has to serve without that group too.
-const FIRST_GROUP_TIMEOUT: Duration = Duration::from_secs(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+pub(super) const FIRST_GROUP_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Server {
     /// Whether this node leads a group that takes its users and settings from the first one.

@@ -11,6 +11,7 @@ mod contents;
 mod copied;
 mod encoding;
 mod items;
+mod libraries;
 mod node;
 mod pushed;
 mod startup;
@@ -38,6 +39,7 @@ use node::Startup;
 
 pub(crate) use contents::Catalog;
 pub use contents::Items;
+pub(crate) use libraries::PeerLibraries;
 pub(crate) use node::{explain, files_of};
 
 pub(crate) const KEY: &[u8] = b"catalog";

@@ -17,8 +17,12 @@ impl Server {
             let limit = self.config().output_limits().pubsub();
             for (channel, text) in discovery.masters.iter().flat_map(|it| events(before, &now, it))
             {
-                let post =
-                    Post { shard: false, channel: channel.as_bytes(), message: text.as_bytes() };
+                let post = Post {
+                    shard: false,
+                    is_event: false,
+                    channel: channel.as_bytes(),
+                    message: text.as_bytes(),
+                };
                 discovery.channels.publish(post, limit, steady_ms);
             }
         }

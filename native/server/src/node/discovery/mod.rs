@@ -7,6 +7,7 @@ mod events;
 pub(crate) mod topology;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_config::{Announcement, Kind, Value};
 use ferric_runtime::sync::Mutex;
@@ -129,6 +130,7 @@ impl Server {
     /// Sets up a new session for the port that it has connected to.
     pub(crate) fn choose_service(&self, session: &mut Session) {
         session.service = self.discovery().service_of(session.peer());
+        session.client().is_cluster_mode.store(session.service == Service::Cluster, Relaxed);
         // A Sentinel client that connects to a replica wants to read there, but sends no READONLY.
         if session.service == Service::Monitored && !self.serves() {
             session.set_readonly(true);

@@ -15,6 +15,7 @@
 
 pub(crate) mod drain;
 mod introduction;
+mod listeners;
 mod login;
 mod merge;
 mod merge_search;

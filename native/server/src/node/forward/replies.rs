@@ -1,5 +1,6 @@
 //! Handles a round's outcome on the entry node: replies, a retry, or an unknown result.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ferric_commands::table::{Flag, keys_of};
@@ -52,6 +53,9 @@ impl Server {
     ) -> Resumed {
         session.forward.held = None;
         session.forward.reads = None;
+        if session.client().has_stale_slots.load(Relaxed) {
+            self.end_moved_subscriptions(session);
+        }
         if let Some(waiter) = session.resuming()
             && !session.may_resume(permit.leads, permit.groups.as_deref(), &waiter)
         {

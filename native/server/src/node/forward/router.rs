@@ -13,9 +13,8 @@ use ferric_runtime::sync::Mutex;
 
 use super::slot::Slot;
 use super::targets::{Demand, Targets};
-use crate::node::catalog::Catalog;
+use crate::node::catalog::{Catalog, PeerLibraries};
 use crate::node::server::Server;
-use crate::state::clients::Transport;
 use crate::state::forward::outbox::Outbox;
 use crate::state::forward::wire::{Message, Role, Stage};
 use crate::state::tracking::Sending;
@@ -36,6 +35,7 @@ pub(crate) struct Link {
     leads: AtomicBool,
     /// The peer has been silent for a while.
     pub(crate) is_suspect: AtomicBool,
+    pub(crate) libraries: Mutex<PeerLibraries>,
 }
 
 impl Link {
@@ -155,9 +155,18 @@ impl Router {
     }
 
     pub(crate) fn add(&self, outbox: Arc<Outbox>, name: &str, is_own: bool) -> Arc<Link> {
-        let (streams, leadership, leads, is_suspect) = Default::default();
+        let (streams, leadership, leads, is_suspect, libraries) = Default::default();
         let name = name.to_owned();
-        let link = Arc::new(Link { outbox, streams, leadership, name, is_own, leads, is_suspect });
+        let link = Arc::new(Link {
+            outbox,
+            streams,
+            leadership,
+            name,
+            is_own,
+            leads,
+            is_suspect,
+            libraries,
+        });
         let peer = Peer { link: Arc::clone(&link), leads: false, cluster: 0, catalog: None };
         self.state.lock().peers.push(peer);
         link
@@ -168,7 +177,9 @@ impl Router {
         let mut state = self.state.lock();
         let peer = state.position(link).map(|at| state.peers.remove(at));
         link.leads.store(false, Ordering::Relaxed);
-        if peer.is_some_and(|peer| peer.leads) && !link.is_own && !self.is_foreign_target(link) {
+        if let Some(id) = self.group_led_by(link) {
+            state.demand.note_silence(id, silent_since);
+        } else if peer.is_some_and(|peer| peer.leads) && !link.is_own {
             state.leaderless_since = state.leaderless_since.or(silent_since);
         }
     }
@@ -310,7 +321,8 @@ impl Server {
         let address = |link: &Option<Arc<Link>>| link.as_ref().map(Arc::as_ptr);
         let has_changed = std::mem::replace(&mut state.leadership, leadership) != leadership
             || address(&router.target.load()) != address(&link);
-        if self.review_targets(&mut state, now_ms) || has_changed {
+        let (has_other_targets, hearing) = self.review_targets(&mut state, now_ms);
+        if has_other_targets || has_changed {
             // Invalidations may have been lost with the link or the leader.
             self.tracking().invalidate_all_here(Sending::now(self.config()));
         }
@@ -338,16 +350,13 @@ impl Server {
             self.disconnect_listeners();
             self.disconnect_discovery_clients();
         }
-        held.iter().for_each(|slot| slot.release());
-    }
-
-    /// Closes the connections that only wait for messages, and would not notice that none come.
-    pub(crate) fn disconnect_listeners(&self) {
-        for client in self.clients().list() {
-            if client.receives_messages() && client.peer.transport != Transport::Embedded {
-                client.dismiss();
-            }
+        if hearing.is_lost || hearing.has_resumed {
+            self.disconnect_for_group(hearing);
         }
+        if has_other_targets {
+            self.review_shard_channels();
+        }
+        held.iter().for_each(|slot| slot.release());
     }
 
     fn disconnect_discovery_clients(&self) {

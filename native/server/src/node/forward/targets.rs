@@ -1,13 +1,13 @@
 //! Tracks the leaders of the other groups.
 //!
-//! A node connects to another group only while it needs it, and then only to its leader, so that
-//! links do not grow with the square of the nodes. Leaders always need each other, to exchange maps.
-//! A node with subscribers connects to all nodes, so that a new leader already knows of them.
+//! A node keeps a link to each other group's leader, so that it notices without any traffic when it
+//! cannot reach one. It connects to a group's other nodes only while it looks for the leader, or has
+//! subscribers, of which a new leader must already know.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use ferric_sharding::{Group, GroupId};
+use ferric_sharding::{Group, GroupId, SlotSet};
 
 use super::router::{Link, Route, Router, State};
 use super::slot::Slot;
@@ -16,7 +16,7 @@ use crate::node::server::Server;
 use crate::state::forward::Wake;
 use crate::state::groups::routes::{Position, Routes};
 
-/// How long a link is kept after a client has last waited for it, even if no client has used it.
+/// How long slots without a known owner count as missing after a client has last waited for one.
 const IDLE_MS: u64 = 60_000;
 /// Stands for the slots that have no known owner.
 const UNKNOWN_GROUP: GroupId = GroupId::MAX;
@@ -41,9 +41,43 @@ struct Need {
     asked_ms: Option<u64>,
     missing_since: Option<u64>,
     is_down: bool,
+    /// The last link to the group's leader, and its leadership ID.
+    heard: Option<(Weak<Link>, u64)>,
+}
+
+/// How the messages of other groups reach this node, compared with the previous review.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Hearing {
+    /// This node has given up waiting for a group.
+    pub(super) is_lost: bool,
+    /// It hears a group again, and may have missed more than a failover explains.
+    pub(super) has_resumed: bool,
+}
+
+impl Demand {
+    /// Counts a group as missing since the last message of its leader, whose link has ended.
+    pub(super) fn note_silence(&mut self, id: GroupId, silent_since: Option<u64>) {
+        let need = self.groups.entry(id).or_default();
+        need.missing_since = need.missing_since.or(silent_since);
+    }
 }
 
 impl Need {
+    /// Notes the link to the group's leader.
+    fn note_link(&mut self, link: Option<&Arc<Link>>, timeout_ms: u64, now_ms: u64) -> Hearing {
+        let was_down = self.is_down;
+        self.note(link.is_none(), timeout_ms, now_ms);
+        let Some(link) = link else {
+            return Hearing { is_lost: self.is_down && !was_down, has_resumed: false };
+        };
+        let before = self.heard.replace((Arc::downgrade(link), link.leadership()));
+        // That leader has gone on publishing while there was no link.
+        let is_reconnected = before.is_some_and(|(before, leadership)| {
+            leadership == link.leadership() && before.as_ptr() != Arc::as_ptr(link)
+        });
+        Hearing { is_lost: false, has_resumed: was_down || is_reconnected }
+    }
+
     fn is_recent(&mut self, now_ms: u64) -> bool {
         if std::mem::take(&mut self.is_asked) {
             self.asked_ms = Some(now_ms);
@@ -64,10 +98,20 @@ impl Router {
     }
 
     pub(crate) fn is_foreign_target(&self, link: &Arc<Link>) -> bool {
-        self.foreign.load().iter().any(|(_, target)| Arc::ptr_eq(target, link))
+        self.group_led_by(link).is_some()
     }
 
-    /// Whether this node needs a group's leader, and has no link to it.
+    /// The other group whose leader is the peer of this link.
+    pub(super) fn group_led_by(&self, link: &Arc<Link>) -> Option<GroupId> {
+        self.foreign.load().iter().find(|(_, it)| Arc::ptr_eq(it, link)).map(|(id, _)| *id)
+    }
+
+    /// The link to the first group's leader, if that is another group and it is responding.
+    pub(crate) fn first_link(&self) -> Option<Arc<Link>> {
+        self.foreign_link(0).filter(|link| !link.is_suspect())
+    }
+
+    /// Whether this node has no link to a group's leader.
     pub(crate) fn misses(&self, id: GroupId) -> bool {
         self.state.lock().demand.groups.get(&id).is_some_and(|it| it.missing_since.is_some())
     }
@@ -82,9 +126,9 @@ impl Router {
         self.state.lock().is_returning()
     }
 
-    /// The catalog of the first group's leader, if that is another group and it is responding.
+    /// The catalog of the peer of [`Router::first_link`].
     pub(crate) fn first_catalog(&self) -> Option<Arc<Catalog>> {
-        let link = self.foreign_link(0).filter(|link| !link.is_suspect())?;
+        let link = self.first_link()?;
         let state = self.state.lock();
         state.peers[state.position(&link)?].catalog.clone()
     }
@@ -106,6 +150,25 @@ impl Server {
     /// The names and addresses of the nodes of other groups that this node needs links to.
     pub fn group_peers(&self) -> Vec<(String, String)> {
         self.router().state.lock().demand.peers.clone()
+    }
+
+    /// How many other groups have no leader that responds to this node, and how many slots belong
+    /// to them or to no known group.
+    pub(crate) fn unreachable_groups(&self) -> (usize, usize) {
+        let routes = self.groups().routes.load();
+        if routes.map.groups().is_empty() || !self.forwards() {
+            return (0, 0);
+        }
+        let (mut groups, mut slots) = (0, SlotSet::all().len());
+        for (at, group) in routes.map.groups().iter().enumerate() {
+            let link = self.router().foreign_link(group.id());
+            if routes.own == Some(at) || link.is_some_and(|link| !link.is_suspect()) {
+                slots -= routes.slots[at].len();
+            } else {
+                groups += 1;
+            }
+        }
+        (groups, slots)
     }
 
     /// The way to a group's leader. If that is this node, it is the link to itself.
@@ -138,17 +201,16 @@ impl Server {
     }
 
     /// Finds the other groups' leaders, and decides which nodes to connect to. Returns whether a
-    /// leader has changed.
-    pub(super) fn review_targets(&self, state: &mut State, now_ms: u64) -> bool {
+    /// leader has changed, and what that means for subscribers.
+    pub(super) fn review_targets(&self, state: &mut State, now_ms: u64) -> (bool, Hearing) {
         let (router, routes) = (self.router(), self.groups().routes.load_full());
         let own_link = state.peers.iter().rfind(|peer| peer.link.is_own());
         router.own_link.store(own_link.map(|peer| Arc::clone(&peer.link)));
         if routes.map.groups().is_empty() {
-            return false;
+            return (false, Hearing::default());
         }
-        let is_returning = state.is_returning();
         let (State { peers, demand, .. }, timeout_ms) = (state, router.timeout_ms());
-        let (listens, serves) = (self.mesh().has_own_interests(), self.serves());
+        let (listens, mut hearing) = (self.mesh().has_own_interests(), Hearing::default());
         let (mut targets, mut wanted) = (Targets::new(), Vec::new());
         let foreign = routes.map.groups().iter().enumerate();
         for (_, group) in foreign.filter(|(at, _)| routes.own != Some(*at)) {
@@ -158,22 +220,20 @@ impl Server {
                 peers.iter().any(|it| it.link.name == name && !it.link.streams.lock().is_empty())
             };
             let need = demand.groups.entry(group.id()).or_default();
-            let is_needed = need.is_recent(now_ms)
-                || listens
-                || serves
-                // Groups that start exchange maps, and copy the first one's users, before they serve.
-                || is_returning
-                || group.members.iter().any(|member| is_used(&member.name));
-            need.note(is_needed && link.is_none(), timeout_ms, now_ms);
+            let Hearing { is_lost, has_resumed } = need.note_link(link, timeout_ms, now_ms);
+            hearing.is_lost |= is_lost;
+            hearing.has_resumed |= has_resumed;
             let is_searching = link.is_none_or(|link| link.is_suspect());
             let members = group.members.iter().filter(|member| {
                 let leads = link.is_some_and(|it| it.name == member.name);
                 let is_named = leads || group.leader == member.name;
-                is_needed && (is_named || listens || is_searching || is_used(&member.name))
+                is_named || listens || is_searching || is_used(&member.name)
             });
             wanted.extend(members.map(|member| (member.name.clone(), member.address.clone())));
             targets.extend(link.map(|link| (group.id(), Arc::clone(link))));
         }
+        // A node that has become part of another group no longer misses that one.
+        routes.group(routes.own).map(|own| demand.groups.remove(&own.id()));
         let unknown = demand.groups.entry(UNKNOWN_GROUP).or_default();
         let is_missing = unknown.is_recent(now_ms);
         unknown.note(is_missing, timeout_ms, now_ms);
@@ -188,6 +248,6 @@ impl Server {
             // Commands may still wait on the old links for `flush_forwarded`.
             before.iter().for_each(|(_, link)| link.outbox.wake());
         }
-        has_changed
+        (has_changed, hearing)
     }
 }

@@ -96,7 +96,7 @@ impl Server {
                 record.id()
             ));
         }
-        self.copy_first_catalog(&mut upkeep).and(saved)
+        self.copy_first_catalog(&mut upkeep).and(self.copy_first_libraries()).and(saved)
     }
 
     /// Accounts for a split that only the map has. The caller holds `changing`.

@@ -76,6 +76,12 @@ pub struct Client {
     pub(crate) no_timeout: AtomicBool,
     pub(crate) no_touch: AtomicBool,
     pub(crate) is_readonly: AtomicBool,
+    /// The client uses the Redis Cluster port.
+    pub(crate) is_cluster_mode: AtomicBool,
+    /// The slots of its shard channels may have left this node's group.
+    pub(crate) has_stale_slots: AtomicBool,
+    /// A subscription has been refused because its group could not be reached.
+    pub(crate) awaits_group: AtomicBool,
     /// The client's command is waiting for the end of a CLIENT PAUSE.
     pub(crate) postponed: AtomicBool,
     /// The client has run MONITOR.
@@ -143,6 +149,9 @@ impl Client {
             no_timeout: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
             is_readonly: AtomicBool::new(false),
+            is_cluster_mode: AtomicBool::new(false),
+            has_stale_slots: AtomicBool::new(false),
+            awaits_group: AtomicBool::new(false),
             postponed: AtomicBool::new(false),
             monitor: AtomicBool::new(false),
             replays: AtomicBool::new(false),

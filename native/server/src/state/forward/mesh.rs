@@ -11,6 +11,8 @@ use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::{Mutex, RwLock};
 use ferric_values::pattern;
 
+use super::inbox::{Delivery, Inbox};
+use super::marks::{Mark, Marks, Origin};
 use super::outbox::Outbox;
 use super::wire::Message;
 use crate::state::pubsub::Topic;
@@ -64,6 +66,11 @@ pub(crate) struct Mesh {
     /// How many names the peers have of each kind. While it is 0, nothing is locked.
     names: [AtomicUsize; Interest::ALL.len()],
     links: AtomicU64,
+    inbox: Inbox,
+    /// Locked before `peers` and the inbox.
+    marks: Mutex<Marks>,
+    /// This node has published since it last noted its own marks.
+    has_published: AtomicBool,
 }
 
 #[derive(Default)]
@@ -210,15 +217,67 @@ impl Mesh {
 
     /// Sends a message to the nodes with subscribers, and returns the number of subscribers.
     pub(crate) fn publish(&self, post: Post<'_>, hold: Option<Hold<'_>>) -> usize {
-        let (Post { shard, channel, message }, mut total) = (post, 0);
+        let mut total = 0;
         for peer in self.peers.read().iter() {
             let receivers = peer.receivers(post);
             if receivers > 0 {
-                peer.outbox.notify_after(Message::Publish { shard, channel, message }, hold);
+                peer.outbox.publish(post, hold);
+                self.has_published.store(true, Ordering::Release);
             }
             total += receivers as usize;
         }
         total
+    }
+
+    pub(crate) fn inbox(&self) -> &Inbox {
+        &self.inbox
+    }
+
+    /// Takes a message for this node's subscribers if it has to follow some that have not arrived.
+    pub(crate) fn hold_own(&self, post: Post<'_>, hold: Option<Hold<'_>>) -> bool {
+        let position = hold.map(|hold| hold.position);
+        let is_held = self.inbox.hold_own(Delivery { post, is_foreign: false, position });
+        self.has_published.fetch_or(is_held, Ordering::Release);
+        is_held
+    }
+
+    /// Makes what this node, which has this name, publishes from now on follow the marked messages.
+    pub(crate) fn follow_mark(&self, own_name: &str, Mark { receiver, link, count }: Mark<'_>) {
+        if receiver == own_name.as_bytes() {
+            return self.inbox.require(link, count);
+        }
+        let peers = self.peers.read();
+        let peer = peers.iter().find(|peer| peer.name.as_bytes() == receiver);
+        peer.inspect(|peer| peer.outbox.require(link, count));
+    }
+
+    /// Keeps a mark that came with replies, to send it ahead of later commands.
+    pub(crate) fn keep_mark(&self, mark: Mark<'_>, origin: Origin) {
+        self.marks.lock().note(mark, origin);
+    }
+
+    /// Puts the wanted marks ahead of a link's output, if they are newer than the version `sent`.
+    pub(crate) fn prepend_marks(
+        &self,
+        own_name: &str,
+        (output, sent): (&mut Vec<u8>, &mut u64),
+        is_wanted: impl Fn(Origin) -> bool,
+    ) {
+        let mut marks = self.marks.lock();
+        if self.has_published.swap(false, Ordering::AcqRel) {
+            let mut note = |name: &str, (link, count)| {
+                marks.note(Mark { receiver: name.as_bytes(), link, count }, Origin::Own);
+            };
+            note(own_name, self.inbox.own_mark());
+            for peer in self.peers.read().iter() {
+                peer.outbox.mark().into_iter().for_each(|mark| note(&peer.name, mark));
+            }
+        }
+        let encoded = marks.encode_since(sent, is_wanted);
+        drop(marks);
+        if !encoded.is_empty() {
+            output.splice(..0, encoded);
+        }
     }
 
     fn each_with(&self, kind: Interest, visit: impl FnMut(&Peer)) {

@@ -1,5 +1,7 @@
 //! The messages between cluster nodes, and their queues. See [`crate::node::forward`].
 
+pub(crate) mod inbox;
+pub(crate) mod marks;
 pub(crate) mod mesh;
 pub(crate) mod outbox;
 pub(crate) mod wire;

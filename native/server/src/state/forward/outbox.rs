@@ -4,14 +4,17 @@
 
 use std::sync::Arc;
 
+use ferric_commands::notifications::Post;
 use ferric_runtime::sync::{Mutex, MutexGuard};
 
 use super::Wake;
-use super::wire::{KEPT_BYTES, Message};
+use super::wire::{Added, KEPT_BYTES, Message};
 use crate::state::uncommitted::{Commit, HeldQueue, Hold, Holder};
 
 /// Notifications are dropped while more than this many bytes of them are queued.
 const MAX_NOTIFICATION_BYTES: usize = 128 << 20;
+/// The next message waits for at most this many other links. Those that have ended go first.
+const MAX_REQUIRED_LINKS: usize = 256;
 
 pub(crate) struct Outbox {
     state: Mutex<State>,
@@ -27,6 +30,12 @@ struct State {
     held_bytes: usize,
     has_overflowed: bool,
     is_closed: bool,
+    /// The ID that the peer has given this link, or 0 if it takes no marks.
+    link: u64,
+    /// The number of the last published message.
+    published: u64,
+    /// The peer's other links that the next message has to follow, each with a count of messages.
+    required: Vec<(u64, u64)>,
 }
 
 impl State {
@@ -38,6 +47,31 @@ impl State {
                 self.notification_bytes += message.len();
             }
         }
+    }
+
+    /// Adds a notification, unless too many are queued.
+    fn add(&mut self, message: Message<'_>) {
+        if self.is_full() {
+            self.has_overflowed = true;
+        } else if !self.is_closed {
+            let before = self.bytes.len();
+            message.encode(&mut self.bytes);
+            self.notification_bytes += self.bytes.len() - before;
+        }
+    }
+
+    /// Like `add`, but keeps the message in order with those that wait for a commit. Returns the
+    /// hold if the outbox has to register with it.
+    fn add_after<'h>(&mut self, message: Message<'_>, hold: Option<Hold<'h>>) -> Option<Hold<'h>> {
+        if hold.is_none() && self.held.is_empty() || self.is_closed || self.is_full() {
+            self.add(message);
+            return None;
+        }
+        let mut encoded = Vec::new();
+        message.encode(&mut encoded);
+        self.held_bytes += encoded.len();
+        let must_register = self.held.push(encoded, hold);
+        hold.filter(|_| must_register)
     }
 
     fn is_full(&self) -> bool {
@@ -77,43 +111,75 @@ impl Outbox {
 
     /// Sends an unsolicited message. Its source gets no backpressure, so it may be dropped.
     pub(super) fn notify(&self, message: Message<'_>) {
-        self.notify_locked(self.state.lock(), message);
+        self.state.lock().add(message);
+        self.wake();
     }
 
     /// Like `notify`, but keeps the message in order with those that wait for a commit.
     pub(super) fn notify_after(self: &Arc<Outbox>, message: Message<'_>, hold: Option<Hold<'_>>) {
         let mut state = self.state.lock();
-        if hold.is_none() && state.held.is_empty() || state.is_closed || state.is_full() {
-            return self.notify_locked(state, message);
+        let unregistered = state.add_after(message, hold);
+        self.finish_adding(state, unregistered);
+    }
+
+    /// Like `notify_after`, for a message to subscribers.
+    pub(super) fn publish(self: &Arc<Outbox>, post: Post<'_>, hold: Option<Hold<'_>>) {
+        let (Post { shard, is_event, channel, message }, mut state) = (post, self.state.lock());
+        while let Some((link, count)) = state.required.pop() {
+            state.add_after(Message::After { link, count }, None);
         }
-        let mut encoded = Vec::new();
-        message.encode(&mut encoded);
-        state.held_bytes += encoded.len();
-        let must_register = state.held.push(encoded, hold);
+        state.published += 1;
+        let (number, is_event) = (Added(state.published), Added(is_event));
+        let message = Message::Publish { shard, channel, message, number, is_event };
+        let unregistered = state.add_after(message, hold);
+        self.finish_adding(state, unregistered);
+    }
+
+    fn finish_adding(self: &Arc<Outbox>, state: MutexGuard<'_, State>, hold: Option<Hold<'_>>) {
+        let has_output = state.held.is_empty() || state.has_overflowed;
         drop(state);
-        if let Some(hold) = hold.filter(|_| must_register) {
+        if let Some(hold) = hold {
             hold.register(Arc::clone(self) as _);
         }
+        if has_output {
+            self.wake();
+        }
+    }
+
+    /// Notes the ID that the peer has given this link.
+    pub(crate) fn set_link(&self, link: u64) {
+        self.state.lock().link = link;
+    }
+
+    /// The ID and the count for a mark of all that has been published, if the peer takes marks.
+    pub(super) fn mark(&self) -> Option<(u64, u64)> {
+        let state = self.state.lock();
+        (state.link != 0).then_some((state.link, state.published))
+    }
+
+    /// Makes later messages follow the first `count` on another of the peer's links.
+    pub(super) fn require(&self, link: u64, mut count: u64) {
+        let mut state = self.state.lock();
+        if state.link == 0 || state.link == link {
+            return;
+        }
+        if let Some(at) = state.required.iter().rposition(|(other, _)| *other == link) {
+            count = count.max(state.required.remove(at).1);
+        } else if state.required.len() == MAX_REQUIRED_LINKS {
+            state.required.remove(0);
+        }
+        state.required.push((link, count));
+    }
+
+    /// The number of the next published message, or 0 while earlier ones wait for a commit.
+    pub(crate) fn next_number(&self) -> u64 {
+        let state = self.state.lock();
+        if state.held.is_empty() { state.published + 1 } else { 0 }
     }
 
     /// Puts the notifications that are committed ahead of the replies that follow.
     pub(crate) fn release(&self, commit: Commit) {
         self.state.lock().release(commit);
-    }
-
-    fn notify_locked(&self, mut state: MutexGuard<'_, State>, message: Message<'_>) {
-        if state.is_closed {
-            return;
-        }
-        if !state.is_full() {
-            let before = state.bytes.len();
-            message.encode(&mut state.bytes);
-            state.notification_bytes += state.bytes.len() - before;
-        } else {
-            state.has_overflowed = true;
-        }
-        drop(state);
-        self.wake();
     }
 
     pub(crate) fn wake(&self) {

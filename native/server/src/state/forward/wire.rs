@@ -149,8 +149,9 @@ macro_rules! messages {
 }
 
 messages! {
-    /// From the entry node, like all messages with a tag below 32.
-    1 Heartbeat { takes_parts: Added }
+    /// From the entry node, like all messages with a tag below 32. `link` is the ID by which marks
+    /// name this link, or 0 if the entry node takes none.
+    1 Heartbeat { takes_parts: Added, link: Added<u64> }
     /// The current number of the entry node's clients with this interest.
     2 Interest { kind: Interest, name: &'a [u8], count: u64 }
     /// Opens a stream, or updates its session.
@@ -177,10 +178,19 @@ messages! {
     /// In both directions: the map of groups, and the tag of the sender's cluster. Only sent once a
     /// split has been planned, which needs all nodes to be upgraded.
     8 Map { cluster: u64, encoded: &'a [u8] }
+    /// In both directions, to a peer that takes them: see [`super::marks`].
+    9 Mark { receiver: &'a [u8], link: u64, count: u64 }
+    /// Asks a leader that has announced function libraries for them.
+    10 GetLibraries {}
 
     /// Also serves as the heartbeat. The leadership ID changes each time a node becomes leader.
     /// `cluster` is the tag of the sender's cluster.
-    32 Status { role: Role, leadership: u64, cluster: Added<u64> }
+    /// `next_number` is that of the next `Publish`, or 0 while earlier ones wait for a commit.
+    /// `libraries` is the digest of a leader's function libraries, or 0.
+    32 Status {
+        role: Role, leadership: u64, cluster: Added<u64>, takes_marks: Added,
+        next_number: Added<u64>, libraries: Added<u64>
+    }
     /// `left` is how many bytes of the round's commands are unanswered after these replies.
     /// With `is_streaming`, the last of them is continued by the next `Reply`.
     33 Reply {
@@ -193,8 +203,10 @@ messages! {
     35 Script { is_loaded: bool, source: &'a [u8] }
     /// SCRIPT FLUSH has run.
     36 ScriptsFlushed {}
-    /// A message for subscribers.
-    37 Publish { shard: bool, channel: &'a [u8], message: &'a [u8] }
+    /// A message for subscribers, or a keyspace event. Each link numbers them from 1.
+    37 Publish {
+        shard: bool, channel: &'a [u8], message: &'a [u8], number: Added<u64>, is_event: Added
+    }
     /// A line for MONITOR.
     38 Monitor { line: &'a [u8] }
     /// A key has changed. `by` is the stream that did it, or 0. Keys that changed together follow
@@ -206,6 +218,10 @@ messages! {
     41 Overflow {}
     /// The beginning of the replies in the stream's next `Reply`, for a peer that `takes_parts`.
     42 ReplyPart { stream: u64, bytes: &'a [u8] }
+    /// Each later `Publish` follows the first `count` on another of the entry node's links.
+    43 After { link: u64, count: u64 }
+    /// The function libraries in Redis's serialization format, in answer to `GetLibraries`.
+    44 Libraries { digest: u64, texts: &'a [u8] }
 }
 
 /// Received bytes that do not make a whole frame yet.
@@ -268,8 +284,15 @@ mod tests {
     #[test]
     fn messages_survive_being_split_anywhere() {
         let messages = [
-            Message::Status { role: Role::Drained, leadership: u64::MAX, cluster: Added(9) },
-            Message::Heartbeat { takes_parts: Added(true) },
+            Message::Status {
+                role: Role::Drained,
+                leadership: u64::MAX,
+                cluster: Added(9),
+                takes_marks: Added(true),
+                next_number: Added(1),
+                libraries: Added(0),
+            },
+            Message::Heartbeat { takes_parts: Added(true), link: Added(3) },
             Message::Interest { kind: Interest::Tracking, name: &[7; 200], count: 128 },
         ];
         let mut bytes = Vec::new();
@@ -288,8 +311,9 @@ mod tests {
     }
 
     #[test]
-    fn the_heartbeat_of_an_earlier_release_asks_for_whole_replies() {
-        assert_eq!(Message::decode(&[1]), Some(Message::Heartbeat { takes_parts: Added(false) }));
+    fn the_heartbeat_of_an_earlier_release_asks_for_whole_replies_and_no_marks() {
+        let expected = Message::Heartbeat { takes_parts: Added(false), link: Added(0) };
+        assert_eq!(Message::decode(&[1]), Some(expected));
     }
 
     #[test]

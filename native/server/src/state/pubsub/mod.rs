@@ -178,26 +178,38 @@ impl PubSub {
         limit: OutputLimit,
         now_ms: impl Fn() -> u64 + Copy,
     ) -> usize {
-        if !self.mesh.has_subscribers() {
-            return self.publish_here(post, hold, limit, now_ms);
+        let has_peers = self.mesh.has_subscribers();
+        let _order = has_peers.then(|| self.order.lock());
+        let elsewhere = if has_peers { self.mesh.publish(post, hold) } else { 0 };
+        if self.mesh.inbox().holds_own() {
+            let here = self.each(post, |_, _, _| {});
+            if here == 0 || self.mesh.hold_own(post, hold) {
+                return elsewhere + here;
+            }
         }
-        let _order = self.order.lock();
-        self.mesh.publish(post, hold) + self.publish_here(post, hold, limit, now_ms)
+        elsewhere + self.publish_here((post, false), hold, limit, now_ms)
     }
 
-    /// Like `publish_after`, for this node's subscribers only.
+    /// Like `publish_after`, for this node's subscribers only. If the message `is_foreign`, it comes
+    /// from another group.
     pub(crate) fn publish_here(
         &self,
-        post: Post<'_>,
+        (post, is_foreign): (Post<'_>, bool),
         hold: Option<Hold<'_>>,
         limit: OutputLimit,
         now_ms: impl Fn() -> u64 + Copy,
     ) -> usize {
+        // Redis Cluster clients subscribe to the keyspace events of each group on that group.
+        let is_receiver = |client: &&Arc<Client>| {
+            !(is_foreign && post.is_event && client.is_cluster_mode.load(Ordering::Relaxed))
+        };
         self.each(post, |clients, pattern, buffer| {
             encode(post, pattern, buffer);
             let prefers_copy = clients.len() <= MAX_COPIED_RECEIVERS;
             let message = Encoded { bytes: buffer, shared: OnceCell::new(), prefers_copy };
-            clients.values().for_each(|client| client.deliver(&message, hold, limit, now_ms));
+            for client in clients.values().filter(is_receiver) {
+                client.deliver(&message, hold, limit, now_ms);
+            }
             buffer.clear();
             buffer.shrink_to(KEPT_BYTES);
         })
@@ -353,7 +365,7 @@ impl Message for Encoded<'_> {
 
 /// Writes a message to an empty buffer as RESP2 clients get it; RESP3 differs in the first byte.
 fn encode(post: Post<'_>, pattern: Option<&[u8]>, buffer: &mut Vec<u8>) {
-    let Post { shard, channel, message } = post;
+    let Post { shard, channel, message, .. } = post;
     let mut encoder = Encoder::with_buffer(std::mem::take(buffer), Protocol::Resp2);
     encoder.push(if pattern.is_some() { 4 } else { 3 });
     match pattern {

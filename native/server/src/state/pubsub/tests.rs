@@ -20,7 +20,7 @@ fn limit(text: &str) -> OutputLimit {
 }
 
 fn post<'a>(channel: &'a str, message: &'a str) -> Post<'a> {
-    Post { shard: false, channel: channel.as_bytes(), message: message.as_bytes() }
+    Post { shard: false, is_event: false, channel: channel.as_bytes(), message: message.as_bytes() }
 }
 
 fn taken(client: &Client, protocol: Protocol) -> String {

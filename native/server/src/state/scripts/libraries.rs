@@ -18,6 +18,8 @@ pub(crate) struct Library {
     pub(crate) code: Vec<u8>,
     /// Identifies the library in interpreters. A reloaded library gets a new ID and new functions.
     pub(super) id: u64,
+    /// A hash of the text, which is the same on all nodes.
+    pub(super) digest: u64,
     /// The length of the shebang line, which is not Lua.
     pub(super) start: usize,
     pub(crate) functions: Vec<Function>,
@@ -65,6 +67,8 @@ pub(crate) struct Libraries {
     functions: HashMap<Vec<u8>, Member>,
     /// The size of the libraries' texts, in bytes.
     bytes: usize,
+    /// The exclusive or of the libraries' digests.
+    digests: u64,
     pub(super) version: u64,
     /// The store has all libraries in one value.
     pub(super) is_packed: bool,
@@ -100,6 +104,32 @@ impl Libraries {
     /// Whether there is a library of this name.
     pub(crate) fn has(&self, name: &[u8]) -> bool {
         self.by_name.contains_key(name)
+    }
+
+    /// Whether there is a library with exactly this text.
+    pub(crate) fn has_text(&self, code: &[u8]) -> bool {
+        self.all().any(|library| library.code == code)
+    }
+
+    /// Whether the libraries are already as a change would leave them. One that clears never is.
+    pub(crate) fn reflects(&self, change: &LibraryChange<'_>) -> bool {
+        match change {
+            LibraryChange::Add { libraries, clear, .. } => {
+                !clear && libraries.iter().all(|library| self.has_text(&library.code))
+            }
+            LibraryChange::Remove(name) => !self.has(name),
+            LibraryChange::Clear => false,
+        }
+    }
+
+    /// Counts the changes in this store.
+    pub(crate) fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// A hash of all texts, which is never 0.
+    pub(crate) fn digest(&self) -> u64 {
+        self.digests | 1
     }
 
     /// Checks that a change is valid.
@@ -165,12 +195,14 @@ impl Libraries {
             self.functions.insert(name.to_ascii_lowercase().into_bytes(), member);
         }
         self.bytes += library.code.len();
+        self.digests ^= library.digest;
         self.by_name.insert(library.name.clone(), library);
     }
 
     fn remove(&mut self, name: &[u8]) {
         let Some(library) = self.by_name.remove(name) else { return };
         self.bytes -= library.code.len();
+        self.digests ^= library.digest;
         for function in &library.functions {
             self.functions.remove(function.name.to_ascii_lowercase().as_bytes());
         }
@@ -179,7 +211,7 @@ impl Libraries {
     fn clear(&mut self) {
         self.by_name.clear();
         self.functions.clear();
-        self.bytes = 0;
+        (self.bytes, self.digests) = (0, 0);
     }
 
     /// The libraries' texts in Redis's serialization format, concatenated.

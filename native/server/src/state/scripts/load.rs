@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_engine::{Engine, Lsn};
 use ferric_lua::Allowance;
+use sha1::{Digest, Sha1};
 
 use super::libraries::{Function, Libraries, Library, LibraryChange};
 use super::limits::{LOAD_LIMITS, LONG_LIMITS};
@@ -56,7 +57,16 @@ impl Scripts {
         if functions.is_empty() {
             return Err(b"ERR No functions registered".to_vec());
         }
-        Ok(Library { name, code: code.to_vec(), id, start, functions })
+        let digest = Sha1::digest(code).first_chunk().map_or(0, |head| u64::from_le_bytes(*head));
+        Ok(Library { name, code: code.to_vec(), id, digest, start, functions })
+    }
+
+    /// Runs libraries that have been accepted before, so without the time limit of FUNCTION LOAD.
+    ///
+    /// # Errors
+    /// The error line.
+    pub(crate) fn load_accepted(&self, texts: &[Vec<u8>]) -> Result<Vec<Library>, Vec<u8>> {
+        texts.iter().map(|text| self.load(shebang::library(text)?, text, &LONG_LIMITS)).collect()
     }
 
     /// Loads the stored libraries, unless scripts are turned off.
@@ -68,10 +78,8 @@ impl Scripts {
             return Ok(());
         }
         let stored::Stored { version, is_packed, texts } = stored::read(engine, now_ms, shards)?;
-        let loaded =
-            texts.iter().map(|text| self.load(shebang::library(text)?, text, &LONG_LIMITS));
         let mut restored = Libraries::default();
-        let added = loaded.collect::<Result<_, _>>().and_then(|libraries| {
+        let added = self.load_accepted(&texts).and_then(|libraries| {
             let all = LibraryChange::Add { libraries, replace: false, clear: false };
             restored.check(&all)?;
             restored.apply(all);

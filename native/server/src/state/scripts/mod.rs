@@ -139,6 +139,11 @@ impl Scripts {
         }
     }
 
+    /// The function libraries, for a caller that sends no reply that depends on them.
+    pub(crate) fn current_libraries(&self) -> Arc<Libraries> {
+        Arc::clone(&self.libraries.read().0)
+    }
+
     /// The number of function libraries.
     pub(crate) fn library_count(&self) -> usize {
         self.libraries.read().0.all().len()

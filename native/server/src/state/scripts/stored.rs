@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ferric_commands::{Context, Fault, Outcome, Rerun, slot};
+use ferric_commands::{Fault, Outcome, Rerun, slot};
 use ferric_engine::{Access, Engine, Key, Op, ReadError};
 use ferric_rdb::functions;
 use ferric_values::string;
@@ -92,16 +92,15 @@ fn retry_until_loaded<'e, T>(
     Err(ReadError::Cold)
 }
 
-/// Writes a change of these libraries if `check` allows it.
+/// Writes a change of these libraries to the reserved key space of a store with so many shards.
 ///
 /// # Errors
-/// Another client is changing them, `check` fails, or the store refuses the write.
-pub(crate) fn write<C: ?Sized>(
-    ctx: &mut Context<'_, '_, C>,
-    space: u16,
+/// Another client is changing them, the change is invalid, or the store refuses the write.
+pub(crate) fn write(
+    access: &mut Access<'_>,
+    (space, shards): (u16, u16),
     libraries: &Libraries,
     change: &LibraryChange<'_>,
-    check: impl FnOnce(&Libraries) -> Result<(), Vec<u8>>,
 ) -> Outcome {
     // The new value of each key; `None` deletes it.
     let mut values: BTreeMap<Vec<u8>, Option<&[u8]>> = BTreeMap::new();
@@ -120,14 +119,15 @@ pub(crate) fn write<C: ?Sized>(
         }
         LibraryChange::Clear => {}
     }
-    let version_key = ctx.key_in(space, VERSION);
-    let keys: Vec<Key<'_>> = values.keys().map(|name| ctx.key_in(space, name)).collect();
-    let mut locked = ctx.access.acquire_all(keys.iter().chain([&version_key]))?;
+    let key = |name| access.key(space, slot::shard_of(name, shards), name);
+    let version_key = key(VERSION);
+    let keys: Vec<Key<'_>> = values.keys().map(Vec::as_slice).map(key).collect();
+    let mut locked = access.acquire_all(keys.iter().chain([&version_key]))?;
     let stored = locked.get(&version_key)?.map_or(0, |entry| split_version(&entry.image()).0);
     if stored != libraries.version {
         return Err(Fault::Rerun(Rerun::Contended));
     }
-    check(libraries)?;
+    libraries.check(change)?;
     let (meta, version) = (string::meta(0), (libraries.version + 1).to_le_bytes());
     let mut ops = vec![Op::Put { key: version_key, meta, value: &version }];
     ops.extend(keys.iter().zip(values.values()).map(|(&key, value)| match value {

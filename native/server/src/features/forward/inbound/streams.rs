@@ -327,6 +327,7 @@ impl Inbound {
             is_streaming,
         };
         self.outbox.release(self.server.commit());
+        self.has_replied = true;
         if !self.large_replies.defer(id, message) {
             self.outbox.push(message);
         }

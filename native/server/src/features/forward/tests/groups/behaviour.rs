@@ -392,13 +392,13 @@ fn a_cached_value_has_no_version_once_its_slot_has_moved() {
 }
 
 #[test]
-fn a_follower_connects_only_to_the_groups_that_its_clients_use() {
-    let (mut world, [mut client]) = two_groups([1]);
-    let peers = |world: &World, node: usize| world.servers[node].group_peers().len();
-    assert_eq!([0, 1, 2, 3].map(|node| peers(&world, node)), [1, 0, 0, 1]);
-    assert_eq!(client.run(&mut world, "GET a"), "nil");
-    assert_eq!([1, 2].map(|node| peers(&world, node)), [1, 0]);
+fn a_node_connects_to_the_followers_of_another_group_only_for_its_subscribers() {
+    let (mut world, [mut client]) = two_groups([3]);
+    let peers = |world: &World| world.servers[3].group_peers().len();
+    assert_eq!(peers(&world), 1);
+    client.run(&mut world, "SUBSCRIBE a");
+    assert_eq!(peers(&world), 3);
     drop(client);
-    world.pass(61_000);
-    assert_eq!(peers(&world, 1), 0);
+    world.pass(100);
+    assert_eq!(peers(&world), 1);
 }

@@ -1,6 +1,9 @@
 //! Clusters of several groups. Node 0 leads the first group at first, and node 3 is the second one.
 
 mod behaviour;
+mod functions;
+mod listeners;
+mod order;
 mod search;
 mod seeded;
 
