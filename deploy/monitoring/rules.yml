@@ -246,6 +246,46 @@ groups:
             Check for packet loss, slow disks and CPU throttling; `ferricstore doctor` reports sync
             latency and CPU quotas.
 
+      - alert: FerricStoreGroupUnreachable
+        expr: ferricstore_unreachable_slots > 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: This node cannot reach the group of some slots, whose commands fail here.
+          description: >-
+            `ferricstore cluster status` on this node names the group. If that group has a leader,
+            check the network between their cluster ports. Otherwise restart its nodes.
+
+      - alert: FerricStoreSplitSlow
+        expr: ferricstore_split_phase == 1
+        for: 6h
+        labels: { severity: warning }
+        annotations:
+          summary: A split has been copying data for hours.
+          description: >-
+            `ferricstore cluster split` shows its progress. Check that the new nodes run and have
+            disk space, or give it up with `ferricstore cluster split --abort`.
+
+      - alert: FerricStoreSplitStuck
+        expr: ferricstore_split_phase > 1
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: A split has not completed its handover or abort, so slots may be unavailable.
+          description: >-
+            `ferricstore cluster status` shows what it waits for. After the handover, the moved
+            slots are served only once a majority of the new nodes runs and is reachable.
+
+      - alert: FerricStoreTrimStalled
+        expr: ferricstore_trim_active == 1 and changes(ferricstore_trim_deleted_keys[15m]) == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The keys that a split has moved are no longer being deleted from this group.
+          description: >-
+            They take disk space and count toward maxmemory, and the group cannot be split again.
+            The leader's log gives the reason.
+
       - alert: FerricStoreIndexFillsMemory
         expr: ferricstore_index_bytes / ferricstore_max_memory_bytes > 0.6
         for: 15m

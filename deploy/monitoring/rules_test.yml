@@ -82,6 +82,37 @@ tests:
           - { labels: '{alertname="FerricStoreFollowerBehind", peer="slow"}', value: 1 }
           - { labels: '{alertname="FerricStoreFollowerSilent", peer="gone"}', value: 1 }
 
+  - name: an unreachable group is reported, but not its failover
+    interval: 1m
+    input_series:
+      - { series: 'ferricstore_unreachable_slots{instance="failover"}', values: 0x4 8192 }
+      - { series: 'ferricstore_unreachable_slots{instance="cut"}', values: 0x2 8192x2 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="FerricStoreGroupUnreachable", instance="cut"}', value: 1 }
+
+  - name: a split or a trim that does not advance is reported
+    interval: 1m
+    input_series:
+      - { series: 'ferricstore_split_phase{instance="slow"}', values: 1x420 }
+      - { series: 'ferricstore_split_phase{instance="usual"}', values: 0x300 1x118 2 }
+      - { series: 'ferricstore_split_phase{instance="stuck"}', values: 0x400 2 3x18 }
+      - { series: 'ferricstore_trim_active{instance="busy"}', values: 1x420 }
+      - { series: 'ferricstore_trim_deleted_keys{instance="busy"}', values: 0+100x420 }
+      - { series: 'ferricstore_trim_active{instance="stalled"}', values: 1x420 }
+      - { series: 'ferricstore_trim_deleted_keys{instance="stalled"}', values: 0+100x380 38000x39 }
+      - { series: 'ferricstore_trim_active{instance="done"}', values: 0x420 }
+      - { series: 'ferricstore_trim_deleted_keys{instance="done"}', values: 0x420 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 7h
+        exp_samples:
+          - { labels: '{alertname="FerricStoreSplitSlow", instance="slow"}', value: 1 }
+          - { labels: '{alertname="FerricStoreSplitStuck", instance="stuck"}', value: 1 }
+          - { labels: '{alertname="FerricStoreTrimStalled", instance="stalled"}', value: 1 }
+
   - name: an archive that falls behind or has a new gap is reported
     interval: 1m
     input_series:
