@@ -54,14 +54,15 @@ def operate(server, *arguments):
 class Cluster:
     """One group, or two with half of the slots each. The first node of each group leads."""
 
-    def __init__(self, options, groups):
+    def __init__(self, options, groups, name="", size=GROUP_NODES):
         def create(number):
-            directory = f"{options.directory}/{groups}-{number}"
+            directory = f"{options.directory}/{name}{groups}-{number}"
             ports = {"redis_cluster_port": free_port()}
             return Server(options.server, directory, election_ms=ELECTION_MS, **ports)
 
-        self.nodes = form_cluster([create(number) for number in range(groups * GROUP_NODES)])
-        self.leaders, first = self.nodes[::GROUP_NODES], self.nodes[:GROUP_NODES]
+        self.nodes = form_cluster([create(number) for number in range(groups * size)])
+        self.leaders, first = self.nodes[::size], self.nodes[:size]
+        self.new_nodes = self.nodes[size:]
         for node in first:
             node.configure(cluster_nodes=",".join(map(listing, first)))
         for node in self.nodes:
@@ -69,7 +70,7 @@ class Cluster:
 
     def prepare(self, keys):
         client = self.nodes[0].connect()
-        if new := self.nodes[GROUP_NODES:]:
+        if new := self.new_nodes:
             for node in new:
                 wait_until(f"{node.directory} has booted", lambda it=node: has_booted(it))
             slots = f"{SLOTS // 2}-{SLOTS - 1}"

@@ -117,6 +117,56 @@ function ofBullmq(name, connect) {
   };
 }
 
+/**
+ * Each round publishes in every third of the slots, on a channel and in a transaction. One
+ * subscriber must get all of that in order, and must not be disconnected.
+ */
+async function orderedMessages(name) {
+  const [publisher, subscriber] = [0, 1].map(() => strict(name, new Redis(ordinary)));
+  const [sent, received, arrivals] = [[], [], new Arrivals()];
+  subscriber.on("close", () => fail(name, new Error("the subscriber was disconnected")));
+  subscriber.on("pmessage", (_pattern, _channel, text) => {
+    received.push(text);
+    arrivals.add(text);
+  });
+  await subscriber.psubscribe(`${name}:*`);
+  const next = () => sent[sent.push(String(sent.length)) - 1];
+  return {
+    async round() {
+      for (const tag of TAGS) {
+        await publisher.publish(`${name}:${tag}`, next());
+        const transaction = publisher.multi().incr(`${tag}${name}`);
+        unwrap(await transaction.publish(`${name}:all`, next()).exec());
+      }
+    },
+    async verify() {
+      await arrivals.until(sent.at(-1));
+      assert.deepEqual(received, sent);
+    },
+  };
+}
+
+/** A subscriber follows its shard channels to their groups, and gets no message twice. */
+async function shardChannels(name) {
+  const client = strict(name, new Redis.Cluster([seed], { shardedSubscribers: true }));
+  const [channels, arrivals] = [TAGS.map((tag) => `${tag}${name}`), new Arrivals()];
+  client.on("smessage", (_channel, text) => arrivals.add(text));
+  for (const channel of channels) await client.ssubscribe(channel);
+  let sent = 0;
+  return {
+    async round() {
+      for (const channel of channels) {
+        // Its MOVED makes ioredis look for new owners. Messages are lost until it has found them.
+        for (let text; !arrivals.counts.has(text); await sleep(ROUND_PAUSE_MS)) {
+          await client.get(channel);
+          await client.spublish(channel, (text = String(sent++)));
+        }
+      }
+    },
+    verify: () => arrivals.assertEachOnce(),
+  };
+}
+
 const CLIENTS = {
   ioredis: (name) => ofIoredis(name, new Redis(ordinary)),
   "ioredis-cluster": (name) => ofIoredis(name, new Redis.Cluster([seed])),
@@ -125,6 +175,8 @@ const CLIENTS = {
     ofNodeRedis(name, createCluster({ rootNodes: [{ socket: seed }] })),
   bullmq: (name) => ofBullmq(name, () => new Redis({ ...ordinary, maxRetriesPerRequest: null })),
   "bullmq-cluster": (name) => ofBullmq(name, () => new Redis.Cluster([seed])),
+  messages: orderedMessages,
+  "shard-channels": shardChannels,
 };
 
 async function work(name, connect) {
