@@ -46,6 +46,7 @@ pub use keyspace::paged::{
     WriteBack, WriteBackRequest,
 };
 pub use keyspace::usage::{Usage, Use};
+pub use keyspace::working_set::WorkingSet;
 pub use log::SlowWrite;
 pub use log::counters::Counters;
 pub use log::expiry_hold::{ExpiryHold, SOURCE_KEY};
@@ -58,8 +59,8 @@ pub use maintenance::scrub::{Verifier, VerifyError};
 pub use open::offload::offload;
 pub use open::read_only::{ReadOnlyStore, ScanError, TemporaryCopy, Visitor};
 pub use store::access::{
-    Access, Entry, Hint, Keep, Key, LockUsage, Locked, Op, Order, PinnedObject, PinnedValue,
-    Source, ValueInfo, Victim,
+    Access, EarlierCommands, Entry, Hint, Keep, Key, LockUsage, Locked, Op, Order, PinnedObject,
+    PinnedValue, Source, ValueInfo, Victim,
 };
 pub use store::access::{MAX_REWRITTEN, MAX_REWRITTEN_FOR_META};
 pub use store::core::CLOCK_SETTLING_MS;

@@ -71,8 +71,10 @@ fn findings(report: &CheckReport) -> Value {
 fn changed_key(ChangedKey { space, key, loss }: &ChangedKey) -> Value {
     let mut changed =
         json!({ "db": space, "key": key.escape_ascii().to_string(), "loss": loss.name() });
-    if let KeyLoss::Shortened { lost } = loss {
-        changed["lost_elements"] = json!(lost);
+    match loss {
+        KeyLoss::Shortened { lost } => changed["lost_elements"] = json!(lost),
+        KeyLoss::Rebuilt { kept } => changed["kept_elements"] = json!(kept),
+        KeyLoss::Dropped | KeyLoss::Reverted | KeyLoss::Repaired => {}
     }
     changed
 }

@@ -69,6 +69,11 @@ pub(crate) fn salvage(report: &SalvageReport) -> String {
         let place = space.map_or("of the server itself".into(), |it| format!("in database {it}"));
         let count = match loss {
             KeyLoss::Shortened { lost } => format!(", elements lost: {lost}"),
+            KeyLoss::Rebuilt { kept } => format!(
+                ", elements found in its pages: {kept}. Its latest changes and any consumer groups \
+                 are lost, removed elements may be back, and a list may be out of order"
+            ),
+            KeyLoss::Repaired => ", one flipped bit was corrected".into(),
             KeyLoss::Dropped | KeyLoss::Reverted => String::new(),
         };
         let (loss, key) = (loss.name(), key.escape_ascii());

@@ -3,7 +3,9 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use ferric_engine::{Codec, Conversion, Decoder, Entry, Malformed, Meta, Object, PageSource};
+use ferric_engine::{
+    Codec, Conversion, Decoder, Entry, Malformed, Meta, Object, PageId, PageSource,
+};
 
 use super::bloom::Bloom;
 use super::collection::MAX_PACKED;
@@ -110,6 +112,22 @@ impl Codec for ValueCodec {
 
     fn conversion(&self, meta: Meta, snapshot: Box<dyn Object>) -> Option<Box<dyn Conversion>> {
         Some(Box::new(Copier::new(meta.kind, snapshot)?))
+    }
+
+    fn empty_root(&self, kind: u8) -> Option<Box<dyn Object>> {
+        keyed::is_keyed(kind).then(|| Box::<Root>::default() as _)
+    }
+
+    fn root_of_pages(
+        &self,
+        kind: u8,
+        pages: &mut dyn Iterator<Item = (PageId, Vec<u8>)>,
+    ) -> Option<Box<dyn Object>> {
+        match Kind::of(kind)? {
+            Kind::List => Some(Box::new(List::of_pages(pages)?)),
+            Kind::Stream => Some(Box::new(Stream::of_pages(pages)?)),
+            _ => None,
+        }
     }
 
     #[inline]

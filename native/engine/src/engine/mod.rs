@@ -226,6 +226,7 @@ impl Engine {
 
     fn stop(&self) {
         self.core.close();
+        self.core.residency.working_sets().stop();
         self.core.residency.fetcher().stop();
         self.core.storage.remote().offload().inspect(|cloud| cloud.stop());
         self.core.collections.objects().stop();
@@ -346,9 +347,10 @@ impl Engine {
     }
 
     /// Brings records into memory and calls `waiter`, once and from a thread of the engine, when
-    /// each of them is there or has turned out to be unreadable.
+    /// each of them is there or has turned out to be unreadable. A fetch into a
+    /// [`WorkingSet`](crate::WorkingSet) may have to wait for its turn.
     pub fn fetch(&self, missing: Missing, waiter: Box<dyn FnOnce() + Send>) {
-        self.core.fetch(missing, waiter);
+        self.core.fetch_in_turn(missing, waiter);
     }
 
     /// Starts a sync now, whatever the durability mode.

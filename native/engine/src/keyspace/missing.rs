@@ -5,14 +5,17 @@ use std::sync::Arc;
 use crate::keyspace::chains::{ColdValue, Journal};
 use crate::keyspace::fetch::{ColdRef, Destination};
 use crate::keyspace::index::Slot;
+use crate::keyspace::working_set::{Form, Holder, Item, Wanted};
 
 /// Maximum records fetched at a time for one batch of commands, and their maximum bytes.
 const MAX_MISSING: usize = 256;
 const MAX_MISSING_BYTES: u64 = 4 << 20;
 /// Maximum names fetched at a time.
 const MAX_NAMES: usize = 1 << 16;
-/// Attempts of a command before the read cache is made larger for it.
-const ATTEMPTS_BEFORE_BOOST: u32 = 3;
+/// About the memory of a name, and what a record takes besides its own bytes.
+const ENTRY_BYTES: u64 = 160;
+/// An object takes about this many times the length of its image.
+const OBJECT_PER_IMAGE: u64 = 2;
 
 /// How much of a key a command needs in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,10 +33,10 @@ pub struct Missing {
     lists: Option<Box<Lists>>,
     /// The journal of a value that takes no changes until its conversion has caught up.
     pub(crate) journal: Option<Arc<Journal>>,
-    /// How often the command has been run before.
-    attempts: u32,
     /// While this is set, longer values are not noted.
     pub(crate) max_len: Option<u32>,
+    /// While this is set, what is noted is read ahead, and may take this many bytes in all.
+    pub(crate) max_ahead_bytes: Option<u32>,
 }
 
 #[derive(Debug, Default)]
@@ -48,6 +51,13 @@ struct Lists {
     value_bytes: u64,
     /// Values whose bases have to be rewritten first.
     base_rewrites: Vec<ColdValue>,
+    /// The records, names and values, as a working set counts them.
+    wanted: Vec<Wanted>,
+    /// The memory of those that are read ahead, and whether one was left out for lack of memory.
+    ahead_bytes: u64,
+    is_ahead_full: bool,
+    /// The working set that they join.
+    holder: Option<Arc<Holder>>,
 }
 
 static NO_LISTS: Lists = Lists {
@@ -57,6 +67,10 @@ static NO_LISTS: Lists = Lists {
     values: Vec::new(),
     value_bytes: 0,
     base_rewrites: Vec::new(),
+    wanted: Vec::new(),
+    ahead_bytes: 0,
+    is_ahead_full: false,
+    holder: None,
 };
 
 impl Missing {
@@ -86,7 +100,10 @@ impl Missing {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.is_full_of_values() || self.lists().names.len() >= MAX_NAMES
+        let Lists { names, is_ahead_full, .. } = self.lists();
+        self.is_full_of_values()
+            || names.len() >= MAX_NAMES
+            || *is_ahead_full && self.max_ahead_bytes.is_some()
     }
 
     fn is_full_of_values(&self) -> bool {
@@ -94,31 +111,14 @@ impl Missing {
         records.len() + values.len() >= MAX_MISSING || bytes + value_bytes >= MAX_MISSING_BYTES
     }
 
-    pub(crate) fn attempts(&self) -> u32 {
-        self.attempts
+    pub(crate) fn set_holder(&mut self, holder: Arc<Holder>) {
+        self.lists_mut().holder = Some(holder);
     }
 
-    /// Sets how often the command has been run before and found something missing. After some
-    /// attempts it is given more memory, since it may need more at a time than the cache holds.
-    pub fn set_attempts(&mut self, attempts: u32) {
-        self.attempts = attempts;
-    }
-
-    /// Extra bytes that the read cache needs for this fetch.
-    pub(crate) fn boost(&self) -> u64 {
-        self.beyond(self.lists().bytes)
-    }
-
-    /// Extra bytes that objects need for this fetch.
-    pub(crate) fn object_boost(&self) -> u64 {
-        self.beyond(self.lists().value_bytes)
-    }
-
-    fn beyond(&self, bytes: u64) -> u64 {
-        match self.attempts {
-            0..ATTEMPTS_BEFORE_BOOST => 0,
-            attempts => bytes.saturating_mul(u64::from(attempts)),
-        }
+    /// Takes the working set that the data joins, if there is one, and the items for it.
+    pub(crate) fn take_holder(&mut self) -> Option<(Arc<Holder>, Vec<Wanted>)> {
+        let lists = self.lists.as_mut()?;
+        Some((lists.holder.take()?, std::mem::take(&mut lists.wanted)))
     }
 
     /// Takes the values whose bases have to be rewritten.
@@ -148,16 +148,36 @@ impl Missing {
         self.max_len.is_none_or(|max| len <= max.into()) && (has_space || !self.has_values())
     }
 
+    /// Counts an item of about `len` bytes. False if it is read ahead, and exceeds the allowance.
+    fn want(&mut self, item: Item, len: u64) -> bool {
+        let (bytes, max_ahead_bytes) = (len.saturating_add(ENTRY_BYTES), self.max_ahead_bytes);
+        let lists = self.lists_mut();
+        if let Some(max) = max_ahead_bytes {
+            // The commands of a pipeline often share a key.
+            if lists.wanted.last().is_some_and(|last| last.item == item) {
+                return false;
+            }
+            lists.is_ahead_full |= lists.ahead_bytes.saturating_add(bytes) > max.into();
+            if lists.is_ahead_full {
+                return false;
+            }
+            lists.ahead_bytes += bytes;
+        }
+        lists.wanted.push(Wanted { item, bytes, is_ahead: max_ahead_bytes.is_some() });
+        true
+    }
+
     /// Adds a part of the record that an entry leads to.
     pub(crate) fn add(&mut self, shard: u16, space: u32, slot: Slot, part: Part) {
         let len = slot.size_bound();
         // Size classes end at 2^31.
         let cold = ColdRef::to_cache(slot.address(), len as u32, (shard, space, slot.hash()));
+        let item = |form| Item { key: (space, slot.hash()), address: slot.address(), form };
         match part {
-            Part::Name if self.lists().names.len() < MAX_NAMES => {
+            Part::Name if self.names() < MAX_NAMES && self.want(item(Form::Name), 0) => {
                 self.lists_mut().names.push(ColdRef { to: Destination::Name, ..cold });
             }
-            Part::Value if self.fits(len) => {
+            Part::Value if self.fits(len) && self.want(item(Form::Record), slot.weight()) => {
                 self.lists_mut().bytes += len;
                 self.lists_mut().records.push(cold);
             }
@@ -172,7 +192,9 @@ impl Missing {
 
     /// Adds a value with an image of about `len` bytes.
     pub(crate) fn add_value(&mut self, value: ColdValue, len: u64) {
-        if self.fits(len) {
+        let ColdValue { space, hash, address, stamp, .. } = value;
+        let item = Item { key: (space, hash), address, form: Form::Object(stamp) };
+        if self.fits(len) && self.want(item, len.saturating_mul(OBJECT_PER_IMAGE)) {
             self.lists_mut().value_bytes += len;
             self.lists_mut().values.push(value);
         }

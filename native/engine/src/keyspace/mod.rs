@@ -10,3 +10,4 @@ pub(crate) mod object;
 pub(crate) mod paged;
 pub(crate) mod shard;
 pub(crate) mod usage;
+pub(crate) mod working_set;

@@ -8,7 +8,7 @@
 use std::any::Any;
 
 use crate::format::meta::Meta;
-use crate::keyspace::paged::{Conversion, Paged};
+use crate::keyspace::paged::{Conversion, PageId, Paged};
 
 /// The bytes are not a valid image or delta.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -191,6 +191,22 @@ pub trait Codec: Send + Sync {
 
     /// Starts converting a snapshot of such a value.
     fn conversion(&self, _meta: Meta, _snapshot: Box<dyn Object>) -> Option<Box<dyn Conversion>> {
+        None
+    }
+
+    /// For a salvage of a value whose root is lost: an empty root into which its pages can be
+    /// [replayed](Paged::replay_page). `None` for a type that uses [`Codec::root_of_pages`].
+    fn empty_root(&self, _kind: u8) -> Option<Box<dyn Object>> {
+        None
+    }
+
+    /// For such a salvage: a root that refers to these pages, which come in the order in which they
+    /// were written. `None` if it would be empty.
+    fn root_of_pages(
+        &self,
+        _kind: u8,
+        _pages: &mut dyn Iterator<Item = (PageId, Vec<u8>)>,
+    ) -> Option<Box<dyn Object>> {
         None
     }
 

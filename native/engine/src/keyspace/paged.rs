@@ -189,6 +189,12 @@ pub trait Paged {
         None
     }
 
+    /// For a salvage: the delta that makes the changes in a `page` of another value of the type
+    /// `kind`. `None` if that page is malformed, or one of its own cannot be read.
+    fn replay_page(&self, _kind: u8, _page: &[u8], _pages: &mut dyn PageSource) -> Option<Vec<u8>> {
+        None
+    }
+
     /// A page of resident contents, if there are enough in one place.
     fn spill(&self, _request: PageRequest) -> Option<NewPage> {
         None

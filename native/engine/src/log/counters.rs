@@ -19,6 +19,10 @@ pub struct Counters {
     pub loaded: AtomicU64,
     pub base_rewrites: AtomicU64,
     pub evicted: AtomicU64,
+    pub failed_conversions: AtomicU64,
+    /// Bytes that were logged as pages, and as new bases of values.
+    pub page_bytes: AtomicU64,
+    pub base_bytes: AtomicU64,
     pub merges: AtomicU64,
     pub hints: AtomicU64,
     pub compaction_read: AtomicU64,

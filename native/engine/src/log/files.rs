@@ -213,7 +213,11 @@ impl Files {
                 // A device writes a few huge pages much faster than many small ones. This is only a
                 // hint.
                 Os::prefer_huge_pages(&zeros);
-                Unfinished { file: self.open(path, OpenMode::Create)?, filled: 0, zeros }
+                let file = self.open(path, OpenMode::Create)?;
+                // Until a file is known to be clean, its writes go through the page cache. The first
+                // chunk would stay there, and be dirtied again as a whole with the segment's header.
+                file.sync_data()?;
+                Unfinished { file, filled: 0, zeros }
             }
         };
         let chunk = (size - file.filled).min(SPARE_CHUNK_BYTES);

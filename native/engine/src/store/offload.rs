@@ -52,6 +52,9 @@ pub(crate) trait Offload: Any + Send + Sync {
     /// The limit on local bytes, once the disk format allows remote segments.
     fn active_limit(&self, core: &Core) -> Option<u64>;
 
+    /// The local bytes above which segments leave, if they do.
+    fn local_target(&self, core: &Core) -> Option<u64>;
+
     /// The work that compaction should do so that segments can leave.
     fn demand(&self, core: &Core, budget: &Budget) -> Demand;
 

@@ -91,6 +91,13 @@ pub struct Stats {
     pub fetch_reads: u64,
     /// Bytes of these reads.
     pub fetch_bytes: u64,
+    /// About the memory of what commands have fetched and not yet used. It is part of the read
+    /// cache and the objects.
+    pub working_set_bytes: u64,
+    /// Fetches that had to wait for that memory.
+    pub fetch_waits: u64,
+    /// Commands that kept restarting for data that they had already fetched.
+    pub stalled_commands: u64,
     /// Records found corrupt when they were fetched.
     pub damaged: u64,
     /// Keys whose values are known to be damaged now.

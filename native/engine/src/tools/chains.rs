@@ -31,7 +31,7 @@ impl Layout {
     }
 
     /// The intact record of a chain.
-    fn record(&self, member: Member) -> Option<(Header, Vec<u8>)> {
+    pub(super) fn record(&self, member: Member) -> Option<(Header, Vec<u8>)> {
         let place = self.locate(member.address())?;
         let len = member.size_bound().min(place.end.saturating_sub(place.offset));
         let mut bytes = vec![0; usize::try_from(len).ok()?];
@@ -119,6 +119,10 @@ pub(super) fn examine(layout: &Layout, start: Start, now_ms: u64) -> ChainState 
 impl Usable {
     pub(super) fn is_whole(&self) -> bool {
         self.deltas == self.followed.records.deltas().len()
+    }
+
+    pub(super) fn members(&self) -> &[Member] {
+        self.followed.records.members()
     }
 
     fn deltas(&self) -> &[Member] {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::inspect::Inspection;
-use super::layout::{Layout, SegmentFile};
+use super::layout::Layout;
 use crate::format::record::frame::HEADER as FRAME_HEADER;
 use crate::format::record::hint::Hint;
 use crate::format::record::{HEADER, Header, checksum, u32_at};
@@ -16,11 +16,19 @@ const MAX_SEARCHED_BYTES: u64 = 16 << 20;
 /// Bytes that all these searches may checksum, which takes a few seconds.
 const MAX_WORK_BYTES: u64 = 16 << 30;
 
+/// A corrupt record. Its header and key are unverified, unless they come from a hint.
+pub(super) struct LostRecord {
+    pub header: Header,
+    pub key: Vec<u8>,
+    /// The position of its segment in the layout, and its offset there.
+    pub segment: usize,
+    pub offset: u64,
+}
+
 /// The corrupt records of a store.
 #[derive(Default)]
 pub(super) struct LostRecords {
-    /// Their headers and keys.
-    pub records: Vec<(Header, Vec<u8>)>,
+    pub records: Vec<LostRecord>,
     /// Corrupt ranges that may have held further records.
     pub unnamed: u64,
     work_bytes: u64,
@@ -30,11 +38,11 @@ impl LostRecords {
     pub(super) fn find(inspection: &Inspection, layout: &Layout) -> LostRecords {
         let mut lost = LostRecords::default();
         let mut places = 0;
-        for (segment, runs) in layout.segments.iter().zip(&inspection.runs) {
+        for (number, runs) in inspection.runs.iter().enumerate() {
             let corrupt: Vec<&Run> = runs.iter().filter(|run| !run.whole).collect();
             places += corrupt.len() as u64;
             if !corrupt.is_empty() {
-                lost.add_segment(layout, segment, &corrupt);
+                lost.add_segment(layout, number, &corrupt);
             }
         }
         // Missing files, and the ends of truncated ones.
@@ -42,7 +50,8 @@ impl LostRecords {
         lost
     }
 
-    fn add_segment(&mut self, layout: &Layout, segment: &SegmentFile, corrupt: &[&Run]) {
+    fn add_segment(&mut self, layout: &Layout, number: usize, corrupt: &[&Run]) {
+        let segment = &layout.segments[number];
         let (start, covered) = (segment.start(layout.shift), segment.covered(layout.shift));
         let window = Window::new(&*segment.file, segment.file_len.min(covered));
         let mut reader = Reader::new(window, layout.log_id, start, 0);
@@ -60,7 +69,8 @@ impl LostRecords {
         let hinted = Hint::load(&segment.file, covered, layout.log_id, start).map(|hint| {
             hint.each(|entry| {
                 if is_lost(entry.offset) {
-                    self.records.push((entry.header, entry.key.to_vec()));
+                    let (header, key, offset) = (entry.header, entry.key.to_vec(), entry.offset);
+                    self.records.push(LostRecord { header, key, segment: number, offset });
                 }
             })
         });
@@ -71,14 +81,16 @@ impl LostRecords {
             let mut at = range.start + FRAME_HEADER;
             let records = intact.range(range.clone()).map(|(from, to)| (*from, *to));
             for (from, to) in records.chain([(range.end, range.end)]) {
-                self.add_gap(segment, start, at..from);
+                self.add_gap(layout, number, at..from);
                 at = to;
             }
         }
     }
 
     /// Adds the records between two intact ones.
-    fn add_gap(&mut self, segment: &SegmentFile, start: u64, mut gap: Range<u64>) {
+    fn add_gap(&mut self, layout: &Layout, number: usize, mut gap: Range<u64>) {
+        let segment = &layout.segments[number];
+        let start = segment.start(layout.shift);
         while gap.start < gap.end {
             let mut bytes = vec![0; (gap.end - gap.start).min(MAX_SEARCHED_BYTES) as usize];
             let is_read = segment.file.read_exact_at(&mut bytes, gap.start).is_ok();
@@ -91,8 +103,8 @@ impl LostRecords {
                 self.unnamed += 1;
                 return;
             };
+            self.records.push(LostRecord { header, key, segment: number, offset: gap.start });
             gap.start += header.total_len();
-            self.records.push((header, key));
         }
     }
 

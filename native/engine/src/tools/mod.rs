@@ -7,10 +7,12 @@
 mod chains;
 mod check;
 mod checkpoint;
+mod families;
 mod inspect;
 mod layout;
 mod lost;
 mod progress;
+mod repair;
 mod report;
 mod roots;
 mod salvage;

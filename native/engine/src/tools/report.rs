@@ -173,6 +173,12 @@ pub struct ChangedKey {
 pub enum KeyLoss {
     /// No version of the key is intact.
     Dropped,
+    /// The root of the value is lost, and it has the contents of its pages. It lacks what was only
+    /// in the root, and removed elements may be back.
+    Rebuilt {
+        /// The number of its elements.
+        kept: u64,
+    },
     /// The value lacks the elements of corrupt pages.
     Shortened {
         /// Their number. It is 0 if only an index or a stream's pending entries were affected.
@@ -180,6 +186,8 @@ pub enum KeyLoss {
     },
     /// The key has an earlier value, or is back after its deletion.
     Reverted,
+    /// One flipped bit in the root of the value was corrected by its checksum.
+    Repaired,
 }
 
 impl KeyLoss {
@@ -188,7 +196,9 @@ impl KeyLoss {
         match self {
             KeyLoss::Dropped => "dropped",
             KeyLoss::Shortened { .. } => "shortened",
+            KeyLoss::Rebuilt { .. } => "rebuilt",
             KeyLoss::Reverted => "reverted",
+            KeyLoss::Repaired => "repaired",
         }
     }
 }

@@ -106,13 +106,13 @@ pub fn run<T, E: MayBeCold>(
     now: u64,
     mut command: impl FnMut(&mut Access<'_>) -> Result<T, E>,
 ) -> Result<(T, u64), E> {
+    let mut fetched = ferric_engine::WorkingSet::default();
     for attempts in 0.. {
         let mut access = engine.enter(now);
         match command(&mut access) {
             Ok(outcome) => return Ok((outcome, access.depends_on())),
             Err(error) if error.is_cold() => {
-                let mut missing = access.take_missing();
-                missing.set_attempts(attempts);
+                let missing = access.take_missing_into(&mut fetched);
                 drop(access);
                 let (sender, receiver) = channel();
                 let notify = move || {

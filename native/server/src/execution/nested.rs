@@ -39,7 +39,7 @@ pub(crate) fn nested(
     let (mark, position) = (ctx.reply.len(), session.monitor_position());
     let started = time::now();
     let (events, lookup_mark) = (ctx.events.len(), ctx.lookups.mark());
-    let mut attempts = 0;
+    let mut fetched = ferric_engine::WorkingSet::default();
     let outcome = loop {
         let outcome = run(
             ExecutionEnv {
@@ -68,8 +68,7 @@ pub(crate) fn nested(
         ctx.reply.truncate(mark);
         ctx.events.rewind(events);
         ctx.lookups.rewind(lookup_mark);
-        ctx.access.wait_for_missing(attempts);
-        attempts += 1;
+        ctx.access.wait_keeping(&mut fetched);
     };
     session.skip_seeds(1);
     let (text, counted) = match outcome {

@@ -46,6 +46,15 @@ impl<'a> Live<'a> {
         matches!(self.form, FormView::Paged(_))
     }
 
+    /// Announces that only names and expiries are needed. The fields that are visited from now on
+    /// may lack their values, which would have to be copied out of pages.
+    #[inline]
+    pub fn skip_values(&self) {
+        if let FormView::Paged(fields) = self.form {
+            fields.skip_values();
+        }
+    }
+
     /// Announces the fields that a command names, so that their pages are fetched together.
     #[inline]
     pub fn prefetch<'n>(&self, mut names: impl ExactSizeIterator<Item = &'n [u8]>) {

@@ -181,6 +181,10 @@ impl Paged for Root {
         Some(Box::new(salvage::rebuild(self, kind, is_lost, pages)?))
     }
 
+    fn replay_page(&self, kind: u8, page: &[u8], pages: &mut dyn PageSource) -> Option<Vec<u8>> {
+        salvage::replay_page(self, kind, page, pages)
+    }
+
     fn dirty(&self) -> Dirty {
         self.map.dirty()
     }
@@ -272,6 +276,11 @@ impl<'a> Elements<'a> {
         self.reader.expect(self.average_bytes().saturating_mul(count.saturating_sub(1)));
     }
 
+    /// See [`Read::skip_values`].
+    pub(crate) fn skip_values(self) {
+        self.reader.skip_values();
+    }
+
     /// See [`seed::fingerprint`].
     pub(crate) fn fingerprint(self) -> u16 {
         seed::fingerprint_of(self.root.seed)
@@ -299,17 +308,17 @@ impl<'a> Elements<'a> {
         self.find(name, |value| self.reader.keep(value))?
     }
 
-    /// Passes entries to `visit`, with their keys divided at `name_at`.
+    /// Passes entries to `visit`, with their keys divided at `name_at`. Nothing is copied.
     fn visit_entries(
         self,
         (ranks, reverse): (Range<usize>, bool),
         name_at: usize,
-        mut visit: impl FnMut(&[u8], &'a [u8], &[u8]) -> ControlFlow<()>,
+        mut visit: impl FnMut(&[u8], &[u8], &[u8]) -> ControlFlow<()>,
     ) {
         let mut is_malformed = false;
         let mut each = |key: &[u8], value: &[u8]| {
             is_malformed = key.len() < name_at;
-            match key.get(name_at..).and_then(|name| self.reader.keep(name)) {
+            match key.get(name_at..) {
                 Some(name) => visit(&key[1..name_at], name, value),
                 None => ControlFlow::Break(()),
             }
@@ -330,8 +339,8 @@ impl<'a> Elements<'a> {
         let ranks = ranks.start..ranks.end.min(self.len());
         self.visit_entries((ranks, false), ELEMENT_NAME, |position, name, value| {
             let position = position.try_into().map_or(0, u32::from_be_bytes);
-            match self.reader.keep(value) {
-                Some(value) => visit(position, name, value),
+            match self.reader.keep(name).zip(self.reader.keep_value(value)) {
+                Some((name, value)) => visit(position, name, value),
                 None => ControlFlow::Break(()),
             }
         });
@@ -359,7 +368,7 @@ impl<'a> Elements<'a> {
             }
             is_malformed = key.len() < ELEMENT_NAME;
             let name = key.get(ELEMENT_NAME..).and_then(|name| self.reader.keep(name));
-            let element = name.zip(self.reader.keep(value));
+            let element = name.zip(self.reader.keep_value(value));
             element.map_or(ControlFlow::Break(()), |(name, value)| {
                 visit(name, value);
                 ControlFlow::Continue(())
@@ -423,6 +432,19 @@ impl<'a> Elements<'a> {
         reverse: bool,
         mut visit: impl FnMut(u64, &'a [u8], &[u8]) -> ControlFlow<()>,
     ) {
+        self.inspect_index(ranks, reverse, |order, name, value| match self.reader.keep(name) {
+            Some(name) => visit(order, name, value),
+            None => ControlFlow::Break(()),
+        });
+    }
+
+    /// [`Elements::visit_index`] without copying the names.
+    pub(crate) fn inspect_index(
+        self,
+        ranks: Range<usize>,
+        reverse: bool,
+        mut visit: impl FnMut(u64, &[u8], &[u8]) -> ControlFlow<()>,
+    ) {
         let ranks = self.len() + ranks.start..self.len() + ranks.end.min(self.index_len());
         self.visit_entries((ranks, reverse), INDEX_NAME, |order, name, value| {
             visit(order.try_into().map_or(0, u64::from_be_bytes), name, value)
@@ -432,7 +454,7 @@ impl<'a> Elements<'a> {
     /// The order of the index's entry with this rank.
     pub(crate) fn order_at(self, rank: usize) -> Option<u64> {
         let mut found = None;
-        self.visit_index(rank..rank + 1, false, |order, _, _| {
+        self.inspect_index(rank..rank + 1, false, |order, _, _| {
             found = Some(order);
             ControlFlow::Break(())
         });

@@ -5,6 +5,8 @@ use std::cell::{Cell, RefCell};
 use bumpalo::Bump;
 use ferric_engine::{PageError, PageSource};
 
+use crate::wire::MAX_NUMBER;
+
 /// Why the results of a view are incomplete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadFault {
@@ -27,13 +29,15 @@ pub struct ElementReader<'p> {
     /// Bytes of all copies, and of the longest. One element can be read whatever its length.
     bytes: Cell<(usize, usize)>,
     fault: Cell<Option<ReadFault>>,
+    skips_values: Cell<bool>,
 }
 
 impl<'p> ElementReader<'p> {
     /// A reader that copies at most `max_bytes` of elements, apart from the longest.
     pub fn new(pages: &'p mut dyn PageSource, max_bytes: usize) -> ElementReader<'p> {
         let (pages, copies) = (RefCell::new(pages), Bump::new());
-        ElementReader { pages, copies, max_bytes, bytes: Cell::default(), fault: Cell::new(None) }
+        let (bytes, fault, skips_values) = Default::default();
+        ElementReader { pages, copies, max_bytes, bytes, fault, skips_values }
     }
 
     /// Whether the results of its views were complete.
@@ -56,6 +60,14 @@ pub(crate) trait Read {
 
     /// A copy of `bytes`; `None` if that exceeds the limit.
     fn keep(&self, bytes: &[u8]) -> Option<&[u8]>;
+
+    /// Makes [`Read::keep_value`] copy only the number that a value begins with.
+    fn skip_values(&self) {}
+
+    /// [`Read::keep`] for the value of an element that is visited.
+    fn keep_value(&self, value: &[u8]) -> Option<&[u8]> {
+        self.keep(value)
+    }
 
     /// Fails at once if about this many more bytes would exceed the limit.
     fn expect(&self, _bytes: usize) {}
@@ -83,8 +95,18 @@ impl Read for ElementReader<'_> {
         Some(self.copies.alloc_slice_copy(bytes))
     }
 
+    fn skip_values(&self) {
+        self.skips_values.set(true);
+    }
+
+    fn keep_value(&self, value: &[u8]) -> Option<&[u8]> {
+        let len = if self.skips_values.get() { value.len().min(MAX_NUMBER) } else { value.len() };
+        self.keep(&value[..len])
+    }
+
     fn expect(&self, bytes: usize) {
-        if bytes > self.max_bytes {
+        // The estimate includes the values.
+        if bytes > self.max_bytes && !self.skips_values.get() {
             self.fault.set(Some(ReadFault::TooMuch));
         }
     }

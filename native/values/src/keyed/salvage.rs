@@ -1,4 +1,5 @@
-//! Makes the two sections of a root agree again after it has lost pages.
+//! Makes the two sections of a root agree again after it has lost pages, and builds a new root from
+//! the pages of a lost one.
 //!
 //! Every entry that is left is current. An index entry is therefore derived again from its element,
 //! and a sorted set's member from its index entry. A hash's index has no values, so its entries for
@@ -8,7 +9,11 @@ use std::ops::ControlFlow;
 
 use ferric_engine::PageSource;
 
-use super::{ELEMENT_NAME, ELEMENTS, INDEX, INDEX_NAME, Root, element_key, index_key, layout};
+use super::translate::set_all;
+use super::{
+    ELEMENT_NAME, ELEMENTS, ElementReader, Elements, INDEX, INDEX_NAME, Root, element_key,
+    index_key, layout,
+};
 use crate::map::{Delta, Map};
 use crate::page::NoPages;
 use crate::{Kind, sorted};
@@ -49,6 +54,21 @@ pub(super) fn rebuild(
     }
     map.apply(delta.as_slice()).ok()?;
     (map.len(ELEMENTS) > 0).then_some(Root { seed, map })
+}
+
+/// See [`ferric_engine::Paged::replay_page`]. The index is derived from the elements again.
+pub(super) fn replay_page(
+    root: &Root,
+    kind: u8,
+    page: &[u8],
+    pages: &mut dyn PageSource,
+) -> Option<Vec<u8>> {
+    let items = Map::items_of(page).ok()?.into_iter();
+    let elements = items.filter(|(key, _)| key.first() == Some(&ELEMENTS));
+    let changes = elements.filter_map(|(key, value)| Some((key.get(ELEMENT_NAME..)?, value)));
+    let reader = ElementReader::new(pages, usize::MAX);
+    let delta = set_all((Elements::new(root, &reader), layout(kind)?), changes);
+    reader.finish().ok().map(|()| delta)
 }
 
 #[cfg(test)]

@@ -88,6 +88,17 @@ impl Translation<'_> {
     }
 }
 
+/// The delta that gives distinct elements these values, or removes those without one.
+pub(super) fn set_all<'c>(
+    (elements, layout): (Elements<'_>, Layout),
+    changes: impl Iterator<Item = (&'c [u8], Option<&'c [u8]>)>,
+) -> Vec<u8> {
+    let (delta, changed) = Default::default();
+    let mut translation = Translation { elements, layout, delta, changed, has_more: false };
+    changes.for_each(|(name, value)| translation.set(name, value));
+    translation.delta.into_bytes()
+}
+
 /// Translates up to `max_steps` steps from the front of `deltas`.
 pub(crate) fn translate(
     (elements, layout): (Elements<'_>, Layout),

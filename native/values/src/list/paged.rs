@@ -2,7 +2,9 @@
 
 use std::ops::{ControlFlow, Range};
 
-use ferric_engine::{Footprint, NewPage, PageError, PageId, PageRequest, PageSource, Paged};
+use ferric_engine::{
+    Footprint, NewPage, Object, PageError, PageId, PageRequest, PageSource, Paged,
+};
 
 use super::directory::{Content, Node};
 use super::slice::Slice;
@@ -74,6 +76,25 @@ impl View<'_> {
 }
 
 impl List {
+    /// See [`ferric_engine::Codec::root_of_pages`]. Pages do not record their place, so the order is
+    /// right only for a list that has grown at its right end.
+    pub(crate) fn of_pages(pages: &mut dyn Iterator<Item = (PageId, Vec<u8>)>) -> Option<List> {
+        let mut list = List::default();
+        for (id, bytes) in pages {
+            let items = |page: Page<'_>| (0..page.count()).all(|at| page.item(at).is_ok());
+            let Some(page) = Page::parse(&bytes).ok().filter(|&it| it.count() > 0 && items(it))
+            else {
+                continue;
+            };
+            let slice = Slice { page: id.number, from: 0, bytes: bytes.len().try_into().ok()? };
+            // A slice can only replace elements, whatever they are.
+            let delta = Delta::new().push(End::Right, &vec![&[][..]; page.count()]);
+            let delta = delta.page(list.directory.len(), id.family, slice, page.count());
+            list.apply(delta.bytes()).ok()?;
+        }
+        (list.directory.len() > 0).then_some(list)
+    }
+
     fn page(&self, slice: Slice) -> PageId {
         PageId { family: self.family, number: slice.page }
     }

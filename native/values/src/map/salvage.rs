@@ -20,7 +20,23 @@ fn record(entries: &mut Entries, bytes: &[u8]) -> Result<(), PageError> {
     Ok(())
 }
 
+/// A key, and its value unless it has been removed.
+type PageItem<'p> = (&'p [u8], Option<&'p [u8]>);
+
 impl Map {
+    /// The items of a leaf or a patch.
+    ///
+    /// # Errors
+    /// The page is malformed.
+    pub(crate) fn items_of(page: &[u8]) -> Result<Vec<PageItem<'_>>, PageError> {
+        let page = Page::parse(page)?;
+        let item = |at| {
+            let item = Item::parse(page.item(at)?).map_err(|_| PageError::Damaged)?;
+            Ok((item.key, item.live_value()))
+        };
+        (0..page.count()).map(item).collect()
+    }
+
     /// A map with those entries that are known to be current. What is left of a leaf that needs a
     /// lost page becomes changes in the root.
     ///

@@ -35,7 +35,7 @@ pub use decoder::SortedSetDecoder;
 pub use delta::Delta;
 use delta::Step;
 pub use packed::Entry;
-pub use view::{LexRange, ScoreRange, View};
+pub use view::{LexRange, Member, ScoreRange, View};
 
 /// Flag: Redis would have converted the set to a skiplist, which is irreversible.
 pub const SKIPLIST: u8 = 1;

@@ -1,5 +1,6 @@
 //! Reading a sorted set in any representation.
 
+use std::borrow::Cow;
 use std::ops::{ControlFlow, Range};
 
 use super::bound::{Bound, Limit};
@@ -17,6 +18,26 @@ pub enum View<'a> {
     Tree(&'a Tree),
     /// A root and its pages.
     Paged(Elements<'a>),
+}
+
+/// A member that [`View::search`] visits.
+#[derive(Clone, Copy)]
+pub enum Member<'a, 'v> {
+    /// It lasts as long as the view.
+    Stored(&'a [u8]),
+    /// It lasts only for the visit.
+    Lent(&'v [u8]),
+}
+
+impl<'a> Member<'a, '_> {
+    /// Its bytes, which are copied if they are lent.
+    #[inline]
+    pub fn keep(self) -> Cow<'a, [u8]> {
+        match self {
+            Member::Stored(member) => Cow::Borrowed(member),
+            Member::Lent(member) => Cow::Owned(member.to_vec()),
+        }
+    }
 }
 
 /// A range of scores.
@@ -143,6 +164,24 @@ impl<'a> View<'a> {
             View::Tree(tree) => tree.visit(ranks, reverse, &mut visit),
             View::Paged(members) => paged::visit(members, ranks, reverse, &mut visit),
         }
+    }
+
+    /// [`View::visit`] in order, for a caller that keeps few members. One that is in a page is lent
+    /// instead of copied.
+    pub fn search<B>(
+        self,
+        ranks: Range<usize>,
+        mut visit: impl FnMut(f64, Member<'a, '_>) -> ControlFlow<B>,
+    ) -> ControlFlow<B> {
+        let View::Paged(members) = self else {
+            return self.visit(ranks, false, |score, member| visit(score, Member::Stored(member)));
+        };
+        let mut outcome = ControlFlow::Continue(());
+        members.inspect_index(ranks, false, |order, member, value| {
+            outcome = visit(paged::score_of(order, value), Member::Lent(member));
+            if outcome.is_break() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        outcome
     }
 
     /// See [`Elements::expect`].

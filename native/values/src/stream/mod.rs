@@ -18,6 +18,7 @@ mod paged;
 mod radix;
 mod references;
 mod runs;
+mod salvage;
 mod slice;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,6 @@
 //! GEOSEARCH and its older forms: the members within a circle, a box or a polygon.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
@@ -17,7 +18,11 @@ use crate::context::{Args, Context};
 use crate::families::sorted_sets::limits::Limits;
 use crate::families::sorted_sets::store::{Entries, replace};
 use crate::fault::{Fault, Outcome};
-use crate::stored::{Lookup, MAX_COPY, MAX_KEYS};
+use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, RESULT_TOO_LARGE, max_result_bytes};
+
+/// With COUNT, the matches from pages are cut down to it whenever they have doubled, and take at
+/// least this many bytes. Up to there, equidistant members are chosen as Redis chooses them.
+const MIN_PRUNED_BYTES: u64 = 1 << 20;
 
 /// `GEOSEARCH key <FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius unit | BYBOX
 /// width height unit> [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]`, or
@@ -54,17 +59,28 @@ pub fn georadiusbymember_ro(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcom
 
 /// A member that has been found.
 struct Found<'v> {
-    member: &'v [u8],
+    member: Cow<'v, [u8]>,
     score: f64,
     place: Position,
     /// From the centre, in metres.
     distance: f64,
 }
 
+impl Found<'_> {
+    /// The length of its member if that has been copied out of a page, and otherwise 0.
+    fn copied_bytes(&self) -> u64 {
+        match &self.member {
+            Cow::Borrowed(_) => 0,
+            Cow::Owned(member) => member.len() as u64,
+        }
+    }
+}
+
 fn search(ctx: &mut Context<'_, '_>, args: Args<'_>, command: Command) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
     let lookup = Lookup::new(ctx);
     let source = ctx.key(args[command.source()]);
+    let max_bytes = max_result_bytes(&ctx.access.page_reader());
     // Redis looks up the key first, and skips some argument checks if it does not exist.
     let Some(target) = Options::target(args, command) else {
         let Context { access, reply, .. } = ctx;
@@ -72,7 +88,7 @@ fn search(ctx: &mut Context<'_, '_>, args: Args<'_>, command: Command) -> Outcom
             let view = held.as_ref().map(|held| held.view);
             let options = Options::parse(args, command, view)?;
             let found = match view {
-                Some(view) => find(view, &options, lookup)?,
+                Some(view) => find(view, &options, lookup, max_bytes)?,
                 None => Vec::new(),
             };
             let start = reply.len();
@@ -86,9 +102,9 @@ fn search(ctx: &mut Context<'_, '_>, args: Args<'_>, command: Command) -> Outcom
     let (target, limits) = (ctx.key(target), Limits::of(ctx));
     let mut locked = ctx.access.acquire_all([&source, &target])?;
     lookup.read(&mut locked, &source)?;
-    let entries = lookup
-        .again()
-        .edit_as(&mut locked, &source, |held| entries_to_store(held, args, command, lookup))?;
+    let entries = lookup.again().edit_as(&mut locked, &source, |held| {
+        entries_to_store(held, args, command, lookup, max_bytes)
+    })?;
     ctx.reply.integer(entries.count() as i64);
     let old_form = ctx.name.starts_with("georadius");
     let event = if old_form { "georadiusstore" } else { ctx.name };
@@ -101,14 +117,15 @@ fn entries_to_store(
     args: Args<'_>,
     command: Command,
     lookup: Lookup<'_>,
+    max_bytes: u64,
 ) -> Result<Entries, Fault> {
     let view = held.map(|held| held.view);
     let options = Options::parse(args, command, view)?;
     let mut entries = Entries::default();
     if let Some(view) = view {
-        for found in find(view, &options, lookup)? {
+        for found in find(view, &options, lookup, max_bytes)? {
             let distance = found.distance / options.metres;
-            entries.push(if options.distances { distance } else { found.score }, found.member);
+            entries.push(if options.distances { distance } else { found.score }, &found.member);
         }
     }
     lookup.bound(entries.bytes(), MAX_COPY)?;
@@ -121,7 +138,7 @@ fn put_found(reply: &mut ferric_resp::Encoder, found: &Found<'_>, options: &Opti
     if more > 0 {
         reply.array(1 + more);
     }
-    reply.bulk(found.member);
+    reply.bulk(&found.member);
     if options.with_distance {
         put_distance(reply, found.distance / options.metres);
     }
@@ -133,15 +150,18 @@ fn put_found(reply: &mut ferric_resp::Encoder, found: &Found<'_>, options: &Opti
     }
 }
 
-/// The members within the shape, sorted and limited as the options request.
+/// The members within the shape, sorted and limited as the options request. At most `max_bytes` of
+/// them are copied out of pages.
 fn find<'v>(
     view: View<'v>,
     options: &Options<'_>,
     lookup: Lookup<'_>,
+    max_bytes: u64,
 ) -> Result<Vec<Found<'v>>, Fault> {
     let Origin { centre, shape } = options.origin;
     let enough = if options.any { options.count } else { None };
     let (mut found, mut visited) = (Vec::new(), 0);
+    let (mut copied_bytes, mut prune_at) = (0, MIN_PRUNED_BYTES.min(max_bytes));
     let from = Centre::of(centre);
     let polygon = options.polygon.as_ref();
     // Testing a position against 16 edges costs about as much as computing its distance.
@@ -153,7 +173,7 @@ fn find<'v>(
         let (min, max) = cell.scores();
         let range = ScoreRange { min, min_exclusive: false, max, max_exclusive: true };
         let ranks = view.ranks_by_score(&range);
-        let end = view.visit(ranks, false, |score, member| {
+        let end = view.search(ranks, |score, member| {
             visited += cost;
             if let Err(fault) = lookup.bound(visited, MAX_KEYS) {
                 return ControlFlow::Break(Some(fault));
@@ -164,7 +184,19 @@ fn find<'v>(
                 None => shape.distance_within(&from, place),
             };
             if let Some(distance) = distance {
-                found.push(Found { member, score, place, distance });
+                let new = Found { member: member.keep(), score, place, distance };
+                copied_bytes += new.copied_bytes();
+                found.push(new);
+            }
+            if copied_bytes > prune_at {
+                if options.count.is_some_and(|count| count < found.len()) {
+                    arrange(&mut found, options);
+                    copied_bytes = found.iter().map(Found::copied_bytes).sum();
+                }
+                if copied_bytes > max_bytes {
+                    return ControlFlow::Break(Some(RESULT_TOO_LARGE));
+                }
+                prune_at = prune_at.max(2 * copied_bytes);
             }
             if enough.is_some_and(|enough| found.len() >= enough) {
                 return ControlFlow::Break(None);
@@ -176,7 +208,10 @@ fn find<'v>(
         }
     }
     arrange(&mut found, options);
-    Ok(found)
+    match found.iter().map(Found::copied_bytes).sum::<u64>() > max_bytes {
+        true => Err(RESULT_TOO_LARGE),
+        false => Ok(found),
+    }
 }
 
 /// Sorts by distance, if requested, and truncates to COUNT.

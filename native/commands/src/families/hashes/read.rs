@@ -99,6 +99,7 @@ pub fn hkeys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     view(ctx, args[1], |live, reply, lookup| {
         check_size(&live, lookup)?;
         reply.array(live.len());
+        live.skip_values();
         live.for_each(|name, _| reply.bulk(name));
         Ok(())
     })
@@ -137,6 +138,9 @@ pub fn hscan(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         };
         let live = held.view.live(now_ms);
         let scan = ElementScan::parse(cursor, &args[3..], Some("NOVALUES"))?;
+        if !scan.values {
+            live.skip_values();
+        }
         scan.reply(
             reply,
             &lookup,
@@ -180,6 +184,9 @@ pub fn hrandfield(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let len = count.of(live.len());
         lookup.bound(len, if live.has_pages() { MAX_PAGED_DRAWS } else { MAX_KEYS })?;
         lookup.bound(live.bytes().saturating_mul(len) / live.stored().max(1), MAX_COPY)?;
+        if !with_values {
+            live.skip_values();
+        }
         let (pairs, resp3) = (with_values, reply.protocol() == ferric_resp::Protocol::Resp3);
         reply.array(if pairs && !resp3 { len.saturating_mul(2) } else { len });
         sample_within(

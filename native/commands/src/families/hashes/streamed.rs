@@ -45,6 +45,9 @@ impl Producer for Fields {
 
     fn write(&mut self, view: View<'_>, _: &mut PageReader<'_>, part: &mut Part) -> Outcome {
         let (live, columns) = (view.live(self.now_ms), self.columns);
+        if columns == Columns::Names {
+            live.skip_values();
+        }
         self.position.write(part, |cursor, count, step| {
             let mut put = |name: &[u8], field: Field<'_>| {
                 step.put(|reply| {

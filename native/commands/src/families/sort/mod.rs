@@ -15,10 +15,13 @@ use vector::{Strings, Weights, score};
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome, WRONG_TYPE};
 use crate::notifications::Class;
-use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, clear, commit_as, paged_bytes};
+use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, clear, commit_as, has_pages, paged_bytes};
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
 
 const NOT_A_SCORE: Fault = Fault::error("ERR One or more scores can't be converted into double");
+/// With LIMIT, the elements from pages are cut down to it whenever they have doubled, and take at
+/// least this many bytes.
+const MIN_PRUNED_BYTES: usize = 256 << 10;
 
 /// The family's part of the command table.
 pub static COMMANDS: &[Command] = &[
@@ -145,7 +148,7 @@ fn run(ctx: &mut Context<'_, '_>, args: Args<'_>, options: &Options<'_>) -> Outc
 
 /// The input of the sort.
 struct Loaded {
-    /// All elements, or only the requested ones if their order is kept.
+    /// At least the elements up to the last requested one, or only those if their order is kept.
     elements: Strings,
     order: Order,
     /// The start and length of the requested range, after sorting.
@@ -178,13 +181,42 @@ fn load(
         from = 0;
     }
     lookup.bound(first + wanted, MAX_KEYS)?;
-    let share = |bytes: u64| bytes / len.max(1) as u64 * wanted as u64;
+    // Elements that are their own weights can be dropped as soon as enough others precede them.
+    let is_own_weight =
+        order == Order::ByElements || order == Order::ByScores && options.by.is_none();
+    let kept = if is_own_weight && has_pages(&entry) { wanted.min(from + count) } else { wanted };
+    let share = |bytes: u64| bytes / len.max(1) as u64 * kept as u64;
     lookup.limit_reply(pages, || paged_bytes(&entry).map_or(0, share))?;
+    let (mut read_bytes, mut prune_at) = (0, MIN_PRUNED_BYTES);
     registry::elements(&entry, first, wanted, pages, &mut |element| {
         elements.push(element);
-        lookup.bound(elements.bytes(), MAX_COPY)
+        read_bytes += element.len();
+        if elements.len() > kept && elements.bytes() + elements.len() > prune_at {
+            elements = first_sorted(&elements, kept, order, options)?;
+            prune_at = prune_at.max(2 * (elements.bytes() + elements.len()));
+        }
+        lookup.bound(read_bytes, MAX_COPY)
     })?;
     Ok(Loaded { elements, order, from, count })
+}
+
+/// The first `count` of elements that are their own weights.
+fn first_sorted(
+    elements: &Strings,
+    count: usize,
+    order: Order,
+    options: &Options<'_>,
+) -> Result<Strings, Fault> {
+    let weights = match order {
+        Order::ByScores => {
+            Weights::Scores(elements.iter().map(score).collect::<Option<_>>().ok_or(NOT_A_SCORE)?)
+        }
+        _ => Weights::Elements,
+    };
+    let mut first = Strings::default();
+    let numbers = weights.order(elements, options.collation(), options.descending);
+    numbers[..count].iter().for_each(|&number| first.push(elements.get(number)));
+    Ok(first)
 }
 
 /// The indices of the elements in the requested order.

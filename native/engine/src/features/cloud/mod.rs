@@ -112,6 +112,10 @@ impl Engine {
 }
 
 impl Offload for Cloud {
+    fn local_target(&self, core: &Core) -> Option<u64> {
+        self.active_limit(core).filter(|limit| *limit > 0).map(placement::target_of)
+    }
+
     fn fetch(&self, core: &Core, job: Job) {
         self.download(core, job);
     }

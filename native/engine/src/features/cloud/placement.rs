@@ -38,6 +38,11 @@ const PROMOTION_FACTOR: u64 = 4;
 const BYTES_PER_READ: u64 = 64 << 10;
 const MIN_PROMOTION_READS: u64 = 64;
 
+/// The local bytes above which segments leave.
+pub(super) fn target_of(limit: u64) -> u64 {
+    limit / 16 * TARGET
+}
+
 /// A sealed segment.
 #[derive(Clone)]
 pub(super) struct Candidate {

@@ -164,6 +164,14 @@ impl Access<'_> {
     pub fn log_after(&self, address: Lsn) -> u64 {
         self.core().log.durable().saturating_sub(address)
     }
+
+    /// Bytes that cannot move to the cloud tier although they should, while the log is kept from
+    /// `address` on. Only compacted segments move.
+    pub fn held_from_cloud(&self, address: Lsn) -> u64 {
+        let core = self.core();
+        let target = core.storage.remote().offload().and_then(|cloud| cloud.local_target(core));
+        target.map_or(0, |target| self.log_after(address).saturating_sub(target))
+    }
 }
 
 impl Reader<'_> {

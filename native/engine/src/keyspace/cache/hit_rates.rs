@@ -149,7 +149,7 @@ impl Policy for Real {
                 true
             };
             let ready = candidate.take().expect("memory");
-            match self.cache.insert(ready, &mut repoint, &guard) {
+            match self.cache.insert(ready, &Default::default(), &mut repoint, &guard) {
                 Ok(address) => break address,
                 Err(back) => candidate = Some(back),
             }

@@ -10,6 +10,9 @@
 //! times for its earlier uses. A hit thus writes one byte and moves nothing, and memory is released
 //! in whole chunks, in order.
 //!
+//! An entry that a [working set](crate::keyspace::working_set) holds is not evicted. It moves to a
+//! third queue, and leaves that once it has been released.
+//!
 //! The index slot of a cached key points into the cache. The entry holds the record's disk address,
 //! and eviction points the slot back to it.
 
@@ -24,6 +27,7 @@ use std::sync::Arc;
 
 use crossbeam_epoch::{self as epoch, Guard};
 
+use crate::keyspace::working_set::PinnedKeys;
 use chunks::Chunks;
 use entry::{HEAD, Head};
 use ghosts::Ghosts;
@@ -117,6 +121,7 @@ pub(crate) struct CacheCounts {
 enum QueueKind {
     Probation,
     Main,
+    Pinned,
 }
 
 /// See the module. Methods that take `&mut self` run under the shard's lock; readers use
@@ -126,6 +131,8 @@ pub(crate) struct Cache {
     limit: u64,
     probation: Queue,
     main: Queue,
+    /// Entries that were due for eviction while they were pinned.
+    pinned: Queue,
     ghosts: Ghosts,
     counts: CacheCounts,
 }
@@ -138,15 +145,17 @@ impl Cache {
             limit,
             probation: Queue::default(),
             main: Queue::default(),
+            pinned: Queue::default(),
             ghosts: Ghosts::new(),
             counts: CacheCounts::default(),
         }
     }
 
     /// Memory of the cache: at most the limit plus two chunks or, regardless of the limit, a single
-    /// large record plus two chunks. Excludes retired memory that waits for readers.
+    /// large record or the pinned ones, plus two chunks. Excludes retired memory that waits for
+    /// readers.
     pub(crate) fn bytes(&self) -> u64 {
-        self.probation.bytes() + self.main.bytes()
+        self.probation.bytes() + self.main.bytes() + self.pinned.bytes()
     }
 
     /// Memory of the ghost queue, on top of the limit: about 4 to 8 bytes for each entry of the
@@ -158,7 +167,7 @@ impl Cache {
     /// Number of entries, including those whose slot has moved away.
     #[cfg(test)]
     pub(crate) fn entries(&self) -> u64 {
-        self.probation.entries() + self.main.entries()
+        self.probation.entries() + self.main.entries() + self.pinned.entries()
     }
 
     pub(crate) fn counts(&self) -> CacheCounts {
@@ -168,11 +177,6 @@ impl Cache {
     /// Sets the limit in bytes. Insertions keep to it; [`Cache::trim`] brings the cache down to it.
     pub(crate) fn set_limit(&mut self, limit: u64) {
         self.limit = limit;
-    }
-
-    /// Raises the limit by `more` bytes.
-    pub(crate) fn add_limit(&mut self, more: u64) {
-        self.limit = self.limit.saturating_add(more);
     }
 
     /// Inserts a record and returns its cache address, to which the caller repoints the slot that
@@ -185,6 +189,7 @@ impl Cache {
     pub(crate) fn insert<'a>(
         &mut self,
         candidate: Candidate<'a>,
+        pins: &PinnedKeys,
         repoint: &mut Repoint<'_>,
         guard: &Guard,
     ) -> Result<u64, Candidate<'a>> {
@@ -195,7 +200,10 @@ impl Cache {
             }
             Body::Large(large) => large.len() as u64,
         };
-        if !self.make_space(growth, MAX_WORK_BYTES, repoint, guard) {
+        // Twice the pace at which that queue can grow, so that released entries do not pile up.
+        let skipped = 2 * (growth + LOOKUP_COST_BYTES);
+        self.evict_released(skipped.min(MAX_WORK_BYTES), pins, repoint, guard);
+        if !self.make_space((growth, MAX_WORK_BYTES), pins, repoint, guard) {
             return Err(candidate);
         }
         let Candidate { origin, space, hash, body } = candidate;
@@ -224,8 +232,16 @@ impl Cache {
     /// Shrinks the cache towards its limit, and returns whether it has reached it. `work` bounds
     /// the effort, in bytes that could be copied in that time. On false, the caller releases lock
     /// and guard, and calls again.
-    pub(crate) fn trim(&mut self, work: u64, repoint: &mut Repoint<'_>, guard: &Guard) -> bool {
-        let done = self.make_space(0, work, repoint, guard);
+    pub(crate) fn trim(
+        &mut self,
+        work: u64,
+        pins: &PinnedKeys,
+        repoint: &mut Repoint<'_>,
+        guard: &Guard,
+    ) -> bool {
+        let done = self.evict_released(work, pins, repoint, guard)
+            && self.make_space((0, work), pins, repoint, guard);
+        self.pinned.shrink(guard);
         if done && self.bytes() > self.limit {
             self.probation.shrink(guard);
             self.main.shrink(guard);
@@ -243,14 +259,14 @@ impl Cache {
     /// fast readers are, unless too much memory waits for readers.
     fn make_space(
         &mut self,
-        growth: u64,
-        work: u64,
+        (growth, work): (u64, u64),
+        pins: &PinnedKeys,
         repoint: &mut Repoint<'_>,
         guard: &Guard,
     ) -> bool {
         let goal = self.goal();
         let mut done = 0;
-        while self.probation.held() + self.main.held() + growth > goal {
+        while self.probation.held() + self.main.held() + self.pinned.held() + growth > goal {
             let Some((which, oldest)) = self.victim(goal, guard) else { return true };
             // While too much memory waits for readers, further evictions would free none.
             if done >= work || self.chunks.is_backlogged() {
@@ -263,10 +279,42 @@ impl Cache {
             if oldest.head.is_dead() {
                 self.counts.stale += 1;
                 self.queue(which).pass(&oldest, guard);
-            } else if stays && self.keep(which, &oldest, repoint, guard) {
-                done += if oldest.alone { 0 } else { oldest.record.len() as u64 };
-            } else {
+            } else if stays && self.keep((which, QueueKind::Main), &oldest, repoint, guard) {
+                done += oldest.copied_bytes();
+            } else if !pins.contains((oldest.head.space, oldest.head.hash)) {
                 self.evict(which, &oldest, repoint, guard);
+            } else if self.keep((which, QueueKind::Pinned), &oldest, repoint, guard) {
+                done += oldest.copied_bytes();
+            } else {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Evicts entries of the third queue that are no longer pinned. The others go to its end, for
+    /// at most `skip_work`. False if it has stopped only because evicting took too long.
+    fn evict_released(
+        &mut self,
+        mut skip_work: u64,
+        pins: &PinnedKeys,
+        repoint: &mut Repoint<'_>,
+        guard: &Guard,
+    ) -> bool {
+        const QUEUE: QueueKind = QueueKind::Pinned;
+        let mut evictions_left = MAX_WORK_BYTES / LOOKUP_COST_BYTES;
+        for _ in 0..self.pinned.entries() {
+            let Some(oldest) = self.pinned.oldest(guard) else { break };
+            if oldest.head.is_dead() || !pins.contains((oldest.head.space, oldest.head.hash)) {
+                if evictions_left == 0 {
+                    return false;
+                }
+                evictions_left -= 1;
+                self.evict(QUEUE, &oldest, repoint, guard);
+            } else if skip_work > 0 && self.keep((QUEUE, QUEUE), &oldest, repoint, guard) {
+                skip_work = skip_work.saturating_sub(LOOKUP_COST_BYTES + oldest.copied_bytes());
+            } else {
+                break;
             }
         }
         true
@@ -283,11 +331,10 @@ impl Cache {
         }
     }
 
-    /// Moves an entry to the end of the main queue. Returns false if there is no memory, so that it
-    /// must be evicted.
+    /// Moves the oldest entry of one queue to the end of `target`. False if there is no memory.
     fn keep(
         &mut self,
-        which: QueueKind,
+        (which, target): (QueueKind, QueueKind),
         oldest: &Oldest<'_>,
         repoint: &mut Repoint<'_>,
         guard: &Guard,
@@ -297,22 +344,24 @@ impl Cache {
             QueueKind::Probation if oldest.head.is_unread() => None,
             QueueKind::Probation => Some(0),
             QueueKind::Main => Some(oldest.head.reuse().saturating_sub(1)),
+            QueueKind::Pinned => None,
         };
         if oldest.alone {
             reuse.into_iter().for_each(|reuse| oldest.head.set_reuse(reuse));
             let Some(large) = self.queue(which).pop_large() else { return false };
-            self.main.push_large(large);
+            self.queue(target).push_large(large);
         } else {
             let old = oldest.head;
             let head = Head::new(old.origin(), old.space, old.hash, old.len);
             reuse.into_iter().for_each(|reuse| head.set_reuse(reuse));
-            let Some(to) = self.main.push(head, oldest.record, &self.chunks, guard) else {
+            let queue = if target == QueueKind::Main { &mut self.main } else { &mut self.pinned };
+            let Some(to) = queue.push(head, oldest.record, &self.chunks, guard) else {
                 return false;
             };
             let moved = Moved { space: old.space, hash: old.hash, from: oldest.address, to };
             let is_live = repoint(moved);
             if !is_live {
-                self.main.unpush(oldest.record.len());
+                self.queue(target).unpush(oldest.record.len());
             }
             self.queue(which).pass(oldest, guard);
             if !is_live {
@@ -320,9 +369,10 @@ impl Cache {
                 return true;
             }
         }
-        match which {
-            QueueKind::Probation => self.counts.promotions += 1,
-            QueueKind::Main => self.counts.rounds += 1,
+        match (which, target) {
+            (QueueKind::Probation, QueueKind::Main) => self.counts.promotions += 1,
+            (QueueKind::Main, QueueKind::Main) => self.counts.rounds += 1,
+            _ => {}
         }
         true
     }
@@ -352,6 +402,7 @@ impl Cache {
         match which {
             QueueKind::Probation => &mut self.probation,
             QueueKind::Main => &mut self.main,
+            QueueKind::Pinned => &mut self.pinned,
         }
     }
 }
@@ -361,6 +412,7 @@ impl Drop for Cache {
         let guard = epoch::pin();
         self.probation.clear(&guard);
         self.main.clear(&guard);
+        self.pinned.clear(&guard);
     }
 }
 

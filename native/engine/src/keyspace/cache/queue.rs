@@ -49,6 +49,13 @@ pub(super) struct Oldest<'g> {
     pub alone: bool,
 }
 
+impl Oldest<'_> {
+    /// Bytes that moving it to the end of a queue copies.
+    pub(super) fn copied_bytes(&self) -> u64 {
+        if self.alone { 0 } else { self.record.len() as u64 }
+    }
+}
+
 /// An entry in a chunk of its own that is in no queue yet.
 pub(super) struct Large(Chunk);
 

@@ -57,6 +57,7 @@ struct Slot {
 struct Model {
     chunks: Arc<Chunks>,
     cache: Cache,
+    pins: PinnedKeys,
     free_queue: DeferredFreeQueue,
     index: HashMap<u32, Slot>,
     limit: u64,
@@ -67,8 +68,8 @@ struct Model {
 impl Model {
     fn new(limit: u64) -> Model {
         let (chunks, cache, free_queue) = bed(limit);
-        let index = HashMap::default();
-        Model { chunks, cache, free_queue, index, limit, next_origin: 8, largest: 0 }
+        let (index, pins) = Default::default();
+        Model { chunks, cache, pins, free_queue, index, limit, next_origin: 8, largest: 0 }
     }
 
     fn origin(&mut self) -> u64 {
@@ -130,7 +131,12 @@ impl Model {
                 continue;
             };
             let index = &mut self.index;
-            match self.cache.insert(ready, &mut |moved| Self::repoint(index, moved), &guard) {
+            match self.cache.insert(
+                ready,
+                &self.pins,
+                &mut |moved| Self::repoint(index, moved),
+                &guard,
+            ) {
                 Ok(address) => {
                     self.index.get_mut(&key).expect("present").address = address;
                     return;
@@ -173,7 +179,7 @@ impl Model {
 
     fn trim(&mut self, work: u64) -> bool {
         let index = &mut self.index;
-        self.cache.trim(work, &mut |moved| Self::repoint(index, moved), &epoch::pin())
+        self.cache.trim(work, &self.pins, &mut |moved| Self::repoint(index, moved), &epoch::pin())
     }
 
     fn check(&mut self) {
@@ -339,7 +345,7 @@ fn work_is_bounded_even_when_everything_has_been_used() {
                 calls += 1;
                 Model::repoint(index, moved)
             };
-            let inserted = model.cache.insert(candidate, &mut repoint, &epoch::pin());
+            let inserted = model.cache.insert(candidate, &model.pins, &mut repoint, &epoch::pin());
             max = max.max(calls);
             match inserted {
                 Ok(address) => {
@@ -480,7 +486,7 @@ fn readers_without_a_lock_never_see_memory_used_again() {
             let slot = &slots[moved.hash as usize];
             slot.compare_exchange(moved.from, moved.to, Ordering::AcqRel, Ordering::Relaxed).is_ok()
         };
-        if let Ok(address) = cache.insert(candidate, &mut repoint, &guard) {
+        if let Ok(address) = cache.insert(candidate, &PinnedKeys::default(), &mut repoint, &guard) {
             slot.store(address, Ordering::Release);
         }
     };
@@ -504,4 +510,22 @@ fn readers_without_a_lock_never_see_memory_used_again() {
     });
     let counts = cache.lock().counts();
     assert!(is_enough(), "timed out with {reads:?} reads and {counts:?}");
+}
+
+#[test]
+fn pinned_entries_stay_even_beyond_the_limit_and_leave_once_released() {
+    const LIMIT: u64 = 8 << 16;
+    for value_len in [600, 40_000] {
+        let (mut model, count) = (Model::new(LIMIT), 2 * LIMIT as u32 / value_len);
+        (0..4 * count).for_each(|key| model.write(key, value_len as usize, false));
+        (0..count).for_each(|key| model.pins.add((SPACE, key)));
+        (0..2 * count).for_each(|key| model.read(key));
+        model.limit(LIMIT, 1 << 16);
+        assert!((0..count).all(|key| model.is_cached(key)));
+        // The one that stays pinned must not shield the others.
+        (1..count).for_each(|key| model.pins.remove((SPACE, key)));
+        (2 * count..4 * count).for_each(|key| model.read(key));
+        assert!(model.is_cached(0) && !(1..count).any(|key| model.is_cached(key)));
+        assert!(model.cache.bytes() <= LIMIT + (3 << 16), "{}", model.cache.bytes());
+    }
 }

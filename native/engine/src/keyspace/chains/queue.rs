@@ -13,6 +13,7 @@ use ferric_runtime::sync::{Condvar, Mutex};
 use super::load::Load;
 use super::{ColdValue, HeapGauge};
 use crate::keyspace::fetch::{Flights, Waiter};
+use crate::keyspace::working_set::WorkingSet;
 
 /// Bytes being loaded at once are limited to this fraction (1/n) of the object budget, and to
 /// `MAX_LOADING_BYTES`, unless a single object is larger.
@@ -21,8 +22,6 @@ const MAX_LOADING_BYTES: u64 = 64 << 20;
 /// Chains without an object may take this fraction (1/n) of the object budget. Beyond that, small
 /// images are always rewritten.
 const IDLE_PART: u64 = 8;
-/// The boost decays by this fraction (1/n) in each round.
-const BOOST_DECAY: u64 = 8;
 /// Objects other than the kept ones get at least this fraction (1/n) of the capacity.
 const OTHERS_PART: u64 = 8;
 
@@ -64,8 +63,6 @@ pub(crate) struct Objects {
     pub uses: AtomicU64,
     /// Memory limit for objects, in bytes.
     limit: AtomicU64,
-    /// Extra bytes above the limit, for commands that need more at once. Decays over time.
-    boost: AtomicU64,
     /// Memory limit for objects and records together, in bytes.
     capacity: AtomicU64,
     /// Bytes of the objects that are kept even if they exceed the limit.
@@ -118,6 +115,8 @@ pub(crate) struct RewriteJob {
     done: Option<RewriteDone>,
     /// How often the object has been brought into memory for it.
     pub loads: u32,
+    /// Keeps that object there.
+    pub loaded: WorkingSet,
 }
 
 impl RewriteJob {
@@ -127,6 +126,8 @@ impl RewriteJob {
     }
 
     pub(crate) fn end(self, outcome: RewriteOutcome) {
+        // First, because the callback may want to evict the object.
+        drop(self.loaded);
         if let Some(done) = self.done {
             done(outcome);
         }
@@ -186,7 +187,6 @@ impl Objects {
             heap,
             uses: AtomicU64::new(0),
             limit: AtomicU64::new(u64::MAX),
-            boost: AtomicU64::new(0),
             capacity: AtomicU64::new(u64::MAX),
             kept: AtomicU64::new(0),
             choosing: Mutex::default(),
@@ -212,11 +212,10 @@ impl Objects {
     /// Bytes that objects may take at the moment.
     pub(crate) fn limit(&self) -> u64 {
         let limit = self.limit.load(Ordering::Relaxed);
-        let limit = match self.kept() {
+        match self.kept() {
             0 => limit,
             kept => limit.max(kept + self.capacity() / OTHERS_PART),
-        };
-        limit.saturating_add(self.boost.load(Ordering::Relaxed))
+        }
     }
 
     pub(crate) fn capacity(&self) -> u64 {
@@ -237,10 +236,6 @@ impl Objects {
 
     /// Sets the limit in bytes, once in each round of the budget. Objects beyond it are evicted.
     pub(crate) fn set_limit(&self, limit: u64) {
-        let boost = self.boost.load(Ordering::Relaxed);
-        let less = boost - boost.div_ceil(BOOST_DECAY);
-        // If a command has set a larger boost meanwhile, that stays.
-        let _ = self.boost.compare_exchange(boost, less, Ordering::Relaxed, Ordering::Relaxed);
         self.limit.store(limit, Ordering::Relaxed);
         let (trim, tidy) = (!self.has_space(), self.is_untidy());
         if trim || tidy {
@@ -254,11 +249,6 @@ impl Objects {
     /// Whether chains without an object exceed their share of the budget.
     pub(crate) fn is_untidy(&self) -> bool {
         self.heap.idle() > self.limit() / IDLE_PART
-    }
-
-    /// Temporarily raises the limit by `bytes`.
-    pub(crate) fn add_boost(&self, bytes: u64) {
-        self.boost.fetch_max(bytes, Ordering::Relaxed);
     }
 
     /// The log position at which the running base rewrite began; `u64::MAX` if there is none. Its
@@ -288,13 +278,23 @@ impl Objects {
 
     /// Queues a base rewrite that is due, without a callback.
     pub(crate) fn rewrite_later(&self, value: ColdValue) {
-        self.push_rewrite(RewriteJob { value, done: None, loads: 0 });
+        self.push_rewrite(RewriteJob {
+            value,
+            done: None,
+            loads: 0,
+            loaded: WorkingSet::default(),
+        });
     }
 
     /// Queues writing a new base of the value, whose object need not be in memory; `done` is called
     /// once.
     pub(crate) fn request_rewrite(&self, value: ColdValue, done: RewriteDone) {
-        self.push_rewrite(RewriteJob { value, done: Some(done), loads: 0 });
+        self.push_rewrite(RewriteJob {
+            value,
+            done: Some(done),
+            loads: 0,
+            loaded: WorkingSet::default(),
+        });
     }
 
     pub(crate) fn push_rewrite(&self, job: RewriteJob) {

@@ -11,6 +11,7 @@ use crate::format::record::delta::Member;
 use crate::keyspace::index::Slot;
 use crate::keyspace::live::Live;
 use crate::keyspace::object::Object;
+use crate::keyspace::working_set::PinnedKeys;
 
 /// No chain has this number.
 pub(super) const NONE: u32 = u32::MAX;
@@ -350,10 +351,15 @@ impl Chains {
     }
 
     /// The least recently used chain whose object may be evicted. Few are skipped, since each of
-    /// them is large.
-    pub(crate) fn oldest_evictable(&self) -> Option<(u32, &Chain)> {
+    /// them is large, or has just been loaded. `space` is the generation of the table's key space.
+    pub(crate) fn oldest_evictable(&self, space: u32, pins: &PinnedKeys) -> Option<(u32, &Chain)> {
         std::iter::successors(self.oldest(), |(handle, _)| self.next_newer(*handle)).find(
-            |(_, chain)| !chain.is_kept && !chain.is_being_written && chain.journal().is_none(),
+            |(_, chain)| {
+                !chain.is_kept
+                    && !chain.is_being_written
+                    && chain.journal().is_none()
+                    && !pins.contains((space, chain.hash))
+            },
         )
     }
 

@@ -18,7 +18,7 @@ use crate::keyspace::live::Live;
 
 pub(crate) use corrupt_values::{CorruptValue, CorruptValues};
 pub(crate) use names::{Name, NameLimit, Names};
-pub(crate) use reservation::Reserved;
+pub(crate) use reservation::{Reserved, Scope};
 pub(crate) use view::{NO_BATCH, View};
 
 /// One key space's part of a shard.

@@ -9,11 +9,14 @@ use std::collections::VecDeque;
 use ferric_runtime::random::HashMap;
 
 use crate::format::meta::Meta;
+use crate::keyspace::working_set::{KeyId, PinnedKeys};
 
 /// Bytes per name besides its key: its share of the map and the queue, and the allocator's header.
-const OVERHEAD_BYTES: u64 = 112;
+const OVERHEAD_BYTES: u64 = 120;
 /// Names that are dropped under one hold of the shard's lock.
 const TRIM_BATCH: usize = 1024;
+/// Pinned names that an insertion passes over: more than it adds, so released ones do not pile up.
+const SKIPS_PER_INSERT: usize = 2;
 
 /// A key and the metadata of its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,19 +31,19 @@ impl Name {
     }
 }
 
-/// Capacity of a table of names. The larger of the two limits applies.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct NameLimit {
+/// Capacity of a table of names.
+#[derive(Clone, Copy)]
+pub(crate) struct NameLimit<'p> {
     pub bytes: u64,
-    /// Names that commands are waiting for and need at the same time.
-    pub count: usize,
+    /// The names of these keys stay, even beyond it.
+    pub pins: &'p PinnedKeys,
 }
 
-/// Names by record address, evicted oldest first.
+/// Names by record address, evicted oldest first unless they are pinned.
 #[derive(Default)]
 pub(crate) struct Names {
     by_address: HashMap<u64, Name>,
-    order: VecDeque<u64>,
+    order: VecDeque<(u64, KeyId)>,
     bytes: u64,
     inserted: u64,
 }
@@ -50,31 +53,53 @@ impl Names {
         self.by_address.get(&address)
     }
 
-    pub(crate) fn insert(&mut self, address: u64, name: Name, limit: NameLimit) {
+    pub(crate) fn insert(
+        &mut self,
+        (address, key): (u64, KeyId),
+        name: Name,
+        limit: NameLimit<'_>,
+    ) {
         if self.by_address.contains_key(&address) {
             return;
         }
         self.bytes += name.bytes();
         self.inserted += 1;
+        // First, so that even a name that exceeds the limit is kept for now.
+        self.evict(limit, SKIPS_PER_INSERT);
         self.by_address.insert(address, name);
-        self.order.push_back(address);
-        self.trim(NameLimit { count: limit.count.max(1), ..limit });
+        self.order.push_back((address, key));
     }
 
-    /// Drops a bounded number of names; true if the rest is within the limit.
-    pub(crate) fn trim(&mut self, limit: NameLimit) -> bool {
-        for _ in 0..TRIM_BATCH {
-            if self.bytes <= limit.bytes || self.order.len() <= limit.count {
-                if self.order.capacity() > 4 * self.order.len().max(TRIM_BATCH) {
-                    self.order.shrink_to_fit();
-                    self.by_address.shrink_to_fit();
-                }
-                return true;
-            }
-            let oldest = self.order.pop_front().and_then(|it| self.by_address.remove(&it));
-            self.bytes -= oldest.map_or(0, |name| name.bytes());
+    /// Drops a bounded number of names; false if there are more to drop.
+    pub(crate) fn trim(&mut self, limit: NameLimit<'_>) -> bool {
+        let is_done = self.evict(limit, self.order.len().min(TRIM_BATCH));
+        if is_done && self.order.capacity() > 4 * self.order.len().max(TRIM_BATCH) {
+            self.order.shrink_to_fit();
+            self.by_address.shrink_to_fit();
         }
-        false
+        is_done
+    }
+
+    /// [`Names::trim`] that gives up after it has passed over `skips` pinned names.
+    fn evict(&mut self, limit: NameLimit<'_>, mut skips: usize) -> bool {
+        let mut dropped = 0;
+        while self.bytes > limit.bytes
+            && skips > 0
+            && let Some(&(address, key)) = self.order.front()
+        {
+            if dropped == TRIM_BATCH {
+                return false;
+            }
+            if limit.pins.contains(key) {
+                self.order.rotate_left(1);
+                skips -= 1;
+            } else {
+                self.order.pop_front();
+                self.bytes -= self.by_address.remove(&address).map_or(0, |name| name.bytes());
+                dropped += 1;
+            }
+        }
+        true
     }
 
     /// Bytes of memory.
@@ -95,17 +120,21 @@ mod tests {
     #[test]
     fn the_oldest_names_are_evicted_unless_commands_need_them() {
         let name = Name { key: b"key".as_slice().into(), meta: Meta::default() };
-        let small = NameLimit { bytes: 10 * name.bytes(), count: 0 };
-        let mut names = Names::default();
-        (0..5_000).for_each(|n| names.insert(n, name.clone(), NameLimit { count: 5_000, ..small }));
-        assert!(names.get(0).is_some());
+        let pins = &PinnedKeys::default();
+        let small = NameLimit { bytes: 10 * name.bytes(), pins };
+        let (mut names, id) = (Names::default(), |n: u32| (u64::from(n), (0, n)));
+        (0..5_000).for_each(|n| pins.add((0, n)));
+        (0..5_000).for_each(|n| names.insert(id(n), name.clone(), small));
         while !names.trim(small) {}
-        names.insert(5_000, name.clone(), small);
-        names.insert(5_000, name.clone(), small);
+        assert!((0..5_000).all(|n| names.get(n).is_some()));
+        (1..5_000).for_each(|n| pins.remove((0, n)));
+        while !names.trim(small) {}
+        (5_000..5_020).for_each(|n| names.insert(id(n), name.clone(), small));
+        names.insert(id(5_019), name.clone(), small);
         assert_eq!(names.bytes(), small.bytes);
-        assert!(names.get(4_990).is_none() && names.get(4_991).is_some());
+        assert!(names.get(0).is_some() && names.get(5_010).is_none() && names.get(5_011).is_some());
         // A name that exceeds the limit is still kept for the caller that requested it.
-        names.insert(1, name, NameLimit { bytes: 0, count: 0 });
-        assert!(names.get(1).is_some() && names.get(5_000).is_none());
+        names.insert(id(6_000), name, NameLimit { bytes: 0, pins });
+        assert!(names.get(6_000).is_some() && names.get(5_019).is_none());
     }
 }

@@ -1,9 +1,12 @@
-//! Reserves a shard for a transaction that is waiting for the disk.
+//! Reserves a shard, or some of its keys, for a command that works without the shard's lock.
 //!
-//! The transaction releases the shard's lock while it waits, since the engine's threads need it to
-//! install what was read. The reservation keeps the transaction's reads valid meanwhile: other
-//! commands may read the shard but not lock it for writing, no expired key is removed from it, and
-//! no chain becomes a plain record, to which a delta could not be added.
+//! A transaction releases the lock while it waits for the disk, since the engine's threads need it
+//! to install what was read. It reserves the whole shard, because it may go on to use any key. A
+//! long command reserves only its own keys.
+//!
+//! The reservation keeps their reads valid meanwhile: other commands may read what is reserved but
+//! not lock it for writing. No expired key is removed from the shard, and no chain becomes a plain
+//! record, to which a delta could not be added.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,22 +16,58 @@ use ferric_runtime::sync::{Condvar, Mutex};
 
 use super::{Shard, View};
 
-/// Whether a shard is reserved. Set under the shard's lock, so reliable while that lock is held.
+/// The part of a shard that a command is going to use.
+#[derive(Clone, Copy)]
+pub(crate) enum Scope<'h> {
+    /// The keys with these hashes, in all key spaces.
+    Keys(&'h [u32]),
+    Shard,
+}
+
+impl Scope<'_> {
+    /// Overlaps only the reservation of a whole shard.
+    pub(crate) const NO_KEYS: Scope<'static> = Scope::Keys(&[]);
+}
+
+/// What is reserved of a shard. It grows only under the shard's lock, so a caller that holds that
+/// lock can rely on finding something free.
 #[derive(Default)]
 pub(crate) struct Reservation {
+    /// Whether anything is reserved.
     held: AtomicBool,
-    waiting: Mutex<()>,
+    parts: Mutex<Parts>,
     ended: Condvar,
 }
 
+#[derive(Default)]
+struct Parts {
+    is_whole: bool,
+    /// The sorted hashes of the keys of each long command.
+    keys: Vec<Arc<[u32]>>,
+}
+
+impl Parts {
+    fn overlap(&self, scope: Scope<'_>) -> bool {
+        self.is_whole || self.keys_overlap(scope)
+    }
+
+    fn keys_overlap(&self, scope: Scope<'_>) -> bool {
+        let is_reserved = |hash| self.keys.iter().any(|keys| keys.binary_search(hash).is_ok());
+        match scope {
+            Scope::Keys(hashes) => hashes.iter().any(is_reserved),
+            Scope::Shard => !self.keys.is_empty(),
+        }
+    }
+}
+
 impl Reservation {
-    /// Sleeps until the shard is not reserved; false if the deadline comes first.
-    pub(crate) fn wait(&self, deadline: Option<Instant>) -> bool {
-        let mut waiting = self.waiting.lock();
-        while self.held.load(Ordering::Acquire) {
+    /// Sleeps until nothing of `scope` is reserved; false if the deadline comes first.
+    pub(crate) fn wait(&self, scope: Scope<'_>, deadline: Option<Instant>) -> bool {
+        let mut parts = self.parts.lock();
+        while parts.overlap(scope) {
             match deadline {
-                None => self.ended.wait(&mut waiting),
-                Some(at) if self.ended.wait_until(&mut waiting, at).timed_out() => return false,
+                None => self.ended.wait(&mut parts),
+                Some(at) if self.ended.wait_until(&mut parts, at).timed_out() => return false,
                 Some(_) => {}
             }
         }
@@ -36,28 +75,50 @@ impl Reservation {
     }
 }
 
-/// Keeps a shard reserved until it is dropped.
-pub(crate) struct Reserved(Arc<View>);
+/// Keeps a shard, or these keys of it, reserved until it is dropped.
+pub(crate) struct Reserved(Arc<View>, Option<Arc<[u32]>>);
 
 impl Drop for Reserved {
     fn drop(&mut self) {
         let reservation = &self.0.reservation;
-        let _waiting = reservation.waiting.lock();
-        reservation.held.store(false, Ordering::Release);
+        let mut parts = reservation.parts.lock();
+        match &self.1 {
+            Some(own) => parts.keys.retain(|keys| !Arc::ptr_eq(keys, own)),
+            None => parts.is_whole = false,
+        }
+        reservation.held.store(parts.overlap(Scope::Shard), Ordering::Release);
         reservation.ended.notify_all();
     }
 }
 
 impl Shard {
+    /// Whether the shard or any of its keys is reserved.
     #[inline]
     pub(crate) fn is_reserved(&self) -> bool {
         self.view.reservation.held.load(Ordering::Acquire)
     }
 
-    /// Reserves the shard, which must not be reserved yet.
-    pub(crate) fn reserve(&mut self) -> Reserved {
-        debug_assert!(!self.is_reserved());
+    /// Whether anything of `scope` is reserved.
+    #[inline]
+    pub(crate) fn has_reserved(&self, scope: Scope<'_>) -> bool {
+        self.is_reserved() && self.view.reservation.parts.lock().overlap(scope)
+    }
+
+    /// Whether a long command has reserved keys of `scope`.
+    pub(crate) fn has_reserved_keys(&self, scope: Scope<'_>) -> bool {
+        self.is_reserved() && self.view.reservation.parts.lock().keys_overlap(scope)
+    }
+
+    /// Reserves the keys with these sorted hashes, or without any the whole shard. No other
+    /// reservation may cover them.
+    pub(crate) fn reserve(&mut self, keys: Option<Arc<[u32]>>) -> Reserved {
+        let mut parts = self.view.reservation.parts.lock();
+        debug_assert!(!parts.overlap(Scope::Keys(keys.as_deref().unwrap_or_default())));
+        match &keys {
+            Some(keys) => parts.keys.push(Arc::clone(keys)),
+            None => parts.is_whole = true,
+        }
         self.view.reservation.held.store(true, Ordering::Release);
-        Reserved(Arc::clone(&self.view))
+        Reserved(Arc::clone(&self.view), keys)
     }
 }

@@ -11,6 +11,7 @@ use ferric_runtime::{thread, time};
 mod expiry;
 mod reset;
 mod shrink;
+mod spares;
 mod table;
 mod unnamed;
 mod watchdog;
@@ -26,6 +27,7 @@ use crate::store::residency::Uses;
 use expiry::Expiry;
 pub(crate) use reset::reset_horizon;
 use shrink::{HeapTrimmer, IndexPacker, shrink_indexes};
+use spares::{SparePolicy, Written};
 pub(crate) use table::{Precision, sweep_table};
 use watchdog::Watchdog;
 
@@ -34,10 +36,6 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Rounds between attempts to prepare a spare file.
 const SPARE_RETRY_ROUNDS: u32 = 50;
-
-/// A file filled with zeros spares each sync the metadata update for new blocks. Above this average
-/// frame size in bytes, that update costs the disk less than writing the bytes twice.
-const LARGE_FRAME_BYTES: u64 = 96 << 10;
 
 /// A callback that is run in each round.
 pub(crate) type PeriodicTask = Box<dyn Fn(&mut Access<'_>) + Send + Sync>;
@@ -138,7 +136,7 @@ impl Sweeper {
         let (mut expiry, mut uses) = (Expiry::new(&self.core), Uses::default());
         // Prepare the first spare at once: a new store's first segment may use it.
         while !self.prepare_spare() {}
-        let mut written = self.frames_written();
+        let mut spares = SparePolicy::default();
         let (mut trimmer, mut packer) = (HeapTrimmer::default(), IndexPacker::default());
         let mut prefaulter = Prefaulter::default();
         let mut watchdog = self.watches_files.then(|| Watchdog::new(&self.core));
@@ -149,8 +147,7 @@ impl Sweeper {
             if open_segment_window(budget, log.segments.size()).is_none() {
                 prefaulter.round(log);
             }
-            let (frames, bytes) = std::mem::replace(&mut written, self.frames_written());
-            if written.1 - bytes <= (written.0 - frames) * LARGE_FRAME_BYTES {
+            if spares.wants_zeros(Written::of(&log.counters), log.segments.size()) {
                 self.prepare_spare();
             }
             self.core.enforce_budget(&mut uses, trimmer.peak(), &|| *self.stopping.lock());
@@ -185,12 +182,6 @@ impl Sweeper {
     fn free_retired(&self) {
         (0..3).for_each(|_| crossbeam_epoch::pin().flush());
         self.free_queue.lock().empty();
-    }
-
-    /// How many frames the log has written, and their bytes.
-    fn frames_written(&self) -> (u64, u64) {
-        let counters = &self.core.log.counters;
-        (counters.groups.load(Ordering::Relaxed), counters.group_bytes.load(Ordering::Relaxed))
     }
 
     /// See [`crate::Engine::set_periodic_task`].

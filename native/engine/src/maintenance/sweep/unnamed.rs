@@ -8,6 +8,7 @@ use ferric_runtime::time;
 
 use super::{Precision, ROUND_INTERVAL, sweep_table};
 use crate::keyspace::missing::Missing;
+use crate::keyspace::working_set::WorkingSet;
 use crate::store::core::Core;
 
 /// Names that are gathered before they are read: enough to keep the disk's queue full.
@@ -52,6 +53,8 @@ impl Unnamed {
             return 0;
         }
         let (sender, receiver) = mpsc::sync_channel(1);
+        let mut names = WorkingSet::default();
+        self.missing.set_holder(names.holder(core.residency.working_sets()));
         core.fetch(std::mem::take(&mut self.missing), Box::new(move || _ = sender.send(())));
         let _ = recv_timeout(&receiver, ROUND_INTERVAL);
         self.noted = 0;

@@ -88,9 +88,8 @@ impl Access<'_> {
                 Ok(ApplyOutcome::Unknown) => break,
                 Err(ReadError::Cold) => {
                     drop(locked);
-                    // In a small cache, the read-ahead may have evicted this record again.
                     if attempts == 0 {
-                        self.note_replaced(following.clone());
+                        self.read_ahead(|access| access.note_replaced(following.clone()));
                     }
                     self.wait_for_missing(attempts);
                 }
@@ -163,7 +162,7 @@ impl Access<'_> {
         let table = SpaceTable::decode(value);
         let table = table.ok_or(ApplyError::InvalidSpaceTable)?;
         let numbers = self.every_shard();
-        let shards = self.without_timeout(|access| access.take_locks(&numbers));
+        let shards = self.without_timeout(|access| access.take_shards(&numbers));
         let Ok(shards) = shards else { return Err(ApplyError::ShardsNotLocked) };
         let mut locked = Locked { access: self, shards };
         let before: Vec<u32> = locked.shards[0].1.spaces.iter().map(|space| space.id).collect();

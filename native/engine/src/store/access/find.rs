@@ -13,6 +13,7 @@ use crate::keyspace::chains::Chain;
 use crate::keyspace::index::{Slot, SlotPosition};
 use crate::keyspace::missing::{Missing, Part};
 use crate::keyspace::shard::{CorruptValue, Shard};
+use crate::keyspace::working_set::WorkingSet;
 
 /// Largest value that is read speculatively: it costs the disk little more than the smallest.
 const MAX_SPECULATIVE_BYTES: u32 = 16 << 10;
@@ -82,17 +83,42 @@ impl Access<'_> {
         self.blocking && self.transaction.as_ref().is_none_or(|transaction| transaction.waits)
     }
 
-    /// Blocks until everything missing has been fetched; `attempts` as for
-    /// [`Missing::set_attempts`]. Nothing read before may still be in use, which `&mut self`
-    /// guarantees. A transaction keeps its shards reserved meanwhile.
+    /// [`Access::wait_keeping`] with a working set of this access. `attempts` counts the earlier
+    /// waits of the caller's retry loop, and 0 releases what the previous loop has fetched. A loop
+    /// that contains another one therefore needs a working set of its own.
     pub fn wait_for_missing(&mut self, attempts: u32) {
+        let fetched = std::mem::take(&mut self.fetched);
+        let mut fetched = Some(fetched).filter(|_| attempts > 0).unwrap_or_default();
+        self.wait_keeping(&mut fetched);
+        self.fetched = fetched;
+    }
+
+    /// Blocks until everything missing has been fetched into `set`. Nothing read before may still
+    /// be in use, which `&mut self` guarantees. A transaction keeps its shards reserved meanwhile.
+    pub fn wait_keeping(&mut self, set: &mut WorkingSet) {
         match self.transaction.take() {
-            None => self.wait_unlocked(attempts),
+            None => self.wait_unlocked(set),
             Some(mut transaction) => {
-                transaction.wait(self, attempts);
+                transaction.wait(self, set);
                 self.transaction = Some(transaction);
             }
         }
+    }
+
+    /// Runs work that does not use this access, and lets memory be reclaimed meanwhile.
+    pub fn unpinned<R>(&mut self, work: impl FnOnce() -> R) -> R {
+        self.release_kept();
+        self.guard.repin_after(work)
+    }
+
+    /// Calls `note`, which looks for what later commands will need. That is noted only as far as
+    /// working sets have memory to spare: see [`Access::is_fetch_full`].
+    pub fn read_ahead<R>(&mut self, note: impl FnOnce(&mut Self) -> R) -> R {
+        let bytes = self.core.residency.working_sets().read_ahead_bytes();
+        let outer = self.missing.max_ahead_bytes.replace(bytes.try_into().unwrap_or(u32::MAX));
+        let result = note(self);
+        self.missing.max_ahead_bytes = outer;
+        result
     }
 
     /// Requests everything missing, without waiting for it.
@@ -101,12 +127,11 @@ impl Access<'_> {
         self.core.fetch(self.take_missing(), Box::new(|| {}));
     }
 
-    /// [`Access::wait_for_missing`] while no shard is locked.
-    pub(super) fn wait_unlocked(&mut self, attempts: u32) {
+    /// [`Access::wait_keeping`] while no shard is locked.
+    pub(super) fn wait_unlocked(&mut self, set: &mut WorkingSet) {
         self.release_kept();
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
-        let mut missing = self.take_missing();
-        missing.set_attempts(attempts);
+        let missing = self.take_missing_into(set);
         self.core.fetch(
             missing,
             Box::new(move || {
@@ -174,6 +199,14 @@ impl Access<'_> {
     /// Takes the list of data to fetch before retrying commands that met [`ReadError::Cold`].
     pub fn take_missing(&mut self) -> Missing {
         std::mem::take(&mut self.missing)
+    }
+
+    /// [`Access::take_missing`] for data that must still be in memory when its command is retried.
+    /// All fetches of the command go into one `set`, which is dropped once it has run.
+    pub fn take_missing_into(&mut self, set: &mut WorkingSet) -> Missing {
+        let mut missing = self.take_missing();
+        missing.set_holder(set.holder(self.core.residency.working_sets()));
+        missing
     }
 
     /// Finds a key's entry, expired or not. Its value may be [`Location::Disk`] if only the name is

@@ -11,11 +11,12 @@ use crate::keyspace::chains::Chain;
 use crate::keyspace::index::{Slot, Window};
 use crate::keyspace::missing::Part;
 use crate::keyspace::shard::{Name, Shard, Space};
+use crate::keyspace::working_set::WorkingSet;
 
 /// Entries visited under one hold of a shard's lock.
 const SCAN_CHUNK: usize = 256;
-/// Fetches that a blocking scan makes for one chunk: the data may be evicted again before it is
-/// read.
+/// Fetches that a blocking scan makes for one chunk. Its values may take several, and its keys may
+/// change meanwhile.
 const MAX_CHUNK_FETCHES: u32 = 100;
 /// Tries to find a random key that has not expired.
 const RANDOM_TRIES: u32 = 1000;
@@ -230,12 +231,13 @@ impl Access<'_> {
         from: (u16, Span),
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
     ) -> Result<Chunk, ReadError> {
-        for attempts in 0..MAX_CHUNK_FETCHES {
+        let mut fetched = WorkingSet::default();
+        for _ in 0..MAX_CHUNK_FETCHES {
             let shard = self.hold(from.0)?;
             let outcome = self.chunk_of(&shard, scanned, from, visit);
             self.release_held(shard);
             match outcome? {
-                chunk if chunk.is_cold && self.may_block() => self.wait_for_missing(attempts),
+                chunk if chunk.is_cold && self.may_block() => self.wait_keeping(&mut fetched),
                 chunk => return Ok(chunk),
             }
         }

@@ -5,6 +5,7 @@
 //! until the transaction ends.
 
 use std::ops::Deref;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ferric_runtime::sync::{RwLockReadGuard, RwLockWriteGuard};
@@ -13,7 +14,7 @@ use smallvec::SmallVec;
 
 use super::{Access, Hint, Key};
 use crate::format::error::Contended;
-use crate::keyspace::shard::Shard;
+use crate::keyspace::shard::{Scope, Shard};
 use crate::store::core::Core;
 
 /// Commands in a row that may reuse a lock before it is released for other threads.
@@ -37,6 +38,24 @@ pub(super) type LockedShards<'e> = SmallVec<[(u16, RwLockWriteGuard<'e, Shard>);
 pub struct Locked<'a, 'e> {
     pub(super) access: &'a mut Access<'e>,
     pub(super) shards: LockedShards<'e>,
+}
+
+/// The hashes of the keys for which the current [`Locked`] was taken. Without any, the command may
+/// use all keys of its shards.
+#[derive(Default)]
+pub(super) struct LockedKeys {
+    /// Takes precedence. It is apart so that the commands with one key only store a word.
+    one: Option<u32>,
+    several: SmallVec<[u32; 4]>,
+}
+
+impl LockedKeys {
+    /// The hashes in ascending order, if there are any.
+    pub(super) fn sorted(&self) -> Option<Arc<[u32]>> {
+        let mut hashes = self.one.map_or_else(|| self.several.to_vec(), |hash| vec![hash]);
+        hashes.sort_unstable();
+        (!hashes.is_empty()).then(|| hashes.into())
+    }
 }
 
 /// Which shards a batch has locked exclusively.
@@ -96,13 +115,15 @@ impl<'e> Access<'e> {
         self.locking
     }
 
-    /// Locks the key's shard, subject to the lock timeout.
+    /// Locks the key's shard, subject to the lock timeout. The command may use only keys of this
+    /// name, because a long command may have reserved others.
     ///
     /// # Errors
     /// The shard stayed locked past the timeout.
     #[inline]
     pub fn acquire(&mut self, key: &Key<'_>) -> Result<Locked<'_, 'e>, Contended> {
-        let shards = self.take_lock(key.shard)?;
+        self.locked_keys.one = Some(key.hash);
+        let shards = self.take_lock(key.shard, Scope::Keys(&[key.hash]))?;
         Ok(Locked { access: self, shards })
     }
 
@@ -119,8 +140,14 @@ impl<'e> Access<'e> {
         if hints.len() > PREFETCH_THRESHOLD && self.is_large(hints[0].space) {
             self.warm_up(&hints[..hints.len().min(MAX_PREFETCHED_KEYS)]);
         }
-        let shards = self.take_locks(&ascending(hints.iter().map(|hint| hint.shard)))?;
-        Ok(Locked { access: self, shards })
+        // Reuses the memory of the previous command's.
+        let mut several = std::mem::take(&mut self.locked_keys.several);
+        several.clear();
+        several.extend(hints.iter().map(|hint| hint.hash));
+        let numbers = ascending(hints.iter().map(|hint| hint.shard));
+        let shards = self.take_locks(&numbers, Scope::Keys(&several));
+        self.locked_keys = LockedKeys { one: None, several };
+        Ok(Locked { shards: shards?, access: self })
     }
 
     /// [`Access::acquire`] for all shards: for commands that learn only from values which keys they
@@ -129,21 +156,21 @@ impl<'e> Access<'e> {
     /// # Errors
     /// One of the shards stayed locked for longer.
     pub fn acquire_every(&mut self) -> Result<Locked<'_, 'e>, Contended> {
-        let shards = self.take_locks(&self.every_shard())?;
+        let shards = self.take_shards(&self.every_shard())?;
         Ok(Locked { access: self, shards })
     }
 
     /// Locks the key's shard, however long it takes. In a transaction it must be one of those that
     /// are locked.
     pub fn lock(&mut self, key: &Key<'_>) -> Locked<'_, 'e> {
-        let shards = self.without_timeout(|access| access.take_locks(&[key.shard]));
+        let shards = self.without_timeout(|access| access.take_shards(&[key.shard]));
         Locked { access: self, shards: shards.expect("locked by the transaction") }
     }
 
     /// [`Access::lock`] for several keys.
     pub fn lock_all<'k>(&mut self, keys: impl IntoIterator<Item = &'k Key<'k>>) -> Locked<'_, 'e> {
         let numbers = shards_of(keys);
-        let shards = self.without_timeout(|access| access.take_locks(&numbers));
+        let shards = self.without_timeout(|access| access.take_shards(&numbers));
         Locked { access: self, shards: shards.expect("locked by the transaction") }
     }
 
@@ -178,24 +205,34 @@ impl<'e> Access<'e> {
         }
     }
 
+    /// [`Access::take_locks`] for any keys of these shards.
+    pub(super) fn take_shards(&mut self, numbers: &[u16]) -> Result<LockedShards<'e>, Contended> {
+        self.locked_keys = LockedKeys::default();
+        self.take_locks(numbers, Scope::Shard)
+    }
+
     /// Locks these shards, given in ascending order. Borrows them from the transaction if there is
     /// one, and reuses a lock that the last command kept.
-    pub(super) fn take_locks(&mut self, numbers: &[u16]) -> Result<LockedShards<'e>, Contended> {
+    pub(super) fn take_locks(
+        &mut self,
+        numbers: &[u16],
+        scope: Scope<'_>,
+    ) -> Result<LockedShards<'e>, Contended> {
         if let [number] = *numbers {
-            return self.take_lock(number);
+            return self.take_lock(number, scope);
         }
         if let Some(transaction) = &mut self.transaction {
-            return transaction.lend(numbers);
+            return transaction.lend(numbers, scope);
         }
         self.locking.add(numbers);
         self.release_kept();
-        self.take_unreserved(numbers)
+        self.take_unreserved(numbers, scope)
     }
 
     /// [`Access::take_locks`] for one shard.
-    fn take_lock(&mut self, number: u16) -> Result<LockedShards<'e>, Contended> {
+    fn take_lock(&mut self, number: u16, scope: Scope<'_>) -> Result<LockedShards<'e>, Contended> {
         if let Some(transaction) = &mut self.transaction {
-            return transaction.lend(&[number]);
+            return transaction.lend(&[number], scope);
         }
         self.locking.add(&[number]);
         if let Some(kept) = self.take_kept(number) {
@@ -207,25 +244,31 @@ impl<'e> Access<'e> {
             }
             _ => {}
         }
-        self.take_unreserved(&[number])
+        self.take_unreserved(&[number], scope)
     }
 
-    /// Locks the shards once no transaction has them reserved, waiting up to the lock timeout.
+    /// Locks the shards once nothing of `scope` is reserved, waiting up to the lock timeout.
     #[inline(never)]
-    fn take_unreserved(&mut self, numbers: &[u16]) -> Result<LockedShards<'e>, Contended> {
+    pub(super) fn take_unreserved(
+        &mut self,
+        numbers: &[u16],
+        scope: Scope<'_>,
+    ) -> Result<LockedShards<'e>, Contended> {
         let (mut shards, mut deadline) = (LockedShards::new(), None);
         while let Some(&number) = numbers.get(shards.len()) {
             let shard = self.wait_for(number)?;
-            if !shard.is_reserved() {
+            if !shard.has_reserved(scope) {
+                // A kept lock is reused without a check, perhaps for a key that is reserved.
+                self.keeps &= !shard.is_reserved();
                 shards.push((number, shard));
                 continue;
             }
-            // The transaction waits for threads that need these locks, and the epoch to advance.
+            // Its owner waits for threads that need these locks, and the epoch to advance.
             drop(shard);
             shards.clear();
             deadline = deadline.or_else(|| Some(time::now() + self.lock_timeout?));
             let reservation = &self.core.keyspace.views()[usize::from(number)].reservation;
-            if !self.guard.repin_after(|| reservation.wait(deadline)) {
+            if !self.guard.repin_after(|| reservation.wait(scope, deadline)) {
                 return Err(Contended);
             }
         }
@@ -277,7 +320,7 @@ impl<'e> Access<'e> {
             }
             None => self.wait_to_read(number).map(ShardReadGuard::Own),
             Some(transaction) => {
-                let shards = transaction.lend(&[number])?;
+                let shards = transaction.lend(&[number], Scope::NO_KEYS)?;
                 let place = shards.iter().position(|(held, _)| *held == number);
                 place.map(|place| ShardReadGuard::Borrowed(shards, place)).ok_or(Contended)
             }

@@ -10,6 +10,7 @@ use crate::Lsn;
 use crate::format::address::{Region, is_in_log, region};
 use crate::format::version::Format;
 use crate::keyspace::missing::Missing;
+use crate::keyspace::working_set::WorkingSet;
 use crate::log::Tier;
 use crate::store::core::Core;
 use crate::store::observer::Changed;
@@ -44,7 +45,7 @@ mod write;
 mod write_back;
 
 pub use follower::FollowerRead;
-use locks::KeptLock;
+use locks::{KeptLock, LockedKeys};
 pub use locks::{LockUsage, Locked};
 pub(crate) use log_order::LogOrderEntry;
 pub use pages::Keep;
@@ -108,6 +109,13 @@ impl From<Key<'_>> for Hint {
     }
 }
 
+/// See [`Access::begin_command`].
+#[must_use]
+pub struct EarlierCommands {
+    depends: Lsn,
+    wrote: bool,
+}
+
 /// The engine as one batch of commands sees it: one time, one epoch, and the log position that its
 /// replies depend on. Short-lived: no memory is reclaimed while it exists.
 pub struct Access<'e> {
@@ -128,6 +136,8 @@ pub struct Access<'e> {
     depends: Lsn,
     wrote: bool,
     missing: Missing,
+    /// See [`Access::wait_for_missing`].
+    fetched: WorkingSet,
     blocking: bool,
     /// The open transaction, if there is one.
     transaction: Option<Box<Transaction<'e>>>,
@@ -135,6 +145,7 @@ pub struct Access<'e> {
     /// now.
     keeps: bool,
     kept: KeptLock<'e>,
+    locked_keys: LockedKeys,
     /// Commands since a kept lock was last released to let other threads in.
     run: u32,
     locking: LockUsage,
@@ -172,10 +183,12 @@ impl<'e> Access<'e> {
             depends: 0,
             wrote: false,
             missing: Missing::default(),
+            fetched: WorkingSet::default(),
             blocking: false,
             transaction: None,
             keeps: false,
             kept: KeptLock::Nothing,
+            locked_keys: LockedKeys::default(),
             run: 0,
             locking: LockUsage::default(),
             changed: Vec::new(),
@@ -274,6 +287,30 @@ impl<'e> Access<'e> {
     /// access.
     pub fn depend_on_position(&mut self, position: Lsn) {
         self.depends = self.depends.max(position);
+    }
+
+    /// Runs `read` without making the replies wait for what it has seen. Only for statistics.
+    pub fn without_dependency<R>(&mut self, read: impl FnOnce(&mut Self) -> R) -> R {
+        let depends = self.depends;
+        let result = read(self);
+        self.depends = depends;
+        result
+    }
+
+    /// Begins to note what one command depends on, apart from the earlier ones of the batch.
+    pub fn begin_command(&mut self) -> EarlierCommands {
+        let (depends, wrote) = (std::mem::take(&mut self.depends), std::mem::take(&mut self.wrote));
+        EarlierCommands { depends, wrote }
+    }
+
+    /// Ends [`Access::begin_command`]. True if the command has written nothing, but has seen a
+    /// write that the full disk cannot store. The replies do not wait for that write then, and the
+    /// caller must replace the command's.
+    pub fn end_command(&mut self, earlier: EarlierCommands) -> bool {
+        let is_stuck = !self.wrote && self.depends_on() > 0 && self.core.log.admission.is_stuck();
+        self.depends = if is_stuck { earlier.depends } else { self.depends.max(earlier.depends) };
+        self.wrote |= earlier.wrote;
+        is_stuck
     }
 
     /// Counts a hit in the read cache, so that the record stays cached.

@@ -14,6 +14,8 @@ use crate::format::spaces::PAGES;
 use crate::keyspace::missing::Part;
 use crate::keyspace::object::Object;
 use crate::keyspace::paged::{NewPage, PageId, PageRequest, Paged};
+use crate::keyspace::shard::{Reserved, Scope};
+use crate::keyspace::working_set::WorkingSet;
 use crate::log::Tier;
 use crate::store::pages::{Due, PageReader, Pages, help_write_back};
 
@@ -30,7 +32,7 @@ pub enum Keep {
     /// Only the pages, except on a follower, where reading one that has been deleted meanwhile is
     /// an error. Where possible, the locks are released and not taken again.
     Pages,
-    /// All keys of the locked shards, because the command uses them afterwards.
+    /// All keys that the command has locked, because it uses them afterwards.
     Keys,
 }
 
@@ -232,29 +234,44 @@ impl<'e> Locked<'_, 'e> {
             self.release();
             return self.access.guard.repin_after(work);
         }
-        let is_reserved = self.shards.iter().any(|(_, shard)| shard.is_reserved());
-        let unreserved = self.shards.iter_mut().filter(|_| !is_reserved);
-        let _reserved: Vec<_> = unreserved.map(|(_, shard)| shard.reserve()).collect();
+        let _reserved = self.reserve();
         let result = self.unlocked(|access| access.guard.repin_after(work));
-        // A root may have been evicted meanwhile. Restarting the command for that might never
-        // finish.
-        for attempts in 0.. {
-            if keys.iter().all(|key| self.peek(key).err() != Some(ReadError::Cold)) {
-                break;
-            }
-            self.unlocked(|access| access.wait_unlocked(attempts));
+        // A root may have been evicted meanwhile. Restarting the command for that would repeat its
+        // work.
+        let mut fetched = WorkingSet::default();
+        while keys.iter().any(|key| self.peek(key).err() == Some(ReadError::Cold)) {
+            self.unlocked(|access| access.wait_unlocked(&mut fetched));
         }
         result
     }
 
-    /// Runs `act` without the locks of the shards, which are reserved.
+    /// Reserves the keys for which the shards were locked. In a transaction, which may have used
+    /// others, it reserves the whole shards, unless that has happened.
+    fn reserve(&mut self) -> Vec<Reserved> {
+        let keys = self.access.locked_keys.sorted().filter(|_| !self.access.is_in_transaction());
+        let shards = self.shards.iter_mut().map(|(_, shard)| shard);
+        let unreserved = shards.filter(|shard| !shard.has_reserved(Scope::NO_KEYS));
+        unreserved.map(|shard| shard.reserve(keys.clone())).collect()
+    }
+
+    /// Runs `act` without the locks of the shards, in which something is reserved.
     fn unlocked<R>(&mut self, act: impl FnOnce(&mut Access<'e>) -> R) -> R {
         self.revert_tentative();
+        let has_whole_shards = self.shards.iter().all(|(_, it)| it.has_reserved(Scope::NO_KEYS));
         let numbers: SmallVec<[u16; 8]> = self.shards.drain(..).map(|(number, _)| number).collect();
         let (core, result) = (self.access.core, act(self.access));
-        self.shards.extend(
-            numbers.iter().map(|&it| (it, core.keyspace.shards()[usize::from(it)].write())),
-        );
+        self.access.keeps = false;
+        if has_whole_shards {
+            let lock =
+                |&number: &u16| (number, core.keyspace.shards()[usize::from(number)].write());
+            self.shards.extend(numbers.iter().map(lock));
+        } else {
+            // A transaction may have reserved a whole shard meanwhile. It does not wait for these
+            // keys while it has that reservation.
+            let shards =
+                self.access.without_timeout(|it| it.take_unreserved(&numbers, Scope::NO_KEYS));
+            self.shards = shards.expect("locked without a timeout");
+        }
         result
     }
 

@@ -22,7 +22,8 @@ use crate::format::error::{Contended, ReadError, WriteError};
 use crate::format::meta::{Change as ChangeKind, Meta};
 use crate::keyspace::missing::Part;
 use crate::keyspace::object::Malformed;
-use crate::keyspace::shard::{Reserved, Shard};
+use crate::keyspace::shard::{Reserved, Scope, Shard};
+use crate::keyspace::working_set::WorkingSet;
 use crate::store::core::Core;
 
 /// Maximum bytes of pending writes: they have to fit into one batch of the log.
@@ -42,8 +43,9 @@ pub(super) struct Transaction<'e> {
     /// Whether it has borrowed objects, and how often it has returned some to release its locks.
     has_tentative: bool,
     pauses: u32,
-    /// A command needed a shard that is not locked.
+    /// A command needed a shard that is not locked, or a key that a long command has reserved.
     widen: bool,
+    has_met_reserved_key: bool,
     /// The pending flushes and swaps, if any.
     arrangement: Option<Arrangement>,
     pending: Pending,
@@ -73,6 +75,7 @@ impl<'e> Transaction<'e> {
             has_tentative: false,
             pauses: 0,
             widen: false,
+            has_met_reserved_key: false,
             arrangement: None,
             pending: Pending::default(),
             bytes: 0,
@@ -80,12 +83,20 @@ impl<'e> Transaction<'e> {
         }
     }
 
-    /// Lends the locked shards, if they include all of these; see [`Transaction::take_back`].
-    pub(super) fn lend(&mut self, numbers: &[u16]) -> Result<LockedShards<'e>, Contended> {
-        let is_held = |number: &u16| self.shards.iter().any(|(held, _)| held == number);
-        if !numbers.iter().all(is_held) {
-            self.widen = true;
-            return Err(Contended);
+    /// Lends the locked shards, if they include all of these and no key of `scope` is reserved;
+    /// see [`Transaction::take_back`].
+    pub(super) fn lend(
+        &mut self,
+        numbers: &[u16],
+        scope: Scope<'_>,
+    ) -> Result<LockedShards<'e>, Contended> {
+        for number in numbers {
+            let shard = self.shards.iter().find(|(held, _)| held == number);
+            if shard.is_none_or(|(_, shard)| shard.has_reserved_keys(scope)) {
+                self.widen = true;
+                self.has_met_reserved_key |= shard.is_some();
+                return Err(Contended);
+            }
         }
         Ok(std::mem::take(&mut self.shards))
     }
@@ -95,10 +106,10 @@ impl<'e> Transaction<'e> {
         self.shards = shards;
     }
 
-    /// See [`Access::wait_for_missing`].
-    pub(super) fn wait(&mut self, access: &mut Access<'e>, attempts: u32) {
+    /// See [`Access::wait_keeping`].
+    pub(super) fn wait(&mut self, access: &mut Access<'e>, set: &mut WorkingSet) {
         self.revert_tentative(access.now_s);
-        access.wait_reserved(&mut self.shards, &mut self.reserved, attempts);
+        access.wait_reserved(&mut self.shards, &mut self.reserved, set);
     }
 
     /// Reverts the objects that were changed in place, and returns them to their chains.
@@ -200,8 +211,11 @@ impl<'e> Access<'e> {
         shards: Option<&mut dyn Iterator<Item = u16>>,
     ) -> Result<(), Contended> {
         self.keep_locked(false);
-        let numbers = shards.map_or_else(|| self.every_shard(), ascending);
-        let shards = self.take_locks(&numbers)?;
+        // One that meets a reserved key is run again with all shards, and waits here for that key.
+        let shards = match shards {
+            Some(numbers) => self.take_locks(&ascending(numbers), Scope::NO_KEYS)?,
+            None => self.take_shards(&self.every_shard())?,
+        };
         self.transaction = Some(Box::new(Transaction::new(shards)));
         Ok(())
     }
@@ -220,13 +234,13 @@ impl<'e> Access<'e> {
         &mut self,
         shards: &mut LockedShards<'e>,
         reserved: &mut Vec<Reserved>,
-        attempts: u32,
+        set: &mut WorkingSet,
     ) {
         if reserved.is_empty() {
-            reserved.extend(shards.iter_mut().map(|(_, shard)| shard.reserve()));
+            reserved.extend(shards.iter_mut().map(|(_, shard)| shard.reserve(None)));
         }
         let numbers: SmallVec<[u16; 8]> = shards.drain(..).map(|(number, _)| number).collect();
-        self.wait_unlocked(attempts);
+        self.wait_unlocked(set);
         let core: &'e Core = self.core;
         shards.extend(
             numbers.iter().map(|&it| (it, core.keyspace.shards()[usize::from(it)].write())),
@@ -244,10 +258,16 @@ impl<'e> Access<'e> {
         self.transaction.as_ref().map_or(0, |transaction| transaction.bytes)
     }
 
-    /// Whether the transaction needed keys whose shards it has not locked. The replies of its
-    /// commands are invalid then.
+    /// Whether the transaction needed keys whose shards it has not locked, or that a long command
+    /// has reserved. The replies of its commands are invalid then.
     pub fn needs_more_shards(&self) -> bool {
         self.transaction.as_ref().is_some_and(|transaction| transaction.widen)
+    }
+
+    /// Whether [`Access::needs_more_shards`] is due to a reserved key, which says nothing about
+    /// later runs of the same commands.
+    pub fn has_met_reserved_key(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|transaction| transaction.has_met_reserved_key)
     }
 
     /// Ends the transaction without any effect. Returns true if it needed keys whose shards it had
@@ -270,7 +290,7 @@ impl<'e> Access<'e> {
         let plan = arrangement.as_ref().filter(|it| !it.is_noop());
         let mut locked = Locked { access: self, shards };
         pending.finish(|ops, updates| {
-            let mut attempts = 0;
+            let mut fetched = WorkingSet::default();
             loop {
                 let outcome = match (ops, updates, plan) {
                     ([], _, None) => Ok(()),
@@ -283,8 +303,7 @@ impl<'e> Access<'e> {
                 if !(waits && outcome == Err(WriteError::Cold) && locked.access.has_missing()) {
                     return outcome;
                 }
-                locked.access.wait_reserved(&mut locked.shards, &mut reserved, attempts);
-                attempts += 1;
+                locked.access.wait_reserved(&mut locked.shards, &mut reserved, &mut fetched);
             }
         })?;
         // Dropping `locked` may write changes back, which waits for reservations.

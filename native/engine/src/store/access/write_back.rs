@@ -1,7 +1,5 @@
 //! Writing the changes in a root back to its pages, and putting a root in place of a whole value.
 
-use std::sync::atomic::Ordering;
-
 use smallvec::SmallVec;
 
 use super::{Access, Key, Locked, Op};
@@ -65,7 +63,7 @@ impl<'e> Locked<'_, 'e> {
     }
 
     /// A [draft](Locked::draft) that removes elements from `root`, and will write at least `bytes`.
-    /// Its shard is reserved while it is built, so the command waits for that space beforehand.
+    /// Its key is reserved while it is built, so the command waits for that space beforehand.
     ///
     /// # Errors
     /// The disk lacks the space, or as for `draft`.
@@ -311,7 +309,7 @@ impl<'e> Locked<'_, 'e> {
         let mut registry = state.registry.lock();
         ids.for_each(|id| registry.add_page(id));
         holder.iter().for_each(|holder| registry.add_holder(family, holder));
-        state.written.fetch_add(pages.len() as u64, Ordering::Relaxed);
+        core.count_pages_written(pages);
         Ok(())
     }
 

@@ -9,8 +9,6 @@ const MIN_INDEX_LIMIT: u64 = 112 << 20;
 pub(crate) struct Budget {
     /// Total limit in bytes; `u64::MAX` if there is none.
     max: AtomicU64,
-    /// Extra bytes for the read cache, for commands that need more at once. Decays over time.
-    pub cache_boost: AtomicU64,
     /// See [`Engine::set_external_memory`](crate::Engine::set_external_memory).
     pub external: AtomicU64,
     /// Whether all segments fit in memory.
@@ -27,7 +25,6 @@ impl Budget {
         let all_fits = AtomicBool::new(max == u64::MAX);
         Budget {
             max: AtomicU64::new(max),
-            cache_boost: AtomicU64::new(0),
             external: AtomicU64::new(0),
             all_fits,
             max_index,

@@ -77,7 +77,7 @@ impl Core {
             time: Time::new(Arc::clone(&options.clock)),
             storage: Storage::new(options, manifest),
             retention: Retention::new(options),
-            residency: Residency::new(options, shards.len(), chunks),
+            residency: Residency::new(options, chunks),
             keyspace: Keyspace::new(options, manifest.hash_seed, shards, spaces),
             collections: Collections::new(options, heap),
             expiry: Expiry::new(options),

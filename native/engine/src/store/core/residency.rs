@@ -6,6 +6,7 @@ use super::budget::Budget;
 use super::name_lookup::Naming;
 use crate::keyspace::cache::chunks::Chunks;
 use crate::keyspace::fetch::Fetcher;
+use crate::keyspace::working_set::{PinnedKeys, WorkingSets};
 use crate::store::options::Options;
 
 /// The most bytes that a fetching thread has in flight.
@@ -18,15 +19,17 @@ pub(crate) struct Residency {
     chunks: Arc<Chunks>,
     fetcher: Arc<Fetcher>,
     naming: Naming,
+    working_sets: Arc<WorkingSets>,
 }
 
 impl Residency {
-    pub(super) fn new(options: &Options, shards: usize, chunks: Arc<Chunks>) -> Residency {
+    pub(super) fn new(options: &Options, chunks: Arc<Chunks>) -> Residency {
         Residency {
             memory: Budget::new(options.max_memory, options.max_index_memory),
             chunks,
             fetcher: Arc::new(Fetcher::new(FETCH_BYTES, Arc::clone(&options.waiters_called))),
-            naming: Naming::new(shards),
+            naming: Naming::default(),
+            working_sets: WorkingSets::new(options.max_memory),
         }
     }
 
@@ -48,5 +51,16 @@ impl Residency {
     #[inline]
     pub(crate) fn naming(&self) -> &Naming {
         &self.naming
+    }
+
+    #[inline]
+    pub(crate) fn working_sets(&self) -> &Arc<WorkingSets> {
+        &self.working_sets
+    }
+
+    /// The keys that must not be evicted.
+    #[inline]
+    pub(crate) fn pins(&self) -> &PinnedKeys {
+        &self.working_sets.pins
     }
 }

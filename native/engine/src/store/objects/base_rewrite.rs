@@ -144,6 +144,7 @@ impl Core {
         let records = Records::put(Member::new(address, len), image.len() as u64);
         space.chains.rebase(handle, records, live);
         Counters::add(&self.log.counters.base_rewrites, 1);
+        Counters::add(&self.log.counters.base_bytes, image.len() as u64);
         Ok(())
     }
 }
@@ -281,6 +282,7 @@ impl BaseRewrite {
                 Err(_) => return RewriteOutcome::Refused,
             }
             core.log.kick();
+            Counters::add(&core.log.counters.base_bytes, self.part.len() as u64);
             self.image_len += self.part.len() as u64;
             self.part.clear();
         }
@@ -309,6 +311,7 @@ impl BaseRewrite {
             Err(_) => return Some(RewriteOutcome::Refused),
         }
         chains.rebase(handle, Records::put(Member::new(address, len), value.len() as u64), live);
+        Counters::add(&core.log.counters.base_bytes, value.len() as u64);
         core.log.kick();
         Counters::add(&core.log.counters.base_rewrites, 1);
         Some(RewriteOutcome::Done)

@@ -29,7 +29,7 @@ const REWRITE_DIVISOR: u64 = 8;
 const MAX_SCANNED_CHAINS: usize = 1 << 14;
 const CHAINS_PER_LOCK: usize = 1 << 10;
 /// The last object of each table is not evicted for this many seconds after its use. Otherwise an
-/// object that exceeds the limit would be evicted before the command that needs it runs.
+/// object that exceeds the limit would be loaded again for each command.
 const SPARED_S: u32 = 2;
 
 /// The fate of a chain whose object is evicted.
@@ -105,7 +105,8 @@ impl Core {
         for (number, shard) in self.keyspace.shards().iter().enumerate() {
             let shard = shard.read();
             for (space, part) in shard.spaces.iter().enumerate() {
-                if let Some((handle, chain)) = part.chains.oldest_evictable()
+                if let Some((handle, chain)) =
+                    part.chains.oldest_evictable(part.id, self.residency.pins())
                     && !is_spared(chain, part.chains.next_newer(handle).is_none(), now_s)
                 {
                     ages.push((now_s.saturating_sub(chain.used_s()), number, space));
@@ -131,8 +132,10 @@ impl Core {
         let save = self.collections.objects().is_untidy();
         let (now_s, mut freed, mut written) = (self.time.now_s(), 0, 0);
         while gone.len() < BATCH && freed < excess && written < MAX_BATCH_BYTES {
-            let chains = &shard.spaces[space].chains;
-            let Some((handle, chain)) = chains.oldest_evictable() else { return };
+            let Space { id, chains, .. } = &shard.spaces[space];
+            let Some((handle, chain)) = chains.oldest_evictable(*id, self.residency.pins()) else {
+                return;
+            };
             let is_last = chains.next_newer(handle).is_none();
             if !gone.is_empty() && chain.used_s() > until_s || is_spared(chain, is_last, now_s) {
                 return;
@@ -179,8 +182,10 @@ impl Core {
         let shard = &mut *self.keyspace.shards()[usize::from(value.shard)].write();
         let Some((space, handle)) = locate_chain(shard, value) else { return };
         let end = shard.spaces[space].chains.get(handle).map(|chain| chain.end(false, true));
+        let is_needed =
+            shard.is_reserved() || self.residency.pins().contains((value.space, value.hash));
         let discarded = match end {
-            Some(Eviction::Plain) if !shard.is_reserved() => Self::flatten(shard, space, handle),
+            Some(Eviction::Plain) if !is_needed => Self::flatten(shard, space, handle),
             _ => None,
         };
         if let Some(discarded) = discarded {

@@ -19,12 +19,13 @@ use std::sync::Arc;
 use ferric_runtime::thread;
 
 use crate::keyspace::chains::{ColdValue, Job, Load, RewriteJob, RewriteOutcome};
+use crate::keyspace::missing::Missing;
 use crate::store::core::Core;
 use base_rewrite::BaseRewrite;
 pub(crate) use base_rewrite::{SMALL_IMAGE, locate_chain};
 pub(crate) use resolve::{ChainResolver, follow_one, resolve_one};
 
-/// Maximum loads of an object for one base rewrite, if it keeps being evicted.
+/// Maximum loads of an object for one base rewrite. A load fails if the value changes meanwhile.
 const MAX_LOADS: u32 = 3;
 /// Maximum chains without an object that are flattened at a time, when there are too many.
 const MAX_TIDIED: usize = 32;
@@ -98,10 +99,11 @@ fn begin_rewrite(core: &Arc<Core>, mut job: RewriteJob) -> Option<(BaseRewrite, 
         Err(RewriteOutcome::NotInMemory) if job.is_requested() && job.loads < MAX_LOADS => {
             job.loads += 1;
             let (shared, value) = (Arc::clone(core), job.value);
-            core.collections.objects().load(
-                vec![value],
-                Box::new(move || shared.collections.objects().push_rewrite(job)),
-            );
+            let mut missing = Missing::default();
+            // Its length does not matter here: the thread limits its loads itself.
+            missing.add_value(value, 0);
+            missing.set_holder(job.loaded.holder(core.residency.working_sets()));
+            core.fetch(missing, Box::new(move || shared.collections.objects().push_rewrite(job)));
         }
         Err(outcome) => job.end(outcome),
     }

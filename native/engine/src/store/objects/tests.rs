@@ -105,15 +105,15 @@ impl Store {
 
     /// Runs a command as the executor does, until it has what it needs.
     fn run<T>(&self, mut command: impl FnMut(&mut Access<'_>) -> Result<T, Stop>) -> T {
-        for attempts in 0..1_000 {
+        let mut fetched = crate::WorkingSet::default();
+        for _ in 0..1_000 {
             let mut access = self.engine.enter(self.now);
             let (sender, receiver) = channel();
             match command(&mut access) {
                 Ok(outcome) => return outcome,
                 Err(Stop::Cold) => {
-                    let mut missing = access.take_missing();
+                    let missing = access.take_missing_into(&mut fetched);
                     assert!(!missing.is_empty());
-                    missing.set_attempts(attempts);
                     drop(access);
                     self.engine.fetch(missing, Box::new(move || sender.send(()).expect("heard")));
                     receiver.receive("the fetch");

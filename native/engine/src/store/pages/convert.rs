@@ -1,7 +1,7 @@
 //! Gives pages to a value that has outgrown memory, while commands keep using it.
 //!
 //! A snapshot of the value is copied into a [`Draft`]. The deltas that arrive meanwhile are kept
-//! in a [`Journal`] and applied to the draft afterwards, the last few with the shard reserved. One
+//! in a [`Journal`] and applied to the draft afterwards, the last few with the key reserved. One
 //! record then replaces the value with the draft's root, so a crash or a follower sees either form
 //! whole.
 
@@ -18,7 +18,7 @@ use crate::store::core::Core;
 
 /// Bytes that one step copies or applies.
 const STEP_BYTES: usize = 256 << 10;
-/// A shorter journal is applied with the shard reserved.
+/// A shorter journal is applied with the key reserved.
 const FINAL_BYTES: usize = 16 << 10;
 /// The journal may take this part of the budget or of the value, whichever is more.
 const BUDGET_PER_JOURNAL: u64 = 32;

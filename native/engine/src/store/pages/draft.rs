@@ -80,7 +80,7 @@ impl<'e> Draft<'e> {
     }
 
     /// Makes it fail soon when the disk lacks space. The space of a removal comes from rewriting
-    /// the value's own pages, which cannot happen while its shard is reserved.
+    /// the value's own pages, which cannot happen while its key is reserved.
     pub(crate) fn with_bounded_wait(self) -> Draft<'e> {
         self.wait_left.set(Some(MAX_SPACE_WAIT));
         self
@@ -174,9 +174,8 @@ impl<'e> Draft<'e> {
         let records = names.iter().zip(pages).map(|(key, (_, page))| (&key[..], Some(&page[..])));
         self.log(&records.collect::<Vec<_>>())?;
         self.own_pages.extend(ids.clone().map(|id| id.number));
-        let state = self.core.collections.pages();
-        state.written.fetch_add(pages.len() as u64, Ordering::Relaxed);
-        let mut registry = state.registry.lock();
+        self.core.count_pages_written(pages);
+        let mut registry = self.core.collections.pages().registry.lock();
         ids.for_each(|id| registry.add_page(id));
         Ok(())
     }

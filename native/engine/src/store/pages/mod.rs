@@ -44,6 +44,7 @@ use crate::format::version::Format;
 use crate::keyspace::object::Object;
 use crate::keyspace::paged::Footprint;
 use crate::log::Tier;
+use crate::log::counters::Counters;
 use crate::store::core::Core;
 
 /// The bounds of a page's length. Each is three quarters of a power of two, which is the estimated
@@ -155,6 +156,13 @@ impl Pages {
 }
 
 impl Core {
+    /// Counts pages, given with their numbers, that have been logged.
+    pub(crate) fn count_pages_written(&self, pages: &[(u64, Vec<u8>)]) {
+        Counters::add(&self.collections.pages().written, pages.len() as u64);
+        let bytes = pages.iter().map(|(_, page)| page.len() as u64).sum();
+        Counters::add(&self.log.counters.page_bytes, bytes);
+    }
+
     /// Bytes of pages that roots have stopped referencing, since the store was opened.
     fn released_bytes(&self) -> u64 {
         self.keyspace.sizes().iter().map(|size| size.released()).sum()

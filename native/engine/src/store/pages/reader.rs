@@ -313,9 +313,9 @@ impl PageSource for PageReader<'_> {
     }
 
     fn read_ahead(&mut self, ids: &mut dyn Iterator<Item = PageId>) {
-        let mut left = self.core.residency.memory().max()
-            / self.core.keyspace.shards().len() as u64
-            / AHEAD_PART;
+        let of_shard = self.memory_budget() / self.core.keyspace.shards().len() as u64;
+        let spare = self.core.residency.working_sets().read_ahead_bytes();
+        let mut left = spare.min(of_shard / AHEAD_PART);
         let mut wanted = Vec::new();
         for id in ids.take(MAX_AHEAD) {
             let len = match self.find(&keys::of_page(id), false) {

@@ -12,6 +12,8 @@ use ferric_runtime::time;
 use super::convert::Converter;
 use super::{Due, collect, tidy};
 use crate::format::error::WriteError;
+use crate::keyspace::working_set::WorkingSet;
+use crate::log::counters::Counters;
 use crate::store::access::Access;
 use crate::store::core::Core;
 
@@ -32,6 +34,8 @@ const MAX_UNDURABLE: u64 = 2 << 20;
 const WRITE_BACK_STEPS: usize = 16;
 /// The pause after a failed conversion, which has only made garbage.
 const CONVERSION_BACKOFF: Duration = Duration::from_secs(5);
+/// Bytes of a key that a warning shows.
+const MAX_SHOWN_KEY_BYTES: usize = 128;
 /// Passes in a row that may fail before their garbage counts as data, so that a corrupt root does
 /// not suspend the limit on the size of the data.
 const MAX_FAILED_PASSES: u32 = 8;
@@ -53,7 +57,8 @@ pub(super) fn retrying<R>(
     max_attempts: u32,
     mut step: impl FnMut(&mut Access<'_>) -> Result<R, WriteError>,
 ) -> Result<R, WriteError> {
-    for attempts in 0..max_attempts {
+    let mut fetched = WorkingSet::default();
+    for _ in 0..max_attempts {
         if core.is_closed() {
             return Err(WriteError::Closed);
         }
@@ -61,7 +66,7 @@ pub(super) fn retrying<R>(
         access.set_lock_timeout(LOCK_TIMEOUT);
         access.set_blocking(true);
         match step(&mut access) {
-            Err(WriteError::Cold) => access.wait_for_missing(attempts),
+            Err(WriteError::Cold) => access.wait_keeping(&mut fetched),
             Err(WriteError::Busy) => {
                 drop(access);
                 let (sender, receiver) = channel();
@@ -192,9 +197,28 @@ impl Worker {
     /// Converts a value if that is still due, and returns whether it was.
     fn convert(&self, value: &Due) -> Result<bool, WriteError> {
         let _alone = self.converting.lock();
-        let Some(mut converter) = Converter::begin(&self.core, value)? else { return Ok(false) };
-        while converter.step()? {}
-        Ok(true)
+        let convert = || {
+            let Some(mut converter) = Converter::begin(&self.core, value)? else {
+                return Ok(false);
+            };
+            while converter.step()? {}
+            Ok(true)
+        };
+        convert().inspect_err(|error| self.report_failed_conversion(value, *error))
+    }
+
+    /// [`CONVERSION_BACKOFF`] limits the rate of these lines.
+    fn report_failed_conversion(&self, value: &Due, error: WriteError) {
+        // The next start, or the new leader, converts the value.
+        if self.core.is_closed() || self.core.log.follows() {
+            return;
+        }
+        Counters::add(&self.core.log.counters.failed_conversions, 1);
+        let key = value.name[..value.name.len().min(MAX_SHOWN_KEY_BYTES)].escape_ascii();
+        ::log::warn!(
+            "the value of the key \"{key}\" could not be converted to pages: {error}. It is \
+             intact, but is loaded whole when it is used, until a later attempt succeeds"
+        );
     }
 
     /// Does all the work that is due.

@@ -1,7 +1,7 @@
 //! Inserting fetched records into the read cache of their shard.
 
 use std::io::Error;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_epoch as epoch;
@@ -11,7 +11,7 @@ use crate::format::record::compressed::decompress;
 use crate::format::record::{Header, Kind, MAX_VALUE, View};
 use crate::format::spaces::RESERVED;
 use crate::keyspace::cache::{Candidate, Moved};
-use crate::keyspace::fetch::{ColdRef, Destination, Extent, Job, ReadHandler, after_all};
+use crate::keyspace::fetch::{ColdRef, Destination, Extent, Job, ReadHandler, Waiter, after_all};
 use crate::keyspace::missing::Missing;
 use crate::keyspace::shard::{CorruptValue, Shard, Space};
 use crate::log::FileLocation;
@@ -116,28 +116,42 @@ impl ReadHandler for Core {
 }
 
 impl Core {
-    /// Requests that records be loaded into memory; see [`crate::Engine::fetch`].
-    pub(crate) fn fetch(&self, mut missing: Missing, waiter: Box<dyn FnOnce() + Send>) {
+    /// Requests that records be loaded into memory, and starts on them at once.
+    pub(crate) fn fetch(&self, mut missing: Missing, waiter: Waiter) {
+        let Some(waiter) = self.wait_for_rewrite(&mut missing, waiter) else { return };
+        let waiter = match missing.take_holder() {
+            Some((holder, wanted)) => holder.add_at_once(&wanted, waiter),
+            None => waiter,
+        };
+        self.start_fetch(missing, waiter);
+    }
+
+    /// [`Core::fetch`] for a caller that holds nothing while it waits; see [`crate::Engine::fetch`].
+    pub(crate) fn fetch_in_turn(self: &Arc<Self>, mut missing: Missing, waiter: Waiter) {
+        let Some(waiter) = self.wait_for_rewrite(&mut missing, waiter) else { return };
+        let Some((holder, wanted)) = missing.take_holder() else {
+            return self.start_fetch(missing, waiter);
+        };
+        // Closing the store empties the line, and so releases this reference.
+        let core = Arc::clone(self);
+        holder.add_in_turn(&wanted, waiter, move |waiter| core.start_fetch(missing, waiter));
+    }
+
+    /// Hands `waiter` to the conversion or base rewrite that its command waits for. Returns it if
+    /// there is none.
+    fn wait_for_rewrite(&self, missing: &mut Missing, waiter: Waiter) -> Option<Waiter> {
         if let Some(journal) = missing.journal.take() {
-            return journal.wait(waiter);
+            journal.wait(waiter);
+            return None;
         }
-        let base_rewrites = missing.take_rewrites();
-        if let [value, ..] = base_rewrites[..] {
-            // A command needs few of them: it asks for the next one when it is run again.
-            return self.collections.objects().request_rewrite(value, Box::new(move |_| waiter()));
-        }
-        let boost = missing.boost();
-        if boost > 0
-            && self.residency.memory().cache_boost.fetch_max(boost, Ordering::Relaxed) < boost
-        {
-            self.boost_caches(boost);
-        }
-        self.collections.objects().add_boost(missing.object_boost());
-        let attempts = missing.attempts();
+        // A command needs few of them: it asks for the next one when it is run again.
+        let Some(&value) = missing.take_rewrites().first() else { return Some(waiter) };
+        self.collections.objects().request_rewrite(value, Box::new(move |_| waiter()));
+        None
+    }
+
+    fn start_fetch(&self, missing: Missing, waiter: Waiter) {
         let (mut records, mut names, values) = missing.into_parts();
-        self.expect_names(&mut names, attempts);
-        // So that names in one block of a hint are read together.
-        names.sort_unstable_by_key(|cold| cold.address);
         records.append(&mut names);
         if values.is_empty() {
             return self.residency.fetcher().fetch(records, waiter);
@@ -192,8 +206,8 @@ impl Core {
             if find(spaces, space, hash, address).is_none() {
                 return;
             }
-            let inserted =
-                cache.insert(candidate, &mut |moved| self.follow_cache(spaces, moved), &guard);
+            let follow = &mut |moved| self.follow_cache(spaces, moved);
+            let inserted = cache.insert(candidate, self.residency.pins(), follow, &guard);
             if let Ok(to) = inserted {
                 repoint(spaces, Moved { space, hash, from: address, to });
                 return;

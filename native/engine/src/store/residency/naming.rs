@@ -32,17 +32,6 @@ const BUDGET_DIVISOR: u64 = 64;
 const MAX_BYTES: u64 = 16 << 20;
 
 impl Core {
-    /// Lets the shards keep all these names until their command has run. A retried command may have
-    /// fetched other names in earlier attempts, and needs those as well.
-    pub(super) fn expect_names(&self, names: &mut [ColdRef], attempts: u32) {
-        names.sort_unstable_by_key(|cold| cold.shard);
-        let factor = (attempts as usize + 1).saturating_pow(2);
-        for of_shard in names.chunk_by(|a, b| a.shard == b.shard) {
-            let count = of_shard.len().saturating_mul(factor);
-            self.residency.naming().raise_demand(usize::from(of_shard[0].shard), count);
-        }
-    }
-
     /// The extent to read for the name of a record.
     pub(super) fn name_extent(&self, cold: &ColdRef) -> Option<Extent> {
         let whole = || Some(Extent::of_record(self.locate(cold.address)?, cold.len));
@@ -172,7 +161,7 @@ impl Core {
     fn keep_name(&self, cold: &ColdRef, header: &Header, key: &[u8], check: bool) -> bool {
         let name = Name { key: key.into(), meta: Meta::of(header) };
         let (number, hash) = (usize::from(cold.shard), self.hash(key));
-        let limit = self.name_limit(number);
+        let limit = self.name_limit();
         let shard = &mut *self.keyspace.shards()[number].write();
         // Overwritten, deleted, moved by compaction, or in the read cache by now.
         let Some((space, place)) = find(&mut shard.spaces, cold.space, cold.hash, cold.address)
@@ -185,23 +174,22 @@ impl Core {
             && header.total_len() < slot.size_bound()
             && Slot::new(hash, cold.address, 0, header.end(), 0).end() == slot.end();
         if fits || !check {
-            shard.names.insert(cold.address, name, limit);
+            shard.names.insert((cold.address, (cold.space, cold.hash)), name, limit);
         }
         fits
     }
 
-    fn name_limit(&self, shard: usize) -> NameLimit {
+    fn name_limit(&self) -> NameLimit<'_> {
         let bytes = (self.residency.memory().max() / BUDGET_DIVISOR).min(MAX_BYTES)
             / self.keyspace.shards().len() as u64;
-        NameLimit { bytes, count: self.residency.naming().demand(shard) }
+        NameLimit { bytes, pins: self.residency.pins() }
     }
 
     /// One round of background work: brings the shards' names back to their limit, forgets the
     /// hints of segments that are gone, and loads long ones that are in demand.
     pub(super) fn maintain_names(&self) {
-        for (number, shard) in self.keyspace.shards().iter().enumerate() {
-            self.residency.naming().decay_demand(number);
-            let limit = self.name_limit(number);
+        let limit = self.name_limit();
+        for shard in self.keyspace.shards() {
             while shard.read().names.bytes() > 0 && !shard.write().names.trim(limit) {}
         }
         let mut due = Vec::new();

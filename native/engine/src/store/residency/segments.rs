@@ -30,8 +30,6 @@ const PAGE_OVERHEAD_DIVISOR: u64 = 4;
 const UNTRIMMED_DIVISOR: u64 = 8;
 /// Minimum capacity of a shard's cache in chunks, however small the budget is.
 const MIN_CHUNKS: u64 = 4;
-/// Each round, the boost decays by its value divided by this.
-const BOOST_DECAY: u64 = 8;
 /// Bytes per read when a segment is copied into memory.
 const CHUNK_BYTES: usize = 1 << 20;
 
@@ -83,6 +81,7 @@ impl Core {
         let stored = candidates.iter().map(|segment| segment.bytes).sum();
         uses.note(object_uses, self.residency.chunks().hits() + fetched);
         self.collections.objects().set_capacity(left);
+        self.residency.working_sets().round(left);
         self.keep_objects_in_use();
         let used = self.collections.objects().heap.used();
         let (objects, for_records) = divide(left, used, (stored, pages), *uses);
@@ -229,35 +228,20 @@ impl Core {
         Ok(Memory::Buffer(buffer))
     }
 
-    /// Lets each shard's cache grow by `boost` beyond its limit, until it is set again.
-    pub(crate) fn boost_caches(&self, boost: u64) {
-        for shard in self.keyspace.shards() {
-            shard.write().cache.add_limit(boost);
-        }
-    }
-
     /// Gives each shard's cache its share, and shrinks those that are too large.
     fn limit_cache(&self, bytes: u64, stopping: &dyn Fn() -> bool) {
         self.residency.chunks().set_budget(bytes);
-        let boost = self.residency.memory().cache_boost.load(Ordering::Relaxed);
         let shards = self.keyspace.shards();
         let used: Vec<u64> = shards.iter().map(|shard| shard.read().cache.bytes()).collect();
         let min = MIN_CHUNKS * self.residency.chunks().size() as u64;
-        // If a command has set a larger boost meanwhile, that one stays.
-        let less = boost - boost.div_ceil(BOOST_DECAY);
-        let _ = self.residency.memory().cache_boost.compare_exchange(
-            boost,
-            less,
-            Ordering::Relaxed,
-            Ordering::Relaxed,
-        );
         for (shard, limit) in shards.iter().zip(cache_limits(bytes, &used)) {
-            shard.write().cache.set_limit(limit.max(min).saturating_add(boost));
+            shard.write().cache.set_limit(limit.max(min));
             while !stopping() {
                 let guard = epoch::pin();
                 let shard = &mut *shard.write();
                 let done = shard.cache.trim(
                     TRIM_WORK,
+                    self.residency.pins(),
                     &mut |moved| self.follow_cache(&mut shard.spaces, moved),
                     &guard,
                 );

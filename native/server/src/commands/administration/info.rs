@@ -382,9 +382,12 @@ fn cluster(text: &mut Text, ctx: &mut Context<'_, '_>) {
 /// Databases that are not empty.
 fn keyspace(text: &mut Text, ctx: &mut Context<'_, '_>) {
     for db in 0..ctx.caller.server.databases() {
-        let keys = ctx.access.len(db);
+        // Statistics do not wait for the log, so that they are available while it is stuck.
+        let keys = ctx.access.without_dependency(|access| access.len(db));
         if keys > 0 {
-            let (expires, ttl) = (ctx.access.expires(db), ctx.access.mean_ttl_ms(db));
+            let (expires, ttl) = ctx
+                .access
+                .without_dependency(|access| (access.expires(db), access.mean_ttl_ms(db)));
             text.line(format_args!("db{db}:keys={keys},expires={expires},avg_ttl={ttl}"));
         }
     }

@@ -202,9 +202,11 @@ fn note_next<'m>(
 ) {
     let keyspace = Keyspace { db: ctx.caller.session.db(), shards: ctx.shards };
     let same_db = queue.take(MAX_COMMANDS).take_while(|(_, args)| !cold::selects(args[0]));
-    for (entry, args) in same_db {
-        cold::note_command(ctx.access, keyspace, (entry, &args), cold::MAX_KEYS);
-    }
+    ctx.access.read_ahead(|access| {
+        for (entry, args) in same_db {
+            cold::note_command(access, keyspace, (entry, &args), cold::MAX_KEYS);
+        }
+    });
 }
 
 /// Locks the shards of the commands' keys and of the watched keys.

@@ -333,6 +333,7 @@ impl<'c> Batch<'c> {
             self.session.close();
         }
         self.access.keep_locked(false);
+        self.release_fetched(next);
         // Deliver the messages that the last command published to its own client.
         if !self.take_mail(MAX_REPLY_BYTES) {
             self.session.client().mailbox().notify(MailEvent::Arrived);

@@ -63,6 +63,7 @@ impl<'c> Batch<'c> {
         let (mut outcome, mut control) = (Err(Fault::Rerun(Rerun::Long)), None);
         let read = matches!(self.reading, reads::Reading::Here(_))
             .then(|| self.access.begin_follower_read());
+        let earlier = self.full.then(|| self.begin_on_full_disk(entry)).flatten();
         // Even on a thread that may block, most commands are short. Only those that ask for it get
         // snapshots of what they read.
         if !entry.command.long {
@@ -87,6 +88,9 @@ impl<'c> Batch<'c> {
         }
         if let Some(read) = read {
             outcome = self.validate(read, outcome);
+        }
+        if let Some(earlier) = earlier {
+            outcome = self.end_on_full_disk(earlier, outcome);
         }
         self.succeeded = outcome.is_ok().then_some(entry);
         let ran = match outcome {

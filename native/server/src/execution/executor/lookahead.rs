@@ -156,15 +156,16 @@ pub(super) fn note_keys(
 ) {
     let mut decoder = Decoder::new();
     let mut feed = decoder.feed(input, limits);
-    for number in 0..MAX_COMMANDS {
+    // False after the last command.
+    let mut note_next = |access: &mut Access<'_>, max_keys| {
         if access.is_fetch_full() || !matches!(feed.next(), Step::Command) {
-            break;
+            return false;
         }
-        let max_keys = if number == 0 { usize::MAX } else { MAX_KEYS };
         slices.with(feed.args(), |args| note_command(access, keyspace, args, max_keys));
-        if feed.args().get(0).is_some_and(cold::selects) {
-            break;
-        }
+        !feed.args().get(0).is_some_and(cold::selects)
+    };
+    if note_next(access, usize::MAX) {
+        access.read_ahead(|access| (1..MAX_COMMANDS).all(|_| note_next(access, MAX_KEYS)));
     }
     feed.discard();
 }

@@ -18,6 +18,7 @@ mod corruption_tests;
 mod damage_tests;
 mod divide;
 mod export;
+mod full_disk;
 mod groups;
 mod input;
 mod invoke;

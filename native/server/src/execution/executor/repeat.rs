@@ -135,6 +135,7 @@ impl<'c> Batch<'c> {
             && !is_observed
             && is_ordinary_client
             && self.leads
+            && !self.full
             && !self.limits_indexed
             && !server.pause().is_active()
             && !server.config().eviction().needs_eviction(&self.access)

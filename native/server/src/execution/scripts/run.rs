@@ -43,27 +43,28 @@ pub(crate) fn run(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Outcome {
     if ctx.access.is_in_transaction() {
         return run_once(ctx, call)?;
     }
-    let (wide, mark) = (&hints.wide, ctx.reply.len());
+    let (mut is_wide, mark) = (hints.wide.load(Relaxed), ctx.reply.len());
     loop {
         let before = ctx.caller.session.checkpoint();
-        let was_wide = wide.load(Relaxed);
-        let outcome = begin(ctx, call, was_wide).and_then(|()| finish(ctx, call));
+        let outcome = begin(ctx, call, is_wide).and_then(|()| finish(ctx, call));
         match outcome {
             Ok(outcome) => {
                 ctx.caller.session.commit(ctx.caller.server.scripts(), ctx.access);
                 return outcome;
             }
             Err(fault) => {
+                let is_temporary = ctx.access.has_met_reserved_key();
                 let too_narrow = ctx.access.roll_back();
                 ctx.events.truncate(0);
                 ctx.caller.session.restore_checkpoint(before);
                 ctx.caller.session.running.control = None;
                 // The script may have replied before its locks turned out to be too narrow.
                 ctx.reply.truncate(mark);
-                if !too_narrow || was_wide {
+                if !too_narrow || is_wide {
                     return Err(fault);
                 }
-                wide.store(true, Relaxed);
+                is_wide = true;
+                hints.wide.fetch_or(!is_temporary, Relaxed);
             }
         }
     }

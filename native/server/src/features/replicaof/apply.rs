@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 use ferric_commands::table::{CommandEntry, keys_of};
+use ferric_engine::WorkingSet;
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::thread;
 
@@ -16,7 +17,7 @@ use super::prefetch::{self, Reads};
 use super::{End, Hooks, slots};
 use crate::base::progress::Next;
 use crate::execution::nested::nested;
-use crate::node::context::{Args, Context, Fault, Outcome};
+use crate::node::context::{Args, Context, Fault, Outcome, Rerun};
 use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::clients::{Peer, Transport};
@@ -399,6 +400,13 @@ fn transact(ctx: &mut Context<'_, '_>, work: &mut Work) -> Result<Result<(), Fai
     let mut position = Position { db: ctx.caller.session.db(), ..work.position.clone() };
     position.skipped += work.skipped.len() as u64;
     let keys = Keys::new(ctx.access);
+    // Waits here, so that the batch is not repeated for this record.
+    let mut fetched = WorkingSet::default();
+    while ctx.access.may_block()
+        && keys.read_position(&mut keys.lock(ctx.access)?).err() == Some(Fault::Rerun(Rerun::Cold))
+    {
+        ctx.access.wait_keeping(&mut fetched);
+    }
     // The records' shards are locked, so a takeover comes before this batch or after it.
     let mut locked = keys.lock(ctx.access)?;
     if keys.read_position(&mut locked)?.map(|stored| stored.id) != Some(position.id) {

@@ -21,17 +21,24 @@ const TIMEOUT: Duration = Duration::from_millis(100);
 
 type Command<'w> = (&'static CommandEntry, QueuedArgs<'w>);
 
-/// Fetches the cold keys of commands that begin in the database `db`, and waits for them.
+/// Fetches the cold keys of commands that begin in the database `db`, as far as there is memory to
+/// spare, and waits for them.
 pub(super) fn fetch<'w>(
     server: &Server,
     access: &mut Access<'_>,
     db: u16,
     commands: impl Iterator<Item = Command<'w>>,
 ) {
-    note(server, access, db, commands, |access| access.wait_for_missing(0));
-    if access.has_missing() {
-        access.wait_for_missing(0);
-    }
+    // All of it joins one working set, so that reading ahead ends when its memory is used up.
+    let mut waits = 0;
+    let mut wait = |access: &mut Access<'_>| {
+        if access.has_missing() {
+            access.wait_for_missing(waits);
+            waits += 1;
+        }
+    };
+    note(server, access, db, commands, &mut wait);
+    wait(access);
 }
 
 /// Reads that have been started for a later batch.
@@ -64,7 +71,7 @@ fn note<'w>(
     access: &mut Access<'_>,
     db: u16,
     mut commands: impl Iterator<Item = Command<'w>>,
-    when_full: impl Fn(&mut Access<'_>),
+    mut when_full: impl FnMut(&mut Access<'_>),
 ) -> u16 {
     let mut keyspace = Keyspace { db, shards: server.shards() };
     let mut window = Vec::with_capacity(WINDOW);
@@ -83,8 +90,11 @@ fn note<'w>(
                 let db = str::from_utf8(args[1]).ok().and_then(|it| it.parse().ok());
                 keyspace.db = db.filter(|db| *db < server.databases()).unwrap_or(0);
             }
-            cold::note_command(access, keyspace, (entry, &args), cold::MAX_KEYS);
-            if access.is_fetch_full() {
+            let is_full = access.read_ahead(|access| {
+                cold::note_command(access, keyspace, (entry, &args), cold::MAX_KEYS);
+                access.is_fetch_full()
+            });
+            if is_full {
                 when_full(access);
             }
         }

@@ -48,6 +48,10 @@ impl Rig {
     fn open_at(directory: &str, disk: SimIo, listener: TcpListener) -> Rig {
         let mut options = Options::new(directory, Arc::new(disk.clone()));
         (options.shards, options.segment_size) = (3, 1 << 20);
+        Rig::open_with(options, disk, listener)
+    }
+
+    fn open_with(options: Options, disk: SimIo, listener: TcpListener) -> Rig {
         let server = Arc::new(Server::open(options, ServerOptions::default()).expect("it opens"));
         let hooks = Hooks { secure: |_, _| Err("no TLS".into()), woken: Box::new(|| ()) };
         server.run_migrations(hooks).expect("a thread");
@@ -708,4 +712,42 @@ fn search_indexes_follow_those_of_redis_stack() {
     rig.full_sync(ID, snapshot).commit("PING");
     assert_eq!(count("users *"), "*1\r\n:1\r\n");
     assert!(count("all *").contains("no such index"));
+}
+
+#[test]
+fn a_stream_of_all_types_is_applied_under_a_budget_that_holds_nothing() {
+    const COMMANDS: [&str; 7] = [
+        "ZADD z% # @#",
+        "HSET h% # @",
+        "SADD s% @#",
+        "RPUSH l% @",
+        "LPOP l%",
+        "XADD x% * f @",
+        "APPEND t% @",
+    ];
+    let disk = SimIo::new();
+    let mut options = Options::new("store", Arc::new(disk.clone()));
+    (options.shards, options.segment_size, options.max_memory) = (3, 64 << 10, 4 << 20);
+    let starved = Rig::open_with(options, disk, TcpListener::bind("127.0.0.1:0").expect("a port"));
+    assert_eq!(starved.run("CONFIG SET page-size 3000"), OK);
+    assert_eq!(starved.follow("REPLICAOF", ""), OK);
+    let mut source = starved.full_sync(ID, &strings(&[]));
+    starved.until(|it| it.link == Link::Streaming);
+    let (model, text) = (Rig::new(), "x".repeat(1500));
+    let mut rng = fastrand::Rng::with_seed(ferric_test_support::seeds(1).next().expect("a seed"));
+    for batch in 0..12 {
+        let commands = (1..=100).map(|n| {
+            let command = COMMANDS[rng.usize(..COMMANDS.len())].replace('@', &text);
+            let command = command.replace('*', &format!("{batch}-{n}"));
+            command.replace('%', &rng.u8(..3).to_string()).replace('#', &rng.u16(..).to_string())
+        });
+        let commands = commands.collect::<Vec<_>>().join(", ");
+        model.run(&commands);
+        source.commit(&commands);
+        starved.server.engine().sweep_now();
+    }
+    assert_eq!(starved.run("DEBUG DIGEST"), model.run("DEBUG DIGEST"));
+    let stats = starved.server.engine().stats();
+    assert!(stats.fetched > 0 && stats.pages_written > 0, "{stats:?}");
+    assert_eq!(stats.stalled_commands, 0);
 }

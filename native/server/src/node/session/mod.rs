@@ -72,6 +72,8 @@ pub struct Session {
     seeds: Seeds,
     /// The state of the running command.
     pub(crate) running: Running,
+    /// What that command has fetched, for itself and for the next ones of its pipeline.
+    pub(crate) fetched: ferric_engine::WorkingSet,
     /// The commands since MULTI.
     multi: Option<Multi>,
     watch: Option<Watch>,
@@ -145,6 +147,7 @@ impl Session {
             max_exec_reply: usize::MAX,
             seeds: Seeds(random),
             running: Running::default(),
+            fetched: Default::default(),
             multi: None,
             watch: None,
             subscriptions: None,

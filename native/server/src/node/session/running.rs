@@ -150,11 +150,9 @@ impl Session {
         self.seeds
     }
 
-    /// Counts a stop for keys on disk, and returns the previous count.
-    pub(crate) fn stopped_cold(&mut self) -> u32 {
-        let before = self.running.cold;
-        self.running.cold = before.saturating_add(1);
-        before
+    /// Counts a stop for keys on disk.
+    pub(crate) fn stopped_cold(&mut self) {
+        self.running.cold = self.running.cold.saturating_add(1);
     }
 
     /// How often the command has stopped for keys on disk.

@@ -5,6 +5,7 @@
 //! consumers that wait for the next commit ([`sleepers`]).
 
 pub(crate) mod archive;
+mod backlog;
 pub(crate) mod consumers;
 pub(crate) mod cursor;
 mod losses;
@@ -26,6 +27,7 @@ pub(crate) struct Feed {
     pub(crate) sleepers: Arc<sleepers::Sleepers>,
     pub(crate) archive: Arc<archive::Fetcher>,
     pub(crate) losses: losses::Losses,
+    pub(crate) backlog: backlog::Backlog,
 }
 
 /// The reply to FERRICSTORE.CHANGES after a timeout.

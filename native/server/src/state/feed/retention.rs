@@ -89,16 +89,18 @@ impl Feed {
             let _ = retry_until_loaded(access, |access| write_lease(access, leased));
         }
         let timeline = access.timeline();
-        let (mut kept, mut behind) = (Vec::from_iter(leased), Vec::new());
+        let (mut kept, mut behind) = (Vec::new(), Vec::new());
         for consumer in &pins {
             let Some(address) = consumer.address(timeline) else { continue };
             match kept_from(access, config, address) {
-                Some(segment) => kept.push(segment),
+                Some(segment) => kept.push((segment, &consumer.name[..])),
                 None => behind.push((&consumer.name[..], access.log_after(address))),
             }
         }
         self.losses.set_behind(&behind);
-        kept.into_iter().min()
+        let slowest = kept.into_iter().min();
+        self.backlog.set(slowest.map(|(segment, name)| (name, access.held_from_cloud(segment))));
+        slowest.map(|(segment, _)| segment).into_iter().chain(leased).min()
     }
 }
 

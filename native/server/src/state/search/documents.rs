@@ -15,7 +15,7 @@ use ferric_values::{Collection, StoredValue};
 /// How long one attempt to lock a shard takes at most; see [`retry_while_locked`].
 const SHARD_TIMEOUT: Duration = Duration::from_millis(1);
 const MAX_LOCK_ATTEMPTS: u32 = 100;
-/// Bounds the reads of a value that keeps being evicted.
+/// Bounds the reads of a value that keeps being replaced.
 const MAX_FETCHES: u32 = 100;
 
 /// Begins to read on a thread that may block, at `now_ms` or the store's later time.
@@ -131,13 +131,15 @@ impl Reader<'_> {
             let value = retry_while_locked(self.transactions, || self.read_resident(access, name));
             if matches!(value, Err(Fault::Rerun(Rerun::Cold))) && self.read_ahead == 0 {
                 self.read_ahead = 1;
-                for name in following.clone() {
-                    if access.is_fetch_full() {
-                        break;
+                access.read_ahead(|access| {
+                    for name in following.clone() {
+                        access.look_for(&self.key(access, name), Part::Value);
+                        if access.is_fetch_full() {
+                            break;
+                        }
+                        self.read_ahead += 1;
                     }
-                    access.look_for(&self.key(access, name), Part::Value);
-                    self.read_ahead += 1;
-                }
+                });
             }
             value
         })

@@ -129,15 +129,21 @@ impl LiveIndex {
         }
         let (changes, mut attempts) = (self.backlog.lock().changes(), 0);
         loop {
-            let mut access = documents::enter(request.engine, outer.now_ms());
-            let contents = match attempts < UNLOCKED_ATTEMPTS {
-                true => self.current(&mut access, request, changes),
-                false => self.catch_up(&mut access, request, true),
-            };
-            let result = contents.and_then(|it| self.show(&it, &mut access, request, &mut read));
-            access.roll_back();
-            access.defer_changed();
-            outer.depend_on_position(access.depends_on());
+            let now_ms = outer.now_ms();
+            // Otherwise the read cache could free nothing while the query waits for documents.
+            let (result, position) = outer.unpinned(|| {
+                let mut access = documents::enter(request.engine, now_ms);
+                let contents = match attempts < UNLOCKED_ATTEMPTS {
+                    true => self.current(&mut access, request, changes),
+                    false => self.catch_up(&mut access, request, true),
+                };
+                let result =
+                    contents.and_then(|it| self.show(&it, &mut access, request, &mut read));
+                access.roll_back();
+                access.defer_changed();
+                (result, access.depends_on())
+            });
+            outer.depend_on_position(position);
             match result {
                 Err(Stop::Changed) if attempts < UNLOCKED_ATTEMPTS => attempts += 1,
                 result => return result,

@@ -123,3 +123,23 @@ fn consumers_are_bounded_and_belong_to_their_users() {
     assert!(store.say("FERRICSTORE.CONSUMER SET c1 $").contains("another user"));
     assert!(store.say("FERRICSTORE.CONSUMER DEL c1").starts_with("NOPERM"));
 }
+
+#[test]
+fn a_consumer_that_holds_the_cloud_tier_back_shows_in_a_metric() {
+    use ferric_engine::{CloudOptions, CloudTier};
+
+    const SEGMENT_BYTES: u64 = 64 << 10;
+    let (disk, bucket) =
+        (SimIo::new(), std::sync::Arc::new(ferric_bucket::SimulatedBucket::new(1)));
+    let options = CloudOptions::new(bucket, std::sync::Arc::new(disk.clone()), "store");
+    let options = CloudOptions { local_limit: 16 * SEGMENT_BYTES, timeout: TIMEOUT, ..options };
+    let mut fixture = Fixture::over_with(disk, ServerOptions::default(), |engine| {
+        (engine.segment_size, engine.cloud) = (SEGMENT_BYTES, Some(CloudTier::new(options) as _));
+    });
+    assert_eq!(fixture.run("FERRICSTORE.CONSUMER SET c $"), "+OK\r\n");
+    (0..50).for_each(|n| _ = fixture.run(&format!("SET k{n} {}", "x".repeat(30_000))));
+    let mut is_held = || !fixture.run("INFO ferricstore").contains("feed_held_bytes:0\r\n");
+    ferric_test_support::wait_until!(is_held());
+    fixture.run("FERRICSTORE.CONSUMER DEL c");
+    ferric_test_support::wait_until!(fixture.server.feed().backlog.held_bytes() == 0);
+}

@@ -133,7 +133,8 @@ fn a_long_range_that_does_not_fit_is_refused_before_it_writes_pages() {
         let (mut store, count) = filled(|numbers| addition("ZREM", numbers));
         store.page_records();
         let written = store.stats().pages_written;
-        assert!(!accepts(&mut store, &removal("ZREMRANGEBYRANK", 0..count / 2)));
+        // Removing fewer members, or copying fewer, would take less space.
+        assert!(!accepts(&mut store, &removal("ZREMRANGEBYRANK", 0..count * 4 / 5)));
         assert_eq!(store.stats().pages_written, written);
         assert_eq!(store.number("ZCARD k"), count as u64);
     });
@@ -166,5 +167,53 @@ fn a_slow_command_that_writes_several_segments_succeeds() {
         }
         assert!(accepts_slow_pop(&mut store, 1500));
         assert_eq!(store.number("SCARD k"), 2500);
+    });
+}
+
+#[test]
+fn reads_are_answered_while_the_log_holds_a_write_that_found_no_space() {
+    sim::run(1, || {
+        let mut store = small_disk(u64::MAX);
+        let disk = store.fixture.disk.clone();
+        disk.copy_on_write();
+        assert!(accepts(&mut store, "SET old 1"));
+        // The disk fills after the write has been admitted.
+        disk.on_call(Box::new(|disk, _| disk.disk_full_after(0)));
+        let (_, write) = store.fixture.feed(b"SET new 1\r\n");
+        store.engine().sync_soon();
+        thread::sleep(Duration::from_secs(1));
+        assert!(!store.engine().is_durable(write.wait));
+        let mut ask = |input: &str| {
+            let (reply, progress) = store.fixture.feed(format!("{input}\r\n").as_bytes());
+            assert_eq!(progress.wait, 0, "{input}");
+            String::from_utf8(reply).expect("text")
+        };
+        assert!(ask("INFO").contains("db0:keys=2"));
+        for read in
+            ["DBSIZE", "KEYS *", "SCAN 0", "GET new", "EVAL \"return redis.call('GET','new')\" 0"]
+        {
+            assert!(ask(read).starts_with("-MISCONF"), "{read}");
+        }
+        assert!(ask("SET new 2 NX").starts_with("-MISCONF"));
+        assert!(ask("MULTI\r\nGET new\r\nEXEC").contains("QUEUED\r\n-MISCONF"));
+        let replies = ask("GET old\r\nGET new\r\nGET old");
+        assert!(replies.starts_with("$1\r\n1\r\n-MISCONF") && replies.ends_with("\n$1\r\n1\r\n"));
+        disk.on_call(Box::new(|_, _| {}));
+        disk.disk_full_after(DISK_BYTES);
+        thread::sleep(Duration::from_secs(1));
+        assert_eq!(store.number("DBSIZE"), 2);
+    });
+}
+
+#[test]
+fn a_conversion_that_lacks_disk_space_is_counted_and_changes_nothing() {
+    sim::run(1, || {
+        let mut store = small_disk(u64::MAX);
+        let batches = (0..).step_by(ADDED).map(|first| addition("SADD", first..first + ADDED));
+        let count = ADDED * batches.take_while(|command| accepts(&mut store, command)).count();
+        store.run("CONFIG SET page-size 3000");
+        store.engine().tidy_pages();
+        assert!(!store.run("INFO ferricstore").contains("failed_conversions:0\r\n"));
+        assert_eq!(store.number("SCARD k"), count as u64);
     });
 }

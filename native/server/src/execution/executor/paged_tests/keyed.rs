@@ -206,6 +206,9 @@ fn commands_that_return_no_values_are_not_limited_by_them() {
     let names: Vec<_> = (0..200).map(|n| format!("f{n}")).collect();
     names.iter().for_each(|name| _ = store.number(&format!("HSET k {name} {value}")));
     store.page_records();
+    for call in ["'HKEYS','k'", "'HRANDFIELD','k',200", "'HRANDFIELD','k',-200"] {
+        assert_eq!(store.number(&format!("EVAL return#redis.call({call}) 0")), 200, "{call}");
+    }
     let names = names[1..].join(" ");
     for command in ["HTTL k", "HEXPIRE k 100", "HPERSIST k"] {
         assert!(store.run(&format!("{command} FIELDS 199 {names}")).starts_with("*199"));
@@ -339,4 +342,45 @@ fn a_scan_with_a_huge_count_returns_a_part_and_is_not_refused() {
     assert!(store.page_records() > 0);
     let reply = store.run("SSCAN k 0 COUNT 1000000000");
     assert!((1000..5000).contains(&members(&reply).len()), "{}", &reply[..50]);
+}
+
+#[test]
+fn count_and_limit_keep_only_what_they_return() {
+    let mut stores = [Store::new(0, u64::MAX), Store::new(30_000, LITTLE_MEMORY)];
+    for store in &mut stores {
+        for n in 0..250 {
+            // Numbers, so that SORT can take them for scores, in an order unlike their places'.
+            let name = format!("{}.{}", n * 77 % 250, "0".repeat(20_000));
+            store.number(&format!("GEOADD k {} 50 {name}", f64::from(n) / 100.0));
+        }
+    }
+    assert!(stores[1].page_records() > 100);
+    let search = "GEOSEARCH k FROMLONLAT 1.003 50 BYRADIUS 500 km";
+    for command in [
+        &format!("{search} ASC COUNT 5 WITHDIST"),
+        &format!("{search} DESC COUNT 70"),
+        "SORT k ALPHA LIMIT 3 5",
+        "SORT k DESC LIMIT 20 5",
+    ] {
+        let [expected, actual] = stores.each_mut().map(|store| store.run(command));
+        assert!(actual.starts_with('*') && actual == expected, "{command}: {actual:.100}");
+    }
+    for command in [search, "SORT k ALPHA"] {
+        assert!(stores[1].run(command).starts_with("-ERR the result would exceed"), "{command}");
+    }
+}
+
+#[test]
+fn removing_most_members_writes_only_those_that_remain() {
+    let mut store = with_pages("ZADD", 1500);
+    store.run("PEXPIRE k 100000000");
+    let before = store.stats().pages_written;
+    assert_eq!(store.number("ZREMRANGEBYRANK k 10 -21"), 1470);
+    assert!(store.stats().pages_written - before < 30, "{:?}", store.stats());
+    assert!(store.page_records() < 30);
+    let mut store = store.reopened();
+    let left: Vec<String> = (0..10).chain(1480..1500).map(member).collect();
+    assert_eq!(members(&store.run("ZRANGE k 0 -1")), left);
+    assert_eq!(store.run(&format!("ZSCORE k {}", member(1499))), bulk("1499"));
+    assert_eq!(store.number("PTTL k"), 100_000_000);
 }

@@ -87,7 +87,7 @@ const RARE: &[&str] = &[
     "PERSIST %h",
 ];
 
-struct Generator(Rng);
+pub(super) struct Generator(pub Rng);
 
 impl Generator {
     fn member(&mut self) -> String {
@@ -138,7 +138,7 @@ impl Generator {
     }
 
     /// A few commands: one after the other, in a transaction or in a script.
-    fn step(&mut self) -> Vec<u8> {
+    pub(super) fn step(&mut self) -> Vec<u8> {
         // So that the blocking pop always finds a member.
         let mut commands = vec!["ZADD lex 3 a 3 b".to_owned()];
         commands.extend((0..self.0.usize(1..5)).map(|_| self.command()));

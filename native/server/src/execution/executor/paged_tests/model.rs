@@ -96,10 +96,10 @@ const RARE: &[&str] = &[
     "PEXPIRE %l 100000000",
 ];
 
-struct Generator {
-    rng: Rng,
+pub(super) struct Generator {
+    pub rng: Rng,
     /// The milliseconds of the newest stream ID.
-    newest: u64,
+    pub newest: u64,
 }
 
 impl Generator {
@@ -153,7 +153,7 @@ impl Generator {
     }
 
     /// A few commands: one after the other, in a transaction or in a script.
-    fn step(&mut self) -> Vec<u8> {
+    pub(super) fn step(&mut self) -> Vec<u8> {
         let commands: Vec<String> = (0..self.rng.usize(1..5)).map(|_| self.command()).collect();
         combine(&mut self.rng, &commands)
     }

@@ -10,6 +10,7 @@ use ferric_runtime::{sim, thread, time};
 
 use super::keyed::{add, member};
 use super::store::{LITTLE_MEMORY, Store};
+use crate::base::progress::Next;
 use crate::testing::encode;
 
 /// Less than the background work waits for one reserved shard.
@@ -54,5 +55,71 @@ fn a_script_that_has_waited_for_the_disk_does_not_wait_for_its_own_reservation()
         assert_eq!(store.send(&encode(&[b"EVAL", script, b"0"])), b":1\r\n");
         assert!(store.cold_stops > 0 && store.long_calls > 0);
         assert!(time::since(began) < NO_TIMEOUT, "{:?}", time::since(began));
+    });
+}
+
+#[test]
+fn a_long_command_holds_up_only_the_writers_of_its_own_keys() {
+    sim::run(1, || {
+        let mut store = Store::new(2000, u64::MAX);
+        let engine = Arc::clone(store.engine());
+        let mut access = engine.enter(store.now_ms);
+        let shard = shard_of(b"{a}", 3);
+        let keys = [&b"{a}source"[..], b"{a}target"].map(|name| access.key(0, shard, name));
+        let script = "EVAL return(redis.call('INCR',KEYS[1])) 1";
+        let others = || {
+            assert_eq!(store.number("INCR {a}other"), 1);
+            assert_eq!(store.number(&format!("{script} {{a}}other")), 2);
+            assert!(store.send(b"MULTI\r\nINCR {a}other\r\nEXEC\r\n").ends_with(b":3\r\n"));
+            let waiting = [
+                "INCR {a}other\r\nINCR {a}target\r\n".to_owned(),
+                "MSET {a}other 1 {a}source 1\r\n".to_owned(),
+                "MULTI\r\nINCR {a}other\r\nINCR {a}target\r\nEXEC\r\n".to_owned(),
+                "EVAL \"return redis.call('INCR',KEYS[1])\" 1 {a}target\r\n".to_owned(),
+                "FLUSHALL\r\n".to_owned(),
+            ];
+            for input in waiting {
+                let server = &store.fixture.server;
+                let mut session = server.connect(crate::testing::local_peer(1)).expect("accepted");
+                let progress =
+                    server.execute(&mut session, input.as_bytes(), &mut Vec::new(), true);
+                assert_ne!(progress.next, Next::Read, "{input}");
+            }
+        };
+        let mut locked = access.acquire_all(&keys).expect("not contended");
+        locked.suspend(&[], Keep::Keys, others).expect("in memory");
+        drop(locked);
+        drop(access);
+        assert_eq!(
+            store.run("MGET {a}other {a}source {a}target"),
+            "*3\r\n$1\r\n4\r\n$-1\r\n$-1\r\n"
+        );
+        assert_eq!(store.number(&format!("{script} {{a}}target")), 1);
+    });
+}
+
+#[test]
+fn a_long_command_does_not_write_while_a_transaction_has_reserved_its_shard() {
+    sim::run(1, || {
+        let store = Store::new(2000, u64::MAX);
+        let (engine, now_ms, shard) = (Arc::clone(store.engine()), store.now_ms, shard_of(b"k", 3));
+        let mut access = engine.enter(now_ms);
+        let (key, began) = (access.key(0, shard, b"k"), time::now());
+        let other = Arc::clone(&engine);
+        let transaction = move || {
+            let mut access = other.enter(now_ms);
+            access.begin(Some(&mut [shard].into_iter())).expect("not contended");
+            let key = access.key(0, shard, b"{k}other");
+            let mut locked = access.acquire(&key).expect("not reserved");
+            locked.suspend(&[], Keep::Keys, || thread::sleep(NO_TIMEOUT)).expect("in memory");
+        };
+        let work = || {
+            let thread = thread::spawn(transaction);
+            thread::sleep(NO_TIMEOUT / 10);
+            thread
+        };
+        let thread = access.acquire(&key).expect("not contended").suspend(&[], Keep::Keys, work);
+        assert!(time::since(began) >= NO_TIMEOUT);
+        thread.expect("in memory").join().expect("no panic");
     });
 }

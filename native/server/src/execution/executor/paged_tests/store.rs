@@ -35,6 +35,8 @@ pub(super) struct Store {
     pub long_calls: usize,
     /// In a simulation: how long such a thread takes.
     pub long_call_time: Option<Duration>,
+    /// Called between a command's fetch and its next attempt.
+    pub before_rerun: Option<fn(&mut Store)>,
 }
 
 impl Store {
@@ -73,6 +75,7 @@ impl Store {
             cold_stops: 0,
             long_calls: 0,
             long_call_time: None,
+            before_rerun: None,
         }
     }
 
@@ -165,6 +168,9 @@ impl Store {
                 Next::Cold => {
                     self.cold_stops += 1;
                     self.fixture.fetch(progress.missing);
+                    if let Some(hook) = self.before_rerun {
+                        hook(self);
+                    }
                 }
                 Next::Busy => self.fixture.wait_until_writable(),
                 next => panic!("{next:?}"),

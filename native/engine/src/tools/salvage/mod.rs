@@ -2,21 +2,24 @@
 //!
 //! Each key's intact record with the highest sequence number wins. To find it in bounded memory the
 //! store is read several times, each time for one range of key hashes. A collection with a corrupt
-//! change is kept as it was before that change.
+//! change is kept as it was before that change. One with pages may be [repaired](super::repair) or
+//! [rebuilt](rebuild) instead.
+
+mod rebuild;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use ferric_runtime::channel::recv;
 use ferric_runtime::random::{HashMap, HashSet};
 
 use super::chains::{self, ChainState};
+use super::families::Families;
 use super::inspect::{Inspection, inspect};
 use super::layout::{Layout, expect_store};
-use super::lost::LostRecords;
+use super::lost::{LostRecord, LostRecords};
 use super::progress::Meter;
+use super::repair::repair;
 use super::report::{ChangedKey, KeyLoss, SalvageReport};
 use super::target::Target;
 use super::{Settings, lock, roots};
@@ -29,7 +32,9 @@ use crate::format::spaces::{HIDDEN, PAGES, SpaceTable, is_hidden};
 use crate::format::window::Window;
 use crate::keyspace::chains::follow::Start;
 use crate::keyspace::object::{Codec, Object};
-use crate::{Durability, Engine, Options, PageReader};
+use crate::keyspace::paged::Paged;
+use crate::{Durability, Engine, Options, PageReader, WorkingSet};
+use rebuild::Rootless;
 
 /// Time between two syncs of the new store.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
@@ -61,7 +66,7 @@ pub fn salvage(
     let source = settings.source();
     let meter = Meter::new(&mut *settings.progress);
     let mut inspection = inspect(&source, dir, settings.memory, settings.clock.now_ms(), &meter)?;
-    let Some(layout) = inspection.layout.take() else {
+    let Some(mut layout) = inspection.layout.take() else {
         let what =
             format!("{}: cannot determine which store these segments belong to", dir.display());
         return Err(OpenError::Config(what));
@@ -74,7 +79,10 @@ pub fn salvage(
             dir.display()
         ))),
     };
-    let copied = copied.and_then(|()| copy(&inspection, &layout, &target, settings, &mut report));
+    let copied = copied.and_then(|()| {
+        let damage = Damage::find(&mut inspection, &mut layout, &*settings.codec);
+        copy((&inspection, &layout, &damage), &target, settings, &mut report)
+    });
     let copied = copied.and_then(|()| settings.expect_no_outage());
     let copied = copied.and_then(|()| target.add(dir, settings.companions));
     let outcome = copied.and_then(|()| target.complete());
@@ -86,10 +94,56 @@ pub fn salvage(
     Ok(report)
 }
 
+/// The corrupt records of a store, and what helps with those of roots.
+struct Damage {
+    lost: LostRecords,
+    /// The addresses of those among them that have been repaired.
+    repaired: HashSet<u64>,
+    /// Empty if nothing is corrupt.
+    families: Families,
+}
+
+impl Damage {
+    /// Afterwards, `layout` reads the repaired records as intact.
+    fn find(inspection: &mut Inspection, layout: &mut Layout, codec: &dyn Codec) -> Damage {
+        let (lost, mut repaired) = (LostRecords::find(inspection, layout), HashSet::default());
+        if inspection.report.corruptions.is_empty() || !knows_pages(codec) {
+            return Damage { lost, repaired, families: Families::default() };
+        }
+        let families = Families::find(inspection, layout);
+        for record in &lost.records {
+            let LostRecord { header, key, .. } = record;
+            // The first records of a list or stream were written before it had pages.
+            let has_pages = is_root(header, codec)
+                || codec.paged_flag(Meta::of(header).kind) != 0 && families.has_holder(key);
+            if !has_pages || is_hidden(header.space) {
+                continue;
+            }
+            let address = repair(layout, record);
+            repaired.extend(address);
+            // This may be the only key of its database. An unverified number must be plausible.
+            if address.is_some() || header.space < DEFAULT_SPACES {
+                inspection.spaces.insert(header.space);
+            }
+        }
+        Damage { lost, repaired, families }
+    }
+}
+
+/// Without a codec, pages are copied like keys.
+fn knows_pages(codec: &dyn Codec) -> bool {
+    (0..16).any(|kind| codec.paged_flag(kind) != 0)
+}
+
+/// Whether a record belongs to a value that has pages, or has had some.
+fn is_root(header: &Header, codec: &dyn Codec) -> bool {
+    let meta = Meta::of(header);
+    !is_hidden(header.space) && meta.flags & codec.paged_flag(meta.kind) != 0
+}
+
 /// Opens the unfinished store and fills it.
 fn copy(
-    inspection: &Inspection,
-    layout: &Layout,
+    (inspection, layout, damage): (&Inspection, &Layout, &Damage),
     target: &Target,
     settings: &mut Settings<'_>,
     report: &mut SalvageReport,
@@ -120,8 +174,12 @@ fn copy(
         codec: &*settings.codec,
         needed_pages: HashSet::default(),
         incomplete: Vec::new(),
+        repaired: &damage.repaired,
+        families: &damage.families,
+        used_families: HashSet::default(),
+        rootless: HashMap::default(),
     };
-    let copied = copier.run(settings.memory);
+    let copied = copier.run(&damage.lost, settings.memory);
     let closed = engine.close().map_err(|error| OpenError::Config(error.to_string()));
     copied.and(closed)
 }
@@ -188,6 +246,12 @@ struct Copier<'c, 'p> {
     needed_pages: HashSet<u128>,
     /// The values that have lost pages. Each takes the memory of its root.
     incomplete: Vec<Root>,
+    repaired: &'c HashSet<u64>,
+    families: &'c Families,
+    /// The families and names of the values whose newest roots are intact.
+    used_families: HashSet<(u64, Vec<u8>)>,
+    /// The others, by the generation of their keyspace and their name.
+    rootless: HashMap<(u32, Vec<u8>), Rootless>,
 }
 
 /// A value that has pages.
@@ -222,21 +286,19 @@ struct Broken {
 }
 
 impl Copier<'_, '_> {
-    fn run(&mut self, memory: u64) -> Result<(), OpenError> {
+    fn run(&mut self, lost: &LostRecords, memory: u64) -> Result<(), OpenError> {
         let max_entries = (memory / size_of::<Entry>() as u64).max(1024) as usize;
         // Twice as many passes as needed, since the hash ranges differ in size.
         let passes = (2 * self.inspection.key_records).div_ceil(max_entries as u64).max(1);
         self.report.passes = 1;
-        let lost = LostRecords::find(self.inspection, self.layout);
         self.report.unnamed = lost.unnamed;
-        // Without a codec, pages are copied like keys.
-        let knows_pages = (0..16).any(|kind| self.codec.paged_flag(kind) != 0);
+        let knows_pages = knows_pages(self.codec);
         for pass in 0..passes {
             let is_wanted = |hash| part_of(hash, passes) == pass;
             let is_key = |seen: &IntactRecord| !knows_pages || seen.header.space != PAGES;
             let mut newest = self.find(max_entries, |seen| is_wanted(seen.hash) && is_key(seen));
             keep_newest(&mut newest);
-            self.note_lost(&lost, &newest, is_wanted);
+            self.note_lost(lost, &newest, is_wanted);
             newest.retain(Entry::has_value);
             let broken = self.write_all(newest)?;
             self.revert(broken)?;
@@ -253,6 +315,9 @@ impl Copier<'_, '_> {
         }
         for root in std::mem::take(&mut self.incomplete) {
             self.write_shortened(root)?;
+        }
+        for (key, value) in std::mem::take(&mut self.rootless) {
+            self.write_rootless(key, value)?;
         }
         self.report.changed.sort_unstable();
         self.report.changed.dedup_by(|a, b| (a.space, &a.key) == (b.space, &b.key));
@@ -303,23 +368,34 @@ impl Copier<'_, '_> {
         newest: &[Entry],
         is_wanted: impl Fn(u128) -> bool,
     ) {
-        for (header, key) in lost.records.iter().filter(|it| is_about_key(&it.0)) {
+        for LostRecord { header, key, .. } in
+            lost.records.iter().filter(|it| is_about_key(&it.header))
+        {
             let hash = key_hash(self.inspection.seed, header.space, key);
             let intact =
                 newest.binary_search_by_key(&hash, |it| it.hash).ok().map(|at| &newest[at]);
             if !is_wanted(hash) || intact.is_some_and(|it| it.order >> 1 >= header.sequence) {
                 continue;
             }
+            self.note_rootless(header, key);
             match (intact.is_some_and(Entry::has_value), header.kind) {
                 (true, _) => self.note_change(header.space, key, KeyLoss::Reverted),
                 (false, Kind::Delete) => {}
                 (false, _) => self.note_change(header.space, key, KeyLoss::Dropped),
             }
         }
-        self.report.spaces_lost |= lost.records.iter().any(|(header, _)| {
+        self.report.spaces_lost |= lost.records.iter().any(|LostRecord { header, .. }| {
             let known = self.inspection.table.as_ref().map_or(0, |(sequence, _)| *sequence);
             header.kind == Kind::Spaces && header.sequence > known
         });
+    }
+
+    /// Notes that the version of a key which ends with this record cannot be copied.
+    fn note_rootless(&mut self, header: &Header, key: &[u8]) {
+        if is_root(header, self.codec) {
+            let value = Rootless { meta: Meta::of(header), older: None };
+            self.rootless.entry((header.space, key.to_vec())).or_insert(value);
+        }
     }
 
     fn note_change(&mut self, space: u32, key: &[u8], loss: KeyLoss) {
@@ -390,8 +466,10 @@ impl Copier<'_, '_> {
         };
         let Some(space) = self.numbering.number(header.space) else { return Ok(None) };
         let (meta, address) = (Meta::of(&header), self.address_of(entry));
-        let is_root =
-            !is_hidden(header.space) && meta.flags & self.codec.paged_flag(meta.kind) != 0;
+        let is_root = is_root(&header, self.codec) || self.precedes_pages(&header, &key);
+        if self.repaired.contains(&address) {
+            self.note_change(header.space, &key, KeyLoss::Repaired);
+        }
         if !matches!(header.kind, Kind::Delta | Kind::Base | Kind::Shared) {
             match is_root {
                 true => self.write_root(
@@ -408,11 +486,16 @@ impl Copier<'_, '_> {
             ChainState::Usable(chain) => chain,
             ChainState::Expired => return Ok(None),
             ChainState::Broken(useless) => {
+                self.note_rootless(&header, &key);
                 let useless = useless.into_iter().chain([address]).collect();
                 return Ok(Some(Broken { space: header.space, key, useless }));
             }
         };
+        if chain.members().iter().any(|member| self.repaired.contains(&member.address())) {
+            self.note_change(header.space, &key, KeyLoss::Repaired);
+        }
         if !chain.is_whole() {
+            self.note_rootless(&header, &key);
             self.note_change(header.space, &key, KeyLoss::Reverted);
         }
         if is_root {
@@ -427,6 +510,16 @@ impl Copier<'_, '_> {
         Ok(None)
     }
 
+    /// Whether this is a version of a list or stream from before the pages of a lost root. It may
+    /// be a small part of the value. The other types are whole when they get pages.
+    fn precedes_pages(&self, header: &Header, key: &[u8]) -> bool {
+        let kind = Meta::of(header).kind;
+        let value = || self.rootless.get(&(header.space, key.to_vec()));
+        !self.rootless.is_empty()
+            && value().is_some_and(|value| value.meta.kind == kind)
+            && self.codec.empty_root(kind).is_none()
+    }
+
     /// Writes a value that has pages, and the holder that keeps them.
     fn write_root(
         &mut self,
@@ -438,6 +531,7 @@ impl Copier<'_, '_> {
         let found =
             paged.map(|it| (it.footprint().family, roots::intact_pages(it, self.inspection)));
         let (Some((meta, object)), Some((family, (intact, has_lost)))) = (value, found) else {
+            self.note_rootless(header, key);
             self.note_change(header.space, key, KeyLoss::Dropped);
             return Ok(());
         };
@@ -447,12 +541,28 @@ impl Copier<'_, '_> {
         }
         self.needed_pages.extend(intact);
         let root = Root { space: header.space, key: key.to_vec(), meta, object };
+        if let Some(value) = self.rootless.get_mut(&(root.space, key.to_vec())) {
+            value.older = Some(root);
+            return Ok(());
+        }
+        if self.families.has_holder(key) {
+            self.used_families.insert((family, key.to_vec()));
+        }
         if has_lost {
             // It may have to read its other pages, which are copied last.
             self.incomplete.push(root);
             return Ok(());
         }
         self.write_image(&root)
+    }
+
+    /// Writes a value whose intact pages have been copied.
+    fn write_intact_part(&mut self, root: Root) -> Result<(), OpenError> {
+        let has_lost = |paged: &dyn Paged| roots::intact_pages(paged, self.inspection).1;
+        match root.object.paged().is_some_and(has_lost) {
+            true => self.write_shortened(root),
+            false => self.write_image(&root),
+        }
     }
 
     /// Writes what is left of a value that has lost pages.
@@ -497,7 +607,7 @@ fn write_failed(error: WriteError) -> OpenError {
     OpenError::Config(format!("writing the new store: {error}"))
 }
 
-fn reader(layout: &Layout, segment: usize, seed: u64) -> Reader<'_> {
+pub(super) fn reader(layout: &Layout, segment: usize, seed: u64) -> Reader<'_> {
     let of = &layout.segments[segment];
     let window = Window::new(&*of.file, of.file_len.min(of.covered(layout.shift)));
     Reader::new(window, layout.log_id, of.start(layout.shift), seed)
@@ -523,27 +633,13 @@ fn put(
     meta: Meta,
     value: &[u8],
 ) -> Result<(), WriteError> {
-    let mut attempts = 0;
+    let mut fetched = WorkingSet::default();
     loop {
         let mut access = engine.enter(now_ms);
         let key = access.key(space, 0, bytes);
         let outcome = access.lock(&key).put(&key, meta, value);
-        let (sender, receiver) = channel();
         match outcome {
-            Err(WriteError::Cold) => {
-                let mut missing = access.take_missing();
-                missing.set_attempts(attempts);
-                attempts += 1;
-                drop(access);
-                engine.fetch(
-                    missing,
-                    Box::new(move || {
-                        let _ = sender.send(());
-                    }),
-                );
-                // The waiter is always called. If it were dropped, `recv` would return an error.
-                let _ = recv(&receiver);
-            }
+            Err(WriteError::Cold) => access.wait_keeping(&mut fetched),
             Err(WriteError::Busy) => {
                 drop(access);
                 chains::wait_for_space(engine.core());

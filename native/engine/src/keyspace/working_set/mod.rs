@@ -1,0 +1,260 @@
+//! Keeps what a command has fetched in memory until the command has run.
+//!
+//! A command that meets a cold key stops, and runs again once the key has been fetched. If the key
+//! could be evicted in between, the command might never finish. So its fetches add to a *working
+//! set*, whose names, records and objects eviction passes over. They stay in the caches and count
+//! toward their limits, so they displace other data.
+//!
+//! All working sets together get a share of the budget. Read-ahead takes only what is free of that,
+//! and the fetches of commands [wait in turn](turns) when it is used up. A thread that blocks for
+//! its fetch does not wait for a turn, because it may have reserved shards that the others need.
+//! There are few such threads, and each keeps the data of one step.
+
+mod pins;
+#[cfg(test)]
+mod tests;
+mod turns;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ferric_runtime::random::HashSet;
+use ferric_runtime::sim;
+use ferric_runtime::sync::Mutex;
+
+use crate::keyspace::fetch::Waiter;
+pub(crate) use pins::{KeyId, PinnedKeys};
+use turns::{Charge, Turns};
+
+/// Working sets get the memory for objects and records divided by this, and at least the minimum.
+const LIMIT_DIVISOR: u64 = 4;
+const MIN_LIMIT_BYTES: u64 = 1 << 20;
+/// One fetch reads ahead at most the free part of that divided by this, to leave some for others.
+const AHEAD_DIVISOR: u64 = 2;
+/// A command that restarts this often for nothing but what it has already fetched is a bug. A few
+/// such restarts happen when a read fails for a passing reason.
+const MAX_FUTILE_RESTARTS: u32 = 16;
+
+/// The form in which a key is fetched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Form {
+    Name,
+    Record,
+    /// With the stamp of its chain.
+    Object(u64),
+}
+
+/// One version of a key, in one form.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Item {
+    pub key: KeyId,
+    pub address: u64,
+    pub form: Form,
+}
+
+/// An item that a fetch brings into memory.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wanted {
+    pub item: Item,
+    /// About the memory that it takes.
+    pub bytes: u64,
+    /// It is for a later command, which fetches it itself if it is gone by then.
+    pub is_ahead: bool,
+}
+
+/// The data that one command has fetched, which stays in memory until this is dropped. See
+/// [`Access::take_missing_into`](crate::Access::take_missing_into).
+#[derive(Debug, Default)]
+pub struct WorkingSet(Option<Arc<Holder>>);
+
+impl WorkingSet {
+    /// Whether nothing has been fetched into it.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Its state in a store. What it held of another store is released.
+    pub(crate) fn holder(&mut self, sets: &Arc<WorkingSets>) -> Arc<Holder> {
+        self.0.take_if(|holder| !Arc::ptr_eq(&holder.sets, sets));
+        Arc::clone(self.0.get_or_insert_with(|| {
+            let number = sets.next_number.fetch_add(1, Ordering::Relaxed);
+            Arc::new(Holder { sets: Arc::clone(sets), number, progress: Mutex::default() })
+        }))
+    }
+}
+
+/// A working set, shared with its fetches until they have completed.
+pub(crate) struct Holder {
+    sets: Arc<WorkingSets>,
+    /// Older sets have lower numbers.
+    number: u64,
+    progress: Mutex<Progress>,
+}
+
+#[derive(Default)]
+struct Progress {
+    /// What the command itself has asked for. Each has a pin.
+    needed: HashSet<Item>,
+    fetches_in_flight: u32,
+    futile_restarts: u32,
+}
+
+impl std::fmt::Debug for Holder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Holder").field("number", &self.number).finish_non_exhaustive()
+    }
+}
+
+impl Holder {
+    /// Adds items whose fetch starts now. Returns the waiter for that fetch.
+    pub(crate) fn add_at_once(self: Arc<Self>, wanted: &[Wanted], waiter: Waiter) -> Waiter {
+        let charge = self.pin(wanted);
+        self.sets.change(|turns| turns.add_unqueued(self.number, charge));
+        self.until_fetched(waiter)
+    }
+
+    /// Adds items, and calls `fetch` with the waiter for them when their turn has come.
+    pub(crate) fn add_in_turn(
+        self: Arc<Self>,
+        wanted: &[Wanted],
+        waiter: Waiter,
+        fetch: impl FnOnce(Waiter) + Send + 'static,
+    ) {
+        let (charge, sets, number) = (self.pin(wanted), Arc::clone(&self.sets), self.number);
+        let waiter = self.until_fetched(waiter);
+        sets.change(|turns| turns.enqueue(number, charge, Box::new(move || fetch(waiter))));
+        if sets.free_bytes.load(Ordering::Relaxed) == 0 && sets.turns.lock().is_waiting(number) {
+            sets.waits.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    fn until_fetched(self: Arc<Self>, waiter: Waiter) -> Waiter {
+        Box::new(move || {
+            self.progress.lock().fetches_in_flight -= 1;
+            // Before the command runs, so that the set is released as soon as that is done.
+            drop(self);
+            waiter();
+        })
+    }
+
+    fn pin(&self, wanted: &[Wanted]) -> Charge {
+        let (mut progress, mut charge) = (self.progress.lock(), Charge::default());
+        let known = progress.needed.len();
+        for &Wanted { item, bytes, is_ahead } in wanted {
+            if is_ahead {
+                charge.ahead_bytes += bytes;
+                charge.ahead.push(item.key);
+            } else if progress.needed.insert(item) {
+                charge.needed_bytes += bytes;
+            } else {
+                continue;
+            }
+            self.sets.pins.add(item.key);
+        }
+        // A command that is woken for another reason repeats a fetch that is still in flight.
+        let is_futile = progress.needed.len() == known
+            && progress.fetches_in_flight == 0
+            && wanted.iter().any(|it| !it.is_ahead);
+        progress.fetches_in_flight += 1;
+        progress.futile_restarts = progress.futile_restarts.saturating_add(is_futile.into());
+        let has_stalled = is_futile && progress.futile_restarts == MAX_FUTILE_RESTARTS;
+        drop(progress);
+        if has_stalled {
+            self.sets.report_stall(wanted[0].item);
+        }
+        charge
+    }
+}
+
+impl Drop for Holder {
+    fn drop(&mut self) {
+        let (sets, number) = (&self.sets, self.number);
+        self.progress.lock().needed.drain().for_each(|item| sets.pins.remove(item.key));
+        sets.change(|turns| turns.remove(number).into_iter().for_each(|it| sets.pins.remove(it)));
+    }
+}
+
+/// The working sets of a store.
+pub(crate) struct WorkingSets {
+    pub pins: PinnedKeys,
+    /// May be locked while shards are.
+    turns: Mutex<Turns>,
+    limit: AtomicU64,
+    /// A copy of [`Turns::free_bytes`].
+    free_bytes: AtomicU64,
+    next_number: AtomicU64,
+    /// Fetches that had to wait for their turn.
+    pub waits: AtomicU64,
+    /// Commands that have reached [`MAX_FUTILE_RESTARTS`].
+    pub stalls: AtomicU64,
+}
+
+fn limit_for(capacity: u64) -> u64 {
+    (capacity / LIMIT_DIVISOR).max(MIN_LIMIT_BYTES)
+}
+
+impl WorkingSets {
+    /// For a store with `capacity` bytes of memory for objects and records.
+    pub(crate) fn new(capacity: u64) -> Arc<WorkingSets> {
+        Arc::new(WorkingSets {
+            pins: PinnedKeys::default(),
+            turns: Mutex::default(),
+            limit: limit_for(capacity).into(),
+            free_bytes: limit_for(capacity).into(),
+            next_number: AtomicU64::new(0),
+            waits: AtomicU64::new(0),
+            stalls: AtomicU64::new(0),
+        })
+    }
+
+    /// The bytes that a fetch may read ahead now.
+    pub(crate) fn read_ahead_bytes(&self) -> u64 {
+        self.free_bytes.load(Ordering::Relaxed) / AHEAD_DIVISOR
+    }
+
+    /// About the memory of all working sets.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.turns.lock().held_bytes()
+    }
+
+    /// To be called in each round of the budget.
+    pub(crate) fn round(&self, capacity: u64) {
+        // After `stop`, the limit stays lifted.
+        let unless_lifted = |old| (old != u64::MAX).then(|| limit_for(capacity));
+        let _ = self.limit.fetch_update(Ordering::Relaxed, Ordering::Relaxed, unless_lifted);
+        self.change(|turns| turns.next_round().into_iter().for_each(|it| self.pins.remove(it)));
+    }
+
+    /// Starts all fetches at once from now on, because the store is closing.
+    pub(crate) fn stop(&self) {
+        self.limit.store(u64::MAX, Ordering::Relaxed);
+        self.change(|_| {});
+    }
+
+    /// Changes the accounts, and starts the fetches whose turn has come.
+    fn change(&self, change: impl FnOnce(&mut Turns)) {
+        let mut turns = self.turns.lock();
+        change(&mut turns);
+        let limit = self.limit.load(Ordering::Relaxed);
+        let admitted = turns.admit(limit);
+        self.free_bytes.store(turns.free_bytes(limit), Ordering::Relaxed);
+        drop(turns);
+        admitted.into_iter().for_each(|start| start());
+    }
+
+    #[cold]
+    fn report_stall(&self, item: Item) {
+        assert!(!sim::is_active(), "a command makes no progress: it keeps fetching {item:?}");
+        // Such a command is likely to be sent again, so the log gets ever fewer lines.
+        let count = self.stalls.fetch_add(1, Ordering::Relaxed) + 1;
+        if count.is_power_of_two() {
+            ::log::error!(
+                "a command has restarted {MAX_FUTILE_RESTARTS} times for data that it had already \
+                 fetched (address {:#x}; {count} such commands so far). Unless reads of the disk \
+                 are failing, please report this as a bug",
+                item.address
+            );
+        }
+    }
+}
