@@ -27,7 +27,10 @@ defmodule FerricStore.Test.ClusterNodes do
   @spec start_node(Path.t(), String.t(), [String.t()], keyword()) :: pid()
   def start_node(directory, name, all, more \\ []) do
     node = start_vm()
-    cluster = [name: name, nodes: all, secret: @secret, election_ms: @election_ms] ++ more
+
+    cluster =
+      Keyword.merge([name: name, nodes: all, secret: @secret, election_ms: @election_ms], more)
+
     options = [data_dir: Path.join(directory, name), max_memory: "64mb", background: true]
     call(node, __MODULE__, :open, [[cluster: cluster] ++ options])
     node
