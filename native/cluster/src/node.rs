@@ -112,8 +112,11 @@ impl Node {
 
     /// Lets the node receive snapshots that are larger than its local limit. Returns the first tier
     /// that the node was given, which its store must use: two would compete for one prefix.
+    /// Call it each time before the store is opened.
     pub fn use_cloud_tier(&self, tier: Arc<CloudTier>) -> Arc<CloudTier> {
-        self.shared.snapshots.offload.set_tier(tier)
+        let tier = self.shared.snapshots.offload.set_tier(tier);
+        self.shared.lease_diverged_objects(&tier);
+        tier
     }
 
     /// Attaches the open store. The node participates from now on.

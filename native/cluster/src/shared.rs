@@ -9,7 +9,7 @@ use std::sync::mpsc::Sender;
 use ferric_engine::history::Timeline;
 use ferric_engine::io::Io;
 use ferric_engine::replica::{FrameInfo, Replication};
-use ferric_engine::{Engine, Format};
+use ferric_engine::{CloudTier, Engine, Format, Lease};
 use parking_lot::{Mutex, RwLock};
 
 use crate::backlog::Backlog;
@@ -19,7 +19,7 @@ use crate::hello::{Hello, Purpose};
 use crate::machine::PublishedState;
 use crate::resolver::Resolver;
 use crate::snapshot::Snapshots;
-use crate::{Host, Settings};
+use crate::{Host, Settings, quarantine};
 
 /// An input of the node's thread.
 pub(crate) enum Input {
@@ -39,6 +39,8 @@ pub(crate) struct Shared {
     pub dir: PathBuf,
     pub io: Arc<dyn Io>,
     pub snapshots: Snapshots,
+    /// Keeps the cloud tier's objects of the stores that have diverged, by directory.
+    diverged_leases: Mutex<HashMap<PathBuf, Vec<Lease>>>,
     pub resolver: Resolver,
     pub backlog: Arc<Backlog>,
     /// The number of the latest incoming connection, by node and purpose. Others are closed.
@@ -59,6 +61,7 @@ impl Shared {
             dir: settings.dir.clone(),
             io: Arc::clone(&settings.io),
             snapshots: Snapshots::new(&settings.io, &settings.dir),
+            diverged_leases: Mutex::default(),
             resolver: Resolver::default(),
             backlog: Arc::default(),
             incoming: Mutex::default(),
@@ -82,6 +85,24 @@ impl Shared {
             )));
         }
         Ok(())
+    }
+
+    /// Leases the objects of the stores that have diverged, and releases those of removed ones.
+    /// Must precede opening the store, which would take them for garbage.
+    pub(crate) fn lease_diverged_objects(&self, tier: &CloudTier) {
+        let lease = || -> std::io::Result<()> {
+            let mut held = self.diverged_leases.lock();
+            let stores = quarantine::diverged_stores(&*self.io, &self.dir)?;
+            held.retain(|store, _| stores.contains(store));
+            for store in stores {
+                let leases = tier.lease_objects_of(&store)?;
+                held.insert(store, leases);
+            }
+            Ok(())
+        };
+        if let Err(error) = lease() {
+            self.warnings.warn(&format!("cannot keep a diverged store's remote data: {error}"));
+        }
     }
 
     /// Passes an event to the state machine.

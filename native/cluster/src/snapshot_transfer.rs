@@ -70,11 +70,13 @@ pub(crate) fn receive(shared: &Shared, stream: &mut Stream, purpose: Purpose, na
     }
 }
 
-/// Periodically removes the remains of interrupted transfers, until the node stops.
+/// Periodically removes the remains of interrupted transfers, and releases the remote data of
+/// diverged stores that are gone, until the node stops.
 pub(crate) fn clean_up_periodically(shared: &Weak<Shared>) {
     loop {
         std::thread::sleep(CLEANUP_INTERVAL);
         let Some(shared) = shared.upgrade() else { return };
+        shared.snapshots.offload.tier().inspect(|tier| shared.lease_diverged_objects(tier));
         let is_full = shared.status.lock().disk == Disk::Full;
         if let Err(error) = shared.snapshots.clean_up(&shared, is_full, now_ms()) {
             shared.warnings.warn(&format!("cannot remove leftover snapshot files: {error}"));

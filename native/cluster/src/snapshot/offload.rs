@@ -32,6 +32,10 @@ impl Offload {
         Arc::clone(self.tier.get_or_init(|| tier))
     }
 
+    pub(crate) fn tier(&self) -> Option<&CloudTier> {
+        self.tier.get().map(|tier| &**tier)
+    }
+
     /// Begins an attempt to receive `files` of `total` bytes; true if its merged segments are to be
     /// offloaded.
     pub(super) fn begin(&self, dir: &Path, files: &[(String, u64)], total: u64) -> bool {

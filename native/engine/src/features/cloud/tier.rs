@@ -23,7 +23,7 @@ use crate::base::log_once::LogOnce;
 use crate::format::names::{MANIFEST_FILE, MERGED_PREFIX, NEW_STUB};
 use crate::format::origin::TAKE_OVER_COMMAND;
 use crate::format::record::manifest::{LEN as MANIFEST_LEN, Manifest};
-use crate::format::stub::{Contents, HEADER_LEN, ObjectName, create_afresh, prefix};
+use crate::format::stub::{Contents, HEADER_LEN, ObjectName, StubHeader, create_afresh, prefix};
 use crate::format::version::Format;
 use crate::log::remote_file::{RemoteFile, RemoteStorage};
 use crate::log::remote_view::{View, whole_file};
@@ -309,6 +309,27 @@ impl CloudTier {
         stub.read_exact_at(&mut head, 0).ok()?;
         let remote = RemoteFile::open(stub, &head, Some(self.clone())).ok()?;
         (remote.header.object == lease.name).then(|| whole_file(Arc::new(remote)))
+    }
+
+    /// Keeps the objects of the store in `dir`, which is not open, until the leases are dropped.
+    ///
+    /// # Errors
+    /// Its files cannot be read.
+    pub fn lease_objects_of(&self, dir: &Path) -> std::io::Result<Vec<Lease>> {
+        let mut leases = Vec::new();
+        for path in self.io.list(dir)? {
+            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            if !CloudTier::can_offload(name) {
+                continue;
+            }
+            let (file, mut head) = (self.io.open(&path, OpenMode::Read)?, [0; HEADER_LEN as usize]);
+            if file.len()? >= HEADER_LEN {
+                file.read_exact_at(&mut head, 0)?;
+            }
+            let stub = StubHeader::decode(&head).ok();
+            leases.extend(stub.map(|stub| self.leases.acquire(stub.object)));
+        }
+        Ok(leases)
     }
 
     /// The disk `io`, on which a stub that is opened for reading is the segment that it stands

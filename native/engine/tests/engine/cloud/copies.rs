@@ -330,3 +330,24 @@ fn exports_and_archive_snapshots_read_remote_segments() {
 
     verify(&open_snapshot(&engine.snapshot().expect("a snapshot")), &model);
 }
+
+#[test]
+fn the_objects_of_a_store_that_is_set_aside_stay_while_they_are_leased() {
+    let _simulation = simulated();
+    let (node, _) = Node::with_remote(41, 60);
+    let (store, aside) = (Path::new("/store"), Path::new("/aside"));
+    node.io.create_dir(aside).expect("created");
+    for path in node.io.list(store).expect("listed") {
+        node.io.hard_link(&path, &aside.join(path.file_name().expect("a name"))).expect("linked");
+    }
+    let options = node.options(TINY);
+    let leases = CloudTier::of(&options.cloud).expect("a tier").lease_objects_of(aside);
+    let leases = leases.expect("read");
+    assert!(!leases.is_empty());
+    let engine = Engine::open(options).expect("open");
+    flush(&engine);
+    eventually("the store needs no object", || cloud(&engine).remote_segments == 0);
+    node.await_objects(|| leases.len() as u64);
+    drop(leases);
+    node.await_objects(|| 0);
+}
