@@ -67,9 +67,9 @@ def expectations_of(name):
 
 
 class Writer(threading.Thread):
-    def __init__(self, port):
+    def __init__(self, port, pause_s=0.02):
         super().__init__(daemon=True)
-        self.port = port
+        self.port, self.pause_s = port, pause_s
         self.acknowledged = []
 
     def run(self):
@@ -83,10 +83,10 @@ class Writer(threading.Thread):
                 self.acknowledged.append(name)
             except (OSError, Refused):
                 connection = None
-            time.sleep(0.02)
+            time.sleep(self.pause_s)
 
-    def await_rounds(self):
-        wanted = len(self.acknowledged) + ROUNDS_PER_STEP
+    def await_rounds(self, count=ROUNDS_PER_STEP):
+        wanted = len(self.acknowledged) + count
         wait_until(f"port {self.port} takes writes", lambda: len(self.acknowledged) >= wanted)
 
     def verify(self):

@@ -19,6 +19,8 @@ OLD, NEW = sys.argv[1:]
 WORK = tempfile.mkdtemp(prefix="ferric-upgrade-")
 # The first is in group 0, and the second in the other one.
 KEYS = ("b", "a")
+# Each step reads back all writes so far, through six nodes.
+PAUSE_S, ROUNDS_PER_STEP = 0.3, 5
 ROUNDS = itertools.count(1)
 
 
@@ -87,7 +89,7 @@ def check_features(node: Node, other: Node) -> None:
 def main() -> None:
     first, second = start_groups()
     nodes = first + second
-    writers = [Writer(node.port) for node in nodes]
+    writers = [Writer(node.port, PAUSE_S) for node in nodes]
     for writer in writers:
         writer.start()
     for program in (NEW, OLD, NEW):
@@ -100,7 +102,7 @@ def main() -> None:
                 pair[step].cluster("transfer-leader", pair[step].name())
                 await_ready(nodes)
             for writer in writers:
-                writer.await_rounds()
+                writer.await_rounds(ROUNDS_PER_STEP)
             check_features(first[0], second[2])
             check_features(second[2], first[0])
             check_features(first[2], second[0])
