@@ -6,8 +6,9 @@ import time
 from collections import namedtuple
 from statistics import median
 
-from bench import GROUP_NODES, Cluster
 from support import HOST, TIMEOUT_S, wait_until
+
+from bench import GROUP_NODES, Cluster
 
 # Random channels, so that half of the messages leave from another group than the one before.
 PUBLISH = ["-r", "1000", "PUBLISH", "news:__rand_int__", "x" * 64]
