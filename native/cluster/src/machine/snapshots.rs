@@ -53,6 +53,8 @@ impl<E: Environment> Machine<E> {
             self.env.send_snapshot(to, peer, version, last);
             self.sending.retain(|sending| sending.to != to);
             self.sending.push(OutgoingSnapshot { to, from, outcome: None });
+            // The later frames may be committed and compacted before the next tick.
+            self.release_log(now);
         }
     }
 

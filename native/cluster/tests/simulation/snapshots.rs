@@ -51,7 +51,13 @@ impl Transfer {
 
 impl World {
     pub fn begin_transfer(&mut self, at: usize, transfer: Transfer) -> Outcome {
+        let is_off = self.nodes[at].disk.is_off();
         let Some(process) = &mut self.nodes[at].process else { return Ok(()) };
+        if let Some(store) = process.store.as_ref().filter(|_| !is_off).map(|it| it.borrow())
+            && store.frame(transfer.last.number + 1).is_some_and(|it| it.address < store.kept_from)
+        {
+            return Err(format!("no progress: n{at} may compact the frames after its snapshot"));
+        }
         let first_header = process.published.snapshot_header.read().clone();
         if process.transfer.replace(Transfer { first_header, ..transfer }).is_some() {
             return Err(format!("concurrent snapshots: from n{at}"));

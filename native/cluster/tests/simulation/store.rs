@@ -95,6 +95,8 @@ pub struct Store {
     /// The frames of the message that the node is handling.
     pub arriving: Vec<Frame>,
     pub commit: u64,
+    /// The address from which the node has last asked it to keep the log.
+    pub kept_from: u64,
     /// The commit index up to which the frames have been checked.
     pub checked: u64,
     /// A term in which the node has begun to lead, until that has been checked.
@@ -125,6 +127,7 @@ impl Store {
             before: FrameId { number, term: term.into() },
             arriving: Vec::new(),
             commit: committed,
+            kept_from: 0,
             checked: number,
             elected: None,
             is_prepared: false,
@@ -273,7 +276,10 @@ impl machine::Store for Handle {
     }
 
     fn keep_from(&mut self, position: u64) {
-        self.change(|store| store.engine.keep_from(position));
+        self.change(|store| {
+            store.kept_from = position;
+            store.engine.keep_from(position);
+        });
     }
 
     fn take_unconfirmed(&mut self) -> Option<u64> {

@@ -311,7 +311,9 @@ impl Run {
                 let is_current = |node: &usize| {
                     self.world.nodes[*node].store().is_some_and(|store| {
                         let store = store.borrow();
-                        store.commit == commit && store.last().number == commit
+                        // The request of a client that has given up may only just have arrived.
+                        let is_idle = store.engine.written_position() == commit;
+                        store.commit == commit && store.last().number == commit && is_idle
                     })
                 };
                 let is_alone = |node: &usize| {
