@@ -5,8 +5,8 @@
 //! it, and continues only a chunk that it has recorded, or that its log leads to from one. A copy
 //! inherits the records of chunks whose frames it has too, and no later ones.
 //!
-//! A cluster's nodes cannot diverge one by one, and continue each other's chunks. They rely on the
-//! log, and remember when it has contradicted the archive.
+//! A cluster's nodes continue each other's chunks. They rely on the log, compare it again whenever
+//! their store is reopened, and remember when it has contradicted the archive.
 
 use std::sync::Arc;
 

@@ -158,13 +158,17 @@ impl Archiver {
         let history = engine.timeline();
         let is_other = std::mem::replace(&mut state.history, history) != history;
         state.needs_coordinator = true;
+        let archived = state.end.filter(|_| !is_other).map(|end| end.position);
+        if self.shared.settings.node.is_some() {
+            // A node that had diverged now has its leader's store, which may contradict what the
+            // node has archived. So the workers compare the two again before they continue.
+            (state.assignments, state.claim, state.end) = (state.assignments + 1, None, None);
+        }
         drop(state);
         if is_other {
             self.shared.assign(None);
         }
-        let archived =
-            self.shared.state.lock().end.map_or_else(|| engine.committed(), |end| end.position);
-        self.shared.limit_backlog(engine, archived);
+        self.shared.limit_backlog(engine, archived.unwrap_or_else(|| engine.committed()));
     }
 
     /// Lets an engine that cannot be attached yet accept writes as if its log were archived.

@@ -128,6 +128,7 @@ pub(super) struct State {
     pub history: Timeline,
     /// The archive's timeline that the coordinator has assigned. The fields below refer to it.
     pub timeline: Option<Timeline>,
+    /// How often the workers have had to start over on a timeline.
     pub assignments: u64,
     pub role: Role,
     /// The uploader's finding: whether the log continues the timeline, or contradicts it.

@@ -217,8 +217,11 @@ impl Session {
         self.claim = Some(Claim { folder: self.folder.clone(), epoch, steady_ms });
         self.is_entitled = false;
         shared.update_for(&self.folder, |state| {
-            (state.phase, state.claim) = (Phase::Archiving, self.claim.clone());
-            state.end = self.end.filter(|_| self.unchecked_since_ms.is_none());
+            // The store may have been replaced during the request.
+            if state.assignments == self.assignment {
+                (state.phase, state.claim) = (Phase::Archiving, self.claim.clone());
+                state.end = self.end.filter(|_| self.unchecked_since_ms.is_none());
+            }
         });
         Ok(())
     }
@@ -366,6 +369,10 @@ impl Session {
         }
         if self.pending.is_none() {
             self.pending = self.next_chunk(shared, claim, buffer)?;
+            if shared.state.lock().assignments != self.assignment {
+                // The frames may be those of a store that has replaced the compared one.
+                return Ok(true);
+            }
         }
         let Some(PendingChunk { header, object, flushes, .. }) = &self.pending else {
             return Ok(false);

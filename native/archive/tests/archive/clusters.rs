@@ -87,3 +87,29 @@ fn a_forced_recovery_begins_a_timeline_and_the_old_one_keeps_the_lost_writes() {
         assert_eq!(old.expect("restored").1, lost);
     }
 }
+
+#[test]
+fn a_diverged_archiver_does_not_append_the_history_that_replaces_its_own() {
+    for new_writes in [1, 5] {
+        let mut world = World::cluster(1);
+        world.work(1);
+        let mut world = archived(world);
+        let mut rolled_back = world.copy_of_cluster();
+        (1..4).for_each(|key| world.write(0, key, Some((2, 10))));
+        world.run_until_archived(1);
+        let (lost, names) = (world.state(0), world.names_of_owner());
+        assert_eq!(world.servers[1].archiver.status().phase, Phase::Archiving);
+
+        (0..new_writes).for_each(|key| rolled_back.write(0, 4 + key, Some((3, 10))));
+        let leader = &rolled_back.servers[0];
+        world.install_store(1, leader.io.snapshot(), leader.engine.committed().frame - 1);
+        [0, 2].into_iter().for_each(|at| world.servers[at].is_interrupted = true);
+        world.servers[1].archiver.snapshot(None);
+        world.run(20);
+        let is_data = |name: &&String| !name.contains("/epochs/");
+        let after = world.names_of_owner();
+        assert!(after.iter().filter(is_data).eq(names.iter().filter(is_data)), "{after:?}");
+        assert_eq!(world.restore(Target::Latest), Ok(lost));
+        assert!(!world.servers[1].archiver.status().is_restorable);
+    }
+}

@@ -404,10 +404,15 @@ impl World {
 
     /// Replaces a follower's files by the leader's.
     pub fn install_snapshot(&mut self, at: usize) {
-        let io = self.servers[0].io.snapshot();
+        let (io, committed) = (self.servers[0].io.snapshot(), self.servers[0].engine.committed());
+        self.install_store(at, io, committed.frame - 1);
+    }
+
+    /// Replaces a follower's files by those of any leader, which has committed up to `frame`.
+    pub fn install_store(&mut self, at: usize, io: SimIo, frame: u64) {
         io.remove(&Path::new("/store").join(TIMELINE_FILE)).expect("the leader has saved its pin");
         self.reopen(at, io);
-        self.servers[at].engine.commit(self.servers[0].engine.committed().frame - 1);
+        self.servers[at].engine.commit(frame);
     }
 
     /// Makes a node the only member of a new cluster.
