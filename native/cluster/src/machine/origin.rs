@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ferric_consensus::member::Member;
 use ferric_consensus::{FrameId, Log, Trust};
-use ferric_engine::origin::Marker;
+use ferric_engine::origin::{Marked, Marker};
 
 use super::{Environment, Machine};
 use crate::Settings;
@@ -45,7 +45,12 @@ impl Origin {
             return Ok(Origin::default());
         }
         let mut origin = Origin { trust: Trust::Starting, ..Origin::default() };
-        let Some(marked) = marker(settings).read()? else { return Ok(origin) };
+        // Release 0.2.0 writes neither a marker nor IDs of terms. With IDs, the marker was left out
+        // of a copy or deleted.
+        let term = member.end.and_then(|end| member.history.at(end.number));
+        let missing =
+            term.filter(|it| it.id != 0).map(|_| Marked { values: vec![], is_copy: true });
+        let Some(marked) = marker(settings).read()?.or(missing) else { return Ok(origin) };
         if let [number, term, id] = marked.values[..] {
             // The marker is written later than MEMBER, so it can be left from another history.
             let start = member.history.at(number).filter(|it| it.id == id && id != 0);

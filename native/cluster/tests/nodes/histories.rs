@@ -101,6 +101,19 @@ fn a_copy_waits_for_the_node_that_has_the_latest_writes() {
 }
 
 #[test]
+fn a_copy_without_its_marker_waits_too() {
+    let mut cluster = Cluster::new();
+    let [complete, restored, absent] = cluster.roll_back(SimIo::copy_of_files);
+    cluster.disks[restored].remove(&Path::new("/node").join(ORIGIN_MARKER)).expect("removed");
+    [restored, absent].into_iter().for_each(|n| cluster.start(n));
+    cluster.await_problem(restored, "is a copy");
+    cluster.start(complete);
+    (0..3).for_each(|n| cluster.await_ready_with(n, b"lost"));
+    assert!(!cluster.member(restored).node.status().is_copy);
+    cluster.stop();
+}
+
+#[test]
 fn a_copy_counts_once_the_operator_has_accepted_it() {
     let mut cluster = Cluster::new();
     let [complete, restored, absent] = cluster.roll_back(SimIo::copy_of_files);
