@@ -154,7 +154,9 @@ impl Routes {
 
 fn explain(loss: Loss, reminder: Option<&Path>) -> String {
     let (id, otherwise) = match loss {
-        Loss::Announced(id) => (id, "stop the other groups and restart this one".into()),
+        Loss::Announced(id) => {
+            (id, "stop the other groups' nodes if they are left over, and restart this one".into())
+        }
         Loss::Remembered(id) => {
             let path = reminder.unwrap_or(Path::new("")).display();
             (id, format!("delete {path} to give up the other groups"))
@@ -162,6 +164,7 @@ fn explain(loss: Loss, reminder: Option<&Path>) -> String {
     };
     format!(
         "this node belongs to group {id} of a sharded cluster, but lacks its data; mount or restore \
-         it, join with this store by `cluster meet NODE --force`, or {otherwise}"
+         it, or {otherwise}. `cluster meet NODE --force` joins with this store instead, and deletes \
+         its keys of the other groups' slots"
     )
 }
