@@ -40,17 +40,23 @@ pub(crate) fn marker(settings: &Settings) -> Marker {
 impl Origin {
     /// Reads the marker of a node that is starting.
     pub(super) fn read(settings: &Settings, member: &Member) -> std::io::Result<Origin> {
-        if member.cluster == 0 {
-            // It has acknowledged nothing.
-            return Ok(Origin::default());
+        // A node without a cluster has acknowledged nothing.
+        let mut origin = Origin::default();
+        if member.cluster != 0 {
+            origin.trust = Trust::Starting;
         }
-        let mut origin = Origin { trust: Trust::Starting, ..Origin::default() };
         // Release 0.2.0 writes neither a marker nor IDs of terms. With IDs, the marker was left out
-        // of a copy or deleted.
+        // of a copy or deleted, because it is created before the first of them.
         let term = member.end.and_then(|end| member.history.at(end.number));
         let missing =
             term.filter(|it| it.id != 0).map(|_| Marked { values: vec![], is_copy: true });
-        let Some(marked) = marker(settings).read()?.or(missing) else { return Ok(origin) };
+        let marker = marker(settings);
+        let Some(marked) = marker.read()?.or(missing).filter(|_| member.cluster != 0) else {
+            if let Err(error) = marker.write(&[]) {
+                log::warn!("cannot write {ORIGIN_MARKER}: {error}");
+            }
+            return Ok(origin);
+        };
         if let [number, term, id] = marked.values[..] {
             // The marker is written later than MEMBER, so it can be left from another history.
             let start = member.history.at(number).filter(|it| it.id == id && id != 0);

@@ -191,6 +191,8 @@ impl Run {
     fn is_redundant(&self, at: usize) -> bool {
         let Some(group) = self.world.nodes[at].record.history else { return false };
         let nodes = &self.ledger.groups[group].nodes;
-        nodes.len() >= 3 && nodes.contains(&at) && self.is_intact(group)
+        // A node that is reopening its store may be about to find that it has lost its vote.
+        let are_open = nodes.iter().all(|at| self.world.nodes[*at].store().is_some());
+        nodes.len() >= 3 && nodes.contains(&at) && are_open && self.is_intact(group)
     }
 }
