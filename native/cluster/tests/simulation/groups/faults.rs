@@ -191,8 +191,16 @@ impl Run {
     fn is_redundant(&self, at: usize) -> bool {
         let Some(group) = self.world.nodes[at].record.history else { return false };
         let nodes = &self.ledger.groups[group].nodes;
-        // A node that is reopening its store may be about to find that it has lost its vote.
-        let are_open = nodes.iter().all(|at| self.world.nodes[*at].store().is_some());
-        nodes.len() >= 3 && nodes.contains(&at) && are_open && self.is_intact(group)
+        // A repaired node loses its vote when it opens the new store, which its status shows only
+        // once its thread has run.
+        let may_lose_vote = |at: &usize| {
+            let node = &self.world.nodes[*at];
+            node.record.was_corrupt
+                && node.process.as_ref().is_some_and(|it| {
+                    it.store.is_none() || it.blocked_until.max(it.paused_until) > self.world.now
+                })
+        };
+        let is_repairing = nodes.iter().any(may_lose_vote);
+        nodes.len() >= 3 && nodes.contains(&at) && !is_repairing && self.is_intact(group)
     }
 }
