@@ -51,19 +51,26 @@ fn accepts(store: &mut Store, command: &str) -> bool {
 }
 
 fn small_disk(memory: u64) -> Store {
+    disk_of(DISK_BYTES, memory)
+}
+
+fn disk_of(bytes: u64, memory: u64) -> Store {
     let disk = SimIo::new();
-    disk.disk_full_after(DISK_BYTES);
+    disk.disk_full_after(bytes);
     let mut store = Store::open_with((disk, "store"), 0, memory, 0, |engine| {
         // Waits for space must be able to time out.
         (engine.segment_size, engine.clock) = (256 << 10, Arc::new(SystemClock));
     });
-    store.disk_bytes = Some(DISK_BYTES);
+    store.disk_bytes = Some(bytes);
     store
 }
 
 /// A store whose disk is full of elements, and their number.
 fn filled(addition: impl Fn(Range<usize>) -> String) -> (Store, usize) {
-    let mut store = small_disk(4 << 20);
+    fill(small_disk(4 << 20), addition)
+}
+
+fn fill(mut store: Store, addition: impl Fn(Range<usize>) -> String) -> (Store, usize) {
     let is_refused = |&count: &usize| !accepts(&mut store, &addition(count..count + ADDED));
     let count = (0..).step_by(ADDED).find(is_refused).expect("a refusal");
     assert!(store.stats().page_records > 400, "{:?}", store.stats());
@@ -130,7 +137,9 @@ fn expiring_fields_lead_out_of_a_full_disk() {
 #[test]
 fn a_long_range_that_does_not_fit_is_refused_before_it_writes_pages() {
     sim::run(1, || {
-        let (mut store, count) = filled(|numbers| addition("ZREM", numbers));
+        // The fifth that remains must be clearly larger than the reserve.
+        let disk = disk_of(3 * DISK_BYTES, 4 << 20);
+        let (mut store, count) = fill(disk, |numbers| addition("ZREM", numbers));
         store.page_records();
         let written = store.stats().pages_written;
         // Removing fewer members, or copying fewer, would take less space.
