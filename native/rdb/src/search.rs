@@ -52,7 +52,19 @@ const LANGUAGES: &str = "english arabic basque catalan chinese danish dutch finn
     greek hindi hungarian italian indonesian irish lithuanian nepali norwegian portuguese romanian \
     russian spanish swedish tamil turkish armenian serbian yiddish";
 
-/// The definition of a search index.
+/// The first argument of an alias. Its name and that of its index follow.
+pub const ALIAS: &[u8] = b"(alias)";
+
+/// The first argument of a dictionary of `FT.SPELLCHECK`. Its name and its words follow.
+pub const DICTIONARY: &[u8] = b"(dictionary)";
+
+/// The name under which an [`ALIAS`] or a [`DICTIONARY`] is listed among the indexes. Release 0.2.0
+/// takes it for an index that it cannot use, and keeps it.
+pub fn listed_name(kind: &[u8], name: &[u8]) -> Vec<u8> {
+    [kind, b" ", name].concat()
+}
+
+/// The definition of a search index, or else an [`ALIAS`] or a [`DICTIONARY`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SearchIndex {
     /// The database of its keys.
@@ -66,9 +78,29 @@ pub struct SearchIndex {
 }
 
 impl SearchIndex {
-    /// The arguments of a command that takes what `FT.CREATE` does.
-    pub fn command<'a>(&'a self, name: &'a [u8]) -> Vec<&'a [u8]> {
-        [name, &self.name].into_iter().chain(self.arguments.iter().map(Vec::as_slice)).collect()
+    /// Whether it is neither an alias nor a dictionary.
+    pub fn is_index(&self) -> bool {
+        self.arguments.first().is_none_or(|kind| kind != ALIAS && kind != DICTIONARY)
+    }
+
+    /// The command that creates it, which succeeds if it exists.
+    pub fn create_command(&self) -> Vec<&[u8]> {
+        let arguments: Vec<&[u8]> = self.arguments.iter().map(Vec::as_slice).collect();
+        match arguments[..] {
+            [ALIAS, ref rest @ ..] => [&[&b"FT.ALIASUPDATE"[..]], rest].concat(),
+            [DICTIONARY, ref rest @ ..] => [&[&b"FT.DICTADD"[..]], rest].concat(),
+            _ => [&[b"FT._CREATEIFNX", &self.name[..]], &arguments[..]].concat(),
+        }
+    }
+
+    /// The command that removes it, which succeeds if it is missing.
+    pub fn drop_command(&self) -> Vec<&[u8]> {
+        let arguments: Vec<&[u8]> = self.arguments.iter().map(Vec::as_slice).collect();
+        match arguments[..] {
+            [ALIAS, name, ..] => vec![b"FT._ALIASDELIFX", name],
+            [DICTIONARY, ref rest @ ..] => [&[&b"FT.DICTDEL"[..]], rest].concat(),
+            _ => vec![b"FT._DROPINDEXIFX", &self.name],
+        }
     }
 
     /// Decodes the value of [`FIELD`].
@@ -108,7 +140,7 @@ pub(crate) fn translate(module: &ModuleType, parts: Vec<Part>) -> Option<Vec<Sea
         return None;
     }
     let mut record = Record(parts.into_iter());
-    let indexes = record.list(Record::index)?;
+    let indexes = record.list(Record::index)?.concat();
     record.0.next().is_none().then_some(indexes)
 }
 
@@ -137,7 +169,8 @@ impl Record {
         (0..self.number()?).map(|_| item(self)).collect()
     }
 
-    fn index(&mut self) -> Option<SearchIndex> {
+    /// An index, and then its aliases.
+    fn index(&mut self) -> Option<Vec<SearchIndex>> {
         let mut index = SearchIndex { name: self.string()?, ..SearchIndex::default() };
         let (flags, fields) = (self.number()?, self.list(Record::field)?);
         index.add([b"ON".to_vec(), self.string()?]);
@@ -158,13 +191,16 @@ impl Record {
         if flags & IS_TEMPORARY != 0 {
             index.add(["TEMPORARY", &(timeout_ms / 1000).to_string()]);
         }
-        if !self.list(Record::string)?.is_empty() {
-            index.lost.push("aliases of search indexes");
-        }
+        let aliases = self.list(|record| {
+            let name = record.string()?;
+            let mut alias = SearchIndex { name: listed_name(ALIAS, &name), ..Default::default() };
+            alias.add([ALIAS, &name, &index.name]);
+            Some(alias)
+        })?;
         index.add(STORED_DETAILS.iter().filter(|(flag, _)| flags & flag == 0).map(|it| it.1));
         index.add(["SCHEMA"]);
         index.arguments.extend(fields.into_iter().flat_map(|field| field.arguments));
-        Some(index)
+        Some([vec![index], aliases].concat())
     }
 
     /// The arguments for one field.
@@ -188,7 +224,9 @@ impl Record {
             }
             NUMERIC => field.add(["NUMERIC"]),
             GEO => field.add(["GEO"]),
-            GEOSHAPE => field.add(self.number().map(|_coordinates| ["GEOSHAPE"])?),
+            GEOSHAPE => {
+                field.add(["GEOSHAPE", if self.number()? == 0 { "FLAT" } else { "SPHERICAL" }])
+            }
             VECTOR => self.vector(&mut field)?,
             _ => return None,
         }

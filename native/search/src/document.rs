@@ -11,10 +11,12 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::error::{Error, Result, excerpt, invalid};
 use crate::geo::Point;
+use crate::language::{Language, STEM_MARKER};
 use crate::limits::MAX_FIELD_VALUES;
-use crate::schema::{Definition, Field, FieldType, KeyType, VectorOptions};
+use crate::schema::{Definition, Field, FieldType, KeyType, Stemming, VectorOptions};
+use crate::shape::Shape;
 use crate::vector::{self, Vector};
-use crate::words::{self, StopWords};
+use crate::words;
 
 /// Positions between the strings of an array, so that no phrase spans two of them.
 const POSITIONS_BETWEEN_VALUES: u32 = 100;
@@ -45,31 +47,56 @@ pub(crate) enum Value {
     },
     Numbers(Vec<f64>),
     Points(Vec<Point>),
+    /// `None` for a JSON null.
+    Shape(Option<Box<Shape>>),
     /// The elements of one or more vectors.
     Vector(Vector),
+}
+
+/// How the text of one document is read.
+struct Analyzer<'a> {
+    definition: &'a Definition,
+    language: Language,
 }
 
 impl Definition {
     /// Reads the indexed fields of a value. If one does not fit its field, the document records
     /// the failure, and [`Index::put`](crate::Index::put) leaves the key out and counts it.
     pub fn extract(&self, source: Source<'_>) -> Document {
+        let analyzer = Analyzer { definition: self, language: self.language_of(source) };
         let values: Result<Vec<_>> = (self.fields.iter())
             .map(|field| {
-                self.extract_field(field, source)
+                self.extract_field(field, source, &analyzer)
                     .map_err(|cause| invalid!("Field `{}`: {cause}", excerpt(&field.name)))
             })
             .collect();
         Document { fingerprint: fingerprint(&values), values }
     }
 
-    fn extract_field(&self, field: &Field, source: Source<'_>) -> Result<Option<Value>> {
+    /// As in Redis, a document that names no known language has that of the index.
+    fn language_of(&self, source: Source<'_>) -> Language {
+        let named = self.language_field.as_ref().and_then(|field| match (source, &field.path) {
+            (Source::Hash(pairs), _) => Language::named(hash_field(pairs, &field.identifier)?),
+            (Source::Json(root), Some(path)) => match find(path, root).ok()?.first()? {
+                Json::String(name) => Language::named(name.as_bytes()),
+                _ => None,
+            },
+            (Source::Json(_), None) => None,
+        });
+        named.unwrap_or(self.language)
+    }
+
+    fn extract_field(
+        &self,
+        field: &Field,
+        source: Source<'_>,
+        analyzer: &Analyzer<'_>,
+    ) -> Result<Option<Value>> {
         match (source, &field.path) {
             (Source::Hash(pairs), None) => hash_field(pairs, &field.identifier)
-                .map(|value| from_strings(field, &[value], &self.stop_words))
+                .map(|value| from_strings(field, &[value], analyzer))
                 .transpose(),
-            (Source::Json(root), Some(path)) => {
-                from_json(field, find(path, root)?, &self.stop_words)
-            }
+            (Source::Json(root), Some(path)) => from_json(field, find(path, root)?, analyzer),
             _ if self.key_type() == KeyType::Hash => Err(invalid!("the key is not a hash")),
             _ => Err(invalid!("the key is not a JSON document")),
         }
@@ -88,7 +115,7 @@ pub(crate) fn find<'j>(path: &Path, root: &'j Json) -> Result<Vec<&'j Json>> {
     }
 }
 
-fn from_json(field: &Field, found: Vec<&Json>, stop_words: &StopWords) -> Result<Option<Value>> {
+fn from_json(field: &Field, found: Vec<&Json>, analyzer: &Analyzer<'_>) -> Result<Option<Value>> {
     let mut values = match (&field.kind, found.as_slice()) {
         // As in Redis, another field that is null has no value but is not missing.
         (_, []) | (FieldType::Vector(_), [Json::Null]) => return Ok(None),
@@ -110,7 +137,7 @@ fn from_json(field: &Field, found: Vec<&Json>, stop_words: &StopWords) -> Result
         (Json::Boolean(false), FieldType::Tag { .. }) => Ok(&b"false"[..]),
         _ => Err(mismatch(value)),
     });
-    from_strings(field, &strings.collect::<Result<Vec<_>>>()?, stop_words).map(Some)
+    from_strings(field, &strings.collect::<Result<Vec<_>>>()?, analyzer).map(Some)
 }
 
 fn json_number(value: &Json) -> Option<f64> {
@@ -146,7 +173,7 @@ fn json_vectors(options: &VectorOptions, found: &[&Json]) -> Result<Value> {
 }
 
 /// A hash field has one string, and a JSON path any number.
-fn from_strings(field: &Field, strings: &[&[u8]], stop_words: &StopWords) -> Result<Value> {
+fn from_strings(field: &Field, strings: &[&[u8]], analyzer: &Analyzer<'_>) -> Result<Value> {
     let first = strings.first().copied();
     let sort_key = || match field.folds_sort_key() {
         true => first.map(|text| words::fold(text).into()),
@@ -161,7 +188,7 @@ fn from_strings(field: &Field, strings: &[&[u8]], stop_words: &StopWords) -> Res
             Value::Terms { terms, sort_key: sort_key() }
         }
         FieldType::Text { .. } => {
-            let terms = positioned_words(strings, stop_words, field.index_empty)?;
+            let terms = positioned_words(field, strings, analyzer)?;
             Value::Terms { terms, sort_key: field.sortable.then(sort_key).flatten() }
         }
         FieldType::Numeric => {
@@ -174,6 +201,10 @@ fn from_strings(field: &Field, strings: &[&[u8]], stop_words: &StopWords) -> Res
             };
             Value::Points(strings.iter().map(parse).collect::<Result<_>>()?)
         }
+        FieldType::Shape(_) if strings.len() > 1 => return Err(invalid!("more than one shape")),
+        FieldType::Shape(coordinates) => Value::Shape(
+            first.map(|text| Shape::parse(text, *coordinates)).transpose()?.map(Box::new),
+        ),
         FieldType::Vector(options) => {
             Value::Vector(vector::decode(options, first.unwrap_or_default())?)
         }
@@ -198,14 +229,19 @@ fn tags(
 }
 
 fn positioned_words(
+    field: &Field,
     strings: &[&[u8]],
-    stop_words: &StopWords,
-    index_empty: bool,
+    &Analyzer { definition, language }: &Analyzer<'_>,
 ) -> Result<Vec<(Vec<u8>, u32)>> {
+    let marks_stems = definition.stemming(field) == Stemming::PerDocument;
     let (mut terms, mut position) = (Vec::new(), 0);
     for text in strings {
-        let empty = (index_empty && text.is_empty()).then(Vec::new);
-        for word in words::split(text).filter(|word| !stop_words.contains(word)).chain(empty) {
+        let empty = (field.index_empty && text.is_empty()).then(Vec::new);
+        let words = language.words(text).map(|word| word.folded);
+        for word in words.filter(|word| !definition.stop_words.contains(word)).chain(empty) {
+            if let Some(stem) = marks_stems.then(|| language.indexed_stem(&word)).flatten() {
+                terms.push(([&[STEM_MARKER], &stem[..]].concat(), position));
+            }
             terms.push((word, position));
             position += 1;
             check_count(terms.len())?;
@@ -244,6 +280,11 @@ fn fingerprint(values: &Result<Vec<Option<Value>>>) -> u128 {
             Some(Value::Points(points)) => points.iter().for_each(|point| {
                 add(0, bytemuck::cast_slice(&[point.longitude, point.latitude]));
             }),
+            Some(Value::Shape(shape)) => {
+                for (ring, points) in (0..).zip(shape.iter().flat_map(|shape| shape.rings())) {
+                    points.iter().for_each(|it| add(ring, bytemuck::cast_slice(&[it.x, it.y])));
+                }
+            }
             Some(Value::Vector(vector)) => add(0, bytemuck::cast_slice(vector)),
         }
         add(u32::MAX, &[u8::from(value.is_some())]);

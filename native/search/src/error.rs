@@ -8,6 +8,18 @@ const MAX_QUOTED_BYTES: usize = 128;
 /// Error reply for a missing index. Libraries match this text.
 pub const UNKNOWN_INDEX: &str = "Unknown index name";
 
+/// The same as `FT.DROPINDEX` and some other commands spell it.
+pub const UNKNOWN_INDEX_CAPITALIZED: &str = "Unknown Index name";
+
+/// Error reply for a second `FT.ALIASADD`.
+pub const ALIAS_EXISTS: &str = "Alias already exists";
+
+/// Error reply of `FT.ALIASDEL` for a missing alias.
+pub const UNKNOWN_ALIAS: &str = "Alias does not exist";
+
+/// The error for a field whose name is taken begins with this.
+pub const DUPLICATE_FIELD: &str = "Duplicate field in schema - ";
+
 /// Error reply for a second `FT.CREATE`. Libraries match this text.
 pub const INDEX_EXISTS: &str = "Index already exists";
 

@@ -14,19 +14,26 @@ mod document;
 mod error;
 mod execute;
 mod geo;
+mod highlight;
 mod index;
+mod language;
 pub mod limits;
 mod query;
 mod request;
 mod results;
 mod schema;
+mod shape;
 mod vector;
 mod words;
 
+pub use arguments::with_dialect;
 pub use context::{Context, KeyFilter};
 pub use document::{Document, Source};
-pub use error::{Error, INDEX_EXISTS, UNKNOWN_INDEX, no_such_index};
-pub use index::{Index, Progress, Stamp};
+pub use error::{
+    ALIAS_EXISTS, DUPLICATE_FIELD, Error, INDEX_EXISTS, UNKNOWN_ALIAS, UNKNOWN_INDEX,
+    UNKNOWN_INDEX_CAPITALIZED, no_such_index,
+};
+pub use index::{Index, Progress, Spelling, SpellingOptions, Stamp};
 pub use request::{CursorOptions, Request};
 pub use results::{Hit, Hits, Page, Reply, SortKey};
 pub use schema::{Definition, KeyType};

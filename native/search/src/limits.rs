@@ -21,7 +21,16 @@ pub const MAX_FIELD_VALUES: usize = 1 << 20;
 /// Bytes of a query, and of the parameters that it uses as words and tags.
 pub const MAX_QUERY_BYTES: usize = 1 << 20;
 
-/// Nesting of parentheses and operators in a query or an expression.
+/// Nesting of parentheses and operators in a query. Redis's parser takes less.
+pub const MAX_QUERY_NESTING: usize = 256;
+
+/// Points of a polygon, including those that make its edges follow the sphere.
+pub const MAX_SHAPE_POINTS: usize = 1 << 16;
+
+/// Bytes of a tag of `HIGHLIGHT`, or of the separator of `SUMMARIZE`.
+pub const MAX_MARKUP_BYTES: usize = 256;
+
+/// Nesting of parentheses and operators in an expression.
 pub const MAX_NESTING: usize = 64;
 
 /// Words and field conditions in a query. The alternatives of a tag condition count as one.

@@ -1,17 +1,10 @@
-//! Text analysis: word boundaries, case folding, stop words and stems.
+//! Text analysis: word boundaries, case folding and stop words.
 
 use std::collections::BTreeSet;
-
-use frostem::{Algorithm, Stemmer};
-
-use crate::error::{Result, unsupported};
 
 /// The stop words of an index that names none, as in Redis.
 const DEFAULT_STOP_WORDS: &str = "a an and are as at be but by for if in into is it no not of on \
     or such that the their then there these they this to was will with";
-
-/// Lengths in bytes of the words that are stemmed. Longer ones are identifiers or encoded data.
-const STEMMED_BYTES: std::ops::RangeInclusive<usize> = 4..=64;
 
 /// Words that are not indexed.
 pub(crate) struct StopWords(BTreeSet<Vec<u8>>);
@@ -32,11 +25,6 @@ impl StopWords {
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
         self.0.iter().map(Vec::as_slice)
     }
-}
-
-/// Checks the value of a `LANGUAGE` option.
-pub(crate) fn check_language(name: &[u8]) -> Result<()> {
-    if name.eq_ignore_ascii_case(b"english") { Ok(()) } else { Err(unsupported("Language", name)) }
 }
 
 /// Whether a byte belongs to a word without being escaped.
@@ -66,26 +54,6 @@ pub(crate) fn take_word(text: &mut &[u8]) -> Vec<u8> {
         word.push(*escaped);
         *text = rest;
     }
-}
-
-/// The folded words of a text, including stop words.
-pub(crate) fn split(mut text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
-    std::iter::from_fn(move || {
-        loop {
-            let word = take_word(&mut text);
-            if !word.is_empty() {
-                return Some(fold(&word));
-            }
-            text.split_off_first()?;
-        }
-    })
-}
-
-/// The stem of a folded word, if that differs from the word.
-pub(crate) fn stem(word: &[u8]) -> Option<Vec<u8>> {
-    let word = str::from_utf8(word).ok().filter(|word| STEMMED_BYTES.contains(&word.len()))?;
-    let stem = Stemmer::new(Algorithm::English).stem(word);
-    (stem != word).then(|| stem.as_bytes().to_vec())
 }
 
 /// Whether at most `max_edits` insertions, deletions and replacements of characters turn `word`

@@ -43,6 +43,12 @@ class Redis(Peer):
 
 
 def redis_stack(folder, port=None):
-    modules = [folder / "lib" / name for name in ("redisearch.so", "rejson.so")]
-    options = [word for module in modules for word in ("--loadmodule", module)]
-    return Redis(folder / "bin/redis-server", *options, port=port)
+    """Runs a copy of the folder, which an unprivileged user may be unable to reach."""
+    peer = Redis("bin/redis-server", port=port)
+    for part in "bin", "lib":
+        shutil.copytree(folder / part, peer.home / part)
+    peer.command[len(peer.unprivileged)] = peer.home / "bin/redis-server"
+    for module in "redisearch.so", "rejson.so":
+        peer.command += ["--loadmodule", peer.home / "lib" / module]
+    peer.env = {**os.environ, "LD_LIBRARY_PATH": str(peer.home / "lib")}
+    return peer

@@ -17,6 +17,7 @@ pub mod sort;
 pub mod sorted_sets;
 pub mod streams;
 pub mod strings;
+pub mod suggestions;
 
 use ferric_resp::Encoder;
 
@@ -41,6 +42,7 @@ pub const FAMILIES: &[&[Command]] = &[
     probabilistic::top_k::COMMANDS,
     probabilistic::t_digest::COMMANDS,
     json::COMMANDS,
+    suggestions::COMMANDS,
     keys::COMMANDS,
     dump::COMMANDS,
 ];

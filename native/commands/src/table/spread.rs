@@ -75,7 +75,13 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
         "ferricstore.once|get" => Spread::OnceId,
         "ft.create" | "ft._createifnx" | "ft.dropindex" | "ft._dropindexifx" | "ft._list"
         | "ft.search" | "ft.aggregate" | "ft.info" => Spread::Shared(Merge::Search),
-        "ft.cursor|read" | "ft.cursor|del" => Spread::Any,
+        "ft.alter" | "ft._alterifnx" | "ft.aliasadd" | "ft._aliasaddifnx" | "ft.aliasupdate"
+        | "ft.aliasdel" | "ft._aliasdelifx" | "ft.tagvals" | "ft.spellcheck" => {
+            Spread::Shared(Merge::Search)
+        }
+        "ft.dictadd" | "ft.dictdel" | "ft.config|set" => Spread::Shared(First),
+        "ft.cursor|read" | "ft.cursor|del" | "ft.config|get" | "ft.dictdump" | "ft.explain"
+        | "ft.explaincli" => Spread::Any,
         "scan" => Spread::Scan,
         "acl|load" | "ferricstore.token|create" | "ferricstore.token|revoke" => Spread::First,
         "ping" | "time" | "script|show" | "function|list" | "function|dump" | "function|stats"

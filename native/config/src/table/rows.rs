@@ -479,6 +479,10 @@ const MONITORING: &[Setting] = &[
         .doc("Maximum number of entries in the log of large replies."),
     parameter("reported-redis-version", Choice(&["7.4.0", "8.8.0"]), "7.4.0")
         .doc("The Redis version in `INFO` and `HELLO`, by which some libraries choose commands."),
+    parameter("search-default-dialect", integer(1, 4), "1")
+        .doc("The dialect of a search query without `DIALECT`."),
+    parameter("search-timeout", COUNT, "10000")
+        .doc("Milliseconds for a search query without `TIMEOUT`. 0, or more than a minute, means a minute."),
     parameter("latency-monitor-threshold", COUNT, "0")
         .doc("Milliseconds from which the latency monitor records an event. 0 disables it."),
     parameter("latency-tracking", Bool, "yes").doc("Whether `INFO` shows command latencies."),

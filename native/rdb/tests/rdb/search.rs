@@ -15,22 +15,22 @@ fn first_item(file: &[u8]) -> Option<Item> {
 fn indexes_of_redis_stack_become_commands() {
     let Some(Item::SearchIndexes(mut indexes)) = first_item(FILE) else { panic!("no indexes") };
     indexes.sort_by(|a, b| a.name.cmp(&b.name));
-    let commands = indexes.iter().map(|it| it.command(b"FT.CREATE").join(&b' '));
+    let commands = indexes.iter().map(|it| it.create_command().join(&b' '));
     assert_eq!(
         commands.map(|it| String::from_utf8(it).expect("text")).collect::<Vec<_>>(),
         [
-            "FT.CREATE products ON JSON PREFIX 2 product: item: SCORE 0.5 LANGUAGE german \
+            "FT.ALIASUPDATE people users",
+            "FT._CREATEIFNX products ON JSON PREFIX 2 product: item: SCORE 0.5 LANGUAGE german \
              STOPWORDS 2 der die SCHEMA $.name AS name TEXT WEIGHT 2.5 NOSTEM SORTABLE UNF \
              $.tags[*] AS tags TAG CASESENSITIVE INDEXMISSING $.price AS price NUMERIC SORTABLE \
              $.v AS v VECTOR HNSW 12 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2 M 11 \
              EF_CONSTRUCTION 111 EF_RUNTIME 22",
-            "FT.CREATE users ON HASH PREFIX 1 user: SCORE 1 LANGUAGE english SCHEMA \
+            "FT._CREATEIFNX users ON HASH PREFIX 1 user: SCORE 1 LANGUAGE english SCHEMA \
              role TAG SEPARATOR | INDEXEMPTY home GEO bio TEXT WEIGHT 1 \
              v VECTOR FLAT 6 TYPE FLOAT64 DIM 3 DISTANCE_METRIC COSINE",
         ]
     );
-    assert!(indexes[0].lost.is_empty());
-    assert_eq!(indexes[1].lost, ["aliases of search indexes"]);
+    assert!(indexes.iter().all(|index| index.lost.is_empty()));
 }
 
 #[test]

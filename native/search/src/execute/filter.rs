@@ -60,7 +60,7 @@ impl Execution<'_> {
                 let (mut terms, mut exact) = (Vec::new(), Vec::new());
                 for field in fields.iter() {
                     self.expand(*field, pattern, &mut terms)?;
-                    if let Pattern::Stemmed(word) = pattern {
+                    if let Pattern::Stemmed { word, .. } = pattern {
                         exact.extend(self.find_term(*field, word));
                     }
                 }
@@ -98,6 +98,15 @@ impl Execution<'_> {
                 }
                 _ => RoaringBitmap::new(),
             },
+            Clause::Shape { field, relation, placements } => match &fields[*field].data {
+                FieldData::Shapes(shapes) => shapes.select(*relation, placements, within, meter)?,
+                _ => RoaringBitmap::new(),
+            },
+            Clause::Keys(keys) => {
+                meter.spend(keys.len())?;
+                keys.iter().filter_map(|key| self.index.table.id(key)).collect::<RoaringBitmap>()
+                    & within
+            }
             Clause::VectorRange(clause) => {
                 let clause = &self.plan.query.vectors[*clause];
                 let field = &fields[clause.field];
@@ -144,9 +153,10 @@ impl Execution<'_> {
 /// Ranks clauses by how much their cost grows with the number of candidates.
 fn cost(clause: &Clause) -> u8 {
     match clause {
-        Clause::Nothing | Clause::Tags(..) | Clause::Word(..) | Clause::Missing(_) => 0,
+        Clause::Nothing | Clause::Tags(..) | Clause::Word(..) => 0,
+        Clause::Missing(_) | Clause::Keys(_) => 0,
         Clause::Range { .. } => 1,
-        Clause::Radius { .. } => 2,
+        Clause::Radius { .. } | Clause::Shape { .. } => 2,
         Clause::VectorRange(_) => 3,
         Clause::All | Clause::Optional(_) => 4,
         Clause::Not(inner) | Clause::Weighted(_, inner) => cost(inner),

@@ -9,7 +9,7 @@ use super::Execution;
 use super::filter::Evidence;
 use super::terms::FieldTerm;
 use crate::arguments::keyword;
-use crate::error::{Result, unsupported};
+use crate::error::{Result, excerpt, invalid, unsupported};
 use crate::index::{DocId, TermIndex};
 use crate::schema::FieldType;
 
@@ -40,7 +40,8 @@ impl Scorer {
             "TFIDF.DOCNORM" => Ok(Scorer::TfIdfByLength),
             "DISMAX" => Ok(Scorer::DisMax),
             "DOCSCORE" => Ok(Scorer::Document),
-            _ => Err(unsupported("Scorer", name)),
+            "HAMMING" | "BM25STD.NORM" | "BM25STD.TANH" => Err(unsupported("Scorer", name)),
+            _ => Err(invalid!("No such scorer {}", excerpt(name))),
         }
     }
 }

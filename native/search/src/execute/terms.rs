@@ -1,7 +1,5 @@
 //! Finding the indexed tags and words that a pattern stands for.
 
-use ferric_values::pattern;
-use memchr::memmem::Finder;
 use roaring::{MultiOps, RoaringBitmap};
 
 use super::Execution;
@@ -9,7 +7,6 @@ use crate::error::{Result, invalid};
 use crate::index::{Postings, TermId};
 use crate::limits::MAX_EXPANSIONS;
 use crate::query::Pattern;
-use crate::words::is_within_edits;
 
 /// Bytes of a term, or documents of a bitmap, whose processing counts as one unit of work.
 const SIZE_PER_WORK: usize = 64;
@@ -39,38 +36,23 @@ impl<'a> Execution<'a> {
     ) -> Result<()> {
         let Some(terms) = self.index.fields[field].terms() else { return Ok(()) };
         self.meter.spend(1)?;
-        let mut scan = |prefix: &[u8], accepts: &dyn Fn(&[u8]) -> bool| {
-            for (text, term) in terms.dictionary.with_prefix(prefix) {
-                self.meter.spend(1 + text.len() / SIZE_PER_WORK)?;
-                if accepts(text) {
-                    self.count_expansion()?;
-                    found.push(FieldTerm { field, term });
+        let dictionary = &terms.dictionary;
+        match pattern {
+            Pattern::Exact(text) => found.extend(self.find_term(field, text)),
+            Pattern::Stemmed { word, stem } => {
+                found.extend(dictionary.forms(word, stem).map(|term| FieldTerm { field, term }));
+            }
+            _ => {
+                for (text, term) in dictionary.written_with_prefix(pattern.prefix()) {
+                    self.meter.spend(1 + text.len() / SIZE_PER_WORK)?;
+                    if pattern.matches(text, None) {
+                        self.count_expansion()?;
+                        found.push(FieldTerm { field, term });
+                    }
                 }
             }
-            Ok(())
-        };
-        match pattern {
-            Pattern::Prefix(prefix) => scan(prefix, &|_| true),
-            Pattern::Suffix(suffix) => scan(b"", &|text| text.ends_with(suffix)),
-            Pattern::Infix(infix) => {
-                let finder = Finder::new(infix);
-                scan(b"", &|text| finder.find(text).is_some())
-            }
-            Pattern::Wildcard(glob) => {
-                let literal = glob.iter().take_while(|byte| !b"*?\\".contains(byte)).count();
-                scan(&glob[..literal], &|text| pattern::matches(glob, text))
-            }
-            Pattern::Fuzzy(word, edits) => scan(b"", &|text| is_within_edits(word, text, *edits)),
-            Pattern::Exact(text) => {
-                found.extend(self.find_term(field, text));
-                Ok(())
-            }
-            Pattern::Stemmed(word) => {
-                let forms = terms.dictionary.forms(word).into_iter();
-                found.extend(forms.map(|term| FieldTerm { field, term }));
-                Ok(())
-            }
         }
+        Ok(())
     }
 
     fn count_expansion(&self) -> Result<()> {

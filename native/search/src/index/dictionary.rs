@@ -8,7 +8,8 @@ use roaring::RoaringBitmap;
 
 use super::column::Column;
 use super::{ALLOCATION_BYTES, DocId, SHARED_BYTES};
-use crate::words::stem;
+use crate::language::{Language, STEM_MARKER};
+use crate::schema::Stemming;
 
 /// The number of a term in its dictionary. Numbers of removed terms are used again.
 pub(crate) type TermId = u32;
@@ -53,6 +54,8 @@ impl Postings {
     }
 }
 
+type Stems = BTreeSet<(Box<[u8]>, TermId)>;
+
 #[derive(Default)]
 struct Term {
     text: Arc<[u8]>,
@@ -66,15 +69,22 @@ pub(crate) struct Dictionary {
     free: Vec<TermId>,
     /// In a stemmed field, the terms that differ from their stem. Stems have no postings of their
     /// own: a query takes the union of their terms.
-    stems: Option<BTreeSet<(Box<[u8]>, TermId)>>,
+    stems: Option<(Language, Stems)>,
+    /// See [`Stemming::PerDocument`].
+    has_marked_stems: bool,
     posting_count: usize,
     /// Excluding the postings.
     bytes: usize,
 }
 
 impl Dictionary {
-    pub fn new(stemmed: bool) -> Dictionary {
-        Dictionary { stems: stemmed.then(BTreeSet::new), ..Dictionary::default() }
+    pub fn new(stemming: Stemming) -> Dictionary {
+        let stems = match stemming {
+            Stemming::Fixed(language) => Some((language, BTreeSet::new())),
+            Stemming::None | Stemming::PerDocument => None,
+        };
+        let has_marked_stems = stemming == Stemming::PerDocument;
+        Dictionary { stems, has_marked_stems, ..Dictionary::default() }
     }
 
     pub fn len(&self) -> usize {
@@ -108,18 +118,27 @@ impl Dictionary {
             .take_while(move |(text, _)| text.starts_with(prefix))
     }
 
-    /// The word itself and, in a stemmed field, its other forms.
-    pub fn forms(&self, word: &[u8]) -> Vec<TermId> {
-        let mut forms = Vec::from_iter(self.find(word));
-        if let Some(stems) = &self.stems {
-            let stem: Box<[u8]> = stem(word).map_or_else(|| word.into(), Box::from);
-            forms.extend(self.find(&stem));
-            let range = (stem.clone(), 0)..=(stem, TermId::MAX);
+    /// The same without marked stems.
+    pub fn written_with_prefix<'d>(
+        &'d self,
+        prefix: &'d [u8],
+    ) -> impl Iterator<Item = (&'d [u8], TermId)> {
+        let is_stem = |text: &[u8]| self.has_marked_stems && text.first() == Some(&STEM_MARKER);
+        self.with_prefix(prefix).take_while(move |(text, _)| !is_stem(text))
+    }
+
+    /// A word, its stem and, in a stemmed field, the other words with that stem.
+    pub fn forms(&self, word: &[u8], stem: &[u8]) -> impl Iterator<Item = TermId> + use<> {
+        let mut forms: Vec<TermId> = [word, stem].iter().flat_map(|it| self.find(it)).collect();
+        if let Some((_, stems)) = &self.stems {
+            let range = (Box::from(stem), 0)..=(Box::from(stem), TermId::MAX);
             forms.extend(stems.range(range).map(|(_, term)| *term));
-            forms.sort_unstable();
-            forms.dedup();
+        } else if self.has_marked_stems {
+            forms.extend(self.find(&[&[STEM_MARKER], stem].concat()));
         }
-        forms
+        forms.sort_unstable();
+        forms.dedup();
+        forms.into_iter()
     }
 
     /// Finds or adds a term. A new one must then be given a document.
@@ -128,8 +147,8 @@ impl Dictionary {
             let term = self.free.pop().unwrap_or(self.ids.len() as TermId);
             let text = Arc::<[u8]>::from(text);
             self.bytes += TERM_BYTES + text.len();
-            if let Some(stems) = &mut self.stems
-                && let Some(stem) = stem(&text)
+            if let Some((language, stems)) = &mut self.stems
+                && let Some(stem) = language.indexed_stem(&text)
             {
                 self.bytes += STEM_BYTES + stem.len();
                 stems.insert((stem.into(), term));
@@ -171,8 +190,8 @@ impl Dictionary {
         self.ids.remove(&text);
         self.free.push(term);
         self.bytes -= TERM_BYTES + text.len();
-        if let Some(stems) = &mut self.stems
-            && let Some(stem) = stem(&text)
+        if let Some((language, stems)) = &mut self.stems
+            && let Some(stem) = language.indexed_stem(&text)
         {
             self.bytes -= STEM_BYTES + stem.len();
             stems.remove(&(stem.into(), term));

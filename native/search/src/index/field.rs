@@ -4,11 +4,12 @@ use std::io;
 
 use roaring::RoaringBitmap;
 
+use super::shapes::ShapeIndex;
 use super::{DocId, OrderedIndex, TermIndex};
 use crate::blocks::{BlockReader, BlockWriter, ensure};
 use crate::document::Value;
 use crate::geo::Point;
-use crate::schema::FieldType;
+use crate::schema::{FieldType, Stemming};
 use crate::vector::VectorIndex;
 
 pub(crate) struct FieldIndex {
@@ -21,14 +22,17 @@ pub(crate) enum FieldData {
     Terms(TermIndex),
     Numbers(OrderedIndex<f64>),
     Points(OrderedIndex<Point>),
+    Shapes(ShapeIndex),
     Vectors(VectorIndex),
 }
 
 impl FieldIndex {
-    pub fn new(kind: &FieldType) -> FieldIndex {
+    pub fn new(kind: &FieldType, stemming: Stemming) -> FieldIndex {
         let data = match kind {
-            FieldType::Tag { .. } => FieldData::Terms(TermIndex::new(false)),
-            FieldType::Text { stemmed, .. } => FieldData::Terms(TermIndex::new(*stemmed)),
+            FieldType::Tag { .. } | FieldType::Text { .. } => {
+                FieldData::Terms(TermIndex::new(stemming))
+            }
+            FieldType::Shape(_) => FieldData::Shapes(ShapeIndex::default()),
             FieldType::Numeric => FieldData::Numbers(OrderedIndex::new()),
             FieldType::Geo => FieldData::Points(OrderedIndex::new()),
             FieldType::Vector(options) => FieldData::Vectors(VectorIndex::new(*options)),
@@ -53,6 +57,7 @@ impl FieldIndex {
             (FieldData::Numbers(index), Some(Value::Numbers(numbers))) => index.set(id, &numbers),
             (FieldData::Points(index), Some(Value::Points(points))) => index.set(id, &points),
             (FieldData::Vectors(index), Some(Value::Vector(vector))) => index.set(id, vector),
+            (FieldData::Shapes(index), Some(Value::Shape(shape))) => index.set(id, shape),
             _ => return self.remove(id),
         }
         self.present.insert(id);
@@ -64,6 +69,7 @@ impl FieldIndex {
                 FieldData::Terms(index) => index.set(id, &[], None),
                 FieldData::Numbers(index) => index.set(id, &[]),
                 FieldData::Points(index) => index.set(id, &[]),
+                FieldData::Shapes(index) => index.set(id, None),
                 FieldData::Vectors(index) => index.remove(id),
             }
         }
@@ -75,6 +81,7 @@ impl FieldIndex {
             FieldData::Terms(index) => index.memory_bytes(slots),
             FieldData::Numbers(index) => index.memory_bytes(slots),
             FieldData::Points(index) => index.memory_bytes(slots),
+            FieldData::Shapes(index) => index.memory_bytes(slots),
             FieldData::Vectors(index) => index.memory_bytes(slots),
         }
     }
@@ -85,6 +92,7 @@ impl FieldIndex {
             FieldData::Terms(index) => index.save(&self.present, out),
             FieldData::Numbers(index) => index.save(&self.present, out),
             FieldData::Points(index) => index.save(&self.present, out),
+            FieldData::Shapes(index) => index.save(&self.present, out),
             FieldData::Vectors(index) => index.save(&self.present, out),
         }
     }
@@ -97,6 +105,7 @@ impl FieldIndex {
             FieldData::Terms(index) => index.load(&self.present, input),
             FieldData::Numbers(index) => index.load(&self.present, input),
             FieldData::Points(index) => index.load(&self.present, input),
+            FieldData::Shapes(index) => index.load(&self.present, input),
             FieldData::Vectors(index) => index.load(&self.present, input),
         }
     }

@@ -9,6 +9,7 @@ use ferric_resp::{Encoder, Protocol};
 use super::statistics::Statistics;
 use super::{Index, Progress};
 use crate::error::Error;
+use crate::language::Language;
 use crate::results::{decode_parts, encode_part};
 use crate::schema::{Definition, Field, FieldType, KeyType};
 
@@ -78,17 +79,18 @@ fn write(name: &[u8], definition: &Definition, statistics: &Statistics, out: &mu
     let key_type = if definition.key_type() == KeyType::Hash { "HASH" } else { "JSON" };
     let prefixes = definition.prefixes().iter().map(|prefix| Item::Text(prefix)).collect();
     let attributes = definition.fields.iter().map(|field| attribute(field, out.protocol()));
+    let mut rules = vec![("key_type", Item::name(key_type)), ("prefixes", Item::List(prefixes))];
+    if definition.language != Language::ENGLISH {
+        rules.push(("default_language", Item::name(definition.language.name)));
+    }
+    if let Some(field) = &definition.language_field {
+        rules.push(("language_field", Item::Text(&field.identifier)));
+    }
+    rules.push(("default_score", Item::Number(definition.score)));
     let mut pairs = vec![
         ("index_name", Item::Text(name)),
-        ("index_options", Item::List(Vec::new())),
-        (
-            "index_definition",
-            Item::Map(vec![
-                ("key_type", Item::name(key_type)),
-                ("prefixes", Item::List(prefixes)),
-                ("default_score", Item::Number(definition.score)),
-            ]),
-        ),
+        ("index_options", Item::List(definition.options.iter().map(|it| Item::name(it)).collect())),
+        ("index_definition", Item::Map(rules)),
         ("attributes", Item::List(attributes.collect())),
     ];
     let [documents, changes, terms, records, backlog] = statistics.counts;
@@ -152,6 +154,7 @@ fn attribute(field: &Field, protocol: Protocol) -> Item<'_> {
         }
         FieldType::Text { weight, .. } => pairs.push(("WEIGHT", Item::Number(*weight))),
         FieldType::Numeric | FieldType::Geo => (),
+        FieldType::Shape(system) => pairs.push(("coord_system", Item::name(system.name()))),
         FieldType::Vector(options) => {
             pairs.extend([
                 ("algorithm", Item::name(if options.graph.is_some() { "HNSW" } else { "FLAT" })),

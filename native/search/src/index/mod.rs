@@ -9,14 +9,16 @@ mod field;
 mod info;
 mod ordered;
 mod save;
+mod shapes;
 mod statistics;
 mod table;
 mod terms;
+mod vocabulary;
 
 use std::sync::Arc;
 
 use crate::document::Document;
-use crate::schema::Definition;
+use crate::schema::{Definition, Field};
 pub(crate) use dictionary::{Postings, TermId};
 pub(crate) use field::{FieldData, FieldIndex};
 pub(crate) use ordered::OrderedIndex;
@@ -24,6 +26,7 @@ pub use statistics::Progress;
 pub use table::Stamp;
 use table::Table;
 pub(crate) use terms::TermIndex;
+pub use vocabulary::{Spelling, SpellingOptions};
 
 /// The number of a document in its index. Numbers of removed documents are used again.
 pub(crate) type DocId = u32;
@@ -54,7 +57,8 @@ struct Failures {
 impl Index {
     /// An empty index.
     pub fn new(definition: Arc<Definition>) -> Index {
-        let fields = definition.fields.iter().map(|field| FieldIndex::new(&field.kind)).collect();
+        let of_field = |field: &Field| FieldIndex::new(&field.kind, definition.stemming(field));
+        let fields = definition.fields.iter().map(of_field).collect();
         Index { definition, table: Table::default(), fields, failures: Failures::default() }
     }
 

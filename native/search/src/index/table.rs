@@ -78,6 +78,10 @@ impl Table {
         self.next_sequence
     }
 
+    pub fn id(&self, key: &[u8]) -> Option<DocId> {
+        self.ids.get(key).copied()
+    }
+
     pub fn stamp(&self, key: &[u8]) -> Option<Stamp> {
         self.ids.get(key).map(|id| self.entry(*id).stamp)
     }

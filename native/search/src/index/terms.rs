@@ -10,6 +10,7 @@ use super::column::Column;
 use super::dictionary::Dictionary;
 use super::{ALLOCATION_BYTES, DocId, SHARED_BYTES, TermId};
 use crate::blocks::{BlockReader, BlockWriter, corrupt, ensure};
+use crate::schema::Stemming;
 
 /// Terms with their positions, sorted. A term's occurrences are adjacent, so one binary search
 /// yields its frequency and its positions.
@@ -25,9 +26,9 @@ pub(crate) struct TermIndex {
 }
 
 impl TermIndex {
-    pub fn new(stemmed: bool) -> TermIndex {
+    pub fn new(stemming: Stemming) -> TermIndex {
         TermIndex {
-            dictionary: Dictionary::new(stemmed),
+            dictionary: Dictionary::new(stemming),
             occurrences: Column::default(),
             sort_keys: Column::default(),
             occurrence_count: 0,

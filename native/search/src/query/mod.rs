@@ -1,7 +1,11 @@
 //! The query language: its syntax tree, bound to a schema, and its parser.
 
 mod condition;
+mod explain;
 mod parse;
+mod pattern;
+mod precedence;
+mod restriction;
 pub(crate) mod scanner;
 mod text;
 mod vector;
@@ -10,8 +14,12 @@ use std::sync::Arc;
 
 use crate::error::{Result, excerpt, invalid};
 use crate::geo::Point;
+use crate::language::Language;
+use crate::shape::{Relation, Shape};
 use crate::vector::Vector;
 pub(crate) use parse::parse;
+pub(crate) use pattern::Pattern;
+pub(crate) use restriction::Restriction;
 
 /// The options of a request that affect how its query is read.
 pub(crate) struct QueryOptions<'a> {
@@ -25,6 +33,8 @@ pub(crate) struct QueryOptions<'a> {
     pub text_fields: Arc<[usize]>,
     /// `SLOP` and `INORDER`, for every intersection that has none of its own.
     pub proximity: Proximity,
+    pub language: Language,
+    pub restrictions: Vec<Restriction<'a>>,
 }
 
 impl<'a> QueryOptions<'a> {
@@ -40,6 +50,23 @@ pub(crate) struct Query {
     pub has_words: bool,
     pub vectors: Vec<VectorClause>,
     pub nearest: Option<Nearest>,
+    pub language: Language,
+}
+
+impl Query {
+    /// The words and patterns that are not negated, each with the fields in which it is sought.
+    pub fn sought_words(&self) -> Vec<(&[usize], &Pattern)> {
+        let (mut words, mut pending) = (Vec::new(), vec![&self.filter]);
+        while let Some(clause) = pending.pop() {
+            match clause {
+                Clause::And(parts, _) | Clause::Or(parts) => pending.extend(parts.iter().rev()),
+                Clause::Optional(inner) | Clause::Weighted(_, inner) => pending.push(inner),
+                Clause::Word(fields, pattern) => words.push((&**fields, pattern)),
+                _ => (),
+            }
+        }
+        words
+    }
 }
 
 /// A condition on documents. Fields are given by their position in the schema.
@@ -65,7 +92,15 @@ pub(crate) enum Clause {
         center: Point,
         meters: f64,
     },
+    Shape {
+        field: usize,
+        relation: Relation,
+        /// See [`Shape::placements`].
+        placements: Vec<Shape>,
+    },
     Missing(usize),
+    /// `INKEYS`.
+    Keys(Vec<Vec<u8>>),
     /// `VECTOR_RANGE`, by its position in [`Query::vectors`].
     VectorRange(usize),
 }
@@ -76,32 +111,6 @@ pub(crate) struct Proximity {
     /// The maximum number of other words between them.
     pub slop: Option<usize>,
     pub in_order: bool,
-}
-
-/// Which tags or words match. The text is folded unless the field is case-sensitive.
-pub(crate) enum Pattern {
-    Exact(Vec<u8>),
-    /// Every form of the word.
-    Stemmed(Vec<u8>),
-    Prefix(Vec<u8>),
-    Suffix(Vec<u8>),
-    Infix(Vec<u8>),
-    /// A glob pattern.
-    Wildcard(Vec<u8>),
-    /// With the maximum number of edits.
-    Fuzzy(Vec<char>, usize),
-}
-
-impl Pattern {
-    /// The pattern for a text with or without a `*` on each side.
-    fn affixed(star_before: bool, text: Vec<u8>, star_after: bool) -> Pattern {
-        match (star_before, star_after) {
-            (false, false) => Pattern::Exact(text),
-            (false, true) => Pattern::Prefix(text),
-            (true, false) => Pattern::Suffix(text),
-            (true, true) => Pattern::Infix(text),
-        }
-    }
 }
 
 /// A `KNN` or `VECTOR_RANGE` clause.

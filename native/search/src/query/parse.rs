@@ -1,26 +1,26 @@
 //! The structure of a query: operators, groups and attributes.
 //!
 //! ```text
-//! query        = union [ "=>" "[" KNN ... "]" [ attributes ] ]
-//! union        = intersection { "|" intersection }
-//! intersection = unary { unary }
-//! unary        = ( "-" | "~" ) unary | primary [ attributes ]
-//! primary      = "(" union ")" | "*" | "@" field condition | ismissing | word | phrase
-//! attributes   = "=>" "{" { "$" name ":" value [ ";" ] } "}"
+//! query      = expression [ "=>" "[" KNN ... "]" [ attributes ] ]
+//! expression = operand { operand | "|" operand | attributes }
+//! operand    = ( "-" | "~" | "@" fields ":" ) expression | "(" expression ")" | condition | text
+//! attributes = "=>" "{" { "$" name ":" value [ ";" ] } "}"
 //! ```
 //!
-//! In dialect 1, `-`, `~` and a text field's name extend to the end of their group.
+//! The grammar is ambiguous, and [`Operator::extends_over`] decides where an expression ends.
 //!
 //! A function returns `None` for a part that has only stop words, which then has no effect.
 
 use std::sync::Arc;
 
+use super::precedence::{Operator, Token};
 use super::scanner::{Scanner, unescape};
 use super::{Clause, Proximity, Query, QueryOptions, VectorClause};
 use crate::arguments::{integer, keyword, non_negative};
 use crate::error::{Result, invalid, unsupported};
-use crate::limits::{MAX_CLAUSES, MAX_LIST_ITEMS, MAX_NESTING, MAX_QUERY_BYTES};
+use crate::limits::{MAX_CLAUSES, MAX_LIST_ITEMS, MAX_QUERY_BYTES, MAX_QUERY_NESTING};
 use crate::schema::Definition;
+use crate::words::take_word;
 
 /// Punctuation that separates words and has no other meaning between them.
 const IGNORED_PUNCTUATION: &[u8] = b"!#&+,./<>?^`";
@@ -33,6 +33,8 @@ pub(super) struct Parser<'a> {
     pub scope: Arc<[usize]>,
     /// Whether this is the operand of a text field's name.
     pub in_field: bool,
+    /// Whether words stand for all their forms. As in Redis, they do not after `-` or `~`.
+    pub stems: bool,
     pub vectors: Vec<VectorClause>,
     pub has_words: bool,
     depth: usize,
@@ -52,6 +54,7 @@ pub(crate) fn parse(
         options,
         scope: options.text_fields.clone(),
         in_field: false,
+        stems: !options.verbatim,
         vectors: Vec::new(),
         has_words: false,
         depth: 0,
@@ -60,15 +63,22 @@ pub(crate) fn parse(
     };
     parser.count_bytes(text.len())?;
     parser.skip_separators();
-    let filter = if parser.scanner.peek().is_some() { parser.union()? } else { None };
+    let is_empty = parser.scanner.peek().is_none();
+    let filter = if is_empty { None } else { parser.expression(Operator::Group)? };
     let has_nearest = options.dialect > 1 && parser.scanner.accept("=>");
     let nearest = has_nearest.then(|| parser.nearest()).transpose()?;
     parser.scanner.skip_spaces();
     if parser.scanner.peek().is_some() {
         return Err(parser.scanner.error());
     }
+    let mut filter = filter.unwrap_or(Clause::Nothing);
+    if !options.restrictions.is_empty() {
+        let restrictions = options.restrictions.iter().map(|it| parser.restriction(it));
+        let parts = std::iter::once(Ok(filter)).chain(restrictions).collect::<Result<_>>()?;
+        filter = Clause::And(parts, Proximity::default());
+    }
     let Parser { has_words, vectors, .. } = parser;
-    Ok(Query { filter: filter.unwrap_or(Clause::Nothing), has_words, vectors, nearest })
+    Ok(Query { filter, has_words, vectors, nearest, language: options.language })
 }
 
 impl<'a> Parser<'a> {
@@ -101,7 +111,7 @@ impl<'a> Parser<'a> {
     }
 
     /// A parameter, or a number or name as it is written.
-    pub fn operand(&mut self) -> Result<Vec<u8>> {
+    pub fn value(&mut self) -> Result<Vec<u8>> {
         self.scanner.skip_spaces();
         if let Some(value) = self.parameter()? {
             self.count_bytes(value.len())?;
@@ -116,78 +126,119 @@ impl<'a> Parser<'a> {
     fn skip_separators(&mut self) {
         loop {
             self.scanner.take_while(|byte| byte <= b' ' || IGNORED_PUNCTUATION.contains(&byte));
-            let is_apostrophe = self.scanner.peek() == Some(b'\'')
-                && (self.options.dialect == 1 || self.scanner.follows_word());
-            if !is_apostrophe {
+            let is_ignored = match self.scanner.rest {
+                [b'\'', ..] => self.options.dialect == 1 || self.scanner.follows_word(),
+                [b'=', rest @ ..] => !rest.starts_with(b">"),
+                _ => false,
+            };
+            if !is_ignored {
                 return;
             }
             self.scanner.advance(1);
         }
     }
 
-    fn union(&mut self) -> Result<Option<Clause>> {
-        let scope = self.scope.clone();
-        let mut alternatives = Vec::from_iter(self.intersection()?);
-        while self.scanner.accept("|") {
-            alternatives.extend(self.intersection()?);
-        }
-        self.scope = scope;
-        Ok(if alternatives.len() > 1 { Some(Clause::Or(alternatives)) } else { alternatives.pop() })
-    }
-
-    fn intersection(&mut self) -> Result<Option<Clause>> {
-        let mut parts = Vec::new();
-        loop {
-            parts.extend(self.unary()?);
-            self.skip_separators();
-            if matches!(self.scanner.peek(), None | Some(b'|' | b')' | b'=')) {
-                return Ok(self.all_of(parts));
+    /// Skips separators, and tells what follows them.
+    pub fn next_token(&mut self) -> Token {
+        self.skip_separators();
+        let (mut ahead, number_len) = (self.scanner, self.scanner.number_len());
+        match self.scanner.rest {
+            [] | [b')', ..] => return Token::End,
+            [b'=', ..] if ahead.accept("=>") && ahead.accept("{") => return Token::Attributes,
+            [b'=', ..] => return Token::End,
+            [b'|', ..] => return Token::Bar,
+            [b'-', ..] if number_len == 0 => return Token::Minus,
+            [b'~', ..] => return Token::Tilde,
+            [b'"' | b'\'', ..] => return Token::Quote,
+            [b'(', ..] => return Token::Parenthesis,
+            [b'@', ..] => return Token::Condition,
+            [b'*' | b'%' | b'$', ..] => return Token::Pattern,
+            [b'w', b'\'', ..] if self.options.dialect > 1 => return Token::Pattern,
+            rest if self.options.dialect > 1 && rest.starts_with(b"ismissing(") => {
+                return Token::Condition;
             }
+            _ => take_word(&mut ahead.rest),
+        };
+        let word_len = ahead.offset() - self.scanner.offset();
+        match self.scanner.rest.get(word_len.max(number_len)) {
+            Some(b'*') => Token::Pattern,
+            _ if number_len > 0 && number_len >= word_len => Token::Number,
+            _ => Token::Word,
         }
     }
 
-    pub fn all_of(&self, mut parts: Vec<Clause>) -> Option<Clause> {
-        if parts.len() > 1 { Some(Clause::And(parts, self.options.proximity)) } else { parts.pop() }
+    /// Parses the operand of `operator`.
+    pub fn expression(&mut self, operator: Operator) -> Result<Option<Clause>> {
+        let mut left = self.operand()?;
+        loop {
+            let next = self.next_token();
+            if !operator.extends_over(next, self.options.dialect) {
+                return Ok(left);
+            }
+            left = match next {
+                Token::Attributes => self.with_attributes(left)?,
+                Token::Bar => {
+                    self.scanner.advance(1);
+                    either(left, self.expression(Operator::Or)?)
+                }
+                _ => {
+                    let right = self.expression(Operator::And)?;
+                    self.both(left, right)
+                }
+            };
+        }
     }
 
-    /// Every recursion passes through here.
-    pub fn unary(&mut self) -> Result<Option<Clause>> {
-        if self.depth > MAX_NESTING {
-            return Err(invalid!("The query is nested more than {MAX_NESTING} levels deep"));
+    /// Extends an intersection instead of nesting it, so a long list stays one level deep.
+    pub fn both(&self, left: Option<Clause>, right: Option<Clause>) -> Option<Clause> {
+        let proximity = self.options.proximity;
+        match (left, right) {
+            (Some(Clause::And(mut parts, own)), Some(right)) if own == proximity => {
+                parts.push(right);
+                Some(Clause::And(parts, proximity))
+            }
+            (Some(left), Some(right)) => Some(Clause::And(vec![left, right], proximity)),
+            (left, right) => left.or(right),
+        }
+    }
+
+    /// Every unbounded recursion passes through here.
+    fn operand(&mut self) -> Result<Option<Clause>> {
+        if self.depth > MAX_QUERY_NESTING {
+            return Err(invalid!("The query is nested more than {MAX_QUERY_NESTING} levels deep"));
         }
         self.depth += 1;
-        self.skip_separators();
-        let operator: Option<fn(Box<Clause>) -> Clause> = match self.scanner.peek() {
-            Some(b'-') if self.scanner.number_len() == 0 => Some(Clause::Not),
-            Some(b'~') => Some(Clause::Optional),
-            _ => None,
-        };
-        let clause = if let Some(operator) = operator {
-            self.scanner.advance(1);
-            let operand = if self.options.dialect == 1 { self.union()? } else { self.unary()? };
-            operand.map(|operand| operator(Box::new(operand)))
-        } else {
-            let clause = self.primary()?;
-            self.with_attributes(clause)?
+        let clause = match self.next_token() {
+            Token::Minus => self.unstemmed(Operator::Not)?.map(Clause::Not),
+            Token::Tilde => self.unstemmed(Operator::Optional)?.map(Clause::Optional),
+            Token::Parenthesis => {
+                self.scanner.advance(1);
+                let group = self.expression(Operator::Group)?;
+                self.scanner.expect(")")?;
+                group
+            }
+            Token::Condition => self.condition()?,
+            token @ (Token::Word | Token::Number) if self.options.dialect == 1 => {
+                self.word_list(token)?
+            }
+            _ => self.text()?,
         };
         self.depth -= 1;
         Ok(clause)
     }
 
-    fn primary(&mut self) -> Result<Option<Clause>> {
-        if self.scanner.accept("(") {
-            let group = self.union()?;
-            self.scanner.expect(")")?;
-            return Ok(group);
-        }
-        self.count_clause()?;
-        if self.scanner.peek() == Some(b'@') {
-            return self.condition();
-        }
-        if self.options.dialect > 1 && self.scanner.accept_adjacent("ismissing(") {
-            return self.missing().map(Some);
-        }
-        self.text()
+    /// Parses `-` or `~` with its operand.
+    fn unstemmed(&mut self, operator: Operator) -> Result<Option<Box<Clause>>> {
+        self.scanner.advance(1);
+        let stems = std::mem::replace(&mut self.stems, false);
+        let operand = self.expression(operator)?;
+        self.stems = stems;
+        Ok(operand.map(Box::new))
+    }
+
+    /// Whether this is the query's outermost operand.
+    pub fn is_outermost(&self) -> bool {
+        self.depth == 1
     }
 
     /// The names and values of the attributes that come next, if any do.
@@ -205,7 +256,7 @@ impl<'a> Parser<'a> {
             self.scanner.expect("$")?;
             let name = self.scanner.word()?;
             self.scanner.expect(":")?;
-            attributes.push((name, self.operand()?));
+            attributes.push((name, self.value()?));
             self.scanner.accept(";");
         }
         Ok(attributes)
@@ -213,6 +264,9 @@ impl<'a> Parser<'a> {
 
     fn with_attributes(&mut self, mut clause: Option<Clause>) -> Result<Option<Clause>> {
         let mut weight = None;
+        if let Some(Clause::Weighted(earlier, inner)) = clause {
+            (weight, clause) = (Some(earlier), Some(*inner));
+        }
         // A single word is always close to itself and in order.
         let mut unused = Proximity::default();
         for (name, value) in self.attributes()? {
@@ -242,5 +296,16 @@ impl<'a> Parser<'a> {
             Some(weight) => clause.map(|clause| Clause::Weighted(weight, Box::new(clause))),
             None => clause,
         })
+    }
+}
+
+fn either(left: Option<Clause>, right: Option<Clause>) -> Option<Clause> {
+    match (left, right) {
+        (Some(Clause::Or(mut alternatives)), Some(right)) => {
+            alternatives.push(right);
+            Some(Clause::Or(alternatives))
+        }
+        (Some(left), Some(right)) => Some(Clause::Or(vec![left, right])),
+        (left, right) => left.or(right),
     }
 }

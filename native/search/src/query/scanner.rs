@@ -3,9 +3,6 @@
 use crate::error::{Error, Result, excerpt, invalid};
 use crate::words::{is_word_byte, take_word};
 
-/// Bytes that a syntax error quotes.
-const MAX_CONTEXT_BYTES: usize = 24;
-
 #[derive(Clone, Copy)]
 pub(crate) struct Scanner<'a> {
     /// The text that has not been read.
@@ -22,13 +19,24 @@ impl<'a> Scanner<'a> {
         self.text.len() - self.rest.len()
     }
 
-    /// A syntax error at the current position.
+    /// A syntax error at the next token, or else at the last one. As in Redis, it quotes the last
+    /// word up to there.
     pub fn error(&self) -> Error {
-        let near = match self.rest {
-            [] => "the end".into(),
-            rest => excerpt(&rest[..rest.len().min(MAX_CONTEXT_BYTES)]),
+        let next = self.text.len() - self.rest.trim_ascii_start().len();
+        let word_start = |end: usize| {
+            end - self.text[..end].iter().rev().take_while(|byte| is_word_byte(**byte)).count()
         };
-        invalid!("Syntax error at offset {} near {near}", self.offset())
+        let offset = match self.text.trim_ascii_end().len() {
+            end if next >= end => word_start(end).min(end.saturating_sub(1)),
+            _ => next,
+        };
+        let start = offset + usize::from(matches!(self.text.get(offset), Some(b'@' | b'$')));
+        let end = start + self.text[start..].iter().take_while(|it| is_word_byte(**it)).count();
+        let end = self.text[..end].iter().rposition(|it| is_word_byte(*it)).map_or(0, |at| at + 1);
+        invalid!(
+            "Syntax error at offset {offset} near {}",
+            excerpt(&self.text[word_start(end)..end])
+        )
     }
 
     pub fn peek(&self) -> Option<u8> {

@@ -1,17 +1,39 @@
 //! Words, phrases and patterns in a query.
 
 use super::parse::Parser;
+use super::precedence::Token;
 use super::{Clause, Pattern, Proximity};
 use crate::error::{Error, Result, excerpt, invalid};
 use crate::limits::MAX_PATTERN_BYTES;
+use crate::schema::FieldType;
 use crate::words::{self, fold, is_word_byte};
 
 /// The maximum edit distance of a fuzzy word, which is written as that many `%` on each side.
 const MAX_EDITS: usize = 3;
 
 impl Parser<'_> {
+    /// In dialect 1, words in a row are one operand. A stop word ends the row, and only the first
+    /// two words may be numbers.
+    pub fn word_list(&mut self, mut next: Token) -> Result<Option<Clause>> {
+        let mut list = None;
+        for count in 0.. {
+            let start = self.scanner;
+            if !(next == Token::Word || next == Token::Number && count < 2) {
+                break;
+            }
+            let Some(word) = self.text()? else {
+                self.scanner = if count == 0 { self.scanner } else { start };
+                break;
+            };
+            list = self.both(list, Some(word));
+            next = self.next_token();
+        }
+        Ok(list)
+    }
+
     /// Parses a phrase, a word, a pattern or `*`.
     pub fn text(&mut self) -> Result<Option<Clause>> {
+        self.count_clause()?;
         if let Some(glob) = self.wildcard()? {
             return Ok(Some(self.word_clause(Pattern::Wildcard(fold(&glob)))));
         }
@@ -24,7 +46,8 @@ impl Parser<'_> {
         let begins_word = |byte| is_word_byte(byte) || b"\\$".contains(&byte);
         if star_before && !self.scanner.peek().is_some_and(begins_word) {
             // Within a field, a lone star would seem to ask for the documents that have it.
-            return if self.in_field { Err(self.scanner.error()) } else { Ok(Some(Clause::All)) };
+            let is_refused = self.in_field || self.options.dialect == 1 && !self.is_outermost();
+            return if is_refused { Err(self.scanner.error()) } else { Ok(Some(Clause::All)) };
         }
         let parameter = self.parameter()?;
         let number = &self.scanner.rest[..self.scanner.number_len()];
@@ -40,13 +63,22 @@ impl Parser<'_> {
         if parameter.is_none() && word == fold(number) && !word.iter().copied().all(is_word_byte) {
             return self.phrase_of(&word);
         }
+        if self.options.language.splits_characters() && !word.is_ascii() {
+            return self.phrase_of(&word);
+        }
         if parameter.is_none() {
             return Ok((!self.is_stop_word(&word)).then(|| self.stemmed(word)));
         }
         // A parameter is split as a document is, so its punctuation is never syntax.
-        let words = self.words_of(&word)?;
-        let clauses = words.into_iter().map(|word| self.stemmed(word)).collect();
-        Ok(self.all_of(clauses).or(Some(Clause::Nothing)))
+        if word.is_empty() && self.indexes_empty_text() {
+            return Ok(Some(self.word_clause(Pattern::Exact(word))));
+        }
+        let mut all = None;
+        for word in self.words_of(&word)? {
+            let clause = self.stemmed(word);
+            all = self.both(all, Some(clause));
+        }
+        Ok(all.or(Some(Clause::Nothing)))
     }
 
     /// Parses `w'...'` if it comes next, and returns it as a glob pattern.
@@ -89,12 +121,16 @@ impl Parser<'_> {
             self.refuse_stop_words(text, start)?;
         }
         if text.is_empty() {
-            if !self.scope.iter().any(|field| self.definition.fields[*field].index_empty) {
+            if !self.indexes_empty_text() {
                 return Err(empty_not_indexed());
             }
             return Ok(Some(self.word_clause(Pattern::Exact(Vec::new()))));
         }
         self.phrase_of(text)
+    }
+
+    fn indexes_empty_text(&self) -> bool {
+        self.scope.iter().any(|field| self.definition.fields[*field].index_empty)
     }
 
     fn phrase_of(&mut self, text: &[u8]) -> Result<Option<Clause>> {
@@ -139,7 +175,7 @@ impl Parser<'_> {
 
     fn words_of(&mut self, text: &[u8]) -> Result<Vec<Vec<u8>>> {
         let mut words = Vec::new();
-        for word in words::split(text) {
+        for word in self.options.language.words(text).map(|word| word.folded) {
             if !self.is_stop_word(&word) {
                 self.count_clause()?;
                 words.push(word);
@@ -153,8 +189,14 @@ impl Parser<'_> {
     }
 
     fn stemmed(&mut self, word: Vec<u8>) -> Clause {
-        let pattern = if self.options.verbatim { Pattern::Exact } else { Pattern::Stemmed };
-        self.word_clause(pattern(word))
+        let is_stemmed = |field: &usize| {
+            matches!(self.definition.fields[*field].kind, FieldType::Text { stemmed: true, .. })
+        };
+        if !self.stems || !self.scope.iter().any(is_stemmed) {
+            return self.word_clause(Pattern::Exact(word));
+        }
+        let stem = self.options.language.query_stem(&word).unwrap_or_else(|| word.clone());
+        self.word_clause(Pattern::Stemmed { word, stem })
     }
 
     fn word_clause(&mut self, pattern: Pattern) -> Clause {

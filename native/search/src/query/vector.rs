@@ -18,7 +18,7 @@ impl Parser<'_> {
         if !self.scanner.accept_keyword("KNN") {
             return Err(self.scanner.error());
         }
-        let count = integer(&self.operand()?, "KNN", 0..=MAX_RESULTS)?;
+        let count = integer(&self.value()?, "KNN", 0..=MAX_RESULTS)?;
         let name = self.field_name()?;
         let (clause, graph) = self.vector_clause(&name, f32::INFINITY)?;
         let mut options = Vec::new();
@@ -26,7 +26,7 @@ impl Parser<'_> {
             if options.len() == MAX_LIST_ITEMS {
                 return Err(self.scanner.error());
             }
-            options.push((self.scanner.word()?, self.operand()?));
+            options.push((self.scanner.word()?, self.value()?));
         }
         options.extend(self.attributes()?);
         let field = &self.definition.fields[self.vectors[clause].field];
@@ -55,7 +55,7 @@ impl Parser<'_> {
 
     /// Parses what follows `[VECTOR_RANGE`.
     pub fn vector_range(&mut self, name: &FieldName) -> Result<Clause> {
-        let radius = parse_f64(&self.operand()?).filter(|radius| *radius >= 0.0);
+        let radius = parse_f64(&self.value()?).filter(|radius| *radius >= 0.0);
         let radius = radius.ok_or_else(|| {
             invalid!("Error parsing vector similarity query: the radius must be at least 0")
         })?;

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use super::{Column, Origin, Output, Plan};
 use crate::arguments::Arguments;
-use crate::error::{Result, excerpt, invalid, unsupported};
+use crate::error::{Result, excerpt, invalid};
 use crate::execute::Scorer;
+use crate::highlight::Highlighter;
+use crate::language::Language;
 use crate::limits::{MAX_LIST_ITEMS, MAX_RESULTS};
-use crate::query::{self, Proximity, QueryOptions};
+use crate::query::{self, Proximity, QueryOptions, Restriction};
 use crate::schema::Definition;
-use crate::words::check_language;
 
 pub(super) struct CommonOptions<'a> {
     definition: &'a Arc<Definition>,
@@ -30,6 +31,8 @@ impl<'a> CommonOptions<'a> {
             keeps_stop_words: false,
             text_fields: definition.text_fields.clone(),
             proximity: Proximity::default(),
+            language: definition.language,
+            restrictions: Vec::new(),
         };
         Ok(CommonOptions { definition, text, query, scorer: Scorer::Bm25, timeout_ms: None })
     }
@@ -38,15 +41,28 @@ impl<'a> CommonOptions<'a> {
     pub fn parse(&mut self, option: &str, arguments: &mut Arguments<'a>) -> Result<bool> {
         match option {
             "DIALECT" => {
-                self.query.dialect = arguments.integer(option, 1..=4)?;
-                if self.query.dialect == 4 {
-                    return Err(unsupported("Option", b"DIALECT 4"));
-                }
+                self.query.dialect = arguments.integer(option, 1..=4).map_err(|_| {
+                    invalid!("DIALECT requires a non negative integer >=1 and <= 4")
+                })?;
             }
             "PARAMS" => self.set_parameters(arguments.list(option, 2 * MAX_LIST_ITEMS)?)?,
-            "TIMEOUT" => self.timeout_ms = Some(arguments.integer(option, 0..=usize::MAX)? as u64),
+            "TIMEOUT" => {
+                let timeout = arguments.integer(option, 0..=usize::MAX);
+                let timeout =
+                    timeout.map_err(|_| invalid!("TIMEOUT requires a non negative integer"));
+                self.timeout_ms = Some(timeout? as u64);
+            }
             "SCORER" => self.scorer = Scorer::parse(arguments.value(option)?)?,
-            "LANGUAGE" => check_language(arguments.value(option)?)?,
+            "LANGUAGE" => {
+                let language = Language::named(arguments.value(option)?);
+                self.query.language = language.ok_or_else(|| invalid!("No such language"))?;
+            }
+            "INKEYS" => {
+                let keys = arguments.list(option, MAX_RESULTS)?;
+                self.query.restrictions.push(Restriction::Keys(keys));
+            }
+            // It permits an inexact total, and ours is always exact.
+            "WITHOUTCOUNT" => (),
             "VERBATIM" => self.query.verbatim = true,
             "NOSTOPWORDS" => self.query.keeps_stop_words = true,
             "INORDER" => self.query.proximity.in_order = true,
@@ -107,8 +123,9 @@ impl<'a> CommonOptions<'a> {
             returns_scores: false,
             timeout_ms: self.timeout_ms,
             sort: None,
+            highlighter: Highlighter::default(),
             loads_all: false,
-            wraps_json: self.query.dialect == 3,
+            wraps_json: self.query.dialect >= 3,
             output,
         })
     }
@@ -116,7 +133,11 @@ impl<'a> CommonOptions<'a> {
 
 /// Parses the offset and the count of `LIMIT`.
 pub(super) fn parse_limit(arguments: &mut Arguments<'_>) -> Result<(usize, usize)> {
-    let mut next = || arguments.integer("LIMIT", 0..=usize::MAX);
+    if arguments.remaining() < 2 {
+        return Err(invalid!("LIMIT requires two arguments"));
+    }
+    let malformed = |_| invalid!("LIMIT needs two numeric arguments");
+    let mut next = || arguments.integer("LIMIT", 0..=usize::MAX).map_err(malformed);
     let (offset, count) = (next()?, next()?);
     if offset.saturating_add(count) > MAX_RESULTS {
         return Err(invalid!("LIMIT exceeds maximum of {MAX_RESULTS}"));

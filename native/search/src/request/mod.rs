@@ -10,6 +10,7 @@ use std::sync::Arc;
 use crate::aggregate::Step;
 use crate::error::Error;
 use crate::execute::Scorer;
+use crate::highlight::Highlighter;
 use crate::query::Query;
 use crate::results::Order;
 use crate::schema::Definition;
@@ -47,6 +48,11 @@ impl Request {
         Ok(Request { plan: Arc::new(aggregate::parse(definition, arguments)?) })
     }
 
+    /// The syntax tree of its query, for `FT.EXPLAIN`.
+    pub fn explain(&self) -> String {
+        self.plan.query.explain(&self.plan.definition)
+    }
+
     /// The request's `TIMEOUT`, which the caller enforces. Zero asks for no timeout.
     pub fn timeout_ms(&self) -> Option<u64> {
         self.plan.timeout_ms
@@ -76,6 +82,7 @@ pub(crate) struct Plan {
     pub loads_all: bool,
     /// Dialect 3: a JSON path yields the array of its matches instead of the first.
     pub wraps_json: bool,
+    pub highlighter: Highlighter,
     pub output: Output,
 }
 

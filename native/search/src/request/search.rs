@@ -4,34 +4,26 @@ use std::sync::Arc;
 
 use super::common::{CommonOptions, aliased, parse_limit, property};
 use super::{Column, Loader, Origin, Output, Plan, Sort, SortSource};
-use crate::arguments::{Arguments, keyword, unexpected};
+use crate::arguments::{Arguments, keyword, unexpected_at};
 use crate::error::{Result, excerpt, invalid};
+use crate::highlight::Highlighter;
 use crate::limits::MAX_LIST_ITEMS;
+use crate::query::Restriction;
 use crate::schema::{Definition, FieldType, KeyType};
 
 const DEFAULT_COUNT: usize = 10;
 
-const UNSUPPORTED_OPTIONS: &[&str] = &[
-    "EXPANDER",
-    "EXPLAINSCORE",
-    "FILTER",
-    "FORMAT",
-    "GEOFILTER",
-    "HIGHLIGHT",
-    "INKEYS",
-    "PAYLOAD",
-    "SUMMARIZE",
-    "WITHOUTCOUNT",
-    "WITHPAYLOADS",
-    "WITHSORTKEYS",
-];
+const UNSUPPORTED_OPTIONS: &[&str] =
+    &["EXPANDER", "EXPLAINSCORE", "FORMAT", "PAYLOAD", "WITHPAYLOADS", "WITHSORTKEYS"];
 
 pub(super) fn parse(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result<Plan> {
+    let argument_count = arguments.len();
     let mut arguments = Arguments::new(arguments);
     let mut common = CommonOptions::new(definition, &mut arguments)?;
     let (mut offset, mut count) = (0, DEFAULT_COUNT);
     let (mut with_content, mut with_scores) = (true, false);
     let (mut returned, mut sort) = (None, None);
+    let mut highlighter = Highlighter::default();
     while let Some(argument) = arguments.next() {
         match keyword(argument).as_str() {
             "LIMIT" => (offset, count) = parse_limit(&mut arguments)?,
@@ -40,18 +32,41 @@ pub(super) fn parse(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result
             // The total is always exact.
             "WITHCOUNT" => (),
             "RETURN" => returned = Some(aliased(arguments.list("RETURN", MAX_LIST_ITEMS)?)?),
-            "SORTBY" if sort.is_some() => return Err(invalid!("Multiple SORTBY are not allowed")),
+            "SORTBY" if sort.is_some() => {
+                return Err(invalid!("Multiple SORTBY steps are not allowed"));
+            }
             "SORTBY" => {
-                let name = property(arguments.value("SORTBY")?);
+                let name =
+                    property(arguments.next().ok_or_else(|| invalid!("Bad SORTBY arguments"))?);
                 sort = Some((name, !arguments.accept("ASC") && arguments.accept("DESC")));
             }
+            "FILTER" => {
+                common.query.restrictions.push(Restriction::Range(arguments.values("FILTER")?));
+            }
+            "GEOFILTER" => {
+                common.query.restrictions.push(Restriction::Radius(arguments.values("GEOFILTER")?));
+            }
+            "HIGHLIGHT" => highlighter.parse_tags(definition, &mut arguments)?,
+            "SUMMARIZE" => highlighter.parse_summary(definition, &mut arguments)?,
             option if common.parse(option, &mut arguments)? => (),
-            _ => return Err(unexpected(argument, UNSUPPORTED_OPTIONS)),
+            _ => {
+                let position = argument_count - arguments.remaining() - 1;
+                return Err(unexpected_at(argument, position, UNSUPPORTED_OPTIONS));
+            }
         }
     }
     with_content &= returned.as_ref().is_none_or(|list| !list.is_empty());
     let mut plan = common.plan(Output::Documents { offset, count, with_content })?;
     plan.returns_scores = with_scores;
+    if highlighter.is_active() {
+        if definition.key_type() == KeyType::Json && (plan.wraps_json || returned.is_none()) {
+            return Err(invalid!(
+                "HIGHLIGHT/SUMMARIZE on a JSON index needs RETURN with its fields, and DIALECT 1 or 2"
+            ));
+        }
+        highlighter.bind(definition, returned.as_deref());
+        plan.highlighter = highlighter;
+    }
     if let Some((name, descending)) = sort {
         plan.sort = Some(Sort { source: sort_source(&plan, name)?, descending });
     }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use ferric_resp::{Encoder, Protocol};
 
 use super::{Cell, Hit, Row};
-use crate::request::{Output, Request};
+use crate::request::{Output, Plan, Request};
 
 /// The result of a request.
 pub struct Reply {
@@ -17,7 +17,10 @@ pub struct Reply {
 }
 
 impl Reply {
-    pub(super) fn new(request: Request, total: usize, hits: Vec<Hit>, rows: Vec<Row>) -> Reply {
+    pub(super) fn new(request: Request, total: usize, hits: Vec<Hit>, mut rows: Vec<Row>) -> Reply {
+        if request.plan.highlighter.is_active() {
+            rows.iter_mut().for_each(|row| highlight(&request.plan, row));
+        }
         Reply { request, total, hits: hits.into(), rows: rows.into() }
     }
 
@@ -97,6 +100,22 @@ impl Reply {
         out.simple("STRING");
         out.simple("results");
         out.array(self.rows.len());
+    }
+}
+
+fn highlight(plan: &Plan, row: &mut Row) {
+    let apply = |name: &[u8], text: &[u8]| {
+        plan.highlighter.apply((&plan.definition, &plan.query), name, text)
+    };
+    for (cell, column) in row.cells.iter_mut().zip(&plan.columns) {
+        if let Some(text) = cell.text().and_then(|text| apply(&column.name, &text)) {
+            *cell = Cell::Text(text.into());
+        }
+    }
+    for (name, value) in &mut row.rest {
+        if let Some(text) = apply(name, value) {
+            *value = text.into();
+        }
     }
 }
 

@@ -7,12 +7,14 @@ use ferric_values::json::path::Path;
 use super::{KeyType, VectorOptions};
 use crate::arguments::{Arguments, keyword, non_negative};
 use crate::error::{Result, excerpt, invalid, unsupported};
+use crate::shape::Coordinates;
 
 pub(crate) enum FieldType {
     Tag { separator: Option<u8>, case_sensitive: bool },
     Text { weight: f64, stemmed: bool },
     Numeric,
     Geo,
+    Shape(Coordinates),
     Vector(VectorOptions),
 }
 
@@ -23,6 +25,7 @@ impl FieldType {
             FieldType::Text { .. } => "TEXT",
             FieldType::Numeric => "NUMERIC",
             FieldType::Geo => "GEO",
+            FieldType::Shape(_) => "GEOSHAPE",
             FieldType::Vector(_) => "VECTOR",
         }
     }
@@ -91,8 +94,10 @@ impl Field {
         let has_words = matches!(self.kind, FieldType::Tag { .. } | FieldType::Text { .. });
         match &mut self.kind {
             FieldType::Tag { separator, .. } if arguments.accept("SEPARATOR") => {
-                let [byte] = arguments.value("SEPARATOR")? else {
-                    return Err(invalid!("Tag separator must be a single character"));
+                let text = arguments.value("SEPARATOR")?;
+                let [byte] = text else {
+                    let text = excerpt(text);
+                    return Err(invalid!("Tag separator must be a single character. Got `{text}`"));
                 };
                 *separator = Some(*byte);
             }
@@ -100,7 +105,7 @@ impl Field {
                 *case_sensitive = true;
             }
             FieldType::Text { weight, .. } if arguments.accept("WEIGHT") => {
-                *weight = non_negative(arguments.value("WEIGHT")?, "WEIGHT")?;
+                *weight = non_negative(arguments.value("WEIGHT")?, "weight")?;
             }
             FieldType::Text { stemmed, .. } if arguments.accept("NOSTEM") => *stemmed = false,
             FieldType::Text { .. } if arguments.accept("PHONETIC") => {
@@ -139,7 +144,11 @@ fn parse_type(name: &[u8], key_type: KeyType, arguments: &mut Arguments<'_>) -> 
         "NUMERIC" => FieldType::Numeric,
         "GEO" => FieldType::Geo,
         "VECTOR" => FieldType::Vector(VectorOptions::parse(arguments)?),
-        "GEOSHAPE" => return Err(unsupported("Field type", b"GEOSHAPE")),
+        "GEOSHAPE" if arguments.accept("FLAT") => FieldType::Shape(Coordinates::Flat),
+        "GEOSHAPE" => {
+            arguments.accept("SPHERICAL");
+            FieldType::Shape(Coordinates::Spherical)
+        }
         _ => return Err(invalid!("Invalid field type for field `{}`", excerpt(name))),
     })
 }

@@ -6,9 +6,10 @@ mod vector;
 use std::sync::Arc;
 
 use crate::arguments::{Arguments, keyword, non_negative, unexpected};
-use crate::error::{Error, Result, excerpt, invalid};
+use crate::error::{DUPLICATE_FIELD, Error, Result, excerpt, invalid};
+use crate::language::Language;
 use crate::limits::{MAX_DEFINITION_BYTES, MAX_FIELDS};
-use crate::words::{StopWords, check_language};
+use crate::words::StopWords;
 pub(crate) use field::{Field, FieldType, parse_path};
 pub(crate) use vector::{GraphOptions, VectorOptions};
 
@@ -16,17 +17,24 @@ const UNSUPPORTED_OPTIONS: &[&str] = &[
     "ASYNC",
     "FILTER",
     "INDEXALL",
-    "LANGUAGE_FIELD",
-    "MAXTEXTFIELDS",
-    "NOFIELDS",
-    "NOFREQS",
-    "NOHL",
-    "NOOFFSETS",
     "PAYLOAD_FIELD",
     "SCORE_FIELD",
     "SKIPINITIALSCAN",
     "TEMPORARY",
 ];
+
+/// Options that trade features for memory in Redis, in the order of its `FT.INFO`.
+const STORAGE_OPTIONS: [&str; 5] = ["NOFREQS", "NOFIELDS", "NOOFFSETS", "NOHL", "MAXTEXTFIELDS"];
+
+/// How a field finds the other forms of a word.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stemming {
+    None,
+    /// The dictionary lists the words of each stem.
+    Fixed(Language),
+    /// A word's stem depends on its document, and is indexed as a marked term beside it.
+    PerDocument,
+}
 
 /// The type of the keys that an index covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +52,11 @@ pub struct Definition {
     prefixes: Vec<Vec<u8>>,
     /// `SCORE`: the factor of every document's score.
     pub(crate) score: f64,
+    pub(crate) language: Language,
+    /// `LANGUAGE_FIELD`, which is read like a tag.
+    pub(crate) language_field: Option<Field>,
+    /// Those of [`STORAGE_OPTIONS`] that were given.
+    pub(crate) options: Vec<&'static str>,
     pub(crate) stop_words: StopWords,
     pub(crate) has_own_stop_words: bool,
     pub(crate) fields: Vec<Field>,
@@ -66,15 +79,29 @@ impl Definition {
             key_type: KeyType::Hash,
             prefixes: Vec::new(),
             score: 1.0,
+            language: Language::ENGLISH,
+            language_field: None,
+            options: Vec::new(),
             stop_words: StopWords::english(),
             has_own_stop_words: false,
             fields: Vec::new(),
             text_fields: Arc::default(),
         };
         let mut arguments = Arguments::new(arguments);
+        let mut language_field = None;
         while !arguments.accept("SCHEMA") {
-            definition.parse_option(&mut arguments)?;
+            if arguments.accept("LANGUAGE_FIELD") {
+                language_field = Some(arguments.value("LANGUAGE_FIELD")?);
+            } else {
+                definition.parse_option(&mut arguments)?;
+            }
         }
+        if let Some(identifier) = language_field {
+            let kind = &mut Arguments::new(&[b"TAG"]);
+            definition.language_field = Some(Field::parse(identifier, definition.key_type, kind)?);
+        }
+        let given = std::mem::take(&mut definition.options);
+        definition.options.extend(STORAGE_OPTIONS.iter().filter(|it| given.contains(it)));
         if definition.prefixes.is_empty() {
             definition.prefixes.push(Vec::new());
         }
@@ -86,10 +113,11 @@ impl Definition {
         let option = arguments.next().ok_or_else(|| invalid!("No schema found"))?;
         match keyword(option).as_str() {
             "ON" => {
-                self.key_type = match keyword(arguments.value("ON")?).as_str() {
+                let name = arguments.value("ON")?;
+                self.key_type = match keyword(name).as_str() {
                     "HASH" => KeyType::Hash,
                     "JSON" => KeyType::Json,
-                    _ => return Err(invalid!("Bad arguments for ON: expected HASH or JSON")),
+                    _ => return Err(invalid!("Invalid rule type: {}", excerpt(name))),
                 }
             }
             "PREFIX" => {
@@ -97,13 +125,19 @@ impl Definition {
                 self.prefixes.extend(prefixes.iter().map(|prefix| prefix.to_vec()));
             }
             "SCORE" => self.score = non_negative(arguments.value("SCORE")?, "SCORE")?,
-            "LANGUAGE" => check_language(arguments.value("LANGUAGE")?)?,
+            "LANGUAGE" => {
+                let language = Language::named(arguments.value("LANGUAGE")?);
+                self.language = language.ok_or_else(|| invalid!("Invalid language"))?;
+            }
             "STOPWORDS" => {
                 let words = arguments.list("STOPWORDS", MAX_DEFINITION_BYTES)?;
                 self.stop_words = StopWords::new(words.iter().copied());
                 self.has_own_stop_words = true;
             }
-            _ => return Err(unexpected(option, UNSUPPORTED_OPTIONS)),
+            name => {
+                let known = STORAGE_OPTIONS.into_iter().find(|known| *known == name);
+                self.options.push(known.ok_or_else(|| unexpected(option, UNSUPPORTED_OPTIONS))?);
+            }
         }
         Ok(())
     }
@@ -112,7 +146,7 @@ impl Definition {
         while let Some(identifier) = arguments.next() {
             let field = Field::parse(identifier, self.key_type, arguments)?;
             if self.field_named(&field.name).is_some() {
-                return Err(invalid!("Duplicate field in schema - {}", excerpt(&field.name)));
+                return Err(invalid!("{DUPLICATE_FIELD}{}", excerpt(&field.name)));
             }
             if self.fields.len() == MAX_FIELDS {
                 return Err(invalid!("Schema is limited to {MAX_FIELDS} fields"));
@@ -125,6 +159,20 @@ impl Definition {
         let is_text = |field: &Field| matches!(field.kind, FieldType::Text { .. }) && field.indexed;
         self.text_fields = (0..self.fields.len()).filter(|at| is_text(&self.fields[*at])).collect();
         Ok(())
+    }
+
+    /// The definition with more fields, for `FT.ALTER`.
+    ///
+    /// # Errors
+    /// As [`Definition::parse`].
+    pub fn with_fields(&self, fields: &[&[u8]]) -> std::result::Result<Definition, Error> {
+        let own = self.arguments.iter().map(Vec::as_slice);
+        let extended = Definition::parse(&own.chain(fields.iter().copied()).collect::<Vec<_>>())?;
+        // A name such as `sortable` would be read as an option of the last field.
+        match (extended.fields.get(self.fields.len()), fields.first()) {
+            (Some(first), Some(name)) if first.identifier == *name => Ok(extended),
+            _ => Err(invalid!("A field that is named like an option cannot be added first")),
+        }
     }
 
     /// The arguments that it was parsed from.
@@ -149,7 +197,22 @@ impl Definition {
 
     /// Whether a hash field is indexed.
     pub fn reads_field(&self, name: &[u8]) -> bool {
-        self.fields.iter().any(|field| field.identifier == name)
+        self.fields.iter().chain(&self.language_field).any(|field| field.identifier == name)
+    }
+
+    /// Whether one of [`STORAGE_OPTIONS`] was given.
+    pub(crate) fn has_option(&self, name: &str) -> bool {
+        self.options.contains(&name)
+    }
+
+    pub(crate) fn stemming(&self, field: &Field) -> Stemming {
+        match field.kind {
+            FieldType::Text { stemmed: true, .. } if self.language_field.is_some() => {
+                Stemming::PerDocument
+            }
+            FieldType::Text { stemmed: true, .. } => Stemming::Fixed(self.language),
+            _ => Stemming::None,
+        }
     }
 
     /// The position of the field that queries call `name`.

@@ -19,8 +19,8 @@ fn request_is_accepted_at_each_limit_and_refused_beyond() {
     let searches: [Case<'_>; _] = [
         (MAX_QUERY_BYTES, &|len| "x".repeat(len), "longer than"),
         (MAX_QUERY_BYTES - 2, &|len| format!("$p PARAMS 2 p {}", "x".repeat(len)), "longer than"),
-        (MAX_NESTING, &|depth| format!("`{}`", nested(depth)), "nested"),
-        (MAX_NESTING, &|depth| "-".repeat(depth) + "x", "nested"),
+        (MAX_QUERY_NESTING, &|depth| format!("`{}`", nested(depth)), "nested"),
+        (MAX_QUERY_NESTING, &|depth| "-".repeat(depth) + "x", "nested"),
         (MAX_CLAUSES, &|count| vec!["x"; count].join("|"), "clauses"),
         (MAX_VECTOR_CLAUSES, &ranges, "vector clauses"),
         (MAX_PATTERN_BYTES, &|len| format!("%{}%", "x".repeat(len)), "longer than"),

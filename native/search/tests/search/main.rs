@@ -10,5 +10,7 @@ mod parts;
 mod queries;
 mod replies;
 mod saving;
+mod shapes;
 mod support;
+mod text;
 mod vectors;

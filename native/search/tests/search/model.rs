@@ -92,7 +92,8 @@ fn condition(text: String, holds: impl Fn(&Model) -> bool + 'static) -> Conditio
     (text, Box::new(holds))
 }
 
-fn random_leaf(random: &mut Rng) -> Condition {
+/// A negated word stands only for itself, and not for its other forms.
+fn random_leaf(random: &mut Rng, stems: bool) -> Condition {
     let (tag, other_tag) = (pick(random, &TAGS), pick(random, &TAGS));
     let ((word, stem), (next, _)) = (pick(random, &WORDS), pick(random, &WORDS));
     let (a, b, slop) = (random.i32(-10..10), random.i32(0..10), random.usize(..3));
@@ -110,7 +111,9 @@ fn random_leaf(random: &mut Rng) -> Condition {
         5 => {
             condition(format!("@n:[({a} ({b}]"), move |m| m.number.is_some_and(|n| a < n && n < b))
         }
-        6 => condition(word.into(), move |m| m.words.iter().any(|w| w.1 == stem)),
+        6 => condition(word.into(), move |m| {
+            m.words.iter().any(|w| if stems { w.1 == stem } else { w.0 == word })
+        }),
         7 => {
             condition(format!("@t:{word}*"), move |m| m.words.iter().any(|w| w.0.starts_with(word)))
         }
@@ -119,7 +122,8 @@ fn random_leaf(random: &mut Rng) -> Condition {
             m.words.windows(2).any(|pair| pair[0].0 == word && pair[1].0 == next)
         }),
         10 => condition(format!("(cat walk)=>{{$slop:{slop}}}"), move |m| {
-            let at = |stem| (0..m.words.len()).filter(move |at| m.words[*at].1 == stem);
+            let form = move |at: usize| if stems { m.words[at].1 } else { m.words[at].0 };
+            let at = |stem| (0..m.words.len()).filter(move |at| form(*at) == stem);
             at("cat").any(|cat| at("walk").any(|walk| cat.abs_diff(walk) <= slop + 1))
         }),
         11 => condition(format!("@l:[{a} 0 {} km]", (f64::from(b) + 0.5) * DEGREE_KM), move |m| {
@@ -134,15 +138,16 @@ fn random_leaf(random: &mut Rng) -> Condition {
     }
 }
 
-fn random_condition(random: &mut Rng, depth: u8) -> Condition {
+fn random_condition(random: &mut Rng, depth: u8, stems: bool) -> Condition {
     if depth == 0 {
-        return random_leaf(random);
+        return random_leaf(random, stems);
     }
-    let (a, holds_a) = random_condition(random, depth - 1);
+    let operator = random.u8(..4);
+    let (a, holds_a) = random_condition(random, depth - 1, stems && operator < 3);
     let other_depth = random.u8(..depth);
-    let (b, holds_b) = random_condition(random, other_depth);
-    match random.u8(..4) {
-        0 => condition(format!("({a} {b})"), move |m| holds_a(m) && holds_b(m)),
+    let (b, holds_b) = random_condition(random, other_depth, stems);
+    match operator {
+        0 => condition(format!("(({a}) ({b}))"), move |m| holds_a(m) && holds_b(m)),
         1 => condition(format!("({a} | {b})"), move |m| holds_a(m) || holds_b(m)),
         2 => condition(format!("({a} ~{b})"), holds_a),
         _ => condition(format!("-({a})"), move |m| !holds_a(m)),
@@ -189,7 +194,7 @@ impl Run {
     fn check_query(&mut self, now_ms: u64) -> usize {
         let random = &mut self.random;
         let depth = random.u8(..4);
-        let (mut query, holds) = random_condition(random, depth);
+        let (mut query, holds) = random_condition(random, depth, true);
         let hides = random.u8(..4) == 0;
         let mut expected: Vec<_> = (self.model.iter())
             .filter(|(key, _)| !hides || *key % 10 != 3)

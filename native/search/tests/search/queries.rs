@@ -89,6 +89,79 @@ fn prefix_operators_extend_further_in_dialect_1() {
     assert_eq!(index.search("@unknown:{a}"), "[:0]");
 }
 
+/// The expected keys are those that Redis Stack 7.4 finds.
+#[test]
+fn each_dialect_has_the_precedence_of_redis() {
+    let index = Fixture::new(
+        "SCHEMA g TAG t TEXT b TEXT",
+        &["1 g a t `red car`", "2 g a t `blue van` b car", "3 g z t `blue car`", "4 g z b red"],
+    );
+    for (query, first, second) in [
+        ("@g:{a} red|blue", "12", "123"),
+        ("red|blue @g:{a}", "12", "124"),
+        ("@t:red|blue @g:{a}", "12", "12"),
+        ("red car|van", "12", "12"),
+        ("van|red car", "12", "12"),
+        ("@t:blue car", "3", "23"),
+        ("@t:blue the car", "23", "23"),
+        ("@t:blue ca*", "23", "3"),
+        ("-red -van", "3", "3"),
+        ("-red|van", "3", "23"),
+        ("-red ca*", "234", "234"),
+        ("-red \"car\"", "23", "23"),
+    ] {
+        for (dialect, expected) in [(1, first), (2, second), (3, second)] {
+            let mut keys = index.keys(&format!("`{query}` DIALECT {dialect}"));
+            keys.sort();
+            assert_eq!(keys.concat(), expected, "{query} in dialect {dialect}");
+        }
+    }
+}
+
+#[test]
+fn negated_word_does_not_exclude_its_other_forms() {
+    let index = Fixture::new("SCHEMA t TEXT", &["1 t key", "2 t keys"]);
+    assert_eq!(index.keys("-key"), ["2"]);
+    assert_eq!(index.keys("-(keys|door) DIALECT 2"), ["1"]);
+}
+
+#[test]
+fn tag_parameter_matches_with_and_without_escapes() {
+    let index = Fixture::new("SCHEMA g TAG", &["1 g `a@b c`", r"2 g \\host"]);
+    for (tag, key) in [("a@b c", "1"), (r"a\@b\ c", "1"), (r"\\host", "2")] {
+        assert_eq!(index.keys(&format!("@g:{{$p}} PARAMS 2 p `{tag}` DIALECT 2")), [key], "{tag}");
+    }
+    assert_eq!(index.keys("`@g:{a@b   c}`"), ["1"]);
+}
+
+#[test]
+fn filter_geofilter_and_inkeys_narrow_the_query() {
+    let index = library();
+    for (options, expected) in [
+        ("FILTER n -inf 1", "12"),
+        ("FILTER n (1 +inf DIALECT 2", "3"),
+        ("FILTER n -5 5 FILTER n 0 inf", "1"),
+        ("FILTER unknown 0 1", ""),
+        ("GEOFILTER l 179.9 0 1 km", "1"),
+        ("INKEYS 3 3 9 2 FILTER n -9 9", "2"),
+        ("INKEYS 0", ""),
+    ] {
+        assert_eq!(index.keys(&format!("* {options}")).concat(), expected, "{options}");
+    }
+    assert_eq!(index.search("* FILTER n 1"), "-FILTER requires 3 arguments");
+    assert_eq!(index.search("* FILTER n 1 x"), "-Bad upper range: x");
+    assert_eq!(index.search("* GEOFILTER l 0 0 1 yd"), "-Unknown distance unit yd");
+}
+
+#[test]
+fn explain_shows_how_a_query_is_read() {
+    let request = library().request("`@n:[(0 9] @t:runs | -@g:{a|b*}`").unwrap();
+    let lines: Vec<String> = request.explain().lines().map(|it| it.trim().into()).collect();
+    let expected = "INTERSECT { NUMERIC {5e-324 <= @n <= 9.000000} UNION { @t:UNION { runs \
+        +run(expanded) run(expanded) } NOT{ TAG:@g { a PREFIX{b*} } } } }";
+    assert_eq!(lines.join(" "), expected);
+}
+
 #[test]
 fn number_in_a_text_query_matches_as_it_is_written_in_documents() {
     let index = Fixture::new("SCHEMA t TEXT", &["1 t `pi 3.14 -7`", "2 t `14 3`", r"3 t 3\.14"]);
@@ -115,14 +188,14 @@ fn invalid_or_unsupported_request_names_its_cause() {
     let index = library();
     for (line, cause) in [
         ("", "No query string"),
-        ("(a", "Syntax error at offset 2"),
-        ("a)", "Syntax error at offset 1 near )"),
+        ("(a", "Syntax error at offset 1 near a"),
+        ("a)", "Syntax error at offset 1 near a"),
         (r#"`@t:"fox of hens"`"#, "Syntax error at offset 8 near of"),
         ("@g:{}", "Syntax error"),
         ("@g:{a", "Syntax error"),
         ("@t:*", "Syntax error"),
         ("`@n:[1 2 3]`", "Syntax error"),
-        ("`@n:[1 x]`", "`x` is not a number"),
+        ("`@n:[1 x]`", "Syntax error at offset 6 near x"),
         ("`@l:[0 0 1 yd]`", "Invalid GeoFilter unit"),
         ("$p PARAMS 2 p a", "parameters need DIALECT 2"),
         ("$p DIALECT 2", "No such parameter `p`"),
@@ -133,12 +206,12 @@ fn invalid_or_unsupported_request_names_its_cause() {
         (r#"@g:{""} DIALECT 2"#, "INDEXEMPTY"),
         ("ismissing(@g) DIALECT 2", "INDEXMISSING"),
         ("a=>{$phonetic:true}", "Attribute `phonetic` is not supported"),
-        ("* highlight", "Option `HIGHLIGHT` is not supported"),
-        ("* DIALECT 4", "`DIALECT 4` is not supported"),
+        ("* withpayloads", "Option `WITHPAYLOADS` is not supported"),
+        ("* DIALECT 5", "DIALECT requires a non negative integer >=1 and <= 4"),
         ("* SCORER HAMMING", "Scorer `HAMMING` is not supported"),
-        ("* WHAT", "Unknown argument `WHAT`"),
+        ("* WHAT", "Unknown argument `WHAT` at position 1 for <main>"),
         ("* SORTBY z", "Property `z` not loaded nor in schema"),
-        ("* LIMIT -1 5", "Bad arguments for LIMIT"),
+        ("* LIMIT -1 5", "LIMIT needs two numeric arguments"),
     ] {
         assert_contains(&index.search(line), cause);
     }

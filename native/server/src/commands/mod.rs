@@ -72,8 +72,11 @@ const ALL: &[Handlers] = &[
     scripts::cache::HANDLERS,
     scripts::eval::HANDLERS,
     scripts::function::HANDLERS,
+    search::aliases::HANDLERS,
+    search::documents::HANDLERS,
     search::indexes::HANDLERS,
     search::query::HANDLERS,
+    search::vocabulary::HANDLERS,
     transactions::HANDLERS,
 ];
 

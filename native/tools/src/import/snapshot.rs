@@ -101,12 +101,12 @@ impl<R: BufRead> Snapshot<'_, R> {
             self.report.elsewhere += 1;
             return Ok(());
         }
-        self.report.search_indexes += 1;
+        self.report.search_indexes += u64::from(index.is_index());
         index.lost.iter().for_each(|what| self.report.leave_out(what, &index.name));
         if self.target.replace {
-            self.send("FT.DROPINDEX", &index.name, &[b"FT._DROPINDEXIFX", &index.name])?;
+            self.send("FT.DROPINDEX", &index.name, &index.drop_command())?;
         }
-        self.send("FT.CREATE", &index.name, &index.command(b"FT._CREATEIFNX"))
+        self.send("FT.CREATE", &index.name, &index.create_command())
     }
 
     fn send(&mut self, name: &'static str, key: &[u8], args: &[&[u8]]) -> Result<(), Failure> {

@@ -1,9 +1,9 @@
 //! Commands of search indexes.
 
-use crate::table::Command;
 use crate::table::Flag::{
-    DenyOom, Loading, MayReplicate, NoMulti, NoScript, Readonly, Stale, Write,
+    Admin, DenyOom, Loading, MayReplicate, NoMulti, NoScript, Readonly, Stale, Write,
 };
+use crate::table::{Begin, Command, Find, KeySpec};
 
 const READ: Command = Command {
     flags: &[Readonly],
@@ -36,6 +36,24 @@ const DROP: Command = Command {
     ..READ
 };
 
+/// Changes an alias or a dictionary.
+const NAME: Command = Command { complexity: "O(N) with N bytes of definitions", ..CREATE };
+
+const EXPLAIN: Command = Command { complexity: "O(N) with N bytes in the query", ..READ };
+
+const GET: Command =
+    Command { keys: &[documents(&["RO", "access"], 0)], complexity: "O(N) with N fields", ..READ };
+
+/// The keys after the name of an index.
+const fn documents(flags: &'static [&'static str], last: i32) -> KeySpec {
+    KeySpec {
+        notes: "",
+        flags,
+        begin: Begin::Index(2),
+        find: Find::Range { last, step: 1, limit: 0 },
+    }
+}
+
 /// This module's rows of the command table.
 pub static COMMANDS: &[Command] = &[
     CREATE,
@@ -49,6 +67,116 @@ pub static COMMANDS: &[Command] = &[
         name: "ft._dropindexifx",
         summary: "Removes an index if it exists. For logs of Redis Stack.",
         ..DROP
+    },
+    Command { name: "ft.alter", arity: -5, summary: "Adds fields to an index.", ..CREATE },
+    Command {
+        name: "ft._alterifnx",
+        arity: -5,
+        summary: "Adds fields to an index unless it has them. For logs of Redis Stack.",
+        ..CREATE
+    },
+    Command { name: "ft.aliasadd", arity: 3, summary: "Gives an index another name.", ..NAME },
+    Command {
+        name: "ft._aliasaddifnx",
+        arity: 3,
+        summary: "Adds an alias unless it exists. For logs of Redis Stack.",
+        ..NAME
+    },
+    Command {
+        name: "ft.aliasupdate",
+        arity: 3,
+        summary: "Adds an alias, or moves it to another index.",
+        ..NAME
+    },
+    Command {
+        name: "ft.aliasdel",
+        arity: 2,
+        flags: &[Write],
+        summary: "Removes an alias.",
+        ..NAME
+    },
+    Command {
+        name: "ft._aliasdelifx",
+        arity: 2,
+        flags: &[Write],
+        summary: "Removes an alias if it exists. For logs of Redis Stack.",
+        ..NAME
+    },
+    Command {
+        name: "ft.dictadd",
+        arity: -3,
+        summary: "Adds words to a dictionary of FT.SPELLCHECK.",
+        ..NAME
+    },
+    Command {
+        name: "ft.dictdel",
+        arity: -3,
+        flags: &[Write],
+        summary: "Removes words from a dictionary.",
+        ..NAME
+    },
+    Command {
+        name: "ft.dictdump",
+        arity: 2,
+        complexity: "O(N) with N words",
+        summary: "Lists the words of a dictionary.",
+        ..READ
+    },
+    Command {
+        name: "ft.spellcheck",
+        arity: -3,
+        complexity: "O(N) with N indexed words",
+        summary: "Suggests corrections for the words of a query.",
+        ..READ
+    },
+    Command {
+        name: "ft.tagvals",
+        arity: 3,
+        complexity: "O(N) with N tags",
+        summary: "Lists the distinct tags of a field.",
+        ..READ
+    },
+    Command {
+        name: "ft.explain",
+        arity: -3,
+        summary: "Returns the syntax tree of a query.",
+        ..EXPLAIN
+    },
+    Command {
+        name: "ft.explaincli",
+        arity: -3,
+        summary: "Returns the syntax tree of a query as a list of lines.",
+        ..EXPLAIN
+    },
+    Command { name: "ft.get", arity: 3, summary: "Returns the fields of an indexed hash.", ..GET },
+    Command {
+        name: "ft.mget",
+        arity: -3,
+        keys: &[documents(&["RO", "access"], -1)],
+        summary: "Returns the fields of indexed hashes.",
+        ..GET
+    },
+    Command {
+        name: "ft.del",
+        arity: -3,
+        flags: &[Write],
+        categories: &["search", "write", "slow"],
+        keys: &[documents(&["RM", "delete"], 0)],
+        complexity: "O(1)",
+        summary: "Deletes a document.",
+        ..GET
+    },
+    Command {
+        name: "ft.config",
+        arity: -2,
+        flags: &[],
+        categories: &["slow"],
+        summary: "Commands about the parameters of search.",
+        complexity: "Depends on the subcommand.",
+        of_server: false,
+        long: false,
+        subcommands: CONFIG_SUBCOMMANDS,
+        ..READ
     },
     Command {
         name: "ft.search",
@@ -116,4 +244,25 @@ static CURSOR_SUBCOMMANDS: &[Command] = &[
         ..CURSOR
     },
     Command { name: "read", arity: -4, summary: "Returns the next rows of a cursor.", ..CURSOR },
+];
+
+const CONFIG: Command = Command {
+    flags: &[Admin, NoScript],
+    categories: &["search", "admin", "slow", "dangerous"],
+    complexity: "O(1)",
+    long: false,
+    ..READ
+};
+
+static CONFIG_SUBCOMMANDS: &[Command] = &[
+    Command { name: "get", arity: 3, summary: "Returns parameters of search.", ..CONFIG },
+    Command {
+        name: "help",
+        arity: 2,
+        flags: &[Loading, Stale],
+        categories: &["search", "slow"],
+        summary: "Lists the subcommands.",
+        ..CONFIG
+    },
+    Command { name: "set", arity: 4, summary: "Sets a parameter of search.", ..CONFIG },
 ];

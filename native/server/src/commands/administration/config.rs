@@ -2,6 +2,7 @@
 
 use ferric_commands::families::help;
 use ferric_commands::stored::MAX_KEYS;
+use ferric_resp::Protocol;
 use ferric_runtime::random::HashSet;
 use ferric_values::pattern::{self, is_option};
 
@@ -16,6 +17,9 @@ pub(crate) const HANDLERS: Handlers = &[
     ("config|resetstat", resetstat),
     ("config|rewrite", rewrite),
     ("config|set", set),
+    ("ft.config|get", get_for_search),
+    ("ft.config|set", set_for_search),
+    ("ft.config|help", |ctx, _| help(ctx.reply, "FT.CONFIG", SEARCH_HELP)),
 ];
 
 const HELP: &[&str] = &[
@@ -28,6 +32,17 @@ const HELP: &[&str] = &[
     "SET <parameter> <value> [<parameter> <value> ...]",
     "    Change parameters atomically.",
 ];
+
+const SEARCH_HELP: &[&str] = &[
+    "GET <pattern>",
+    "    Show DEFAULT_DIALECT or TIMEOUT.",
+    "SET <parameter> <value>",
+    "    Change one of them.",
+];
+
+/// The names of FT.CONFIG, and their parameters.
+const SEARCH_PARAMETERS: [(&str, &str); 2] =
+    [("DEFAULT_DIALECT", "search-default-dialect"), ("TIMEOUT", "search-timeout")];
 
 fn print_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     help(ctx.reply, "CONFIG", HELP)
@@ -54,6 +69,35 @@ fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         ctx.reply.bulk(&value);
     }
     Ok(())
+}
+
+/// `FT.CONFIG GET pattern`
+fn get_for_search(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let (config, is_resp3) = (ctx.caller.server.config(), ctx.reply.protocol() == Protocol::Resp3);
+    let is_wanted = |name: &str| pattern::matches_ignoring_case(args[2], name.as_bytes());
+    let wanted = SEARCH_PARAMETERS.iter().filter(|(name, _)| is_wanted(name));
+    let value = |parameter: &str| Some(config.get(|it| it == parameter.as_bytes()).pop()?.1);
+    let found: Vec<_> = wanted.filter_map(|(name, it)| Some((name, value(it)?))).collect();
+    if is_resp3 {
+        ctx.reply.map(found.len())
+    } else {
+        ctx.reply.array(found.len())
+    }
+    for (name, value) in found {
+        if !is_resp3 {
+            ctx.reply.array(2);
+        }
+        ctx.reply.simple(name);
+        ctx.reply.bulk(&value);
+    }
+    Ok(())
+}
+
+/// `FT.CONFIG SET parameter value`
+fn set_for_search(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let found = SEARCH_PARAMETERS.iter().find(|(name, _)| is_option(args[2], name));
+    let unknown = Fault::error("Invalid option: only DEFAULT_DIALECT and TIMEOUT are supported");
+    set(ctx, &[args[0], args[1], found.ok_or(unknown)?.1.as_bytes(), args[3]])
 }
 
 fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {

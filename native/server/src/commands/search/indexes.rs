@@ -1,4 +1,4 @@
-//! FT.CREATE, FT.DROPINDEX, FT.INFO and FT._LIST.
+//! FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.INFO and FT._LIST.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,15 +7,18 @@ use ferric_commands::notifications::Class;
 use ferric_engine::{Key, Op, Part};
 use ferric_resp::Encoder;
 use ferric_runtime::time;
-use ferric_search::{Definition, INDEX_EXISTS, Index, Progress, UNKNOWN_INDEX};
+use ferric_search::{
+    DUPLICATE_FIELD, Definition, INDEX_EXISTS, Index, Progress, UNKNOWN_INDEX,
+    UNKNOWN_INDEX_CAPITALIZED,
+};
 use ferric_values::pattern::is_option;
 
 use super::{
-    DEFAULT_TIMEOUT, deadline, fault_of, find, permit, replies_with_part, view_request,
-    wait_for_build,
+    DEFAULT_TIMEOUT, accept, change_definitions, deadline, fault_of, find, permit, permit_stored,
+    replies_with_part, view_request, wait_for_build,
 };
-use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
-use crate::state::search::definitions::{self, CORRUPT, StoredIndex};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
+use crate::state::search::definitions::{self, CORRUPT, StoredIndex, resolve};
 use crate::state::search::documents::retry_until_loaded;
 use crate::state::search::index::LiveIndex;
 use crate::state::search::view::Stop;
@@ -23,15 +26,16 @@ use crate::state::search::{Building, OUT_OF_MEMORY};
 
 pub(crate) const HANDLERS: Handlers = &[
     ("ft.create", create),
+    ("ft.alter", alter),
     ("ft.dropindex", drop_index),
     ("ft.info", info),
     ("ft._list", list),
     // Redis Stack sends these to its replicas, and writes them into its append-only file.
     ("ft._createifnx", |ctx, args| create(ctx, args).or_else(|it| accept(ctx, it, INDEX_EXISTS))),
+    ("ft._alterifnx", |ctx, args| alter(ctx, args).or_else(|it| accept(ctx, it, DUPLICATE_FIELD))),
     ("ft._dropindexifx", drop_if_exists),
 ];
 
-const MAX_NAME_BYTES: usize = 1024;
 /// How long FT.INFO waits for a build before it reports its progress. A small index is then never
 /// seen incomplete.
 const INFO_TIMEOUT: Duration = Duration::from_millis(200);
@@ -44,9 +48,7 @@ const EXISTS_DIFFERENTLY: Fault =
 /// `FT.CREATE index [option ...] SCHEMA field ...`
 fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (db, name, search) = (ctx.db, args[1], ctx.caller.server.search());
-    if name.len() > MAX_NAME_BYTES {
-        return Err(format!("ERR the name of an index can have {MAX_NAME_BYTES} bytes").into());
-    }
+    super::check_name(name)?;
     let key = ctx.access.reserved_key(definitions::KEY);
     // Programs create their indexes at every start, so this error comes before all others.
     let is_part = replies_with_part(ctx);
@@ -74,6 +76,31 @@ fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
+/// `FT.ALTER index SCHEMA ADD field ...`. The result is a new index under the same name.
+fn alter(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let search = ctx.caller.server.search();
+    change_definitions(ctx, |ctx, stored| {
+        let old = resolve(stored, ctx.db, args[1]).ok_or(Fault::error(UNKNOWN_INDEX))?.clone();
+        if is_option(args[2], "SKIPINITIALSCAN") {
+            return Err(Fault::error("Option `SKIPINITIALSCAN` is not supported"));
+        } else if !is_option(args[2], "SCHEMA") {
+            return Err(Fault::error("ALTER must be followed by SCHEMA"));
+        } else if !is_option(args[3], "ADD") {
+            return Err(Fault::error("Unknown action passed to ALTER SCHEMA"));
+        }
+        let definition = old.parse()?.with_fields(&args[4..]).map_err(|error| error.to_string())?;
+        permit(ctx, args, &definition, true)?;
+        if search.limits_writes() && search.memory().is_full() && !ctx.caller.session.is_source {
+            return Err(Fault::error(OUT_OF_MEMORY));
+        }
+        let new = StoredIndex::new(old.db, &old.name, definition.arguments());
+        stored.iter_mut().filter(|it| it.id == old.id).for_each(|it| it.clone_from(&new));
+        Ok(())
+    })?;
+    ctx.reply.ok();
+    Ok(())
+}
+
 /// `FT.DROPINDEX index [DD]`
 fn drop_index(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let deletes_documents = match args[2..] {
@@ -84,7 +111,7 @@ fn drop_index(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     if deletes_documents {
         atomically(ctx, |ctx| {
-            let live = find(ctx, args, args[1])?.ok_or(Fault::error(UNKNOWN_INDEX))?;
+            let live = find(ctx, args, args[1])?.ok_or(Fault::error(UNKNOWN_INDEX_CAPITALIZED))?;
             permit(ctx, args, &live.definition, true)?;
             delete_documents(ctx, &live)?;
             remove_definition(ctx, args)
@@ -100,16 +127,7 @@ fn drop_index(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn drop_if_exists(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let keeps_documents = matches!(args[2..], [option] if is_option(option, "_FORCEKEEPDOCS"));
     let args = if keeps_documents { &args[..2] } else { args };
-    drop_index(ctx, args).or_else(|fault| accept(ctx, fault, UNKNOWN_INDEX))
-}
-
-/// Replies with OK instead of one error.
-fn accept(ctx: &mut Context<'_, '_>, fault: Fault, harmless: &'static str) -> Outcome {
-    if !matches!(&fault, Fault::Error(text) if text.starts_with(harmless)) {
-        return Err(fault);
-    }
-    ctx.reply.ok();
-    Ok(())
+    drop_index(ctx, args).or_else(|fault| accept(ctx, fault, UNKNOWN_INDEX_CAPITALIZED))
 }
 
 /// Runs `write` in a transaction over all shards, unless the command is part of one.
@@ -126,22 +144,17 @@ fn atomically(
     Ok(ctx.access.commit()?)
 }
 
+/// Removes an index with its aliases.
 fn remove_definition(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let (key, name) = (ctx.access.reserved_key(definitions::KEY), args[1]);
-    let known = match retry_until_loaded(ctx.access, definitions::read) {
-        Err(fault) if fault == CORRUPT => return replace_definitions(ctx, &[]),
-        indexes => indexes?.into_iter().find(|it| it.is(ctx.db, name)),
-    };
-    let known = known.ok_or(Fault::error(UNKNOWN_INDEX))?;
-    // A definition that this release cannot parse must be removable too.
-    known.parse().iter().try_for_each(|it| permit(ctx, args, it, true))?;
-    let mut locked = ctx.access.acquire(&key)?;
-    let (_, mut indexes) = definitions::load(&mut locked, &key)?;
-    let position = indexes.iter().position(|it| it.id == known.id);
-    indexes.remove(position.ok_or(Fault::Rerun(Rerun::Contended))?);
-    definitions::store(&mut locked, &key, &indexes)?;
-    ctx.caller.server.search().note_definitions_changed();
-    Ok(())
+    let removed = change_definitions(ctx, |ctx, stored| {
+        let index =
+            resolve(stored, ctx.db, args[1]).ok_or(Fault::error(UNKNOWN_INDEX_CAPITALIZED))?;
+        permit_stored(ctx, args, index)?;
+        let (db, name) = (ctx.db, index.name.clone());
+        stored.retain(|it| !(it.is(db, &name) || it.db == db && it.target() == Some(&name)));
+        Ok(())
+    });
+    removed.or_else(|it| if it == CORRUPT { replace_definitions(ctx, &[]) } else { Err(it) })
 }
 
 /// For corrupt definitions, or in a transaction that has read them.
@@ -205,10 +218,16 @@ fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (request, now_ms) = (view_request(ctx, DEFAULT_TIMEOUT), ctx.now_ms());
     let is_part = replies_with_part(ctx);
     let write = |index: &Index, now_ms, progress, reply: &mut Encoder| -> Outcome {
-        match is_part {
-            true => reply.bulk(&index.info_part(now_ms, progress).map_err(|it| it.to_string())?),
-            false => index.write_info(args[1], now_ms, progress, reply),
+        if !is_part {
+            index.write_info(&live.name, now_ms, progress, reply);
+            return Ok(());
         }
+        // The node that merges the parts does not know which index an alias stands for.
+        if live.name != args[1] {
+            reply.array(2);
+            reply.bulk(&live.name);
+        }
+        reply.bulk(&index.info_part(now_ms, progress).map_err(|it| it.to_string())?);
         Ok(())
     };
     let (done, reply) = (Progress { indexing: false, fraction: 1.0 }, &mut *ctx.reply);
@@ -233,7 +252,7 @@ fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `FT._LIST`
 fn list(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let mut indexes = definitions::read(ctx.access)?;
-    indexes.retain(|index| index.db == ctx.db);
+    indexes.retain(|index| index.db == ctx.db && index.is_index());
     ctx.reply.set(indexes.len());
     indexes.iter().for_each(|index| ctx.reply.bulk(&index.name));
     Ok(())

@@ -1,9 +1,12 @@
 //! The `FT.*` commands. [`crate::state::search`] describes how indexes follow their keys.
 
+pub(crate) mod aliases;
+pub(crate) mod documents;
 pub(crate) mod indexes;
 pub(crate) mod query;
 #[cfg(test)]
 mod tests;
+pub(crate) mod vocabulary;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,13 +17,17 @@ use ferric_search::Definition;
 use crate::node::context::{Args, Context, Fault, Outcome, Rerun};
 use crate::state::acl::CallOrigin;
 use crate::state::search::Building;
+use crate::state::search::definitions::{self, StoredIndex};
+use crate::state::search::documents::retry_until_loaded;
 use crate::state::search::index::LiveIndex;
 use crate::state::search::view::{Stop, ViewRequest};
 use crate::state::search::waiters::Awaited;
 
-/// The time limit of a query without `TIMEOUT`, and the highest one.
+/// The time limit of the commands about definitions, and the highest one of a query.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);
+
+const MAX_NAME_BYTES: usize = 1024;
 
 const NOT_THE_LEADER: Fault = Fault::error("TRYAGAIN only the leader answers search commands");
 const NO_PERMISSION: Fault =
@@ -59,6 +66,65 @@ fn permit(ctx: &Context<'_, '_>, args: Args<'_>, definition: &Definition, writes
     let patterns = [&prefixes.join(&b"* "[..])[..], b"*"].concat();
     ctx.caller.server.acl().note("key", origin, &patterns, account.name(), session.client());
     Err(NO_PERMISSION)
+}
+
+/// Checks that the user may change an index. One that this release cannot parse must be removable.
+fn permit_stored(ctx: &Context<'_, '_>, args: Args<'_>, index: &StoredIndex) -> Outcome {
+    index.parse().iter().try_for_each(|definition| permit(ctx, args, definition, true))
+}
+
+fn check_name(name: &[u8]) -> Outcome {
+    if name.len() > MAX_NAME_BYTES {
+        return Err(format!("ERR the name of an index can have {MAX_NAME_BYTES} bytes").into());
+    }
+    Ok(())
+}
+
+/// Stores what `change` makes of the definitions. It runs without a lock, and the command starts
+/// again if they have changed meanwhile.
+fn change_definitions<R>(
+    ctx: &mut Context<'_, '_>,
+    change: impl FnOnce(&Context<'_, '_>, &mut Vec<StoredIndex>) -> Result<R, Fault>,
+) -> Result<R, Fault> {
+    let before = retry_until_loaded(ctx.access, definitions::read)?;
+    let mut after = before.clone();
+    let result = change(ctx, &mut after)?;
+    let key = ctx.access.reserved_key(definitions::KEY);
+    let mut locked = ctx.access.acquire(&key)?;
+    if definitions::load(&mut locked, &key)?.1 != before {
+        return Err(Fault::Rerun(Rerun::Contended));
+    }
+    definitions::store(&mut locked, &key, &after)?;
+    ctx.caller.server.search().note_definitions_changed();
+    drop(locked);
+    ctx.caller.server.search().tend();
+    Ok(result)
+}
+
+/// Replies with OK instead of one error.
+fn accept(ctx: &mut Context<'_, '_>, fault: Fault, harmless: &'static str) -> Outcome {
+    if !matches!(&fault, Fault::Error(text) if text.starts_with(harmless)) {
+        return Err(fault);
+    }
+    ctx.reply.ok();
+    Ok(())
+}
+
+/// The time limit of a query without `TIMEOUT`.
+fn default_timeout(ctx: &Context<'_, '_>) -> Duration {
+    limited_timeout(ctx.caller.server.config().tunables().search_timeout_ms.get() as u64)
+}
+
+/// Zero asks for the longest time.
+fn limited_timeout(ms: u64) -> Duration {
+    if ms == 0 { MAX_TIMEOUT } else { Duration::from_millis(ms).min(MAX_TIMEOUT) }
+}
+
+fn with_default_dialect<'a>(ctx: &Context<'_, '_>, arguments: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    ferric_search::with_dialect(
+        ctx.caller.server.config().tunables().search_dialect.size(),
+        arguments,
+    )
 }
 
 /// Whether the command has come from a node that merges the replies of several groups.

@@ -1,7 +1,6 @@
 //! FT.SEARCH, FT.AGGREGATE and FT.CURSOR.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use ferric_commands::families::help;
 use ferric_runtime::time;
@@ -9,7 +8,10 @@ use ferric_search::{Definition, Reply, Request, no_such_index};
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use super::{DEFAULT_TIMEOUT, MAX_TIMEOUT, fault_of, find, replies_with_part, view_request};
+use super::{
+    default_timeout, fault_of, find, limited_timeout, replies_with_part, view_request,
+    with_default_dialect,
+};
 use crate::node::context::{Args, Caller, Context, Fault, Handlers, Outcome};
 use crate::state::search::cursors::Owner;
 use crate::state::search::view::Stop;
@@ -17,6 +19,8 @@ use crate::state::search::view::Stop;
 pub(crate) const HANDLERS: Handlers = &[
     ("ft.search", |ctx, args| query(ctx, args, Request::search)),
     ("ft.aggregate", |ctx, args| query(ctx, args, Request::aggregate)),
+    ("ft.explain", |ctx, args| explain(ctx, args, false)),
+    ("ft.explaincli", |ctx, args| explain(ctx, args, true)),
     ("ft.cursor|read", read_cursor),
     ("ft.cursor|del", delete_cursor),
     ("ft.cursor|help", |ctx, _| help(ctx.reply, "FT.CURSOR", CURSOR_HELP)),
@@ -33,15 +37,12 @@ type Parser = fn(&Arc<Definition>, &[&[u8]]) -> Result<Request, ferric_search::E
 
 fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
     let live = find(ctx, args, args[1])?.ok_or_else(|| no_such_index(args[1]))?;
-    let request = parse(&live.definition, &args[2..]).map_err(|error| error.to_string())?;
+    let request = parse(&live.definition, &with_default_dialect(ctx, &args[2..]))
+        .map_err(|error| error.to_string())?;
     if request.cursor().is_some() && ctx.access.is_in_transaction() {
         return Err(Fault::error("ERR WITHCURSOR is not allowed in a transaction or script"));
     }
-    let timeout = match request.timeout_ms() {
-        None => DEFAULT_TIMEOUT,
-        Some(0) => MAX_TIMEOUT,
-        Some(ms) => Duration::from_millis(ms).min(MAX_TIMEOUT),
-    };
+    let timeout = request.timeout_ms().map_or_else(|| default_timeout(ctx), limited_timeout);
     let view_request = view_request(ctx, timeout);
     let interrupted = &|| time::now() >= view_request.deadline;
     // After a split, the other group's keys remain until they have been trimmed.
@@ -70,6 +71,20 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
     };
     let (server, owner) = (ctx.caller.server, owner(ctx, live.id));
     reply_with_cursor(ctx, server.search().cursors().open(server.engine(), owner, rows, options)?)
+}
+
+/// `FT.EXPLAIN index query [option ...]`, with the options of FT.SEARCH.
+fn explain(ctx: &mut Context<'_, '_>, args: Args<'_>, as_lines: bool) -> Outcome {
+    let live = find(ctx, args, args[1])?.ok_or_else(|| no_such_index(args[1]))?;
+    let request = Request::search(&live.definition, &with_default_dialect(ctx, &args[2..]));
+    let text = request.map_err(|error| error.to_string())?.explain();
+    if as_lines {
+        ctx.reply.array(text.split('\n').count());
+        text.split('\n').for_each(|line| ctx.reply.bulk(line.as_bytes()));
+    } else {
+        ctx.reply.bulk(text.as_bytes());
+    }
+    Ok(())
 }
 
 fn owner(ctx: &Context<'_, '_>, index: u64) -> Owner {

@@ -105,7 +105,7 @@ fn load(file: &[u8]) -> Fixture {
             Item::SearchIndexes(indexes) => {
                 for index in indexes {
                     copy.run(&format!("SELECT {}", index.db));
-                    copy.feed(&encode(&index.command(b"FT.CREATE")));
+                    copy.feed(&encode(&index.create_command()));
                 }
                 continue;
             }
@@ -340,12 +340,15 @@ fn definitions_of_search_indexes_are_exported() {
     let mut fixture = Fixture::new();
     fixture.run("SELECT 2");
     fixture.run("FT.CREATE index PREFIX 1 7 SCHEMA tag TAG");
+    fixture.run("FT.ALIASADD alias index");
+    fixture.run("FT.DICTADD words one two");
     fixture.run("HSET 7:a tag x");
     fixture.run("HSET 8:a tag x");
     let mut copy = crate::testing::store::Store(load(&export(&fixture, "redis7").0));
     assert_eq!(copy.say("FT._LIST"), "");
     copy.say("SELECT 2");
-    assert_eq!(copy.say("FT.SEARCH index @tag:{x}"), "1 7:a tag x");
+    assert_eq!(copy.say("FT.SEARCH alias @tag:{x}"), "1 7:a tag x");
+    assert_eq!(copy.say("FT.DICTDUMP words"), "one two");
 }
 
 #[test]

@@ -12,7 +12,7 @@ use ferric_commands::table::named_by;
 use ferric_engine::Access;
 use ferric_rdb::chunked::{ChunkedWriter, Output, Text};
 use ferric_rdb::file::{Foreign, ForeignKind, Item, Key, Reader};
-use ferric_rdb::search::SearchIndex;
+use ferric_rdb::search::{ALIAS, SearchIndex};
 use ferric_rdb::{Shape, decode, payload};
 use ferric_runtime::random::HashKeys;
 use ferric_search::Definition;
@@ -284,7 +284,15 @@ impl Loader<'_, '_> {
             for lost in &index.lost {
                 self.skip(lost, format!("cannot store {lost}, for the index '{name}'"))?;
             }
-            match (Definition::parse(&index.command(b"")[2..]), &mut self.indexes) {
+            let command = index.create_command();
+            // An alias is left out with its index.
+            let is_known = |name: &[u8]| self.indexes.iter().flatten().any(|it| it.name == name);
+            let parsed = match &index.arguments[..] {
+                [kind, _, target] if kind == ALIAS && !is_known(target) => continue,
+                _ if index.is_index() => Definition::parse(&command[2..]).map(drop),
+                _ => Ok(()),
+            };
+            match (parsed, &mut self.indexes) {
                 (Ok(_), Some(known)) if known.len() < MAX_INDEXES => known.push(index),
                 (parsed, _) => {
                     let why = parsed.err().map_or("there are too many".into(), |it| it.to_string());
@@ -309,13 +317,15 @@ impl Loader<'_, '_> {
                     |it: &SearchIndex| it.name == own.name && it.arguments == own.arguments;
                 if !indexes.iter().any(|it| it.db == db && is_same(it)) {
                     self.select(db)?;
-                    self.run(&[b"FT._DROPINDEXIFX", &own.name])?;
+                    let (name, arguments) = (own.name, own.arguments);
+                    let own = SearchIndex { db, name, arguments, lost: Vec::new() };
+                    self.run(&own.drop_command())?;
                 }
             }
         }
         indexes.iter().try_for_each(|index| {
             self.select(index.db)?;
-            self.run(&index.command(b"FT._CREATEIFNX"))
+            self.run(&index.create_command())
         })
     }
 

@@ -693,16 +693,13 @@ fn search_indexes_follow_those_of_redis_stack() {
     let snapshot = include_bytes!("../../../../rdb/tests/redis-stack-search.rdb");
     let rig = Rig::new();
     rig.follow("REPLICAOF", "");
-    let source = rig.full_sync(ID, snapshot);
-    // One index has an alias, and the other a language that is not supported.
-    assert!(rig.until_stopped().error.contains(" the index '"));
-    drop(source);
-    rig.run("FERRICSTORE.FOLLOW RESUME SKIP aliases-of-search-indexes SKIP FT.CREATE");
     let mut source = rig.full_sync(ID, snapshot);
     source.commit("FT._CREATEIFNX all SCHEMA role TAG, HSET user:2 role dev");
+    source.commit("FT._ALIASADDIFNX staff users, FT._ALTERIFNX all SCHEMA ADD bio TEXT");
     let count = |query: &str| rig.run(&format!("FT.SEARCH {query} LIMIT 0 0"));
     assert_eq!(count("users @role:{dev}"), "*1\r\n:2\r\n");
-    assert!(count("products *").contains("no such index"));
+    assert_eq!(count("people @role:{dev}"), "*1\r\n:2\r\n");
+    assert_eq!(count("products Tisch"), "*1\r\n:1\r\n");
     assert_eq!(count("all @role:{dev}"), "*1\r\n:1\r\n");
     assert_eq!(rig.run("FT.DROPINDEX all"), READ_ONLY);
     source.commit("FT._DROPINDEXIFX users _FORCEKEEPDOCS");
@@ -711,7 +708,8 @@ fn search_indexes_follow_those_of_redis_stack() {
     drop(source);
     rig.full_sync(ID, snapshot).commit("PING");
     assert_eq!(count("users *"), "*1\r\n:1\r\n");
-    assert!(count("all *").contains("no such index"));
+    assert_eq!(count("people *"), "*1\r\n:1\r\n");
+    assert!(["all *", "staff *"].iter().all(|query| count(query).contains("no such index")));
 }
 
 #[test]

@@ -6,21 +6,28 @@
 //! A group's part of a result is a bulk string, or with `WITHCURSOR` an array of one. No cursor is
 //! opened then, because its reads could not return to this node: the first reply has all rows.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag, Merge, Spread};
 use ferric_resp::{Encoder, Protocol};
 use ferric_runtime::time;
-use ferric_search::{Context, INDEX_EXISTS, Index, Reply, UNKNOWN_INDEX, no_such_index};
+use ferric_search::{
+    ALIAS_EXISTS, Context, DUPLICATE_FIELD, INDEX_EXISTS, Index, Reply, Spelling, UNKNOWN_ALIAS,
+    UNKNOWN_INDEX, UNKNOWN_INDEX_CAPITALIZED, no_such_index, with_dialect,
+};
 
 use super::merge::{PartReply, note_partial_success};
 use super::round::replies_in;
+use crate::node::server::Server;
 
 /// The time for the steps of an aggregation, after the groups have answered.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 const IN_ARRAY: &[u8] = b"*1\r\n";
+/// Begins a part of FT.INFO for an alias: the name of the index, and the part itself.
+const WITH_NAME: &[u8] = b"*2\r\n";
 const IN_SOME_GROUPS: &[u8] = b" in some groups; repeat FT.CREATE or FT.DROPINDEX\r\n";
 
 /// Whether a command's replies are merged here, which takes too long for a connection's thread.
@@ -40,6 +47,7 @@ fn contents(reply: &[u8]) -> Option<&[u8]> {
 
 /// Appends the merged reply, or the first error.
 pub(super) fn merge(
+    server: &Server,
     (entry, args): (&CommandEntry, Args<'_>),
     parts: &[PartReply],
     protocol: Protocol,
@@ -49,12 +57,21 @@ pub(super) fn merge(
     let has_success = replies().any(|reply| !reply.starts_with(b"-"));
     let writes = entry.has(Flag::Write);
     let is_done_already = |reply: &[u8]| {
-        writes && [INDEX_EXISTS, UNKNOWN_INDEX].iter().any(|text| is_error(reply, text))
+        let is_among = |texts: &[&str]| texts.iter().any(|text| is_error(reply, text));
+        match entry.command.name {
+            "ft.alter" => {
+                reply.get(1..).is_some_and(|it| it.starts_with(DUPLICATE_FIELD.as_bytes()))
+            }
+            // Release 0.2.0 has the other spelling.
+            "ft.dropindex" => is_among(&[UNKNOWN_INDEX_CAPITALIZED, UNKNOWN_INDEX]),
+            _ => writes && is_among(&[INDEX_EXISTS, ALIAS_EXISTS, UNKNOWN_ALIAS]),
+        }
     };
     let errors = || replies().filter(|reply| reply.starts_with(b"-"));
     let error = errors().find(|reply| !is_done_already(reply));
     if let Some(error) = error.or(errors().next().filter(|_| !has_success)) {
-        let missing = [UNKNOWN_INDEX, &no_such_index(args.get(1).copied().unwrap_or_default())];
+        let no_such_index = no_such_index(args.get(1).copied().unwrap_or_default());
+        let missing = [UNKNOWN_INDEX, UNKNOWN_INDEX_CAPITALIZED, &no_such_index];
         if has_success && missing.iter().any(|text| is_error(error, text)) {
             return out.extend([error.trim_ascii_end(), IN_SOME_GROUPS].concat());
         }
@@ -68,13 +85,14 @@ pub(super) fn merge(
         return out.extend_from_slice(b"+OK\r\n");
     }
     let mut merged = Encoder::with_buffer(std::mem::take(out), protocol);
-    if let Err(error) = write(entry, args, parts, &mut merged) {
+    if let Err(error) = write(server, entry, args, parts, &mut merged) {
         merged.error(&error);
     }
     *out = merged.into_inner();
 }
 
 fn write(
+    server: &Server,
     entry: &CommandEntry,
     args: Args<'_>,
     parts: &[PartReply],
@@ -89,18 +107,35 @@ fn write(
         names.iter().for_each(|name| out.raw(name));
         return Ok(());
     }
+    if entry.command.name == "ft.tagvals" {
+        let tags = parts.iter().flat_map(|part| replies_in(&part.reply));
+        let tags: BTreeSet<&[u8]> = tags.filter_map(contents).collect();
+        out.set(tags.len());
+        tags.iter().for_each(|tag| out.bulk(tag));
+        return Ok(());
+    }
     let has_cursor = parts.iter().any(|part| part.reply.starts_with(IN_ARRAY));
-    let parts =
-        parts.iter().map(|it| contents(it.reply.strip_prefix(IN_ARRAY).unwrap_or(&it.reply)));
+    let with_name = parts.iter().find(|part| part.reply.starts_with(WITH_NAME));
+    let name = with_name.and_then(|part| contents(replies_in(&part.reply).next()?));
+    let parts = parts.iter().map(|PartReply { reply, .. }| {
+        let is_array = reply.starts_with(IN_ARRAY) || reply.starts_with(WITH_NAME);
+        contents(if is_array { replies_in(reply).last()? } else { reply })
+    });
     let parts: Option<Vec<&[u8]>> = parts.collect();
     let parts = parts.ok_or("TRYAGAIN a group has yet to learn that the cluster has been split")?;
     if entry.command.name == "ft.info" {
-        return Index::write_merged_info(args[1], &parts, out).map_err(|error| error.to_string());
+        let name = name.unwrap_or(args[1]);
+        return Index::write_merged_info(name, &parts, out).map_err(|error| error.to_string());
     }
+    if entry.command.name == "ft.spellcheck" {
+        Spelling::from_parts(&parts).map_err(|error| error.to_string())?.write(out);
+        return Ok(());
+    }
+    let arguments = with_dialect(server.config().tunables().search_dialect.size(), &args[2..]);
     let deadline = time::now() + TIMEOUT;
     let context = Context { now_ms: 0, visible: None, interrupted: &|| time::now() >= deadline };
     let rows =
-        Reply::from_parts(&args[2..], &parts, &context).map_err(|error| error.to_string())?;
+        Reply::from_parts(&arguments, &parts, &context).map_err(|error| error.to_string())?;
     if has_cursor {
         out.array(2);
     }

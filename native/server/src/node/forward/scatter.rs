@@ -128,7 +128,13 @@ impl Scatter {
     }
 
     /// Appends the replies that are next in order. Returns whether all have been returned.
-    fn emit(&mut self, round: &mut Round, protocol: Protocol, out: &mut Vec<u8>) -> bool {
+    fn emit(
+        &mut self,
+        server: &Server,
+        round: &mut Round,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> bool {
         while let Some(outcome) = self.outcomes.get_mut(round.answered).filter(|it| it.missing == 0)
         {
             let Outcome { reply, parts, .. } = std::mem::take(outcome);
@@ -138,7 +144,7 @@ impl Scatter {
                 Some(Spread::Shared(Merge::Search)) => {
                     let entry = round.commands[round.answered].0;
                     with_first(round.bytes_of(round.answered), |args| {
-                        merge_search::merge((entry, args), &parts, protocol, out);
+                        merge_search::merge(server, (entry, args), &parts, protocol, out);
                     });
                 }
                 Some(Spread::Scattered(how) | Spread::All(how) | Spread::Shared(how)) => {
@@ -179,7 +185,7 @@ impl Scatter {
         let received = self.receive(server, session);
         loop {
             let protocol = session.protocol();
-            let is_answered = self.emit(&mut session.forward.round, protocol, out);
+            let is_answered = self.emit(server, &mut session.forward.round, protocol, out);
             if let Err(stage) = received {
                 return Some(stage);
             } else if !self.legs.is_empty() {

@@ -87,6 +87,8 @@ pub(crate) fn of(parameter: &str) -> Option<Binding> {
         "commandlog-large-request-max-len" => limit!(tunables.large_request_max_len),
         "commandlog-large-reply-max-len" => limit!(tunables.large_reply_max_len),
         "reported-redis-version" => limit!(limits.reports_redis_8),
+        "search-default-dialect" => limit!(tunables.search_dialect),
+        "search-timeout" => limit!(tunables.search_timeout_ms),
         "slowlog-max-len" => limit!(tunables.slowlog_max_len),
         "timeout" => limit!(tunables.timeout_s),
         "tls-replication" => limit!(tunables.tls_replication),

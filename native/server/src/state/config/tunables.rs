@@ -9,6 +9,10 @@ pub struct Tunables {
     pub slowlog_slower_than: Limit,
     /// Maximum number of slow log entries.
     pub slowlog_max_len: Limit,
+    /// `search-default-dialect`.
+    pub search_dialect: Limit,
+    /// `search-timeout`.
+    pub search_timeout_ms: Limit,
     /// Requests and replies of at least this many bytes enter COMMANDLOG's logs; -1 = disabled.
     pub request_larger_than: Limit,
     /// See `request_larger_than`.

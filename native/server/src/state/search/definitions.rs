@@ -3,11 +3,16 @@
 //! All of them are one value in the reserved key space, so they are logged, replicated and backed
 //! up like data. The value begins with a random version, with which a command checks in one lookup
 //! that its node has the current indexes.
+//!
+//! Aliases and dictionaries are entries of the same list, with a first argument that `FT.CREATE`
+//! would refuse. Release 0.2.0 keeps such entries, so they need no new format.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ferric_commands::{Fault, Outcome};
 use ferric_engine::{Access, Key, Locked, ReadError};
+use ferric_rdb::search::{ALIAS, DICTIONARY, listed_name};
 use ferric_runtime::random::random_u64;
 use ferric_search::Definition;
 use ferric_values::string;
@@ -23,7 +28,7 @@ const MAX_BYTES: usize = 4 << 20;
 pub(crate) const CORRUPT: Fault =
     Fault::error("ERR the list of search indexes is corrupt; FT.DROPINDEX with any name clears it");
 
-/// One `FT.CREATE`.
+/// One `FT.CREATE`, or else an alias or a dictionary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StoredIndex {
     /// Random, so that it tells the index from earlier ones of the same name.
@@ -40,8 +45,48 @@ impl StoredIndex {
         StoredIndex { id: random_u64(), db, name: name.to_vec(), arguments: arguments.to_vec() }
     }
 
+    pub(crate) fn alias(db: u16, name: &[u8], index: &[u8]) -> StoredIndex {
+        StoredIndex::new(db, &listed_name(ALIAS, name), &[ALIAS, name, index].map(<[u8]>::to_vec))
+    }
+
+    pub(crate) fn dictionary(db: u16, name: &[u8], words: BTreeSet<Vec<u8>>) -> StoredIndex {
+        let arguments: Vec<_> = [DICTIONARY.into(), name.into()].into_iter().chain(words).collect();
+        StoredIndex::new(db, &listed_name(DICTIONARY, name), &arguments)
+    }
+
+    pub(crate) fn is_index(&self) -> bool {
+        self.named(ALIAS).or(self.named(DICTIONARY)).is_none()
+    }
+
+    /// Whether it is the index with this name.
     pub(crate) fn is(&self, db: u16, name: &[u8]) -> bool {
-        self.db == db && self.name == name
+        self.db == db && self.name == name && self.is_index()
+    }
+
+    pub(crate) fn is_alias(&self, db: u16, name: &[u8]) -> bool {
+        self.db == db && self.named(ALIAS).is_some_and(|(own, _)| own == name)
+    }
+
+    /// The name and the contents of an entry of this kind.
+    fn named(&self, kind: &[u8]) -> Option<(&[u8], &[Vec<u8>])> {
+        let [first, name, contents @ ..] = &self.arguments[..] else { return None };
+        (first == kind).then_some((name, contents))
+    }
+
+    /// The name of an alias, and that of its index.
+    pub(super) fn alias_and_target(&self) -> Option<(&[u8], &[u8])> {
+        self.named(ALIAS).and_then(|(name, contents)| Some((name, &contents.first()?[..])))
+    }
+
+    /// The index of an alias.
+    pub(crate) fn target(&self) -> Option<&[u8]> {
+        self.alias_and_target().map(|(_, target)| target)
+    }
+
+    /// Its words, if it is the dictionary with this name.
+    pub(crate) fn words_of(&self, db: u16, name: &[u8]) -> Option<&[Vec<u8>]> {
+        let found = self.named(DICTIONARY).filter(|(own, _)| self.db == db && *own == name);
+        found.map(|(_, words)| words)
     }
 
     /// Fails for a definition that only a later release understands.
@@ -65,6 +110,16 @@ impl StoredIndex {
         let (name, arguments) = (field()?, (0..count).map(|_| field()).collect::<Option<_>>()?);
         Some(StoredIndex { id, db, name, arguments })
     }
+}
+
+/// The index with this name, or else the one with this alias.
+pub(crate) fn resolve<'s>(
+    stored: &'s [StoredIndex],
+    db: u16,
+    name: &[u8],
+) -> Option<&'s StoredIndex> {
+    let named = |name| stored.iter().find(|it| it.is(db, name));
+    named(name).or_else(|| named(stored.iter().find(|it| it.is_alias(db, name))?.target()?))
 }
 
 /// Appends bytes after their length.
@@ -130,8 +185,11 @@ pub(crate) fn store(
     let mut bytes = random_u64().max(NO_VERSION + 1).to_le_bytes().to_vec();
     indexes.iter().for_each(|index| index.encode(&mut bytes));
     if indexes.len() > MAX_INDEXES || bytes.len() > MAX_BYTES {
-        let limits = format!("{MAX_INDEXES} indexes with {} MiB of definitions", MAX_BYTES >> 20);
-        return Err(format!("ERR a store can have {limits}; drop an index first").into());
+        let limits = format!(
+            "{MAX_INDEXES} indexes, aliases and dictionaries of {} MiB in all",
+            MAX_BYTES >> 20
+        );
+        return Err(format!("ERR a store can have {limits}; drop one first").into());
     }
     Ok(locked.put(key, string::meta(0), &bytes)?)
 }

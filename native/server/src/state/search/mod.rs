@@ -50,7 +50,7 @@ pub(crate) const OUT_OF_MEMORY: &str = "OOM search indexes have reached half of 
      delete documents, drop an index, or raise FERRICSTORE_MAX_MEMORY";
 
 const UNCOMMITTED: Fault =
-    Fault::error("ERR an index cannot be used in the transaction that creates it");
+    Fault::error("ERR an index cannot be used in the transaction that creates or alters it");
 
 /// The indexes of one opening of the store.
 pub(crate) struct Search {
@@ -268,7 +268,7 @@ impl Search {
         Ok(())
     }
 
-    /// The index that has this name in the stored definitions.
+    /// The index that has this name or alias in the stored definitions.
     pub(crate) fn find(
         self: &Arc<Self>,
         access: &mut Access<'_>,
@@ -280,8 +280,8 @@ impl Search {
             .written_keys(reserved)
             .is_some_and(|mut keys| keys.any(|key| key == definitions::KEY));
         if is_uncommitted {
-            let stored = definitions::read(access)?.into_iter().find(|it| it.is(db, name));
-            let Some(stored) = stored else { return Ok(None) };
+            let stored = definitions::read(access)?;
+            let Some(stored) = definitions::resolve(&stored, db, name) else { return Ok(None) };
             let registry = self.registry.load();
             let live = registry.live().find(|live| live.id == stored.id);
             return live.map(|live| Some(Arc::clone(live))).ok_or(UNCOMMITTED);
@@ -297,7 +297,7 @@ impl Search {
             }
         }
         let unusable = |why| format!("ERR this release cannot use the index ({why}); drop it");
-        Ok(registry.get(db, name).cloned().transpose().map_err(unusable)?)
+        Ok(registry.resolve(db, name).cloned().transpose().map_err(unusable)?)
     }
 
     /// A job that ends when a state has been reached, or at the deadline.

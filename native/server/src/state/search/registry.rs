@@ -21,6 +21,8 @@ pub(super) struct Registry {
 #[derive(Default)]
 struct Database {
     by_name: HashMap<Vec<u8>, Entry>,
+    /// The name of the index of each alias.
+    aliases: HashMap<Vec<u8>, Vec<u8>>,
     by_prefix: HashMap<Vec<u8>, Vec<Arc<LiveIndex>>>,
     /// The lengths of the prefixes, ascending.
     lengths: Vec<usize>,
@@ -51,16 +53,27 @@ impl Registry {
     ) -> Registry {
         let mut next = Registry { version, ..Registry::default() };
         for stored in definitions.into_iter().filter(|stored| stored.db < databases) {
+            let database = next.databases.entry(stored.db).or_default();
+            if !stored.is_index() {
+                let alias = stored.alias_and_target();
+                database.aliases.extend(alias.map(|(name, target)| (name.into(), target.into())));
+                continue;
+            }
             let entry = match self.get(stored.db, &stored.name) {
                 Some(Ok(live)) if live.id == stored.id => Ok(Arc::clone(live)),
                 _ => stored.parse().map(|it| Arc::new(LiveIndex::new(&stored, it, memory))),
             };
-            next.databases.entry(stored.db).or_default().add(stored.name, entry);
+            database.add(stored.name, entry);
         }
         next
     }
 
-    pub(super) fn get(&self, db: u16, name: &[u8]) -> Option<&Entry> {
+    /// The index with this name, or else the one with this alias.
+    pub(super) fn resolve(&self, db: u16, name: &[u8]) -> Option<&Entry> {
+        self.get(db, name).or_else(|| self.get(db, self.databases.get(&db)?.aliases.get(name)?))
+    }
+
+    fn get(&self, db: u16, name: &[u8]) -> Option<&Entry> {
         self.databases.get(&db)?.by_name.get(name)
     }
 

@@ -12,7 +12,7 @@ fn indexes_are_created_listed_and_dropped() {
     assert_eq!(store.say("FT.SEARCH i @tag:{b}"), "1 d:2 tag b n 2");
     assert_eq!(store.info("num_docs"), "2");
     assert_eq!(store.say("FT.DROPINDEX i"), "OK");
-    assert_eq!(store.say("FT.DROPINDEX i"), "Unknown index name");
+    assert_eq!(store.say("FT.DROPINDEX i"), "Unknown Index name");
     assert_eq!(store.say("FT.INFO i"), "Unknown index name");
     assert_eq!(store.found("*"), "i: no such index");
     assert_eq!((store.say("FT._LIST"), store.say("DBSIZE")), ("j".into(), "2".into()));
@@ -70,7 +70,10 @@ fn a_query_in_a_transaction_sees_its_writes() {
     assert_eq!(store.found("@tag:{a}"), "d:3");
     assert!(store.exec("SWAPDB 0 1; FT.SEARCH i *").contains("flushed or swapped"));
     let replies = store.exec("FT.CREATE j SCHEMA a TAG; FT._LIST; FT.SEARCH j *");
-    assert_eq!(replies, "OK i j ERR an index cannot be used in the transaction that creates it");
+    assert_eq!(
+        replies,
+        "OK i j ERR an index cannot be used in the transaction that creates or alters it"
+    );
     assert_eq!(store.exec("FT.DROPINDEX i; FT.SEARCH i *"), "OK i: no such index");
 }
 

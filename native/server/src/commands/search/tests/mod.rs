@@ -3,6 +3,7 @@
 mod commands;
 mod consistency;
 mod limits;
+mod names;
 mod restarts;
 mod seeded;
 

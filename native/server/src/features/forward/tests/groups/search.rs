@@ -46,6 +46,23 @@ fn results_of_all_groups_are_merged_on_any_node() {
 }
 
 #[test]
+fn aliases_new_fields_tags_and_the_default_dialect_apply_to_all_groups() {
+    let (mut world, [mut client]) = two_groups([1]);
+    let changes = "FT.ALIASADD other i; FT.ALTER other SCHEMA ADD t TEXT; HSET a t fox; \
+        HSET b t fix; FT.CONFIG SET DEFAULT_DIALECT 2";
+    client.run(&mut world, &format!("{CREATE}; {DOCUMENTS}; {changes}"));
+    world.pass(300);
+    wait_for_builds(&world);
+    let mut run = |command| client.run(&mut world, command);
+    assert!(run("FT.INFO other").starts_with("[index_name i "));
+    assert_eq!(run("FT.SEARCH other @n>2 SORTBY n NOCONTENT"), "[2 c d]");
+    assert_eq!(run("FT.TAGVALS i tag"), "[x y]");
+    assert_eq!(run("FT.SPELLCHECK i fax"), "[[TERM fax [[0.25 fix] [0.25 fox]]]]");
+    assert_eq!(run("FT.SEARCH i fox HIGHLIGHT RETURN 1 t"), "[1 a [t <b>fox</b>]]");
+    assert_eq!(run("FT.ALIASDEL other; FT.ALIASDEL other"), "OK; Alias does not exist");
+}
+
+#[test]
 fn a_split_keeps_the_index_and_shows_each_document_once() {
     let mut world = World::new();
     let mut client = Client::socket(&world, 1);
@@ -93,5 +110,5 @@ fn an_index_that_only_some_groups_have_is_completed_by_repeating_the_command() {
     assert!(client.run(&mut world, "FT.CREATE i SCHEMA a TEXT").contains("another definition"));
     operator.run(&mut world, flush_one);
     let replies = client.run(&mut world, "FT.DROPINDEX i; FT.DROPINDEX i");
-    assert_eq!(replies, "OK; Unknown index name");
+    assert_eq!(replies, "OK; Unknown Index name");
 }

@@ -1,0 +1,91 @@
+//! Languages, highlighting and the lists of indexed terms.
+
+use ferric_search::{Spelling, SpellingOptions};
+
+use crate::support::{CONTEXT, Fixture, assert_contains};
+
+#[test]
+fn words_are_stemmed_in_the_language_of_the_index_or_query() {
+    for (language, text, query) in [
+        ("german", "Kinder", "Kindern"),
+        ("French", "cheval", "chevaux"),
+        ("russian", "книгами", "книга"),
+    ] {
+        let schema = format!("LANGUAGE {language} SCHEMA t TEXT");
+        let mut index = Fixture::new(&schema, &[&format!("1 t {text}")]);
+        index.reload();
+        assert_eq!(index.keys(query), ["1"], "{language}");
+        assert_eq!(index.search(&format!("{query} LANGUAGE tamil")), "[:0]", "{language}");
+    }
+}
+
+#[test]
+fn language_field_chooses_the_stemmer_of_each_document() {
+    let documents = ["1 t Kinder in german", "2 t Kinder", "3 t walks in klingon"];
+    let mut index = Fixture::new("LANGUAGE_FIELD in SCHEMA t TEXT", &documents);
+    index.reload();
+    assert_eq!(index.keys("Kindern LANGUAGE german"), ["1"]);
+    assert_eq!(index.keys("walking"), ["3"]);
+    // The stem is not a word of the document.
+    assert_eq!(index.search("*ind"), "[:0]");
+}
+
+#[test]
+fn chinese_words_are_found_inside_a_text_without_spaces() {
+    let documents = ["1 t 我喜欢编程，用Rust语言", "2 t 程编"];
+    let index = Fixture::new("LANGUAGE chinese SCHEMA t TEXT", &documents);
+    assert_eq!(index.keys("编程"), ["1"]);
+    assert_eq!(index.keys("rust"), ["1"]);
+    assert_eq!(Fixture::new("SCHEMA t TEXT", &documents).search("编程"), "[:0]");
+}
+
+#[test]
+fn highlight_marks_the_forms_that_match_in_their_fields() {
+    let index =
+        Fixture::new("SCHEMA t TEXT b AS c TEXT g TAG", &["1 t `Keys, a door` b key g key"]);
+    for (line, expected) in [
+        ("key HIGHLIGHT", "t <b>Keys</b>, a door b <b>key</b> g key"),
+        ("`@t:key do*` HIGHLIGHT TAGS ( )", "t (Keys), a (door) b key g key"),
+        ("`key -(door hall)` HIGHLIGHT FIELDS 1 t", "t <b>Keys</b>, a door b key g key"),
+        ("key HIGHLIGHT RETURN 3 c AS x", "x <b>key</b>"),
+    ] {
+        assert_eq!(index.search(line), format!("[:1 1 [{expected}]]"), "{line}");
+    }
+    let json = Fixture::new("ON JSON SCHEMA $.t AS t TEXT", &[r#"1 {"t":"a key"}"#]);
+    assert_eq!(json.search("key HIGHLIGHT RETURN 1 t"), "[:1 1 [t a <b>key</b>]]");
+    assert_contains(&json.search("key HIGHLIGHT"), "needs RETURN");
+    assert_contains(&Fixture::new("NOHL SCHEMA t TEXT", &[]).search("x SUMMARIZE"), "Cannot use");
+}
+
+#[test]
+fn summary_has_the_passages_with_the_most_words_of_the_query() {
+    let filler = "1 2 3 4 5 6 7 8 9 10";
+    let text = format!("1 t `red {filler} red fox {filler} fox {filler}`");
+    let index = Fixture::new("SCHEMA t TEXT", &[&text]);
+    for (line, expected) in [
+        ("red|fox SUMMARIZE FRAGS 1 LEN 6 HIGHLIGHT", "10 <b>red</b> <b>fox</b> 1... "),
+        ("red SUMMARIZE LEN 6 SEPARATOR /", "red 1 2/9 10 red fox 1/"),
+        ("* SUMMARIZE FRAGS 2 LEN 2", "red 1 2 3"),
+    ] {
+        assert_eq!(index.search(line), format!("[:1 1 [t {expected}]]"), "{line}");
+    }
+}
+
+#[test]
+fn spelling_is_merged_from_the_words_of_all_indexes() {
+    let schema = "SCHEMA t TEXT";
+    let indexes = [
+        Fixture::new(schema, &["1 t `cart door`", "2 t card"]),
+        Fixture::new(schema, &["3 t `cart dour`", "4 t x"]),
+    ];
+    let included = [&b"Carp"[..]].into();
+    let options = SpellingOptions { distance: 1, included, excluded: [&b"cars"[..]].into() };
+    let parts = indexes.each_ref().map(|fixture| {
+        let request = fixture.request("`carz door cars the`").unwrap();
+        let spelling = fixture.index.check_spelling(&request, &options, &CONTEXT).unwrap();
+        fixture.index.spelling_part(&spelling).unwrap()
+    });
+    let merged = Spelling::from_parts(&[&parts[0], &parts[1]]).unwrap();
+    let reply = indexes[0].render(|out| merged.write(out));
+    assert_eq!(reply, "[[TERM carz [[0.5 cart] [0.25 card] [0 carp]]]]");
+}

@@ -1,0 +1,119 @@
+"""Compares search with Redis Stack. See scripts/check.d/search-differential."""
+
+import argparse
+import json
+import shlex
+import sys
+import tempfile
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import differences
+from generate import DOCUMENTS, Command, Round
+from peers import redis_stack
+from support import Client, Refused, Server, seed
+
+COMMANDS_PER_ROUND = 500
+MAX_SHOWN = 12
+
+
+def value_of(text: Any) -> Any:
+    """Numbers and JSON are compared by their values, with the digits that both servers keep."""
+    try:
+        return json.loads(text, parse_float=lambda digits: float(f"{float(digits):.6g}"))
+    except (TypeError, ValueError):
+        return text
+
+
+def comparable(command: Sequence[str | bytes], reply: Any) -> Any:
+    """Without what is unspecified: the order of fields, and of hits that are ranked by score."""
+    if isinstance(reply, Refused):
+        return str(reply)
+    total, *items = reply
+    if "NOCONTENT" in command:
+        return total, sorted(items)
+    for at, item in enumerate(items):
+        if isinstance(item, list):
+            items[at] = dict(zip(item[::2], map(value_of, item[1::2])))
+    # Redis's total of an aggregation depends on how it buffers rows.
+    return items if command[0] == "FT.AGGREGATE" else (total, items)
+
+
+class Comparison:
+    def __init__(self, reference: Client, ours: Client) -> None:
+        self.clients = reference, ours
+        self.counts: Counter[str] = Counter()
+        self.failures: list[str] = []
+
+    def prepare(self, commands: Sequence[Sequence[str | bytes]]) -> None:
+        for client in self.clients:
+            client.pipeline([["FLUSHALL"], *commands])
+
+    def replies(self, commands: Sequence[Command]) -> list[tuple[Command, Any, Any]]:
+        reference, ours = (client.exchange(commands) for client in self.clients)
+        return [
+            (command, comparable(command, theirs), comparable(command, own))
+            for command, theirs, own in zip(commands, reference, ours)
+        ]
+
+    def fail(self, where: str, command: Command, theirs: Any, own: Any) -> None:
+        line = shlex.join(it if isinstance(it, str) else repr(it) for it in command)
+        self.failures.append(f"{where}: {line}\n  Redis Stack: {theirs}\n  FerricStore: {own}")
+
+    def check_lists(self) -> None:
+        self.prepare([shlex.split(line) for line in differences.SETUP])
+        lines = [f"FT.SEARCH i {arguments} NOCONTENT" for arguments in differences.INTENDED]
+        for command, theirs, own in self.replies([[*shlex.split(it)] for it in lines]):
+            if theirs == own:
+                self.fail("listed as a difference", command, theirs, own)
+        for command, theirs, own in self.replies([[*shlex.split(it)] for it in differences.ERRORS]):
+            if theirs != own or not isinstance(own, str):
+                self.fail("error text", command, theirs, own)
+
+    def check_round(self, number: int) -> None:
+        generator = Round(f"{seed()}/{number}")
+        self.prepare([generator.schema(), *map(generator.document, range(DOCUMENTS))])
+        commands = [generator.command() for _ in range(COMMANDS_PER_ROUND)]
+        for command, theirs, own in self.replies(commands):
+            if isinstance(theirs, str) and theirs.startswith("Syntax error"):
+                self.counts["refused by both" if isinstance(own, str) else "accepted only here"] += 1
+            elif theirs != own:
+                self.fail(f"round {number}", command, theirs, own)
+            elif isinstance(own, str):
+                self.counts["refused by both"] += 1
+            else:
+                self.counts["equal and empty" if own in ((0, []), []) else "equal"] += 1
+
+
+def main() -> str | None:
+    parser = argparse.ArgumentParser(prog="scripts/check search-differential")
+    parser.add_argument("--stack", type=lambda path: Path(path).resolve(), required=True)
+    parser.add_argument("--server", required=True)
+    parser.add_argument("--rounds", type=int, default=100)
+    options = parser.parse_args()
+    peer = redis_stack(options.stack)
+    with tempfile.TemporaryDirectory() as folder:
+        server = Server(options.server, Path(folder) / "data")
+        try:
+            comparison = Comparison(peer.launch().connect(), server.launch().connect())
+            comparison.check_lists()
+            for number in range(options.rounds):
+                comparison.check_round(number)
+        finally:
+            server.stop()
+            peer.close()
+    # The shortest are the easiest to understand.
+    for failure in sorted(comparison.failures, key=lambda it: it.index("\n"))[:MAX_SHOWN]:
+        print(failure)
+    print(", ".join(f"{count} {outcome}" for outcome, count in comparison.counts.most_common()))
+    if comparison.failures:
+        return f"{len(comparison.failures)} replies differ"
+    if comparison.counts["equal"] < options.rounds * COMMANDS_PER_ROUND / 2:
+        return "too few commands had a result"
+    return None
+
+
+if __name__ == "__main__":
+    sys.exit(main())
