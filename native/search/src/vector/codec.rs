@@ -65,6 +65,19 @@ impl PointFormat {
             Metric::Cosine | Metric::Euclidean => distance.max(f32::MIN_POSITIVE),
         }
     }
+
+    /// Whether two points are equal, as far as rounding lets a graph tell.
+    pub fn coincide(self, a: &[Word], b: &[Word]) -> bool {
+        match (a, b) {
+            ([a_scale, _, a @ ..], [b_scale, _, b @ ..]) if self.is_quantized() => {
+                let (a, b): (&[i8], &[i8]) = (cast_slice(a), cast_slice(b));
+                let ratio = f32::from_bits(*a_scale) / f32::from_bits(*b_scale);
+                (ratio - 1.0).abs() < 1.0 / f32::from(i8::MAX)
+                    && a.iter().zip(b).all(|(a, b)| a.abs_diff(*b) <= 1)
+            }
+            _ => a == b,
+        }
+    }
 }
 
 /// Turns vectors into points.

@@ -5,7 +5,11 @@
 //!
 //! Nodes are only appended. The node of a removed or replaced vector is *dead*: searches pass
 //! through it, but do not return it. [`super::VectorIndex`] replaces a graph with many dead nodes.
+//!
+//! Equal vectors share a node. As nodes of their own, they would fill each other's links, and a
+//! search that reached them could not leave.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 
 use diskann::ANNResult;
@@ -17,8 +21,8 @@ use super::codec::{Codec, Word};
 use super::layer::Layer;
 use super::storage::Node;
 use crate::blocks::{BlockReader, BlockWriter, corrupt, ensure};
-use crate::index::DocId;
 use crate::index::column::Column;
+use crate::index::{ALLOCATION_BYTES, DocId};
 use crate::schema::GraphOptions;
 
 /// The document of a dead node.
@@ -27,6 +31,13 @@ const DEAD: DocId = DocId::MAX;
 /// The width of a search on the upper layers.
 const DESCENT_WIDTH: usize = 4;
 
+/// The width of the search for a node that a new vector can share.
+const SHARING_WIDTH: usize = 12;
+
+/// Estimated bytes of a node's set of copies, and of each document in it.
+const COPIES_BYTES: usize = 2 * ALLOCATION_BYTES + 128;
+const COPY_BYTES: usize = 3;
+
 pub(super) struct Graph {
     codec: Codec,
     options: GraphOptions,
@@ -34,6 +45,9 @@ pub(super) struct Graph {
     layers: Vec<Layer>,
     /// By node of the lowest layer.
     documents: Vec<DocId>,
+    /// The further documents of the nodes that have several.
+    copies: BTreeMap<Node, RoaringBitmap>,
+    copy_count: usize,
     node_of: Column<Option<Node>>,
     dead_count: usize,
     /// The documents whose vectors have no node yet.
@@ -48,6 +62,8 @@ impl Graph {
             options,
             layers: Vec::new(),
             documents: Vec::new(),
+            copies: BTreeMap::new(),
+            copy_count: 0,
             node_of: Column::default(),
             dead_count: 0,
             unlinked,
@@ -59,6 +75,11 @@ impl Graph {
         self.documents.len()
     }
 
+    /// The documents that share the node of another.
+    pub fn copy_count(&self) -> usize {
+        self.copy_count
+    }
+
     pub fn dead_count(&self) -> usize {
         self.dead_count
     }
@@ -66,13 +87,38 @@ impl Graph {
     pub fn memory_bytes(&self) -> usize {
         self.layers.iter().map(|layer| layer.storage().memory_bytes()).sum::<usize>()
             + self.node_count() * (Column::<DocId>::SLOT_BYTES + Column::<Option<Node>>::SLOT_BYTES)
+            + self.copies.len() * COPIES_BYTES
+            + self.copy_count * (COPY_BYTES + Column::<Option<Node>>::SLOT_BYTES)
     }
 
     pub fn remove(&mut self, id: DocId) {
         self.unlinked.remove(id);
-        if let Some(node) = self.node_of.take(id) {
-            self.documents[node as usize] = DEAD;
+        let Some(node) = self.node_of.take(id) else { return };
+        let first = &mut self.documents[node as usize];
+        let Some(copies) = self.copies.get_mut(&node) else {
+            *first = DEAD;
             self.dead_count += 1;
+            return;
+        };
+        if !copies.remove(id) {
+            *first = copies.min().unwrap_or(DEAD);
+            copies.remove(*first);
+        }
+        self.copy_count -= 1;
+        if copies.is_empty() {
+            self.copies.remove(&node);
+        }
+    }
+
+    /// Gives a document a node that exists, and may be dead.
+    fn share(&mut self, node: Node, id: DocId) {
+        self.node_of.set(id, Some(node));
+        if self.documents[node as usize] == DEAD {
+            self.documents[node as usize] = id;
+            self.dead_count -= 1;
+        } else {
+            self.copies.entry(node).or_default().insert(id);
+            self.copy_count += 1;
         }
     }
 
@@ -82,18 +128,31 @@ impl Graph {
         self.unlinked.remove(id);
         let point = self.codec.encode(vectors.get(id));
         let starts = self.starts(&point)?;
+        if let Some((lowest, start)) = self.layers.first().zip(starts.first()) {
+            let is_equal =
+                |node: &Node| self.codec.format.coincide(&point, lowest.storage().point(*node));
+            let near = lowest.search(&point, SHARING_WIDTH, *start)?;
+            if let Some(node) = near.into_iter().chain([*start]).find(is_equal) {
+                self.share(node, id);
+                return Ok(());
+            }
+        }
         let height = self.append(id, &point)?;
         // A layer that the node has just begun has no start, and nothing to link to.
         let mut layers = self.layers[..height].iter_mut().zip(starts);
         layers.try_for_each(|(layer, start)| layer.link_last(start))
     }
 
-    /// The documents of about the `width` nearest nodes, nearest first.
-    pub fn search(&self, query: &[f32], width: usize) -> ANNResult<Vec<DocId>> {
+    /// About the `width` nearest nodes, nearest first.
+    pub fn search(&self, query: &[f32], width: usize) -> ANNResult<Vec<Node>> {
         let query = &self.codec.encode(query);
         let Some(start) = self.starts(query)?.first().copied() else { return Ok(Vec::new()) };
-        let nodes = self.layers[0].search(query, width, start)?.into_iter();
-        Ok(nodes.map(|node| self.documents[node as usize]).filter(|id| *id != DEAD).collect())
+        self.layers[0].search(query, width, start)
+    }
+
+    pub fn documents_of(&self, node: Node) -> impl Iterator<Item = DocId> {
+        let first = Some(self.documents[node as usize]).filter(|id| *id != DEAD);
+        first.into_iter().chain(self.copies.get(&node).into_iter().flatten())
     }
 
     /// For each layer, a node near `point`.
@@ -145,7 +204,11 @@ impl Graph {
             out.u32(*id)?;
             out.write_all(bytemuck::cast_slice(self.layers[0].storage().point(node)))?;
         }
-        self.layers.iter().try_for_each(|layer| layer.storage().save_links(out))
+        self.layers.iter().try_for_each(|layer| layer.storage().save_links(out))?;
+        out.count(self.copy_count)?;
+        self.copies.iter().try_for_each(|(node, ids)| {
+            ids.iter().try_for_each(|id| out.u32(*node).and_then(|()| out.u32(id)))
+        })
     }
 
     /// Fills a graph without nodes.
@@ -158,6 +221,13 @@ impl Graph {
             input.read_exact(bytemuck::cast_slice_mut(&mut point))?;
             self.append(id, &point).map_err(corrupt)?;
         }
-        self.layers.iter().try_for_each(|layer| layer.storage().load_links(input))
+        self.layers.iter().try_for_each(|layer| layer.storage().load_links(input))?;
+        for _ in 0..input.u32()? {
+            let (node, id) = (input.u32()?, input.u32()?);
+            let is_valid = (node as usize) < self.node_count() && self.unlinked.remove(id);
+            ensure(is_valid, "a copy has no node or no vector")?;
+            self.share(node, id);
+        }
+        Ok(())
     }
 }

@@ -45,10 +45,13 @@ pub(crate) struct VectorIndex {
     /// Each document's vectors, end to end.
     vectors: Column<Vector>,
     vector_bytes: usize,
-    /// The number of documents with exactly one vector.
+    /// The number of documents that belong in the graph.
     count: usize,
     /// The documents with several. They are not in the graph, and always compared exactly.
     multiple: RoaringBitmap,
+    /// The documents whose one vector is zero, as placeholders are. It is about equally near to all
+    /// others, so in the graph it would displace their links.
+    zeros: RoaringBitmap,
     graph: Option<Box<Graph>>,
     /// The graph that will replace `graph`.
     successor: Option<Box<Graph>>,
@@ -65,6 +68,7 @@ impl VectorIndex {
             vector_bytes: 0,
             count: 0,
             multiple: RoaringBitmap::new(),
+            zeros: RoaringBitmap::new(),
             graph: None,
             successor: None,
             steps: 0,
@@ -90,9 +94,11 @@ impl VectorIndex {
         self.remove(id);
         self.vector_bytes += SHARED_BYTES + size_of_val(&*vector);
         let is_single = vector.len() == self.options.dimensions;
+        let is_zero = vector.iter().all(|element| *element == 0.0);
         self.vectors.set(id, vector);
-        if !is_single {
-            self.multiple.insert(id);
+        if !is_single || is_zero {
+            let outside = if is_single { &mut self.zeros } else { &mut self.multiple };
+            outside.insert(id);
             return;
         }
         self.count += 1;
@@ -107,7 +113,7 @@ impl VectorIndex {
             return;
         }
         self.vector_bytes -= SHARED_BYTES + size_of_val(&*old);
-        if self.multiple.remove(id) {
+        if self.multiple.remove(id) || self.zeros.remove(id) {
             return;
         }
         self.count -= 1;
@@ -153,7 +159,7 @@ impl VectorIndex {
     }
 
     fn new_graph(&self, options: GraphOptions, present: &RoaringBitmap) -> Box<Graph> {
-        let single = present - &self.multiple;
+        let single = present - &self.multiple - &self.zeros;
         let ids = single.iter().step_by(1 + self.count / CENTER_SAMPLE_VECTORS);
         let sample: Vec<_> = ids.map(|id| &**self.vectors.get(id)).collect();
         let codec = Codec::new(self.options.metric, self.options.dimensions, &sample);

@@ -57,8 +57,11 @@ impl VectorIndex {
             Some(width) => self.search_graph(query, width.max(count), candidates)?,
             None => None,
         };
-        let (found, unsearched) = searched.unzip();
+        let (found, mut unsearched) = searched.unzip();
         let mut found = found.unwrap_or_default();
+        if let Some((ids, farthest)) = unsearched.as_mut().zip(found.get(count - 1)) {
+            *ids |= self.zeros_within(query, farthest.distance, candidates);
+        }
         let prune = |found: &mut Vec<Neighbor>| {
             let order = |a: &Neighbor, b: &Neighbor| {
                 (a.distance.total_cmp(&b.distance))
@@ -105,7 +108,7 @@ impl VectorIndex {
             // A search is least reliable at its far end, so half of it must be outside.
             if f64::from(nearest[width / 2].distance) > f64::from(radius) * (1.0 + epsilon) {
                 nearest.into_iter().for_each(&mut add);
-                unsearched = Some(unlinked);
+                unsearched = Some(unlinked | self.zeros_within(query, radius, candidates));
                 break;
             }
             width *= 2;
@@ -115,8 +118,21 @@ impl VectorIndex {
         Ok(found)
     }
 
-    /// About the `width` nearest of the linked candidates, nearest first, and the candidates that
-    /// are not linked. `None` if comparing all candidates is cheaper.
+    /// The candidates whose vector is zero, if that is within `radius`.
+    fn zeros_within(
+        &self,
+        query: &[f32],
+        radius: f32,
+        candidates: Candidates<'_>,
+    ) -> RoaringBitmap {
+        match self.zeros.min().and_then(|id| self.distance(id, query)) {
+            Some(distance) if distance <= radius => &self.zeros & candidates.ids,
+            _ => RoaringBitmap::new(),
+        }
+    }
+
+    /// The linked candidates of about the `width` nearest nodes, nearest first, and the candidates
+    /// that are neither linked nor zero. `None` if comparing all candidates is cheaper.
     ///
     /// The graph is searched without the filter. The fewer of its nodes are candidates, the wider
     /// that search must be.
@@ -128,24 +144,34 @@ impl VectorIndex {
     ) -> Result<Option<(Vec<Neighbor>, RoaringBitmap)>> {
         let Some(graph) = &self.graph else { return Ok(None) };
         let unlinked = (&graph.unlinked & candidates.ids) | (&self.multiple & candidates.ids);
-        let linked = (candidates.ids.len() - unlinked.len()) as usize;
+        let zeros = self.zeros.intersection_len(candidates.ids);
+        let linked = (candidates.ids.len() - unlinked.len() - zeros) as usize;
         if linked <= MAX_EXACT_VECTORS {
             return Ok(None);
         }
         // Half as much again for the excluded nodes, so that one search is usually enough.
-        let mut unfiltered =
-            width + (3 * width * (graph.node_count() - linked)).div_ceil(2 * linked);
+        let excluded = graph.node_count() + graph.copy_count() - linked;
+        let mut unfiltered = width + (3 * width * excluded).div_ceil(2 * linked);
         while unfiltered <= MAX_SEARCH_WIDTH && unfiltered * COMPARISONS_PER_WIDTH < linked {
             candidates.meter.spend(unfiltered * COMPARISONS_PER_WIDTH)?;
-            let found = graph.search(query, unfiltered);
-            let mut found = found.map_err(|error| invalid!("The vector graph failed: {error}"))?;
-            found.retain(|id| candidates.ids.contains(*id) && (candidates.visible)(*id));
-            if found.len() >= width {
-                let neighbor = |id| Some(Neighbor { id, distance: self.distance(id, query)? });
-                let mut nearest: Vec<_> =
-                    found.into_iter().take(width).filter_map(neighbor).collect();
-                nearest.sort_by(|a, b| a.distance.total_cmp(&b.distance));
-                return Ok(Some((nearest, unlinked)));
+            let nodes = graph.search(query, unfiltered);
+            let nodes = nodes.map_err(|error| invalid!("The vector graph failed: {error}"))?;
+            let is_candidate =
+                |id: &DocId| candidates.ids.contains(*id) && (candidates.visible)(*id);
+            let (mut found, mut found_nodes) = (Vec::with_capacity(width), 0);
+            for node in nodes {
+                let before = found.len();
+                found.extend(graph.documents_of(node).filter(is_candidate));
+                found_nodes += usize::from(found.len() > before);
+                if found_nodes == width {
+                    candidates
+                        .meter
+                        .spend(found.len() * (1 + query.len() / DIMENSIONS_PER_WORK))?;
+                    let neighbor = |id| Some(Neighbor { id, distance: self.distance(id, query)? });
+                    let mut nearest: Vec<_> = found.into_iter().filter_map(neighbor).collect();
+                    nearest.sort_by(|a, b| a.distance.total_cmp(&b.distance));
+                    return Ok(Some((nearest, unlinked)));
+                }
             }
             unfiltered *= 2;
         }
