@@ -3,12 +3,13 @@
 //! As in Redis, a few keys are sampled for each eviction. A command that finds the limit exceeded
 //! evicts for a bounded time before it runs, and an engine thread does the rest.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::{Duration, Instant};
 
-use ferric_engine::{Access, Order, ReadError, Usage, Victim};
+use ferric_engine::{Access, Key, Order, Part, ReadError, Usage, Victim};
 use smallvec::SmallVec;
 
 use crate::fault::{Fault, Rerun};
@@ -131,6 +132,16 @@ impl Eviction {
         self.policy.store(index, Relaxed);
         self.usage.keep_frequencies(POLICIES[index].order == Some(Order::Rare));
         self.exhausted.store(false, Relaxed);
+    }
+
+    /// Whether the policy allows any eviction.
+    pub fn has_policy(&self) -> bool {
+        self.policy().order.is_some()
+    }
+
+    /// Whether the policy allows only the eviction of keys with an expiry.
+    pub fn is_volatile(&self) -> bool {
+        self.policy().volatile
     }
 
     /// Whether Redis would stop sharing values between keys, to track accesses per key.
@@ -260,7 +271,52 @@ impl Eviction {
         Ok(true)
     }
 
-    fn delete(access: &mut Access<'_>, key: &ferric_engine::Key<'_>) -> Result<(), Fault> {
+    /// Evicts the `count` candidates that the policy ranks first, for a limit other than
+    /// `maxmemory`. Of equal ones it takes the earlier. Returns how many it has evicted.
+    ///
+    /// # Errors
+    /// A shard is locked, or the log takes no writes. The thread must be allowed to block.
+    pub fn evict_among(
+        &self,
+        access: &mut Access<'_>,
+        events: &Events<'_>,
+        candidates: &[Key<'_>],
+        count: usize,
+    ) -> Result<usize, Fault> {
+        let policy = self.policy();
+        candidates.iter().for_each(|key| access.look_for(key, Part::Name));
+        if access.has_missing() {
+            access.wait_for_missing(0);
+        }
+        let mut ranked = Vec::new();
+        for key in candidates {
+            let mut locked = access.acquire(key)?;
+            // A key that cannot be read now is left for a later sample.
+            let Ok(Some(info)) = locked.value_info(key) else { continue };
+            let urgency = match policy.order {
+                _ if policy.volatile && info.meta.end_ms() == 0 => continue,
+                None => continue,
+                Some(Order::Random) => fastrand::u64(..),
+                Some(Order::Idle) => info.idle_seconds.into(),
+                Some(Order::Rare) => u64::MAX - u64::from(locked.frequency(key)?),
+                Some(Order::Due) => u64::MAX - info.meta.end_ms(),
+            };
+            ranked.push((Reverse(urgency), key));
+        }
+        drop(access.take_missing());
+        ranked.sort_by_key(|(urgency, _)| *urgency);
+        let mut evicted = 0;
+        for (_, key) in ranked.into_iter().take(count) {
+            // A key may be a candidate twice.
+            if access.value_info(key)?.is_some() {
+                self.remove_key(access, events, key)?;
+                evicted += 1;
+            }
+        }
+        Ok(evicted)
+    }
+
+    fn delete(access: &mut Access<'_>, key: &Key<'_>) -> Result<(), Fault> {
         access.acquire(key)?.delete(key)?;
         Ok(())
     }
@@ -279,14 +335,22 @@ impl Eviction {
             Ok(None) | Err(ReadError::Damaged) => return Ok(()),
             Err(error) => return Err(error.into()),
         };
-        let key = access.key(victim.space, victim.shard, &name);
+        self.remove_key(access, events, &access.key(victim.space, victim.shard, &name))
+    }
+
+    fn remove_key(
+        &self,
+        access: &mut Access<'_>,
+        events: &Events<'_>,
+        key: &Key<'_>,
+    ) -> Result<(), Fault> {
         // While expiry is held, an expired victim has to be visible to be deleted.
         access.set_replaying(access.is_expiry_held());
-        let deleted = Self::delete(access, &key);
+        let deleted = Self::delete(access, key);
         access.set_replaying(false);
         deleted?;
         self.evicted.fetch_add(1, Relaxed);
-        events.note(Class::Evicted, "evicted", &key);
+        events.note(Class::Evicted, "evicted", key);
         Ok(())
     }
 

@@ -34,7 +34,10 @@ pub enum Source<'a> {
 pub struct Document {
     /// One for each field of the schema, or the reason why the key is not indexed.
     pub(crate) values: Result<Vec<Option<Value>>>,
-    /// A hash of `values`, by which an index recognizes an unchanged document.
+    /// The fields whose first JSON match is not their first value, so that a query which returns
+    /// them has to read the document.
+    pub(crate) converted: Vec<usize>,
+    /// A hash of the above, by which an index recognizes an unchanged document.
     pub(crate) fingerprint: u128,
 }
 
@@ -64,13 +67,14 @@ impl Definition {
     /// the failure, and [`Index::put`](crate::Index::put) leaves the key out and counts it.
     pub fn extract(&self, source: Source<'_>) -> Document {
         let analyzer = Analyzer { definition: self, language: self.language_of(source) };
-        let values: Result<Vec<_>> = (self.fields.iter())
-            .map(|field| {
-                self.extract_field(field, source, &analyzer)
+        let mut converted = Vec::new();
+        let values: Result<Vec<_>> = (self.fields.iter().enumerate())
+            .map(|(at, field)| {
+                self.extract_field(field, source, &analyzer, || converted.push(at))
                     .map_err(|cause| invalid!("Field `{}`: {cause}", excerpt(&field.name)))
             })
             .collect();
-        Document { fingerprint: fingerprint(&values), values }
+        Document { fingerprint: fingerprint(&values, &converted), values, converted }
     }
 
     /// As in Redis, a document that names no known language has that of the index.
@@ -91,12 +95,22 @@ impl Definition {
         field: &Field,
         source: Source<'_>,
         analyzer: &Analyzer<'_>,
+        note_converted: impl FnOnce(),
     ) -> Result<Option<Value>> {
         match (source, &field.path) {
             (Source::Hash(pairs), None) => hash_field(pairs, &field.identifier)
                 .map(|value| from_strings(field, &[value], analyzer))
                 .transpose(),
-            (Source::Json(root), Some(path)) => from_json(field, find(path, root)?, analyzer),
+            (Source::Json(root), Some(path)) => {
+                let found = find(path, root)?;
+                if matches!(
+                    found[..],
+                    [Json::Array(_) | Json::Boolean(_), ..] | [Json::Null, _, ..]
+                ) {
+                    note_converted();
+                }
+                from_json(field, found, analyzer)
+            }
             _ if self.key_type() == KeyType::Hash => Err(invalid!("the key is not a hash")),
             _ => Err(invalid!("the key is not a JSON document")),
         }
@@ -258,7 +272,7 @@ fn check_count(count: usize) -> Result<()> {
     Ok(())
 }
 
-fn fingerprint(values: &Result<Vec<Option<Value>>>) -> u128 {
+fn fingerprint(values: &Result<Vec<Option<Value>>>, converted: &[usize]) -> u128 {
     let mut hasher = Xxh3Default::new();
     // Lengths and a marker after each field keep different documents from having equal bytes.
     let mut add = |marker: u32, bytes: &[u8]| {
@@ -289,5 +303,6 @@ fn fingerprint(values: &Result<Vec<Option<Value>>>) -> u128 {
         }
         add(u32::MAX, &[u8::from(value.is_some())]);
     }
+    converted.iter().for_each(|field| add(*field as u32, &[]));
     hasher.digest128()
 }

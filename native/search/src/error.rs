@@ -35,6 +35,8 @@ pub enum Error {
     Invalid(String),
     /// [`Context::interrupted`](crate::Context::interrupted) returned `true`.
     Interrupted,
+    /// [`Context::grant_memory`](crate::Context::grant_memory) returned `false`.
+    OutOfMemory,
 }
 
 impl fmt::Display for Error {
@@ -42,6 +44,10 @@ impl fmt::Display for Error {
         match self {
             Error::Invalid(text) => f.write_str(text),
             Error::Interrupted => f.write_str("Timeout limit was reached"),
+            Error::OutOfMemory => f.write_str(
+                "OOM the query needs more memory than is left for queries: ask for fewer rows or \
+                 groups, use WITHCURSOR, or raise FERRICSTORE_MAX_MEMORY",
+            ),
         }
     }
 }

@@ -1,8 +1,7 @@
 //! Secondary indexes over hashes and JSON documents, and the `FT.*` queries on them.
 //!
 //! The crate has no I/O, threads or clocks. A [`Definition`] extracts a [`Document`] from a value,
-//! an [`Index`] holds the documents, and a [`Request`] leads through [`Hits`] and a [`Page`] to a
-//! [`Reply`].
+//! an [`Index`] holds the documents, and a [`Request`] leads through a [`Run`] to a [`Reply`].
 
 #![forbid(unsafe_code)]
 
@@ -35,5 +34,5 @@ pub use error::{
 };
 pub use index::{Index, Progress, Spelling, SpellingOptions, Stamp};
 pub use request::{CursorOptions, Request};
-pub use results::{Hit, Hits, Page, Reply, SortKey};
+pub use results::{Hit, Need, Reply, Run, SortKey};
 pub use schema::{Definition, KeyType};

@@ -45,10 +45,10 @@ pub const MAX_EXPANSIONS: usize = 100_000;
 /// Bytes of a fuzzy word or a wildcard pattern, whose cost per indexed word grows with its length.
 pub const MAX_PATTERN_BYTES: usize = 256;
 
-/// Offset plus count of `LIMIT`, `K` of `KNN`, and documents that enter an aggregation.
+/// Offset plus count of a search's `LIMIT`, `K` of `KNN`, and rows in one reply of a cursor.
 pub const MAX_RESULTS: usize = 1_000_000;
 
-/// Memory of the rows of one reply.
+/// The text of one JSON value, and the memory in which the results of several groups are merged.
 pub const MAX_RESULT_BYTES: usize = 512 << 20;
 
 /// Parameters, returned fields, columns of an aggregation, and its steps.
@@ -59,3 +59,9 @@ pub const MAX_EXPRESSION_TERMS: usize = 8192;
 
 /// Bytes of an expression, and of the parameters that it uses.
 pub const MAX_EXPRESSION_BYTES: usize = 128 << 10;
+
+/// Bytes of the values that one call of a function takes.
+pub const MAX_COMPUTED_BYTES: usize = 64 << 20;
+
+/// The size of a `RANDOM_SAMPLE`.
+pub const MAX_SAMPLE_VALUES: usize = 1000;

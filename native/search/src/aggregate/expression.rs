@@ -1,7 +1,7 @@
 //! The expressions of `APPLY` and `FILTER`.
 //!
-//! Arithmetic on an absent value yields an absent value, and a comparison with one is false unless
-//! it is `!=`.
+//! Arithmetic on a missing value or null is undefined. A comparison with a missing value is false
+//! unless it is `!=`, and null is less than every value.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -9,10 +9,8 @@ use std::cmp::Ordering;
 use super::function::Function;
 use crate::context::WorkMeter;
 use crate::error::{Result, excerpt, invalid};
+use crate::limits::MAX_COMPUTED_BYTES;
 use crate::results::{Cell, Row};
-
-/// Bytes of a value whose processing counts as one unit of work.
-const BYTES_PER_WORK: usize = 256;
 
 pub(crate) enum Expression {
     Constant(Cell),
@@ -36,6 +34,22 @@ impl Expression {
         self.evaluate(row, meter).map(|cell| is_true(&cell))
     }
 
+    /// Appends the columns that it reads.
+    pub(super) fn add_columns(&self, columns: &mut Vec<usize>) {
+        match self {
+            Expression::Constant(_) => (),
+            Expression::Column(column) => columns.push(*column),
+            Expression::Not(inner) => inner.add_columns(columns),
+            Expression::Chain(first, rest) => {
+                first.add_columns(columns);
+                rest.iter().for_each(|(_, operand)| operand.add_columns(columns));
+            }
+            Expression::Call(_, arguments) => {
+                arguments.iter().for_each(|it| it.add_columns(columns))
+            }
+        }
+    }
+
     /// The parser's limit on nesting bounds the recursion.
     pub fn evaluate<'a>(&'a self, row: &'a Row, meter: &WorkMeter<'_>) -> Result<Cow<'a, Cell>> {
         let cell = match self {
@@ -50,11 +64,22 @@ impl Expression {
                 value
             }
             Expression::Call(function, arguments) => {
-                let values = arguments.iter().map(|argument| argument.evaluate(row, meter));
-                Cow::Owned(function.call(&values.collect::<Result<Vec<_>>>()?)?)
+                let (mut values, mut bytes) = (Vec::with_capacity(arguments.len()), 0);
+                for argument in arguments {
+                    let value = argument.evaluate(row, meter)?;
+                    bytes += value.memory_bytes();
+                    if bytes > MAX_COMPUTED_BYTES {
+                        return Err(invalid!(
+                            "A function takes more than {MAX_COMPUTED_BYTES} bytes"
+                        ));
+                    }
+                    meter.check_room(bytes)?;
+                    values.push(value);
+                }
+                Cow::Owned(function.call(&values)?)
             }
         };
-        meter.spend(1 + cell.memory_bytes() / BYTES_PER_WORK)?;
+        meter.spend_on_bytes(cell.memory_bytes())?;
         Ok(cell)
     }
 }
@@ -68,7 +93,7 @@ impl Operator {
             Operator::Arithmetic(operation) => {
                 let b = b.evaluate(row, meter)?;
                 match a.is_absent() || b.is_absent() {
-                    true => Cell::Null,
+                    true => Cell::Undefined,
                     false => Cell::Computed(operation(number(a)?, number(&b)?)),
                 }
             }
@@ -79,7 +104,8 @@ impl Operator {
 /// Neither absent, zero nor empty.
 fn is_true(cell: &Cell) -> bool {
     match cell {
-        Cell::Missing | Cell::Null => false,
+        Cell::Missing | Cell::Undefined | Cell::Null => false,
+        Cell::Printed(both) => is_true(&both.0),
         Cell::Stored(number) | Cell::Computed(number) => *number != 0.0,
         Cell::Text(text) => !text.is_empty(),
         Cell::List(cells) => !cells.is_empty(),
@@ -98,9 +124,13 @@ pub(super) fn number(cell: &Cell) -> Result<f64> {
 
 /// Text is compared with a number as a number.
 fn compare(a: &Cell, b: &Cell) -> Option<Ordering> {
-    match (a, b) {
+    match (a.value(), b.value()) {
         (Cell::Text(a), Cell::Text(b)) => Some(a.cmp(b)),
         _ if a.is_absent() && b.is_absent() => Some(Ordering::Equal),
+        _ if a.is_missing() || b.is_missing() => None,
+        (Cell::Null, _) => Some(Ordering::Less),
+        (_, Cell::Null) => Some(Ordering::Greater),
+        (Cell::List(_), Cell::List(_)) => (a.identity() == b.identity()).then_some(Ordering::Equal),
         _ => a.number()?.partial_cmp(&b.number()?),
     }
 }

@@ -1,65 +1,100 @@
 //! The functions that expressions can call.
 
 use std::borrow::Cow;
+use std::ops::RangeInclusive;
+
+use chrono::{Datelike, NaiveDateTime};
 
 use super::expression::{boolean, number};
+use super::{dates, strings};
 use crate::arguments::keyword;
-use crate::error::{Result, unsupported};
+use crate::error::{Result, invalid, unsupported};
+use crate::geo::Point;
+use crate::limits::MAX_EXPRESSION_TERMS;
 use crate::results::Cell;
 use crate::words::fold;
 
+/// The values of a call's arguments.
+pub(super) type Values<'a> = &'a [Cow<'a, Cell>];
+
 #[derive(Clone, Copy)]
 pub(crate) enum Function {
-    Exists,
     OfNumber(fn(f64) -> f64),
-    OfText(fn(&[u8]) -> Cell),
-    OfTwoTexts(fn(&[u8], &[u8]) -> Cell),
+    /// Of a Unix time in seconds.
+    OfTime(fn(NaiveDateTime) -> i64),
+    /// Is undefined if one of its values is absent.
+    OfPresent(fn(Values<'_>) -> Result<Cell>),
+    OfAny(fn(Values<'_>) -> Result<Cell>),
 }
 
 impl Function {
-    pub fn named(name: &[u8]) -> Result<Function> {
+    /// A function and the number of its arguments.
+    pub fn named(name: &[u8]) -> Result<(Function, RangeInclusive<usize>)> {
+        use Function::{OfAny, OfNumber, OfPresent, OfTime};
         Ok(match keyword(name).as_str() {
-            "EXISTS" => Function::Exists,
-            "ABS" => Function::OfNumber(f64::abs),
-            "CEIL" => Function::OfNumber(f64::ceil),
-            "EXP" => Function::OfNumber(f64::exp),
-            "FLOOR" => Function::OfNumber(f64::floor),
-            "LOG" => Function::OfNumber(f64::ln),
-            "LOG2" => Function::OfNumber(f64::log2),
-            "SQRT" => Function::OfNumber(f64::sqrt),
-            "LOWER" => Function::OfText(|text| Cell::Text(fold(text).into())),
-            "UPPER" => Function::OfText(upper),
-            "STRLEN" => Function::OfText(|text| Cell::Computed(text.len() as f64)),
-            "STARTSWITH" => Function::OfTwoTexts(|text, prefix| boolean(text.starts_with(prefix))),
-            "CONTAINS" => Function::OfTwoTexts(|text, part| {
-                Cell::Computed(memchr::memmem::find_iter(text, part).count() as f64)
-            }),
+            "EXISTS" => (OfAny(|values| Ok(boolean(!values[0].is_missing()))), 1..=1),
+            "ABS" => (OfNumber(f64::abs), 1..=1),
+            "CEIL" => (OfNumber(f64::ceil), 1..=1),
+            "EXP" => (OfNumber(f64::exp), 1..=1),
+            "FLOOR" => (OfNumber(f64::floor), 1..=1),
+            "LOG" => (OfNumber(f64::ln), 1..=1),
+            "LOG2" => (OfNumber(f64::log2), 1..=1),
+            "SQRT" => (OfNumber(f64::sqrt), 1..=1),
+            "TO_NUMBER" => (OfNumber(|number| number), 1..=1),
+            "TO_STR" => (OfPresent(strings::to_str), 1..=1),
+            "LOWER" => (OfPresent(|values| Ok(strings::change_case(&values[0], fold))), 1..=1),
+            "UPPER" => (OfPresent(|it| Ok(strings::change_case(&it[0], strings::upper))), 1..=1),
+            "STRLEN" => (OfPresent(strings::length), 1..=1),
+            "STARTSWITH" => (OfPresent(strings::starts_with), 2..=2),
+            "CONTAINS" => (OfPresent(strings::contains), 2..=2),
+            "SUBSTR" => (OfPresent(strings::substring), 3..=3),
+            "SPLIT" => (OfPresent(strings::split), 1..=3),
+            "FORMAT" => (OfAny(strings::format), 1..=MAX_EXPRESSION_TERMS),
+            "TIMEFMT" => (OfPresent(dates::format), 1..=2),
+            "PARSETIME" => (OfPresent(dates::parse), 2..=2),
+            "MINUTE" => (OfTime(|time| dates::round_down(time, 60)), 1..=1),
+            "HOUR" => (OfTime(|time| dates::round_down(time, 3600)), 1..=1),
+            "DAY" => (OfTime(|time| dates::round_down(time, dates::DAY_SECONDS)), 1..=1),
+            "MONTH" => (OfTime(dates::start_of_month), 1..=1),
+            "YEAR" => (OfTime(|time| time.year().into()), 1..=1),
+            "MONTHOFYEAR" => (OfTime(|time| time.month0().into()), 1..=1),
+            "DAYOFYEAR" => (OfTime(|time| time.ordinal0().into()), 1..=1),
+            "DAYOFMONTH" => (OfTime(|time| time.day().into()), 1..=1),
+            "DAYOFWEEK" => (OfTime(|time| time.weekday().num_days_from_sunday().into()), 1..=1),
+            "GEODISTANCE" => (OfPresent(geo_distance), 2..=4),
             _ => return Err(unsupported("Function", name)),
         })
     }
 
-    pub fn arity(self) -> usize {
-        if let Function::OfTwoTexts(_) = self { 2 } else { 1 }
-    }
-
-    /// There must be [`Function::arity`] arguments.
-    pub fn call(self, arguments: &[Cow<'_, Cell>]) -> Result<Cell> {
-        let first = &*arguments[0];
+    /// There must be as many values as [`Function::named`] says.
+    pub fn call(self, values: Values<'_>) -> Result<Cell> {
         Ok(match self {
-            Function::Exists => boolean(!first.is_absent()),
-            Function::OfNumber(_) if first.is_absent() => Cell::Null,
-            Function::OfNumber(function) => Cell::Computed(function(number(first)?)),
-            Function::OfText(function) => first.text().map_or(Cell::Null, |text| function(&text)),
-            Function::OfTwoTexts(function) => {
-                first.text().zip(arguments[1].text()).map_or(Cell::Null, |(a, b)| function(&a, &b))
-            }
+            Function::OfAny(function) => function(values)?,
+            _ if values.iter().any(|value| value.is_absent()) => Cell::Undefined,
+            Function::OfPresent(function) => function(values)?,
+            Function::OfNumber(function) => Cell::Computed(function(number(&values[0])?)),
+            // As in Redis, there is no result for a time before 1970.
+            Function::OfTime(function) => (values[0].number())
+                .filter(|seconds| *seconds >= 0.0)
+                .and_then(dates::time_of)
+                .map_or(Cell::Undefined, |time| Cell::Computed(function(time) as f64)),
         })
     }
 }
 
-fn upper(text: &[u8]) -> Cell {
-    Cell::Text(match str::from_utf8(text) {
-        Ok(text) => text.to_uppercase().into_bytes().into(),
-        Err(_) => text.to_ascii_uppercase().into(),
-    })
+/// Meters between two locations, each given as one text or as two numbers.
+fn geo_distance(mut values: Values<'_>) -> Result<Cell> {
+    let mut take_point = || {
+        let first = values.split_off_first()?;
+        match first.number() {
+            Some(longitude) => Point::new(longitude, values.split_off_first()?.number()?),
+            None => Point::parse(&first.text()?),
+        }
+    };
+    match (take_point(), take_point()) {
+        (Some(a), Some(b)) if values.is_empty() => {
+            Ok(Cell::Computed((a.meters_to(b) * 100.0).round() / 100.0))
+        }
+        _ => Err(invalid!("Bad arguments for geodistance: expected two locations")),
+    }
 }

@@ -1,118 +1,150 @@
-//! `GROUPBY` and its reducers.
+//! `GROUPBY`, which holds the keys and the reducers' states of each group.
 
-use std::collections::{HashMap, HashSet};
+use std::hash::{Hash, Hasher};
 
-use super::ColumnLookup;
-use crate::arguments::keyword;
+use indexmap::{Equivalent, IndexMap};
+use smallvec::SmallVec;
+
+use super::reducer::{Accumulator, Reducer};
 use crate::context::WorkMeter;
-use crate::error::{Result, invalid, unsupported};
-use crate::results::{Cell, ResultSize, Row, SortValue};
+use crate::error::Result;
+use crate::index::ALLOCATION_BYTES;
+use crate::results::{Cell, Row};
 
-/// Each but `Count` has the column that it reads.
-pub(crate) enum Reducer {
-    Count,
-    CountDistinct(usize),
-    Sum(usize),
-    Min(usize),
-    Max(usize),
-    Average(usize),
-    /// The distinct values.
-    List(usize),
-}
+/// Estimated bytes of a group beyond its keys and accumulators.
+const GROUP_BYTES: usize = 2 * ALLOCATION_BYTES + 72;
 
-/// A value as grouping compares it.
-#[derive(PartialEq, Eq, Hash)]
-enum Identity<'a> {
-    Absent,
-    Number(u64),
-    Text(&'a [u8]),
-}
+struct GroupKey(Box<[Cell]>);
 
-fn identity(cell: &Cell) -> Identity<'_> {
-    match cell.sort_value() {
-        None => Identity::Absent,
-        // Adding zero turns -0 into 0.
-        Some(SortValue::Number(number)) => Identity::Number((number + 0.0).to_bits()),
-        Some(SortValue::Text(text)) => Identity::Text(text),
+/// A key that is looked up without copying its cells.
+struct BorrowedKey<'a>(&'a [&'a Cell]);
+
+impl PartialEq for GroupKey {
+    fn eq(&self, other: &GroupKey) -> bool {
+        self.0.iter().map(Cell::identity).eq(other.0.iter().map(Cell::identity))
     }
 }
 
-impl Reducer {
-    pub fn new(function: &[u8], inputs: &[&[u8]], column: ColumnLookup<'_>) -> Result<Reducer> {
-        let name = keyword(function);
-        let reducer = match name.as_str() {
-            "COUNT" if inputs.is_empty() => return Ok(Reducer::Count),
-            "COUNT" => return Err(invalid!("Bad arguments for COUNT: expected none")),
-            "COUNT_DISTINCT" => Reducer::CountDistinct,
-            "SUM" => Reducer::Sum,
-            "MIN" => Reducer::Min,
-            "MAX" => Reducer::Max,
-            "AVG" => Reducer::Average,
-            "TOLIST" => Reducer::List,
-            _ => return Err(unsupported("Reducer", function)),
-        };
-        match inputs {
-            [input] => column(input).map(reducer),
-            _ => Err(invalid!("Bad arguments for {name}: expected one property")),
-        }
-    }
+impl Eq for GroupKey {}
 
-    /// As in Redis, values that are not numbers are skipped, and a group without any yields 0.
-    fn reduce(&self, rows: &[&Row]) -> Cell {
-        let numbers = |column: usize| rows.iter().filter_map(move |row| row.cell(column).number());
-        let distinct = |column: usize| {
-            let mut seen = HashSet::from([Identity::Absent]);
-            let cells = rows.iter().map(move |row| row.cell(column));
-            cells.filter(move |cell| seen.insert(identity(cell)))
-        };
-        match *self {
-            Reducer::Count => Cell::Computed(rows.len() as f64),
-            Reducer::CountDistinct(column) => Cell::Computed(distinct(column).count() as f64),
-            Reducer::Sum(column) => Cell::Computed(numbers(column).sum()),
-            Reducer::Min(column) => Cell::Computed(numbers(column).reduce(f64::min).unwrap_or(0.0)),
-            Reducer::Max(column) => Cell::Computed(numbers(column).reduce(f64::max).unwrap_or(0.0)),
-            Reducer::Average(column) => {
-                Cell::Computed(numbers(column).sum::<f64>() / numbers(column).count().max(1) as f64)
-            }
-            Reducer::List(column) => Cell::List(distinct(column).cloned().collect()),
-        }
+impl Hash for GroupKey {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.iter().for_each(|cell| cell.identity().hash(state));
     }
 }
 
-/// One row for each group, in the order of their first members.
-pub(super) fn group(
-    rows: &[Row],
-    keys: &[usize],
-    reducers: &[Reducer],
-    size: &mut ResultSize,
-    meter: &WorkMeter<'_>,
-) -> Result<Vec<Row>> {
-    let mut positions = HashMap::new();
-    let mut groups: Vec<Vec<&Row>> = Vec::new();
-    for row in rows {
-        meter.spend(1 + keys.len())?;
-        if keys.iter().any(|key| matches!(row.cell(*key), Cell::List(_))) {
-            return Err(invalid!("GROUPBY on a list is not supported"));
-        }
-        let key: Vec<_> = keys.iter().map(|key| identity(row.cell(*key))).collect();
-        let position = *positions.entry(key).or_insert(groups.len());
-        if position == groups.len() {
-            groups.push(Vec::new());
-        }
-        groups[position].push(row);
+impl Hash for BorrowedKey<'_> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.iter().for_each(|cell| cell.identity().hash(state));
     }
-    let mut reduce = |members: Vec<&Row>| {
-        let key_cells = keys.iter().map(|key| match members[0].cell(*key) {
-            Cell::Missing => Cell::Null,
-            cell => cell.clone(),
-        });
-        let mut row = Row::default();
-        for cell in key_cells.chain(reducers.iter().map(|reducer| reducer.reduce(&members))) {
-            meter.spend(members.len())?;
-            size.add(cell.memory_bytes())?;
-            row.cells.push(cell);
+}
+
+impl Equivalent<GroupKey> for BorrowedKey<'_> {
+    fn equivalent(&self, key: &GroupKey) -> bool {
+        self.0.iter().map(|cell| cell.identity()).eq(key.0.iter().map(Cell::identity))
+    }
+}
+
+struct Group {
+    accumulators: Box<[Accumulator]>,
+    bytes: usize,
+}
+
+impl Group {
+    fn grow(&mut self, bytes: usize, meter: &WorkMeter<'_>) -> Result<()> {
+        self.bytes += bytes;
+        if bytes > 0 { meter.allocate(bytes) } else { Ok(()) }
+    }
+}
+
+/// The groups, in the order of their first members.
+#[derive(Default)]
+pub(super) struct Groups(IndexMap<GroupKey, Group>);
+
+impl Groups {
+    /// Adds a row to its group. If keys are lists, it is in one for each combination of elements.
+    pub fn push(
+        &mut self,
+        keys: &[usize],
+        reducers: &[Reducer],
+        row: &Row,
+        meter: &WorkMeter<'_>,
+    ) -> Result<()> {
+        let mut chosen: SmallVec<[usize; 4]> = SmallVec::from_elem(0, keys.len());
+        loop {
+            meter.spend(1 + keys.len() + reducers.len())?;
+            let element = |(key, at): (&usize, &usize)| {
+                choices(row.cell(*key)).get(*at).unwrap_or(&Cell::Null)
+            };
+            let key: SmallVec<[&Cell; 4]> = keys.iter().zip(&chosen).map(element).collect();
+            let group = self.group(&key, reducers, meter)?;
+            let added =
+                reducers.iter().zip(&mut group.accumulators).map(|(it, to)| it.add(to, row));
+            let bytes = added.sum();
+            group.grow(bytes, meter)?;
+            let has_next = |at: &usize| chosen[*at] + 1 < choices(row.cell(keys[*at])).len();
+            let Some(advancing) = (0..keys.len()).rfind(has_next) else { return Ok(()) };
+            chosen[advancing] += 1;
+            chosen[advancing + 1..].fill(0);
         }
-        Ok(row)
-    };
-    groups.into_iter().map(&mut reduce).collect()
+    }
+
+    /// Adds a partial group from [`Groups::finish`].
+    pub fn merge(
+        &mut self,
+        key_count: usize,
+        reducers: &[Reducer],
+        partial: &Row,
+        meter: &WorkMeter<'_>,
+    ) -> Result<()> {
+        let key: Vec<&Cell> = (0..key_count).map(|column| partial.cell(column)).collect();
+        let group = self.group(&key, reducers, meter)?;
+        for (at, reducer) in reducers.iter().enumerate() {
+            let state = choices(partial.cell(key_count + at));
+            meter.spend(1 + state.len())?;
+            let bytes = reducer.merge(&mut group.accumulators[at], state);
+            group.grow(bytes, meter)?;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn group(
+        &mut self,
+        key: &[&Cell],
+        reducers: &[Reducer],
+        meter: &WorkMeter<'_>,
+    ) -> Result<&mut Group> {
+        if let Some(position) = self.0.get_index_of(&BorrowedKey(key)) {
+            return Ok(&mut self.0[position]);
+        }
+        let owned = |cell: &&Cell| if cell.is_missing() { Cell::Null } else { (*cell).clone() };
+        let key = GroupKey(key.iter().map(owned).collect());
+        let accumulators: Box<[_]> = reducers.iter().map(Reducer::accumulator).collect();
+        let key_bytes: usize = key.0.iter().map(Cell::memory_bytes).sum();
+        let bytes = GROUP_BYTES + key_bytes + size_of_val(&*accumulators);
+        meter.allocate(bytes)?;
+        Ok(self.0.entry(key).or_insert(Group { accumulators, bytes }))
+    }
+
+    /// A row for each group. That of a partial one has the reducers' states instead of values.
+    pub fn finish(
+        self,
+        reducers: &[Reducer],
+        is_partial: bool,
+        meter: &WorkMeter<'_>,
+    ) -> impl Iterator<Item = Row> {
+        self.0.into_iter().map(move |(key, group)| {
+            meter.free(group.bytes);
+            let results = reducers.iter().zip(group.accumulators).map(|(reducer, accumulator)| {
+                if is_partial { accumulator.into_state() } else { reducer.result(accumulator) }
+            });
+            Row { cells: key.0.into_iter().chain(results).collect(), rest: Vec::new() }
+        })
+    }
+}
+
+/// The elements of a list, or else the cell itself.
+fn choices(cell: &Cell) -> &[Cell] {
+    if let Cell::List(cells) = cell { cells } else { std::slice::from_ref(cell) }
 }

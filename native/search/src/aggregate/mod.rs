@@ -1,17 +1,23 @@
-//! The steps of `FT.AGGREGATE`, which transform a list of rows one after the other.
+//! The steps of `FT.AGGREGATE`. Rows pass through them one at a time, and only sorting and grouping
+//! hold any back.
 
+mod dates;
 mod expression;
 mod function;
 mod group;
 mod parse;
+mod pipeline;
+mod reducer;
+mod route;
+mod sort;
+mod strings;
 
-use std::cmp::Ordering;
-
-use crate::context::WorkMeter;
 use crate::error::Result;
-use crate::results::{Cell, ResultSize, Row, SortValue, keep_range};
 pub(crate) use expression::Expression;
-pub(crate) use group::Reducer;
+pub(crate) use pipeline::Pipeline;
+pub(crate) use reducer::Reducer;
+pub(crate) use route::Route;
+pub(crate) use sort::SortColumn;
 
 /// Gives the position of the column with a name.
 pub(crate) type ColumnLookup<'a> = &'a mut dyn FnMut(&[u8]) -> Result<usize>;
@@ -25,61 +31,35 @@ pub(crate) enum Step {
         keys: Vec<usize>,
         reducers: Vec<Reducer>,
     },
-    /// Each key has whether it is descending.
-    Sort {
-        keys: Vec<(usize, bool)>,
-        max: usize,
-    },
-    Limit {
+    /// `SORTBY` and `LIMIT`. Without keys, the order stays as it is.
+    Arrange {
+        keys: Vec<SortColumn>,
         offset: usize,
         count: usize,
     },
 }
 
-/// Runs the steps. Returns the total: the number of rows that passed the last filter or grouping.
-pub(crate) fn run(
-    steps: &[Step],
-    rows: &mut Vec<Row>,
-    mut size: ResultSize,
-    meter: &WorkMeter<'_>,
-) -> Result<usize> {
-    let mut total = rows.len();
-    for step in steps {
-        match step {
-            Step::Apply(column, expression) => {
-                for row in rows.iter_mut() {
-                    let cell = expression.evaluate(row, meter)?.into_owned();
-                    size.add(cell.memory_bytes())?;
-                    row.cells.resize(row.cells.len().max(column + 1), Cell::Missing);
-                    row.cells[*column] = cell;
-                }
-            }
-            Step::Filter(expression) => {
-                for row in std::mem::take(rows) {
-                    if expression.holds(&row, meter)? {
-                        rows.push(row);
-                    }
-                }
-                total = rows.len();
-            }
-            Step::Group { keys, reducers } => {
-                *rows = group::group(rows, keys, reducers, &mut size, meter)?;
-                total = rows.len();
-            }
-            Step::Sort { keys, max } => {
-                meter.spend(rows.len() * keys.len())?;
-                rows.sort_by(|a, b| compare(a, b, keys));
-                rows.truncate(*max);
-            }
-            Step::Limit { offset, count } => keep_range(rows, *offset, *count),
-        }
+impl Step {
+    /// Whether it treats each row by itself.
+    fn is_per_row(&self) -> bool {
+        matches!(self, Step::Apply(..) | Step::Filter(_))
     }
-    Ok(total)
 }
 
-fn compare(a: &Row, b: &Row, keys: &[(usize, bool)]) -> Ordering {
-    let mut orderings = keys.iter().map(|(column, descending)| {
-        SortValue::compare(a.cell(*column).sort_value(), b.cell(*column).sort_value(), *descending)
-    });
-    orderings.find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)
+/// How many of the first matches can affect the result. `None` if all can.
+pub(crate) fn rows_wanted(steps: &[Step]) -> Option<usize> {
+    match steps.iter().find(|step| !matches!(step, Step::Apply(..)))? {
+        Step::Arrange { keys, offset, count } if keys.is_empty() => {
+            Some(offset.saturating_add(*count))
+        }
+        _ => None,
+    }
+}
+
+/// Whether the order of the matches affects more than the order of groups.
+pub(crate) fn depends_on_order(steps: &[Step]) -> bool {
+    match steps.iter().find(|step| !step.is_per_row()) {
+        Some(Step::Group { reducers, .. }) => reducers.iter().any(Reducer::depends_on_order),
+        _ => true,
+    }
 }

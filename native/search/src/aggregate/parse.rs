@@ -124,13 +124,17 @@ impl Parser<'_, '_> {
         if !self.scanner.accept("(") {
             return Err(invalid!("Unknown symbol `{}`: a property needs `@`", excerpt(&name)));
         }
-        let function = Function::named(&name)?;
-        let mut arguments = vec![self.binary(0, depth + 1)?];
-        while arguments.len() < function.arity() {
-            self.scanner.expect(",")?;
+        let (function, arity) = Function::named(&name)?;
+        let mut arguments = Vec::new();
+        while !self.scanner.accept(")") {
+            if !arguments.is_empty() {
+                self.scanner.expect(",")?;
+            }
             arguments.push(self.binary(0, depth + 1)?);
         }
-        self.scanner.expect(")")?;
+        if !arity.contains(&arguments.len()) {
+            return Err(invalid!("Invalid arguments for function '{}'", excerpt(&name)));
+        }
         Ok(Expression::Call(function, arguments))
     }
 }

@@ -75,7 +75,7 @@ impl Execution<'_> {
 
     /// Evaluates a clause that has no part in the score.
     fn condition(&self, clause: &Clause, within: &RoaringBitmap) -> Result<RoaringBitmap> {
-        let (fields, meter) = (&self.index.fields, &self.meter);
+        let (fields, meter) = (&self.index.fields, self.meter);
         Ok(match clause {
             Clause::All => within.clone(),
             Clause::Not(inner) => within - self.filter(inner, within)?.0,

@@ -15,6 +15,8 @@ use crate::vector::VectorIndex;
 pub(crate) struct FieldIndex {
     /// The documents that have the field.
     pub present: RoaringBitmap,
+    /// Those whose JSON value differs from the first that the index has, such as an array.
+    pub converted: RoaringBitmap,
     pub data: FieldData,
 }
 
@@ -37,7 +39,7 @@ impl FieldIndex {
             FieldType::Geo => FieldData::Points(OrderedIndex::new()),
             FieldType::Vector(options) => FieldData::Vectors(VectorIndex::new(*options)),
         };
-        FieldIndex { present: RoaringBitmap::new(), data }
+        FieldIndex { present: RoaringBitmap::new(), converted: RoaringBitmap::new(), data }
     }
 
     pub fn terms(&self) -> Option<&TermIndex> {
@@ -50,6 +52,7 @@ impl FieldIndex {
 
     /// Replaces or removes a document's value.
     pub fn set(&mut self, id: DocId, value: Option<Value>) {
+        self.converted.remove(id);
         match (&mut self.data, value) {
             (FieldData::Terms(index), Some(Value::Terms { terms, sort_key })) => {
                 index.set(id, &terms, sort_key);
@@ -88,6 +91,7 @@ impl FieldIndex {
 
     pub fn save(&self, out: &mut BlockWriter<'_>) -> io::Result<()> {
         self.present.serialize_into(&mut *out)?;
+        self.converted.serialize_into(&mut *out)?;
         match &self.data {
             FieldData::Terms(index) => index.save(&self.present, out),
             FieldData::Numbers(index) => index.save(&self.present, out),
@@ -100,6 +104,7 @@ impl FieldIndex {
     /// Fills an empty index.
     pub fn load(&mut self, indexed: &RoaringBitmap, input: &mut BlockReader<'_>) -> io::Result<()> {
         self.present = RoaringBitmap::deserialize_from(&mut *input)?;
+        self.converted = RoaringBitmap::deserialize_from(&mut *input)?;
         ensure(self.present.is_subset(indexed), "a value has no document")?;
         match &mut self.data {
             FieldData::Terms(index) => index.load(&self.present, input),

@@ -75,6 +75,7 @@ impl Index {
             Ok(values) => {
                 self.table.indexed.insert(id);
                 self.fields.iter_mut().zip(values).for_each(|(field, value)| field.set(id, value));
+                document.converted.iter().for_each(|at| _ = self.fields[*at].converted.insert(id));
             }
             Err(cause) => {
                 self.table.indexed.remove(id);
@@ -94,8 +95,8 @@ impl Index {
         self.fields.iter_mut().for_each(|field| field.set(id, None));
         if self.table.is_empty() {
             // Releases the slots, which are otherwise kept for reuse.
-            let failures = std::mem::take(&mut self.failures);
-            *self = Index { failures, ..Index::new(self.definition.clone()) };
+            let (failures, table) = (std::mem::take(&mut self.failures), self.table.successor());
+            *self = Index { failures, table, ..Index::new(self.definition.clone()) };
         }
         true
     }
@@ -121,6 +122,15 @@ impl Index {
         self.table.indexed.iter().map(|id| &*self.table.entry(id).key)
     }
 
+    /// About `count` random keys from which to evict, in the order of their last changes. With
+    /// `expiring`, only keys that expire count, and there are some unless no key does.
+    pub fn sample_keys(&self, count: usize, expiring: bool) -> Vec<Arc<[u8]>> {
+        let mut ids = self.table.sample(count, expiring);
+        ids.sort_unstable_by_key(|id| self.table.sequence(*id));
+        ids.dedup();
+        ids.into_iter().map(|id| self.table.entry(id).key.clone()).collect()
+    }
+
     /// The keys whose [`Stamp::refresh_at_ms`] is at or before `now_ms`.
     pub fn due(&self, now_ms: u64) -> impl Iterator<Item = &[u8]> {
         self.table.due(now_ms).map(|id| &*self.table.entry(id).key)
@@ -129,6 +139,11 @@ impl Index {
     /// Number of indexed documents, including expired ones that have not been removed.
     pub fn document_count(&self) -> usize {
         self.table.indexed.len() as usize
+    }
+
+    /// Number of keys, including those whose document failed.
+    pub fn key_count(&self) -> usize {
+        self.table.len()
     }
 
     /// Estimated heap memory in bytes. The cost does not depend on the number of documents.

@@ -10,8 +10,8 @@ use super::column::Column;
 use super::{DocId, SHARED_BYTES};
 use crate::blocks::{BlockReader, BlockWriter, ensure};
 
-/// Estimated bytes per key: its entry, its sequence number and its bucket in the hash table.
-const KEY_BYTES: usize = Column::<Entry>::SLOT_BYTES + Column::<u64>::SLOT_BYTES + 40;
+/// Estimated bytes per key: its entry, its sequence numbers and its bucket in the hash table.
+const KEY_BYTES: usize = Column::<Entry>::SLOT_BYTES + 2 * Column::<u64>::SLOT_BYTES + 40;
 
 /// Estimated bytes of an element in the ordered sets of times.
 const TIME_BYTES: usize = 30;
@@ -37,12 +37,21 @@ pub(crate) struct Entry {
     fingerprint: [u8; 16],
 }
 
+impl Entry {
+    pub fn fingerprint(&self) -> u128 {
+        u128::from_le_bytes(self.fingerprint)
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Table {
     entries: Column<Entry>,
     /// The order of the last changes, which ranks otherwise equal hits. A column of its own,
     /// because a query reads it for every match.
     sequences: Column<u64>,
+    /// When each key was added, by which a running query recognizes a reused document number. It
+    /// is not saved.
+    first_sequences: Column<u64>,
     next_sequence: u64,
     ids: HashMap<Arc<[u8]>, DocId>,
     used: RoaringBitmap,
@@ -73,6 +82,15 @@ impl Table {
         *self.sequences.get(id)
     }
 
+    pub fn first_sequence(&self, id: DocId) -> u64 {
+        *self.first_sequences.get(id)
+    }
+
+    /// An empty table that continues the sequence numbers of this one.
+    pub fn successor(&self) -> Table {
+        Table { next_sequence: self.next_sequence, ..Table::default() }
+    }
+
     /// How many documents have been added or changed.
     pub fn change_count(&self) -> u64 {
         self.next_sequence
@@ -99,6 +117,18 @@ impl Table {
         self.refresh.range(..=(now_ms, DocId::MAX)).map(|(_, id)| *id)
     }
 
+    /// Random documents, which may be repeated. If few of them expire, those that expire next are
+    /// added.
+    pub fn sample(&self, count: usize, expiring: bool) -> Vec<DocId> {
+        let random = |_| self.used.select(fastrand::u32(..self.len().max(1) as u32));
+        let mut ids: Vec<DocId> = (0..count).filter_map(random).collect();
+        if expiring {
+            ids.retain(|id| self.entry(*id).stamp.expires_at_ms.is_some());
+            ids.extend(self.expiry.iter().take(count - ids.len()).map(|(_, id)| *id));
+        }
+        ids
+    }
+
     pub fn memory_bytes(&self) -> usize {
         let times = self.expiry.len() + self.refresh.len();
         self.len() * (KEY_BYTES + SHARED_BYTES) + self.key_bytes + times * TIME_BYTES
@@ -117,6 +147,7 @@ impl Table {
                 // Without free numbers, the used ones are contiguous.
                 let id = self.free.min().unwrap_or(self.len() as DocId);
                 self.free.remove(id);
+                self.first_sequences.set(id, self.next_sequence);
                 self.add(id, Entry { key: key.into(), stamp, fingerprint });
                 (id, false)
             }

@@ -59,8 +59,8 @@ impl TermIndex {
     }
 
     #[inline]
-    pub fn sort_key(&self, id: DocId) -> Option<&[u8]> {
-        self.sort_keys.get(id).as_deref()
+    pub fn sort_key(&self, id: DocId) -> Option<&Arc<[u8]>> {
+        self.sort_keys.get(id).as_ref()
     }
 
     pub fn memory_bytes(&self, slots: usize) -> usize {

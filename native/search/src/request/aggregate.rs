@@ -5,21 +5,21 @@
 
 use std::sync::Arc;
 
-use super::common::{CommonOptions, aliased, parse_limit, property};
+use super::common::{CommonOptions, aliased, property};
 use super::{Column, CursorOptions, Loader, Origin, Output, Plan};
-use crate::aggregate::{Expression, Reducer, Step};
-use crate::arguments::{Arguments, keyword, unexpected};
+use crate::aggregate::{Expression, Reducer, SortColumn, Step};
+use crate::arguments::{Arguments, keyword, unexpected_at};
 use crate::error::{Result, excerpt, invalid};
 use crate::limits::{MAX_LIST_ITEMS, MAX_RESULTS};
 use crate::query::QueryOptions;
-use crate::schema::Definition;
+use crate::schema::{Definition, KeyType};
 
 const DEFAULT_CURSOR_COUNT: usize = 1000;
 
 /// The rows that a `SORTBY` keeps if neither `MAX` nor `LIMIT` follows it, as in Redis.
 const DEFAULT_SORTED_ROWS: usize = 10;
 
-const UNSUPPORTED_OPTIONS: &[&str] = &["EXPANDER", "FORMAT", "INKEYS", "WITHOUTCOUNT"];
+const UNSUPPORTED_OPTIONS: &[&str] = &["EXPANDER", "FORMAT"];
 
 type List<'a> = &'a [&'a [u8]];
 
@@ -28,8 +28,16 @@ enum WrittenStep<'a> {
     Apply { expression: &'a [u8], name: &'a [u8] },
     Filter(&'a [u8]),
     Group(List<'a>, Vec<WrittenReducer<'a>>),
-    Sort(List<'a>, Option<usize>),
-    Limit(usize, usize),
+    Arrange(Arrangement<'a>),
+}
+
+/// `SORTBY` and `LIMIT`.
+#[derive(Clone, Copy, Default)]
+struct Arrangement<'a> {
+    keys: Option<List<'a>>,
+    offset: Option<usize>,
+    /// That of `LIMIT`, or `MAX`.
+    count: Option<usize>,
 }
 
 struct WrittenReducer<'a> {
@@ -39,36 +47,64 @@ struct WrittenReducer<'a> {
 }
 
 pub(super) fn parse(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result<Plan> {
+    let argument_count = arguments.len();
     let mut arguments = Arguments::new(arguments);
     let mut common = CommonOptions::new(definition, &mut arguments)?;
     let (mut written, mut cursor) = (Vec::new(), None);
     let (mut adds_scores, mut loads_all) = (false, false);
+    let mut counts_all = false;
     while let Some(argument) = arguments.next() {
         match keyword(argument).as_str() {
             "ADDSCORES" => adds_scores = true,
-            // The total is always exact.
-            "WITHCOUNT" => (),
+            "WITHCOUNT" => counts_all = true,
             "WITHCURSOR" => cursor = Some(parse_cursor(&mut arguments)?),
             "LOAD" if arguments.accept("*") => loads_all = true,
             option if common.parse(option, &mut arguments)? => (),
             _ if written.len() == MAX_LIST_ITEMS => {
                 return Err(invalid!("The aggregation has more than {MAX_LIST_ITEMS} steps"));
             }
-            _ => written.push(parse_step(argument, &mut arguments)?),
+            _ => {
+                let position = argument_count - arguments.remaining() - 1;
+                let unknown = || unexpected_at(argument, position, UNSUPPORTED_OPTIONS);
+                add_step(&mut written, parse_step(argument, &mut arguments)?.ok_or_else(unknown)?);
+            }
         }
     }
     let mut plan = common.plan(Output::Rows { steps: Vec::new(), names: Vec::new(), cursor })?;
-    (plan.returns_scores, plan.loads_all) = (adds_scores, loads_all);
+    (plan.returns_scores, plan.loads_all, plan.counts_all) = (adds_scores, loads_all, counts_all);
     if adds_scores {
         plan.columns.insert(0, Column { name: b"__score".to_vec(), origin: Origin::Score });
     }
     let names = plan.columns.iter().map(|column| column.name.clone()).collect();
     let mut binder = Binder { plan, names, steps: Vec::new(), is_grouped: false };
-    for (at, step) in written.iter().enumerate() {
-        binder.bind(step, &written[at + 1..], &common.query)?;
-    }
+    written.iter().try_for_each(|step| binder.bind(step, &common.query))?;
     let Binder { plan, names, steps, .. } = binder;
     Ok(Plan { output: Output::Rows { steps, names, cursor }, ..plan })
+}
+
+/// As in Redis, `SORTBY` and `LIMIT` between two groupings are one step at the place of the first,
+/// and the last count applies. Redis refuses the sorts that remain steps of their own here.
+fn add_step<'a>(written: &mut Vec<WrittenStep<'a>>, step: WrittenStep<'a>) {
+    let WrittenStep::Arrange(later) = step else { return written.push(step) };
+    let is_key =
+        |name: &[u8]| later.keys.is_some_and(|it| it.iter().any(|it| property(it) == name));
+    for earlier in written.iter_mut().rev() {
+        match earlier {
+            WrittenStep::Arrange(earlier) if earlier.keys.is_none() || later.keys.is_none() => {
+                *earlier = Arrangement {
+                    keys: later.keys.or(earlier.keys),
+                    offset: later.offset.or(earlier.offset),
+                    count: later.count.or(earlier.count),
+                };
+                return;
+            }
+            WrittenStep::Filter(_) => (),
+            WrittenStep::Apply { name, .. } if !is_key(name) => (),
+            WrittenStep::Load(list) if !list.iter().any(|name| is_key(property(name))) => (),
+            _ => break,
+        }
+    }
+    written.push(step);
 }
 
 fn parse_cursor(arguments: &mut Arguments<'_>) -> Result<CursorOptions> {
@@ -84,12 +120,16 @@ fn parse_cursor(arguments: &mut Arguments<'_>) -> Result<CursorOptions> {
     }
 }
 
-fn parse_step<'a>(argument: &[u8], arguments: &mut Arguments<'a>) -> Result<WrittenStep<'a>> {
+/// `None` if `argument` does not begin a step.
+fn parse_step<'a>(
+    argument: &[u8],
+    arguments: &mut Arguments<'a>,
+) -> Result<Option<WrittenStep<'a>>> {
     let alias = |arguments: &mut Arguments<'a>| {
         arguments.accept("AS").then(|| arguments.value("AS")).transpose()
     };
     let option = keyword(argument);
-    Ok(match option.as_str() {
+    Ok(Some(match option.as_str() {
         "LOAD" => WrittenStep::Load(arguments.list(&option, MAX_LIST_ITEMS)?),
         "FILTER" => WrittenStep::Filter(arguments.value(&option)?),
         "APPLY" => {
@@ -97,12 +137,14 @@ fn parse_step<'a>(argument: &[u8], arguments: &mut Arguments<'a>) -> Result<Writ
             WrittenStep::Apply { expression, name: alias(arguments)?.unwrap_or(expression) }
         }
         "LIMIT" => {
-            parse_limit(arguments).map(|(offset, count)| WrittenStep::Limit(offset, count))?
+            let mut next = || arguments.integer("LIMIT", 0..=usize::MAX).map(Some);
+            WrittenStep::Arrange(Arrangement { keys: None, offset: next()?, count: next()? })
         }
         "SORTBY" => {
-            let keys = arguments.list(&option, MAX_LIST_ITEMS)?;
-            let max = arguments.accept("MAX").then(|| arguments.integer("MAX", 0..=MAX_RESULTS));
-            WrittenStep::Sort(keys, max.transpose()?.filter(|max| *max > 0))
+            let keys = Some(arguments.list(&option, MAX_LIST_ITEMS)?);
+            let max = arguments.accept("MAX").then(|| arguments.integer("MAX", 0..=usize::MAX));
+            let count = max.transpose()?.filter(|max| *max > 0);
+            WrittenStep::Arrange(Arrangement { keys, offset: None, count })
         }
         "GROUPBY" => {
             let (keys, mut reducers) = (arguments.list(&option, MAX_LIST_ITEMS)?, Vec::new());
@@ -115,8 +157,8 @@ fn parse_step<'a>(argument: &[u8], arguments: &mut Arguments<'a>) -> Result<Writ
             }
             WrittenStep::Group(keys, reducers)
         }
-        _ => return Err(unexpected(argument, UNSUPPORTED_OPTIONS)),
-    })
+        _ => return Ok(None),
+    }))
 }
 
 /// Replaces the names in the steps by the positions of columns.
@@ -129,15 +171,9 @@ struct Binder {
 }
 
 impl Binder {
-    fn bind(
-        &mut self,
-        step: &WrittenStep<'_>,
-        later: &[WrittenStep<'_>],
-        options: &QueryOptions<'_>,
-    ) -> Result<()> {
+    fn bind(&mut self, step: &WrittenStep<'_>, options: &QueryOptions<'_>) -> Result<()> {
         let step = match *step {
             WrittenStep::Load(list) => return self.load(list),
-            WrittenStep::Limit(offset, count) => Step::Limit { offset, count },
             WrittenStep::Filter(text) => {
                 Step::Filter(Expression::parse(text, options, &mut |name| self.column(name))?)
             }
@@ -150,13 +186,11 @@ impl Binder {
                 Step::Apply(column, value)
             }
             WrittenStep::Group(keys, ref reducers) => self.group(keys, reducers)?,
-            WrittenStep::Sort(keys, max) => {
-                let mut until_group =
-                    later.iter().take_while(|step| !matches!(step, WrittenStep::Group(..)));
-                let is_limited = until_group.any(|step| matches!(step, WrittenStep::Limit(..)));
-                let default = if is_limited { usize::MAX } else { DEFAULT_SORTED_ROWS };
-                Step::Sort { keys: self.sort_keys(keys)?, max: max.unwrap_or(default) }
-            }
+            WrittenStep::Arrange(Arrangement { keys, offset, count }) => Step::Arrange {
+                keys: self.sort_keys(keys.unwrap_or_default())?,
+                offset: offset.unwrap_or(0),
+                count: count.unwrap_or(DEFAULT_SORTED_ROWS),
+            },
         };
         self.steps.push(step);
         Ok(())
@@ -178,19 +212,17 @@ impl Binder {
     }
 
     fn origin(&self, name: &[u8]) -> Result<Origin> {
-        match name {
-            b"__key" => Ok(Origin::Key),
-            _ => Loader::named(&self.plan.definition, name).map(Origin::Document),
-        }
+        Origin::named(&self.plan.definition, name, self.plan.wraps_json)
     }
 
     /// The position of a column. A field of the schema is loaded when a step first names it.
     fn column(&mut self, name: &[u8]) -> Result<usize> {
         let definition = &self.plan.definition;
+        let loads_fields = self.plan.loads_all && definition.key_type() == KeyType::Hash;
         let origin = match (self.position(name), definition.field_named(name)) {
             (Some(column), _) => return Ok(column),
-            (None, Some(field)) if !self.is_grouped => {
-                Origin::Document(Loader::of_sort_key(&definition.fields[field]))
+            (None, Some(field)) if !self.is_grouped && !loads_fields => {
+                Origin::Document(Loader::of_sort_key(definition, field))
             }
             _ if !self.is_grouped && (self.plan.loads_all || name == b"__key") => {
                 self.origin(name)?
@@ -212,10 +244,11 @@ impl Binder {
         Ok(())
     }
 
-    fn sort_keys(&mut self, list: List<'_>) -> Result<Vec<(usize, bool)>> {
+    fn sort_keys(&mut self, list: List<'_>) -> Result<Vec<SortColumn>> {
         let (mut list, mut keys) = (Arguments::new(list), Vec::new());
         while let Some(name) = list.next() {
-            keys.push((self.column(property(name))?, !list.accept("ASC") && list.accept("DESC")));
+            let descending = !list.accept("ASC") && list.accept("DESC");
+            keys.push(SortColumn { column: self.column(property(name))?, descending });
         }
         Ok(keys)
     }

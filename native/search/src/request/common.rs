@@ -126,6 +126,7 @@ impl<'a> CommonOptions<'a> {
             highlighter: Highlighter::default(),
             loads_all: false,
             wraps_json: self.query.dialect >= 3,
+            counts_all: false,
             output,
         })
     }

@@ -7,14 +7,18 @@ mod search;
 
 use std::sync::Arc;
 
-use crate::aggregate::Step;
+use crate::aggregate::{Step, rows_wanted};
 use crate::error::Error;
 use crate::execute::Scorer;
 use crate::highlight::Highlighter;
 use crate::query::Query;
 use crate::results::Order;
-use crate::schema::Definition;
+use crate::schema::{Definition, FieldType};
 pub(crate) use column::{Column, Loader, Origin, json_text};
+
+/// Beyond this many of an aggregation's first rows, sorting all matches takes less memory than
+/// ranking them.
+const MAX_RANKED_ROWS: usize = 10_000;
 
 /// The options of `WITHCURSOR`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +62,18 @@ impl Request {
         self.plan.timeout_ms
     }
 
-    /// The request's `WITHCURSOR`. The caller keeps the [`Reply`](crate::Reply) between reads.
+    /// Whether [`Context::interrupted`](crate::Context::interrupted) is polled at short intervals.
+    /// Comparing vectors or shapes, highlighting, and JSON paths that search can take long.
+    pub fn polls_often(&self) -> bool {
+        let plan = &*self.plan;
+        let loaders = plan.columns.iter().filter_map(|column| column.origin.loader());
+        plan.query.vectors.is_empty()
+            && !plan.highlighter.is_active()
+            && !plan.definition.fields.iter().any(|it| matches!(it.kind, FieldType::Shape(..)))
+            && loaders.chain(plan.sort_loader()).all(Loader::is_direct)
+    }
+
+    /// The request's `WITHCURSOR`. The caller keeps the [`Run`](crate::Run) between reads.
     pub fn cursor(&self) -> Option<CursorOptions> {
         match self.plan.output {
             Output::Rows { cursor, .. } => cursor,
@@ -83,6 +98,8 @@ pub(crate) struct Plan {
     /// Dialect 3: a JSON path yields the array of its matches instead of the first.
     pub wraps_json: bool,
     pub highlighter: Highlighter,
+    /// `WITHCOUNT` of an aggregation: its total is exact even if that needs all documents.
+    pub counts_all: bool,
     pub output: Output,
 }
 
@@ -117,14 +134,22 @@ impl Plan {
         }
     }
 
-    /// How many of the first matches an index must return. `None` for all.
+    /// The steps of an aggregation.
+    pub fn steps(&self) -> &[Step] {
+        if let Output::Rows { steps, .. } = &self.output { steps } else { &[] }
+    }
+
+    /// How many of the first matches an index must return in order. `None` for all.
     pub fn hits_wanted(&self) -> Option<usize> {
-        match self.output {
+        match &self.output {
             // Merging needs every neighbor, to choose the nearest before sorting them.
-            _ if self.query.nearest.is_some() || self.sort_loader().is_some() => None,
+            _ if self.query.nearest.is_some() => Some(usize::MAX),
+            _ if self.sort_loader().is_some() => None,
             Output::Documents { count: 0, .. } => Some(0),
             Output::Documents { offset, count, .. } => Some(offset + count),
-            Output::Rows { .. } => None,
+            Output::Rows { steps, .. } => {
+                rows_wanted(steps).filter(|rows| *rows <= MAX_RANKED_ROWS)
+            }
         }
     }
 

@@ -78,9 +78,8 @@ pub(super) fn parse(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result
             plan.loads_all = true;
             // Redis returns the sort key beside a JSON document. A hash has it already.
             if let Some(field) = sorted_field.filter(|_| definition.key_type() == KeyType::Json) {
-                let field = &definition.fields[field];
-                let origin = Origin::Document(Loader::of_field(field));
-                plan.columns.push(Column { name: field.name.clone(), origin });
+                let origin = Origin::Document(Loader::of_field(definition, field, plan.wraps_json));
+                plan.columns.push(Column { name: definition.fields[field].name.clone(), origin });
             }
         }
     }
@@ -101,7 +100,7 @@ fn sort_source(plan: &Plan, name: &[u8]) -> Result<SortSource> {
     Ok(match field.kind {
         FieldType::Tag { .. } | FieldType::Numeric => SortSource::Index(at),
         FieldType::Text { .. } if field.sortable => SortSource::Index(at),
-        _ => SortSource::Document(Loader::of_sort_key(field)),
+        _ => SortSource::Document(Loader::of_sort_key(&plan.definition, at)),
     })
 }
 
@@ -119,7 +118,7 @@ fn returned_columns(
         if columns.iter().all(|column| column.name != name) {
             let origin = match distance_named(plan, source) {
                 Some(clause) => Origin::Distance(clause),
-                None => Origin::Document(Loader::named(&plan.definition, source)?),
+                None => Origin::named(&plan.definition, source, plan.wraps_json)?,
             };
             columns.push(Column { name: name.to_vec(), origin });
         }

@@ -1,17 +1,17 @@
-//! From the hits in an index to the reply.
+//! From the matches in an index to the reply.
 
 mod cell;
 mod hits;
-mod page;
 mod part;
+mod pass;
 mod rank;
 mod reply;
+mod run;
 
-pub(crate) use cell::{Cell, ResultSize, Row, too_large};
-pub(crate) use hits::keep_range;
-pub use hits::{Hit, Hits};
-pub use page::Page;
+pub(crate) use cell::{Cell, DistinctCell, Row, too_large};
+pub use hits::Hit;
 pub(crate) use part::{decode_parts, encode_part};
 pub use rank::SortKey;
 pub(crate) use rank::{Order, Rank, SortValue};
 pub use reply::Reply;
+pub use run::{Need, Run};

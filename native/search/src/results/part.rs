@@ -1,27 +1,39 @@
 //! One index's share of a result, as bytes that another node merges with the other shares.
 //!
 //! A part holds the definition, the number of matches, and the hits that can appear in the reply
-//! with their loaded rows. For an aggregation, those are the rows before the first step.
+//! with their loaded rows. For an aggregation, those are the rows before the first step. If many
+//! rows are grouped, it has none of them, and ends with a list of partial groups instead.
 
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use super::{Cell, Hit, Page, Reply, Row, SortKey};
+use super::{Cell, Hit, Reply, Row, SortKey, hits};
+use crate::aggregate::{Pipeline, Route};
 use crate::blocks::{BlockReader, BlockWriter, corrupt, ensure};
-use crate::context::Context;
+use crate::context::{Context, WorkMeter};
 use crate::error::{Error, Result, invalid};
-use crate::request::{Output, Request};
+use crate::request::{Origin, Output, Plan, Request};
 use crate::schema::Definition;
 
 /// Increment this when the contents of a part change.
 const PART_VERSION: u32 = 1;
 
-/// The kinds of cell. A list is the result of a step, so no part has one.
+/// The kinds of part.
+const SEARCH: u32 = 0;
+const ROWS: u32 = 1;
+const GROUPS: u32 = 2;
+
+/// Lists in the state of a reducer, which may hold the list that a function has returned.
+const MAX_LIST_DEPTH: usize = 2;
+
+/// The kinds of cell. Only partial groups have the last two.
 const MISSING: u8 = 0;
 const NULL: u8 = 1;
 const STORED: u8 = 2;
 const COMPUTED: u8 = 3;
 const TEXT: u8 = 4;
+const PRINTED: u8 = 5;
+const LIST: u8 = 6;
 
 /// Writes a version and the definition, and then the contents.
 pub(crate) fn encode_part(
@@ -61,97 +73,166 @@ pub(crate) fn decode_parts<T>(
     Ok((Definition::parse(&arguments.iter().map(Vec::as_slice).collect::<Vec<_>>())?, contents))
 }
 
-pub(super) fn encode(request: &Request, total: usize, results: &[(Hit, Row)]) -> Result<Vec<u8>> {
+pub(super) fn encode(
+    request: &Request,
+    total: usize,
+    results: &[(Hit, Row)],
+    groups: Option<&[Row]>,
+) -> Result<Vec<u8>> {
     encode_part(&request.plan.definition, |out| {
-        out.u32(matches!(request.plan.output, Output::Rows { .. }).into())?;
+        out.u32(match (&request.plan.output, groups) {
+            (Output::Documents { .. }, _) => SEARCH,
+            (Output::Rows { .. }, None) => ROWS,
+            (Output::Rows { .. }, Some(_)) => GROUPS,
+        })?;
         out.u64(total as u64)?;
-        out.list(results, |out, (hit, row)| write_hit(hit, out).and_then(|()| write_row(row, out)))
+        out.list(results, |out, (hit, row)| {
+            write_hit(hit, out).and_then(|()| write_row(row, out))
+        })?;
+        groups.map_or(Ok(()), |all| out.list(all, |out, group| out.list(&group.cells, write_cell)))
     })
 }
 
+struct Part {
+    kind: u32,
+    total: usize,
+    results: Vec<(Hit, Row)>,
+    groups: Vec<Row>,
+}
+
+impl Part {
+    fn read(input: &mut BlockReader<'_>) -> io::Result<Part> {
+        let (kind, total) = (input.u32()?, input.u64()? as usize);
+        let results = input.list(|input| Ok((read_hit(input)?, read_row(input)?)))?;
+        let read_group = |input: &mut BlockReader<'_>| {
+            let cells = input.list(|input| read_cell(input, MAX_LIST_DEPTH + 1))?;
+            Ok(Row { cells, rest: Vec::new() })
+        };
+        let groups = if kind == GROUPS { input.list(read_group)? } else { Vec::new() };
+        Ok(Part { kind, total, results, groups })
+    }
+}
+
 impl Reply {
-    /// Merges the results of [`Page::finish_part`] from indexes with different keys. `arguments`
+    /// Merges the results of [`Run::into_part`](super::Run::into_part) from indexes with different keys. `arguments`
     /// are those of their `FT.SEARCH` or `FT.AGGREGATE` after the index's name. The parts contain
     /// the definition, so the caller needs no index.
     ///
     /// # Errors
-    /// A part is corrupt or of another version, the definitions differ, or as [`Page::finish`].
+    /// A part is corrupt or of another version, the definitions differ, or a step fails.
     pub fn from_parts(
         arguments: &[&[u8]],
         parts: &[&[u8]],
         context: &Context<'_>,
     ) -> std::result::Result<Reply, Error> {
-        let (definition, parts) = decode_parts(parts, |input| {
-            let (is_aggregation, total) = (input.u32()? != 0, input.u64()? as usize);
-            let results = input.list(|input| Ok((read_hit(input)?, read_row(input)?)))?;
-            Ok((is_aggregation, total, results))
-        })?;
-        let parse =
-            if parts.iter().any(|part| part.0) { Request::aggregate } else { Request::search };
+        let (definition, parts) = decode_parts(parts, Part::read)?;
+        let is_search = parts.iter().all(|part| part.kind == SEARCH);
+        let parse = if is_search { Request::search } else { Request::aggregate };
         let request = parse(&Arc::new(definition), arguments)?;
-        let total = parts.iter().map(|part| part.1).fold(0, usize::saturating_add);
-        let results = parts.into_iter().flat_map(|part| part.2).collect();
-        Page::merged(request, total, results)?.finish(context)
+        let (plan, meter) = (&*request.plan, WorkMeter::new(context));
+        let (mut total, mut results, mut groups) = (0_usize, Vec::new(), Vec::new());
+        for part in parts {
+            total = total.saturating_add(part.total);
+            results.extend(part.results);
+            groups.extend(part.groups);
+        }
+        hits::merge(plan, &mut results, &mut total);
+        if is_search {
+            let (hits, rows) = results.into_iter().unzip();
+            return Ok(Reply::new(request, total, hits, rows));
+        }
+        let steps = plan.steps();
+        let mut pipeline = Pipeline::new(steps, Route::whole(steps), true);
+        for (place, (_, mut row)) in results.into_iter().enumerate() {
+            restore(plan, &mut row)?;
+            pipeline.push(steps, place, &mut row, &meter)?;
+        }
+        groups.iter().try_for_each(|group| pipeline.push_group(steps, group, &meter))?;
+        pipeline.finish(steps, &meter)?;
+        let (total, rows) = (pipeline.total().unwrap_or(total), pipeline.take_rows(usize::MAX));
+        Ok(Reply::new(request, total, Vec::new(), rows))
     }
+}
+
+/// Gives the cells that were sent as text their values again.
+fn restore(plan: &Plan, row: &mut Row) -> Result<()> {
+    for (cell, column) in row.cells.iter_mut().zip(&plan.columns) {
+        if let (Cell::Text(text), Origin::Document(loader)) = (&*cell, &column.origin) {
+            *cell = loader.restore(text, plan.wraps_json)?;
+        }
+    }
+    Ok(())
 }
 
 fn write_hit(hit: &Hit, out: &mut BlockWriter<'_>) -> io::Result<()> {
     out.string(&hit.key)?;
-    [hit.version, hit.score.to_bits(), hit.sequence].into_iter().try_for_each(|n| out.u64(n))?;
+    // The first number is not used.
+    [0, hit.score.to_bits(), hit.sequence].into_iter().try_for_each(|number| out.u64(number))?;
     // A distance is never NaN.
     out.list(&hit.distances, |out, distance| out.u32(distance.unwrap_or(f32::NAN).to_bits()))?;
     let sort_key = match &hit.sort_key {
         None => Cell::Missing,
+        Some(SortKey::Null) => Cell::Null,
         Some(SortKey::Number(number)) => Cell::Stored(*number),
-        Some(SortKey::Text(text)) => Cell::Text(text.clone()),
+        Some(SortKey::Text(text)) => Cell::Text(Arc::from(&**text)),
     };
     write_cell(out, &sort_key)
 }
 
 fn read_hit(input: &mut BlockReader<'_>) -> io::Result<Hit> {
+    let (key, _) = (input.string()?.into(), input.u64()?);
     Ok(Hit {
-        key: input.string()?.into(),
-        version: input.u64()?,
+        key,
         score: f64::from_bits(input.u64()?),
         sequence: input.u64()?,
         distances: input
             .list(|input| Ok(Some(f32::from_bits(input.u32()?)).filter(|it| !it.is_nan())))?,
-        sort_key: read_cell(input)?.sort_value().map(SortKey::from),
+        sort_key: read_cell(input, 0)?.sort_value().map(SortKey::from),
     })
 }
 
 fn write_row(row: &Row, out: &mut BlockWriter<'_>) -> io::Result<()> {
-    out.list(&row.cells, write_cell)?;
+    out.list(&row.cells, |out, cell| match cell {
+        Cell::Printed(both) => write_cell(out, &Cell::Text(both.1.clone())),
+        _ => write_cell(out, cell),
+    })?;
     out.list(&row.rest, |out, (name, value)| out.string(name).and_then(|()| out.string(value)))
 }
 
 fn read_row(input: &mut BlockReader<'_>) -> io::Result<Row> {
     Ok(Row {
-        cells: input.list(read_cell)?,
+        cells: input.list(|input| read_cell(input, 0))?,
         rest: input.list(|input| Ok((input.string()?.into(), input.string()?.into())))?,
     })
 }
 
 fn write_cell(out: &mut BlockWriter<'_>, cell: &Cell) -> io::Result<()> {
     match cell {
-        Cell::Missing => out.write_all(&[MISSING]),
+        Cell::Missing | Cell::Undefined => out.write_all(&[MISSING]),
         Cell::Null => out.write_all(&[NULL]),
         Cell::Stored(number) => out.write_all(&[STORED]).and_then(|()| out.u64(number.to_bits())),
         Cell::Computed(number) => {
             out.write_all(&[COMPUTED]).and_then(|()| out.u64(number.to_bits()))
         }
         Cell::Text(text) => out.write_all(&[TEXT]).and_then(|()| out.string(text)),
-        Cell::List(_) => Err(io::Error::other("a loaded row has a list")),
+        Cell::Printed(both) => {
+            out.write_all(&[PRINTED])?;
+            write_cell(out, &both.0).and_then(|()| out.string(&both.1))
+        }
+        Cell::List(cells) => out.write_all(&[LIST]).and_then(|()| out.list(cells, write_cell)),
     }
 }
 
-fn read_cell(input: &mut BlockReader<'_>) -> io::Result<Cell> {
+/// `depth` bounds the nesting of cells.
+fn read_cell(input: &mut BlockReader<'_>, depth: usize) -> io::Result<Cell> {
     Ok(match input.array()? {
         [MISSING] => Cell::Missing,
         [NULL] => Cell::Null,
         [STORED] => Cell::Stored(f64::from_bits(input.u64()?)),
         [COMPUTED] => Cell::Computed(f64::from_bits(input.u64()?)),
         [TEXT] => Cell::Text(input.string()?.into()),
+        [PRINTED] if depth > 0 => Cell::printed(read_cell(input, 0)?, input.string()?),
+        [LIST] if depth > 0 => Cell::List(input.list(|input| read_cell(input, depth - 1))?.into()),
         _ => return Err(corrupt("unknown kind of value")),
     })
 }

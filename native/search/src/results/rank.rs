@@ -5,6 +5,8 @@ use std::cmp::Ordering;
 /// A value by which hits are sorted.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SortKey {
+    /// A JSON null.
+    Null,
     /// Of a numeric field, or a distance.
     Number(f64),
     /// Of any other field.
@@ -14,6 +16,7 @@ pub enum SortKey {
 /// A borrowed [`SortKey`]. Numbers are never NaN.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 pub(crate) enum SortValue<'a> {
+    Null,
     Number(f64),
     Text(&'a [u8]),
 }
@@ -21,6 +24,7 @@ pub(crate) enum SortValue<'a> {
 impl SortKey {
     pub(crate) fn value(&self) -> SortValue<'_> {
         match self {
+            SortKey::Null => SortValue::Null,
             SortKey::Number(number) => SortValue::Number(*number),
             SortKey::Text(text) => SortValue::Text(text),
         }
@@ -30,6 +34,7 @@ impl SortKey {
 impl From<SortValue<'_>> for SortKey {
     fn from(value: SortValue<'_>) -> SortKey {
         match value {
+            SortValue::Null => SortKey::Null,
             SortValue::Number(number) => SortKey::Number(number),
             SortValue::Text(text) => SortKey::Text(text.into()),
         }

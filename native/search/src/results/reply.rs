@@ -1,7 +1,5 @@
 //! The replies of `FT.SEARCH` and `FT.AGGREGATE`, in RESP2 and RESP3.
 
-use std::collections::VecDeque;
-
 use ferric_resp::{Encoder, Protocol};
 
 use super::{Cell, Hit, Row};
@@ -12,8 +10,8 @@ pub struct Reply {
     request: Request,
     total: usize,
     /// One for each row of a search, and none for an aggregation.
-    hits: VecDeque<Hit>,
-    rows: VecDeque<Row>,
+    hits: Vec<Hit>,
+    rows: Vec<Row>,
 }
 
 impl Reply {
@@ -21,27 +19,22 @@ impl Reply {
         if request.plan.highlighter.is_active() {
             rows.iter_mut().for_each(|row| highlight(&request.plan, row));
         }
-        Reply { request, total, hits: hits.into(), rows: rows.into() }
+        Reply { request, total, hits, rows }
     }
 
-    /// Removes the first `count` rows and returns them as a reply, for a cursor.
-    pub fn take_rows(&mut self, count: usize) -> Reply {
-        Reply {
-            request: self.request.clone(),
-            total: self.total,
-            hits: self.hits.drain(..count.min(self.hits.len())).collect(),
-            rows: self.rows.drain(..count.min(self.rows.len())).collect(),
-        }
+    /// The number of matches, or of the rows that have passed the last filter or grouping.
+    pub fn total(&self) -> usize {
+        self.total
+    }
+
+    /// The hits of a search, in order.
+    pub fn hits(&self) -> &[Hit] {
+        &self.hits
     }
 
     /// Number of rows.
     pub fn row_count(&self) -> usize {
         self.rows.len()
-    }
-
-    /// Estimated heap memory in bytes. This visits every row.
-    pub fn memory_bytes(&self) -> usize {
-        self.hits.len() * size_of::<Hit>() + self.rows.iter().map(Row::memory_bytes).sum::<usize>()
     }
 
     /// Writes the reply in the encoder's protocol.

@@ -1,6 +1,7 @@
 //! The definition of an index: which keys it covers, and its fields.
 
 mod field;
+mod growth;
 mod vector;
 
 use std::sync::Arc;
@@ -195,9 +196,9 @@ impl Definition {
         self.prefixes.iter().any(|prefix| key.starts_with(prefix))
     }
 
-    /// Whether a hash field is indexed.
-    pub fn reads_field(&self, name: &[u8]) -> bool {
-        self.fields.iter().chain(&self.language_field).any(|field| field.identifier == name)
+    /// The hash fields that [`Definition::extract`] reads. A name may be repeated.
+    pub fn hash_fields(&self) -> impl Iterator<Item = &[u8]> {
+        self.fields.iter().chain(&self.language_field).map(|field| &field.identifier[..])
     }
 
     /// Whether one of [`STORAGE_OPTIONS`] was given.

@@ -35,7 +35,7 @@ fn definition_covers_its_prefixes_or_else_every_key() {
     assert!(some.covers(b"b:1") && !some.covers(b"c:1"));
     assert_eq!(some.key_type(), KeyType::Json);
     let all = definition("SCHEMA x AS y TAG").unwrap();
-    assert!(all.covers(b"c:1") && all.reads_field(b"x") && !all.reads_field(b"y"));
+    assert!(all.covers(b"c:1") && all.hash_fields().eq([b"x"]));
 }
 
 #[test]
@@ -94,4 +94,20 @@ fn keys_are_due_from_their_refresh_time_and_keep_their_position() {
     assert!(index.index.remove(b"b") && !index.index.remove(b"b"));
     assert_eq!(index.index.due(5).count(), 0);
     assert_eq!(index.index.keys_from(1).collect::<Vec<_>>(), [(2, &b"c"[..])]);
+}
+
+#[test]
+fn only_a_write_that_reaches_an_indexed_value_may_grow_the_index() {
+    let hash = "SCHEMA g TAG n NUMERIC m NUMERIC m AS t TEXT";
+    let json = "ON JSON SCHEMA $.a.b[*] AS b TAG";
+    for (schema, growing, others) in [
+        (hash, "g m", "n t views"),
+        (json, "$ . $.a a.b $.a.b[0] $..c $.*.b $['a']", "$.c $.a.c .ab a.c[0]"),
+        ("ON JSON SCHEMA $.a[?(@==$.c)] AS a TAG", "$.c", ""),
+    ] {
+        let definition = definition(schema).unwrap();
+        let may_grow = |target: &str| definition.may_grow_with(target.as_bytes());
+        assert!(growing.split_whitespace().all(may_grow), "{schema}");
+        assert!(!others.split_whitespace().any(may_grow), "{schema}");
+    }
 }

@@ -106,7 +106,7 @@ fn graph_is_used_unless_the_query_asks_for_exact_search() {
     let line = format!("`*=>[KNN 10 @v $q]` DIALECT 2 PARAMS 2 q {}", graphs.vector());
     let context = Context { visible: Some(&|key| key.ends_with(b"77")), ..CONTEXT };
     let request = graphs.fixture.request(&line).unwrap();
-    let hits = graphs.fixture.index.query(&request, &context).unwrap();
+    let hits = graphs.fixture.reply(&request, &context).unwrap();
     assert_eq!(hits.hits().iter().filter(|hit| hit.key.ends_with(b"77")).count(), 10);
 }
 
@@ -152,4 +152,71 @@ fn equal_vectors_are_all_found() {
     graphs.link_all();
     let keys = graphs.fixture.keys(&format!("`*=>[KNN 8 @v $q]` DIALECT 2 PARAMS 2 q {vector}"));
     assert!(keys.iter().all(|key| key.starts_with("copy")), "{keys:?}");
+}
+
+/// Like sentence embeddings: 20 topics in 128 dimensions, with neighbors at a cosine of about 0.5.
+/// Each tenth document is followed by `extra`. Returns the recall of ten neighbors.
+fn recall_among(extra: impl Fn(&mut Rng, &[f32]) -> Vec<f32>) -> f64 {
+    let common = "TYPE FLOAT32 DIM 128 DISTANCE_METRIC COSINE";
+    let schema = format!(
+        "SCHEMA v VECTOR HNSW 10 {common} M 6 EF_CONSTRUCTION 24 v AS exact VECTOR FLAT 6 {common}"
+    );
+    let (mut index, mut random) = (Fixture::new(&schema, &[]), Rng::with_seed(1));
+    let noise = |random: &mut Rng| [(); 128].map(|()| random.f32() - 0.5);
+    let topics = [(); 20].map(|()| noise(&mut random));
+    let draw = |random: &mut Rng| -> Vec<f32> {
+        topics[random.usize(..20)].iter().zip(noise(random)).map(|(a, b)| a + 1.1 * b).collect()
+    };
+    let first = draw(&mut random);
+    for key in 0..1100 {
+        index.put(&format!("{key} v {}", vector_argument(&draw(&mut random))), Stamp::default());
+        if key % 10 == 0 {
+            let vector = vector_argument(&extra(&mut random, &first));
+            index.put(&format!("x{key} v {vector}"), Stamp::default());
+        }
+    }
+    assert!(!index.index.maintain(usize::MAX));
+    index.remove("x0");
+    index.reload();
+    assert_contains(&index.info(0), "graph_backlog :0");
+    let keys = |query: &str, vector: &[f32]| {
+        let vector = vector_argument(vector);
+        index.keys(&format!("`{query}` NOCONTENT LIMIT 0 999 DIALECT 2 PARAMS 2 q {vector}"))
+    };
+    // The extra documents are found as well.
+    let (near, all) = ("@v:[VECTOR_RANGE 0.01 $q]", "@exact:[VECTOR_RANGE 0.01 $q]");
+    assert_eq!(keys(near, &first).len(), keys(all, &first).len());
+    let mut found = 0;
+    for query in (0..60).map(|_| draw(&mut random)) {
+        let exact = keys("*=>[KNN 10 @exact $q]", &query);
+        let approximate = keys("*=>[KNN 10 @v $q EF_RUNTIME 30]", &query);
+        found += approximate.iter().filter(|key| exact.contains(key)).count();
+    }
+    found as f64 / 600.0
+}
+
+#[test]
+fn zero_vectors_do_not_lower_the_recall_of_others() {
+    let recall = recall_among(|_, _| vec![0.0; 128]);
+    assert!(recall > 0.9, "{recall}");
+}
+
+#[test]
+fn equal_vectors_do_not_lower_the_recall_of_others() {
+    let recall =
+        recall_among(|random, first| first.iter().map(|x| x + random.f32() * 1e-6).collect());
+    assert!(recall > 0.9, "{recall}");
+}
+
+#[test]
+fn zero_vector_is_found_where_it_is_nearest() {
+    let mut graphs = Graphs::new("L2", 8);
+    let zero = vector_argument(&[0.0; 8]);
+    graphs.fixture.put(&format!("zero v {zero}"), Stamp::default());
+    for query in ["*=>[KNN 1 @v $q]", "@v:[VECTOR_RANGE 1 $q]"] {
+        assert_eq!(
+            graphs.fixture.keys(&format!("`{query}` DIALECT 2 PARAMS 2 q {zero}")),
+            ["zero"]
+        );
+    }
 }

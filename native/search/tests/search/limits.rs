@@ -1,9 +1,9 @@
 //! Limits and interruption.
 
 use ferric_search::limits::*;
-use ferric_search::{Context, Error, Request, Stamp};
+use ferric_search::{Context, Error, Stamp};
 
-use crate::support::{CONTEXT, Fixture, arguments, assert_contains, definition, slices};
+use crate::support::{CONTEXT, Fixture, assert_contains, definition};
 
 const SCHEMA: &str =
     "SCHEMA t TEXT g TAG n NUMERIC v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
@@ -79,17 +79,13 @@ fn long_query_stops_when_it_is_interrupted() {
         let result = index.index.query(&index.request(line).unwrap(), &context);
         assert_eq!(result.err(), Some(Error::Interrupted), "{line}");
     }
-    let line = arguments(&format!("`@n:[0 99]`{}", " FILTER 1".repeat(99)));
-    let request = Request::aggregate(index.index.definition(), &slices(&line)).unwrap();
-    let hits = index.index.query(&request, &CONTEXT).unwrap();
-    assert_eq!(index.finish(hits, &context).err(), Some(Error::Interrupted));
+    let request = index.aggregation(&format!("`@n:[0 99]`{}", " FILTER 1".repeat(99))).unwrap();
+    assert_eq!(index.reply(&request, &context).err(), Some(Error::Interrupted));
 }
 
 #[test]
-fn request_for_another_definition_or_without_its_documents_fails() {
+fn request_for_another_definition_fails() {
     let (index, other) = (Fixture::new(SCHEMA, &["k t x"]), Fixture::new("SCHEMA a TAG", &[]));
     let request = index.request("*").unwrap();
     assert_contains(&other.show(other.reply(&request, &CONTEXT)), "redefined");
-    let page = index.index.query(&request, &CONTEXT).unwrap().into_page();
-    assert_contains(&index.show(page.finish(&CONTEXT)), "not loaded");
 }

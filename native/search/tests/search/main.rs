@@ -11,6 +11,7 @@ mod queries;
 mod replies;
 mod saving;
 mod shapes;
+mod streaming;
 mod support;
 mod text;
 mod vectors;

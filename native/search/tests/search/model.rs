@@ -224,16 +224,12 @@ impl Run {
         let context = Context { now_ms, visible: hides.then_some(visible), ..CONTEXT };
         let request = self.whole.request(&line).expect(&line);
         assert_eq!(self.whole.show(self.whole.reply(&request, &context)), reply, "{line}");
-        let [mut merged, other] =
-            self.halves.each_ref().map(|half| half.index.query(&request, &context).expect(&line));
-        merged.merge(other);
-        assert_eq!(self.whole.show(self.whole.finish(merged, &context)), reply, "merged {line}");
         let parts = self.halves.each_ref().map(|half| half.part(&request, &context));
         let merged = Reply::from_parts(&slices(&arguments(&line)), &slices(&parts), &context);
         assert_eq!(self.whole.show(merged), reply, "parts of {line}");
 
         let ranked = self.whole.request(&format!("`{query}` DIALECT 2 PARAMS 2 q V:0,0"));
-        let hits = self.whole.index.query(&ranked.expect(&line), &context).expect(&line);
+        let hits = self.whole.reply(&ranked.expect(&line), &context).expect(&line);
         assert_eq!(hits.total(), expected.len(), "{line}");
         assert!(hits.hits().iter().all(|hit| hit.score.is_finite() && hit.score >= 0.0), "{line}");
         expected.len()

@@ -1,6 +1,6 @@
 //! Results that are merged from several groups. `model.rs` covers their order and totals.
 
-use ferric_search::{Index, Progress, Reply, Request};
+use ferric_search::{Index, Progress, Reply, Request, Stamp};
 
 use crate::support::{CONTEXT, Fixture, arguments, assert_contains, slices};
 
@@ -27,6 +27,9 @@ fn merged_reply_equals_that_of_one_index() {
         (false, "* SORTBY n DESC RETURN 3 n g $.z"),
         (false, "`*=>[KNN 2 @v $q]` DIALECT 2 PARAMS 2 q V:0"),
         (true, "* GROUPBY 1 @g REDUCE AVG 1 n AS mean SORTBY 1 @mean"),
+        (true, "* LOAD 2 __key $.z SORTBY 2 @n DESC LIMIT 1 2"),
+        (true, "* FILTER @n>1 SORTBY 1 @n MAX 2"),
+        (true, "* GROUPBY 1 @g REDUCE SUM 1 n AS sum SORTBY 1 @sum DIALECT 3"),
         (true, "`*=>[KNN 2 @v $q AS d]` LOAD * DIALECT 2 PARAMS 2 q V:1"),
     ] {
         let line = arguments(line);
@@ -58,4 +61,26 @@ fn merged_info_has_the_sums_and_the_least_progress() {
     assert_contains(&info, "num_docs :4 ");
     assert_contains(&info, "hash_indexing_failures :1 indexing :1 percent_indexed 0.5");
     assert_contains(&info, "last indexing error key 5]");
+}
+
+#[test]
+fn large_part_holds_groups_instead_of_rows() {
+    let new = || Fixture::new("SCHEMA g TAG n NUMERIC", &[]);
+    let (mut whole, mut groups) = (new(), [new(), new(), new()]);
+    for number in 0..20_100 {
+        let document = format!("{number} g g{} n {}", number % 3, number % 97);
+        whole.put(&document, Stamp::default());
+        // The last is small enough to send rows.
+        groups[number / 10_001].put(&document, Stamp::default());
+    }
+    let line = "* FILTER @n>0 APPLY split(@g) AS l GROUPBY 1 @g REDUCE COUNT 0 REDUCE STDDEV 1 n \
+        REDUCE AVG 1 n REDUCE MIN 1 n REDUCE COUNT_DISTINCT 1 n REDUCE COUNT_DISTINCTISH 1 n \
+        REDUCE TOLIST 1 l REDUCE RANDOM_SAMPLE 2 g 2 REDUCE FIRST_VALUE 4 n BY n DESC SORTBY 1 @g";
+    for (line, max_bytes) in [(line, 20_000), ("* GROUPBY 0 REDUCE QUANTILE 2 n 0.9", 100_000)] {
+        let request = whole.aggregation(line).unwrap();
+        let parts = groups.each_ref().map(|group| group.part(&request, &CONTEXT));
+        assert!(parts.iter().all(|part| part.len() < max_bytes));
+        let merged = Reply::from_parts(&slices(&arguments(line)), &slices(&parts), &CONTEXT);
+        assert_eq!(whole.show(merged), whole.aggregate(line));
+    }
 }

@@ -1,15 +1,17 @@
 //! An index together with the documents that a server would hold.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ferric_resp::{Encoder, Protocol};
 use ferric_search::{
-    Context, Definition, Error, Hits, Index, Page, Progress, Reply, Request, Source, Stamp,
+    Context, Definition, Error, Index, Need, Progress, Reply, Request, Run, Source, Stamp,
 };
 use ferric_values::json::{Json, text};
 
-pub const CONTEXT: Context<'static> = Context { now_ms: 0, visible: None, interrupted: &|| false };
+pub const CONTEXT: Context<'static> =
+    Context { now_ms: 0, visible: None, interrupted: &|| false, grant_memory: &|_| true };
 
 /// Splits at spaces, except between backticks. `V:1,2` is a vector of `f32`.
 pub fn arguments(line: &str) -> Vec<Vec<u8>> {
@@ -61,6 +63,8 @@ impl Stored {
 pub struct Fixture {
     pub index: Index,
     pub protocol: Protocol,
+    /// The documents that queries have read.
+    pub reads: Cell<usize>,
     documents: BTreeMap<Vec<u8>, Stored>,
 }
 
@@ -68,7 +72,8 @@ impl Fixture {
     /// Each document is a key and then JSON or the fields of a hash.
     pub fn new(schema: &str, documents: &[&str]) -> Fixture {
         let index = Index::new(definition(schema).expect(schema));
-        let mut fixture = Fixture { index, protocol: Protocol::Resp2, documents: BTreeMap::new() };
+        let (protocol, reads) = (Protocol::Resp2, Cell::new(0));
+        let mut fixture = Fixture { index, protocol, reads, documents: BTreeMap::new() };
         documents.iter().for_each(|document| fixture.put(document, Stamp::default()));
         fixture
     }
@@ -82,6 +87,11 @@ impl Fixture {
         let extracted = stored.with(|source| self.index.definition().extract(source));
         self.index.put(key.as_bytes(), extracted, stamp);
         self.documents.insert(key.into(), stored);
+    }
+
+    pub fn remove(&mut self, key: &str) {
+        self.index.remove(key.as_bytes());
+        self.documents.remove(key.as_bytes());
     }
 
     pub fn saved(&self) -> Vec<u8> {
@@ -99,24 +109,40 @@ impl Fixture {
         Request::search(self.index.definition(), &slices(&arguments(line)))
     }
 
-    pub fn finish(&self, hits: Hits, context: &Context<'_>) -> Result<Reply, Error> {
-        self.load(hits.into_page())?.finish(context)
+    pub fn aggregation(&self, line: &str) -> Result<Request, Error> {
+        Request::aggregate(self.index.definition(), &slices(&arguments(line)))
+    }
+
+    /// Gives a run what it needs for its next reply.
+    pub fn supply(&self, run: &mut Run, context: &Context<'_>) -> Result<(), Error> {
+        loop {
+            let key = run.next_keys().next().cloned();
+            self.reads.update(|reads| reads + key.iter().len());
+            match (run.need(), key.and_then(|key| self.documents.get(&*key))) {
+                (Need::Nothing, _) => return Ok(()),
+                (Need::Index, _) => run.resume(&self.index, context)?,
+                (Need::Documents, None) => run.load_changed(None, context)?,
+                (Need::Documents, Some(stored)) => {
+                    stored.with(|source| match run.is_as_indexed(source) {
+                        true => run.load(source, context),
+                        false => run.load_changed(Some(source), context),
+                    })?
+                }
+            }
+        }
+    }
+
+    pub fn finish(&self, run: &mut Run, context: &Context<'_>) -> Result<Reply, Error> {
+        self.supply(run, context).map(|()| run.take_reply())
     }
 
     pub fn part(&self, request: &Request, context: &Context<'_>) -> Vec<u8> {
-        let page = self.index.query(request, context).and_then(|hits| self.load(hits.into_part()));
-        page.and_then(|page| page.finish_part(context)).expect("a part")
-    }
-
-    fn load(&self, mut page: Page) -> Result<Page, Error> {
-        for at in 0..if page.needs_documents() { page.hits().len() } else { 0 } {
-            self.documents[&*page.hits()[at].key].with(|source| page.load(at, source))?;
-        }
-        Ok(page)
+        let mut run = self.index.query_part(request, context).expect("a run");
+        self.supply(&mut run, context).and_then(|()| run.into_part()).expect("a part")
     }
 
     pub fn reply(&self, request: &Request, context: &Context<'_>) -> Result<Reply, Error> {
-        self.finish(self.index.query(request, context)?, context)
+        self.finish(&mut self.index.query(request, context)?, context)
     }
 
     /// The reply as text, or the error after a `-`.
@@ -129,15 +155,18 @@ impl Fixture {
     }
 
     pub fn aggregate(&self, line: &str) -> String {
-        let request = Request::aggregate(self.index.definition(), &slices(&arguments(line)));
-        self.show(request.and_then(|request| self.reply(&request, &CONTEXT)))
+        self.show(self.aggregation(line).and_then(|request| self.reply(&request, &CONTEXT)))
     }
 
     /// The keys of a search's hits, in order.
     pub fn keys(&self, line: &str) -> Vec<String> {
-        let hits = self.request(line).and_then(|request| self.index.query(&request, &CONTEXT));
-        let page = hits.expect(line).into_page();
-        page.hits().iter().map(|hit| String::from_utf8_lossy(&hit.key).into()).collect()
+        let reply = self.request(line).and_then(|request| self.reply(&request, &CONTEXT));
+        reply
+            .expect(line)
+            .hits()
+            .iter()
+            .map(|hit| String::from_utf8_lossy(&hit.key).into())
+            .collect()
     }
 
     pub fn info(&self, now_ms: u64) -> String {

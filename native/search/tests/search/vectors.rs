@@ -24,7 +24,7 @@ fn distances_equal_a_scalar_computation_at_every_length() {
             let document = format!("k v {}", vector_argument(&a));
             let index = Fixture::new(&schema("FLOAT32", dimensions, metric), &[&document]);
             let line = format!("`*=>[KNN 1 @v $q]` DIALECT 2 PARAMS 2 q {}", vector_argument(&b));
-            let hits = index.index.query(&index.request(&line).unwrap(), &CONTEXT).unwrap();
+            let hits = index.reply(&index.request(&line).unwrap(), &CONTEXT).unwrap();
             let distance = f64::from(hits.hits()[0].distances[0].unwrap());
             assert!((distance - expected).abs() < 1e-4, "{metric} of {dimensions}: {distance}");
         }
@@ -45,9 +45,9 @@ fn every_element_type_is_decoded() {
         index.put(b"k", document, Stamp::default());
         let zero = vec![0; bytes.len()];
         let line: [&[u8]; _] =
-            [b"*=>[KNN 1 @v $q]", b"DIALECT", b"2", b"PARAMS", b"2", b"q", &zero];
+            [b"*=>[KNN 1 @v $q]", b"NOCONTENT", b"DIALECT", b"2", b"PARAMS", b"2", b"q", &zero];
         let hits = index.query(&Request::search(index.definition(), &line).unwrap(), &CONTEXT);
-        assert_eq!(hits.unwrap().hits()[0].distances, [Some(square)], "{element}");
+        assert_eq!(hits.unwrap().take_reply().hits()[0].distances, [Some(square)], "{element}");
     }
 }
 

@@ -1,16 +1,21 @@
-//! Limits the writes that could grow a search index: they wait while its backlog is long, and are
-//! refused while the indexes' memory is exhausted.
+//! Limits the writes that could grow a search index: they wait while its backlog is long. While the
+//! indexes' memory is exhausted, they evict documents or are refused.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use ferric_commands::slot;
 use ferric_commands::table::{self, CommandEntry, Flag, Trait};
+use ferric_engine::Access;
 use ferric_runtime::time;
+use ferric_search::{Definition, KeyType};
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
 use crate::node::context::Args;
 use crate::node::server::Server;
 use crate::node::session::Session;
+use crate::state::search::index::LiveIndex;
 use crate::state::search::waiters::Awaited;
 
 /// How long a write waits for the indexer, which may be unable to read its keys.
@@ -22,48 +27,117 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 pub(crate) fn is_refused(
     server: &Server,
     session: &Session,
-    entry: &CommandEntry,
+    access: &mut Access<'_>,
+    command: (&CommandEntry, Args<'_>),
+) -> bool {
+    server.search().refuses_growth(server.config().eviction())
+        && find_write(session, command, false, &mut |it| it.grown(server, access)).is_some()
+}
+
+/// Whether documents have to be evicted before a command.
+#[cold]
+pub(crate) fn needs_eviction(
+    server: &Server,
+    session: &Session,
+    access: &mut Access<'_>,
     args: Args<'_>,
 ) -> bool {
-    let search = server.search();
-    let is_covered = &mut |db, key: &[u8]| search.covers(db, key).then_some(());
-    search.memory().is_full() && find_key(session, (entry, args), false, is_covered).is_some()
+    let grows = |it| find_write(session, (it, args), true, &mut |it| it.grown(server, access));
+    server.search().needs_eviction(server.config().eviction())
+        && admissible(session, args).and_then(grows).is_some()
 }
 
 /// Whether a command has to wait for the indexer. If so, the session has been suspended.
 #[cold]
-pub(crate) fn is_delayed(server: &Server, session: &mut Session, args: Args<'_>) -> bool {
+pub(crate) fn is_delayed(
+    server: &Server,
+    session: &mut Session,
+    access: &mut Access<'_>,
+    args: Args<'_>,
+) -> bool {
     // A command waits only once, which serves waiting writers in turn.
-    if session.running.was_delayed || !session.is_authenticated() {
-        return false;
-    }
-    let Some(entry) = table::named_by(args).filter(|entry| entry.accepts(args.len())) else {
+    let Some(entry) = admissible(session, args).filter(|_| !session.running.was_delayed) else {
         return false;
     };
-    let search = server.search();
-    let awaited = if !search.memory().is_full() {
-        find_key(session, (entry, args), true, &mut |db, key| search.lagging(db, key))
-            .map(Awaited::ShortBacklog)
-    } else if entry.full_name == "ft.create" {
+    let (search, command) = (server.search(), (entry, args));
+    let lagging = &mut |it: &Write<'_>| search.covering(it.db, it.key(), LiveIndex::is_lagging);
+    // The client may just have deleted documents.
+    let awaited = if search.refuses_growth(server.config().eviction())
+        && (entry.full_name == "ft.create"
+            || find_write(session, command, true, &mut |it| it.grown(server, access)).is_some())
+    {
         Some(Awaited::MemoryMeasured)
     } else {
-        // The client may just have deleted documents.
-        let awaited =
-            &mut |db, key: &[u8]| search.covers(db, key).then_some(Awaited::MemoryMeasured);
-        find_key(session, (entry, args), true, awaited)
+        find_write(session, command, true, lagging).map(Awaited::ShortBacklog)
     };
     let job = awaited.and_then(|awaited| search.wait(awaited, time::now() + MAX_WAIT).ok());
     (session.running.was_delayed, session.freshness.indexer) = (job.is_some(), job);
     session.running.was_delayed
 }
 
-/// Calls `check` with each database and key to which a command or its transaction may add data,
-/// until it returns a result.
-fn find_key<T>(
+fn admissible(session: &Session, args: Args<'_>) -> Option<&'static CommandEntry> {
+    table::named_by(args).filter(|entry| session.is_authenticated() && entry.accepts(args.len()))
+}
+
+/// A command's write to one key.
+struct Write<'w> {
+    entry: &'w CommandEntry,
+    args: Args<'w>,
+    db: u16,
+    /// The position of the key in `args`.
+    at: usize,
+}
+
+impl Write<'_> {
+    fn key(&self) -> &[u8] {
+        self.args[self.at]
+    }
+
+    /// An index that it can make larger.
+    fn grown(&self, server: &Server, access: &mut Access<'_>) -> Option<Arc<LiveIndex>> {
+        let mut is_new = || {
+            let key = access.key(self.db, slot::shard_of(self.key(), server.shards()), self.key());
+            // A key that is locked or on disk most likely exists.
+            let is_missing = matches!(access.value_info(&key), Ok(None));
+            drop(access.take_missing());
+            is_missing
+        };
+        server
+            .search()
+            .covering(self.db, self.key(), |live| self.grows(&live.definition, &mut is_new))
+    }
+
+    fn grows(&self, definition: &Definition, is_new: &mut dyn FnMut() -> bool) -> bool {
+        let (name, rest) = (self.entry.full_name.as_str(), &self.args[self.at + 1..]);
+        let is_in = |category| self.entry.command.categories.contains(&category);
+        let mut sets = |fields: &[&[u8]], step| {
+            fields.iter().step_by(step).any(|field| definition.may_grow_with(field)) || is_new()
+        };
+        match name {
+            _ if is_in("hash") && definition.key_type() != KeyType::Hash => false,
+            _ if is_in("json") && definition.key_type() != KeyType::Json => false,
+            "rename" | "renamenx" => !definition.covers(self.args[1]),
+            "hset" | "hmset" | "hsetnx" | "hincrby" | "hincrbyfloat" => sets(rest, 2),
+            "hsetex" => {
+                let option = rest.iter().position(|arg| is_option(arg, "FIELDS"));
+                sets(option.and_then(|at| rest.get(at + 2..)).unwrap_or_default(), 2)
+            }
+            "hexpire" | "hpexpire" | "hexpireat" | "hpexpireat" | "hgetex" => false,
+            "json.numincrby" | "json.nummultby" | "json.toggle" => false,
+            // A single argument is a value for the root.
+            _ if is_in("json") && rest.len() > 1 => definition.may_grow_with(rest[0]),
+            _ => true,
+        }
+    }
+}
+
+/// Calls `check` with each write of a command or its transaction that may add data, until it
+/// returns a result.
+fn find_write<T>(
     session: &Session,
     (entry, args): (&CommandEntry, Args<'_>),
     with_scripts: bool,
-    check: &mut dyn FnMut(u16, &[u8]) -> Option<T>,
+    check: &mut dyn FnMut(&Write<'_>) -> Option<T>,
 ) -> Option<T> {
     let mut db = i64::from(session.db());
     let mut of_command = |entry: &CommandEntry, args: Args<'_>| {
@@ -86,8 +160,9 @@ fn find_key<T>(
             _ => return None,
         };
         let (keys, db) = (table::keys_of(entry, args).ok()?, u16::try_from(target_db).ok()?);
-        let mut positions = keys.iter().map(|key| key.position);
-        positions.find_map(|at| target.is_none_or(|it| it == at).then(|| check(db, args[at]))?)
+        let positions = keys.iter().map(|key| key.position);
+        let mut written = positions.filter(|at| target.is_none_or(|it| it == *at));
+        written.find_map(|at| check(&Write { entry, args, db, at }))
     };
     match session.multi() {
         Some(multi) if entry.is(Trait::RunsTransaction) => {

@@ -67,7 +67,7 @@ impl KeyspaceObserver {
     }
 
     /// Removes expired hash fields in the background, and then evicts keys if the data exceeds
-    /// `maxmemory`.
+    /// `maxmemory` or the search indexes are full.
     pub(crate) fn expire_and_evict(&self, access: &mut Access<'_>, layout: Layout) {
         let began = time::now();
         while self.gates.serves()
@@ -80,6 +80,9 @@ impl KeyspaceObserver {
             && time::since(began) < FIELD_EXPIRY_TIME
         {}
         self.config.eviction().in_background(access, &events);
+        if self.gates.serves() && self.search.needs_eviction(self.config.eviction()) {
+            self.search.evict(access, self.config.eviction(), &events);
+        }
         let changed = access.take_changed();
         if !changed.is_empty() || !events.is_empty() {
             self.notify(&events, &changed);

@@ -8,7 +8,7 @@
 use std::sync::{Arc, LazyLock};
 
 use ferric_resp::{Encoder, Protocol, Value};
-use ferric_search::{Context, Definition, Error, Index, Request, Source, Stamp};
+use ferric_search::{Context, Definition, Error, Index, Need, Request, Source, Stamp};
 use libfuzzer_sys::fuzz_target;
 
 const SCHEMA: &str = "SCHEMA t TEXT INDEXEMPTY g TAG INDEXMISSING n NUMERIC l GEO \
@@ -30,7 +30,7 @@ const DOCUMENTS: [Hash; 4] = [
     &[(b"other", b"\xff")],
 ];
 
-const CONTEXT: Context<'static> = Context { now_ms: 0, visible: None, interrupted: &|| false };
+const CONTEXT: Context<'static> = Context { now_ms: 0, visible: None, interrupted: &|| false, grant_memory: &|bytes| bytes < 64 << 20 };
 
 static INDEX: LazyLock<Index> = LazyLock::new(|| {
     let schema: Vec<_> = SCHEMA.split(' ').map(str::as_bytes).collect();
@@ -53,19 +53,22 @@ fn expand(argument: &[u8]) -> Vec<u8> {
 
 /// Runs a request, checks that its reply is one complete value, and returns its total.
 fn run(request: Result<Request, Error>) -> Result<usize, Error> {
-    let hits = INDEX.query(&request?, &CONTEXT)?;
-    let (total, mut page) = (hits.total(), hits.into_page());
-    for at in 0..page.hits().len() {
-        page.load(at, Source::Hash(DOCUMENTS[usize::from(page.hits()[at].key[0])]))?;
+    let mut run = INDEX.query(&request?, &CONTEXT)?;
+    while run.need() != Need::Nothing {
+        let number = run.next_keys().next().map(|key| usize::from(key[0]));
+        match number {
+            Some(number) => run.load(Source::Hash(DOCUMENTS[number]), &CONTEXT)?,
+            None => run.resume(&INDEX, &CONTEXT)?,
+        }
     }
-    let reply = page.finish(&CONTEXT)?;
+    let reply = run.take_reply();
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
         let mut out = Encoder::new(protocol);
         reply.write(&mut out);
         let (_, len) = Value::parse(out.as_slice()).expect("RESP").expect("a complete reply");
         assert_eq!(len, out.len());
     }
-    Ok(total)
+    Ok(reply.total())
 }
 
 fuzz_target!(|data: &[u8]| {

@@ -183,6 +183,8 @@ pub static COMMANDS: &[Command] = &[
         arity: -3,
         summary: "Returns the documents that match a query.",
         complexity: "O(N) with N matching documents",
+        // Its handler moves all but the shortest queries to a worker.
+        long: false,
         ..READ
     },
     Command {

@@ -61,7 +61,8 @@ fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     check_name(&definitions::read(ctx.access)?)?;
     let definition = Definition::parse(&args[2..]).map_err(|error| error.to_string())?;
     permit(ctx, args, &definition, true)?;
-    if search.limits_writes() && search.memory().is_full() && !ctx.caller.session.is_source {
+    let is_full = search.refuses_growth(ctx.caller.server.config().eviction());
+    if search.limits_writes() && is_full && !ctx.caller.session.is_source {
         return Err(Fault::error(OUT_OF_MEMORY));
     }
     let mut locked = ctx.access.acquire(&key)?;

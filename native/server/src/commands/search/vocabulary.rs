@@ -38,7 +38,12 @@ fn read_index<R>(
     let visible = is_owned.as_deref().map(|it| it as _);
     let interrupted = &|| time::now() >= request.deadline;
     let result = live.view(ctx.access, request, |view| {
-        let context = ferric_search::Context { now_ms: view.now_ms(), visible, interrupted };
+        let context = ferric_search::Context {
+            now_ms: view.now_ms(),
+            visible,
+            interrupted,
+            grant_memory: &|_| true,
+        };
         read(view.index, &context).map_err(Stop::of_search)
     });
     result.map_err(|stop| fault_of(ctx, live, stop, timeout))

@@ -7,6 +7,7 @@ use ferric_resp::Protocol;
 use super::batch::Batch;
 use super::find;
 use crate::base::clock::steady_ms;
+use crate::base::progress::Next;
 use crate::execution::indexed_writes;
 use crate::execution::once;
 use crate::execution::redirect;
@@ -28,17 +29,40 @@ impl Batch<'_> {
         self.access.keep_locked(false);
         let eviction = self.server.config().eviction();
         let outcome = eviction.evict(&mut self.access, &self.events, self.long);
+        self.report_evictions();
+        outcome != EvictionOutcome::Cold || self.long
+    }
+
+    fn report_evictions(&mut self) {
         if self.access.has_changed() || !self.events.is_empty() {
             self.propagate_changes(None);
             // Keys that the client tracks may have been evicted. It gets those invalidations before
             // the reply.
             self.take_mail(usize::MAX);
         }
-        outcome != EvictionOutcome::Cold || self.long
+    }
+
+    /// Makes room in the search indexes for a command, or returns why it has to stop first.
+    #[cold]
+    pub(super) fn prepare_indexed_write(&mut self, args: Args<'_>) -> Option<Next> {
+        let server = self.server;
+        if indexed_writes::needs_eviction(server, self.session, &mut self.access, args)
+            && !server.pause().is_in_effect(steady_ms())
+        {
+            if !self.long {
+                return Some(Next::Long);
+            }
+            self.access.keep_locked(false);
+            server.search().evict(&mut self.access, server.config().eviction(), &self.events);
+        }
+        let is_delayed = indexed_writes::is_delayed(server, self.session, &mut self.access, args);
+        self.access.keep_locked(false);
+        self.report_evictions();
+        is_delayed.then_some(Next::Waiting)
     }
 
     /// Whether the command may run, in Redis's order of checks.
-    pub(super) fn admit(&self, args: Args<'_>) -> Result<&'static CommandEntry, Refusal> {
+    pub(super) fn admit(&mut self, args: Args<'_>) -> Result<&'static CommandEntry, Refusal> {
         if let Some(text) = self.server.missing(args) {
             return Err(Refusal { index: None, text });
         }
@@ -80,7 +104,13 @@ impl Batch<'_> {
         if self.server.config().eviction().is_exhausted() && self.leads && self.adds_data(entry) {
             return Err(refusal::out_of_memory(entry));
         }
-        if self.limits_indexed && indexed_writes::is_refused(self.server, self.session, entry, args)
+        if self.limits_indexed
+            && indexed_writes::is_refused(
+                self.server,
+                self.session,
+                &mut self.access,
+                (entry, args),
+            )
         {
             return Err(Refusal { index: Some(entry.index), text: search::OUT_OF_MEMORY.into() });
         }

@@ -17,7 +17,7 @@ use super::meter::Meter;
 use super::{Ran, find, reads};
 use crate::base::control::Control;
 use crate::base::progress::{Exclusive, Next, PinnedReply};
-use crate::execution::{indexed_writes, scripts};
+use crate::execution::scripts;
 use crate::node::context::{Args, Handler};
 use crate::node::forward::drain::Permit;
 use crate::node::server::Server;
@@ -263,8 +263,10 @@ impl<'c> Batch<'c> {
         {
             return Ran::Stopped(Next::Long);
         }
-        if self.limits_indexed && indexed_writes::is_delayed(self.server, self.session, args) {
-            return Ran::Stopped(Next::Waiting);
+        if self.limits_indexed
+            && let Some(next) = self.prepare_indexed_write(args)
+        {
+            return Ran::Stopped(next);
         }
         let mark = self.reply.len();
         let ran = match self.admit(args) {

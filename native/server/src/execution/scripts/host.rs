@@ -70,11 +70,12 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
     }
 
     /// Finds a command that the script may run.
-    fn admit(&self, args: Args<'_>) -> Result<&'static CommandEntry, Vec<u8>> {
+    fn admit(&mut self, args: Args<'_>) -> Result<&'static CommandEntry, Vec<u8>> {
         let unknown = || b"ERR Unknown Redis command called from script".to_vec();
         let entry = named_by(args).ok_or_else(unknown)?;
+        let server = self.ctx.caller.server;
         let refuse = |text: &[u8]| {
-            self.ctx.caller.server.stats().rejected(entry.index);
+            server.stats().rejected(entry.index);
             Err(text.to_vec())
         };
         if !entry.is_callable() || !entry.accepts(args.len()) {
@@ -98,10 +99,10 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
         if self.is_full && entry.has(Flag::DenyOom) {
             return refuse(refusal::OUT_OF_MEMORY.as_bytes());
         }
-        let Invocation { server, session, .. } = &*self.ctx.caller;
+        let session = &*self.ctx.caller.session;
         if self.is_undecided
             && server.search().limits_writes()
-            && indexed_writes::is_refused(server, session, entry, args)
+            && indexed_writes::is_refused(server, session, self.ctx.access, (entry, args))
         {
             return refuse(search::OUT_OF_MEMORY.as_bytes());
         }

@@ -13,6 +13,7 @@ use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag, Merge, Spread};
 use ferric_resp::{Encoder, Protocol};
 use ferric_runtime::time;
+use ferric_search::limits::MAX_RESULT_BYTES;
 use ferric_search::{
     ALIAS_EXISTS, Context, DUPLICATE_FIELD, INDEX_EXISTS, Index, Reply, Spelling, UNKNOWN_ALIAS,
     UNKNOWN_INDEX, UNKNOWN_INDEX_CAPITALIZED, no_such_index, with_dialect,
@@ -133,7 +134,12 @@ fn write(
     }
     let arguments = with_dialect(server.config().tunables().search_dialect.size(), &args[2..]);
     let deadline = time::now() + TIMEOUT;
-    let context = Context { now_ms: 0, visible: None, interrupted: &|| time::now() >= deadline };
+    let context = Context {
+        now_ms: 0,
+        visible: None,
+        interrupted: &|| time::now() >= deadline,
+        grant_memory: &|bytes| bytes <= MAX_RESULT_BYTES,
+    };
     let rows =
         Reply::from_parts(&arguments, &parts, &context).map_err(|error| error.to_string())?;
     if has_cursor {

@@ -8,6 +8,10 @@ use ferric_runtime::random::HashMap;
 /// The range of the number of keys from which writes to an index wait for the indexer.
 const MIN_THROTTLE_KEYS: usize = 32;
 const MAX_THROTTLE_KEYS: usize = 8192;
+/// The same maximum while a query keeps the indexer from the index.
+const MAX_HELD_KEYS: usize = 128 << 10;
+/// Classes of keys for which the last change is known.
+const CHANGE_BUCKETS: usize = 2048;
 /// The memory of a backlog. Beyond it, the keys are forgotten and the database is scanned instead.
 /// Only writes that cannot wait get there: deletions, large transactions and replicated writes.
 const MAX_BYTES: usize = 64 << 20;
@@ -41,9 +45,14 @@ pub(super) struct Backlog {
     order: BTreeMap<u64, Arc<[u8]>>,
     numbers: HashMap<Arc<[u8]>, u64>,
     bytes: usize,
-    throttle_keys: usize,
+    /// The keys for which the index has memory.
+    fitting_keys: usize,
+    /// A query has kept the indexer from the index since keys were last taken.
+    is_held: bool,
     /// The number of changes so far.
     changes: u64,
+    /// The number of the last change by the hash of the key, also if that has been taken.
+    last_changes: Box<[u64]>,
     /// The number of keys that have been taken.
     taken: u64,
     /// Counts the requests for a scan. A build that began before the last one is void.
@@ -57,8 +66,10 @@ impl Backlog {
             order: BTreeMap::new(),
             numbers: HashMap::default(),
             bytes: 0,
-            throttle_keys: MIN_THROTTLE_KEYS,
+            fitting_keys: 0,
+            is_held: false,
             changes: 0,
+            last_changes: vec![0; CHANGE_BUCKETS].into(),
             taken: 0,
             scan_requests: 0,
             building: Some(Building::Loading),
@@ -67,6 +78,7 @@ impl Backlog {
 
     pub(super) fn add(&mut self, key: &[u8]) {
         self.changes += 1;
+        self.last_changes[bucket_of(key)] = self.changes;
         let known = self.numbers.get(key).and_then(|number| self.order.remove(number));
         let key = known.unwrap_or_else(|| {
             self.bytes += key.len() + KEY_OVERHEAD_BYTES;
@@ -87,15 +99,20 @@ impl Backlog {
             self.numbers.remove(key);
             self.bytes -= key.len() + KEY_OVERHEAD_BYTES;
         }
-        self.taken += keys.len() as u64;
+        (self.taken, self.is_held) = (self.taken + keys.len() as u64, false);
         if self.order.is_empty() {
             self.numbers.shrink_to(MAX_THROTTLE_KEYS / 8);
         }
         keys
     }
 
-    pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.order.values().map(|key| &**key)
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Arc<[u8]>> {
+        self.order.values()
+    }
+
+    /// False only if none of the keys has been changed since there were this many changes.
+    pub(super) fn may_have_changed(&self, keys: &[Arc<[u8]>], changes: u64) -> bool {
+        self.changes > changes && keys.iter().any(|it| self.last_changes[bucket_of(it)] > changes)
     }
 
     pub(super) fn contains(&self, key: &[u8]) -> bool {
@@ -108,12 +125,19 @@ impl Backlog {
 
     /// Whether writers should wait. The indexer takes no keys while it loads a file.
     pub(super) fn is_long(&self) -> bool {
-        self.len() >= self.throttle_keys && self.building != Some(Building::Loading)
+        let max_keys = if self.is_held { MAX_HELD_KEYS } else { MAX_THROTTLE_KEYS };
+        self.len() >= self.fitting_keys.clamp(MIN_THROTTLE_KEYS, max_keys)
+            && self.building != Some(Building::Loading)
     }
 
     /// Sets the length at which writers wait, within its range.
     pub(super) fn set_throttle(&mut self, keys: usize) {
-        self.throttle_keys = keys.clamp(MIN_THROTTLE_KEYS, MAX_THROTTLE_KEYS);
+        self.fitting_keys = keys;
+    }
+
+    /// Notes that the indexer waits for a query, for which writers need not wait as well.
+    pub(super) fn note_held(&mut self) {
+        self.is_held = true;
     }
 
     pub(super) fn changes(&self) -> u64 {
@@ -128,6 +152,7 @@ impl Backlog {
     pub(super) fn request_scan(&mut self) {
         *self = Backlog {
             changes: self.changes + 1,
+            last_changes: vec![self.changes + 1; CHANGE_BUCKETS].into(),
             taken: self.taken,
             scan_requests: self.scan_requests + 1,
             building: Some(Building::Scanning(0.0)),
@@ -151,6 +176,10 @@ impl Backlog {
     }
 }
 
+fn bucket_of(key: &[u8]) -> usize {
+    crc32c::crc32c(key) as usize % CHANGE_BUCKETS
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -161,6 +190,18 @@ mod tests {
         [b"a", b"b", b"c", b"a"].iter().for_each(|key| backlog.add(*key));
         assert_eq!(backlog.take(9).concat(), b"bca");
         assert_eq!((backlog.len(), backlog.bytes, backlog.changes()), (0, 0, 4));
+    }
+
+    #[test]
+    fn writers_do_not_wait_for_an_indexer_that_a_query_holds_up() {
+        let mut backlog = Backlog::new();
+        backlog.report(0, None);
+        backlog.set_throttle(usize::MAX);
+        (0..=MAX_THROTTLE_KEYS).for_each(|number| backlog.add(&number.to_le_bytes()));
+        backlog.note_held();
+        assert!(!backlog.is_long());
+        backlog.take(1);
+        assert!(backlog.is_long());
     }
 
     #[test]

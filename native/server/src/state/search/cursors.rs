@@ -1,6 +1,5 @@
-//! The unread rows of `FT.AGGREGATE … WITHCURSOR`. They exist only on the node that computed them.
+//! The paused queries of `FT.AGGREGATE … WITHCURSOR`. They exist only on the node that began them.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ferric_commands::Fault;
@@ -8,19 +7,19 @@ use ferric_engine::Engine;
 use ferric_runtime::random::{HashMap, random_u64};
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
-use ferric_search::{CursorOptions, Reply};
+use ferric_search::CursorOptions;
 
-use super::memory::Memory;
+use super::query::Query;
 
 const MAX_CURSORS: usize = 1024;
 /// All cursors together may take the memory budget divided by this.
-const BUDGET_DIVISOR: u64 = 8;
+const BUDGET_DIVISOR: u64 = 4;
 /// The default and maximum of `MAXIDLE`.
 const MAX_IDLE: Duration = Duration::from_secs(300);
 
 const TOO_MANY: Fault = Fault::error(
-    "OOM too many rows wait in cursors; read or delete them, or wait until they have been idle for \
-     their MAXIDLE, at most five minutes",
+    "OOM there are 1024 cursors, or they would take a quarter of the memory budget; read or delete \
+     others, wait for their MAXIDLE of at most five minutes, or ask for fewer groups",
 );
 
 /// The index and the user that a cursor belongs to.
@@ -30,88 +29,63 @@ pub(crate) struct Owner {
     pub(crate) user: Vec<u8>,
 }
 
-struct Cursor {
+pub(crate) struct Cursor {
+    id: u64,
     owner: Owner,
-    rows: Reply,
-    count: usize,
+    pub(crate) query: Query,
+    /// Rows per reply.
+    pub(crate) count: usize,
     max_idle: Duration,
     used: Instant,
-    bytes: usize,
-    memory: Arc<Memory>,
+    /// The memory with which it was last kept.
+    kept_bytes: Option<usize>,
 }
 
-impl Drop for Cursor {
-    fn drop(&mut self) {
-        self.memory.replace(self.bytes, 0);
+impl Cursor {
+    pub(crate) fn new(owner: Owner, query: Query, options: CursorOptions) -> Cursor {
+        Cursor {
+            // JavaScript's numbers have 53 bits.
+            id: (random_u64() >> 11).max(1),
+            owner,
+            query,
+            count: options.count,
+            max_idle: options.max_idle_ms.map_or(MAX_IDLE, Duration::from_millis).min(MAX_IDLE),
+            used: time::now(),
+            kept_bytes: None,
+        }
     }
 }
 
-pub(crate) struct Cursors {
-    open: Mutex<HashMap<u64, Cursor>>,
-    memory: Arc<Memory>,
-}
+/// The cursors that no command is reading.
+#[derive(Default)]
+pub(crate) struct Cursors(Mutex<HashMap<u64, Cursor>>);
 
 impl Cursors {
-    pub(super) fn new(memory: &Arc<Memory>) -> Cursors {
-        Cursors { open: Mutex::default(), memory: Arc::clone(memory) }
-    }
-
-    /// Returns the first rows, and the cursor for the others or 0.
-    pub(crate) fn open(
-        &self,
-        engine: &Engine,
-        owner: Owner,
-        mut rows: Reply,
-        options: CursorOptions,
-    ) -> Result<(Reply, u64), Fault> {
-        let first = rows.take_rows(options.count);
-        if rows.row_count() == 0 {
-            return Ok((first, 0));
+    /// Keeps a cursor if more rows can be read from it. Returns its ID, or else 0.
+    pub(crate) fn keep(&self, engine: &Engine, mut cursor: Cursor) -> Result<u64, Fault> {
+        if !cursor.query.can_continue() {
+            return Ok(0);
         }
-        let (mut open, bytes) = (self.open.lock(), rows.memory_bytes());
-        let total = open.values().map(|cursor| cursor.bytes).sum::<usize>() + bytes;
-        if open.len() >= MAX_CURSORS || total as u64 > engine.max_memory() / BUDGET_DIVISOR {
+        let (id, bytes, mut all) = (cursor.id, cursor.query.pause(), self.0.lock());
+        let others = || all.values().filter_map(|other| other.kept_bytes).sum::<usize>();
+        if cursor.kept_bytes.is_none() && all.len() >= MAX_CURSORS
+            || cursor.kept_bytes < Some(bytes)
+                && (others() + bytes) as u64 > engine.max_memory() / BUDGET_DIVISOR
+        {
             return Err(TOO_MANY);
         }
-        let max_idle = options.max_idle_ms.map_or(MAX_IDLE, Duration::from_millis).min(MAX_IDLE);
-        let (count, used, memory) = (options.count, time::now(), Arc::clone(&self.memory));
-        memory.replace(0, bytes);
-        // JavaScript's numbers have 53 bits.
-        let id = (random_u64() >> 11).max(1);
-        open.insert(id, Cursor { owner, rows, count, max_idle, used, bytes, memory });
-        Ok((first, id))
+        (cursor.kept_bytes, cursor.used) = (Some(bytes), time::now());
+        all.insert(id, cursor);
+        Ok(id)
     }
 
-    /// Returns the next rows, and the cursor again or 0 after the last.
-    pub(crate) fn read(
-        &self,
-        owner: &Owner,
-        id: u64,
-        count: Option<usize>,
-    ) -> Option<(Reply, u64)> {
-        let mut cursor = self.remove(owner, id)?;
-        cursor.count = count.unwrap_or(cursor.count);
-        let rows = cursor.rows.take_rows(cursor.count);
-        if cursor.rows.row_count() == 0 {
-            return Some((rows, 0));
-        }
-        cursor.used = time::now();
-        self.open.lock().insert(id, cursor);
-        Some((rows, id))
-    }
-
-    /// Returns whether the cursor existed.
-    pub(crate) fn delete(&self, owner: &Owner, id: u64) -> bool {
-        self.remove(owner, id).is_some()
-    }
-
-    fn remove(&self, owner: &Owner, id: u64) -> Option<Cursor> {
-        let mut open = self.open.lock();
-        open.get(&id).filter(|cursor| cursor.owner == *owner)?;
-        open.remove(&id)
+    pub(crate) fn take(&self, owner: &Owner, id: u64) -> Option<Cursor> {
+        let mut all = self.0.lock();
+        all.get(&id).filter(|cursor| cursor.owner == *owner)?;
+        all.remove(&id)
     }
 
     pub(super) fn remove_idle(&self) {
-        self.open.lock().retain(|_, cursor| time::since(cursor.used) < cursor.max_idle);
+        self.0.lock().retain(|_, cursor| time::since(cursor.used) < cursor.max_idle);
     }
 }

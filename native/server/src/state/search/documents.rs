@@ -1,14 +1,15 @@
 //! Reads the hashes and JSON documents that indexes are made of.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ferric_commands::stored::{Snapshot, paged_bytes, with_elements};
 use ferric_commands::{Fault, Rerun, slot};
-use ferric_engine::{Access, Engine, Entry, Keep, Key, Meta, Part};
+use ferric_engine::{Access, Engine, Entry, Keep, Key, Locked, Meta, Part};
 use ferric_search::{KeyType, Source};
-use ferric_values::hash::{Hash, Live};
+use ferric_values::hash::{Field, Hash, Live};
 use ferric_values::json::{Document, Json};
 use ferric_values::{Collection, StoredValue};
 
@@ -17,6 +18,13 @@ const SHARD_TIMEOUT: Duration = Duration::from_millis(1);
 const MAX_LOCK_ATTEMPTS: u32 = 100;
 /// Bounds the reads of a value that keeps being replaced.
 const MAX_FETCHES: u32 = 100;
+/// The most documents, and their bytes, that a query reads under one hold of their shards.
+pub(super) const MAX_KEYS_TOGETHER: usize = 128;
+const MAX_BYTES_TOGETHER: usize = 1 << 20;
+/// Fields that are longer together are copied from a snapshot, without the lock.
+const MAX_LOCKED_COPY_BYTES: usize = 64 << 10;
+/// A hash up to this size counts whole, which spares a second lookup of its fields.
+const SMALL_HASH_BYTES: usize = 1 << 10;
 
 /// Begins to read on a thread that may block, at `now_ms` or the store's later time.
 pub(super) fn enter(engine: &Engine, now_ms: u64) -> Access<'_> {
@@ -70,7 +78,7 @@ pub(super) struct Value {
     contents: Contents,
     /// The last millisecond in which the key exists.
     pub(super) expiry_ms: Option<u64>,
-    /// The same for the hash field that expires first.
+    /// The same for the first expiry of a hash field that can change this value.
     pub(super) field_expiry_ms: Option<u64>,
 }
 
@@ -94,20 +102,54 @@ impl Value {
     }
 }
 
-/// What to read of each key.
+/// The fields of a hash to read.
+#[derive(PartialEq)]
+pub(super) enum Fields {
+    All,
+    /// Sorted and distinct.
+    Named(Vec<Box<[u8]>>),
+}
+
+impl Fields {
+    /// `None` stands for all.
+    pub(super) fn of<'n>(names: Option<impl IntoIterator<Item = &'n [u8]>>) -> Fields {
+        let Some(names) = names else { return Fields::All };
+        let mut fields = Fields::Named(Vec::new());
+        fields.add(names);
+        fields
+    }
+
+    pub(super) fn add<'n>(&mut self, more: impl IntoIterator<Item = &'n [u8]>) {
+        if let Fields::Named(names) = self {
+            names.extend(more.into_iter().map(Box::from));
+            names.sort_unstable();
+            names.dedup();
+        }
+    }
+}
+
+/// A value as it is taken under its shard's lock.
+pub(super) enum Taken {
+    Copied(Option<Value>),
+    /// Too large to be copied under the lock.
+    Snapshot(Snapshot),
+}
+
+/// Reads the documents of one index.
+///
+/// A key's shard is always locked. A writer adds all its keys to the backlog before it unlocks, so
+/// the backlog is complete for every write that a reader has seen.
 pub(super) struct Reader<'a> {
     pub(super) db: u16,
     pub(super) shards: u16,
     pub(super) key_type: KeyType,
-    /// Selects the fields of a hash.
-    pub(super) wants_field: &'a dyn Fn(&[u8]) -> bool,
     /// Whether a read counts as a use of the key.
     pub(super) touches: bool,
     /// See [`retry_while_locked`].
     pub(super) transactions: &'a AtomicUsize,
-    /// Keys from the current one on that have been fetched together. They are not fetched together
-    /// again, because a small cache would evict them each time.
-    pub(super) read_ahead: usize,
+    /// After the first fetch: the keys from the current one on that have been fetched together.
+    /// They are not fetched together again, because a small cache would evict them each time.
+    pub(super) read_ahead: Option<usize>,
 }
 
 impl Reader<'_> {
@@ -115,106 +157,231 @@ impl Reader<'_> {
         access.key(self.db, slot::shard_of(name, self.shards), name)
     }
 
-    /// The key's value, or `None` if it is missing or of another type. If the value is on disk,
-    /// those of the `following` keys are fetched with it.
-    ///
-    /// The key's shard is always locked. A writer adds all its keys to the backlog before it
-    /// unlocks, so the backlog is complete for every write that this function has seen.
-    pub(super) fn read<'k>(
+    /// The values that the first of `names`, and up to `max_keys` in all, have at one instant. A
+    /// key that is missing or of another type has none. The other names are read ahead.
+    pub(super) fn read(
         &mut self,
         access: &mut Access<'_>,
-        name: &[u8],
-        following: impl Iterator<Item = &'k [u8]> + Clone,
-    ) -> Result<Option<Value>, Fault> {
-        self.read_ahead = self.read_ahead.saturating_sub(1);
-        retry_until_loaded(access, |access| {
-            let value = retry_while_locked(self.transactions, || self.read_resident(access, name));
-            if matches!(value, Err(Fault::Rerun(Rerun::Cold))) && self.read_ahead == 0 {
-                self.read_ahead = 1;
-                access.read_ahead(|access| {
-                    for name in following.clone() {
+        names: &[Arc<[u8]>],
+        max_keys: usize,
+        fields: &Fields,
+    ) -> Result<Vec<Option<Value>>, Fault> {
+        let together = &names[..names.len().min(max_keys)];
+        let values = retry_until_loaded(access, |access| {
+            let values = retry_while_locked(self.transactions, || {
+                with_steady_clock(access, |it, now_ms| {
+                    self.read_resident(it, together, fields, now_ms)
+                })
+            });
+            if matches!(values, Err(Fault::Rerun(Rerun::Cold))) && self.read_ahead < Some(1) {
+                let noted = access.read_ahead(|access| {
+                    let fits = |name: &&Arc<[u8]>| {
                         access.look_for(&self.key(access, name), Part::Value);
-                        if access.is_fetch_full() {
-                            break;
-                        }
-                        self.read_ahead += 1;
-                    }
+                        !access.is_fetch_full()
+                    };
+                    names.iter().take_while(fits).count()
                 });
+                self.read_ahead = Some(noted.max(1));
             }
-            value
-        })
+            values
+        })?;
+        self.read_ahead = self.read_ahead.map(|keys| keys.saturating_sub(values.len()));
+        Ok(values)
     }
 
-    fn read_resident(&self, access: &mut Access<'_>, name: &[u8]) -> Result<Option<Value>, Fault> {
-        let (key, now_ms) = (self.key(access, name), access.expiry_clock_ms());
-        if now_ms == 0 || access.is_clock_steady() {
-            return self.read_at(access, key, now_ms);
-        }
-        // A lookup deletes an expired key. After a jump of the clock, that would be every key of
-        // the index that has a TTL, although the engine itself waits for the clock to settle.
-        access.set_replaying(true);
-        let value = self.read_at(access, key, now_ms);
-        access.set_replaying(false);
-        value
-    }
-
-    fn read_at(
+    fn read_resident(
         &self,
         access: &mut Access<'_>,
-        key: Key<'_>,
+        names: &[Arc<[u8]>],
+        fields: &Fields,
         now_ms: u64,
-    ) -> Result<Option<Value>, Fault> {
-        let mut locked = access.acquire(&key)?;
+    ) -> Result<Vec<Option<Value>>, Fault> {
+        let keys: Vec<Key<'_>> = names.iter().map(|name| self.key(access, name)).collect();
+        let (mut locked, mut taken, mut bytes) = (access.acquire_all(&keys)?, Vec::new(), 0);
+        for key in &keys {
+            match self.take(&mut locked, key, fields, now_ms, &mut bytes) {
+                Ok(Some(value)) => taken.push(value),
+                // The first fetch may bring all the keys, so that they can be read together.
+                Err(cold @ Fault::Rerun(Rerun::Cold)) if self.read_ahead.is_none() => {
+                    return Err(cold);
+                }
+                _ if !taken.is_empty() => break,
+                Err(fault) => return Err(fault),
+                Ok(None) => return Ok(vec![read_paged(&mut locked, key, fields, now_ms)?]),
+            }
+            if bytes >= MAX_BYTES_TOGETHER {
+                break;
+            }
+        }
+        drop(locked);
+        // The next call notes it again.
+        drop(access.take_missing());
+        taken.into_iter().map(|value| self.finish(value, fields, now_ms)).collect()
+    }
+
+    /// The values of all `names`, unless that needs a wait or more than `max_bytes`.
+    pub(super) fn read_small(
+        &self,
+        access: &mut Access<'_>,
+        names: &[Arc<[u8]>],
+        fields: &Fields,
+        max_bytes: usize,
+    ) -> Option<Vec<Option<Value>>> {
+        let keys: Vec<Key<'_>> = names.iter().map(|name| self.key(access, name)).collect();
+        let values = with_steady_clock(access, |access, now_ms| {
+            let mut locked = access.acquire_all(&keys).ok()?;
+            let taken = self.take_all(&mut locked, names, fields, now_ms, max_bytes)?;
+            drop(locked);
+            taken.into_iter().map(|value| self.finish(value, fields, now_ms).ok()).collect()
+        });
+        drop(access.take_missing());
+        values
+    }
+
+    /// The values of locked keys, unless one is not in memory or they exceed `max_bytes`.
+    pub(super) fn take_all(
+        &self,
+        locked: &mut Locked<'_, '_>,
+        names: &[Arc<[u8]>],
+        fields: &Fields,
+        now_ms: u64,
+        max_bytes: usize,
+    ) -> Option<Vec<Taken>> {
+        let mut bytes = 0;
+        let take = |name: &Arc<[u8]>| {
+            let key = locked.key(self.db, slot::shard_of(name, self.shards), name);
+            self.take(locked, &key, fields, now_ms, &mut bytes).ok()?.filter(|_| bytes <= max_bytes)
+        };
+        names.iter().map(take).collect()
+    }
+
+    /// `None` for a hash with pages. Adds the value's size to `bytes`.
+    fn take(
+        &self,
+        locked: &mut Locked<'_, '_>,
+        key: &Key<'_>,
+        fields: &Fields,
+        now_ms: u64,
+        bytes: &mut usize,
+    ) -> Result<Option<Taken>, Fault> {
         let is_document = |meta: Meta| {
             meta.kind == kind_of(self.key_type) && !(1..now_ms).contains(&meta.end_ms())
         };
-        if !locked.value_info(&key)?.is_some_and(|info| is_document(info.meta)) {
+        if !locked.value_info(key)?.is_some_and(|info| is_document(info.meta)) {
+            return Ok(Some(Taken::Copied(None)));
+        }
+        let entry = if self.touches { locked.get(key)? } else { locked.peek(key)? };
+        let Some(entry) = entry else { return Ok(Some(Taken::Copied(None))) };
+        if paged_bytes(&entry).is_some() {
             return Ok(None);
         }
-        let entry = if self.touches { locked.get(&key)? } else { locked.peek(&key)? };
-        let Some(entry) = entry else { return Ok(None) };
-        if paged_bytes(&entry).is_some() {
-            return locked.read_pages(&key, Keep::Pages, |entry, pages| {
-                with_elements::<Hash, _>(Some(entry), pages, |hash| {
-                    Ok(hash.and_then(|hash| self.copy_hash(&entry, hash.view.live(now_ms))))
-                })
-            })?;
-        }
-        let Some(snapshot) = Snapshot::of_large(&entry) else { return self.copy(entry, now_ms) };
-        drop(locked);
-        self.copy(snapshot.entry(), now_ms)
+        let len = match fields {
+            Fields::Named(names) if self.key_type == KeyType::Hash => {
+                let live = StoredValue::<Hash>::of(entry)?.view.live(now_ms);
+                match live.bytes() {
+                    small @ ..=SMALL_HASH_BYTES => small,
+                    _ => names.iter().filter_map(|it| live.get(it)).map(|it| it.value.len()).sum(),
+                }
+            }
+            _ => entry.image_len(),
+        };
+        *bytes += len;
+        // A copy of a JSON document shares its contents.
+        let is_long = len > MAX_LOCKED_COPY_BYTES && self.key_type == KeyType::Hash;
+        Ok(Some(match is_long.then(|| Snapshot::of_large(&entry)).flatten() {
+            Some(snapshot) => Taken::Snapshot(snapshot),
+            None => Taken::Copied(self.copy(entry, fields, now_ms)?),
+        }))
     }
 
-    fn copy(&self, entry: Entry<'_>, now_ms: u64) -> Result<Option<Value>, Fault> {
+    /// Completes the copy of a value, without any lock.
+    pub(super) fn finish(
+        &self,
+        taken: Taken,
+        fields: &Fields,
+        now_ms: u64,
+    ) -> Result<Option<Value>, Fault> {
+        match taken {
+            Taken::Copied(value) => Ok(value),
+            Taken::Snapshot(snapshot) => self.copy(snapshot.entry(), fields, now_ms),
+        }
+    }
+
+    fn copy(&self, entry: Entry<'_>, fields: &Fields, now_ms: u64) -> Result<Option<Value>, Fault> {
         if self.key_type == KeyType::Hash {
-            return Ok(self.copy_hash(&entry, StoredValue::<Hash>::of(entry)?.view.live(now_ms)));
+            return Ok(copy_hash(
+                &entry,
+                StoredValue::<Hash>::of(entry)?.view.live(now_ms),
+                fields,
+            ));
         }
         let contents = Contents::Json(StoredValue::<Document>::of(entry)?.view.to_json()?);
         Ok(Some(Value { contents, expiry_ms: expiry_of(&entry), field_expiry_ms: None }))
     }
+}
 
-    /// `None` if all fields have expired.
-    fn copy_hash(&self, entry: &Entry<'_>, live: Live<'_>) -> Option<Value> {
-        let (mut bytes, mut ends, mut is_empty) = (Vec::new(), Vec::new(), true);
-        let mut first_expiry_ms = u64::MAX;
-        live.for_each(|name, field| {
-            is_empty = false;
-            if field.expiry_ms != 0 {
-                first_expiry_ms = first_expiry_ms.min(field.expiry_ms);
-            }
-            if (self.wants_field)(name) {
-                for part in [name, field.value] {
-                    bytes.extend_from_slice(part);
-                    ends.push(bytes.len());
-                }
-            }
-        });
-        (!is_empty).then(|| Value {
-            contents: Contents::Hash(bytes, ends),
-            expiry_ms: expiry_of(entry),
-            field_expiry_ms: Some(first_expiry_ms).filter(|ms| *ms != u64::MAX),
-        })
+/// Calls `read` with the time by which keys count as expired.
+///
+/// A lookup deletes an expired key. After a jump of the clock, that would be every key of the index
+/// that has a TTL, although the engine itself waits for the clock to settle.
+pub(super) fn with_steady_clock<'e, R>(
+    access: &mut Access<'e>,
+    read: impl FnOnce(&mut Access<'e>, u64) -> R,
+) -> R {
+    let now_ms = access.expiry_clock_ms();
+    if now_ms == 0 || access.is_clock_steady() {
+        return read(access, now_ms);
     }
+    access.set_replaying(true);
+    let result = read(access, now_ms);
+    access.set_replaying(false);
+    result
+}
+
+fn read_paged(
+    locked: &mut Locked<'_, '_>,
+    key: &Key<'_>,
+    fields: &Fields,
+    now_ms: u64,
+) -> Result<Option<Value>, Fault> {
+    locked.read_pages(key, Keep::Pages, |entry, pages| {
+        with_elements::<Hash, _>(Some(entry), pages, |hash| {
+            Ok(hash.and_then(|hash| copy_hash(&entry, hash.view.live(now_ms), fields)))
+        })
+    })?
+}
+
+/// `None` if all fields have expired. The cost depends only on the chosen fields, unless the hash
+/// has none of them and others expire.
+fn copy_hash(entry: &Entry<'_>, live: Live<'_>, fields: &Fields) -> Option<Value> {
+    let (mut bytes, mut ends, mut field_expiry_ms) = (Vec::new(), Vec::new(), None);
+    let mut add = |name: &[u8], field: Field<'_>| {
+        if field.expiry_ms != 0 {
+            field_expiry_ms = Some(field.expiry_ms.min(field_expiry_ms.unwrap_or(u64::MAX)));
+        }
+        for part in [name, field.value] {
+            bytes.extend_from_slice(part);
+            ends.push(bytes.len());
+        }
+    };
+    match fields {
+        Fields::All => live.for_each(add),
+        Fields::Named(names) => {
+            names.iter().for_each(|name| live.get(name).into_iter().for_each(|it| add(name, it)));
+        }
+    }
+    if ends.is_empty() {
+        if live.is_empty() {
+            return None;
+        }
+        // The key ends with its last field.
+        field_expiry_ms = live.earliest_expiry();
+    }
+    Some(Value {
+        contents: Contents::Hash(bytes, ends),
+        expiry_ms: expiry_of(entry),
+        field_expiry_ms,
+    })
 }
 
 /// The type tag of the values that an index covers.

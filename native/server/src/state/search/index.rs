@@ -6,16 +6,16 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ferric_commands::{Fault, Outcome};
 use ferric_engine::{Access, Engine, Lsn};
-use ferric_runtime::sync::{Mutex, RwLock, RwLockWriteGuard};
+use ferric_runtime::sync::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use ferric_search::{Definition, Index, Stamp};
 
 use super::backlog::{Backlog, Building};
 use super::definitions::StoredIndex;
-use super::documents::Reader;
+use super::documents::{Fields, Reader, Value};
 use super::memory::Memory;
 
 /// Keys that are read between two checks of the time, and fetched from disk together.
@@ -39,7 +39,7 @@ pub(crate) struct LiveIndex {
     pub(super) contents: RwLock<Contents>,
     /// The number of transactions that wait for the contents.
     pub(super) transactions: AtomicUsize,
-    memory: Arc<Memory>,
+    pub(super) memory: Arc<Memory>,
     /// This index's part of `memory`.
     bytes: AtomicUsize,
 }
@@ -123,6 +123,47 @@ impl LiveIndex {
         self.backlog.lock().building()
     }
 
+    /// Whether its backlog is so long that writers have to wait.
+    pub(crate) fn is_lagging(&self) -> bool {
+        self.backlog.lock().is_long()
+    }
+
+    /// With `touches`, a read counts as a use of the key.
+    pub(super) fn reader(&self, engine: &Engine, touches: bool) -> Reader<'_> {
+        Reader {
+            db: self.db,
+            shards: engine.shards() as u16,
+            key_type: self.definition.key_type(),
+            touches,
+            transactions: &self.transactions,
+            read_ahead: None,
+        }
+    }
+
+    pub(super) fn indexed_fields(&self) -> Fields {
+        Fields::of(Some(self.definition.hash_fields()))
+    }
+
+    /// Waits for the contents outside the epoch. Their holder may be fetching documents, for which
+    /// the read cache must be able to reuse memory.
+    pub(super) fn read_contents(
+        &self,
+        access: &mut Access<'_>,
+        deadline: Instant,
+    ) -> Option<RwLockReadGuard<'_, Contents>> {
+        let wait = || self.contents.try_read_until(deadline);
+        self.contents.try_read().or_else(|| access.unpinned(wait))
+    }
+
+    /// Like [`LiveIndex::read_contents`], for a change.
+    pub(super) fn write_contents(
+        &self,
+        access: &mut Access<'_>,
+        deadline: Instant,
+    ) -> Option<RwLockWriteGuard<'_, Contents>> {
+        access.unpinned(|| self.contents.try_write_until(deadline))
+    }
+
     /// Locks the contents for background work, unless that would make queries wait for long.
     pub(super) fn try_write(&self) -> Option<RwLockWriteGuard<'_, Contents>> {
         self.contents.try_write_for(BACKGROUND_TIMEOUT)
@@ -202,41 +243,12 @@ impl LiveIndex {
         if keys.is_empty() {
             return Ok(());
         }
-        let definition = &*self.definition;
-        let mut reader = Reader {
-            read_ahead: 0,
-            db: self.db,
-            shards: engine.shards() as u16,
-            key_type: definition.key_type(),
-            wants_field: &|name| definition.reads_field(name),
-            touches: false,
-            transactions: &self.transactions,
-        };
-        let (version, mut unread, mut outcome) = (contents.scan_version, Vec::new(), Ok(()));
-        contents.consistent_at = None;
-        contents.judged_ms = contents.judged_ms.max(engine.clock_ms());
-        // Replicated writes, and those of a migration, are never refused.
-        let max_bytes = contents.index.memory_bytes().saturating_add(self.memory.headroom(engine));
-        let mut is_incomplete = false;
-        contents.modify(|index| {
+        let (mut reader, fields) = (self.reader(engine, false), self.indexed_fields());
+        let (mut unread, mut outcome) = (Vec::new(), Ok(()));
+        self.store_values(contents, engine, |store| {
             for (number, key) in keys.iter().enumerate() {
-                match reader.read(access, key, keys[number + 1..].iter().map(|key| &**key)) {
-                    Ok(None) => _ = index.remove(key),
-                    Ok(Some(_))
-                        if index.memory_bytes() >= max_bytes && index.stamp(key).is_none() =>
-                    {
-                        is_incomplete = true;
-                    }
-                    Ok(Some(value)) => {
-                        let after = |last_ms: u64| last_ms.saturating_add(1);
-                        let ends_ms = value.expiry_ms.into_iter().chain(value.field_expiry_ms);
-                        let stamp = Stamp {
-                            version,
-                            expires_at_ms: value.expiry_ms.map(after),
-                            refresh_at_ms: ends_ms.min().map(after),
-                        };
-                        index.put(key, value.with_source(|it| definition.extract(it)), stamp);
-                    }
+                match reader.read(access, &keys[number..], 1, &fields) {
+                    Ok(mut values) => store(key, values.pop().flatten()),
                     Err(Fault::Error(cause)) => {
                         unread.push(key);
                         outcome = Err(self.unreadable(key, &cause));
@@ -251,11 +263,44 @@ impl LiveIndex {
             }
         });
         contents.depends_on = contents.depends_on.max(access.depends_on());
-        contents.is_incomplete |= is_incomplete;
-        self.note_memory(contents, engine);
         let mut backlog = self.backlog.lock();
         unread.into_iter().for_each(|key| backlog.add(key));
         outcome
+    }
+
+    /// Gives the index the values that `supply` passes to its argument. The caller notes the log
+    /// position that they depend on.
+    pub(super) fn store_values(
+        &self,
+        contents: &mut Contents,
+        engine: &Engine,
+        supply: impl FnOnce(&mut dyn FnMut(&[u8], Option<Value>)),
+    ) {
+        contents.consistent_at = None;
+        contents.judged_ms = contents.judged_ms.max(engine.clock_ms());
+        // Replicated writes, and those of a migration, are never refused.
+        let max_bytes = contents.index.memory_bytes().saturating_add(self.memory.headroom(engine));
+        let (version, mut is_incomplete) = (contents.scan_version, false);
+        contents.modify(|index| {
+            supply(&mut |key, value| match value {
+                None => _ = index.remove(key),
+                Some(_) if index.memory_bytes() >= max_bytes && index.stamp(key).is_none() => {
+                    is_incomplete = true;
+                }
+                Some(value) => {
+                    let after = |last_ms: u64| last_ms.saturating_add(1);
+                    let ends_ms = value.expiry_ms.into_iter().chain(value.field_expiry_ms);
+                    let stamp = Stamp {
+                        version,
+                        expires_at_ms: value.expiry_ms.map(after),
+                        refresh_at_ms: ends_ms.min().map(after),
+                    };
+                    index.put(key, value.with_source(|it| self.definition.extract(it)), stamp);
+                }
+            });
+        });
+        contents.is_incomplete |= is_incomplete;
+        self.note_memory(contents, engine);
     }
 
     fn unreadable(&self, key: &[u8], cause: &str) -> Fault {

@@ -123,7 +123,13 @@ impl Task {
             || contents.needs_scan(engine)
             || contents.index.needs_maintenance();
         drop(contents);
-        let Some(mut contents) = has_work.then(|| live.try_write()).flatten() else { return false };
+        if !has_work {
+            return false;
+        }
+        let Some(mut contents) = live.try_write() else {
+            live.backlog.lock().note_held();
+            return false;
+        };
         live.scan_if_needed(&mut contents, engine);
         let (mut access, before) = (documents::enter(engine, 0), live.backlog.lock().len());
         let mut is_busy = match live.update(&mut contents, engine, &mut access) {

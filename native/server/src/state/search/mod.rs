@@ -9,9 +9,11 @@ mod build;
 pub(crate) mod cursors;
 pub(crate) mod definitions;
 pub(crate) mod documents;
+mod eviction;
 pub(crate) mod index;
 mod indexer;
 pub(crate) mod memory;
+pub(crate) mod query;
 mod registry;
 pub(crate) mod saved;
 pub(crate) mod view;
@@ -47,7 +49,7 @@ const RELOAD_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The reply to a write that could grow an index.
 pub(crate) const OUT_OF_MEMORY: &str = "OOM search indexes have reached half of the memory budget: \
-     delete documents, drop an index, or raise FERRICSTORE_MAX_MEMORY";
+     delete documents, drop an index, set an eviction policy, or raise FERRICSTORE_MAX_MEMORY";
 
 const UNCOMMITTED: Fault =
     Fault::error("ERR an index cannot be used in the transaction that creates or alters it");
@@ -64,6 +66,10 @@ pub(crate) struct Search {
     /// Some backlog is so long that writers have to wait.
     is_throttled: AtomicBool,
     memory: Arc<Memory>,
+    /// Held by the thread that evicts documents.
+    evicting: Mutex<()>,
+    /// The last eviction has found no document that its policy allows.
+    lacks_victims: AtomicBool,
     cursors: Cursors,
     waiters: Waiters,
     scans: AtomicU64,
@@ -83,15 +89,16 @@ struct Store {
 
 impl Default for Search {
     fn default() -> Search {
-        let memory = Arc::default();
         Search {
             is_active: AtomicBool::new(false),
             first_bytes: [const { AtomicBool::new(false) }; 256],
             registry: ArcSwap::default(),
             is_outdated: AtomicBool::new(false),
             is_throttled: AtomicBool::new(false),
-            cursors: Cursors::new(&memory),
-            memory,
+            memory: Arc::default(),
+            evicting: Mutex::new(()),
+            lacks_victims: AtomicBool::new(false),
+            cursors: Cursors::default(),
             waiters: Waiters::default(),
             scans: AtomicU64::new(0),
             store: OnceLock::new(),
@@ -324,14 +331,14 @@ impl Search {
         self.is_active() && (self.is_throttled.load(Relaxed) || self.memory.is_full())
     }
 
-    /// Whether any index covers a key.
-    pub(crate) fn covers(&self, db: u16, key: &[u8]) -> bool {
-        self.registry.load().covering(db, key).next().is_some()
-    }
-
-    /// An index of a key whose backlog is so long that writers have to wait.
-    pub(crate) fn lagging(&self, db: u16, key: &[u8]) -> Option<Arc<LiveIndex>> {
-        self.registry.load().covering(db, key).find(|live| live.backlog.lock().is_long()).cloned()
+    /// An index that covers a key and for which `accepts` holds.
+    pub(crate) fn covering(
+        &self,
+        db: u16,
+        key: &[u8],
+        mut accepts: impl FnMut(&LiveIndex) -> bool,
+    ) -> Option<Arc<LiveIndex>> {
+        self.registry.load().covering(db, key).find(|live| accepts(live)).cloned()
     }
 
     pub(crate) fn memory(&self) -> &Memory {

@@ -1,8 +1,7 @@
-//! Gives a query an index and documents that equal one recent state of the database.
+//! Gives a query an index that equals one recent state of the database.
 //!
-//! A query first works off the backlog. If writers keep adding to it, it takes the rest with all
-//! shards locked. It then runs without them, and reads the documents of its hits one by one. If one
-//! of those has changed meanwhile, the query starts again, and in the end keeps the shards locked.
+//! A query first works off the backlog. If writers keep adding to it, it makes a *cut*: it copies
+//! the indexed fields of the remaining keys with all shards locked, and indexes them afterwards.
 //!
 //! In a transaction, its uncommitted writes enter the index too, but stay in the backlog. Any other
 //! query therefore reads those keys again, which it can only do once the transaction has ended.
@@ -13,18 +12,24 @@ use std::time::{Duration, Instant};
 
 use ferric_commands::{Fault, Rerun};
 use ferric_engine::{Access, Engine};
+use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::{RwLockReadGuard, RwLockWriteGuard};
 use ferric_runtime::time;
-use ferric_search::{Index, Page};
+use ferric_search::Index;
 
 use super::backlog::Building;
-use super::documents::{self, Reader, retry_while_locked};
+use super::documents::{
+    self, Fields, MAX_KEYS_TOGETHER, Taken, Value, retry_while_locked, with_steady_clock,
+};
 use super::index::{BATCH_KEYS, Contents, LiveIndex};
 
-/// Attempts of a query during which writers continue.
-const UNLOCKED_ATTEMPTS: u32 = 2;
-/// Keys beyond its initial backlog that a query reads before it locks the shards.
+/// Keys beyond its initial backlog that a query reads before it makes a cut.
 const MAX_CHASED_KEYS: usize = 4 * BATCH_KEYS;
+/// The most keys and bytes that a cut copies.
+const MAX_CUT_KEYS: usize = 16 << 10;
+const MAX_CUT_BYTES: usize = 16 << 20;
+/// Cuts that may fail before a query reads the backlog in a transaction, which can wait for pages.
+const MAX_CUTS: u32 = 4;
 /// How long a transaction waits for an index. Others release it sooner if they need a shard.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -36,7 +41,7 @@ const REARRANGED: Fault = Fault::error(
 #[derive(Debug)]
 pub(crate) enum Stop {
     Building(Building),
-    /// The document of a hit is newer than the index.
+    /// The document of a hit is newer than the index, or the index has been rebuilt.
     Changed,
     TimedOut,
     Fault(Fault),
@@ -57,12 +62,14 @@ impl Stop {
     }
 }
 
-/// A consistent index, with access to its documents.
-pub(crate) struct View<'v, 'e> {
-    live: &'v LiveIndex,
+/// A consistent index.
+pub(crate) struct View<'v> {
     pub(crate) index: &'v Index,
-    access: &'v mut Access<'e>,
-    request: ViewRequest<'v>,
+    now_ms: u64,
+    /// The number of changes in its state. Not meaningful in a transaction.
+    pub(super) changes: u64,
+    /// Changes when the index is rebuilt.
+    pub(super) scan_version: u64,
 }
 
 /// The execution context of a query.
@@ -75,43 +82,80 @@ pub(crate) struct ViewRequest<'r> {
 }
 
 impl ViewRequest<'_> {
-    fn check_deadline(&self) -> Result<(), Stop> {
+    pub(super) fn check_deadline(&self) -> Result<(), Stop> {
         if time::now() < self.deadline { Ok(()) } else { Err(Stop::TimedOut) }
     }
 }
 
-impl View<'_, '_> {
-    /// The time at which no document of the index has expired.
-    pub(crate) fn now_ms(&self) -> u64 {
-        self.access.expiry_clock_ms()
+impl<'v> View<'v> {
+    fn of(contents: &'v Contents, access: &mut Access<'_>) -> View<'v> {
+        access.depend_on_position(contents.depends_on);
+        View {
+            index: &contents.index,
+            now_ms: access.expiry_clock_ms(),
+            changes: contents.consistent_at.unwrap_or(0),
+            scan_version: contents.scan_version,
+        }
     }
 
-    /// Adds the documents of a page's hits to it.
-    pub(crate) fn load(&mut self, page: &mut Page) -> Result<(), Stop> {
-        let mut reader = Reader {
-            read_ahead: 0,
-            db: self.live.db,
-            shards: self.request.engine.shards() as u16,
-            key_type: self.live.definition.key_type(),
-            wants_field: &|_| true,
-            touches: self.request.touches,
-            transactions: &self.live.transactions,
-        };
-        for position in 0..page.hits().len() {
-            self.request.check_deadline()?;
-            let (key, later) = (&page.hits()[position].key, &page.hits()[position + 1..]);
-            let later = later.iter().take(BATCH_KEYS).map(|hit| &*hit.key);
-            let value = reader.read(self.access, key, later)?.ok_or(Stop::Changed)?;
-            if !self.access.is_in_transaction() {
-                let backlog = self.live.backlog.lock();
-                if backlog.contains(key) || backlog.building().is_some() {
-                    return Err(Stop::Changed);
-                }
-            }
-            value.with_source(|source| page.load(position, source)).map_err(Stop::of_search)?;
-        }
-        Ok(())
+    /// The time at which no document of the index has expired.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.now_ms
     }
+}
+
+/// Documents that a cut copies, so that they belong to the same state as the index: the hits of
+/// earlier attempts, and the keys that were written last.
+pub(super) struct Copies {
+    fields: Fields,
+    keys: Vec<Arc<[u8]>>,
+    values: HashMap<Arc<[u8]>, Option<Value>>,
+}
+
+impl Copies {
+    pub(super) fn new(fields: Fields) -> Copies {
+        Copies { fields, keys: Vec::new(), values: HashMap::default() }
+    }
+
+    pub(super) fn add_keys(&mut self, keys: Vec<Arc<[u8]>>) {
+        self.keys.extend(keys);
+        self.keys.sort_unstable();
+        self.keys.dedup();
+    }
+
+    pub(super) fn has_fields(&self, fields: &Fields) -> bool {
+        self.fields == *fields
+    }
+
+    pub(super) fn has(&self, key: &[u8]) -> bool {
+        self.values.contains_key(key)
+    }
+
+    pub(super) fn take(&mut self, key: &[u8]) -> Option<Option<Value>> {
+        self.values.remove(key)
+    }
+}
+
+/// Calls `read` with an access that may wait for the disk, and makes the replies of `outer` depend
+/// on what that has seen. In a transaction, it is `outer` itself.
+pub(super) fn with_access<R>(
+    outer: &mut Access<'_>,
+    request: ViewRequest<'_>,
+    read: impl FnOnce(&mut Access<'_>) -> R,
+) -> R {
+    if outer.is_in_transaction() {
+        return read(outer);
+    }
+    let now_ms = outer.now_ms();
+    // Otherwise the read cache could free nothing while the query waits for documents.
+    let (result, position) = outer.unpinned(|| {
+        let mut access = documents::enter(request.engine, now_ms);
+        let result = read(&mut access);
+        access.defer_changed();
+        (result, access.depends_on())
+    });
+    outer.depend_on_position(position);
+    result
 }
 
 impl LiveIndex {
@@ -121,41 +165,62 @@ impl LiveIndex {
         &self,
         outer: &mut Access<'_>,
         request: ViewRequest<'_>,
-        mut read: impl FnMut(&mut View<'_, '_>) -> Result<R, Stop>,
+        read: impl FnOnce(&View<'_>) -> Result<R, Stop>,
+    ) -> Result<R, Stop> {
+        let changes = self.backlog.lock().changes();
+        with_access(outer, request, |access| self.show(access, request, changes, None, read))
+    }
+
+    /// [`LiveIndex::view`] if that needs neither work nor a wait.
+    pub(super) fn try_view<R>(
+        &self,
+        access: &mut Access<'_>,
+        engine: &Engine,
+        read: impl FnOnce(&View<'_>) -> R,
+    ) -> Option<R> {
+        let contents = self.contents.try_read()?;
+        let backlog = self.backlog.lock();
+        let (changes, is_built) = (backlog.changes(), backlog.building().is_none());
+        drop(backlog);
+        // The clock of a batch can be behind that of a query which enters the store by itself.
+        let is_current = is_built
+            && !contents.has_due(engine.clock_ms())
+            && contents.is_current(changes, engine, access);
+        is_current.then(|| read(&View::of(&contents, access)))
+    }
+
+    /// Calls `read` with a state that has at least this many changes. `access` must come from
+    /// [`with_access`].
+    pub(super) fn show<R>(
+        &self,
+        access: &mut Access<'_>,
+        request: ViewRequest<'_>,
+        changes: u64,
+        copies: Option<&mut Copies>,
+        read: impl FnOnce(&View<'_>) -> Result<R, Stop>,
     ) -> Result<R, Stop> {
         self.check_built()?;
-        if outer.is_in_transaction() {
-            return self.view_in_transaction(outer, request, read);
+        if access.is_in_transaction() {
+            return self.view_in_transaction(access, request, read);
         }
-        let (changes, mut attempts) = (self.backlog.lock().changes(), 0);
-        loop {
-            let now_ms = outer.now_ms();
-            // Otherwise the read cache could free nothing while the query waits for documents.
-            let (result, position) = outer.unpinned(|| {
-                let mut access = documents::enter(request.engine, now_ms);
-                let contents = match attempts < UNLOCKED_ATTEMPTS {
-                    true => self.current(&mut access, request, changes),
-                    false => self.catch_up(&mut access, request, true),
-                };
-                let result =
-                    contents.and_then(|it| self.show(&it, &mut access, request, &mut read));
-                access.roll_back();
-                access.defer_changed();
-                (result, access.depends_on())
-            });
-            outer.depend_on_position(position);
-            match result {
-                Err(Stop::Changed) if attempts < UNLOCKED_ATTEMPTS => attempts += 1,
-                result => return result,
-            }
-        }
+        let current = match copies {
+            Some(_) => None,
+            None => Some(self.read_contents(access, request.deadline).ok_or(Stop::TimedOut)?),
+        };
+        let contents = match current.filter(|it| it.is_current(changes, request.engine, access)) {
+            Some(contents) => contents,
+            None => self.catch_up(access, request, copies)?,
+        };
+        self.check_built()?;
+        let view = View::of(&contents, access);
+        access.unpinned(|| read(&view))
     }
 
     fn view_in_transaction<R>(
         &self,
         access: &mut Access<'_>,
         request: ViewRequest<'_>,
-        mut read: impl FnMut(&mut View<'_, '_>) -> Result<R, Stop>,
+        read: impl FnOnce(&View<'_>) -> Result<R, Stop>,
     ) -> Result<R, Stop> {
         drop(access.acquire_every()?);
         let (written, changes) = (self.written_keys(access)?, self.backlog.lock().changes());
@@ -163,7 +228,8 @@ impl LiveIndex {
             && let Some(contents) = self.contents.try_read()
             && contents.is_current(changes, request.engine, access)
         {
-            return self.show(&contents, access, request, &mut read);
+            self.check_built()?;
+            return read(&View::of(&contents, access));
         }
         self.transactions.fetch_add(1, Relaxed);
         let contents = self.contents.try_write_for(TRANSACTION_TIMEOUT);
@@ -176,7 +242,7 @@ impl LiveIndex {
             contents.consistent_at = None;
         }
         drained?;
-        self.show(&contents, access, request, &mut read)
+        read(&View::of(&contents, access))
     }
 
     /// Calls `read` with the index as it is, which may be incomplete.
@@ -185,7 +251,7 @@ impl LiveIndex {
         outer: &mut Access<'_>,
         read: impl FnOnce(&Index) -> R,
     ) -> Result<R, Fault> {
-        let contents = self.contents.try_read_until(time::now() + TRANSACTION_TIMEOUT);
+        let contents = self.read_contents(outer, time::now() + TRANSACTION_TIMEOUT);
         let contents = contents.ok_or(Fault::Rerun(Rerun::Contended))?;
         outer.depend_on_position(contents.depends_on);
         Ok(read(&contents.index))
@@ -195,52 +261,109 @@ impl LiveIndex {
         self.building().map_or(Ok(()), |building| Err(Stop::Building(building)))
     }
 
-    fn show<R>(
-        &self,
-        contents: &Contents,
-        access: &mut Access<'_>,
-        request: ViewRequest<'_>,
-        read: &mut impl FnMut(&mut View<'_, '_>) -> Result<R, Stop>,
-    ) -> Result<R, Stop> {
-        self.check_built()?;
-        access.depend_on_position(contents.depends_on);
-        read(&mut View { live: self, index: &contents.index, access, request })
-    }
-
-    /// The contents, once they are consistent and have this many changes.
-    fn current(
-        &self,
-        access: &mut Access<'_>,
-        request: ViewRequest<'_>,
-        changes: u64,
-    ) -> Result<RwLockReadGuard<'_, Contents>, Stop> {
-        let contents = self.contents.try_read_until(request.deadline).ok_or(Stop::TimedOut)?;
-        if contents.is_current(changes, request.engine, access) {
-            return Ok(contents);
-        }
-        drop(contents);
-        self.catch_up(access, request, false)
-    }
-
-    /// Makes the contents consistent. With `keeps_shards`, `access` is left in a transaction over
-    /// all shards.
+    /// Makes the contents consistent, and fills `copies` if that is possible.
     fn catch_up(
         &self,
         access: &mut Access<'_>,
         request: ViewRequest<'_>,
-        keeps_shards: bool,
+        mut copies: Option<&mut Copies>,
     ) -> Result<RwLockReadGuard<'_, Contents>, Stop> {
-        let mut contents = self.contents.try_write_until(request.deadline).ok_or(Stop::TimedOut)?;
-        let max_keys = self.backlog.lock().len() + MAX_CHASED_KEYS;
-        if !self.drain(&mut contents, access, request, max_keys)? || keeps_shards {
-            retry_while_locked(&self.transactions, || Ok(access.begin(None)?))?;
-            access.let_transaction_wait();
-            self.drain(&mut contents, access, request, usize::MAX)?;
-            if !keeps_shards {
-                access.roll_back();
+        let mut contents = self.write_contents(access, request.deadline).ok_or(Stop::TimedOut)?;
+        copies.iter_mut().for_each(|copies| copies.values.clear());
+        for attempt in 0..MAX_CUTS {
+            let keys = self.backlog.lock().len();
+            // The keys that were written last are the likeliest hits to change again.
+            let keeps_backlog = copies.is_some()
+                && attempt == 0
+                && keys <= MAX_KEYS_TOGETHER
+                && !contents.has_due(access.expiry_clock_ms());
+            let is_drained = !keeps_backlog
+                && self.drain(&mut contents, access, request, keys + MAX_CHASED_KEYS)?;
+            if is_drained && copies.is_none()
+                || self.cut(&mut contents, access, request, copies.as_deref_mut())?
+            {
+                return Ok(RwLockWriteGuard::downgrade(contents));
             }
         }
-        Ok(RwLockWriteGuard::downgrade(contents))
+        retry_while_locked(&self.transactions, || Ok(access.begin(None)?))?;
+        access.let_transaction_wait();
+        let drained = self.drain(&mut contents, access, request, usize::MAX);
+        access.roll_back();
+        drained.map(|_| RwLockWriteGuard::downgrade(contents))
+    }
+
+    /// Gives the index the values that the backlog's keys have at one instant. Returns `false`
+    /// without any effect if they are too many, or not all in memory.
+    fn cut(
+        &self,
+        contents: &mut Contents,
+        access: &mut Access<'_>,
+        request: ViewRequest<'_>,
+        copies: Option<&mut Copies>,
+    ) -> Result<bool, Stop> {
+        let now_ms = access.expiry_clock_ms();
+        let cut = retry_while_locked(&self.transactions, || {
+            with_steady_clock(access, |access, _| {
+                self.take_cut(access, request, copies.as_deref(), now_ms)
+            })
+        });
+        drop(access.take_missing());
+        let Some(Cut { changes, keys, indexed, copied }) = cut? else { return Ok(false) };
+        let (reader, fields) = (self.reader(request.engine, false), self.indexed_fields());
+        let mut unread = Vec::new();
+        self.store_values(contents, request.engine, |store| {
+            for (key, taken) in keys.iter().zip(indexed) {
+                match reader.finish(taken, &fields, now_ms) {
+                    Ok(value) => store(key, value),
+                    // The next read of the key reports this.
+                    Err(_) => unread.push(key),
+                }
+            }
+        });
+        contents.depends_on = contents.depends_on.max(access.depends_on());
+        unread.iter().for_each(|key| self.backlog.lock().add(key));
+        contents.consistent_at = unread.is_empty().then_some(changes);
+        self.scan_if_needed(contents, request.engine);
+        self.check_built()?;
+        if let Some(copies) = copies.filter(|_| unread.is_empty()) {
+            for (key, taken) in copied {
+                copies.values.insert(key, reader.finish(taken, &copies.fields, now_ms)?);
+            }
+        }
+        Ok(unread.is_empty())
+    }
+
+    fn take_cut(
+        &self,
+        access: &mut Access<'_>,
+        request: ViewRequest<'_>,
+        copies: Option<&Copies>,
+        now_ms: u64,
+    ) -> Result<Option<Cut>, Fault> {
+        let (reader, fields) = (self.reader(request.engine, false), self.indexed_fields());
+        let mut locked = access.acquire_every()?;
+        // Reading an expired key adds it to the backlog, which therefore cannot stay locked.
+        let keys: Vec<_> = self.backlog.lock().keys().take(MAX_CUT_KEYS + 1).cloned().collect();
+        let take = || reader.take_all(&mut locked, &keys, &fields, now_ms, MAX_CUT_BYTES);
+        let Some(indexed) = (keys.len() <= MAX_CUT_KEYS).then(take).flatten() else {
+            return Ok(None);
+        };
+        let mut copied = Vec::new();
+        if let Some(copies) = copies {
+            let last_written = &keys[keys.len().saturating_sub(MAX_KEYS_TOGETHER)..];
+            for keys in [&copies.keys[..], last_written] {
+                let taken =
+                    reader.take_all(&mut locked, keys, &copies.fields, now_ms, MAX_CUT_BYTES);
+                copied.extend(keys.iter().cloned().zip(taken.into_iter().flatten()));
+            }
+        }
+        let mut backlog = self.backlog.lock();
+        // Only a build adds keys without their shard's lock.
+        if backlog.building().is_some() || backlog.len() != keys.len() {
+            return Ok(None);
+        }
+        backlog.take(keys.len());
+        Ok(Some(Cut { changes: backlog.changes(), keys, indexed, copied }))
     }
 
     /// Reads all expired keys and about `max_keys` changed ones. Returns whether the contents are
@@ -275,6 +398,16 @@ impl LiveIndex {
         let keys = access.written_keys(self.db).ok_or(REARRANGED)?;
         Ok(keys.filter(|key| self.definition.covers(key)).map(Arc::from).collect())
     }
+}
+
+/// What has been taken from the database with all shards locked.
+struct Cut {
+    changes: u64,
+    /// The backlog's keys, and their indexed fields.
+    keys: Vec<Arc<[u8]>>,
+    indexed: Vec<Taken>,
+    /// For [`Copies`].
+    copied: Vec<(Arc<[u8]>, Taken)>,
 }
 
 /// Returns a transaction's keys to the backlog, however its query ends. It must be dropped while

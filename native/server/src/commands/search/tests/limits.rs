@@ -29,14 +29,30 @@ fn writes_that_could_grow_a_full_index_are_refused() {
     store.write("HSET other a 1; SET d:text 1; EXPIRE d:0 1000; SELECT 1; HSET d:new n 1");
     assert_eq!(store.say("MOVE d:new 0"), OUT_OF_MEMORY);
     store.write("SELECT 0");
-    let writes =
-        ["HSET d:0 n 1", "RENAME other d:new", "COPY other d:new", "FT.CREATE j SCHEMA a TAG"];
+    let writes = [
+        "HSET d:0 tag b",
+        "HSET d:new views 1",
+        "RENAME other d:new",
+        "COPY other d:new",
+        "FT.CREATE j SCHEMA a TAG",
+    ];
     writes.iter().for_each(|write| assert_eq!(store.say(write), OUT_OF_MEMORY, "{write}"));
     assert!(store.exec("SET first 1; HSET d:new n 1").starts_with("EXECABORT"));
     assert!(store.eval("return redis.call('HSET', 'd:new', 'n', 1)").starts_with("OOM search"));
     assert_eq!(store.say("EXISTS first d:new"), "0");
     assert_eq!(store.found("@n:[0 1]"), "d:0 d:1");
     assert_eq!(store.say(CREATE), "Index already exists");
+}
+
+#[test]
+fn writes_that_cannot_grow_a_full_index_are_accepted() {
+    let (mut store, _) = exhausted();
+    store.write("HSET d:0 views 1 body x; HINCRBY d:0 views 1; HINCRBY d:0 n 7; RENAME d:1 d:x");
+    store.write("HEXPIRE d:0 1000 FIELDS 1 tag; HSETEX d:0 EX 1000 FIELDS 1 a b");
+    store.write("JSON.SET d:json $ {}");
+    assert_eq!(store.exec("HINCRBY d:2 views 1"), "1");
+    assert_eq!(store.eval("return redis.call('HINCRBY', 'd:2', 'views', 1)"), "2");
+    assert_eq!(store.say("HSET d:0 views 2 tag b"), OUT_OF_MEMORY);
 }
 
 #[test]
@@ -130,9 +146,18 @@ fn writers_wait_while_the_backlog_is_long() {
 }
 
 #[test]
-fn queries_leave_the_connection_threads() {
+fn only_short_queries_run_on_the_connection_threads() {
     let mut store = with_index();
-    let Fixture { server, session, .. } = &mut *store;
-    let progress = server.execute(session, &command("FT.SEARCH i *"), &mut Vec::new(), false);
-    assert_eq!(progress.next, Next::Long);
+    store.eval("for n = 3, 3000 do redis.call('HSET', 'd:' .. n, 'n', n) end");
+    store.write(&format!("HSET d:3 body {}", "x".repeat(100_000)));
+    let next = |store: &mut Store, query: &str| {
+        let mut session = store.server.connect(local_peer(2)).expect("accepted");
+        store.server.execute(&mut session, &command(query), &mut Vec::new(), false).next
+    };
+    assert_eq!(store.found("@tag:{a}"), "d:1");
+    assert_eq!(next(&mut store, "FT.SEARCH i @tag:{a}"), Next::Read);
+    for query in ["*", "@n>=3 SORTBY n DIALECT 2", "@n==3 DIALECT 2", "@n<200 LIMIT 9 99 DIALECT 2"]
+    {
+        assert_eq!(next(&mut store, &format!("FT.SEARCH i {query}")), Next::Long, "{query}");
+    }
 }

@@ -2,10 +2,12 @@
 
 mod commands;
 mod consistency;
+mod eviction;
 mod limits;
 mod names;
 mod restarts;
 mod seeded;
+mod streaming;
 
 use std::time::Duration;
 
@@ -17,7 +19,7 @@ use ferric_runtime::thread;
 use crate::base::clock::wall_clock_us;
 use crate::testing::group::Group;
 use crate::testing::store::*;
-use crate::testing::{Fixture, encode, local_peer};
+use crate::testing::{encode, local_peer};
 
 const CREATE: &str = "FT.CREATE i PREFIX 1 d: SCHEMA tag TAG n NUMERIC";
 
