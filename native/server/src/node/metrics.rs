@@ -144,7 +144,7 @@ pub const METRICS: &[Metric] = &[
     gauge("search_indexes", "Search indexes.", |s| s.server.search().index_count()),
     gauge("search_indexes_building", "Search indexes that do not answer queries yet.",
         |s| s.server.search().building_count()),
-    gauge("search_memory_bytes", "Memory used by search indexes and cursors, within the budget.",
+    gauge("search_memory_bytes", "Memory used by search indexes, queries and cursors, within the budget.",
         |s| s.server.search().memory().bytes()),
     gauge("search_backlog_keys", "Changed keys that search indexes have yet to read.",
         |s| s.server.search().backlog_keys()),
