@@ -31,6 +31,10 @@ impl<'a> Arguments<'a> {
             && self.next().is_some()
     }
 
+    pub fn peek(&self) -> Option<&'a [u8]> {
+        self.0.first().copied()
+    }
+
     /// The number of arguments that are left.
     pub fn remaining(&self) -> usize {
         self.0.len()

@@ -13,7 +13,7 @@ mod document;
 mod error;
 mod execute;
 mod geo;
-mod highlight;
+mod hybrid;
 mod index;
 mod language;
 pub mod limits;
@@ -23,6 +23,7 @@ mod results;
 mod schema;
 mod shape;
 mod vector;
+mod vocabulary;
 mod words;
 
 pub use arguments::with_dialect;
@@ -32,7 +33,9 @@ pub use error::{
     ALIAS_EXISTS, DUPLICATE_FIELD, Error, INDEX_EXISTS, UNKNOWN_ALIAS, UNKNOWN_INDEX,
     UNKNOWN_INDEX_CAPITALIZED, no_such_index,
 };
-pub use index::{Index, Progress, Spelling, SpellingOptions, Stamp};
+pub use hybrid::{HybridReply, hybrid_searches};
+pub use index::{Index, Progress, Stamp};
 pub use request::{CursorOptions, Request};
 pub use results::{Hit, Need, Reply, Run, SortKey};
 pub use schema::{Definition, KeyType};
+pub use vocabulary::{Spelling, SpellingOptions};

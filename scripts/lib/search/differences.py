@@ -1,11 +1,19 @@
 """Where search differs from Redis Stack 7.4 on purpose, and the errors whose texts must be equal.
 
 Each difference has an example, which must differ. docs/reference/search.md describes them.
+
+There is one more. Redis misjudges some documents when it skips through a negation or a phrase, so
+its result depends on their neighbors. A disputed document is therefore indexed alone, and the
+difference is accepted if Redis then agrees with FerricStore.
+
+The generator also avoids two cases of dialect 3 on JSON. Redis omits a returned field that is an
+empty array, and its expressions do not take a loaded string as a string. The differences of
+aggregations are in docs/reference/aggregation.md.
 """
 
 SETUP = [
     "FT.CREATE i SCHEMA t TEXT b TEXT NOSTEM g TAG n NUMERIC l GEO s GEOSHAPE FLAT",
-    "HSET 1 t 'red fox' b 'dog run' g a.b n 1 s 'POINT(1 1)'",
+    "HSET 1 t 'red fox' b 'dog run' g a.b n 1 l 0,0 s 'POINT(1 1)'",
     "HSET 2 t 'pi 3.14 state of art' g x n 2",
     "HSET 3 t 'fox\ncub' g y",
     "HSET 4 t invalid s 'POINT(1)'",
@@ -13,9 +21,9 @@ SETUP = [
 
 # The arguments of FT.SEARCH after the index, and the reason.
 INTENDED = {
-    "'\"fox dog\"'": "A phrase does not continue in the next field, whose text is unrelated.",
     "'\"state of art\"' DIALECT 2": "Stop words are not indexed, so a phrase skips them.",
     "'\"fox fox\"'": "A word that is repeated in a phrase must occur twice.",
+    "'the|dog|cub|pi'": "Redis drops the later alternatives after a stop word.",
     "3.14": "A number is split as in documents. Redis cannot find it.",
     "cub": "A line break separates words. Redis joins them.",
     "$p PARAMS 2 p 'red fox' DIALECT 2": "A parameter is split into words. Redis finds nothing.",

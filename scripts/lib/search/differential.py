@@ -17,6 +17,8 @@ from support import Client, Refused, Server, seed
 
 COMMANDS_PER_ROUND = 500
 MAX_SHOWN = 12
+# The name of an index of one document, and the key of that.
+ALONE = "alone"
 
 
 def value_of(text: Any) -> Any:
@@ -72,13 +74,40 @@ class Comparison:
             if theirs != own or not isinstance(own, str):
                 self.fail("error text", command, theirs, own)
 
+    def agrees_on_single_documents(
+        self, command: Command, schema: Command, documents: list[Command]
+    ) -> bool:
+        """Whether the queries' matches differ, and Redis takes our side for each document alone."""
+        end = next((at for at, it in enumerate(command) if it in ("PARAMS", "DIALECT")), None)
+        own_options = [it in ("RETURN", "SORTBY", "NOCONTENT", "LOAD") for it in command].index(
+            True
+        )
+        query = [*command[2:own_options], "NOCONTENT", "LIMIT", "0", str(DOCUMENTS)]
+        query += command[end:] if end else []
+        _, theirs, own = self.replies([["FT.SEARCH", "i", *query]])[0]
+        if isinstance(theirs, str) or isinstance(own, str) or theirs == own:
+            return False
+        for write, key, *contents in documents:
+            if (key in theirs[1]) != (key in own[1]):
+                alone = ["FT.SEARCH", ALONE, *(ALONE if it == key else it for it in query)]
+                create = [ALONE if it in ("i", "d") else it for it in schema]
+                steps = [create, [write, ALONE, *contents], alone, ["FT.DROPINDEX", ALONE, "DD"]]
+                if self.clients[0].pipeline([*steps, ["DEL", ALONE]])[2][0] != (key in own[1]):
+                    return False
+        return True
+
     def check_round(self, number: int) -> None:
         generator = Round(f"{seed()}/{number}")
-        self.prepare([generator.schema(), *map(generator.document, range(DOCUMENTS))])
+        schema, documents = generator.schema(), [*map(generator.document, range(DOCUMENTS))]
+        self.prepare([schema, *documents])
         commands = [generator.command() for _ in range(COMMANDS_PER_ROUND)]
         for command, theirs, own in self.replies(commands):
             if isinstance(theirs, str) and theirs.startswith("Syntax error"):
-                self.counts["refused by both" if isinstance(own, str) else "accepted only here"] += 1
+                self.counts[
+                    "refused by both" if isinstance(own, str) else "accepted only here"
+                ] += 1
+            elif theirs != own and self.agrees_on_single_documents(command, schema, documents):
+                self.counts["equal for single documents"] += 1
             elif theirs != own:
                 self.fail(f"round {number}", command, theirs, own)
             elif isinstance(own, str):

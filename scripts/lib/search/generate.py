@@ -51,8 +51,8 @@ class Round:
             "s": "GEOSHAPE FLAT",
             "v": "VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2",
         }
-        words = ["FT.CREATE", "i", "ON", "JSON" if self.is_json else "HASH"]
-        words += self.pick(["", "", "STOPWORDS 0", "STOPWORDS 2 dog the"]).split() + ["SCHEMA"]
+        words = ["FT.CREATE", "i", "ON", "JSON" if self.is_json else "HASH", "PREFIX", "1", "d"]
+        words += self.pick(["", "", "STOPWORDS 0", "STOPWORDS 2 is the"]).split() + ["SCHEMA"]
         for name, kind in fields.items():
             words += ([f"$.{name}", "AS"] if self.is_json else []) + [name, *kind.split()]
         return [*words]
@@ -65,10 +65,10 @@ class Round:
 
         return "".join(self.some(word, 6))
 
-    def shape(self) -> str:
+    def shape(self, fraction: int) -> str:
         x, y, size = (self.random.randint(1, 6) for _ in range(3))
         if self.chance(0.3):
-            return f"POINT({x}.5 {y}.25)"
+            return f"POINT({x}.5 {y}.{fraction})"
         return f"POLYGON(({x} {y}, {x} {y + size}, {x + size} {y + size}, {x + size} {y}, {x} {y}))"
 
     def document(self, number: int) -> Command:
@@ -80,7 +80,7 @@ class Round:
             "c": ";".join(self.some(lambda: self.pick([*TAGS, "red", ""]), 2)),
             "n": self.pick(NUMBERS),
             "l": f"{self.random.randint(-3, 3)},{self.random.randint(40, 44)}",
-            "s": self.shape(),
+            "s": self.shape(25),
         }
         values = {name: value for name, value in values.items() if self.chance(0.85)}
         values |= {"k": self.pick(TAGS[:5]), "m": self.random.randint(-5, 20), "u": number}
@@ -89,7 +89,8 @@ class Round:
             if "n" in values:
                 values["n"] = self.pick([float(str(values["n"]))] * 8 + [[1, 100], None])
             if self.chance(0.1):
-                values[self.pick("gnt")] = self.pick([None, True, 5, "x", [], {}])
+                name = self.pick("gnt")
+                values[name] = self.pick([None, True, 5, "x", {}, 7 if name == "n" else []])
             return ["JSON.SET", f"d{number}", "$", json.dumps({**values, "v": vector})]
         if self.chance(0.05):
             values[self.pick("nl")] = "x"
@@ -106,7 +107,7 @@ class Round:
     def word(self) -> str:
         word, long = self.pick(PROSE + SHARED), self.pick(["running", "foxes", "walked", "blue"])
         phrase = " ".join(self.random.sample(PROSE, self.random.randint(1, 2)))
-        choices = [word] * 8 + [word.capitalize(), self.pick(STOP_WORDS), f'"{phrase}"']
+        choices = [word] * 8 + [word.capitalize(), f"{self.pick(STOP_WORDS)} {word}", f'"{phrase}"']
         choices += [f"{long[:3]}*", f"*{long[-2:]}", f"*{long[1:3]}*", f"%{long[1:]}%"]
         if self.dialect > 1:
             choices += [f"w'{long[0]}?{long[2]}*'"]
@@ -139,7 +140,7 @@ class Round:
             choices = [
                 f"ismissing(@{self.pick('gn')})",
                 f"@m{self.pick(['==', '!=', '<', '<=', '>', '>='])}{self.pick(NUMBERS)}",
-                f"@s:[{relation} {self.parameter(self.shape())}]",
+                f"@s:[{relation} {self.parameter(self.shape(75))}]",
                 '@c:{""}',
             ]
         return self.pick(choices)
@@ -155,11 +156,12 @@ class Round:
 
     def expression(self, depth: int, only_text: bool = False) -> str:
         operands = self.some(lambda: self.operand(depth, only_text), 2 if only_text else 3)
-        return "".join(it + self.pick([" ", " ", "|", " | "]) for it in operands[1:]) + operands[0]
+        separators = [" ", " ", "|", " | "]
+        return operands[0] + "".join(self.pick(separators) + it for it in operands[1:])
 
     def query(self) -> str:
         if self.chance(0.05):
-            words = " ".join(self.random.sample(["red", "blue", "car", "key"], 2))
+            words = " ".join(self.random.sample(["red", "blue", "café"], 2))
             order = self.pick(["true", "false"])
             return f"({words})=>{{$slop:{self.random.randint(0, 2)}; $inorder:{order}}}"
         query = self.expression(2)
@@ -168,7 +170,8 @@ class Round:
         return query + (f" ~{self.pick(PROSE[:5])}" if self.chance(0.03) else "")
 
     def search(self) -> Command:
-        words: Command = ["FT.SEARCH", "i", self.query()]
+        query = self.query()
+        words: Command = ["FT.SEARCH", "i", query]
         options = [
             f"FILTER m {self.pick(NUMBERS)} {self.pick(['+inf', '(9'])}",
             "GEOFILTER l 1 41 200 km",
@@ -176,7 +179,9 @@ class Round:
             "INFIELDS 1 t",
             "VERBATIM",
         ]
-        words += self.pick(options).split() if self.chance(0.2) else []
+        words += (
+            self.pick(options).split() if self.chance(0.2) and not set('"$') & set(query) else []
+        )
         if self.chance(0.8):
             return [*words, "NOCONTENT", "LIMIT", "0", str(DOCUMENTS)]
         returned = self.pick(["", "RETURN 2 k n", "RETURN 3 t AS text", "RETURN 1 __key"]).split()
@@ -186,10 +191,13 @@ class Round:
     def aggregation(self) -> Command:
         words: Command = ["FT.AGGREGATE", "i", self.pick(["*", self.expression(1)])]
         words += ["LOAD", "3", "@k", "@m", "@u"]
-        numeric = ["@m + @u * 2", "abs(@m) - 1", "floor(@m / 3)", "@m > 4", "strlen(@k)"]
+        numeric = ["@m + @u * 2", "abs(@m) - 1", "floor(@m / 3)", "@m > 4"]
+        filters = ["@x >= 2", "@m < 9 && @u > 3"]
+        if not (self.is_json and self.dialect == 3):
+            numeric, filters = [*numeric, "strlen(@k)"], [*filters, "@k != 'ab'"]
         words += ["APPLY", self.pick(numeric), "AS", "x"]
         if self.chance(0.3):
-            words += ["FILTER", self.pick(["@x >= 2", "@m < 9 && @u > 3", "@k != 'ab'"])]
+            words += ["FILTER", self.pick(filters)]
         order = self.pick(["ASC", "DESC"])
         if self.chance(0.4):
             count = self.pick(["MAX 7", "LIMIT 2 5", ""]).split()

@@ -271,8 +271,13 @@ const SYNOPSES: &[(&str, &str)] = &[
     ("ft.explain", "index:string query:string [option:string+]"),
     ("ft.explaincli", "index:string query:string [option:string+]"),
     ("ft.get", "index:string key:key"),
+    ("ft.hybrid", "index:string SEARCH~query:string option:string+"),
     ("ft.info", "index:string"),
     ("ft.mget", "index:string key:key+"),
+    (
+        "ft.profile",
+        "index:string type=<SEARCH | AGGREGATE> [LIMITED] QUERY~query:string [option:string+]",
+    ),
     (
         "ft.search",
         "index:string query:string [NOCONTENT] [WITHSCORES] \

@@ -76,7 +76,7 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
         "ft.create" | "ft._createifnx" | "ft.dropindex" | "ft._dropindexifx" | "ft._list"
         | "ft.search" | "ft.aggregate" | "ft.info" => Spread::Shared(Merge::Search),
         "ft.alter" | "ft._alterifnx" | "ft.aliasadd" | "ft._aliasaddifnx" | "ft.aliasupdate"
-        | "ft.aliasdel" | "ft._aliasdelifx" | "ft.tagvals" | "ft.spellcheck" => {
+        | "ft.aliasdel" | "ft._aliasdelifx" | "ft.hybrid" | "ft.tagvals" | "ft.spellcheck" => {
             Spread::Shared(Merge::Search)
         }
         "ft.dictadd" | "ft.dictdel" | "ft.config|set" => Spread::Shared(First),
@@ -90,7 +90,7 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
         "ferricstore.archive|snapshot" | "ferricstore.archive|verify" | "ferricstore.takeover" => {
             Spread::Chosen
         }
-        "swapdb" => Spread::Never,
+        "swapdb" | "ft.profile" => Spread::Never,
         "exec" | "once" => Spread::Keys,
         _ if command.runs != Runs::Leader => Spread::Any,
         _ if !command.keys.is_empty() => Spread::Keys,

@@ -6,6 +6,7 @@ use super::Execution;
 use super::filter::Evidence;
 use super::terms::FieldTerm;
 use crate::error::Result;
+use crate::index::DocId;
 use crate::query::Proximity;
 
 impl Execution<'_> {
@@ -20,21 +21,70 @@ impl Execution<'_> {
         parts.iter().zip(&mut terms).for_each(|(part, terms)| collect_terms(part, terms));
         let mut positions = vec![Vec::new(); parts.len()];
         self.retain(ids, |id| {
-            for (terms, positions) in terms.iter().zip(&mut positions) {
-                positions.clear();
-                for FieldTerm { field, term } in terms {
-                    let Some(index) = self.index.fields[*field].terms() else { continue };
-                    // Fields follow each other in the schema's order, too far apart for any slop.
-                    let start = (*field as u64) << 34;
-                    positions.extend(index.positions(id, *term).map(|at| start + u64::from(at)));
-                }
-                self.meter.spend(terms.len() + positions.len())?;
-                positions.sort_unstable();
-            }
+            self.find_positions(id, &terms, &mut positions)?;
             // A part without positions matched through a condition other than words.
             let lists = positions.iter().map(Vec::as_slice).filter(|list| !list.is_empty());
             self.is_close(&mut lists.collect::<Vec<_>>(), proximity)
         })
+    }
+
+    /// The root of the summed squares of the distances between consecutive parts, at least 1.
+    pub(super) fn spread(&self, id: DocId, parts: &[Vec<FieldTerm>]) -> Result<f64> {
+        let mut positions = vec![Vec::new(); parts.len()];
+        self.find_positions(id, parts, &mut positions)?;
+        positions.retain(|list| !list.is_empty());
+        let square = |pair: &[Vec<u64>]| {
+            let distances = pair[0].iter().flat_map(|at| {
+                let after = pair[1].partition_point(|other| other < at);
+                pair[1][after.saturating_sub(1)..].iter().take(2).map(|other| other.abs_diff(*at))
+            });
+            (distances.min().unwrap_or(0) as f64).powi(2)
+        };
+        Ok(positions.windows(2).map(square).sum::<f64>().sqrt().floor().max(1.0))
+    }
+
+    /// Replaces each list by the ascending positions of a part's terms in a document.
+    fn find_positions(
+        &self,
+        id: DocId,
+        parts: &[Vec<FieldTerm>],
+        lists: &mut [Vec<u64>],
+    ) -> Result<()> {
+        let starts = self.field_starts(id, parts)?;
+        for (terms, positions) in parts.iter().zip(lists) {
+            positions.clear();
+            for FieldTerm { field, term } in terms {
+                let Some(index) = self.index.fields[*field].terms() else { continue };
+                let start = starts.get(*field).copied().unwrap_or(0);
+                positions.extend(index.positions(id, *term).map(|at| start + u64::from(at)));
+            }
+            self.meter.spend(terms.len() + positions.len())?;
+            positions.sort_unstable();
+        }
+        Ok(())
+    }
+
+    /// The position at which each field of a document begins. As in Redis, text fields follow each
+    /// other in the schema's order. Empty if that cannot matter, because it takes a pass over them.
+    fn field_starts(&self, id: DocId, terms: &[Vec<FieldTerm>]) -> Result<Vec<u64>> {
+        let occurs = |it: &&FieldTerm| {
+            let index = self.index.fields[it.field].terms();
+            index.is_some_and(|index| index.positions(id, it.term).next().is_some())
+        };
+        let mut used = terms.iter().flatten().filter(occurs).map(|term| term.field);
+        if self.plan.definition.text_fields.len() < 2
+            || used.next().is_none_or(|first| used.all(|field| field == first))
+        {
+            return Ok(Vec::new());
+        }
+        let (mut starts, mut next) = (vec![0; self.index.fields.len()], 0);
+        for field in self.plan.definition.text_fields.iter() {
+            let Some(index) = self.index.fields[*field].terms() else { continue };
+            self.meter.spend(1 + index.length(id))?;
+            starts[*field] = next;
+            next += index.end_position(id);
+        }
+        Ok(starts)
     }
 
     /// Whether one position can be taken from each list so that they satisfy `proximity`.
@@ -59,6 +109,24 @@ impl Execution<'_> {
                 return Ok(false);
             }
         }
+    }
+}
+
+/// The terms of each operand of the outermost operator. A single word has two parts: itself, and
+/// its other forms.
+pub(super) fn outermost_parts(evidence: &Evidence) -> Vec<Vec<FieldTerm>> {
+    let terms_of = |part: &Evidence| {
+        let mut terms = Vec::new();
+        collect_terms(part, &mut terms);
+        terms
+    };
+    match evidence {
+        Evidence::None | Evidence::Optional(_) => Vec::new(),
+        Evidence::Word { terms, exact } => {
+            vec![exact.clone(), terms.iter().filter(|it| !exact.contains(it)).copied().collect()]
+        }
+        Evidence::Weighted(_, inner) => outermost_parts(inner),
+        Evidence::Any(parts) | Evidence::All(_, parts) => parts.iter().map(terms_of).collect(),
     }
 }
 

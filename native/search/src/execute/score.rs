@@ -7,6 +7,7 @@ use roaring::RoaringBitmap;
 
 use super::Execution;
 use super::filter::Evidence;
+use super::proximity::outermost_parts;
 use super::terms::FieldTerm;
 use crate::arguments::keyword;
 use crate::error::{Result, excerpt, invalid, unsupported};
@@ -22,6 +23,9 @@ const B: f64 = 0.75;
 #[derive(Clone, Copy)]
 pub(crate) enum Scorer {
     Bm25,
+    /// Redis's older `BM25`, which disregards the length of the document, scores the word itself
+    /// apart from its other forms, and divides by the distance between the words.
+    OldBm25,
     /// Frequency times rarity, divided by the frequency of the document's most frequent word.
     TfIdf,
     /// Frequency times rarity, divided by the document's length.
@@ -35,7 +39,8 @@ pub(crate) enum Scorer {
 impl Scorer {
     pub fn parse(name: &[u8]) -> Result<Scorer> {
         match keyword(name).as_str() {
-            "BM25" | "BM25STD" => Ok(Scorer::Bm25),
+            "BM25STD" => Ok(Scorer::Bm25),
+            "BM25" => Ok(Scorer::OldBm25),
             "TFIDF" => Ok(Scorer::TfIdf),
             "TFIDF.DOCNORM" => Ok(Scorer::TfIdfByLength),
             "DISMAX" => Ok(Scorer::DisMax),
@@ -69,7 +74,14 @@ impl Execution<'_> {
         let document_count = self.index.document_count() as f64;
         let average_length = words as f64 / document_count;
         let scoring = Scoring { execution: self, text_fields, document_count, average_length };
-        let mut scores = scoring.score(evidence, matches)?.into_iter().peekable();
+        let mut scores = scoring.score(evidence, matches)?;
+        if matches!(self.plan.scorer, Scorer::OldBm25) {
+            let parts = outermost_parts(evidence);
+            for (id, score) in &mut scores {
+                *score /= self.spread(*id, &parts)?;
+            }
+        }
+        let mut scores = scores.into_iter().peekable();
         let score_of = |id| scores.next_if(|(next, _)| *next == id).map_or(0.0, |(_, score)| score);
         Ok(matches.iter().map(score_of).map(|score| score * self.plan.definition.score).collect())
     }
@@ -82,6 +94,9 @@ impl Scoring<'_> {
         let alternative = if is_dismax { f64::max } else { sum };
         match evidence {
             Evidence::None => Ok(Vec::new()),
+            Evidence::Word { .. } if matches!(self.execution.plan.scorer, Scorer::OldBm25) => {
+                self.combine(outermost_parts(evidence).iter().map(|it| self.word(it, ids)), sum)
+            }
             Evidence::Word { terms, exact } => {
                 self.combine([terms, exact].map(|terms| self.word(terms, ids)), alternative)
             }
@@ -149,6 +164,9 @@ impl Scoring<'_> {
                 Scorer::Bm25 => {
                     let saturation = K1 * (1.0 - B + B * length as f64 / self.average_length);
                     bm25_rarity * frequency * (K1 + 1.0) / (frequency + saturation)
+                }
+                Scorer::OldBm25 => {
+                    rarity * frequency / (frequency + K1 * (1.0 + self.average_length) / 2.0)
                 }
                 Scorer::TfIdf => {
                     self.execution.meter.spend(length)?;

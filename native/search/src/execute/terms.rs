@@ -11,7 +11,7 @@ use crate::query::Pattern;
 /// Bytes of a term, or documents of a bitmap, whose processing counts as one unit of work.
 const SIZE_PER_WORK: usize = 64;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub(super) struct FieldTerm {
     pub field: usize,
     pub term: TermId,

@@ -13,7 +13,6 @@ mod shapes;
 mod statistics;
 mod table;
 mod terms;
-mod vocabulary;
 
 use std::sync::Arc;
 
@@ -26,7 +25,6 @@ pub use statistics::Progress;
 pub use table::Stamp;
 use table::Table;
 pub(crate) use terms::TermIndex;
-pub use vocabulary::{Spelling, SpellingOptions};
 
 /// The number of a document in its index. Numbers of removed documents are used again.
 pub(crate) type DocId = u32;

@@ -46,6 +46,11 @@ impl TermIndex {
         self.occurrences.get(id).len()
     }
 
+    /// The position after a document's last term.
+    pub fn end_position(&self, id: DocId) -> u64 {
+        self.occurrences.get(id).iter().map(|(_, at)| u64::from(*at) + 1).max().unwrap_or(0)
+    }
+
     /// The frequency of a document's most frequent term.
     pub fn max_frequency(&self, id: DocId) -> usize {
         self.occurrences.get(id).chunk_by(|a, b| a.0 == b.0).map(<[_]>::len).max().unwrap_or(0)

@@ -88,11 +88,14 @@ impl Parser<'_> {
         if others.is_empty() && self.scanner.accept("[") {
             return self.bracketed(&first).map(Some);
         }
-        let mut fields = Vec::new();
+        let (mut fields, mut outcome) = (Vec::new(), Ok(()));
         // Redis's own tutorial searches text in a field that does not exist.
         let exists = |name: &&FieldName| self.definition.field_named(&name.name).is_some();
         for name in std::iter::once(&first).chain(&others).filter(exists) {
-            fields.extend(self.resolve(name, "TEXT")?.filter(|it| self.scope.contains(it)));
+            match self.resolve(name, "TEXT") {
+                Ok(field) => fields.extend(field.filter(|it| self.scope.contains(it))),
+                Err(error) => outcome = Err(error),
+            }
         }
         fields.sort_unstable();
         fields.dedup();
@@ -100,7 +103,8 @@ impl Parser<'_> {
         let outer_in_field = std::mem::replace(&mut self.in_field, true);
         let clause = self.expression(Operator::Field)?;
         (self.scope, self.in_field) = (outer, outer_in_field);
-        Ok(clause)
+        // As in Redis, a syntax error in the operand comes first.
+        outcome.map(|()| clause)
     }
 
     /// Parses what follows `ismissing(`.

@@ -48,6 +48,8 @@ pub(crate) struct Query {
     pub filter: Clause,
     /// Whether the filter has words, and so ranks its matches.
     pub has_words: bool,
+    /// No word is sought in a field from this position on.
+    pub searched_field_count: usize,
     pub vectors: Vec<VectorClause>,
     pub nearest: Option<Nearest>,
     pub language: Language,

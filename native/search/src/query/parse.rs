@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use super::precedence::{Operator, Token};
 use super::scanner::{Scanner, unescape};
-use super::{Clause, Proximity, Query, QueryOptions, VectorClause};
+use super::{Clause, Pattern, Proximity, Query, QueryOptions, VectorClause};
 use crate::arguments::{integer, keyword, non_negative};
 use crate::error::{Result, invalid, unsupported};
 use crate::limits::{MAX_CLAUSES, MAX_LIST_ITEMS, MAX_QUERY_BYTES, MAX_QUERY_NESTING};
@@ -33,10 +33,9 @@ pub(super) struct Parser<'a> {
     pub scope: Arc<[usize]>,
     /// Whether this is the operand of a text field's name.
     pub in_field: bool,
-    /// Whether words stand for all their forms. As in Redis, they do not after `-` or `~`.
-    pub stems: bool,
     pub vectors: Vec<VectorClause>,
     pub has_words: bool,
+    pub searched_field_count: usize,
     depth: usize,
     clause_count: usize,
     /// Length of the query and of the parameters that were copied into it.
@@ -54,9 +53,9 @@ pub(crate) fn parse(
         options,
         scope: options.text_fields.clone(),
         in_field: false,
-        stems: !options.verbatim,
         vectors: Vec::new(),
         has_words: false,
+        searched_field_count: 0,
         depth: 0,
         clause_count: 0,
         byte_count: 0,
@@ -72,13 +71,23 @@ pub(crate) fn parse(
         return Err(parser.scanner.error());
     }
     let mut filter = filter.unwrap_or(Clause::Nothing);
+    if nearest.is_some() {
+        remove_stems(&mut filter);
+    }
     if !options.restrictions.is_empty() {
         let restrictions = options.restrictions.iter().map(|it| parser.restriction(it));
         let parts = std::iter::once(Ok(filter)).chain(restrictions).collect::<Result<_>>()?;
         filter = Clause::And(parts, Proximity::default());
     }
-    let Parser { has_words, vectors, .. } = parser;
-    Ok(Query { filter, has_words, vectors, nearest, language: options.language })
+    let Parser { has_words, searched_field_count, vectors, .. } = parser;
+    Ok(Query {
+        filter,
+        has_words,
+        searched_field_count,
+        vectors,
+        nearest,
+        language: options.language,
+    })
 }
 
 impl<'a> Parser<'a> {
@@ -230,9 +239,8 @@ impl<'a> Parser<'a> {
     /// Parses `-` or `~` with its operand.
     fn unstemmed(&mut self, operator: Operator) -> Result<Option<Box<Clause>>> {
         self.scanner.advance(1);
-        let stems = std::mem::replace(&mut self.stems, false);
-        let operand = self.expression(operator)?;
-        self.stems = stems;
+        let mut operand = self.expression(operator)?;
+        operand.iter_mut().for_each(remove_stems);
         Ok(operand.map(Box::new))
     }
 
@@ -296,6 +304,20 @@ impl<'a> Parser<'a> {
             Some(weight) => clause.map(|clause| Clause::Weighted(weight, Box::new(clause))),
             None => clause,
         })
+    }
+}
+
+/// As in Redis, a word stands only for itself after `-` or `~`, and in the filter of `KNN`.
+fn remove_stems(clause: &mut Clause) {
+    match clause {
+        Clause::And(parts, _) | Clause::Or(parts) => parts.iter_mut().for_each(remove_stems),
+        Clause::Weighted(_, inner) => remove_stems(inner),
+        Clause::Word(_, pattern) => {
+            if let Pattern::Stemmed { word, .. } = pattern {
+                *pattern = Pattern::Exact(std::mem::take(word));
+            }
+        }
+        _ => (),
     }
 }
 

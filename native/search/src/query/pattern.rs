@@ -3,7 +3,6 @@
 use ferric_values::pattern;
 use memchr::memmem::Finder;
 
-use crate::language::Language;
 use crate::words::is_within_edits;
 
 /// The text is folded unless the field is case-sensitive.
@@ -53,14 +52,13 @@ impl Pattern {
         }
     }
 
-    /// Whether it matches a tag or a folded word, which is stemmed if a language is given.
+    /// Whether it matches a tag or a folded word, whose stem may be given.
     #[inline]
-    pub fn matches(&self, text: &[u8], language: Option<Language>) -> bool {
+    pub fn matches(&self, text: &[u8], own_stem: Option<&[u8]>) -> bool {
         match self {
             Pattern::Exact(exact) => text == exact,
             Pattern::Stemmed { word, stem } => {
-                let own_stem = || language?.indexed_stem(text);
-                text == word || text == stem || own_stem().as_ref() == Some(stem)
+                text == word || text == stem || own_stem == Some(stem)
             }
             Pattern::Prefix(prefix) => text.starts_with(prefix),
             Pattern::Suffix(suffix) => text.ends_with(suffix),

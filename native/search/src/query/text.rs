@@ -192,7 +192,7 @@ impl Parser<'_> {
         let is_stemmed = |field: &usize| {
             matches!(self.definition.fields[*field].kind, FieldType::Text { stemmed: true, .. })
         };
-        if !self.stems || !self.scope.iter().any(is_stemmed) {
+        if self.options.verbatim || !self.scope.iter().any(is_stemmed) {
             return self.word_clause(Pattern::Exact(word));
         }
         let stem = self.options.language.query_stem(&word).unwrap_or_else(|| word.clone());
@@ -201,6 +201,8 @@ impl Parser<'_> {
 
     fn word_clause(&mut self, pattern: Pattern) -> Clause {
         self.has_words = true;
+        let end = self.scope.last().map_or(0, |field| field + 1);
+        self.searched_field_count = self.searched_field_count.max(end);
         Clause::Word(self.scope.clone(), pattern)
     }
 }

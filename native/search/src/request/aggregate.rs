@@ -46,7 +46,12 @@ struct WrittenReducer<'a> {
     alias: Option<&'a [u8]>,
 }
 
-pub(super) fn parse(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result<Plan> {
+/// `columns` are those that the caller's rows begin with.
+pub(crate) fn parse(
+    definition: &Arc<Definition>,
+    arguments: &[&[u8]],
+    columns: Vec<Column>,
+) -> Result<Plan> {
     let argument_count = arguments.len();
     let mut arguments = Arguments::new(arguments);
     let mut common = CommonOptions::new(definition, &mut arguments)?;
@@ -72,6 +77,7 @@ pub(super) fn parse(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result
     }
     let mut plan = common.plan(Output::Rows { steps: Vec::new(), names: Vec::new(), cursor })?;
     (plan.returns_scores, plan.loads_all, plan.counts_all) = (adds_scores, loads_all, counts_all);
+    plan.columns.splice(..0, columns);
     if adds_scores {
         plan.columns.insert(0, Column { name: b"__score".to_vec(), origin: Origin::Score });
     }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use super::highlight::Highlighter;
 use super::{Column, Origin, Output, Plan};
 use crate::arguments::Arguments;
 use crate::error::{Result, excerpt, invalid};
 use crate::execute::Scorer;
-use crate::highlight::Highlighter;
 use crate::language::Language;
 use crate::limits::{MAX_LIST_ITEMS, MAX_RESULTS};
 use crate::query::{self, Proximity, QueryOptions, Restriction};
@@ -123,6 +123,8 @@ impl<'a> CommonOptions<'a> {
             returns_scores: false,
             timeout_ms: self.timeout_ms,
             sort: None,
+            returns_payloads: false,
+            successor: None,
             highlighter: Highlighter::default(),
             loads_all: false,
             wraps_json: self.query.dialect >= 3,

@@ -1,20 +1,22 @@
 //! A parsed `FT.SEARCH` or `FT.AGGREGATE`.
 
-mod aggregate;
+pub(crate) mod aggregate;
 mod column;
 mod common;
-mod search;
+mod highlight;
+pub(crate) mod search;
 
 use std::sync::Arc;
 
 use crate::aggregate::{Step, rows_wanted};
 use crate::error::Error;
 use crate::execute::Scorer;
-use crate::highlight::Highlighter;
 use crate::query::Query;
 use crate::results::Order;
 use crate::schema::{Definition, FieldType};
+use crate::words::is_word_byte;
 pub(crate) use column::{Column, Loader, Origin, json_text};
+use highlight::Highlighter;
 
 /// Beyond this many of an aggregation's first rows, sorting all matches takes less memory than
 /// ranking them.
@@ -49,7 +51,30 @@ impl Request {
     /// # Errors
     /// An argument is invalid or unsupported, or a limit is exceeded.
     pub fn aggregate(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result<Request, Error> {
-        Ok(Request { plan: Arc::new(aggregate::parse(definition, arguments)?) })
+        Ok(Request { plan: Arc::new(aggregate::parse(definition, arguments, Vec::new())?) })
+    }
+
+    /// The same request for the index that `FT.ALTER` is replacing, if that gives the same answer.
+    /// `arguments` are those that this request was parsed from.
+    pub fn for_predecessor(&self, older: &Arc<Definition>, arguments: &[&[u8]]) -> Option<Request> {
+        let plan = &*self.plan;
+        let added = plan.definition.fields.get(older.fields.len()..)?;
+        // A name may be anywhere in a query or an expression. A false alarm only makes it wait.
+        let is_named = |name: &[u8]| {
+            let first_word = name.split(|byte| !is_word_byte(*byte)).find(|it| !it.is_empty());
+            let mut words = arguments.iter().flat_map(|it| it.split(|byte| !is_word_byte(*byte)));
+            first_word.is_none_or(|word| words.any(|it| it == word))
+        };
+        let searches_added_text = plan.query.searched_field_count > older.fields.len();
+        if searches_added_text || added.iter().any(|field| is_named(&field.name)) {
+            return None;
+        }
+        let older_plan = match plan.output {
+            Output::Documents { .. } => search::parse(older, arguments),
+            Output::Rows { .. } => aggregate::parse(older, arguments, Vec::new()),
+        };
+        let successor = Some(plan.definition.clone());
+        Some(Request { plan: Arc::new(Plan { successor, ..older_plan.ok()? }) })
     }
 
     /// The syntax tree of its query, for `FT.EXPLAIN`.
@@ -100,6 +125,10 @@ pub(crate) struct Plan {
     pub highlighter: Highlighter,
     /// `WITHCOUNT` of an aggregation: its total is exact even if that needs all documents.
     pub counts_all: bool,
+    /// `WITHPAYLOADS`.
+    pub returns_payloads: bool,
+    /// The altered definition, if the request runs on the index that it replaces.
+    pub successor: Option<Arc<Definition>>,
     pub output: Output,
 }
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::common::{CommonOptions, aliased, parse_limit, property};
+use super::highlight::Highlighter;
 use super::{Column, Loader, Origin, Output, Plan, Sort, SortSource};
 use crate::arguments::{Arguments, keyword, unexpected_at};
 use crate::error::{Result, excerpt, invalid};
-use crate::highlight::Highlighter;
 use crate::limits::MAX_LIST_ITEMS;
 use crate::query::Restriction;
 use crate::schema::{Definition, FieldType, KeyType};
@@ -14,20 +14,21 @@ use crate::schema::{Definition, FieldType, KeyType};
 const DEFAULT_COUNT: usize = 10;
 
 const UNSUPPORTED_OPTIONS: &[&str] =
-    &["EXPANDER", "EXPLAINSCORE", "FORMAT", "PAYLOAD", "WITHPAYLOADS", "WITHSORTKEYS"];
+    &["EXPANDER", "EXPLAINSCORE", "FORMAT", "PAYLOAD", "WITHSORTKEYS"];
 
-pub(super) fn parse(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result<Plan> {
+pub(crate) fn parse(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result<Plan> {
     let argument_count = arguments.len();
     let mut arguments = Arguments::new(arguments);
     let mut common = CommonOptions::new(definition, &mut arguments)?;
     let (mut offset, mut count) = (0, DEFAULT_COUNT);
-    let (mut with_content, mut with_scores) = (true, false);
+    let (mut with_content, mut with_scores, mut with_payloads) = (true, false, false);
     let (mut returned, mut sort) = (None, None);
     let mut highlighter = Highlighter::default();
     while let Some(argument) = arguments.next() {
         match keyword(argument).as_str() {
             "LIMIT" => (offset, count) = parse_limit(&mut arguments)?,
             "NOCONTENT" => with_content = false,
+            "WITHPAYLOADS" => with_payloads = true,
             "WITHSCORES" => with_scores = true,
             // The total is always exact.
             "WITHCOUNT" => (),
@@ -57,7 +58,7 @@ pub(super) fn parse(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result
     }
     with_content &= returned.as_ref().is_none_or(|list| !list.is_empty());
     let mut plan = common.plan(Output::Documents { offset, count, with_content })?;
-    plan.returns_scores = with_scores;
+    (plan.returns_scores, plan.returns_payloads) = (with_scores, with_payloads);
     if highlighter.is_active() {
         if definition.key_type() == KeyType::Json && (plan.wraps_json || returned.is_none()) {
             return Err(invalid!(

@@ -10,8 +10,9 @@ mod run;
 
 pub(crate) use cell::{Cell, DistinctCell, Row, too_large};
 pub use hits::Hit;
-pub(crate) use part::{decode_parts, encode_part};
+pub(crate) use part::{decode_parts, encode_part, merged_hits};
 pub use rank::SortKey;
 pub(crate) use rank::{Order, Rank, SortValue};
 pub use reply::Reply;
+pub(crate) use reply::write_fields;
 pub use run::{Need, Run};

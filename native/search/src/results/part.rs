@@ -79,7 +79,7 @@ pub(super) fn encode(
     results: &[(Hit, Row)],
     groups: Option<&[Row]>,
 ) -> Result<Vec<u8>> {
-    encode_part(&request.plan.definition, |out| {
+    encode_part(request.plan.successor.as_ref().unwrap_or(&request.plan.definition), |out| {
         out.u32(match (&request.plan.output, groups) {
             (Output::Documents { .. }, _) => SEARCH,
             (Output::Rows { .. }, None) => ROWS,
@@ -152,6 +152,19 @@ impl Reply {
         let (total, rows) = (pipeline.total().unwrap_or(total), pipeline.take_rows(usize::MAX));
         Ok(Reply::new(request, total, Vec::new(), rows))
     }
+}
+
+/// The search that `parse` makes for the parts' definition, and its hits in order.
+pub(crate) fn merged_hits(
+    parts: &[&[u8]],
+    parse: impl FnOnce(&Arc<Definition>) -> Result<Request>,
+) -> Result<(Request, Vec<(Hit, Row)>)> {
+    let (definition, parts) = decode_parts(parts, Part::read)?;
+    let request = parse(&Arc::new(definition))?;
+    let mut results: Vec<_> = parts.into_iter().flat_map(|part| part.results).collect();
+    hits::merge(&request.plan, &mut results, &mut 0);
+    results.iter_mut().try_for_each(|(_, row)| restore(&request.plan, row))?;
+    Ok((request, results))
 }
 
 /// Gives the cells that were sent as text their values again.

@@ -27,8 +27,10 @@ impl Pass {
         let is_unindexed = |column: &usize| {
             plan.columns[*column].origin.loader().is_some_and(|it| !it.reads_index(plan.wraps_json))
         };
-        let needs_documents =
-            loads_all || plan.sort_loader().is_some() || columns.iter().any(is_unindexed);
+        let needs_documents = loads_all
+            || plan.highlighter.is_active()
+            || plan.sort_loader().is_some()
+            || columns.iter().any(is_unindexed);
         Pass { columns, loads_all, needs_documents }
     }
 
@@ -103,8 +105,30 @@ impl Pass {
             row.cells[*column] = cell;
         }
         meter.spend_on_bytes(bytes)?;
+        if plan.highlighter.is_active() {
+            highlight(plan, &mut row, meter)?;
+        }
         Ok(row)
     }
+}
+
+fn highlight(plan: &Plan, row: &mut Row, meter: &WorkMeter<'_>) -> Result<()> {
+    let apply = |name: &[u8], text: &[u8]| {
+        plan.highlighter.apply((&plan.definition, &plan.query), name, text, meter)
+    };
+    for (cell, column) in row.cells.iter_mut().zip(&plan.columns) {
+        if let Cell::Text(text) = cell
+            && let Some(marked) = apply(&column.name, text)?
+        {
+            *text = marked.into();
+        }
+    }
+    for (name, value) in &mut row.rest {
+        if let Some(marked) = apply(name, value)? {
+            *value = marked.into();
+        }
+    }
+    Ok(())
 }
 
 fn distance_cell(distance: Option<f32>) -> Cell {

@@ -3,7 +3,7 @@
 use ferric_resp::{Encoder, Protocol};
 
 use super::{Cell, Hit, Row};
-use crate::request::{Output, Plan, Request};
+use crate::request::{Output, Request};
 
 /// The result of a request.
 pub struct Reply {
@@ -15,10 +15,7 @@ pub struct Reply {
 }
 
 impl Reply {
-    pub(super) fn new(request: Request, total: usize, hits: Vec<Hit>, mut rows: Vec<Row>) -> Reply {
-        if request.plan.highlighter.is_active() {
-            rows.iter_mut().for_each(|row| highlight(&request.plan, row));
-        }
+    pub(super) fn new(request: Request, total: usize, hits: Vec<Hit>, rows: Vec<Row>) -> Reply {
         Reply { request, total, hits, rows }
     }
 
@@ -47,7 +44,10 @@ impl Reply {
             Output::Rows { names, .. } => (names.iter().map(Vec::as_slice).collect(), false, true),
         };
         let with_score = with_key && plan.returns_scores;
-        let parts = usize::from(with_key) + usize::from(with_score) + usize::from(with_content);
+        let parts = usize::from(with_key)
+            + usize::from(with_score)
+            + usize::from(with_content)
+            + usize::from(plan.returns_payloads);
         let is_resp3 = out.protocol() == Protocol::Resp3;
         let label = |out: &mut Encoder, label: &str| {
             if is_resp3 {
@@ -65,6 +65,11 @@ impl Reply {
                 if with_score {
                     label(out, "score");
                     out.double(hit.score);
+                }
+                // No index has a `PAYLOAD_FIELD`.
+                if plan.returns_payloads {
+                    label(out, "payload");
+                    out.null();
                 }
             }
             if with_content {
@@ -96,28 +101,12 @@ impl Reply {
     }
 }
 
-fn highlight(plan: &Plan, row: &mut Row) {
-    let apply = |name: &[u8], text: &[u8]| {
-        plan.highlighter.apply((&plan.definition, &plan.query), name, text)
-    };
-    for (cell, column) in row.cells.iter_mut().zip(&plan.columns) {
-        if let Some(text) = cell.text().and_then(|text| apply(&column.name, &text)) {
-            *cell = Cell::Text(text.into());
-        }
-    }
-    for (name, value) in &mut row.rest {
-        if let Some(text) = apply(name, value) {
-            *value = text.into();
-        }
-    }
-}
-
 fn write_empty_list(label: &str, out: &mut Encoder) {
     out.simple(label);
     out.array(0);
 }
 
-fn write_fields(names: &[&[u8]], row: &Row, out: &mut Encoder) {
+pub(crate) fn write_fields(names: &[&[u8]], row: &Row, out: &mut Encoder) {
     let cells = names.iter().zip(&row.cells).filter(|(_, cell)| !matches!(cell, Cell::Missing));
     out.map(cells.clone().count() + row.rest.len());
     for (name, cell) in cells {

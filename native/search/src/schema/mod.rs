@@ -170,10 +170,18 @@ impl Definition {
         let own = self.arguments.iter().map(Vec::as_slice);
         let extended = Definition::parse(&own.chain(fields.iter().copied()).collect::<Vec<_>>())?;
         // A name such as `sortable` would be read as an option of the last field.
-        match (extended.fields.get(self.fields.len()), fields.first()) {
-            (Some(first), Some(name)) if first.identifier == *name => Ok(extended),
-            _ => Err(invalid!("A field that is named like an option cannot be added first")),
+        if !extended.extends(self) {
+            return Err(invalid!("A field that is named like an option cannot be added first"));
         }
+        Ok(extended)
+    }
+
+    /// Whether [`Definition::with_fields`] could have made it from `older`.
+    pub fn extends(&self, older: &Definition) -> bool {
+        let next = self.fields.get(older.fields.len()).map(|field| &field.identifier);
+        self.arguments.starts_with(&older.arguments)
+            && next.is_some()
+            && next == self.arguments.get(older.arguments.len())
     }
 
     /// The arguments that it was parsed from.

@@ -2,7 +2,11 @@
 
 use ferric_search::{KeyType, Stamp};
 
-use crate::support::{Fixture, assert_contains, definition};
+use std::sync::Arc;
+
+use ferric_search::Request;
+
+use crate::support::{CONTEXT, Fixture, arguments, assert_contains, definition, slices};
 
 #[test]
 fn invalid_or_unsupported_definition_names_its_cause() {
@@ -109,5 +113,26 @@ fn only_a_write_that_reaches_an_indexed_value_may_grow_the_index() {
         let may_grow = |target: &str| definition.may_grow_with(target.as_bytes());
         assert!(growing.split_whitespace().all(may_grow), "{schema}");
         assert!(!others.split_whitespace().any(may_grow), "{schema}");
+    }
+}
+
+#[test]
+fn index_answers_for_its_altered_definition_unless_a_request_needs_the_new_fields() {
+    let old = Fixture::new("SCHEMA t TEXT g TAG", &["1 t fox g a"]);
+    let older = old.index.definition();
+    let altered = Arc::new(older.with_fields(&[b"body", b"TEXT", b"n-1", b"NUMERIC"]).unwrap());
+    for (line, is_answered) in [
+        ("`@g:{a} @t:fox` SORTBY g NOCONTENT", true),
+        ("fox", false),
+        ("-fox", false),
+        ("@body:{x}", false),
+        (r"`@n\-1:[0 1]`", false),
+        ("* RETURN 1 n-1", false),
+    ] {
+        let line = arguments(line);
+        let request = Request::search(&altered, &slices(&line)).unwrap();
+        let request = request.for_predecessor(older, &slices(&line));
+        let reply = request.map(|request| old.show(old.reply(&request, &CONTEXT)));
+        assert_eq!(reply.as_deref(), is_answered.then_some("[:1 1]"));
     }
 }

@@ -3,6 +3,7 @@
 mod aggregation;
 mod definitions;
 mod graphs;
+mod hybrid;
 mod limits;
 mod memory;
 mod model;

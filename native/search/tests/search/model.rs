@@ -194,14 +194,15 @@ impl Run {
     fn check_query(&mut self, now_ms: u64) -> usize {
         let random = &mut self.random;
         let depth = random.u8(..4);
-        let (mut query, holds) = random_condition(random, depth, true);
+        let is_nearest = random.u8(..3) == 0;
+        let (mut query, holds) = random_condition(random, depth, !is_nearest);
         let hides = random.u8(..4) == 0;
         let mut expected: Vec<_> = (self.model.iter())
             .filter(|(key, _)| !hides || *key % 10 != 3)
             .filter(|(_, model)| model.expires_at_ms.is_none_or(|time| now_ms < time))
             .filter(|(_, model)| holds(model))
             .collect();
-        if random.u8(..3) == 0 {
+        if is_nearest {
             let count = random.usize(..8);
             query = format!("{query}=>[KNN {count} @v $q]");
             expected.retain(|(_, model)| model.vector.is_some());

@@ -126,6 +126,15 @@ fn negated_word_does_not_exclude_its_other_forms() {
 }
 
 #[test]
+fn positions_continue_from_one_text_field_to_the_next() {
+    let index =
+        Fixture::new("SCHEMA a TEXT b TEXT c TEXT", &["1 c `v w` a `x y` b z", "2 a y c v"]);
+    assert_eq!(index.keys(r#"`"y v"`"#), ["2"]);
+    assert_eq!(index.keys("`y v` SLOP 1 INORDER").len(), 2);
+    assert_eq!(index.search(r#"`@a:"y v"`"#), "[:0]");
+}
+
+#[test]
 fn tag_parameter_matches_with_and_without_escapes() {
     let index = Fixture::new("SCHEMA g TAG", &["1 g `a@b c`", r"2 g \\host"]);
     for (tag, key) in [("a@b c", "1"), (r"a\@b\ c", "1"), (r"\\host", "2")] {
@@ -206,7 +215,7 @@ fn invalid_or_unsupported_request_names_its_cause() {
         (r#"@g:{""} DIALECT 2"#, "INDEXEMPTY"),
         ("ismissing(@g) DIALECT 2", "INDEXMISSING"),
         ("a=>{$phonetic:true}", "Attribute `phonetic` is not supported"),
-        ("* withpayloads", "Option `WITHPAYLOADS` is not supported"),
+        ("* withsortkeys", "Option `WITHSORTKEYS` is not supported"),
         ("* DIALECT 5", "DIALECT requires a non negative integer >=1 and <= 4"),
         ("* SCORER HAMMING", "Scorer `HAMMING` is not supported"),
         ("* WHAT", "Unknown argument `WHAT` at position 1 for <main>"),
@@ -233,8 +242,23 @@ fn bm25_follows_its_formula() {
     let scores = |scorer| index.search(&format!("x|z NOCONTENT WITHSCORES SCORER {scorer}"));
     assert_eq!(scores("TFIDF"), "[:3 2 1.5 1 1 3 1]");
     assert_eq!(scores("TFIDF.DOCNORM"), "[:3 3 1 2 0.75 1 0.5]");
+    assert_eq!(
+        index.search("y NOCONTENT WITHSCORES SCORER BM25"),
+        format!("[:2 1 {0} 2 {0}]", 1.0 / 3.4)
+    );
     assert_eq!(scores("DISMAX"), "[:3 3 3 2 2 1 1]");
     assert_eq!(scores("DOCSCORE"), "[:3 1 1 2 1 3 1]");
+}
+
+#[test]
+fn older_bm25_ignores_the_length_and_prefers_close_words() {
+    let index =
+        Fixture::new("SCHEMA t TEXT", &["1 t `x z z y`", "2 t `z z z z z x y`", "3 t `y x`"]);
+    let reply = index.search("`x y` NOCONTENT WITHSCORES SCORER BM25");
+    let parts: Vec<_> = reply.trim_matches(['[', ']']).split(' ').collect();
+    let score = |at: usize| parts[at].parse::<f64>().unwrap();
+    assert_eq!([parts[1], parts[3], parts[5]], ["2", "3", "1"]);
+    assert!(score(2) == score(4) && (score(2) / score(6) - 3.0).abs() < 1e-9, "{reply}");
 }
 
 #[test]

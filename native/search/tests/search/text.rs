@@ -59,13 +59,16 @@ fn highlight_marks_the_forms_that_match_in_their_fields() {
 
 #[test]
 fn summary_has_the_passages_with_the_most_words_of_the_query() {
-    let filler = "1 2 3 4 5 6 7 8 9 10";
+    let filler = "word1 word2 word3 word4 word5 word6 word7 word8 word9";
     let text = format!("1 t `red {filler} red fox {filler} fox {filler}`");
     let index = Fixture::new("SCHEMA t TEXT", &[&text]);
     for (line, expected) in [
-        ("red|fox SUMMARIZE FRAGS 1 LEN 6 HIGHLIGHT", "10 <b>red</b> <b>fox</b> 1... "),
-        ("red SUMMARIZE LEN 6 SEPARATOR /", "red 1 2/9 10 red fox 1/"),
-        ("* SUMMARIZE FRAGS 2 LEN 2", "red 1 2 3"),
+        (
+            "red|fox SUMMARIZE FRAGS 1 LEN 6 HIGHLIGHT",
+            "word8 word9 <b>red</b> <b>fox</b> word1 word2... ",
+        ),
+        ("red SUMMARIZE LEN 6 SEPARATOR /", "red word1 word2/word8 word9 red fox word1 word2/"),
+        ("* SUMMARIZE FRAGS 2 LEN 2", "red word1 word2 word3"),
     ] {
         assert_eq!(index.search(line), format!("[:1 1 [t {expected}]]"), "{line}");
     }

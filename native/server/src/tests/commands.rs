@@ -325,9 +325,10 @@ fn info_sections() {
     };
     let shown = titles(&fixture.run("INFO"));
     assert!(shown.contains(&"Keyspace".to_owned()) && !shown.contains(&"Commandstats".to_owned()));
+    assert!(shown.contains(&"Modules".to_owned()));
     assert_eq!(titles(&fixture.run("INFO default")), shown);
     assert_eq!(titles(&fixture.run("INFO everything")).len(), 14);
-    assert_eq!(titles(&fixture.run("INFO all")).len(), 13);
+    assert_eq!(titles(&fixture.run("INFO all")).len(), 14);
     assert_eq!(titles(&fixture.run("INFO KEYSPACE nosuch cluster")), ["Cluster", "Keyspace"]);
     let keyspace = fixture.run("INFO keyspace");
     assert!(text(&keyspace).starts_with("# Keyspace\r\ndb0:keys=2,expires=1,avg_ttl="));
@@ -357,7 +358,7 @@ fn clients_find_the_modules_they_look_for() {
     assert!(hello.ends_with(&format!("$7\r\nmodules\r\n{list}")));
     let info = fixture.run("INFO modules");
     assert!(info.contains("module:name=ReJSON,ver=20600,"), "{info}");
-    assert!(!fixture.run("INFO").contains("module:"));
+    assert!(fixture.run("INFO").contains("module:name=search,"));
 }
 
 #[test]

@@ -196,6 +196,22 @@ pub static COMMANDS: &[Command] = &[
         ..READ
     },
     Command {
+        name: "ft.hybrid",
+        arity: -7,
+        since: "8.4.0",
+        summary: "Combines a text search with a vector search.",
+        complexity: "O(N) with N matching documents",
+        ..READ
+    },
+    Command {
+        name: "ft.profile",
+        arity: -5,
+        since: "2.2.0",
+        summary: "Runs a search or an aggregation, and reports its time.",
+        complexity: "That of the query",
+        ..READ
+    },
+    Command {
         name: "ft.info",
         arity: 2,
         summary: "Returns the definition and the statistics of an index.",

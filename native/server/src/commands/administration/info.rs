@@ -37,8 +37,7 @@ const SECTIONS: &[Section] = &[
     Section { name: "stats", title: "Stats", shown: true, write: stats },
     Section { name: "replication", title: "Replication", shown: true, write: replication },
     Section { name: "cpu", title: "CPU", shown: true, write: cpu },
-    // Clients that see modules in a plain INFO assume Redis Stack and expect all of its features.
-    Section { name: "modules", title: "Modules", shown: false, write: modules },
+    Section { name: "modules", title: "Modules", shown: true, write: modules },
     Section { name: "commandstats", title: "Commandstats", shown: false, write: commandstats },
     Section { name: "errorstats", title: "Errorstats", shown: true, write: errorstats },
     Section { name: "latencystats", title: "Latencystats", shown: false, write: latencystats },
@@ -63,10 +62,7 @@ fn is_wanted(section: &Section, args: &[&[u8]]) -> bool {
     }
     args.iter().any(|arg| {
         let is = |name: &str| arg.eq_ignore_ascii_case(name.as_bytes());
-        is(section.name)
-            || is("everything")
-            || (is("all") && section.name != "modules")
-            || (is("default") && section.shown)
+        is(section.name) || is("everything") || is("all") || (is("default") && section.shown)
     })
 }
 

@@ -1,10 +1,12 @@
-//! FT.SEARCH, FT.AGGREGATE and FT.CURSOR.
+//! The commands that take a query, and FT.CURSOR.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ferric_commands::families::help;
-use ferric_search::{Definition, Request, no_such_index};
+use ferric_resp::{Encoder, Protocol};
+use ferric_runtime::time;
+use ferric_search::{Definition, HybridReply, Request, hybrid_searches, no_such_index};
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
@@ -20,6 +22,8 @@ use crate::state::search::query::{Query, QueryContext};
 pub(crate) const HANDLERS: Handlers = &[
     ("ft.search", |ctx, args| query(ctx, args, Request::search)),
     ("ft.aggregate", |ctx, args| query(ctx, args, Request::aggregate)),
+    ("ft.hybrid", hybrid),
+    ("ft.profile", profile),
     ("ft.explain", |ctx, args| explain(ctx, args, false)),
     ("ft.explaincli", |ctx, args| explain(ctx, args, true)),
     ("ft.cursor|read", read_cursor),
@@ -48,8 +52,11 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
         return Err(LONG);
     }
     let live = find(ctx, args, args[1])?.ok_or_else(|| no_such_index(args[1]))?;
-    let request = parse(&live.definition, &with_default_dialect(ctx, &args[2..]))
-        .map_err(|error| error.to_string())?;
+    let arguments = with_default_dialect(ctx, &args[2..]);
+    let request = parse(&live.definition, &arguments).map_err(|error| error.to_string())?;
+    let stand_in = stand_in(ctx, &live, &request, &arguments);
+    let is_stand_in = stand_in.is_some();
+    let (live, request) = stand_in.unwrap_or((live, request));
     if request.cursor().is_some() && is_nested {
         return Err(Fault::error("ERR WITHCURSOR is not allowed in a transaction or script"));
     }
@@ -60,6 +67,12 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
         false => Ok(Query::run_quickly(&live, ctx.access, &request, context)),
     });
     let mut query = started.map_err(|stop| fault_of(ctx, &live, stop, timeout))?.ok_or(LONG)?;
+    // An index that has retired meanwhile may have missed a part of a transaction.
+    let is_kept =
+        || ctx.caller.server.search().predecessor(&live).is_some_and(|it| it.id == live.id);
+    if is_stand_in && !is_kept() {
+        return Err(Fault::Rerun(Rerun::Contended));
+    }
     if is_part {
         let part = query.into_part()?;
         request.cursor().inspect(|_| ctx.reply.array(1));
@@ -69,6 +82,83 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
     } else {
         query.take_reply().write(ctx.reply);
     }
+    Ok(())
+}
+
+/// While an altered index is built, the one that it replaces, if that can answer. A cursor would
+/// outlast it.
+fn stand_in(
+    ctx: &Context<'_, '_>,
+    live: &LiveIndex,
+    request: &Request,
+    arguments: &[&[u8]],
+) -> Option<(Arc<LiveIndex>, Request)> {
+    let older = ctx.caller.server.search().predecessor(live)?;
+    live.building().filter(|_| request.cursor().is_none())?;
+    request.for_predecessor(&older.definition, arguments).map(|request| (older, request))
+}
+
+/// `FT.HYBRID index SEARCH query ... VSIM @field vector ...`
+fn hybrid(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let start = time::now();
+    let live = find(ctx, args, args[1])?.ok_or_else(|| no_such_index(args[1]))?;
+    let searches = hybrid_searches(&live.definition, &args[2..]).map_err(|it| it.to_string())?;
+    let (timeout, mut parts) = (timeout_of(ctx, &searches[0]), Vec::new());
+    for request in &searches {
+        let query = with_query_context(ctx, request, |ctx, context| {
+            Query::start(&live, ctx.access, request, QueryContext { is_part: true, ..context })
+        });
+        parts.push(query.map_err(|stop| fault_of(ctx, &live, stop, timeout))?.into_part()?);
+    }
+    if replies_with_part(ctx) {
+        ctx.reply.array(parts.len());
+        parts.iter().for_each(|part| ctx.reply.bulk(part));
+        return Ok(());
+    }
+    let interrupted = &|| time::now() >= start + timeout;
+    let context = ferric_search::Context::for_merge(interrupted);
+    let reply = HybridReply::from_parts(&args[2..], [&[&parts[0]], &[&parts[1]]], &context);
+    reply.map_err(|error| error.to_string())?.write(elapsed_ms(start), ctx.reply);
+    Ok(())
+}
+
+fn elapsed_ms(start: Instant) -> f64 {
+    (time::now() - start).as_secs_f64() * 1000.0
+}
+
+/// `FT.PROFILE index SEARCH|AGGREGATE [LIMITED] QUERY query [option ...]`. The profile has the time
+/// and the syntax tree, because a query has no iterators to report on.
+fn profile(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    let parse: Parser = match args[2] {
+        kind if is_option(kind, "SEARCH") => Request::search,
+        kind if is_option(kind, "AGGREGATE") => Request::aggregate,
+        _ => return Err(Fault::error("No `SEARCH` or `AGGREGATE` provided")),
+    };
+    let keyword_at = 3 + usize::from(is_option(args[3], "LIMITED"));
+    if !is_option(args[keyword_at], "QUERY") {
+        return Err(Fault::error("The QUERY keyword is expected"));
+    }
+    let args = [&args[..2], &args[keyword_at + 1..]].concat();
+    let live = find(ctx, &args, args[1])?.ok_or_else(|| no_such_index(args[1]))?;
+    let request = parse(&live.definition, &with_default_dialect(ctx, &args[2..]));
+    let (request, start) = (request.map_err(|error| error.to_string())?, time::now());
+    let is_resp3 = ctx.reply.protocol() == Protocol::Resp3;
+    let label = |out: &mut Encoder, label| {
+        if !is_resp3 {
+            out.array(2);
+        }
+        out.simple(label);
+    };
+    let pairs = |out: &mut Encoder| if is_resp3 { out.map(2) } else { out.array(2) };
+    pairs(ctx.reply);
+    is_resp3.then(|| ctx.reply.simple("Results"));
+    query(ctx, &args, parse)?;
+    is_resp3.then(|| ctx.reply.simple("Profile"));
+    pairs(ctx.reply);
+    label(ctx.reply, "Total profile time");
+    ctx.reply.double(elapsed_ms(start));
+    label(ctx.reply, "Query");
+    ctx.reply.bulk(request.explain().as_bytes());
     Ok(())
 }
 

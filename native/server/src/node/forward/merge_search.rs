@@ -13,10 +13,9 @@ use ferric_commands::Args;
 use ferric_commands::table::{CommandEntry, Flag, Merge, Spread};
 use ferric_resp::{Encoder, Protocol};
 use ferric_runtime::time;
-use ferric_search::limits::MAX_RESULT_BYTES;
 use ferric_search::{
-    ALIAS_EXISTS, Context, DUPLICATE_FIELD, INDEX_EXISTS, Index, Reply, Spelling, UNKNOWN_ALIAS,
-    UNKNOWN_INDEX, UNKNOWN_INDEX_CAPITALIZED, no_such_index, with_dialect,
+    ALIAS_EXISTS, Context, DUPLICATE_FIELD, HybridReply, INDEX_EXISTS, Index, Reply, Spelling,
+    UNKNOWN_ALIAS, UNKNOWN_INDEX, UNKNOWN_INDEX_CAPITALIZED, no_such_index, with_dialect,
 };
 
 use super::merge::{PartReply, note_partial_success};
@@ -29,6 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const IN_ARRAY: &[u8] = b"*1\r\n";
 /// Begins a part of FT.INFO for an alias: the name of the index, and the part itself.
 const WITH_NAME: &[u8] = b"*2\r\n";
+const NOT_A_PART: &str = "TRYAGAIN a group has yet to learn that the cluster has been split";
 const IN_SOME_GROUPS: &[u8] = b" in some groups; repeat FT.CREATE or FT.DROPINDEX\r\n";
 
 /// Whether a command's replies are merged here, which takes too long for a connection's thread.
@@ -115,6 +115,19 @@ fn write(
         tags.iter().for_each(|tag| out.bulk(tag));
         return Ok(());
     }
+    let start = time::now();
+    let interrupted = &|| time::now() >= start + TIMEOUT;
+    let context = Context::for_merge(interrupted);
+    if entry.command.name == "ft.hybrid" {
+        let [text, vector] = [0, 1].map(|at| {
+            let of_search = parts.iter().map(|part| contents(replies_in(&part.reply).nth(at)?));
+            of_search.collect::<Option<Vec<_>>>().ok_or(NOT_A_PART)
+        });
+        let reply = HybridReply::from_parts(&args[2..], [&text?, &vector?], &context);
+        let elapsed_ms = (time::now() - start).as_secs_f64() * 1000.0;
+        reply.map_err(|error| error.to_string())?.write(elapsed_ms, out);
+        return Ok(());
+    }
     let has_cursor = parts.iter().any(|part| part.reply.starts_with(IN_ARRAY));
     let with_name = parts.iter().find(|part| part.reply.starts_with(WITH_NAME));
     let name = with_name.and_then(|part| contents(replies_in(&part.reply).next()?));
@@ -123,7 +136,7 @@ fn write(
         contents(if is_array { replies_in(reply).last()? } else { reply })
     });
     let parts: Option<Vec<&[u8]>> = parts.collect();
-    let parts = parts.ok_or("TRYAGAIN a group has yet to learn that the cluster has been split")?;
+    let parts = parts.ok_or(NOT_A_PART)?;
     if entry.command.name == "ft.info" {
         let name = name.unwrap_or(args[1]);
         return Index::write_merged_info(name, &parts, out).map_err(|error| error.to_string());
@@ -133,13 +146,6 @@ fn write(
         return Ok(());
     }
     let arguments = with_dialect(server.config().tunables().search_dialect.size(), &args[2..]);
-    let deadline = time::now() + TIMEOUT;
-    let context = Context {
-        now_ms: 0,
-        visible: None,
-        interrupted: &|| time::now() >= deadline,
-        grant_memory: &|bytes| bytes <= MAX_RESULT_BYTES,
-    };
     let rows =
         Reply::from_parts(&arguments, &parts, &context).map_err(|error| error.to_string())?;
     if has_cursor {

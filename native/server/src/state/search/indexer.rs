@@ -41,8 +41,8 @@ struct Task {
 #[derive(Default)]
 pub(super) struct Indexer {
     tasks: Vec<Task>,
-    /// The version of the definitions that the tasks are for.
-    version: Option<u64>,
+    /// That of the registry which the tasks are for.
+    generation: Option<u64>,
 }
 
 impl Indexer {
@@ -89,7 +89,7 @@ impl Indexer {
 
     fn follow_definitions(&mut self, search: &Search) {
         let registry = search.registry.load_full();
-        if self.version.replace(registry.version) == Some(registry.version) {
+        if self.generation.replace(registry.generation) == Some(registry.generation) {
             return;
         }
         self.tasks.retain(|task| registry.contains(&task.live));

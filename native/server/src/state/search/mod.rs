@@ -245,7 +245,8 @@ impl Search {
     }
 
     fn reload_if_outdated(&self, engine: &Engine) {
-        if !self.is_outdated.swap(false, SeqCst) {
+        if !self.is_outdated.swap(false, SeqCst) && !self.registry.load().has_retired(&self.memory)
+        {
             return;
         }
         let mut access = documents::enter(engine, 0);
@@ -263,7 +264,7 @@ impl Search {
         let mut locked = access.acquire(&key)?;
         let (version, definitions) = definitions::load(&mut locked, &key)?;
         let registry = self.registry.load();
-        if version != registry.version {
+        if version != registry.version || registry.has_retired(&self.memory) {
             // The reserved key space follows the databases.
             let next = registry.successor((version, definitions), key.space, &self.memory);
             let flags = self.first_bytes.iter().zip(next.first_bytes());
@@ -305,6 +306,11 @@ impl Search {
         }
         let unusable = |why| format!("ERR this release cannot use the index ({why}); drop it");
         Ok(registry.resolve(db, name).cloned().transpose().map_err(unusable)?)
+    }
+
+    /// The index that `live` replaces, while that is still kept current.
+    pub(crate) fn predecessor(&self, live: &LiveIndex) -> Option<Arc<LiveIndex>> {
+        self.registry.load().predecessor(live).cloned()
     }
 
     /// A job that ends when a state has been reached, or at the deadline.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ferric_runtime::random::HashMap;
 
+use super::backlog::Building;
 use super::definitions::StoredIndex;
 use super::index::LiveIndex;
 use super::memory::Memory;
@@ -15,6 +16,8 @@ pub(super) type Entry = Result<Arc<LiveIndex>, String>;
 #[derive(Default)]
 pub(super) struct Registry {
     pub(super) version: u64,
+    /// Counts the registries, of which one version has several while predecessors retire.
+    pub(super) generation: u64,
     databases: BTreeMap<u16, Database>,
 }
 
@@ -23,6 +26,9 @@ struct Database {
     by_name: HashMap<Vec<u8>, Entry>,
     /// The name of the index of each alias.
     aliases: HashMap<Vec<u8>, Vec<u8>>,
+    /// The indexes that `FT.ALTER` has replaced. They stay current, and answer what they can, until
+    /// their successors are built.
+    predecessors: HashMap<Vec<u8>, Arc<LiveIndex>>,
     by_prefix: HashMap<Vec<u8>, Vec<Arc<LiveIndex>>>,
     /// The lengths of the prefixes, ascending.
     lengths: Vec<usize>,
@@ -30,16 +36,23 @@ struct Database {
 
 impl Database {
     fn add(&mut self, name: Vec<u8>, entry: Entry) {
-        if let Ok(live) = &entry {
-            for prefix in live.definition.prefixes() {
-                self.by_prefix.entry(prefix.clone()).or_default().push(Arc::clone(live));
-                if let Err(position) = self.lengths.binary_search(&prefix.len()) {
-                    self.lengths.insert(position, prefix.len());
-                }
-            }
-        }
+        entry.iter().for_each(|live| self.cover(live));
         self.by_name.insert(name, entry);
     }
+
+    fn cover(&mut self, live: &Arc<LiveIndex>) {
+        for prefix in live.definition.prefixes() {
+            self.by_prefix.entry(prefix.clone()).or_default().push(Arc::clone(live));
+            if let Err(position) = self.lengths.binary_search(&prefix.len()) {
+                self.lengths.insert(position, prefix.len());
+            }
+        }
+    }
+}
+
+/// Whether an index is being built, with memory to spare for its predecessor.
+fn is_awaited(live: &LiveIndex, memory: &Memory) -> bool {
+    matches!(live.building(), Some(Building::Loading | Building::Scanning(_))) && !memory.is_full()
 }
 
 impl Registry {
@@ -51,7 +64,7 @@ impl Registry {
         databases: u16,
         memory: &Arc<Memory>,
     ) -> Registry {
-        let mut next = Registry { version, ..Registry::default() };
+        let mut next = Registry { version, generation: self.generation + 1, ..Registry::default() };
         for stored in definitions.into_iter().filter(|stored| stored.db < databases) {
             let database = next.databases.entry(stored.db).or_default();
             if !stored.is_index() {
@@ -63,9 +76,34 @@ impl Registry {
                 Some(Ok(live)) if live.id == stored.id => Ok(Arc::clone(live)),
                 _ => stored.parse().map(|it| Arc::new(LiveIndex::new(&stored, it, memory))),
             };
+            if let Ok(live) = &entry
+                && let Some(predecessor) = self.stand_in(live).filter(|_| is_awaited(live, memory))
+            {
+                database.cover(predecessor);
+                database.predecessors.insert(stored.name.clone(), Arc::clone(predecessor));
+            }
             database.add(stored.name, entry);
         }
         next
+    }
+
+    /// A built index that can stand in for one whose definition extends its own.
+    fn stand_in(&self, live: &LiveIndex) -> Option<&Arc<LiveIndex>> {
+        let current = self.get(live.db, &live.name).and_then(|entry| entry.as_ref().ok());
+        let mut candidates = current.into_iter().chain(self.predecessor(live));
+        candidates.find(|it| it.building().is_none() && live.definition.extends(&it.definition))
+    }
+
+    pub(super) fn predecessor(&self, live: &LiveIndex) -> Option<&Arc<LiveIndex>> {
+        self.databases.get(&live.db)?.predecessors.get(&live.name)
+    }
+
+    /// Whether it has a predecessor that its successor would not keep.
+    pub(super) fn has_retired(&self, memory: &Memory) -> bool {
+        let mut predecessors = self.databases.values().flat_map(|it| it.predecessors.values());
+        predecessors.any(
+            |it| !matches!(self.get(it.db, &it.name), Some(Ok(live)) if is_awaited(live, memory)),
+        )
     }
 
     /// The index with this name, or else the one with this alias.
@@ -79,10 +117,13 @@ impl Registry {
 
     pub(super) fn contains(&self, live: &Arc<LiveIndex>) -> bool {
         matches!(self.get(live.db, &live.name), Some(Ok(own)) if Arc::ptr_eq(own, live))
+            || self.predecessor(live).is_some_and(|own| Arc::ptr_eq(own, live))
     }
 
     pub(super) fn live(&self) -> impl Iterator<Item = &Arc<LiveIndex>> {
-        self.databases.values().flat_map(|database| database.by_name.values().flatten())
+        self.databases.values().flat_map(|database| {
+            database.by_name.values().flatten().chain(database.predecessors.values())
+        })
     }
 
     /// The indexes that cover a key. One with several matching prefixes is repeated.

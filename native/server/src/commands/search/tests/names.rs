@@ -1,5 +1,7 @@
 //! Aliases, FT.ALTER, dictionaries, suggestions and the smaller commands.
 
+use std::sync::Arc;
+
 use super::*;
 
 #[test]
@@ -39,6 +41,21 @@ fn an_added_field_covers_the_existing_documents() {
     assert_eq!(store.say("FT.ALTER i SCHEMA ADD n TAG"), "Duplicate field in schema - n");
     assert!(store.say("FT.ALTER i SCHEMA ADD sortable NOINDEX").contains("named like an option"));
     assert_eq!(store.restarted().found("fox @tag:{a}"), "d:1");
+}
+
+#[test]
+fn the_replaced_index_answers_until_the_altered_one_is_built() {
+    let _simulation = simulated();
+    let mut store = with_index();
+    store.write("FT.ALTER i SCHEMA ADD size NUMERIC; FT.ALTER i SCHEMA ADD color TAG");
+    // The indexer has had no turn yet, and a transaction cannot wait for it.
+    assert!(store.say("FT.EXPLAIN i *").contains("WILDCARD"));
+    assert_eq!(store.exec("HSET d:3 tag a size 1; FT.SEARCH i @tag:{a} NOCONTENT"), "2 2 d:1 d:3");
+    let search = Arc::clone(store.server.search());
+    assert_eq!((search.index_count(), search.building_count()), (2, 1));
+    assert_eq!(store.found("@size:[1 1]"), "d:3");
+    thread::sleep(Duration::from_secs(1));
+    assert_eq!(search.index_count(), 1);
 }
 
 #[test]

@@ -63,6 +63,17 @@ fn aliases_new_fields_tags_and_the_default_dialect_apply_to_all_groups() {
 }
 
 #[test]
+fn a_hybrid_search_ranks_the_documents_of_all_groups() {
+    let (mut world, [mut client]) = two_groups([1]);
+    let create = "FT.CREATE i SCHEMA t TEXT v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
+    client.run(&mut world, &format!("{create}; HSET a t fox v 0009; HSET b t dog v 0000"));
+    wait_for_builds(&world);
+    let reply =
+        client.run(&mut world, "FT.HYBRID i SEARCH fox VSIM @v 0000 COMBINE RRF 2 CONSTANT 0");
+    assert!(reply.contains("[[__key a __score 1.5] [__key b __score 1]]"), "{reply}");
+}
+
+#[test]
 fn a_split_keeps_the_index_and_shows_each_document_once() {
     let mut world = World::new();
     let mut client = Client::socket(&world, 1);

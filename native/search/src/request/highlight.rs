@@ -4,14 +4,18 @@
 use std::ops::Range;
 
 use crate::arguments::Arguments;
+use crate::context::WorkMeter;
 use crate::error::{Result, excerpt, invalid};
-use crate::language::Language;
+use crate::language::Word;
 use crate::limits::{MAX_LIST_ITEMS, MAX_MARKUP_BYTES};
 use crate::query::Query;
-use crate::schema::{Definition, FieldType};
+use crate::schema::{Definition, FieldType, Stemming};
 
 /// Matches with at most this many words between them belong to one passage.
 const MAX_GAP_WORDS: usize = 8;
+
+/// Redis measures the context of a match with this length of a word.
+const BYTES_PER_WORD: usize = 6;
 
 /// What one option asks for.
 #[derive(Clone)]
@@ -110,29 +114,35 @@ impl Highlighter {
         (definition, query): (&Definition, &Query),
         name: &[u8],
         text: &[u8],
-    ) -> Option<Vec<u8>> {
+        meter: &WorkMeter<'_>,
+    ) -> Result<Option<Vec<u8>>> {
         let is_text = |at: usize| matches!(definition.fields[at].kind, FieldType::Text { .. });
-        let field = self.returned.iter().find(|(own, at)| own == name && is_text(*at))?.1;
-        let FieldType::Text { stemmed, .. } = definition.fields[field].kind else { return None };
+        let found = self.returned.iter().find(|(own, at)| own == name && is_text(*at));
+        let Some(&(_, field)) = found else { return Ok(None) };
         let (tags, summary) = (Markup::of(&self.tags, field), Markup::of(&self.summary, field));
-        tags.map(drop).or(summary.map(drop))?;
-        let tokens = tokens(definition, query, field, stemmed.then_some(query.language), text);
+        if tags.is_none() && summary.is_none() {
+            return Ok(None);
+        }
+        let tokens = tokens(definition, query, field, text, meter)?;
+        let match_count = tokens.iter().filter(|token| token.matched.is_some()).count();
+        let tag_bytes = tags.map_or(0, |[open, close]| open.len() + close.len());
+        meter.check_room(text.len() + match_count * tag_bytes)?;
         let mut out = Vec::new();
         let Some(summary) = summary else {
             write_marked(text, 0..text.len(), &tokens, tags, &mut out);
-            return Some(out);
+            return Ok(Some(out));
         };
         let passages = best_passages(&tokens, summary);
         if passages.is_empty() {
             let last = tokens.get(summary.words * summary.passages);
-            return last.map(|last| text[..last.span.start].trim_ascii_end().to_vec());
+            return Ok(last.map(|last| text[..last.span.start].trim_ascii_end().to_vec()));
         }
         for passage in passages {
             let span = span_of(&tokens, passage.clone(), text);
             write_marked(text, span, &tokens[passage], tags, &mut out);
             out.extend_from_slice(&summary.separator);
         }
-        Some(out)
+        Ok(Some(out))
     }
 }
 
@@ -161,14 +171,20 @@ fn tokens(
     definition: &Definition,
     query: &Query,
     field: usize,
-    stemmer: Option<Language>,
     text: &[u8],
-) -> Vec<Token> {
+    meter: &WorkMeter<'_>,
+) -> Result<Vec<Token>> {
+    let is_stemmed = definition.stemming(&definition.fields[field]) != Stemming::None;
     let mut patterns = query.sought_words();
     patterns.retain(|(fields, _)| fields.contains(&field));
     let words = query.language.words(text).filter(|it| !definition.stop_words.contains(&it.folded));
-    let matched = |word: &[u8]| patterns.iter().position(|(_, it)| it.matches(word, stemmer));
-    words.map(|word| Token { matched: matched(&word.folded), span: word.span }).collect()
+    let token = |Word { span, folded }| {
+        meter.spend(1 + patterns.len())?;
+        let stem = is_stemmed.then(|| query.language.indexed_stem(&folded)).flatten();
+        let matched = patterns.iter().position(|(_, it)| it.matches(&folded, stem.as_deref()));
+        Ok(Token { span, matched })
+    };
+    words.map(token).collect()
 }
 
 /// The passages with the most different matches, in the order of the text and without overlaps.
@@ -193,20 +209,26 @@ fn best_passages(tokens: &[Token], summary: &Summary) -> Vec<Range<usize>> {
     clusters.sort_by_key(|cluster| cluster.start);
     let mut passages: Vec<Range<usize>> = Vec::new();
     for (at, cluster) in clusters.iter().enumerate() {
-        // Stop words are no tokens, and make up about a quarter of a text.
-        let context = summary.words.saturating_sub(cluster.len()).div_ceil(2) * 4 / 5;
+        let context_bytes = summary.words.saturating_sub(cluster.len()) / 2 * BYTES_PER_WORD;
+        let from = tokens[cluster.start].span.start.saturating_sub(context_bytes);
+        let to = tokens[cluster.end - 1].span.end + context_bytes;
         let first = passages.last().map_or(0, |previous| previous.end);
+        let start = tokens.partition_point(|token| token.span.end <= from).max(first);
         // As in Redis, a passage never ends with the text's last word unless that matches.
         let limit = clusters.get(at + 1).map_or(tokens.len() - 1, |next| next.start);
-        let end = (cluster.end + context).min(limit).max(cluster.end);
-        passages.push(cluster.start.saturating_sub(context).max(first)..end);
+        let end = tokens.partition_point(|token| token.span.start < to).min(limit).max(cluster.end);
+        passages.push(start..end);
     }
     passages
 }
 
 /// The bytes of a passage. One that ends with a match keeps the separator after it.
 fn span_of(tokens: &[Token], passage: Range<usize>, text: &[u8]) -> Range<usize> {
-    let start = if passage.start == 0 { 0 } else { tokens[passage.start].span.start };
+    let start = match passage.start {
+        0 => text.len() - text.trim_ascii_start().len(),
+        first => tokens[first].span.start,
+    };
+    let start = start.min(tokens[passage.start].span.start);
     let last = &tokens[passage.end - 1];
     let has_space = last.matched.is_some() && text.get(last.span.end) == Some(&b' ');
     start..last.span.end + usize::from(has_space)

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use ferric_resp::{Encoder, Protocol};
 
-use super::{Index, Postings};
 use crate::blocks::BlockReader;
 use crate::context::{Context, WorkMeter};
 use crate::error::{Error, Result, invalid};
+use crate::index::{Index, Postings};
 use crate::limits::{MAX_EXPANSIONS, MAX_PATTERN_BYTES};
 use crate::request::Request;
 use crate::results::{decode_parts, encode_part};
@@ -54,8 +54,8 @@ impl Index {
         name: &[u8],
         context: &Context<'_>,
     ) -> std::result::Result<Vec<Arc<[u8]>>, Error> {
-        let at = self.definition.field_named(name).ok_or_else(|| invalid!("No such field"))?;
-        let field = &self.definition.fields[at];
+        let at = self.definition().field_named(name).ok_or_else(|| invalid!("No such field"))?;
+        let field = &self.definition().fields[at];
         let terms = self.fields[at].terms().filter(|_| matches!(field.kind, FieldType::Tag { .. }));
         let dictionary = &terms.ok_or_else(|| invalid!("Not a tag field"))?.dictionary;
         let (meter, mut tags) = (WorkMeter::new(context), Vec::new());
@@ -136,7 +136,7 @@ impl Index {
     /// # Errors
     /// It is too large.
     pub fn spelling_part(&self, spelling: &Spelling) -> std::result::Result<Vec<u8>, Error> {
-        encode_part(&self.definition, |out| {
+        encode_part(self.definition(), |out| {
             out.u64(spelling.document_count)?;
             out.list(&spelling.words, |out, (word, is_correct, corrections)| {
                 out.string(word)?;

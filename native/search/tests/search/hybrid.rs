@@ -1,0 +1,61 @@
+//! `FT.HYBRID`.
+
+use ferric_search::{HybridReply, hybrid_searches};
+
+use crate::support::{CONTEXT, Fixture, arguments, assert_contains, slices};
+
+const SCHEMA: &str = "SCHEMA t TEXT g TAG v VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
+const DOCUMENTS: [&str; 4] = [
+    "a t `red red` g x v V:9",
+    "b t `red car` g x v V:0",
+    "c t van g y v V:1",
+    "d t bus g x v V:2",
+];
+
+/// The reply, which must be the same from one index and from two.
+fn hybrid(line: &str) -> String {
+    let line = arguments(line);
+    let line = slices(&line);
+    let reply = |indexes: &[Fixture]| {
+        let searches = hybrid_searches(indexes[0].index.definition(), &line)?;
+        let parts = searches
+            .map(|it| Vec::from_iter(indexes.iter().map(|index| index.part(&it, &CONTEXT))));
+        let reply =
+            HybridReply::from_parts(&line, [&slices(&parts[0]), &slices(&parts[1])], &CONTEXT)?;
+        Ok::<_, ferric_search::Error>(indexes[0].render(|out| reply.write(0.0, out)))
+    };
+    let whole = reply(&[Fixture::new(SCHEMA, &DOCUMENTS)]);
+    let halves = [&DOCUMENTS[..2], &DOCUMENTS[2..]].map(|half| Fixture::new(SCHEMA, half));
+    assert_eq!(reply(&halves), whole);
+    whole.unwrap_or_else(|error| error.to_string())
+}
+
+#[test]
+fn ranks_of_both_searches_are_fused() {
+    let reply = hybrid("SEARCH red VSIM @v V:0 KNN 2 K 2 COMBINE RRF 2 CONSTANT 0");
+    let rows = "[[__key b __score 1.5] [__key a __score 1] [__key c __score 0.5]]";
+    assert_eq!(reply, format!("[total_results :3 results {rows} warnings [] execution_time 0]"));
+}
+
+#[test]
+fn scores_are_weighted_named_and_aggregated() {
+    let head = "SEARCH red SCORER DISMAX YIELD_SCORE_AS text VSIM @v $q RANGE 2 RADIUS 4.5 \
+        FILTER @g:{x} YIELD_SCORE_AS near COMBINE LINEAR 4 ALPHA 1 BETA 10";
+    let reply = hybrid(&format!("{head} LOAD 2 @__score @t LIMIT 0 2 PARAMS 2 q V:0"));
+    assert_contains(&reply, "[[__score 11 text 1 near 1 t red car] [__score 2 text 2 t red red]]");
+    let reply = hybrid(&format!("{head} GROUPBY 1 @g REDUCE SUM 1 @__score AS sum PARAMS 2 q V:0"));
+    assert_contains(&reply, "[[g x sum 15]]");
+}
+
+#[test]
+fn invalid_or_unsupported_hybrid_request_names_its_cause() {
+    for (line, cause) in [
+        ("SEARCH red", "VSIM keyword is required"),
+        ("SEARCH red VSIM @t V:0", "Expected a VECTOR field"),
+        ("SEARCH red VSIM @v V:0 RANGE 0", "RADIUS"),
+        ("SEARCH red VSIM @v V:0 COMBINE RRF 2 ALPHA 1", "`ALPHA` is not supported"),
+        ("SEARCH red VSIM @v V:0 WITHCURSOR", "`WITHCURSOR` is not supported"),
+    ] {
+        assert_contains(&hybrid(line), cause);
+    }
+}
