@@ -1,6 +1,7 @@
 //! A shard: the part of every key space that one lock protects.
 
 mod corrupt_values;
+mod listing;
 mod names;
 mod reservation;
 mod view;
@@ -17,6 +18,8 @@ use crate::keyspace::index::{Index, Slot, SlotPosition};
 use crate::keyspace::live::Live;
 
 pub(crate) use corrupt_values::{CorruptValue, CorruptValues};
+use listing::ListingChanges;
+pub(crate) use listing::{Listed, ListingChange};
 pub(crate) use names::{Name, NameLimit, Names};
 pub(crate) use reservation::{Reserved, Scope};
 pub(crate) use view::{NO_BATCH, View};
@@ -32,12 +35,14 @@ pub(crate) struct Space {
     pub lsn: u64,
     /// The values that are kept as objects.
     pub chains: Chains,
+    pub listing: ListingChanges,
 }
 
 impl Space {
     pub(crate) fn new(id: u32, deferred_free: &DeferredFree, heap: &HeapGauge) -> Space {
         let (index, chains) = (Index::new(deferred_free.clone()), Chains::new(heap.clone()));
-        Space { id, index, ends: ExpiryCounts::default(), lsn: 0, chains }
+        let (ends, listing) = Default::default();
+        Space { id, index, ends, lsn: 0, chains, listing }
     }
 
     /// Finds the entry with this hash whose chain includes the record at `address`, and the chain's

@@ -1,6 +1,7 @@
 //! Operations on whole key spaces: counting, scanning, random keys, flush and swap.
 
 use super::cursor::Cursor;
+use super::durable_keys::UnstoredKeys;
 use super::flush_swap::Arrangement;
 use super::transaction::PendingSpace;
 use super::{Access, Entry};
@@ -10,7 +11,7 @@ use crate::format::record::in_memory::RecordRef;
 use crate::keyspace::chains::Chain;
 use crate::keyspace::index::{Slot, Window};
 use crate::keyspace::missing::Part;
-use crate::keyspace::shard::{Name, Shard, Space};
+use crate::keyspace::shard::{Listed, Name, Shard, Space};
 use crate::keyspace::working_set::WorkingSet;
 
 /// Entries visited under one hold of a shard's lock.
@@ -70,8 +71,26 @@ impl Access<'_> {
     /// # Errors
     /// A shard stayed locked past the timeout.
     pub fn try_len(&mut self, space: u16) -> Result<u64, Contended> {
+        if self.durable_keys.is_some() {
+            return self.durable_len(space);
+        }
         let pending = self.pending_of(space);
         Ok(self.stored_len(pending)?.saturating_add_signed(pending.more))
+    }
+
+    /// Number of keys on disk: see [`Access::list_durable_keys`].
+    #[cold]
+    fn durable_len(&mut self, space: u16) -> Result<u64, Contended> {
+        let mut len = 0;
+        for number in self.every_shard() {
+            let shard = self.hold(number)?;
+            let space = &shard.spaces[usize::from(space)];
+            len += space.index.len();
+            for key in self.unstored_keys(number, space)?.iter().flat_map(|keys| keys.values()) {
+                len = len + u64::from(key.stored.is_some()) - u64::from(key.is_in_index);
+            }
+        }
+        Ok(len)
     }
 
     /// Number of stored keys, not counting those that a transaction has flushed.
@@ -97,7 +116,7 @@ impl Access<'_> {
             sum += stat(&shard.spaces[usize::from(space)]);
             self.release_held(shard);
         }
-        self.depend_on_tail();
+        self.depend_on_listing();
         Ok(sum)
     }
 
@@ -187,7 +206,7 @@ impl Access<'_> {
         if is_cold {
             return Err(ReadError::Cold);
         }
-        self.depend_on_tail();
+        self.depend_on_listing();
         Ok(next.map_or(0, Cursor::encode))
     }
 
@@ -256,6 +275,7 @@ impl Access<'_> {
             Span::Window(_) => 0,
         });
         let (mut outcome, mut is_cold) = (Ok(()), false);
+        let unstored = self.unstored_keys(number, &shard.spaces[usize::from(space)])?;
         let index = &shard.spaces[usize::from(space)].index;
         let mut note = |slot| {
             match self.entry_of(shard, number, space, slot, part) {
@@ -284,10 +304,38 @@ impl Access<'_> {
             }
         };
         outcome?;
-        if !is_cold {
-            found.into_iter().for_each(|(slot, entry)| self.visit(slot, entry, visit));
+        match unstored {
+            _ if is_cold => {}
+            None => found.into_iter().for_each(|(slot, entry)| self.visit(slot, entry, visit)),
+            Some(unstored) => self.visit_durable(found, &unstored, next == 0, visit),
         }
         Ok(Chunk { next, used, is_cold })
+    }
+
+    /// Visits entries as they are on disk. The last chunk of a shard also has the keys whose
+    /// deletion is not durable.
+    #[cold]
+    fn visit_durable(
+        &self,
+        found: Vec<(Slot, Visit<'_>)>,
+        unstored: &UnstoredKeys,
+        is_last: bool,
+        visit: &mut dyn FnMut(&[u8], Entry<'_>),
+    ) {
+        let mut show = |key: &[u8], meta: Option<Meta>| {
+            if let Some(meta) = meta.filter(|meta| self.is_live(meta.end())) {
+                visit(key, Entry { meta, value: &[], object: None, idle_seconds: 0 });
+            }
+        };
+        for (slot, entry) in found {
+            self.visit_any(slot, entry, |key, entry| {
+                let changed = unstored.get(key).map(|key| key.stored.map(Listed::meta));
+                show(key, changed.unwrap_or(Some(entry.meta)));
+            });
+        }
+        for (key, deleted) in unstored.iter().filter(|(_, key)| is_last && !key.is_in_index) {
+            show(key, deleted.stored.map(Listed::meta));
+        }
     }
 
     /// Resolves an entry of a locked shard. Notes it as missing if `part` is not in memory.
@@ -321,28 +369,30 @@ impl Access<'_> {
         entry: Visit<'_>,
         visit: &mut dyn FnMut(&[u8], Entry<'_>),
     ) {
+        self.visit_any(slot, entry, |key, entry| {
+            if self.is_live(entry.meta.end()) {
+                visit(key, entry);
+            }
+        });
+    }
+
+    /// [`Access::visit`], also of an entry that has expired.
+    fn visit_any(&self, slot: Slot, entry: Visit<'_>, visit: impl FnOnce(&[u8], Entry<'_>)) {
         let idle_seconds = slot.idle_s(self.now_s);
         match entry {
             Visit::Record(record) => {
                 let header = record.header();
                 // SAFETY: the caller holds the shard's lock while the slices are used.
                 let (key, value) = unsafe { record.content(&header) };
-                if self.is_live(header.end()) {
-                    let meta = Meta::of(&header);
-                    visit(key, Entry { meta, value, object: None, idle_seconds });
-                }
+                visit(key, Entry { meta: Meta::of(&header), value, object: None, idle_seconds });
             }
             Visit::Chain(chain) => {
                 let (meta, object) = (chain.meta, chain.object.as_deref());
-                if self.is_live(meta.end()) {
-                    let value = object.map_or(&[][..], |object| object.bytes());
-                    visit(&chain.key, Entry { meta, value, object, idle_seconds });
-                }
+                let value = object.map_or(&[][..], |object| object.bytes());
+                visit(&chain.key, Entry { meta, value, object, idle_seconds });
             }
             Visit::Named(Name { key, meta }) | Visit::Lost(Name { key, meta }) => {
-                if self.is_live(meta.end()) {
-                    visit(key, Entry { meta: *meta, value: &[], object: None, idle_seconds });
-                }
+                visit(key, Entry { meta: *meta, value: &[], object: None, idle_seconds });
             }
         }
     }
@@ -369,7 +419,7 @@ impl Access<'_> {
             let further = mixed ^ (mixed >> 31);
             let stored = self.without_timeout(|access| access.stored_len(pending)).unwrap_or(0);
             if stored + live == 0 {
-                return Ok(None);
+                break;
             }
             let rank = mixed % (stored + live);
             if rank >= stored {
@@ -379,10 +429,12 @@ impl Access<'_> {
                 && !self.is_pending(space, &key)
             {
                 // The key may have been written after the keys were counted.
-                self.depend_on_tail();
+                self.depend_on_listing();
                 return Ok(Some(key));
             }
         }
+        // No key whose deletion is not durable can have been drawn.
+        self.depend_on_tail();
         Ok(self.live_pending(space, 0))
     }
 
@@ -421,7 +473,11 @@ impl Access<'_> {
             entry => entry?,
         };
         let mut key = None;
-        self.visit(slot, entry, &mut |found, _| key = Some(found.to_vec()));
+        let visit = &mut |found: &[u8], _: Entry<'_>| key = Some(found.to_vec());
+        match self.unstored_keys(number as u16, &shard.spaces[usize::from(space)])? {
+            None => self.visit(slot, entry, visit),
+            Some(unstored) => self.visit_durable(vec![(slot, entry)], &unstored, false, visit),
+        }
         Ok(key)
     }
 

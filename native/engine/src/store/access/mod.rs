@@ -19,6 +19,7 @@ use crate::store::pages::{Due, LoadedPage};
 mod apply;
 mod changes;
 mod cursor;
+mod durable_keys;
 mod find;
 mod flush_swap;
 mod follower;
@@ -44,6 +45,7 @@ mod victims;
 mod write;
 mod write_back;
 
+use durable_keys::DurableKeys;
 pub use follower::FollowerRead;
 use locks::{KeptLock, LockedKeys};
 pub use locks::{LockUsage, Locked};
@@ -163,6 +165,8 @@ pub struct Access<'e> {
     spills: Vec<Due>,
     /// The page that was last read from disk, bypassing the cache.
     loaded_page: Option<LoadedPage>,
+    /// See [`Access::list_durable_keys`].
+    durable_keys: Option<Box<DurableKeys>>,
     /// How much of the disk's reserve its writes may use.
     pub(crate) tier: Tier,
 }
@@ -199,6 +203,7 @@ impl<'e> Access<'e> {
             tends: false,
             spills: Vec::new(),
             loaded_page: None,
+            durable_keys: None,
             tier: Tier::Write,
         }
     }
@@ -310,6 +315,7 @@ impl<'e> Access<'e> {
         let is_stuck = !self.wrote && self.depends_on() > 0 && self.core.log.admission.is_stuck();
         self.depends = if is_stuck { earlier.depends } else { self.depends.max(earlier.depends) };
         self.wrote |= earlier.wrote;
+        self.durable_keys = None;
         is_stuck
     }
 

@@ -358,7 +358,8 @@ impl Locked<'_, '_> {
             space.index.set(place, slot);
         }
         let Some(chain) = space.chains.get_mut(handle) else { return };
-        (chain.changed, chain.meta) = (address, meta);
+        let before = std::mem::replace(&mut chain.meta, meta);
+        chain.changed = address;
         let journal = chain.journal();
         let applied = match &mut chain.object {
             Some(object) => deltas
@@ -380,6 +381,7 @@ impl Locked<'_, '_> {
                 object.leave_to(&self.access.core.log.deferred_free);
             }
         }
+        self.access.note_listing(space, address, Some(before), Some(meta));
     }
 
     /// Rewrites the value's base if it has too many deltas: at once if it is small, else in the

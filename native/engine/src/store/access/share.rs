@@ -73,11 +73,13 @@ impl Locked<'_, '_> {
         let end = old.as_ref().map(|old| old.meta.end());
         let entry = old.map(|old| (old.place, old.slot));
         self.point(target, entry, addresses[0], meta.end(), len);
+        self.note_listing(target, addresses[0], old.map(|old| old.meta), Some(meta));
         let records = Records::shared(Member::new(addresses[0], len), base);
         let named = (target.bytes, target.hash);
         self.point_to_chain(target, Chain::new(named, meta, records, object, self.access.now_s));
         if let Some(&ended_at) = addresses.get(1) {
             self.access.depend_on(ended_at);
+            self.note_listing(source, ended_at, Some(found.meta), None);
             self.shard(source).view.note_deletion(source.hash, ended_at + 1);
             // Writing the target's entry may have moved the source's.
             let index = self.index(source);

@@ -72,8 +72,8 @@ impl<'a> Op<'a> {
 struct PriorState {
     /// The address of the key's slot, 0 if it has none.
     address: u64,
-    /// When its value expires, or has expired; `None` without a value.
-    end: Option<End>,
+    /// The metadata of its value, which may have expired; `None` without a value.
+    meta: Option<Meta>,
     /// The prefix that is logged before the operation's own bytes.
     lead: Lead,
     /// How the operation is reported if there is a value.
@@ -134,7 +134,9 @@ impl Locked<'_, '_> {
         }
         let entry = old.map(|found| (found.place, found.slot));
         access.point(shard, key, (entry, replaced_len), address, meta.end(), len);
-        access.note_put(key, old.map(|found| found.meta.end()), access.update());
+        let (space, before) = (&mut shard.spaces[usize::from(key.space)], old.map(|it| it.meta));
+        access.note_listing(space, address, before, Some(meta));
+        access.note_put(key, before.map(Meta::end), access.update());
         Ok(())
     }
 
@@ -265,7 +267,9 @@ impl Locked<'_, '_> {
         self.apply_all(&effective, &addresses, arranging);
         for (op, old) in effective {
             match op {
-                Op::Put { key, .. } => self.access.note_put(key, old.end, old.update),
+                Op::Put { key, .. } => {
+                    self.access.note_put(key, old.meta.map(Meta::end), old.update)
+                }
                 Op::Patch { key, .. } => self.access.note_change(key, old.update),
                 Op::Delete { key } => {
                     if old.is_root {
@@ -301,7 +305,7 @@ impl Locked<'_, '_> {
                 (Op::Patch { key, meta, delta }, Lead::Delta(handle, _, replaces)) => {
                     self.patch(key, (*handle, *address), *replaces, *meta, delta);
                 }
-                _ => self.apply(op, old.address, addresses[0], *address),
+                _ => self.apply(op, old, addresses[0], *address),
             }
         }
         if let Some(arranging) = arranging {
@@ -364,10 +368,10 @@ impl Locked<'_, '_> {
                 Lead::Delta(handle, head.lead(delta.len() as u32), replaces)
             }
         };
-        let end = found.as_ref().map(|found| found.meta.end());
+        let meta = found.as_ref().map(|found| found.meta);
         let is_root = found.as_ref().is_some_and(|found| self.access.core.is_root(found.meta));
         let address = found.map_or(0, |found| found.slot.address());
-        Ok(PriorState { address, end, lead, update, is_root })
+        Ok(PriorState { address, meta, lead, update, is_root })
     }
 
     #[inline]
@@ -385,16 +389,19 @@ impl Locked<'_, '_> {
     }
 
     /// Updates the index for the record at `address`, in a batch that begins at `first`. The key's
-    /// entry still leads to `old`, unless an earlier operation of the batch has changed it.
-    fn apply(&mut self, op: &Op<'_>, old: u64, first: u64, address: u64) {
+    /// entry is still as in `old`, unless an earlier operation of the batch has changed it.
+    fn apply(&mut self, op: &Op<'_>, old: &PriorState, first: u64, address: u64) {
         let key = op.key();
+        let after = if let Op::Put { meta, .. } = op { Some(*meta) } else { None };
+        self.note_listing(key, address, old.meta, after);
         let (core, guard) = (self.access.core, &self.access.guard);
         let index = self.index(key);
         let of_batch = |at: u64| {
             (first..address).contains(&at)
                 && core.record(at, guard).is_some_and(|record| record.has_key(key.bytes))
         };
-        let place = index.find(key.hash, |slot| slot.address() == old || of_batch(slot.address()));
+        let place =
+            index.find(key.hash, |slot| slot.address() == old.address || of_batch(slot.address()));
         let entry = place.map(|place| (place, index.slot(place)));
         match op {
             Op::Put { meta, value, .. } => {

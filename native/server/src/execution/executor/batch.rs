@@ -351,6 +351,7 @@ impl<'c> Batch<'c> {
         }
         let bytes_out = self.reply.len() - self.start;
         let wait = if self.waits() { self.access.depends_on() } else { 0 };
+        self.session.awaited = self.session.awaited.max(wait);
         *out = self.reply.take();
         self.server.stats().batch(now_ms, commands, bytes_in, bytes_out);
         if self.follower_reads > 0 {

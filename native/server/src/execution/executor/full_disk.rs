@@ -2,7 +2,8 @@
 //!
 //! A reply waits until all that its command has seen is durable, and a connection whose reply can
 //! never be sent is closed. That is right for a write, whose outcome is unknown. A command that has
-//! changed nothing gets an error instead, so that its client stays connected.
+//! changed nothing gets an error instead, so that its client stays connected. Commands that count
+//! or list keys answer from what is durable.
 
 use ferric_commands::table::{CommandEntry, Flag, Trait};
 use ferric_engine::EarlierCommands;
@@ -23,7 +24,13 @@ impl Batch<'_> {
             || entry.is(Trait::RunsScript)
             || entry.full_name == "exec";
         // A migration's batches report a full disk themselves, and have no client.
-        (uses_keys && self.waits() && !self.session.is_source).then(|| self.access.begin_command())
+        if !uses_keys || !self.waits() || self.session.is_source {
+            return None;
+        }
+        if matches!(&*entry.full_name, "dbsize" | "keys" | "scan" | "randomkey") {
+            self.access.list_durable_keys(self.access.depends_on().max(self.session.awaited));
+        }
+        Some(self.access.begin_command())
     }
 
     /// Replaces an outcome that would reveal such a write.

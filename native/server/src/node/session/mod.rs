@@ -74,6 +74,8 @@ pub struct Session {
     pub(crate) running: Running,
     /// What that command has fetched, for itself and for the next ones of its pipeline.
     pub(crate) fetched: ferric_engine::WorkingSet,
+    /// The highest log position that one of its replies has had to wait for.
+    pub(crate) awaited: ferric_engine::Lsn,
     /// The commands since MULTI.
     multi: Option<Multi>,
     watch: Option<Watch>,
@@ -148,6 +150,7 @@ impl Session {
             seeds: Seeds(random),
             running: Running::default(),
             fetched: Default::default(),
+            awaited: 0,
             multi: None,
             watch: None,
             subscriptions: None,

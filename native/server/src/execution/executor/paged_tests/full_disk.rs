@@ -11,6 +11,7 @@ use ferric_test_support::seeds;
 
 use super::store::Store;
 use crate::base::clock::wall_clock_us;
+use crate::testing::local_peer;
 
 const DISK_BYTES: u64 = 6 << 20;
 /// Elements per command.
@@ -198,9 +199,8 @@ fn reads_are_answered_while_the_log_holds_a_write_that_found_no_space() {
             String::from_utf8(reply).expect("text")
         };
         assert!(ask("INFO").contains("db0:keys=2"));
-        for read in
-            ["DBSIZE", "KEYS *", "SCAN 0", "GET new", "EVAL \"return redis.call('GET','new')\" 0"]
-        {
+        // This client has seen the write, so no reply to it may deny that.
+        for read in ["DBSIZE", "GET new", "EVAL \"return redis.call('GET','new')\" 0"] {
             assert!(ask(read).starts_with("-MISCONF"), "{read}");
         }
         assert!(ask("SET new 2 NX").starts_with("-MISCONF"));
@@ -211,6 +211,47 @@ fn reads_are_answered_while_the_log_holds_a_write_that_found_no_space() {
         disk.disk_full_after(DISK_BYTES);
         thread::sleep(Duration::from_secs(1));
         assert_eq!(store.number("DBSIZE"), 2);
+    });
+}
+
+#[test]
+fn keys_are_listed_as_they_are_on_disk_while_writes_find_no_space() {
+    sim::run(1, || {
+        let mut store = small_disk(u64::MAX);
+        let disk = store.fixture.disk.clone();
+        disk.copy_on_write();
+        let long = "x".repeat(70_000);
+        for command in ["MSET a 1 b 1 c 1 d 1", &format!("RPUSH e {long}"), "SADD f 1"] {
+            assert!(accepts(&mut store, command));
+        }
+        assert!(accepts(&mut store, &format!("RPUSH g {long}")));
+        let mut reader = store.fixture.server.connect(local_peer(1)).expect("accepted");
+        disk.on_call(Box::new(|disk, _| disk.disk_full_after(0)));
+        let writes = "SET new 1,SET new 2,DEL a,DEL b,SET b 2,PEXPIRE c 100,SUNIONSTORE d f,\
+            RENAME e moved,SREM f 1,PEXPIRE g 100,MSET brief 1 other 1,DEL brief,";
+        let (_, write) = store.fixture.feed(writes.replace(',', "\r\n").as_bytes());
+        store.engine().sync_soon();
+        thread::sleep(Duration::from_secs(1));
+        assert!(!store.engine().is_durable(write.wait));
+        let mut ask = |input: &str| {
+            let (server, mut reply) = (&store.fixture.server, Vec::new());
+            let input = format!("{input}\r\n");
+            let progress = server.execute(&mut reader, input.as_bytes(), &mut reply, true);
+            assert_eq!(progress.wait, 0, "{input}");
+            let reply = String::from_utf8(reply).expect("text");
+            let mut words: Vec<_> =
+                reply.lines().filter(|it| !it.starts_with(['*', '$'])).collect();
+            words.sort_unstable();
+            words.join(" ")
+        };
+        assert_eq!(ask("DBSIZE"), ":7");
+        assert_eq!(ask("KEYS *"), "a b c d e f g");
+        assert_eq!(ask("SCAN 0 COUNT 1000 TYPE string"), "0 a b c d");
+        (0..20).for_each(|_| assert!("bcdg".contains(&ask("RANDOMKEY"))));
+        disk.on_call(Box::new(|_, _| {}));
+        disk.disk_full_after(DISK_BYTES);
+        thread::sleep(Duration::from_secs(1));
+        assert_eq!(ask("KEYS *"), "b d moved new other");
     });
 }
 
