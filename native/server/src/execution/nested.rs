@@ -30,6 +30,9 @@ pub(crate) fn nested(
     if !ctx.long && server.may_take_long(entry, args) {
         return Err(Fault::Rerun(Rerun::Long));
     }
+    if ctx.long && entry.command.group == "search" {
+        ctx.access.depend_on_all_keys();
+    }
     let of_script = outer.is(Trait::RunsScript);
     // The script host tracks the keys of a script's commands.
     if session.client().tracking().is_on() && !of_script {

@@ -1,8 +1,8 @@
 //! Reserves a shard, or some of its keys, for a command that works without the shard's lock.
 //!
 //! A transaction releases the lock while it waits for the disk, since the engine's threads need it
-//! to install what was read. It reserves the whole shard, because it may go on to use any key. A
-//! long command reserves only its own keys.
+//! to install what was read, and reserves the whole shard. A long command reserves only its own
+//! keys, and those that its transaction has used.
 //!
 //! The reservation keeps their reads valid meanwhile: other commands may read what is reserved but
 //! not lock it for writing. No expired key is removed from the shard, and no chain becomes a plain

@@ -245,10 +245,13 @@ impl<'e> Locked<'_, 'e> {
         result
     }
 
-    /// Reserves the keys for which the shards were locked. In a transaction, which may have used
-    /// others, it reserves the whole shards, unless that has happened.
+    /// Reserves the keys for which the shards were locked, or all that a transaction has used. If
+    /// those are unknown, it reserves the whole shards, unless that has happened.
     fn reserve(&mut self) -> Vec<Reserved> {
-        let keys = self.access.locked_keys.sorted().filter(|_| !self.access.is_in_transaction());
+        let keys = match &mut self.access.transaction {
+            Some(transaction) => transaction.narrow_reservation(),
+            None => self.access.locked_keys.sorted(),
+        };
         let shards = self.shards.iter_mut().map(|(_, shard)| shard);
         let unreserved = shards.filter(|shard| !shard.has_reserved(Scope::NO_KEYS));
         unreserved.map(|shard| shard.reserve(keys.clone())).collect()

@@ -8,6 +8,11 @@
 //! A transaction that meets many such keys may wait for them instead
 //! ([`Access::let_transaction_wait`]). Its shards are reserved then rather than locked, see
 //! [`crate::keyspace::shard::Reserved`].
+//!
+//! During a long command, only the keys that it has used so far are reserved. Those stay unchanged
+//! until it commits, and it reads the others later, so it takes effect at its commit as a whole.
+
+use std::sync::Arc;
 
 use ferric_runtime::random::HashSet;
 use smallvec::SmallVec;
@@ -31,6 +36,8 @@ const MAX_PENDING: usize = 1 << 30;
 /// After this many pauses a transaction copies objects instead of changing them in place: each
 /// pause reverts its tentative changes, and the next read applies them all again.
 const MAX_TENTATIVE_PAUSES: u32 = 4;
+/// A transaction that has used more keys than this reserves its whole shards.
+const MAX_RESERVED_KEYS: usize = 1024;
 
 /// An open transaction.
 pub(super) struct Transaction<'e> {
@@ -40,6 +47,8 @@ pub(super) struct Transaction<'e> {
     pub(super) waits: bool,
     /// Its shard reservations, from the first wait on.
     reserved: Vec<Reserved>,
+    /// The hashes of the keys that it has used; `None` if it may depend on others too.
+    used: Option<Vec<u32>>,
     /// Whether it has borrowed objects, and how often it has returned some to release its locks.
     has_tentative: bool,
     pauses: u32,
@@ -67,11 +76,12 @@ pub(super) enum Newest<'k> {
 }
 
 impl<'e> Transaction<'e> {
-    fn new(shards: LockedShards<'e>) -> Transaction<'e> {
+    fn new(shards: LockedShards<'e>, used: Option<Vec<u32>>) -> Transaction<'e> {
         Transaction {
             shards,
             waits: false,
             reserved: Vec::new(),
+            used,
             has_tentative: false,
             pauses: 0,
             widen: false,
@@ -98,7 +108,35 @@ impl<'e> Transaction<'e> {
                 return Err(Contended);
             }
         }
+        if self.used.is_some() {
+            self.note_used(scope);
+        }
         Ok(std::mem::take(&mut self.shards))
+    }
+
+    #[cold]
+    fn note_used(&mut self, scope: Scope<'_>) {
+        // A count or scan names no keys, and depends on all.
+        let (Some(used), Scope::Keys(hashes @ [_, ..])) = (&mut self.used, scope) else {
+            self.used = None;
+            return;
+        };
+        used.extend_from_slice(hashes);
+        if used.len() > 2 * MAX_RESERVED_KEYS {
+            used.sort_unstable();
+            used.dedup();
+            self.used.take_if(|used| used.len() > MAX_RESERVED_KEYS);
+        }
+    }
+
+    /// The sorted hashes of the keys to reserve for a long command; `None` for the whole shards.
+    /// With keys, it ends the reservation that an earlier wait for the disk has left.
+    pub(super) fn narrow_reservation(&mut self) -> Option<Arc<[u32]>> {
+        let used = self.used.as_mut()?;
+        used.sort_unstable();
+        used.dedup();
+        self.reserved.clear();
+        Some(used[..].into())
     }
 
     /// Takes back the locks that a command borrowed.
@@ -212,11 +250,13 @@ impl<'e> Access<'e> {
     ) -> Result<(), Contended> {
         self.keep_locked(false);
         // One that meets a reserved key is run again with all shards, and waits here for that key.
+        // It then keeps its shards whole, so that this cannot happen again.
+        let used = (self.blocking && shards.is_some()).then(Vec::new);
         let shards = match shards {
             Some(numbers) => self.take_locks(&ascending(numbers), Scope::NO_KEYS)?,
             None => self.take_shards(&self.every_shard())?,
         };
-        self.transaction = Some(Box::new(Transaction::new(shards)));
+        self.transaction = Some(Box::new(Transaction::new(shards, used)));
         Ok(())
     }
 
@@ -226,6 +266,14 @@ impl<'e> Access<'e> {
     pub fn let_transaction_wait(&mut self) {
         if let Some(transaction) = &mut self.transaction {
             transaction.waits = self.blocking;
+        }
+    }
+
+    /// Declares that the open transaction depends on keys that it does not look up, as through an
+    /// index. A long command in it then reserves its whole shards.
+    pub fn depend_on_all_keys(&mut self) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.used = None;
         }
     }
 

@@ -139,6 +139,9 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
         ctx.access.roll_back();
         return Ok(());
     }
+    if ctx.long {
+        hold_watched_keys(ctx)?;
+    }
     if ctx.caller.session.is_watch_broken(ctx.access.now_ms()) {
         ctx.access.roll_back();
         ctx.reply.null_array();
@@ -152,6 +155,16 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
         return Err(Fault::Rerun(Rerun::Paused));
     }
     Ok(ctx.access.commit()?)
+}
+
+/// Counts the watched keys as used, so that they cannot change during a long command.
+#[cold]
+fn hold_watched_keys(ctx: &mut Context<'_, '_>) -> Outcome {
+    for (db, name) in ctx.caller.session.watched_keys() {
+        let key = ctx.access.key(db, ferric_commands::slot::shard_of(name, ctx.shards), name);
+        ctx.access.acquire(&key)?;
+    }
+    Ok(())
 }
 
 fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {

@@ -11,7 +11,8 @@ use ferric_runtime::{sim, thread, time};
 use super::keyed::{add, member};
 use super::store::{LITTLE_MEMORY, Store};
 use crate::base::progress::Next;
-use crate::testing::encode;
+use crate::node::server::Server;
+use crate::testing::{Fixture, encode};
 
 /// Less than the background work waits for one reserved shard.
 const NO_TIMEOUT: Duration = Duration::from_secs(1);
@@ -95,6 +96,70 @@ fn a_long_command_holds_up_only_the_writers_of_its_own_keys() {
             "*3\r\n$1\r\n4\r\n$-1\r\n$-1\r\n"
         );
         assert_eq!(store.number(&format!("{script} {{a}}target")), 1);
+    });
+}
+
+/// Whether another client's input has to wait.
+fn waits(server: &Server, input: &str) -> bool {
+    let mut session = server.connect(crate::testing::local_peer(1)).expect("accepted");
+    let input = format!("{input}\r\n");
+    server.execute(&mut session, input.as_bytes(), &mut Vec::new(), false).next != Next::Read
+}
+
+/// Runs a transaction whose long command is slow, and returns which of `writes` wait meanwhile.
+fn waiting_during(transaction: &'static str, writes: &[&str]) -> Vec<bool> {
+    let mut store = Store::new(2000, u64::MAX);
+    add(&mut store, "ZADD", "{a}set", 0..3000);
+    assert!(store.page_records() > 0);
+    let Fixture { server, disk, .. } = store.fixture;
+    let store = Arc::new(server);
+    let (server, written) = (Arc::clone(&store), store.engine().stats().pages_written);
+    // The command waits for the disk when it has written many pages.
+    disk.on_call(Box::new(|_, _| thread::sleep(Duration::from_millis(10))));
+    let client = thread::spawn(move || {
+        let mut session = server.connect(crate::testing::local_peer(2)).expect("accepted");
+        let (mut input, mut out) = (format!("{transaction}\r\n"), Vec::new());
+        while server.execute(&mut session, input.as_bytes(), &mut out, true).next != Next::Read {
+            input.clear();
+        }
+        out
+    });
+    while store.engine().stats().pages_written == written {
+        thread::sleep(Duration::from_millis(1));
+    }
+    let waiting = writes.iter().map(|write| waits(&store, write)).collect();
+    let reply = String::from_utf8(client.join().expect("no panic")).expect("text");
+    assert!(reply.contains(":3000\r\n"), "{reply}");
+    waiting
+}
+
+#[test]
+fn a_long_command_in_a_transaction_holds_only_the_keys_used_so_far() {
+    sim::run(1, || {
+        let transaction = "WATCH {a}watched\r\nMULTI\r\nGET {a}read\r\nSET {a}written 1\r\n\
+            ZUNIONSTORE {a}copy 2 {a}set {a}set\r\nEXEC";
+        let writes = ["other", "watched", "read", "written", "copy", "set"];
+        let writes = writes.map(|name| format!("DEL {{a}}{name}"));
+        let waiting = waiting_during(transaction, &writes.each_ref().map(String::as_str));
+        assert_eq!(waiting, [false, true, true, true, true, true]);
+    });
+}
+
+#[test]
+fn a_long_command_in_a_script_holds_only_the_keys_used_so_far() {
+    sim::run(1, || {
+        let script = "EVAL \"redis.call('GET','{a}read') \
+            return redis.call('ZUNIONSTORE','{a}copy',2,KEYS[1],KEYS[1])\" 1 {a}set";
+        assert_eq!(waiting_during(script, &["SET {a}other 1", "SET {a}read 1"]), [false, true]);
+    });
+}
+
+#[test]
+fn a_transaction_that_has_counted_the_keys_holds_its_shards() {
+    sim::run(1, || {
+        let transaction = "MULTI\r\nDBSIZE\r\nMSET a 1 b 1 c 1 d 1 e 1 f 1\r\n\
+            ZUNIONSTORE {a}copy 2 {a}set {a}set\r\nEXEC";
+        assert_eq!(waiting_during(transaction, &["SET {a}other 1"]), [true]);
     });
 }
 
