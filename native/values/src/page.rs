@@ -18,6 +18,9 @@ pub const PAGED: u8 = 8;
 /// Size in bytes of a page's count and of each end offset.
 pub(crate) const WORD: usize = size_of::<u32>();
 
+/// A short item with its end offset, in bytes.
+const TYPICAL_ITEM: usize = 24;
+
 /// Maximum number of slices that are combined into one page.
 const MAX_MERGED: usize = 4096;
 
@@ -56,7 +59,10 @@ pub(crate) struct PageWriter {
 impl PageWriter {
     /// For a page of about `len` bytes.
     pub(crate) fn new(len: usize) -> PageWriter {
-        PageWriter { bytes: Vec::with_capacity(len + WORD), ends: Vec::new() }
+        PageWriter {
+            bytes: Vec::with_capacity(len + WORD),
+            ends: Vec::with_capacity(len / TYPICAL_ITEM),
+        }
     }
 
     /// Adds the item that `write` appends.

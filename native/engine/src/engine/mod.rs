@@ -353,6 +353,12 @@ impl Engine {
         self.core.fetch_in_turn(missing, waiter);
     }
 
+    /// [`Engine::fetch`] that reads a few pages on this thread if the system has them in its cache.
+    /// It never waits, and may call `waiter` before it returns.
+    pub fn fetch_eagerly(&self, missing: Missing, waiter: Box<dyn FnOnce() + Send>) {
+        self.core.fetch_eagerly(missing, waiter);
+    }
+
     /// Starts a sync now, whatever the durability mode.
     pub fn sync_soon(&self) {
         if self.core.log.undurable() == 0 {

@@ -94,6 +94,13 @@ impl Missing {
             || self.journal.is_some()
     }
 
+    /// The records that are missing, if nothing else is.
+    pub(crate) fn only_records(&self) -> Option<&[ColdRef]> {
+        let Lists { records, names, values, base_rewrites, .. } = self.lists();
+        let has_others = !(names.is_empty() && values.is_empty() && base_rewrites.is_empty());
+        (!has_others && self.journal.is_none()).then_some(records)
+    }
+
     /// How many names are missing.
     pub(crate) fn names(&self) -> usize {
         self.lists().names.len()

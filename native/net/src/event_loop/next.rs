@@ -21,7 +21,7 @@ impl EventLoop {
         let at_once = match next {
             Next::Busy => engine.wait_for_space(Box::new(move |_| wake())).is_some(),
             Next::Cold => {
-                engine.fetch(missing, Box::new(wake));
+                engine.fetch_eagerly(missing, Box::new(wake));
                 false
             }
             Next::Waiting => session.wait_for_job(Box::new(wake)).is_some(),

@@ -169,8 +169,12 @@ impl Map {
         if block.leaves[place.leaf].len == 0 || block.first_key(place.leaf) == key {
             return Ok(before);
         }
-        let mut entries = PageWriter::new(block.leaves[place.leaf].page.bytes as usize);
+        if block.marks_of(place.leaf).is_empty() && block.changes_of(place.leaf).next().is_none() {
+            let page = pages.read(self.page_id(block.leaves[place.leaf].page.number))?;
+            return Ok(before + lower_bound(Page::parse(page)?, key)?);
+        }
         self.prefetch(&[place], pages)?;
+        let mut entries = PageWriter::new(block.leaves[place.leaf].page.bytes as usize);
         self.merge_leaf(block, place.leaf, pages, &mut entries)?;
         Ok(before + entries.items().take_while(|bytes| Item::of(bytes).key < key).count())
     }

@@ -274,6 +274,19 @@ fn allocate_keeps_existing_contents() {
 }
 
 #[test]
+fn a_read_without_waiting_returns_the_files_bytes() {
+    on_each(|io, dir| {
+        let file = io.open(&dir.join("f"), OpenMode::Create).unwrap();
+        file.write_all_at(b"head and tail", 0).unwrap();
+        let mut buf = [0; 16];
+        // A file system may refuse such reads.
+        let len = file.read_without_waiting(&mut buf, 9);
+        assert!(len == 0 || &buf[..len] == b"tail", "{len} bytes");
+        assert_eq!(file.read_without_waiting(&mut buf, 100), 0);
+    });
+}
+
+#[test]
 fn a_file_is_read_whole_or_not_at_all() {
     on_each(|io, dir| {
         let file = io.open(&dir.join("f"), OpenMode::Create).unwrap();

@@ -164,6 +164,12 @@ pub trait File: Any + Send + Sync {
         self.read_exact_at(buf, offset)
     }
 
+    /// Reads as much of the range as the page cache has from `offset` on, and returns its length.
+    /// 0 also after any error, and where the system cannot promise not to wait.
+    fn read_without_waiting(&self, _buf: &mut [u8], _offset: u64) -> usize {
+        0
+    }
+
     /// Writes all of `buf` at `offset`; durable only after [`File::sync_data`].
     fn write_all_at(&self, buf: &[u8], offset: u64) -> Result<()>;
 

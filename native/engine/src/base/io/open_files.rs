@@ -123,13 +123,17 @@ impl OpenFiles {
         }
     }
 
+    fn if_open(&self, id: u64, writable: bool) -> Option<Arc<dyn File>> {
+        let mut state = self.state.lock();
+        let entry = state.files.get_mut(&id).filter(|entry| entry.writable || !writable)?;
+        entry.recent = true;
+        Some(Arc::clone(&entry.file))
+    }
+
     fn get(&self, id: u64, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
         let writable = mode != OpenMode::Read;
-        if let Some(entry) = self.state.lock().files.get_mut(&id)
-            && (entry.writable || !writable)
-        {
-            entry.recent = true;
-            return Ok(Arc::clone(&entry.file));
+        if let Some(file) = self.if_open(id, writable) {
+            return Ok(file);
         }
         let file = self.open_with_retry(path, mode)?;
         let entry = Entry { file: Arc::clone(&file), writable, recent: true };
@@ -204,6 +208,12 @@ impl File for OnDemand {
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> Result<()> {
         self.open(OpenMode::Read)?.read_exact_at(buf, offset)
+    }
+
+    fn read_without_waiting(&self, buf: &mut [u8], offset: u64) -> usize {
+        // Opening the file could wait.
+        let file = self.pinned.get().cloned().or_else(|| self.files.if_open(self.id, false));
+        file.map_or(0, |file| file.read_without_waiting(buf, offset))
     }
 
     fn write_all_at(&self, buf: &[u8], offset: u64) -> Result<()> {

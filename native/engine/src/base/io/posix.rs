@@ -238,6 +238,10 @@ impl File for PosixFile {
         read_fully(buf, offset, |buf, offset| self.file.read_at(buf, offset))
     }
 
+    fn read_without_waiting(&self, buf: &mut [u8], offset: u64) -> usize {
+        Os::read_without_waiting(&self.file, buf, offset)
+    }
+
     fn read_uncached(&self, buf: &mut [u8], offset: u64) -> Result<()> {
         check_range(buf.len(), offset)?;
         let Some(direct) = Os::open_direct(&self.file) else {

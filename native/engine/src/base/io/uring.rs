@@ -240,6 +240,10 @@ impl File for UringFile {
         self.posix.read_exact_at(buf, offset)
     }
 
+    fn read_without_waiting(&self, buf: &mut [u8], offset: u64) -> usize {
+        self.posix.read_without_waiting(buf, offset)
+    }
+
     fn read_uncached(&self, buf: &mut [u8], offset: u64) -> Result<()> {
         self.posix.read_uncached(buf, offset)
     }

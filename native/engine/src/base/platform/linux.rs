@@ -20,6 +20,9 @@ const BCACHEFS: u32 = 0xca45_1a4e;
 const TMPFS: u32 = 0x0102_1994;
 const ZFS: u32 = 0x2fc1_2fc1;
 
+/// The flag of preadv2(2) that forbids waiting for the disk.
+const RWF_NOWAIT: libc::c_long = 8;
+
 pub(crate) struct Linux;
 
 impl Platform for Linux {
@@ -55,6 +58,20 @@ impl Platform for Linux {
         // The file may have another name by now, or none, so it is found by its descriptor.
         let path = format!("/proc/self/fd/{}", file.as_raw_fd());
         OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(path).ok()
+    }
+
+    fn read_without_waiting(file: &File, buf: &mut [u8], offset: u64) -> usize {
+        let Ok(offset) = libc::c_long::try_from(offset) else { return 0 };
+        let range = libc::iovec { iov_base: buf.as_mut_ptr().cast(), iov_len: buf.len() };
+        let (fd, count, high): (libc::c_long, libc::c_long, libc::c_long) =
+            (file.as_raw_fd().into(), 1, 0);
+        // Older versions of musl have no function for this call.
+        // SAFETY: the call writes only to `buf`, which is borrowed exclusively, and the descriptor
+        // is open while `file` is borrowed.
+        let read = unsafe {
+            libc::syscall(libc::SYS_preadv2, fd, &raw const range, count, offset, high, RWF_NOWAIT)
+        };
+        usize::try_from(read).unwrap_or(0)
     }
 
     fn volume(stat: &libc::statfs) -> Volume {

@@ -44,6 +44,9 @@ pub(crate) trait Platform {
     /// Opens the file again for aligned reads that bypass the page cache, if that is possible.
     fn open_direct(file: &File) -> Option<File>;
 
+    /// See [`crate::base::io::File::read_without_waiting`].
+    fn read_without_waiting(file: &File, buf: &mut [u8], offset: u64) -> usize;
+
     /// Interprets the result of statfs(2).
     fn volume(stat: &libc::statfs) -> Volume;
 

@@ -62,6 +62,10 @@ impl Platform for Portable {
         None
     }
 
+    fn read_without_waiting(_file: &File, _buf: &mut [u8], _offset: u64) -> usize {
+        0
+    }
+
     fn volume(stat: &libc::statfs) -> Volume {
         // The type of the field differs between systems.
         #[allow(clippy::unnecessary_cast)]

@@ -30,6 +30,9 @@ const SIMILAR_PERMILLE: u64 = 20;
 /// This many merged segments that are less than a quarter full are combined.
 const MIN_FRAGMENTS: usize = 8;
 
+/// With [`Effort::Sparing`], new bases are written once they free this many times their bytes.
+const GARBAGE_PER_BASE_BYTE: u64 = 8;
+
 /// The policy that decides which segments are worth a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effort {
@@ -108,6 +111,17 @@ pub(super) fn is_usable(
         && Estimate::of(stats, known).copy <= goal.copy.1
         && !matches!(goal.effort, Effort::Tight { horizon, .. }
             if known.region == Region::Log && known.has_chains() && known.start >= horizon)
+}
+
+/// The log segments with chains, as long as their garbage is small beside the `base_bytes` of the
+/// values with deltas, and less than the store's live data. Values that are changed in turn have
+/// deltas in every segment, and would otherwise all get a new base for each one.
+pub(super) fn not_worth_new_bases(known: &[SegmentInfo], base_bytes: u64) -> Vec<u64> {
+    let chained = || known.iter().filter(|it| it.region == Region::Log && it.has_chains());
+    let garbage: u64 = chained().map(|it| it.size().saturating_sub(it.live.bytes)).sum();
+    let live: u64 = known.iter().map(|it| it.live.bytes).sum();
+    let is_worthwhile = garbage >= live.min(GARBAGE_PER_BASE_BYTE * base_bytes);
+    if is_worthwhile { Vec::new() } else { chained().map(|it| it.number).collect() }
 }
 
 /// The segments with the most garbage first: that frees space soonest.
@@ -259,4 +273,26 @@ fn fragments(stats: &SegmentStats, usable: &[SegmentInfo]) -> Vec<SegmentInfo> {
     };
     let fragments: Vec<SegmentInfo> = usable.iter().filter(small).copied().collect();
     if fragments.len() < MIN_FRAGMENTS { Vec::new() } else { fragments }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::record::summary::Summary;
+    use crate::keyspace::live::Share;
+
+    #[test]
+    fn new_bases_wait_until_they_free_several_times_their_bytes() {
+        let segment = |number: u64, region, live| {
+            let summary = Summary { end: (number + 1) * 1000, ..Summary::default() };
+            SegmentInfo { number, region, start: number * 1000, summary, live }
+        };
+        let deltas = Share { in_chains: 1, ..Share::default() };
+        let mut known = vec![segment(0, Region::Log, deltas), segment(1, Region::Log, deltas)];
+        assert!(not_worth_new_bases(&known, 500).is_empty(), "more garbage than data");
+        let full = Share { bytes: 1000, ..Share::default() };
+        known.extend((2..9).map(|number| segment(number, Region::Merged, full)));
+        assert_eq!(not_worth_new_bases(&known, 500), [0, 1]);
+        assert!(not_worth_new_bases(&known, 250).is_empty());
+    }
 }

@@ -229,6 +229,10 @@ impl Compactor {
         if matches!(goal.effort, Effort::Patient | Effort::Sparing) {
             excluded.extend(self.decay.worth_waiting_for(&stats.known, time::now()));
         }
+        if goal.effort == Effort::Sparing {
+            let base_bytes = self.core.collections.objects().heap.changed();
+            excluded.extend(choice::not_worth_new_bases(&stats.known, base_bytes));
+        }
         excluded.extend(remote::left_in_bucket(&self.core, &stats, goal.effort));
         if matches!(goal.effort, Effort::Demote(_)) {
             excluded.extend(remote::bound_to_log(&self.core));

@@ -1,5 +1,6 @@
 //! Inserting fetched records into the read cache of their shard.
 
+use std::borrow::Cow;
 use std::io::Error;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,11 +46,9 @@ impl ReadHandler for Core {
             return self.name_extent(cold);
         }
         let place = self.locate(cold.address)?;
-        if self.storage.remote().offload().is_some() {
-            self.log.segments.count_read(cold.address);
-        }
+        self.count_read_of(cold);
         let Some(remote) = RemoteFile::of(&*place.file) else {
-            return Some(Extent::of_record(place, cold.len));
+            return Some(Extent { place, len: cold.len, cached: self.uses_page_cache(cold) });
         };
         let is_kept = cold.space == RESERVED;
         let head = (is_kept || cold.len > LONG_REMOTE_RECORD).then(|| remote.head(place.offset));
@@ -79,21 +78,9 @@ impl ReadHandler for Core {
             Ok(view) => view,
             Err(what) => return self.note_corrupt_record(cold, what, false),
         };
-        if view.header.kind == Kind::PutCompressed {
-            return match decompressed(&view) {
-                Ok(record) => self.cache(cold, &record),
-                Err(what) => self.note_corrupt_record(cold, what, true),
-            };
-        }
-        let len = view.header.total_len() as usize;
-        match bytes.get(..len) {
-            Some(record) => self.cache(cold, record),
-            // The file ends before the padding of its last record.
-            None => {
-                let mut record = bytes.to_vec();
-                record.resize(len, 0);
-                self.cache(cold, &record);
-            }
+        match in_memory_form(&view, bytes) {
+            Ok(record) => self.cache(cold, &record),
+            Err(what) => self.note_corrupt_record(cold, what, true),
         }
     }
 
@@ -119,11 +106,23 @@ impl Core {
     /// Requests that records be loaded into memory, and starts on them at once.
     pub(crate) fn fetch(&self, mut missing: Missing, waiter: Waiter) {
         let Some(waiter) = self.wait_for_rewrite(&mut missing, waiter) else { return };
-        let waiter = match missing.take_holder() {
+        let waiter = self.join_working_set(&mut missing, waiter);
+        self.start_fetch(missing, waiter);
+    }
+
+    /// Adds what is missing to its working set, without waiting for a turn.
+    pub(super) fn join_working_set(&self, missing: &mut Missing, waiter: Waiter) -> Waiter {
+        match missing.take_holder() {
             Some((holder, wanted)) => holder.add_at_once(&wanted, waiter),
             None => waiter,
-        };
-        self.start_fetch(missing, waiter);
+        }
+    }
+
+    /// Tells the cloud tier which segments are in use.
+    pub(super) fn count_read_of(&self, cold: &ColdRef) {
+        if self.storage.remote().offload().is_some() {
+            self.log.segments.count_read(cold.address);
+        }
     }
 
     /// [`Core::fetch`] for a caller that holds nothing while it waits; see [`crate::Engine::fetch`].
@@ -191,28 +190,39 @@ impl Core {
     }
 
     fn cache(&self, cold: &ColdRef, record: &[u8]) {
-        let ColdRef { address, shard, space, hash, .. } = *cold;
         for tries in 0..MAX_TRIES {
             self.await_memory(tries);
-            let Some(candidate) =
-                Candidate::new(address, space, hash, record, self.residency.chunks())
-            else {
-                continue;
-            };
-            let guard = epoch::pin();
-            let shard = &mut *self.keyspace.shards()[usize::from(shard)].write();
-            let Shard { spaces, cache, .. } = shard;
-            // Overwritten, deleted, moved by compaction, or already cached.
-            if find(spaces, space, hash, address).is_none() {
-                return;
-            }
-            let follow = &mut |moved| self.follow_cache(spaces, moved);
-            let inserted = cache.insert(candidate, self.residency.pins(), follow, &guard);
-            if let Ok(to) = inserted {
-                repoint(spaces, Moved { space, hash, from: address, to });
+            if self.try_cache(cold, record, true) {
                 return;
             }
         }
+    }
+
+    /// [`ReadHandler::deliver`] of a record for the cache, if it is intact and needs no wait.
+    pub(super) fn try_deliver(&self, cold: &ColdRef, bytes: &[u8]) -> bool {
+        let record = View::read(bytes, cold.address).and_then(|view| in_memory_form(&view, bytes));
+        record.is_ok_and(|record| self.try_cache(cold, &record, false))
+    }
+
+    /// False if the cache has no memory for the record now, or if its shard is locked and the
+    /// caller may not wait.
+    fn try_cache(&self, cold: &ColdRef, record: &[u8], may_wait: bool) -> bool {
+        let ColdRef { address, shard, space, hash, .. } = *cold;
+        let Some(candidate) = Candidate::new(address, space, hash, record, self.residency.chunks())
+        else {
+            return false;
+        };
+        let (guard, shard) = (epoch::pin(), &self.keyspace.shards()[usize::from(shard)]);
+        let shard = if may_wait { Some(shard.write()) } else { shard.try_write() };
+        let Some(mut shard) = shard else { return false };
+        let Shard { spaces, cache, .. } = &mut *shard;
+        // Overwritten, deleted, moved by compaction, or already cached.
+        if find(spaces, space, hash, address).is_none() {
+            return true;
+        }
+        let follow = &mut |moved| self.follow_cache(spaces, moved);
+        let inserted = cache.insert(candidate, self.residency.pins(), follow, &guard);
+        inserted.map(|to| repoint(spaces, Moved { space, hash, from: address, to })).is_ok()
     }
 
     /// Points the entry of a record that the cache moves or evicts to its new address; false if
@@ -241,6 +251,19 @@ impl Core {
         }
         epoch::pin().flush();
     }
+}
+
+/// The record that `view` has found at the start of `bytes`, as the cache holds it.
+fn in_memory_form<'b>(view: &View<'_>, bytes: &'b [u8]) -> Result<Cow<'b, [u8]>, &'static str> {
+    if view.header.kind == Kind::PutCompressed {
+        return decompressed(view).map(Cow::Owned);
+    }
+    let len = view.header.total_len() as usize;
+    Ok(bytes.get(..len).map_or_else(
+        // The file ends before the padding of its last record.
+        || Cow::Owned(bytes.iter().copied().chain(std::iter::repeat(0)).take(len).collect()),
+        Cow::Borrowed,
+    ))
 }
 
 /// The uncompressed record. It has no checksum, since checksums are not verified in memory.

@@ -3,6 +3,7 @@
 mod balance;
 mod completion;
 mod naming;
+mod page_cache;
 mod segments;
 
 pub(crate) use balance::Uses;
