@@ -714,7 +714,7 @@ fn search_indexes_follow_those_of_redis_stack() {
 
 #[test]
 fn a_stream_of_all_types_is_applied_under_a_budget_that_holds_nothing() {
-    const COMMANDS: [&str; 7] = [
+    const COMMANDS: &[&str] = &[
         "ZADD z% # @#",
         "HSET h% # @",
         "SADD s% @#",
@@ -722,6 +722,20 @@ fn a_stream_of_all_types_is_applied_under_a_budget_that_holds_nothing() {
         "LPOP l%",
         "XADD x% * f @",
         "APPEND t% @",
+        "ZADD z% # @# # @# # @#",
+        "ZREMRANGEBYRANK z% 1 2",
+        "ZPOPMAX z%",
+        "ZRANGESTORE z3 z% 0 20",
+        "HDEL h% #",
+        "SUNIONSTORE s3 s% s%",
+        "RPUSH l3 # @",
+        "LREM l3 1 #",
+        "XTRIM x% MAXLEN 15",
+        "SETBIT t% # 1",
+        "PFADD p% #",
+        "BF.ADD b% #",
+        "JSON.SET j% $ [#]",
+        "COPY h% h3 REPLACE",
     ];
     let disk = SimIo::new();
     let mut options = Options::new("store", Arc::new(disk.clone()));
@@ -747,5 +761,6 @@ fn a_stream_of_all_types_is_applied_under_a_budget_that_holds_nothing() {
     assert_eq!(starved.run("DEBUG DIGEST"), model.run("DEBUG DIGEST"));
     let stats = starved.server.engine().stats();
     assert!(stats.fetched > 0 && stats.pages_written > 0, "{stats:?}");
+    assert!(stats.objects_evicted > 0, "{stats:?}");
     assert_eq!(stats.stalled_commands, 0);
 }
