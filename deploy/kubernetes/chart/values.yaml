@@ -80,6 +80,7 @@ settings:
   S3_KMS_KEY_ID: ""
   MAX_MEMORY: ""
   PAGE_SIZE: ""
+  MAX_WHOLE_ELEMENTS: ""
   MAX_DATA: ""
   EVICTION_POLICY: ""
   EVICTION_SAMPLES: ""

@@ -50,6 +50,9 @@ pub fn encoding(entry: &Entry<'_>) -> &'static str {
 pub struct ValueCodec {
     /// The length of the pages of collections; 0 lets the engine choose.
     pub page_size: Arc<Limit>,
+    /// Returns the number of elements above which a hash, set or sorted set gets pages although it
+    /// fits in memory; 0 for none.
+    pub max_whole_elements: Option<Box<dyn Fn() -> u64 + Send + Sync>>,
 }
 
 /// Whether values of this type can have pages.
@@ -112,6 +115,11 @@ impl Codec for ValueCodec {
 
     fn conversion(&self, meta: Meta, snapshot: Box<dyn Object>) -> Option<Box<dyn Conversion>> {
         Some(Box::new(Copier::new(meta.kind, snapshot)?))
+    }
+
+    fn is_slow_to_decode(&self, object: &dyn Object) -> bool {
+        let max = self.max_whole_elements.as_ref().map_or(0, |max| max());
+        max > 0 && keyed::element_count(object) > max
     }
 
     fn empty_root(&self, kind: u8) -> Option<Box<dyn Object>> {

@@ -47,6 +47,8 @@ pub struct Thresholds {
     /// Nodes at both ends of a list that Redis does not compress; 0 = no compression. Only
     /// reported: FerricStore does not compress memory.
     pub list_compress_depth: Limit,
+    /// Elements above which a hash, set or sorted set gets pages although it fits; 0 = no limit.
+    pub max_whole_elements: Limit,
     /// Length of the pages of collections, in bytes; 0 = chosen by the value's size. Shared
     /// with the codec.
     pub page_size: Arc<Limit>,
@@ -74,6 +76,7 @@ impl Default for Thresholds {
             hll_sparse_max: Limit::new(3000),
             list_max_size: Limit::new(-2),
             list_compress_depth: Limit::new(0),
+            max_whole_elements: Limit::new(2_000_000),
             page_size: Arc::default(),
             set_max_intset: Limit::new(512),
             stream_idmp_duration: Limit::new(100),

@@ -271,6 +271,13 @@ const MEMORY: &[Setting] = &[
              chooses both by the size of the value and the memory budget. Meant for tests.",
         )
         .config("page-size", Mutable),
+    setting("max-whole-elements", integer(0, 1 << 40), "2000000")
+        .doc(
+            "Elements above which a hash, set or sorted set gets pages although it fits in \
+             memory. It then answers at once after a restart, but changing it is slower. 0 means \
+             no limit.",
+        )
+        .config("max-whole-elements", Mutable),
     setting("max-data", SizeOrZero { min: MB }, "0")
         .doc(
             "Size of the data set, on disk included, above which keys are evicted. Use it for a \

@@ -52,6 +52,16 @@ pub trait Object: Send + Sync + Any {
         None
     }
 
+    /// For a root: its elements as an object without pages, which spares reads the pages. It is
+    /// only in memory, changes with the root, and counts in [`Object::heap_bytes`].
+    fn whole_copy(&self) -> Option<&dyn Object> {
+        None
+    }
+
+    /// Gives a root an object with the same elements as its [whole copy](Object::whole_copy), or
+    /// removes that.
+    fn set_whole_copy(&mut self, _copy: Option<Box<dyn Object>>) {}
+
     /// Whether commands search it for the elements that they name, so that [`Object::prefetch`]
     /// does something.
     fn is_searched(&self) -> bool {
@@ -192,6 +202,13 @@ pub trait Codec: Send + Sync {
     /// Starts converting a snapshot of such a value.
     fn conversion(&self, _meta: Meta, _snapshot: Box<dyn Object>) -> Option<Box<dyn Conversion>> {
         None
+    }
+
+    /// Whether such a value has so many elements that it should have pages even if it fits in
+    /// memory, so that its first command after a start need not wait for all of them. Also asked
+    /// of roots, which then get a [whole copy](Object::whole_copy).
+    fn is_slow_to_decode(&self, _object: &dyn Object) -> bool {
+        false
     }
 
     /// For a salvage of a value whose root is lost: an empty root into which its pages can be

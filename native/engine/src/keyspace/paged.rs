@@ -195,6 +195,16 @@ pub trait Paged {
         None
     }
 
+    /// A snapshot of this root of the type `kind` that has a [whole copy](Object::whole_copy), for
+    /// which all pages are read. `None` if it cannot have one.
+    fn with_whole_copy(
+        &self,
+        _kind: u8,
+        _pages: &mut dyn PageSource,
+    ) -> Option<Result<Box<dyn Object>, PageError>> {
+        None
+    }
+
     /// A page of resident contents, if there are enough in one place.
     fn spill(&self, _request: PageRequest) -> Option<NewPage> {
         None

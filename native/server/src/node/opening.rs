@@ -237,7 +237,14 @@ impl Server {
         let mut options = Server::for_values(options, observer.config.options().databases);
         options.usage = Arc::clone(observer.config.eviction().usage());
         let page_size = Arc::clone(&observer.config.thresholds().page_size);
-        options.codec = Arc::new(ValueCodec { page_size });
+        let config = Arc::clone(&observer.config);
+        // Pages count for more toward `maxmemory`, so they could make the store evict keys.
+        let max_whole_elements = move || match config.eviction().limit() {
+            0 => config.thresholds().max_whole_elements.size() as u64,
+            _ => 0,
+        };
+        let max_whole_elements = Some(Box::new(max_whole_elements) as _);
+        options.codec = Arc::new(ValueCodec { page_size, max_whole_elements });
         options.observer = Arc::clone(observer) as _;
         observer.feed.reopen();
         // A node of a cluster scans when it begins to lead.

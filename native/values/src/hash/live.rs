@@ -80,7 +80,7 @@ impl<'a> Live<'a> {
         let field = match self.form {
             FormView::Packed(packed) => packed.get(name)?,
             FormView::Table(fields) => fields.get(name)?,
-            FormView::Paged(fields) => paged::decode(fields.get(name)?),
+            FormView::Paged(fields) => paged::get(fields, name)?,
         };
         (!field.is_expired(self.now_ms)).then_some(field)
     }
@@ -249,10 +249,13 @@ impl<'a> Live<'a> {
                     let (name, payload) = fields.table().random(rng)?;
                     (name, fields.field(payload))
                 }
-                FormView::Paged(fields) => {
-                    let (name, value) = fields.nth(rng.below(fields.len()))?;
-                    (name, paged::decode(value))
-                }
+                FormView::Paged(fields) => match paged::whole(fields) {
+                    Some(whole) => whole.random(rng)?,
+                    None => {
+                        let (name, value) = fields.nth(rng.below(fields.len()))?;
+                        (name, paged::decode(value))
+                    }
+                },
             };
             if !field.is_expired(self.now_ms) {
                 return Some((name, field));

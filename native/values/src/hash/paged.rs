@@ -4,9 +4,10 @@ use std::ops::ControlFlow;
 
 use ferric_engine::Malformed;
 
-use super::{Field, op};
-use crate::keyed::Elements;
+use super::{Field, Hash, Live, Target, op};
+use crate::Collection;
 use crate::keyed::translate::{Indexed, Layout, Translation};
+use crate::keyed::{Elements, Whole};
 use crate::wire::{MAX_NUMBER, Reader, put_number};
 
 pub(crate) const LAYOUT: Layout = Layout { index, step };
@@ -25,8 +26,34 @@ pub(super) fn decode(value: &[u8]) -> Field<'_> {
     Field { expiry_ms: reader.number().unwrap_or(0), value: reader.rest() }
 }
 
+/// Gives a field of a whole copy the value of an element, or removes it.
+pub(crate) fn change(hash: &mut Hash, name: &[u8], value: Option<&[u8]>) {
+    match value {
+        Some(value) => hash.set(name, decode(value)),
+        None => hash.remove(name),
+    }
+}
+
+/// All stored fields of the root's whole copy, if it has one.
+#[inline]
+pub(super) fn whole(fields: Elements<'_>) -> Option<Live<'_>> {
+    // No field has expired at time 0.
+    if let Whole::Hash(hash) = fields.whole()? { Some(hash.view().live(0)) } else { None }
+}
+
+/// A stored field.
+pub(super) fn get<'a>(fields: Elements<'a>, name: &[u8]) -> Option<Field<'a>> {
+    match whole(fields) {
+        Some(whole) => whole.get(name),
+        None => fields.get(name).map(decode),
+    }
+}
+
 /// A stored field without its value.
 pub(super) fn head(fields: Elements<'_>, name: &[u8]) -> Option<Field<'static>> {
+    if let Some(whole) = whole(fields) {
+        return whole.head(name);
+    }
     fields.find(name, |stored| Field { value: &[], expiry_ms: decode(stored).expiry_ms })
 }
 

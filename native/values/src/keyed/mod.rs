@@ -10,7 +10,8 @@
 //! then the map's image. The deltas are the map's.
 //!
 //! Commands describe their changes with the type's own deltas, as for a value without pages.
-//! `translate.rs` turns those into the map's.
+//! `translate.rs` turns those into the map's. While memory allows, a root with very many elements
+//! also has a whole copy of them (`whole.rs`).
 
 mod convert;
 mod parts;
@@ -19,13 +20,15 @@ mod salvage;
 #[cfg(test)]
 mod tests;
 pub(crate) mod translate;
+mod whole;
 
 use std::any::Any;
 use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
 
 use ferric_engine::{
     Dirty, Footprint, Image, Malformed, Meta, Object, PageError, PageId, PageSource, Paged,
-    WriteBack, WriteBackRequest,
+    Upcoming, WriteBack, WriteBackRequest,
 };
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -34,6 +37,7 @@ pub(crate) use convert::Copier;
 pub use parts::in_parts;
 pub use reader::{ElementReader, ReadFault};
 pub(crate) use reader::{NoReader, Read};
+pub(crate) use whole::{Whole, element_count};
 
 use crate::collection::encode_by_parts;
 use crate::map::Map;
@@ -105,11 +109,13 @@ fn index_key(order: u64, name: &[u8]) -> Key {
 pub struct Root {
     seed: u64,
     map: Map,
+    /// Shared with snapshots until it changes.
+    whole: Option<Arc<Whole>>,
 }
 
 impl Default for Root {
     fn default() -> Root {
-        Root { seed: seed::get(), map: Map::default() }
+        Root { seed: seed::get(), map: Map::default(), whole: None }
     }
 }
 
@@ -121,7 +127,7 @@ impl Root {
 
     pub(crate) fn decode(image: &[u8]) -> Result<Root, Malformed> {
         let (seed, map) = image.split_first_chunk().ok_or(Malformed)?;
-        Ok(Root { seed: u64::from_le_bytes(*seed), map: Map::decode(map)? })
+        Ok(Root { seed: u64::from_le_bytes(*seed), map: Map::decode(map)?, whole: None })
     }
 
     /// Replaces a key's value with this one, whose type and expiry are in `meta`.
@@ -133,11 +139,12 @@ impl Root {
 
 impl Object for Root {
     fn apply(&mut self, delta: &[u8]) -> Result<(), Malformed> {
-        self.map.apply(delta)
+        self.map.apply(delta)?;
+        self.whole.as_mut().map_or(Ok(()), |whole| Arc::make_mut(whole).apply(delta))
     }
 
     fn heap_bytes(&self) -> usize {
-        size_of::<Root>() + self.map.heap_bytes()
+        size_of::<Root>() + self.map.heap_bytes() + self.whole_copy().map_or(0, Object::heap_bytes)
     }
 
     fn image_len(&self) -> usize {
@@ -157,9 +164,34 @@ impl Object for Root {
     fn paged(&self) -> Option<&dyn Paged> {
         Some(self)
     }
+
+    fn whole_copy(&self) -> Option<&dyn Object> {
+        self.whole.as_deref().map(Whole::object)
+    }
+
+    fn set_whole_copy(&mut self, copy: Option<Box<dyn Object>>) {
+        self.whole = copy.and_then(Whole::of).map(Arc::new);
+    }
+
+    fn is_searched(&self) -> bool {
+        self.whole.is_some()
+    }
+
+    fn prefetch(&self, commands: &[Upcoming<'_>]) {
+        self.whole_copy().into_iter().for_each(|whole| whole.prefetch(commands));
+    }
 }
 
 impl Paged for Root {
+    fn with_whole_copy(
+        &self,
+        kind: u8,
+        pages: &mut dyn PageSource,
+    ) -> Option<Result<Box<dyn Object>, PageError>> {
+        let whole = Whole::read(&self.map, kind, pages).map(Arc::new);
+        Some(whole.map(|whole| Box::new(Root { whole: Some(whole), ..self.clone() }) as _))
+    }
+
     fn element_count(&self) -> u64 {
         self.map.len(ELEMENTS) as u64
     }
@@ -206,7 +238,9 @@ impl Paged for Root {
     }
 
     fn element_pages(&self, element: &[u8], out: &mut Vec<PageId>) {
-        self.map.pages_for(&element_key(self.seed, element), out);
+        if self.whole.is_none() {
+            self.map.pages_for(&element_key(self.seed, element), out);
+        }
     }
 }
 
@@ -239,6 +273,12 @@ impl<'a> Elements<'a> {
             Ok(())
         });
         result
+    }
+
+    /// The root's whole copy, if it has one.
+    #[inline]
+    pub(crate) fn whole(self) -> Option<&'a Whole> {
+        self.root.whole.as_deref()
     }
 
     /// Whether the results so far were complete.
@@ -299,6 +339,9 @@ impl<'a> Elements<'a> {
 
     /// Passes an element's value to `use_value`.
     pub(crate) fn find<R>(self, name: &[u8], use_value: impl FnOnce(&[u8]) -> R) -> Option<R> {
+        if let Some(whole) = self.whole() {
+            return whole.find(name, use_value);
+        }
         let key = element_key(self.root.seed, name);
         self.read(|map, pages| map.get(&key, pages, use_value))?
     }

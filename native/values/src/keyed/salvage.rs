@@ -53,7 +53,7 @@ pub(super) fn rebuild(
         map.visit(0..usize::MAX, false, pages, &mut visit).ok()?;
     }
     map.apply(delta.as_slice()).ok()?;
-    (map.len(ELEMENTS) > 0).then_some(Root { seed, map })
+    (map.len(ELEMENTS) > 0).then_some(Root { seed, map, whole: None })
 }
 
 /// See [`ferric_engine::Paged::replay_page`]. The index is derived from the elements again.

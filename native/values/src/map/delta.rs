@@ -86,6 +86,37 @@ fn read_run<'d>(reader: &mut Reader<'d>) -> Result<Run<'d>, Malformed> {
     Ok((start..start.checked_add(count).ok_or(Malformed)?, leaves))
 }
 
+fn read_item<'d>(state: State, reader: &mut Reader<'d>) -> Result<Item<'d>, Malformed> {
+    let key = reader.bytes()?;
+    Ok(Item { state, key, value: if state == State::Removed { &[] } else { reader.bytes()? } })
+}
+
+/// Passes the keys that a delta changes to `visit`, with their values unless they are removed.
+///
+/// # Errors
+/// The delta is malformed, or the error of `visit`.
+pub fn each_change(
+    delta: &[u8],
+    mut visit: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), Malformed>,
+) -> Result<(), Malformed> {
+    let mut reader = Reader::new(delta);
+    while !reader.is_empty() {
+        let code = reader.byte()?;
+        if let Some(state) = State::of(code) {
+            let item = read_item(state, &mut reader)?;
+            visit(item.key, item.live_value())?;
+            continue;
+        }
+        let (_family, _block, count) = (read_word(&mut reader)?, reader.size()?, reader.size()?);
+        match code {
+            PATCH => _ = read_patch(&mut reader)?,
+            REWRITE => (0..count).try_for_each(|_| read_run(&mut reader).map(drop))?,
+            _ => return Err(Malformed),
+        }
+    }
+    Ok(())
+}
+
 impl Map {
     /// Applies a delta.
     ///
@@ -96,11 +127,7 @@ impl Map {
         while !reader.is_empty() {
             let code = reader.byte()?;
             match State::of(code) {
-                Some(state) => {
-                    let key = reader.bytes()?;
-                    let value = if state == State::Removed { &[] } else { reader.bytes()? };
-                    self.change(Item { state, key, value })?;
-                }
+                Some(state) => self.change(read_item(state, &mut reader)?)?,
                 None => self.replace_pages(code, &mut reader)?,
             }
         }

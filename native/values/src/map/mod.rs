@@ -55,7 +55,7 @@ use std::sync::Arc;
 use ferric_engine::{Dirty, Footprint};
 
 use block::{Block, Leaf, Size};
-pub use delta::Delta;
+pub use delta::{Delta, each_change};
 use spans::Spans;
 
 /// Number of sections.

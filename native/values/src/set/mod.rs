@@ -28,7 +28,7 @@ use integers::Integers;
 use packed::Packed;
 
 use super::collection::{Collection, MAX_PACKED, encode_by_parts};
-use super::keyed::Elements;
+use super::keyed::{Elements, Whole};
 use super::rng::SampleRng;
 use super::table::{Table, scan_list};
 use super::{Kind, wire};
@@ -239,9 +239,10 @@ impl<'a> View<'a> {
         match self.form {
             FormView::Table(table) => table.random(rng).map(|(text, _)| Member::Text(text)),
             _ if self.is_empty() => None,
-            FormView::Paged(members) => {
-                members.nth(rng.below(members.len())).map(|(text, _)| Member::Text(text))
-            }
+            FormView::Paged(members) => match members.whole() {
+                Some(Whole::Set(whole)) => whole.view().random(rng),
+                _ => members.nth(rng.below(members.len())).map(|(text, _)| Member::Text(text)),
+            },
             FormView::Integers(integers) => {
                 Some(Member::Integer(integers.get(rng.below(integers.len()))))
             }

@@ -2,12 +2,15 @@
 
 use std::ops::{ControlFlow, Range};
 
-use ferric_engine::Malformed;
+use ferric_engine::{Malformed, PageError};
 
 use super::bound::{Bound, Limit};
 use super::delta::{self, Step};
-use crate::keyed::Elements;
+use super::tree::Builder;
+use super::{Entry, Form, SortedSet, View};
+use crate::Collection;
 use crate::keyed::translate::{Indexed, Layout, Translation};
+use crate::keyed::{Elements, Whole};
 use crate::wire::Reader;
 
 pub(crate) const LAYOUT: Layout = Layout { index: |value| Some(indexed(decode(value))), step };
@@ -38,6 +41,36 @@ pub(super) fn decode(value: &[u8]) -> f64 {
     value.try_into().map_or(0.0, f64::from_le_bytes)
 }
 
+/// Builds a whole copy from the `len` entries that `read` passes on in order.
+pub(crate) fn build(
+    len: usize,
+    read: impl FnOnce(&mut dyn FnMut(Entry<'_>)) -> Result<(), PageError>,
+) -> Result<SortedSet, PageError> {
+    let mut builder = Builder::new(len);
+    read(&mut |entry| builder.push(entry))?;
+    let tree = builder.finish().ok().filter(|tree| tree.len() == len);
+    Ok(SortedSet(Form::Tree(Box::new(tree.ok_or(PageError::Damaged)?))))
+}
+
+/// Gives a member of a whole copy the value of an element, or removes it.
+pub(crate) fn change(
+    set: &mut SortedSet,
+    member: &[u8],
+    value: Option<&[u8]>,
+) -> Result<(), Malformed> {
+    match value {
+        Some(value) => set.set(decode(value), member)?,
+        None => set.remove(member),
+    }
+    Ok(())
+}
+
+/// The root's whole copy, if it has one.
+#[inline]
+fn whole(members: Elements<'_>) -> Option<View<'_>> {
+    if let Whole::SortedSet(set) = members.whole()? { Some(set.view()) } else { None }
+}
+
 fn step(reader: &mut Reader<'_>, translation: &mut Translation<'_>) -> Result<(), Malformed> {
     let step = delta::read(reader)?;
     translation.note_rest(reader);
@@ -60,6 +93,9 @@ fn step(reader: &mut Reader<'_>, translation: &mut Translation<'_>) -> Result<()
 
 /// How many entries lie before `bound`.
 pub(super) fn position(members: Elements<'_>, bound: &Bound<'_>) -> usize {
+    if let Some(whole) = whole(members) {
+        return whole.position(bound);
+    }
     let rank = |order: u64, member: &[u8], after: bool| match after {
         false => members.index_rank(order, member),
         // No member lies between one and itself with a zero byte appended.
@@ -85,6 +121,11 @@ pub(super) fn visit<'a, B>(
     reverse: bool,
     visit: &mut dyn FnMut(f64, &'a [u8]) -> ControlFlow<B>,
 ) -> ControlFlow<B> {
+    match whole(members) {
+        Some(View::Packed(packed)) => return packed.visit(ranks, reverse, &mut { visit }),
+        Some(View::Tree(tree)) => return tree.visit(ranks, reverse, &mut { visit }),
+        Some(View::Paged(_)) | None => {}
+    }
     let mut outcome = ControlFlow::Continue(());
     members.visit_index(ranks, reverse, |order, member, value| {
         outcome = visit(score_of(order, value), member);

@@ -119,7 +119,7 @@ impl<'a> View<'a> {
     }
 
     /// How many entries lie before `bound`.
-    fn position(self, bound: &Bound<'_>) -> usize {
+    pub(super) fn position(self, bound: &Bound<'_>) -> usize {
         match self {
             View::Packed(packed) => packed.position(bound),
             View::Tree(tree) => tree.position(bound),
@@ -173,8 +173,9 @@ impl<'a> View<'a> {
         ranks: Range<usize>,
         mut visit: impl FnMut(f64, Member<'a, '_>) -> ControlFlow<B>,
     ) -> ControlFlow<B> {
-        let View::Paged(members) = self else {
-            return self.visit(ranks, false, |score, member| visit(score, Member::Stored(member)));
+        let members = match self {
+            View::Paged(members) if members.whole().is_none() => members,
+            _ => return self.visit(ranks, false, |score, it| visit(score, Member::Stored(it))),
         };
         let mut outcome = ControlFlow::Continue(());
         members.inspect_index(ranks, false, |order, member, value| {

@@ -43,6 +43,11 @@ impl Journal {
         std::mem::take(&mut self.state.lock().deltas)
     }
 
+    /// The bytes of all deltas so far.
+    pub(crate) fn recorded(&self) -> usize {
+        self.state.lock().recorded
+    }
+
     /// Whether writers have to wait.
     pub(crate) fn is_full(&self) -> bool {
         let state = self.state.lock();

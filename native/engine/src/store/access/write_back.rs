@@ -5,7 +5,7 @@ use smallvec::SmallVec;
 use super::{Access, Key, Locked, Op};
 use crate::format::error::{ReadError, WriteError};
 use crate::format::meta::Meta;
-use crate::keyspace::chains::Chain;
+use crate::keyspace::chains::{Chain, Discarded};
 use crate::keyspace::object::Object;
 use crate::keyspace::paged::{PageError, PageId, WriteBack, WriteBackRequest};
 use crate::log::Tier;
@@ -320,13 +320,30 @@ impl<'e> Locked<'_, 'e> {
         root: &dyn Object,
     ) -> Result<(), WriteError> {
         let codec = self.access.core.collections.codec();
-        let meta = self.chain_mut(key)?.ok_or(WriteError::NoObject)?.meta;
+        let core = self.access.core;
+        let chain = self.chain_mut(key)?.ok_or(WriteError::NoObject)?;
+        let whole = chain.object.as_deref().filter(|_| core.keeps_whole_copy(chain));
+        let (whole, meta) = (whole.and_then(Object::snapshot), chain.meta);
         let meta = Meta { flags: meta.flags | codec.paged_flag(meta.kind), ..meta };
         let (mut frozen, mut image) = (root.freeze(), Vec::with_capacity(root.image_len()));
         while frozen.write(&mut image, usize::MAX) {}
         self.write_unchanged(&[Op::Put { key: *key, meta, value: &image }])?;
-        root.snapshot().into_iter().for_each(|root| self.give_object(key, root));
+        if let Some(mut root) = root.snapshot() {
+            root.set_whole_copy(whole);
+            self.give_object(key, root);
+        }
         Ok(())
+    }
+
+    /// Replaces the key's object by one that has the same image. Returns the old one, to be freed
+    /// without the lock.
+    pub(crate) fn replace_object(
+        &mut self,
+        key: &Key<'_>,
+        object: Box<dyn Object>,
+    ) -> Result<Option<Discarded>, ReadError> {
+        let handle = self.locate(key)?.and_then(|found| found.handle());
+        Ok(handle.and_then(|handle| self.space_mut(key).chains.set_object(handle, Some(object))))
     }
 }
 

@@ -4,14 +4,21 @@
 //! in a [`Journal`] and applied to the draft afterwards, the last few with the key reserved. One
 //! record then replaces the value with the draft's root, so a crash or a follower sees either form
 //! whole.
+//!
+//! An *early* conversion is for a value that fits in memory. It never makes writers wait, and is
+//! given up instead.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
+use ferric_runtime::time;
+
+use super::policy::CALM_BYTES_PER_SECOND;
 use super::worker::{MAX_ATTEMPTS, retrying};
 use super::{Draft, Due};
 use crate::format::error::WriteError;
-use crate::keyspace::chains::Journal;
+use crate::keyspace::chains::{Chain, Journal};
 use crate::keyspace::paged::Conversion;
 use crate::store::access::{Keep, Key, Locked};
 use crate::store::core::Core;
@@ -26,6 +33,18 @@ const VALUE_PER_JOURNAL: u64 = 8;
 /// A value takes at most about this many times its image in pages: a sorted set has two orders.
 const MAX_EXPANSION: u64 = 3;
 
+/// An early conversion tolerates a burst of this many seconds' calm changes.
+const BURST_SECONDS: f64 = 8.0;
+
+/// Why a value is converted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reason {
+    /// It does not fit in memory.
+    Memory,
+    /// Loading it after a start would take long.
+    Early,
+}
+
 /// A conversion in progress.
 pub(super) struct Converter<'e> {
     core: &'e Core,
@@ -35,6 +54,8 @@ pub(super) struct Converter<'e> {
     journal: Arc<Journal>,
     /// Deltas from the journal, and how many of their bytes have been applied.
     deltas: (Vec<u8>, usize),
+    reason: Reason,
+    began: Instant,
 }
 
 impl<'e> Converter<'e> {
@@ -42,13 +63,20 @@ impl<'e> Converter<'e> {
     ///
     /// # Errors
     /// It cannot be converted now.
-    pub(super) fn begin(core: &'e Core, value: &Due) -> Result<Option<Converter<'e>>, WriteError> {
+    pub(super) fn begin(
+        core: &'e Core,
+        value: &Due,
+        reason: Reason,
+    ) -> Result<Option<Converter<'e>>, WriteError> {
+        let is_due = |chain: &Chain| match reason {
+            Reason::Memory => core.is_conversion_still_due(chain),
+            Reason::Early => core.is_early_conversion_due(chain),
+        };
         let begun = retrying(core, MAX_ATTEMPTS, |access| {
             let Some((mut locked, key)) = access.acquire_due(value)? else { return Ok(None) };
             // It may have been evicted while it was queued.
             locked.peek(&key)?;
-            let Some(chain) = locked.chain_mut(&key)?.filter(|it| core.is_conversion_due(it))
-            else {
+            let Some(chain) = locked.chain_mut(&key)?.filter(|it| is_due(it)) else {
                 return Ok(None);
             };
             let snapshot = chain.object.as_ref().and_then(|object| object.snapshot());
@@ -60,6 +88,7 @@ impl<'e> Converter<'e> {
             }
             let of_budget = core.residency.memory().max() / BUDGET_PER_JOURNAL;
             let max_bytes = of_budget.min(1 << 30).max(bytes / VALUE_PER_JOURNAL) as usize;
+            let max_bytes = if reason == Reason::Early { usize::MAX } else { max_bytes };
             let journal = Arc::new(Journal::new(max_bytes));
             chain.set_journal(&journal);
             Ok(Some((chain.meta, snapshot, (bytes, chain.heap() as u64), journal)))
@@ -72,9 +101,21 @@ impl<'e> Converter<'e> {
             journal.release();
             return Err(WriteError::NoObject);
         };
-        core.collections.pages().converting_bytes.store(heap_bytes, Ordering::Relaxed);
-        let (value, deltas) = (value.clone(), Default::default());
-        Ok(Some(Converter { core, value, conversion, draft, journal, deltas }))
+        if reason == Reason::Memory {
+            core.collections.pages().converting_bytes.store(heap_bytes, Ordering::Relaxed);
+        }
+        let (value, deltas, began) = (value.clone(), Default::default(), time::now());
+        Ok(Some(Converter { core, value, conversion, draft, journal, deltas, reason, began }))
+    }
+
+    /// Whether it is an early conversion that should be given up: the value changes too fast, or
+    /// the thread or the disk's space is needed for more urgent work.
+    pub(super) fn must_give_way(&self) -> bool {
+        let seconds = time::since(self.began).as_secs_f64() + BURST_SECONDS;
+        self.reason == Reason::Early
+            && (self.journal.recorded() as f64 > seconds * CALM_BYTES_PER_SECOND
+                || !self.core.collections.pages().conversions.is_empty()
+                || self.core.log.admission.is_tight())
     }
 
     /// Does a bounded part of the work. False after the last, or if the value is gone.
@@ -115,6 +156,7 @@ impl<'e> Converter<'e> {
 
     fn finish(&mut self) -> Result<(), WriteError> {
         self.catch_up(usize::MAX)?;
+        self.draft.write_back_all()?;
         self.draft.finish()?;
         // A transaction that waits for the journal may have the shard reserved.
         self.journal.release();

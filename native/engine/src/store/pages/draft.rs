@@ -113,6 +113,14 @@ impl<'e> Draft<'e> {
         Ok(())
     }
 
+    /// Leaves no changes in the root, which is then small and quick to load.
+    pub(super) fn write_back_all(&mut self) -> Result<(), WriteError> {
+        while self.root.paged().is_some_and(|root| root.dirty().total > 0) {
+            self.write_back()?;
+        }
+        Ok(())
+    }
+
     /// Leaves no more changes in the root than a key's may hold.
     ///
     /// # Errors

@@ -3,7 +3,8 @@
 //! Commands neither write nor delete pages. When a change leaves too much in a root, the engine
 //! *spills* a page (`access/pages.rs`), in one atomic batch with the delta that references it.
 //! Changed elements are *written back* in the same way (`access/write_back.rs`), and a value that
-//! is searched by element gets its first pages by a conversion (`convert.rs`).
+//! is searched by element gets its first pages by a conversion (`convert.rs`). If it has very many
+//! elements, that happens early, and it stays in memory as well (`whole_copy.rs`).
 //! Pages that no root references any more are found and deleted in the background (`collect.rs`).
 //! Popping, trimming, deleting, overwriting, expiring and flushing therefore concern only the root.
 //!
@@ -21,6 +22,7 @@ mod queue;
 mod reader;
 mod registry;
 mod tidy;
+mod whole_copy;
 mod worker;
 
 use std::sync::Arc;
@@ -68,11 +70,15 @@ pub(crate) struct Pages {
     /// Whether the registry covers the whole page key space. It does not after opening, nor once
     /// another node has written to that key space.
     pub is_complete: AtomicBool,
+    /// The registry's families, as of the last round.
+    families: AtomicU64,
     /// Snapshots of roots that are being read without a lock. Their pages stay.
     pub readers: Mutex<Vec<Arc<dyn Object>>>,
     /// Values whose write-back needs the disk, and values that should get pages.
     pub write_backs: Queue,
     conversions: Queue,
+    /// Values that fit in memory, and should get pages or a whole copy when no conversion is due.
+    preparations: Queue,
     /// Values whose stale elements are being reclaimed because disk space is tight.
     reclaims: Queue,
     /// The memory of the object that is being converted.
@@ -143,6 +149,12 @@ impl Pages {
 
     pub(crate) fn queue_conversion(&self, value: Due) {
         self.conversions.push(value);
+        let _sleep = self.sleep.lock();
+        self.conversion_wanted.notify_one();
+    }
+
+    fn queue_preparation(&self, value: Due) {
+        self.preparations.push(value);
         let _sleep = self.sleep.lock();
         self.conversion_wanted.notify_one();
     }

@@ -1,6 +1,8 @@
 //! When a value that is searched by element gets pages, how long they are, when the changes
 //! that its root holds are written back to them, and the space of stale elements is reclaimed.
 
+use std::sync::atomic::Ordering;
+
 use crate::format::version::Format;
 use crate::keyspace::chains::Chain;
 use crate::keyspace::paged::Paged;
@@ -14,8 +16,13 @@ const MIN_LEAF: u64 = 3 << 10;
 /// per this many bytes of the budget, or `MAX_LEAVES`.
 const BUDGET_PER_LEAF: u64 = 512;
 const MAX_LEAVES: u64 = 1 << 19;
-/// A smaller object is loaded whole in about the time that a few page reads take.
-const MIN_CONVERTED: u64 = 128 << 10;
+/// A smaller object is loaded whole in about the time that its root and a page take.
+const MIN_CONVERTED: u64 = 12 << 10;
+/// An object below this size is *medium*. It gets pages only in place of its eviction, and only
+/// while the store has at most one family per `BUDGET_PER_FAMILY` bytes of its budget: about 1 KiB
+/// for each always stays in memory.
+const MIN_LARGE: u64 = 128 << 10;
+const BUDGET_PER_FAMILY: u64 = 4 << 10;
 /// Converting an object of up to this size takes some milliseconds.
 const CHEAP_CONVERSION: u64 = 2 << 20;
 /// A larger object gets pages although it fits, since loading it would take many seconds.
@@ -31,6 +38,10 @@ const OVERDUE_SLACK: usize = 1 << 20;
 /// being changed, where waiting saves writes, and in an idle one.
 const BUSY_STALE_PART: u64 = 4;
 const IDLE_STALE_PART: u64 = 16;
+
+/// A value is converted early only while it gets at most this many bytes of deltas per second, or
+/// about 10,000 small changes. Pages would slow down one that changes faster.
+pub(super) const CALM_BYTES_PER_SECOND: f64 = (256 << 10) as f64;
 
 /// How urgently the changes in a root should be written back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -107,9 +118,16 @@ impl Core {
         };
         let is_large = match codec.fixed_page_len() {
             Some(len) => object.image_len() > len,
-            None => chain.heap() as u64 >= MIN_CONVERTED,
+            None => chain.heap() as u64 >= self.min_converted(),
         };
         is_large && self.log.format.get() >= Format::V6 && chain.journal().is_none()
+    }
+
+    #[inline]
+    fn min_converted(&self) -> u64 {
+        let families = self.collections.pages().families.load(Ordering::Relaxed);
+        let has_room = families < self.residency.memory().max() / BUDGET_PER_FAMILY;
+        if has_room { MIN_CONVERTED } else { MIN_LARGE }
     }
 
     /// Whether a value without pages should get some. One that fits in memory is faster without.
@@ -118,10 +136,51 @@ impl Core {
         self.can_convert(chain)
             && (chain.was_evicted
                 || self.collections.codec().fixed_page_len().is_some()
-                || self.is_memory_short_for(chain.heap() as u64))
+                || chain.heap() as u64 >= MIN_LARGE && self.is_memory_short(chain))
     }
 
-    fn is_memory_short_for(&self, object_bytes: u64) -> bool {
+    /// [`Core::is_conversion_due`] for a queued value. It may have been evicted since, and a small
+    /// one's chain does not remember that.
+    pub(super) fn is_conversion_still_due(&self, chain: &Chain) -> bool {
+        self.is_conversion_due(chain) || self.can_convert(chain) && self.is_memory_short(chain)
+    }
+
+    /// Whether a value that fits in memory should get pages for the sake of the next start.
+    pub(super) fn is_early_conversion_due(&self, chain: &Chain) -> bool {
+        self.can_convert(chain) && self.is_slow_to_decode(chain) && !self.log.admission.is_tight()
+    }
+
+    fn is_slow_to_decode(&self, chain: &Chain) -> bool {
+        chain.object.as_deref().is_some_and(|it| self.collections.codec().is_slow_to_decode(it))
+    }
+
+    /// Whether the object of a value that is being converted should become the root's whole copy.
+    pub(crate) fn keeps_whole_copy(&self, chain: &Chain) -> bool {
+        self.is_slow_to_decode(chain) && !chain.was_evicted && !self.is_memory_short(chain)
+    }
+
+    /// Whether a root should get a whole copy. That needs twice the memory that it will take, so
+    /// that it is not freed again soon.
+    pub(super) fn is_whole_copy_due(&self, chain: &Chain) -> bool {
+        let Some(root) = chain.object.as_deref().filter(|it| it.whole_copy().is_none()) else {
+            return false;
+        };
+        let bytes = 2 * root.paged().map_or(0, |root| root.footprint().paged);
+        self.is_root(chain.meta)
+            && self.is_slow_to_decode(chain)
+            && chain.journal().is_none()
+            && !chain.was_evicted
+            && !self.would_memory_be_short(bytes, bytes)
+    }
+
+    /// Whether memory is too short to keep this object whole.
+    #[inline]
+    pub(super) fn is_memory_short(&self, chain: &Chain) -> bool {
+        self.would_memory_be_short(chain.heap() as u64, 0)
+    }
+
+    /// [`Core::is_memory_short`] for an object of `object_bytes`, with `more_bytes` in use.
+    fn would_memory_be_short(&self, object_bytes: u64, more_bytes: u64) -> bool {
         let (budget, objects) = (self.residency.memory().max(), self.collections.objects());
         // The open segments take their part only while clients write.
         let open = (2 * self.log.segments.size()).min(budget / 2);
@@ -132,7 +191,8 @@ impl Core {
             false => capacity / 16 * 13,
         };
         // A conversion can double the value's memory while it is being changed.
-        object_bytes > MAX_UNCONVERTED.min(budget / 5 * 2) || objects.heap.used() > max_used
+        object_bytes > MAX_UNCONVERTED.min(budget / 5 * 2)
+            || objects.heap.used() + more_bytes > max_used
     }
 
     /// Whether a value needs any work on its pages after a change.

@@ -8,7 +8,7 @@ use ferric_runtime::sync::Mutex;
 const MAX_QUEUED: usize = 64;
 
 /// A value that needs work on its pages.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Due {
     /// The generation of its key space, whose number may change.
     pub space: u32,

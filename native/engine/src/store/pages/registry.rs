@@ -72,6 +72,10 @@ impl Registry {
         holders.iter().any(|key| keys::name_in(key) == name)
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.families.len()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.families.is_empty()
     }

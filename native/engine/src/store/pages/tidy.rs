@@ -7,10 +7,13 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use ferric_runtime::channel::recv_timeout;
+use ferric_runtime::random::HashMap;
 use ferric_runtime::time;
 
+use super::convert::Reason;
+use super::policy::CALM_BYTES_PER_SECOND;
 use super::worker::{MAX_ATTEMPTS, Retry, limit_undurable, retrying, with_retries};
-use super::{Due, Urgency};
+use super::{Due, Urgency, whole_copy};
 use crate::format::address::ChainLocation;
 use crate::format::error::WriteError;
 use crate::keyspace::chains::{Chain, ColdValue};
@@ -27,13 +30,23 @@ const MAX_WRITE_TIME: Duration = Duration::from_millis(200);
 const STEP_BYTES: usize = 256 << 10;
 /// A value counts as idle once it has not changed for between one and two times this long.
 const IDLE_TIME: Duration = Duration::from_secs(3);
+/// A value's rate of change is measured over at least this time.
+const RATE_INTERVAL: Duration = Duration::from_millis(300);
 /// Time limit for new bases while the store closes.
 const CLOSE_REWRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The work that a value needs.
 enum Work {
     Convert,
-    WritePages { is_idle: bool },
+    /// If the value is calm. It has had this many bytes of deltas since its base.
+    ConvertEarly {
+        delta_bytes: u64,
+    },
+    AddWholeCopy,
+    RemoveWholeCopy,
+    WritePages {
+        is_idle: bool,
+    },
     RewriteBase,
 }
 
@@ -49,12 +62,27 @@ pub(super) struct Cursor {
     sample: Option<(u64, Instant)>,
     /// The idle value on which the last round stopped. Its new pages make it look changed.
     interrupted: Option<Due>,
+    /// The values that wait for an early conversion, as this pass and the previous one saw them.
+    rates: HashMap<Due, RateSample>,
+    earlier_rates: HashMap<Due, RateSample>,
+}
+
+/// A value's bytes of deltas since its base, and when it had them.
+#[derive(Clone, Copy)]
+struct RateSample {
+    delta_bytes: u64,
+    at: Instant,
 }
 
 impl Cursor {
     /// Continues for one round, or with `all` through every chain. Values that need a conversion
-    /// are passed to `convert`. True if work is left.
-    pub(super) fn advance(&mut self, core: &Core, all: bool, convert: &mut dyn FnMut(Due)) -> bool {
+    /// or a whole copy are passed to `convert`. True if work is left.
+    pub(super) fn advance(
+        &mut self,
+        core: &Core,
+        all: bool,
+        convert: &mut dyn FnMut(Due, Reason),
+    ) -> bool {
         let (spaces, began) = (usize::from(core.reserved_space()), time::now());
         if all {
             (self.part, self.handle) = (0, 0);
@@ -95,7 +123,14 @@ impl Cursor {
             // A value that cannot be written now has another turn later.
             for (work, value) in due {
                 match work {
-                    Work::Convert => convert(value),
+                    Work::Convert => convert(value, Reason::Memory),
+                    Work::ConvertEarly { delta_bytes } => {
+                        if all || self.is_calm(&value, delta_bytes) {
+                            convert(value, Reason::Early);
+                        }
+                    }
+                    Work::AddWholeCopy => convert(value, Reason::Early),
+                    Work::RemoveWholeCopy => _ = whole_copy::remove(core, &value),
                     Work::RewriteBase => _ = shorten_chain(core, &value),
                     Work::WritePages { is_idle } => {
                         if !write_pages(&value, is_idle) {
@@ -111,15 +146,41 @@ impl Cursor {
                 (self.part, self.handle) =
                     ((self.part + 1) % (core.keyspace.shards().len() * spaces), 0);
                 parts += 1;
+                if self.part == 0 {
+                    self.earlier_rates = std::mem::take(&mut self.rates);
+                }
             }
         }
         false
     }
 
+    /// Whether a value has changed slowly since its last sample.
+    fn is_calm(&mut self, value: &Due, delta_bytes: u64) -> bool {
+        let (now, last) =
+            (RateSample { delta_bytes, at: time::now() }, self.earlier_rates.get(value));
+        let recent = last.filter(|last| now.at - last.at < RATE_INTERVAL);
+        self.rates.insert(value.clone(), *recent.unwrap_or(&now));
+        last.filter(|_| recent.is_none()).is_some_and(|last| {
+            let allowed = (now.at - last.at).as_secs_f64() * CALM_BYTES_PER_SECOND;
+            // The count starts again with a new base.
+            delta_bytes.checked_sub(last.delta_bytes).is_some_and(|bytes| bytes as f64 <= allowed)
+        })
+    }
+
     fn work_for(&self, core: &Core, chain: &Chain) -> Option<Work> {
-        let Some(root) = chain.object.as_deref()?.paged() else {
-            return core.is_conversion_due(chain).then_some(Work::Convert);
+        let object = chain.object.as_deref()?;
+        let Some(root) = object.paged() else {
+            if core.is_conversion_due(chain) {
+                return Some(Work::Convert);
+            }
+            let delta_bytes = chain.records.deltas.bytes;
+            return core
+                .is_early_conversion_due(chain)
+                .then_some(Work::ConvertEarly { delta_bytes });
         };
+        if object.whole_copy().is_some() && core.is_memory_short(chain) {
+            return Some(Work::RemoveWholeCopy);
+        }
         let is_idle = chain.changed < self.idle_below;
         if core.is_fragmented(&root.footprint())
             || core.needs_pages(chain)
@@ -128,7 +189,8 @@ impl Cursor {
             return Some(Work::WritePages { is_idle });
         }
         let is_slow = is_idle && !core.log.admission.is_tight() && chain.is_slow_to_load();
-        is_slow.then_some(Work::RewriteBase)
+        let rewrite = is_slow.then_some(Work::RewriteBase);
+        rewrite.or_else(|| core.is_whole_copy_due(chain).then_some(Work::AddWholeCopy))
     }
 }
 

@@ -9,8 +9,8 @@ use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 
-use super::convert::Converter;
-use super::{Due, collect, tidy};
+use super::convert::{Converter, Reason};
+use super::{Due, collect, tidy, whole_copy};
 use crate::format::error::WriteError;
 use crate::keyspace::working_set::WorkingSet;
 use crate::log::counters::Counters;
@@ -34,6 +34,8 @@ const MAX_UNDURABLE: u64 = 2 << 20;
 const WRITE_BACK_STEPS: usize = 16;
 /// The pause after a failed conversion, which has only made garbage.
 const CONVERSION_BACKOFF: Duration = Duration::from_secs(5);
+/// The pause after an early conversion or a whole copy has been given up.
+const PREPARATION_BACKOFF: Duration = Duration::from_secs(30);
 /// Bytes of a key that a warning shows.
 const MAX_SHOWN_KEY_BYTES: usize = 128;
 /// Passes in a row that may fail before their garbage counts as data, so that a corrupt root does
@@ -148,18 +150,29 @@ impl Worker {
     /// reserved shards.
     pub(crate) fn run_conversions(&self) {
         let (core, pages) = (&*self.core, self.core.collections.pages());
-        let mut next_conversion = time::now();
+        let (mut next_conversion, mut next_preparation) = (time::now(), time::now());
         loop {
             let mut sleep = pages.sleep.lock();
             match pages.conversions.first() {
                 _ if core.is_closed() => return,
-                None => pages.conversion_wanted.wait(&mut sleep),
+                None => {
+                    let Some(value) = pages.preparations.first() else {
+                        pages.conversion_wanted.wait(&mut sleep);
+                        continue;
+                    };
+                    drop(sleep);
+                    // The walk through the chains queues it again while it is due.
+                    if time::now() >= next_preparation && !self.prepare(&value) {
+                        next_preparation = time::now() + PREPARATION_BACKOFF;
+                    }
+                    pages.preparations.remove(&value);
+                }
                 Some(_) if time::now() < next_conversion => {
                     pages.conversion_wanted.wait_until(&mut sleep, next_conversion);
                 }
                 Some(value) => {
                     drop(sleep);
-                    let outcome = self.convert(&value);
+                    let outcome = self.convert(&value, Reason::Memory);
                     pages.conversions.remove(&value);
                     match outcome {
                         // Eviction may have stopped at this value.
@@ -195,16 +208,33 @@ impl Worker {
     }
 
     /// Converts a value if that is still due, and returns whether it was.
-    fn convert(&self, value: &Due) -> Result<bool, WriteError> {
+    ///
+    /// # Errors
+    /// The conversion has failed, or with `Busy` has given way.
+    fn convert(&self, value: &Due, reason: Reason) -> Result<bool, WriteError> {
         let _alone = self.converting.lock();
-        let convert = || {
-            let Some(mut converter) = Converter::begin(&self.core, value)? else {
-                return Ok(false);
-            };
-            while converter.step()? {}
-            Ok(true)
+        let report = |error: &WriteError| self.report_failed_conversion(value, *error);
+        let Some(mut converter) =
+            Converter::begin(&self.core, value, reason).inspect_err(report)?
+        else {
+            return Ok(false);
         };
-        convert().inspect_err(|error| self.report_failed_conversion(value, *error))
+        while converter.step().inspect_err(report)? {
+            if converter.must_give_way() {
+                return Err(WriteError::Busy);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Converts a value early, or gives it a whole copy. False if that was due but not possible.
+    fn prepare(&self, value: &Due) -> bool {
+        if self.convert(value, Reason::Early).is_err() {
+            return false;
+        }
+        let _alone = self.converting.lock();
+        // A page that cannot be read is reported as corruption, and the value works without a copy.
+        whole_copy::add(&self.core, value) == Ok(true)
     }
 
     /// [`CONVERSION_BACKOFF`] limits the rate of these lines.
@@ -226,14 +256,20 @@ impl Worker {
         let mut values = Vec::new();
         if self.core.knows_pages() && !self.core.log.follows() {
             // The walk does not find those that have been evicted.
-            values = self.core.collections.pages().conversions.all();
+            let queued = self.core.collections.pages().conversions.all();
+            values.extend(queued.into_iter().map(|value| (value, Reason::Memory)));
             // Waits for a conversion that is under way.
             drop(self.converting.lock());
-            tidy::Cursor::default().advance(&self.core, true, &mut |value| values.push(value));
+            tidy::Cursor::default().advance(&self.core, true, &mut |value, reason| {
+                values.push((value, reason));
+            });
         }
-        for value in values {
+        for (value, reason) in values {
             // The value is intact, and a later round tries again.
-            let _ = self.convert(&value);
+            match reason {
+                Reason::Memory => _ = self.convert(&value, reason),
+                Reason::Early => _ = self.prepare(&value),
+            }
         }
         drop(self.converting.lock());
         self.round(true);
@@ -245,9 +281,13 @@ impl Worker {
         let (core, pages) = (&*self.core, self.core.collections.pages());
         let progress = &mut *self.progress.lock();
         let is_urgent = pages.is_urgent.swap(false, Ordering::AcqRel);
+        pages.families.store(pages.registry.lock().len() as u64, Ordering::Relaxed);
         let follows = core.log.follows();
         let works = core.knows_pages() && !follows;
-        let convert = &mut |value| pages.queue_conversion(value);
+        let convert = &mut |value, reason| match reason {
+            Reason::Memory => pages.queue_conversion(value),
+            Reason::Early => pages.queue_preparation(value),
+        };
         let has_more = works && (all || !is_urgent) && progress.chains.advance(core, all, convert);
         let pause_until = |at: Instant| match has_more {
             true => Duration::ZERO,

@@ -98,6 +98,7 @@ pub(crate) fn of(parameter: &str) -> Option<Binding> {
         "hll-sparse-max-bytes" => limit!(thresholds.hll_sparse_max),
         "list-compress-depth" => limit!(thresholds.list_compress_depth),
         "list-max-listpack-size" => limit!(thresholds.list_max_size),
+        "max-whole-elements" => limit!(thresholds.max_whole_elements),
         "page-size" => limit!(thresholds.page_size),
         "set-max-intset-entries" => limit!(thresholds.set_max_intset),
         "stream-idmp-duration" => limit!(thresholds.stream_idmp_duration),

@@ -34,8 +34,13 @@ fn an_idle_root_with_many_deltas_gets_one_new_base() {
         let mut store = Store::new(150_000, u64::MAX);
         // Compaction would write a base for each of the small segments.
         store.engine().pause_compaction(true);
+        // Converted only afterwards, so that the root begins without changes.
+        store.run("CONFIG SET page-size 0");
         add(&mut store, "HSET", "k", 0..1600);
+        store.run("CONFIG SET page-size 150000");
         assert!(store.page_records() > 0);
+        // Until the converted object has been freed.
+        thread::sleep(Duration::from_secs(1));
         // The gauge also counts the table of chains, so only its growth shows the root's size.
         let written_back = store.stats().object_bytes;
         add(&mut store, "HSET", "k", 1600..2100);

@@ -17,6 +17,7 @@ mod stale;
 mod steps;
 mod store;
 mod streamed;
+mod whole_copy;
 
 use ferric_engine::io::{Io, OpenMode};
 use ferric_engine::{Keep, tools};

@@ -1,8 +1,10 @@
 //! Every command finishes, although all that it has not just fetched is evicted before each of its
 //! attempts. The simulation also fails a command that keeps fetching the same data.
 
+use std::time::Duration;
+
 use fastrand::Rng;
-use ferric_runtime::sim;
+use ferric_runtime::{sim, thread};
 use ferric_test_support::seeds;
 
 use super::steps::{assert_same_reply, combine};
@@ -114,6 +116,26 @@ fn a_command_that_needs_more_than_the_budget_runs_and_then_releases_it() {
         let stats = store.stats();
         assert!(stats.fetched <= 60 && stats.working_set_bytes == 0, "{stats:?}");
         store.wait_until(|stats| stats.cache_bytes < 2 << 20);
+    });
+}
+
+#[test]
+fn collections_of_a_few_pages_get_pages_instead_of_being_loaded_again_and_again() {
+    const KEYS: usize = 200;
+    sim::run(1, || {
+        let mut store = Store::new(0, 8 << 20);
+        let fields: String = (0..300).map(|n| format!(" {n} {}", "x".repeat(100))).collect();
+        (0..KEYS).for_each(|key| _ = store.number(&format!("HSET k{key}{fields}")));
+        let mut read_all = || {
+            let before = store.stats().objects_loaded;
+            for key in 0..KEYS {
+                assert_eq!(store.number(&format!("HSTRLEN k{key} 7")), 100);
+                thread::sleep(Duration::from_millis(10));
+            }
+            store.stats().objects_loaded - before
+        };
+        let loads = [(); 3].map(|()| read_all());
+        assert!(loads[2] < KEYS as u64 / 10, "{loads:?}");
     });
 }
 

@@ -134,6 +134,15 @@ impl Store {
         stream.expect("valid").groups().map(|(_, group)| group.paged_count()).sum()
     }
 
+    /// Whether a key's object is in memory, and has a whole copy.
+    pub fn has_whole_copy(&self, key: &str) -> bool {
+        let mut access = self.engine().enter(0);
+        let key = access.key(0, ferric_commands::slot::shard_of(key.as_bytes(), 3), key.as_bytes());
+        let mut locked = access.lock(&key);
+        let object = locked.peek(&key).ok().flatten().and_then(|entry| entry.object);
+        object.is_some_and(|object| object.whole_copy().is_some())
+    }
+
     pub fn compact(&self) {
         let (sender, receiver) = mpsc::channel();
         self.engine().compact_now(Box::new(move |outcome| _ = sender.send(outcome)));
