@@ -33,6 +33,9 @@ INTENDED = {
     "@g:{a.b}": "Punctuation in a tag is kept. Redis searches for `a b`.",
     "'@g:{x} | y'": "A brace ends the tags. In dialect 1, Redis reads `y` as another tag.",
     "'@g:{x} | @g:{y}'": "The same makes this a syntax error in Redis.",
+    "'@s:[INTERSECTS $p] @s:[INTERSECTS $p]' PARAMS 2 p 'POINT(1 1)' DIALECT 2": (
+        "Redis misses documents when a query has two conditions on shapes."
+    ),
     "@unknown:{x} DIALECT 2": "A misspelled field is refused. Redis 7.4 silently finds nothing.",
     "'@s:[CONTAINS $p]' PARAMS 2 p 'POINT(1 1)' DIALECT 2": "A point contains itself.",
 }

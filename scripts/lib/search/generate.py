@@ -28,6 +28,7 @@ class Round:
         self.pick = self.random.choice
         self.is_json = self.chance(0.5)
         self.dialect = 1
+        self.has_shape = False
         self.parameters: Command = []
 
     def chance(self, probability: float) -> bool:
@@ -90,7 +91,7 @@ class Round:
                 values["n"] = self.pick([float(str(values["n"]))] * 8 + [[1, 100], None])
             if self.chance(0.1):
                 name = self.pick("gnt")
-                values[name] = self.pick([None, True, 5, "x", {}, 7 if name == "n" else []])
+                values[name] = self.pick([None, True, 5, "x", {}, [] if name == "g" else 7])
             return ["JSON.SET", f"d{number}", "$", json.dumps({**values, "v": vector})]
         if self.chance(0.05):
             values[self.pick("nl")] = "x"
@@ -140,9 +141,11 @@ class Round:
             choices = [
                 f"ismissing(@{self.pick('gn')})",
                 f"@m{self.pick(['==', '!=', '<', '<=', '>', '>='])}{self.pick(NUMBERS)}",
-                f"@s:[{relation} {self.parameter(self.shape(75))}]",
                 '@c:{""}',
             ]
+            if not self.has_shape:
+                choices.append(f"@s:[{relation} {self.parameter(self.shape(75))}]")
+                self.has_shape = True
         return self.pick(choices)
 
     def operand(self, depth: int, only_text: bool) -> str:
@@ -210,6 +213,7 @@ class Round:
 
     def command(self) -> Command:
         self.dialect, self.parameters = self.random.randint(1, 3), []
+        self.has_shape = False
         words = self.aggregation() if self.chance(0.15) else self.search()
         if self.parameters:
             words += ["PARAMS", str(len(self.parameters)), *self.parameters]
