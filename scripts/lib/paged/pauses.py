@@ -11,7 +11,8 @@ from multiprocessing.connection import Connection
 from support import HOST, Client, Server, cpu_seconds, encode, wait_until
 
 BATCH = 1000
-SET_INTERVAL_S = 0.001
+# Several times as long as a sync, so that one connection keeps up.
+SET_INTERVAL_S = 0.005
 # Changes between the conversion to pages and the crash.
 LATE_CHANGES = 10_000
 TIMED_REQUESTS = 300_000
@@ -67,8 +68,7 @@ def bystander(port: int, control: Connection) -> None:
             time.sleep(max(0, due - time.monotonic()))
             client("SET", "{a}other", 1)
             latencies.append(time.monotonic() - due)
-            # A slow sync must not make the schedule fall behind for ever.
-            due += max(SET_INTERVAL_S, min(latencies))
+            due += SET_INTERVAL_S
         control.recv()
         control.send(sorted(latencies))
 

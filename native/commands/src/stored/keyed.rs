@@ -8,9 +8,12 @@ use ferric_values::keyed::{self, ElementReader, Root};
 use ferric_values::page::PAGED;
 use ferric_values::{Collection, StoredValue, ValueChange};
 
-use super::Lookup;
+use super::{Lookup, MAX_COPY};
 use crate::fault::{Fault, Outcome, Rerun};
 use crate::field_expiry::has_field_expiry;
+
+/// Applying a delta takes about as long as writing this many times its bytes of a root's image.
+const IMAGE_PER_DELTA: usize = 8;
 
 /// Calls `read` with a reader for the elements of `entry`, if that is a root.
 ///
@@ -90,6 +93,34 @@ impl Lookup<'_> {
             with_elements(entry, pages, plan)
         })
     }
+}
+
+/// Prepares a command's `change` that removes elements of the type `T`. Applying a long delta to a
+/// root would keep the shard locked, so it is applied to a draft, whose root then replaces the
+/// key's. That draft must outlive the write of the change. On a tight disk the delta stays, because
+/// it needs less space.
+///
+/// # Errors
+/// A page cannot be read or written.
+pub(crate) fn prepare_removal<'e, T: Collection>(
+    lookup: &Lookup<'_>,
+    locked: &mut Locked<'_, 'e>,
+    key: &Key<'_>,
+    change: &mut ValueChange,
+    is_disk_tight: bool,
+) -> Result<Option<Draft<'e>>, Fault> {
+    let ValueChange::Patch { meta, delta } = &*change else { return Ok(None) };
+    if delta.len() <= MAX_COPY || is_disk_tight || !lookup.is_long() || !keyed::is_root(*meta) {
+        return Ok(None);
+    }
+    let root = locked.peek(key)?.and_then(|entry| entry.object?.snapshot()).ok_or(Malformed)?;
+    if delta.len() < root.image_len() / IMAGE_PER_DELTA {
+        return Ok(None);
+    }
+    let mut draft = locked.removal_draft(key, root, delta.len() as u64)?;
+    locked.suspend(&[*key], Keep::Keys, || draft.apply(delta).and_then(|()| draft.finish()))??;
+    *change = put_draft::<T>(&draft, meta.expiry_ms)?.1;
+    Ok(Some(draft))
 }
 
 /// The type and flags of a root, without an expiry.

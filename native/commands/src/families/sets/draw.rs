@@ -9,7 +9,7 @@ use crate::context::{Args, Context};
 use crate::families::lists::parse_at_least;
 use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
-use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as, max_result_bytes};
+use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as, max_result_bytes, prepare_removal};
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 
@@ -70,6 +70,7 @@ pub fn spop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let thresholds = &ctx.limits.thresholds;
     let mut rng = SampleRng::new(ctx.seed);
+    let is_disk_tight = ctx.access.is_disk_tight();
     let mut locked = ctx.access.acquire(&key)?;
     let reply = &mut *ctx.reply;
     let change = lookup.edit_as::<Set, _>(&mut locked, &key, |held| {
@@ -108,7 +109,8 @@ pub fn spop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         popped.iter().for_each(|member| member.with(|bytes| edit.take(bytes)));
         Ok(edit.finish()?)
     })?;
-    let Some(change) = change else { return Ok(()) };
+    let Some(mut change) = change else { return Ok(()) };
+    let _draft = prepare_removal::<Set>(&lookup, &mut locked, &key, &mut change, is_disk_tight)?;
     commit_as(&mut locked, ctx.events, (Class::Set, "spop"), key, change)
 }
 

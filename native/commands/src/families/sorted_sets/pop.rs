@@ -12,7 +12,7 @@ use crate::arguments::parse_timeout;
 use crate::context::{Args, BlockRequest, Context};
 use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
-use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as};
+use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as, prepare_removal};
 
 const SYNTAX: Fault = Fault::error("ERR syntax error");
 
@@ -149,6 +149,7 @@ fn pop(
     let names = &names[ctx.caller.to_try(names)];
     let (lookup, may_wait) = (Lookup::new(ctx), ctx.may_wait());
     let keys: Vec<Key<'_>> = names.iter().map(|name| ctx.key(name)).collect();
+    let is_disk_tight = ctx.access.is_disk_tight();
     let mut locked = ctx.access.acquire_all(&keys)?;
     for key in &keys {
         let reply = &mut *ctx.reply;
@@ -174,7 +175,9 @@ fn pop(
             Ok(Some(Some(held.change(held.meta, delta.as_slice(), len - count)?)))
         })?;
         let Some(change) = popped else { continue };
-        let Some(change) = change else { return Ok(true) };
+        let Some(mut change) = change else { return Ok(true) };
+        let _draft =
+            prepare_removal::<SortedSet>(&lookup, &mut locked, key, &mut change, is_disk_tight)?;
         let event = if end == End::Min { "zpopmin" } else { "zpopmax" };
         commit_as(&mut locked, ctx.events, (Class::SortedSet, event), *key, change)?;
         return Ok(true);

@@ -155,6 +155,27 @@ fn a_long_command_in_a_script_holds_only_the_keys_used_so_far() {
 }
 
 #[test]
+fn a_long_pop_is_prepared_without_the_lock_and_logs_no_long_delta() {
+    for (addition, pop, len) in [("ZADD", "ZPOPMIN", "ZCARD"), ("SADD", "SPOP", "SCARD")] {
+        sim::run(1, || {
+            let mut store = Store::new(2000, u64::MAX);
+            add(&mut store, addition, "k", 0..2500);
+            store.run("EXPIRE k 1000");
+            assert!(store.page_records() > 0);
+            store.engine().pause_compaction(true);
+            let before = store.stats().group_bytes;
+            let popped = store.run(&format!("{pop} k 2400"));
+            let logged = store.stats().group_bytes - before;
+            assert!(logged < 2400 * 200, "{pop}: {logged} bytes");
+            let mut store = store.crashed(1);
+            assert_eq!([store.number(&format!("{len} k")), store.number("TTL k")], [100, 1000]);
+            let left = store.run(&format!("{pop} k 100"));
+            assert!((0..2500).map(member).all(|it| popped.contains(&it) != left.contains(&it)));
+        });
+    }
+}
+
+#[test]
 fn a_transaction_that_has_counted_the_keys_holds_its_shards() {
     sim::run(1, || {
         let transaction = "MULTI\r\nDBSIZE\r\nMSET a 1 b 1 c 1 d 1 e 1 f 1\r\n\
