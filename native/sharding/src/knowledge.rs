@@ -162,7 +162,7 @@ impl Knowledge {
 
     fn falls_short_of(&self, reminder: &Reminder) -> bool {
         if reminder.cluster != self.tag {
-            // Whoever restores a backup has chosen that state.
+            // An operator who restores a backup has chosen that state.
             return !self.is_seeded && !self.knows_of_split();
         }
         let logged = self.record().map_or(0, |record| record.epoch);

@@ -147,9 +147,9 @@ impl World {
         let leads = |node: &Node| node.leads() && node.record.history == history;
         let led_at = *self.operator.led_at.get_or_insert(self.now);
         let Some(leader) = self.nodes.iter().position(leads) else {
-            // Only patience shows that a cluster with copies or two histories needs no command.
-            let patience = if self.ledger.is_some() { 4 * LEADERLESS_MS } else { LEADERLESS_MS };
-            match history.filter(|_| self.now > led_at + patience) {
+            // Only a long wait shows that a cluster with copies or two histories needs no command.
+            let timeout_ms = if self.ledger.is_some() { 4 * LEADERLESS_MS } else { LEADERLESS_MS };
+            match history.filter(|_| self.now > led_at + timeout_ms) {
                 Some(_) if self.accept_copies()? => self.operator.led_at = None,
                 Some(history) => self.recover_lost_majority(history)?,
                 None => {}

@@ -41,7 +41,7 @@ fn a_locked_shard_fails_callers_with_a_timeout_and_blocks_others() {
     assert!(
         access
             .acquire(&key)
-            .expect("without patience it waits")
+            .expect("without a timeout it waits")
             .get(&key)
             .expect("in memory")
             .is_none()
