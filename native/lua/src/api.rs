@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 use crate::Refused;
 use crate::digest::Digest;
 use crate::errors::{self, Thrown, push_error};
+use crate::internals::Argument;
 use crate::reply::{self, error_text};
 use crate::stack::{Kind, Outcome, Stack, native, truncated};
 use crate::watch::Stop;
@@ -96,6 +97,11 @@ fn command(stack: Stack<'_>, raise: bool) -> Outcome {
         let (mut numbers, mut args) = (Numbers::new(), Args::new());
         let refused = match read_args(stack, &mut numbers, &mut args) {
             Ok(()) => match host.call(&args, protocol) {
+                // Most calls that write ignore their reply, so it is not converted.
+                Ok(reply) if stack.discards_results() && !reply.starts_with(b"-") => {
+                    stack.push_nil();
+                    return Ok(false);
+                }
                 Ok(reply) => return reply::push(stack, reply, protocol),
                 Err(Refused::Error(text)) => (text, true),
                 Err(Refused::Stop) => return Err(errors::stop(stack, Stop::Host)),
@@ -129,22 +135,24 @@ fn read_args<'w>(
         return Err("Please specify at least one argument for this redis lib call");
     }
     args.reserve(count as usize);
-    for position in 1..=count {
-        let word = match stack.kind(position) {
-            Kind::Text => stack.to_text(position).unwrap_or_default(),
-            Kind::Number => {
-                let number = stack.to_number(position).unwrap_or_default();
+    stack.each_argument(|argument| {
+        let word = match argument {
+            Argument::Text(text) => text,
+            Argument::Number(number) => {
                 numbers.push((args.len(), DoubleText::new(number)));
                 &[]
             }
-            _ => return Err("Lua redis lib command arguments must be strings or integers"),
+            Argument::Other => {
+                return Err("Lua redis lib command arguments must be strings or integers");
+            }
         };
         len += word.len();
         if len > MAX_COMMAND_BYTES {
             return Err("the command is too long");
         }
         args.push(word);
-    }
+        Ok(())
+    })?;
     for (at, number) in &*numbers {
         args[*at] = number.as_bytes();
     }

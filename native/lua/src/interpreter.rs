@@ -13,9 +13,15 @@ use crate::cjson::{self, Settings};
 use crate::errors::SANDBOX;
 use crate::reply;
 use crate::stack::{Kind, Stack, truncated};
-use crate::state::{self, GLOBALS, State};
+use crate::state::{self, ARGV, GLOBALS, KEYS, State};
 use crate::watch::{Allowance, NO_MEMORY, Stop, Watch};
 use crate::{bits, msgpack, packed};
+
+/// The growth of the heap between collections, in percent. Each collection visits all compiled
+/// scripts, which are most of the heap in a short run. Garbage counts toward a script's memory
+/// limit, so a long run gets Lua's default.
+const SHORT_RUN_HEAP_GROWTH_PERCENT: c_int = 200;
+const HEAP_GROWTH_PERCENT: c_int = 100;
 
 /// A Lua state in which scripts run, one after another.
 pub struct Interpreter {
@@ -101,6 +107,10 @@ impl Interpreter {
         // Code compiled from now on gets this environment.
         stack.get_element(-1, 1);
         stack.replace(ffi::LUA_GLOBALSINDEX);
+        for slot in [KEYS, ARGV] {
+            stack.push_boolean(false);
+            stack.set_element(ffi::LUA_REGISTRYINDEX, slot);
+        }
         stack.truncate(0);
         Interpreter { state, json, has_keys: Cell::new(false) }
     }
@@ -117,6 +127,11 @@ impl Interpreter {
     pub fn compile(&self, source: &[u8], name: &str) -> Result<Chunk, String> {
         let stack = self.state.stack();
         if state::compile(stack, source, name.as_bytes()) {
+            // A script can reach its environment only by assigning to a global variable. Without
+            // that it needs no read-only proxy, which would double the cost of reading one.
+            if !stack.may_assign_globals(-1) {
+                self.state.set_environment(GLOBALS);
+            }
             return Ok(Chunk { function: self.state.keep(), is_library_function: false });
         }
         let text = String::from_utf8_lossy(stack.to_text(-1).unwrap_or_default()).into_owned();
@@ -165,6 +180,10 @@ impl Interpreter {
         let stack = self.state.stack();
         stack.runtime.watch.begin(allowance);
         stack.runtime.stopped.set(None);
+        // A short run that reaches its limit is repeated as a long one.
+        let is_short = allowance.work.is_some();
+        let growth = if is_short { SHORT_RUN_HEAP_GROWTH_PERCENT } else { HEAP_GROWTH_PERCENT };
+        self.state.set_heap_growth(growth);
         // SAFETY: `push_library` returned this pointer, the library is alive, and none of its
         // functions is running.
         unsafe { self.json.write(Settings::default()) };
@@ -183,34 +202,55 @@ impl Interpreter {
         let stack = self.state.stack();
         if script.is_library_function {
             if self.has_keys.replace(false) {
-                self.set_global("KEYS", None);
-                self.set_global("ARGV", None);
+                for (name, slot) in [("KEYS", KEYS), ("ARGV", ARGV)] {
+                    stack.push_boolean(false);
+                    stack.set_element(ffi::LUA_REGISTRYINDEX, slot);
+                    stack.push_nil();
+                    set_global(stack, name);
+                }
             }
             push_texts(stack, run.keys);
             push_texts(stack, run.arguments);
             return 2;
         }
         self.has_keys.set(true);
-        self.set_global("KEYS", Some(run.keys));
-        self.set_global("ARGV", Some(run.arguments));
+        set_global_texts(stack, "KEYS", KEYS, run.keys);
+        set_global_texts(stack, "ARGV", ARGV, run.arguments);
         0
     }
+}
 
-    fn set_global(&self, name: &str, words: Option<&[&[u8]]>) {
-        let stack = self.state.stack();
-        stack.get_element(ffi::LUA_REGISTRYINDEX, GLOBALS);
-        stack.push_text(name);
-        match words {
-            Some(words) => push_texts(stack, words),
-            None => stack.push_nil(),
-        }
-        stack.set(-3);
-        stack.pop(1);
+/// Pops a value into a global variable.
+fn set_global(stack: Stack<'_>, name: &str) {
+    stack.get_element(ffi::LUA_REGISTRYINDEX, GLOBALS);
+    stack.insert(-2);
+    stack.set_field(-2, name);
+    stack.pop(1);
+}
+
+/// Makes a global variable, whose table is also in `slot` of the registry, an array of `words`.
+/// Nothing that a script has made outlives it, so the last script's table is used again if
+/// overwriting its elements makes it equal to a new one.
+fn set_global_texts(stack: Stack<'_>, name: &str, slot: c_int, words: &[&[u8]]) {
+    stack.get_element(ffi::LUA_REGISTRYINDEX, slot);
+    if stack.plain_array_slots(-1) == Some(words.len()) {
+        fill(stack, words);
+    } else {
+        push_texts(stack, words);
+        stack.push_copy(-1);
+        stack.set_element(ffi::LUA_REGISTRYINDEX, slot);
+        set_global(stack, name);
     }
+    stack.pop(1);
 }
 
 fn push_texts(stack: Stack<'_>, words: &[&[u8]]) {
     stack.push_table(words.len(), 0);
+    fill(stack, words);
+}
+
+/// Stores `words` in the table on top of the stack.
+fn fill(stack: Stack<'_>, words: &[&[u8]]) {
     for (index, word) in (1..).zip(words) {
         stack.push_text(word);
         stack.set_element(-2, index);

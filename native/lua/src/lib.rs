@@ -27,6 +27,7 @@ mod bits;
 mod cjson;
 mod digest;
 mod errors;
+mod internals;
 mod interpreter;
 mod library;
 mod memory;

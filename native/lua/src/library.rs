@@ -39,7 +39,7 @@ impl Interpreter {
         let loaded = if !state::compile(stack, source, CHUNK_NAME) {
             Err([b"ERR Error compiling function: ", stack.to_text(-1).unwrap_or_default()].concat())
         } else {
-            self.state.make_library();
+            self.state.set_environment(state::LIBRARIES);
             stack.runtime.memory.allow(Some(allowance.memory));
             let is_done = self.state.call(1);
             if is_done { Ok(self.registered(stack)) } else { Err(reason(failure(stack))) }

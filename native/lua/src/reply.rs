@@ -159,7 +159,7 @@ pub(crate) fn error_text(text: &[u8]) -> Vec<u8> {
 /// The error reply on top of the stack, if it is one, and whether it has been counted as an error
 /// already.
 pub(crate) fn error_in(stack: Stack<'_>) -> Option<(Vec<u8>, bool)> {
-    if stack.kind(-1) != Kind::Table {
+    if stack.kind(-1) != Kind::Table || stack.plain_array_slots(-1).is_some() {
         return None;
     }
     let text = (stack.get_field(-1, "err") == Kind::Text).then(|| stack.to_text(-1)).flatten();
@@ -211,7 +211,9 @@ impl Writer<'_> {
             }
             Kind::Table => {
                 stack.reserve(8)?;
-                if !self.write_special() {
+                if stack.plain_array_slots(-1).is_some() {
+                    self.array(depth + 1)?;
+                } else if !self.write_special() {
                     self.aggregate(depth + 1)?;
                 }
             }
@@ -221,12 +223,13 @@ impl Writer<'_> {
     }
 
     fn aggregate(&mut self, depth: usize) -> Result<(), Thrown> {
-        let (stack, mark, mut len) = (self.stack, self.out.begin_deferred(), 0);
+        let stack = self.stack;
         for (name, is_map) in [("map", true), ("set", false)] {
             if stack.get_field(-1, name) != Kind::Table {
                 stack.pop(1);
                 continue;
             }
+            let (mark, mut len) = (self.out.begin_deferred(), 0);
             stack.push_nil();
             while stack.next(-2) {
                 len += 1;
@@ -247,6 +250,11 @@ impl Writer<'_> {
             }
             return Ok(());
         }
+        self.array(depth)
+    }
+
+    fn array(&mut self, depth: usize) -> Result<(), Thrown> {
+        let (stack, mark, mut len) = (self.stack, self.out.begin_deferred(), 0);
         loop {
             stack.get_element(-1, len as c_int + 1);
             if stack.is_none_or_nil(-1) {

@@ -26,6 +26,9 @@ pub(crate) const LOAD: c_int = 5;
 pub(crate) const LOADED: c_int = 6;
 /// The environment of libraries.
 pub(crate) const LIBRARIES: c_int = 7;
+/// The tables that the globals KEYS and ARGV refer to, or `false` while those are not set.
+pub(crate) const KEYS: c_int = 8;
+pub(crate) const ARGV: c_int = 9;
 
 /// A Lua state.
 pub(crate) struct State {
@@ -103,15 +106,21 @@ impl State {
         status == ffi::LUA_OK
     }
 
+    /// Sets by how many percent of its size after a collection the heap grows until the next one.
+    pub(crate) fn set_heap_growth(&self, percent: c_int) {
+        // SAFETY: this only stores the number.
+        unsafe { ffi::lua_gc(self.raw, ffi::LUA_GCSETPAUSE, 100 + percent) };
+    }
+
     /// Pops a value into the registry and returns its reference.
     pub(crate) fn keep(&self) -> c_int {
         // SAFETY: there is a value on the stack, and no memory limit applies outside of scripts.
         unsafe { ffi::luaL_ref(self.raw, ffi::LUA_REGISTRYINDEX) }
     }
 
-    /// Sets the environment of the function on top to that of libraries.
-    pub(crate) fn make_library(&self) {
-        self.stack().get_element(ffi::LUA_REGISTRYINDEX, LIBRARIES);
+    /// Sets the environment of the function on top to the table in this slot of the registry.
+    pub(crate) fn set_environment(&self, slot: c_int) {
+        self.stack().get_element(ffi::LUA_REGISTRYINDEX, slot);
         // SAFETY: a function and a table are on top of the stack.
         unsafe { ffi::lua_setfenv(self.raw, -2) };
     }

@@ -263,3 +263,38 @@ fn a_library_that_takes_too_long_leaves_no_trace() {
         assert!(matches!(end, End::Done), "{steps}: {end:?}");
     }
 }
+
+#[test]
+fn what_a_script_does_to_its_keys_is_not_seen_by_the_next() {
+    let interpreter = Interpreter::new("7.0.0");
+    let run_with = |script: &str, keys: &[&[u8]]| {
+        let chunk = interpreter.compile(script.as_bytes(), "@user_script").expect("it compiles");
+        let run = Run { keys, arguments: keys, seed: 7, allowance: LONG };
+        let mut reply = Encoder::new(Protocol::Resp2);
+        assert!(matches!(interpreter.run(&chunk, &run, &mut PingHost, &mut reply), End::Done));
+        String::from_utf8_lossy(reply.as_slice()).into_owned()
+    };
+    let describe = "local all = '' \
+        for _, t in ipairs{KEYS, ARGV} do \
+          for k, v in pairs(t) do all = all .. k .. v end \
+          all = all .. #t .. type(getmetatable(t)) \
+        end return all";
+    for change in [
+        "",
+        "KEYS[1] = nil; ARGV[2] = {}",
+        "KEYS[3] = 'x'; ARGV.field = 'x'",
+        "KEYS[1] = nil; KEYS.a = 1; KEYS.b = 2; ARGV[0] = 'x'",
+        "setmetatable(KEYS, {}); table.remove(ARGV)",
+    ] {
+        run_with(change, &[b"old", b"older"]);
+        assert_eq!(run_with(describe, &[b"a", b"b"]), "$16\r\n1a2b2nil1a2b2nil\r\n", "{change}");
+        assert_eq!(run_with(describe, &[b"c"]), "$12\r\n1c1nil1c1nil\r\n", "{change}");
+    }
+}
+
+#[test]
+fn an_ignored_reply_still_raises_its_error() {
+    let interpreter = Interpreter::new("7.0.0");
+    assert!(run(&interpreter, "redis.call('NOPE') return 1").starts_with("ERR nothing here"));
+    assert_eq!(run(&interpreter, "redis.pcall('NOPE') redis.call('PING') return 1"), ":1\r\n");
+}

@@ -314,6 +314,11 @@ impl Pending {
                 Value::Gone | Value::Image(_) | Value::Delta(_) | Value::Borrowed(..) => {}
             }
         }
+        if let [change] = &self.changes[..]
+            && let Some(op) = change.op()
+        {
+            return write(&[op], &[change.update]);
+        }
         let mut ops: SmallVec<[Op<'_>; 8]> = SmallVec::with_capacity(self.changes.len());
         let mut updates: SmallVec<[ChangeKind; 8]> = SmallVec::with_capacity(self.changes.len());
         for change in &self.changes {

@@ -112,7 +112,7 @@ fn run_once(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault
         seed: ctx.seed as u32,
         allowance: if long { LONG_LIMITS } else { short },
     };
-    let Worker { interpreter, replies: [reply, inner], .. } = &mut worker;
+    let Worker { interpreter, replies: [reply, inner], .. } = &mut *worker;
     let running = long.then(|| scripts.running.begin(interpreter.watch(), call));
     let (db, now_us, started) = (ctx.caller.session.db(), ctx.now_us, long.then(time::now));
     ctx.now_us = ctx.caller.session.first_run_at(now_us);

@@ -1,6 +1,5 @@
 //! The pool of idle Lua interpreters.
 
-use std::collections::hash_map::Entry;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -82,10 +81,12 @@ impl Worker {
     /// # Errors
     /// The error line.
     pub(crate) fn chunk(&mut self, script: &Script) -> Result<Chunk, Vec<u8>> {
-        Ok(match self.chunks.entry(script.digest) {
-            Entry::Occupied(entry) => *entry.get(),
-            Entry::Vacant(entry) => *entry.insert(script.compile(&self.interpreter)?),
-        })
+        if let Some(chunk) = self.chunks.get(&script.digest) {
+            return Ok(*chunk);
+        }
+        let chunk = script.compile(&self.interpreter)?;
+        self.chunks.insert(script.digest, chunk);
+        Ok(chunk)
     }
 }
 
@@ -93,7 +94,9 @@ impl Worker {
 pub(crate) struct Pool {
     /// Whether scripts may be run at all.
     enabled: bool,
-    idle: Mutex<Vec<Worker>>,
+    /// Boxed, because they are moved twice for each script.
+    #[expect(clippy::vec_box)]
+    idle: Mutex<Vec<Box<Worker>>>,
     /// Incremented by SCRIPT FLUSH. An interpreter of an earlier generation is not reused.
     generation: AtomicU64,
 }
@@ -116,24 +119,24 @@ impl Pool {
     ///
     /// # Errors
     /// The error line: scripts are turned off.
-    pub(crate) fn take(&self) -> Result<Worker, Vec<u8>> {
+    pub(crate) fn take(&self) -> Result<Box<Worker>, Vec<u8>> {
         self.check_enabled()?;
         if let Some(worker) = self.idle.lock().pop() {
             return Ok(worker);
         }
         let generation = self.generation.load(Relaxed);
         let interpreter = Interpreter::new(REDIS_VERSION);
-        Ok(Worker {
+        Ok(Box::new(Worker {
             interpreter,
             chunks: HashMap::default(),
             replies: [Encoder::new(Protocol::Resp2), Encoder::new(Protocol::Resp2)],
             libraries: HashMap::default(),
             generation,
-        })
+        }))
     }
 
     /// Returns an interpreter to the pool.
-    pub(crate) fn put(&self, mut worker: Worker) {
+    pub(crate) fn put(&self, mut worker: Box<Worker>) {
         /// Maximum capacity that a reply buffer keeps, in bytes.
         const KEPT_REPLY_BYTES: usize = 16 << 10;
         worker.replies.iter_mut().for_each(|reply| reply.clear_to(KEPT_REPLY_BYTES));
