@@ -161,7 +161,7 @@ const STORAGE: &[Setting] = &[
     setting("shard-count", integer(0, 1024), "0")
         .doc("Number of shards, each with its own lock. 0 means one per CPU."),
     setting("io", Choice(&["auto", "uring", "posix"]), "auto")
-        .doc("I/O back end. `auto` uses io_uring where the kernel allows it."),
+        .doc("I/O back end. `auto` uses io_uring where the kernel allows it, and a plain system call where that is faster. `uring` uses it for all writes of the log."),
     setting("compression", Choice(&["none", "lz4", "zstd"]), "lz4")
         .doc("Compression of the data that compaction rewrites."),
     setting("merge-rate", SizeOrZero { min: MB }, "128mb").doc(

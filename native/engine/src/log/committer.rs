@@ -15,7 +15,7 @@ use super::tail::SealedFrame;
 use super::wakeup::SyncDelay;
 use super::{Files, Log, Mark, Memory};
 use crate::base::clock::Clock;
-use crate::base::io::{File, is_full, lacks_descriptors};
+use crate::base::io::{File, Submission, is_full, lacks_descriptors};
 use crate::format::error::{Failure, WriteError};
 use crate::format::record::frame::{self, BLOCK, Frame, Term};
 use crate::format::record::manifest::Manifest;
@@ -53,9 +53,10 @@ pub(crate) fn run(shared: &Mutex<Committer>) {
     loop {
         let is_waiting = !shared.lock().waiting.is_empty();
         let stopping = log.wait_for_work(is_waiting, last_sync);
+        log.pacing.wait();
         let mut committer = shared.lock();
         log.has_unwritten_frames.store(false, Ordering::SeqCst);
-        committer.commit_or_fail();
+        committer.commit_or_fail(Submission::Queued);
         last_sync = time::now();
         if stopping {
             committer.end();
@@ -71,15 +72,19 @@ pub(crate) fn run(shared: &Mutex<Committer>) {
 }
 
 /// Writes all appended records on the calling thread, which waits for the disk. Returns false if
-/// another thread is writing; a durability waiter then triggers the next write.
+/// that is left to another thread; a durability waiter then triggers the next write.
 pub(crate) fn sync_here(shared: &Mutex<Committer>) -> bool {
     let Some(mut committer) = shared.try_lock() else { return false };
     // Only the committer thread retries frames that lacked space, and writes the last frame.
     if !committer.waiting.is_empty() || committer.log.handover.is_stopping() {
         return false;
     }
+    if committer.log.is_shared() && committer.log.pacing.holds() {
+        committer.log.kick_now();
+        return false;
+    }
     let _watch = FailOnPanic(Arc::clone(&committer.log));
-    committer.commit_or_fail();
+    committer.commit_or_fail(Submission::Inline);
     if !committer.waiting.is_empty() {
         // Only the committer thread retries, and no new write may wake it, since writes are
         // refused.
@@ -179,9 +184,9 @@ impl Log {
 
 impl Committer {
     /// Writes all pending frames, and fails the log on error. A failed log is never written again.
-    fn commit_or_fail(&mut self) {
+    fn commit_or_fail(&mut self, submission: Submission) {
         if self.log.failure().is_none() {
-            let outcome = self.commit_all();
+            let outcome = self.commit_all(submission);
             self.fail_unless(outcome);
         }
     }
@@ -201,11 +206,18 @@ impl Committer {
         self.current = None;
     }
 
-    fn commit_all(&mut self) -> Result<()> {
+    fn commit_all(&mut self, submission: Submission) -> Result<()> {
         let (frames, durable, next) = self.log.take_frames();
         self.waiting.extend(frames);
+        let submission = if self.waiting.len() == 1 { submission } else { Submission::Queued };
         while let Some(sealed) = self.waiting.front().copied() {
-            let Some((len, records)) = self.write_or_wait(&sealed)? else { break };
+            if self.log.is_shared() {
+                self.log.pacing.sealed(sealed.end);
+            }
+            let Some((len, records)) = self.write_or_wait(&sealed, submission)? else { break };
+            if self.log.is_shared() {
+                self.log.pacing.written(sealed.end);
+            }
             self.waiting.pop_front();
             let record_bytes = sealed.end - sealed.start - frame::HEADER;
             self.log.count_frame(len, records, record_bytes);
@@ -237,10 +249,14 @@ impl Committer {
     /// segment's file. A frame that did not fit is rewritten whole, and everything before it is
     /// durable. So it does not matter which of its bytes reached the disk, or which the kernel
     /// considers written.
-    fn write_or_wait(&mut self, sealed: &SealedFrame) -> Result<Option<(u64, u32)>> {
+    fn write_or_wait(
+        &mut self,
+        sealed: &SealedFrame,
+        submission: Submission,
+    ) -> Result<Option<(u64, u32)>> {
         let written = self
             .file_of(sealed)
-            .and_then(|file| self.write_frame(&*file, sealed, FrameKind::Records));
+            .and_then(|file| self.write_frame(&*file, sealed, FrameKind::Records, submission));
         match written {
             Ok(written) => {
                 if self.log.admission.is_stuck() {
@@ -273,7 +289,7 @@ impl Committer {
                 return Err(Error::other("too many files are open"));
             }
             thread::sleep(RETRY_INTERVAL);
-            self.commit_all()?;
+            self.commit_all(Submission::Queued)?;
         }
         Ok(())
     }
@@ -291,6 +307,7 @@ impl Committer {
         file: &dyn File,
         sealed: &SealedFrame,
         kind: FrameKind,
+        submission: Submission,
     ) -> Result<(u64, u32)> {
         let before = self.term.number;
         let (term, body, flags) = match kind {
@@ -334,7 +351,7 @@ impl Committer {
         };
         self.log.notify_frame(&header);
         // A retried frame keeps its number.
-        file.write_durable(bytes, offset).inspect_err(|_| self.number -= 1)?;
+        file.write_frames(bytes, offset, submission).inspect_err(|_| self.number -= 1)?;
         self.term = header.term();
         Ok((len, records))
     }
@@ -389,7 +406,9 @@ impl Committer {
             last => last.map_err(std::io::Error::other)?,
         };
         let file = self.file_of(&last);
-        match file.and_then(|file| self.write_frame(&*file, &last, FrameKind::Close)) {
+        match file
+            .and_then(|file| self.write_frame(&*file, &last, FrameKind::Close, Submission::Queued))
+        {
             Ok(_) => self.publish(Durable::before(&last), self.number),
             // As above.
             Err(error) if is_full(&error) || lacks_descriptors(&error) => {}

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use super::committer::{Committer, Durable, FrameKind};
 use super::tail::SealedFrame;
 use super::{Buffer, Log, Mark, Memory, Tier, numbering};
-use crate::base::io::{File, is_full, lacks_descriptors};
+use crate::base::io::{File, Submission, is_full, lacks_descriptors};
 use crate::format::error::ReceiveError;
 use crate::format::record::frame::{self, BLOCK, Frame};
 use crate::log::replication::FrameInfo;
@@ -29,6 +29,7 @@ struct Run {
     segment: u64,
     from: u64,
     to: u64,
+    submission: Submission,
 }
 
 /// The error for a frame whose file could not be created.
@@ -159,13 +160,15 @@ impl Committer {
         let file = self.file_of(&place).map_err(not_stored)?;
         let header = Frame { durable_before: frame.durable_before.min(durable_before), ..frame };
         self.copy(place.segment, &header, whole);
+        let submission = if run.is_none() { Submission::Inline } else { Submission::Queued };
         let run = run.get_or_insert(Run {
             file,
             segment: place.segment,
             from: frame.address,
             to: frame.address,
+            submission,
         });
-        run.to = frame.end();
+        (run.to, run.submission) = (frame.end(), submission);
         self.log.pass(&frame, sequence);
         (self.number, self.term) = (frame.number, frame.term());
         let mark = Mark::behind(&frame, place.previous_end);
@@ -197,7 +200,7 @@ impl Committer {
 
     /// Writes the copied frames. An error fails the log.
     fn write_run(&self, run: &mut Option<Run>) -> Result<(), ReceiveError> {
-        let Some(Run { file, segment, from, to }) = run.take() else { return Ok(()) };
+        let Some(Run { file, segment, from, to, submission }) = run.take() else { return Ok(()) };
         let memory = self.log.segments.memory(segment);
         let Some(Memory::Buffer(buffer)) = memory.as_deref() else { return Ok(()) };
         let offset = from - self.log.segments.start(segment);
@@ -206,7 +209,7 @@ impl Committer {
         let bytes = unsafe {
             std::slice::from_raw_parts(buffer.base().add(offset as usize), (to - from) as usize)
         };
-        let written = file.write_durable(bytes, offset);
+        let written = file.write_frames(bytes, offset, submission);
         let is_written = written.is_ok();
         self.fail_unless(written);
         self.log.count_frame(to - from, 0, 0);
@@ -220,7 +223,7 @@ impl Committer {
         }
         let outcome = self.log.empty_frame().map_err(std::io::Error::other).and_then(|place| {
             let file = self.file_of(&place)?;
-            self.write_frame(&*file, &place, FrameKind::Begin(term))?;
+            self.write_frame(&*file, &place, FrameKind::Begin(term), Submission::Queued)?;
             self.publish(Durable::behind(&place), self.number + 1);
             Ok(())
         });

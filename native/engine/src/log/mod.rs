@@ -17,6 +17,7 @@ mod extend;
 pub(crate) mod extent;
 pub(crate) mod files;
 mod follow;
+mod pacing;
 mod prefault;
 mod publish;
 mod recycling;
@@ -57,6 +58,7 @@ pub(crate) use files::{Files, Listing};
 #[cfg(test)]
 pub(crate) use files::{merged_path, segment_path};
 pub(crate) use follow::Received;
+use pacing::Pacing;
 pub(crate) use prefault::Prefaulter;
 pub(crate) use publish::UncommittedFrames;
 use publish::{Advanced, Pending};
@@ -97,6 +99,10 @@ const UNDURABLE_PART: u64 = 8;
 const SPACE_POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// In async mode the committer is woken early when this many bytes are unsynced.
 const ASYNC_WAKE_BYTES: u64 = 8 << 20;
+
+/// A frame of this size takes no further large record. When the disk is behind, the durable
+/// position then advances in short steps, and so do the writers that wait for it.
+const LARGE_FRAME_BYTES: u64 = 4 << 20;
 
 /// A record to be appended.
 pub(crate) struct Write<'a> {
@@ -159,6 +165,8 @@ pub(crate) struct Log {
     has_unwritten_frames: AtomicBool,
     durability: Durability,
     max_undurable: u64,
+    /// The longest write that has met that limit since waiting writers were last released.
+    longest_delayed: AtomicU64,
     /// Writers reserve space here without a lock, and fall back to the tail's lock.
     reservation: Reservation<MAX_SHORT_WRITE>,
     tail: Mutex<Tail>,
@@ -177,6 +185,7 @@ pub(crate) struct Log {
     /// The replication that decides what is durable, if the local disk alone does not.
     replication: Option<Arc<dyn Replication>>,
     pending: Mutex<Pending>,
+    pacing: Pacing,
     confirmations: Option<Confirmations>,
     barriers: Barriers,
     /// The end of the frames that were not known to be committed when the store was opened.
@@ -232,6 +241,7 @@ impl Log {
             expiry_holds: ExpiryHolds::default(),
             durability: settings.durability,
             max_undurable: settings.max_undurable.min(settings.max_memory / UNDURABLE_PART),
+            longest_delayed: AtomicU64::new(0),
             waiters_called: Arc::clone(&settings.waiters_called),
             reservation,
             tail: Mutex::new(tail),
@@ -243,6 +253,7 @@ impl Log {
             mark: Mutex::new(mark),
             replication: settings.replication.clone(),
             pending: Mutex::default(),
+            pacing: Pacing::default(),
             confirmations: (settings.replication.as_ref())
                 .and_then(|replication| replication.confirms_reads().then(Confirmations::default)),
             barriers: Barriers::default(),
@@ -450,11 +461,15 @@ impl Log {
         self.durable().saturating_add(self.max_undurable)
     }
 
-    /// Whether `len` more bytes would exceed the limit on unsynced bytes. A longer record is
-    /// allowed if nothing else is unsynced.
+    /// Whether `len` more bytes would exceed the limit on unsynced bytes. A write counts with at
+    /// most half of the limit, so that a long one gets through between the writes of others.
     fn is_behind(&self, tail: &Tail, len: u64) -> bool {
-        tail.address.saturating_sub(self.durable()) > FRAME_HEADER
-            && tail.address + len > self.undurable_limit()
+        let is_behind = tail.address.saturating_sub(self.durable()) > FRAME_HEADER
+            && tail.address + len.min(self.max_undurable / 2) > self.undurable_limit();
+        if is_behind {
+            self.longest_delayed.fetch_max(len, Ordering::Relaxed);
+        }
+        is_behind
     }
 
     /// Locks the tail for reading. Writers may still advance the real `address`.
@@ -496,6 +511,9 @@ impl Log {
         let mut tail = self.hold_locked(tail);
         if tail.closed {
             return Err(if self.follows() { WriteError::Following } else { WriteError::Closed });
+        }
+        if tail.address - tail.frame_start >= LARGE_FRAME_BYTES {
+            tail.end_frame();
         }
         if let Err(error) = self.admit(&tail, tier, len, is_spill) {
             drop(tail);
@@ -574,9 +592,7 @@ impl Log {
 
     /// Makes the next record begin a new frame.
     pub(crate) fn end_frame(&self) {
-        let mut tail = self.hold();
-        let sealed = tail.seal();
-        tail.sealed.extend(sealed);
+        self.hold().end_frame();
     }
 
     /// Adds a waiter for `lsn`; returns it if there is nothing to wait for.
@@ -630,11 +646,18 @@ impl Log {
         let is_waiting =
             self.admission.is_stalled() || self.runway.is_reached() || self.is_paused(Tier::Write);
         let is_granted = !is_waiting || self.is_stopping();
-        is_granted && !self.tail.lock().making_file && self.undurable() <= self.max_undurable / 2
+        // Writers continue after each large frame. Waiting for much more would stall them for as
+        // long as the disk needs to write it.
+        let wanted = LARGE_FRAME_BYTES.max(self.longest_delayed.load(Ordering::Relaxed));
+        let wanted = wanted.min(self.max_undurable / 2);
+        is_granted
+            && !self.tail.lock().making_file
+            && self.undurable() <= self.max_undurable - wanted
     }
 
     fn release_space_waiters(&self) {
         if !self.space_waiters.is_empty() && self.has_capacity() {
+            self.longest_delayed.store(0, Ordering::Relaxed);
             self.space_waiters.release(self.durable());
         }
     }
@@ -693,6 +716,13 @@ impl Log {
                     self.kick_now();
                 }
             }
+        }
+    }
+
+    /// Notes the end of a batch of commands that has written.
+    pub(crate) fn note_writer(&self) {
+        if self.is_shared() {
+            self.pacing.add_writer();
         }
     }
 

@@ -135,6 +135,7 @@ impl Log {
         let count = pending.full.iter().take_while(is_durable).count();
         let full: Vec<(u64, Lsn)> = pending.full.drain(..count).collect();
         drop(pending);
+        self.pacing.committed(mark.position);
         full.into_iter().for_each(|(number, _)| self.notify_sealed(number));
         self.notify_durable(mark.position, now_ms);
     }

@@ -37,7 +37,7 @@ pub(crate) struct Tail {
     pub segment_end: u64,
     /// Where the frames of the segment before this one end.
     pub previous_end: u64,
-    /// Frames closed because their segment was full.
+    /// Frames that were closed before the committer took them.
     pub sealed: VecDeque<SealedFrame>,
     pub closed: bool,
     /// The tail's segment needs its file before it has a frame, so that the previous segment is
@@ -104,6 +104,12 @@ impl Tail {
         Some(sealed)
     }
 
+    /// Makes the next record begin a new frame.
+    pub(super) fn end_frame(&mut self) {
+        let sealed = self.seal();
+        self.sealed.extend(sealed);
+    }
+
     /// Begins the next frame at `address`, in the same segment.
     pub(super) fn go_to(&mut self, address: u64) {
         self.frame_start = address;
@@ -140,9 +146,7 @@ impl Tail {
     /// Continues at the start of the segment `id`, which covers `span` segment sizes.
     pub(crate) fn roll(&mut self, id: u64, span: u32, shift: u32) {
         let previous_end = self.frames_end();
-        if let Some(sealed) = self.seal() {
-            self.sealed.push_back(sealed);
-        }
+        self.end_frame();
         self.previous_end = previous_end;
         self.segment = id;
         self.span = span;

@@ -120,7 +120,8 @@ impl Options {
             spaces: 16,
             durability: Durability::Quorum,
             segment_size: DEFAULT_SEGMENT_SIZE,
-            max_undurable: 256 << 20,
+            // No longer than the runway, at whose end writers wait for a whole segment.
+            max_undurable: 64 << 20,
             max_memory: u64::MAX,
             compression: Compression::default(),
             merge_rate: 128 << 20,

@@ -11,6 +11,7 @@ use ferric_runtime::thread::{self, JoinHandle};
 use ferric_test_support::{wait_for, wait_until};
 
 use crate::common::backend::disk;
+use crate::common::gate::Gate;
 use crate::common::rng::Rng;
 use crate::common::{NOW, get_at, key, options, put, quiet, run, wait, wait_for_space, write};
 
@@ -251,6 +252,44 @@ fn a_slow_disk_makes_writers_wait_and_memory_stays_bounded() {
     );
     // What is left unused at the end of a segment counts too.
     assert!(highest <= BOUND + BOUND / 2 + LARGEST, "{highest}");
+    engine.close().expect("close");
+}
+
+/// A store with the default sizes, whose disk has stopped with one small write.
+fn stalled_store() -> (Arc<Engine>, Arc<Gate>) {
+    let io = SimIo::new();
+    let gate = Gate::before(&io);
+    let defaults = Options::new("/store", Arc::new(io.clone()));
+    let Options { segment_size, max_undurable, .. } = defaults;
+    let options = Options { segment_size, max_undurable, ..quiet(Arc::new(io)) };
+    let engine = Engine::open(options).expect("open");
+    assert!(wait(&engine, put(&engine, b"first", b"").expect("put")));
+    gate.close();
+    put(&engine, b"second", b"").expect("put");
+    gate.await_arrival();
+    (engine, gate)
+}
+
+#[test]
+fn writers_of_large_values_continue_after_a_small_part_of_the_backlog() {
+    let ((engine, gate), value) = (stalled_store(), vec![7; 100_000]);
+    while put(&engine, b"key", &value).is_ok() {}
+    assert!(engine.undurable() > 32 << 20);
+    let (sender, released) = std::sync::mpsc::channel();
+    let waiter = Box::new(move |position| sender.send(position).expect("it is awaited"));
+    assert!(engine.wait_for_space(waiter).is_none());
+    gate.open();
+    let position = wait_for("the writer is released", || released.try_recv().ok());
+    assert!(position.as_ref().is_ok_and(|it| *it < 9 << 20), "{position:?}");
+    engine.close().expect("close");
+}
+
+#[test]
+fn a_value_longer_than_the_unsynced_limit_does_not_wait_for_an_idle_disk() {
+    let (engine, gate) = stalled_store();
+    put(&engine, b"long", &vec![0; 65 << 20]).expect("put");
+    assert_eq!(put(&engine, b"third", b""), Err(WriteError::Busy));
+    gate.open();
     engine.close().expect("close");
 }
 

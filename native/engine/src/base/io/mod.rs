@@ -49,6 +49,15 @@ pub enum OpenMode {
     Create,
 }
 
+/// How frames are handed to the kernel. It does not affect their durability.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Submission {
+    /// Through the back end's queue, if it has one.
+    Queued,
+    /// By whichever way returns soonest, for a lone frame whose writer has clients waiting for it.
+    Inline,
+}
+
 /// [`File::write_durable`] for background work: in chunks, so that syncs of the log can run in
 /// between.
 pub(crate) fn write_in_chunks(file: &dyn File, bytes: &[u8], offset: u64) -> Result<()> {
@@ -176,6 +185,11 @@ pub trait File: Any + Send + Sync {
     /// Writes all of `buf` at `offset` and returns once it is on stable storage, together with
     /// every earlier write to this file that had returned.
     fn write_durable(&self, buf: &[u8], offset: u64) -> Result<()>;
+
+    /// [`File::write_durable`] for frames of the log.
+    fn write_frames(&self, buf: &[u8], offset: u64, _: Submission) -> Result<()> {
+        self.write_durable(buf, offset)
+    }
 
     /// Makes all earlier writes to this file durable, with the metadata needed to read them back
     /// (fdatasync).

@@ -224,6 +224,10 @@ impl File for OnDemand {
         self.change(|file| file.write_durable(buf, offset))
     }
 
+    fn write_frames(&self, buf: &[u8], offset: u64, how: super::Submission) -> Result<()> {
+        self.change(|file| file.write_frames(buf, offset, how))
+    }
+
     fn sync_data(&self) -> Result<()> {
         self.open(OpenMode::Write)?.sync_data()
     }

@@ -5,16 +5,16 @@ use std::io::Result;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use super::{Io, PosixIo};
+use super::{Io, PosixIo, Submission};
 use crate::base::platform::{Os, Platform};
 
 /// The operator's choice of a back end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Backend {
-    /// io_uring if a real ring works here, else posix.
+    /// io_uring if a real ring works here, else posix. A lone frame may bypass the ring.
     #[default]
     Auto,
-    /// io_uring, or an error that says what is missing.
+    /// io_uring for all frames, or an error that says what is missing.
     Uring,
     /// Ordinary system calls. io_uring is not even probed, because some sandboxes kill the process
     /// for that.
@@ -56,8 +56,8 @@ pub struct UnknownBackend(String);
 pub fn open_backend(choice: Backend) -> Result<Arc<dyn Io>> {
     match choice {
         Backend::Posix => Ok(Arc::new(PosixIo)),
-        Backend::Uring => Os::open_uring(),
-        Backend::Auto => match Os::open_uring() {
+        Backend::Uring => Os::open_uring(Submission::Queued),
+        Backend::Auto => match Os::open_uring(Submission::Inline) {
             Ok(uring) => Ok(uring),
             // The causes (an old kernel, seccomp, a sysctl, a memory limit) do not affect ordinary
             // system calls.

@@ -3,9 +3,13 @@
 //! Aligned writes, which include all log frames, bypass the page cache (O_DIRECT) where the file
 //! system allows it. The kernel starts those at once, whereas it first hands a durable buffered
 //! write to a worker thread. Everything outside the commit path is delegated to the posix back end.
+//!
+//! A durable write through a ring is asynchronous, so the file system completes it on a kernel
+//! worker, which then wakes the writer. No flag of the ring and no registration avoids that second
+//! wake-up. A lone frame can therefore be written by `pwritev2`, which completes on its caller.
 
 use std::fs;
-use std::io::Result;
+use std::io::{Error, Result};
 use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -13,7 +17,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use super::posix::{PosixFile, write_fully};
-use super::{BatchReader, Descriptors, File, Io, LockGuard, Mapping, OpenMode, PosixIo};
+use super::{
+    BatchReader, Descriptors, File, Io, LockGuard, Mapping, OpenMode, PosixIo, Submission,
+};
 
 mod file_system;
 mod flight;
@@ -42,6 +48,8 @@ pub(crate) struct UringIo {
 struct Shared {
     ring: Ring,
     unsynced: Unsynced,
+    /// How frames are written that may be written inline.
+    lone_frames: Submission,
 }
 
 impl UringIo {
@@ -50,8 +58,8 @@ impl UringIo {
     /// # Errors
     /// The step that failed (creating the ring, asking for its operations, a missing operation, a
     /// no-op through the ring), with the error kind of its cause.
-    pub(crate) fn new() -> Result<Self> {
-        let shared = Shared { ring: Ring::open()?, unsynced: Unsynced::default() };
+    pub(crate) fn new(lone_frames: Submission) -> Result<Self> {
+        let shared = Shared { ring: Ring::open()?, unsynced: Unsynced::default(), lone_frames };
         Ok(Self { shared: Arc::new(shared) })
     }
 
@@ -147,6 +155,22 @@ fn open_direct(path: &Path, write: bool) -> Option<fs::File> {
     options.read(true).write(write).custom_flags(libc::O_DIRECT).open(path).ok()
 }
 
+/// One `pwritev2` with RWF_DSYNC. It is a raw system call, because older versions of musl lack the
+/// function.
+fn write_dsync(file: &fs::File, buf: &[u8], offset: u64) -> Result<usize> {
+    let part = libc::iovec { iov_base: buf.as_ptr().cast_mut().cast(), iov_len: buf.len() };
+    let descriptor = libc::c_long::from(file.as_raw_fd());
+    // The kernel takes the offset in two words, and ignores the second where one holds all of it.
+    let (low, high) = (offset as libc::c_ulong, (offset >> 32) as libc::c_ulong);
+    let (count, flags): (libc::c_long, libc::c_long) = (1, libc::RWF_DSYNC.into());
+    // SAFETY: the descriptor is open while `file` is borrowed, and the kernel only reads `part` and
+    // the bytes of `buf`, before the call returns.
+    let written = unsafe {
+        libc::syscall(libc::SYS_pwritev2, descriptor, &raw const part, count, low, high, flags)
+    };
+    usize::try_from(written).map_err(|_| Error::last_os_error())
+}
+
 struct UringFile {
     posix: PosixFile,
     /// The same file opened with O_DIRECT, if possible. Unset until that has been tried.
@@ -173,8 +197,8 @@ impl UringFile {
 
     /// Writes as much of `buf` as one operation accepts. Returns the byte count once these bytes
     /// and all earlier writes are on stable storage.
-    fn write_some_durable(&self, buf: &[u8], offset: u64) -> Result<usize> {
-        if let Some(result) = self.write_some_dsync(buf, offset) {
+    fn write_some_durable(&self, buf: &[u8], offset: u64, how: Submission) -> Result<usize> {
+        if let Some(result) = self.write_some_dsync(buf, offset, how) {
             return result;
         }
         let file = self.posix.as_std();
@@ -194,14 +218,21 @@ impl UringFile {
     ///
     /// RWF_DSYNC covers only the range that it writes, so it is not sufficient while an earlier
     /// write to this file is unsynced.
-    fn write_some_dsync(&self, buf: &[u8], offset: u64) -> Option<Result<usize>> {
+    fn write_some_dsync(&self, buf: &[u8], offset: u64, how: Submission) -> Option<Result<usize>> {
         if !self.dsync.load(Ordering::Relaxed) || self.shared.unsynced.contains(self.id) {
             return None;
         }
         let file = self.writer_for(buf, offset);
-        let ring = self.trusts_dsync.then_some(&self.shared.ring);
-        // Without the ring, a frame still bypasses the page cache.
-        let result = ring.and_then(|ring| ring.write(file, buf, offset, libc::RWF_DSYNC));
+        let result = match how {
+            _ if !self.trusts_dsync => None,
+            Submission::Queued => self.shared.ring.write(file, buf, offset, libc::RWF_DSYNC),
+            // A sandbox may allow io_uring and refuse this call.
+            Submission::Inline => Some(write_dsync(file, buf, offset)).filter(|result| {
+                let errno = result.as_ref().err().and_then(Error::raw_os_error);
+                !matches!(errno, Some(libc::ENOSYS | libc::EPERM))
+            }),
+        };
+        // Without RWF_DSYNC, a frame still bypasses the page cache.
         let result = result.unwrap_or_else(|| {
             let written = file.write_at(buf, offset)?;
             file.sync_data().map(|()| written)
@@ -257,10 +288,15 @@ impl File for UringFile {
     }
 
     fn write_durable(&self, buf: &[u8], offset: u64) -> Result<()> {
+        self.write_frames(buf, offset, Submission::Queued)
+    }
+
+    fn write_frames(&self, buf: &[u8], offset: u64, how: Submission) -> Result<()> {
         if buf.is_empty() {
             return self.sync_data();
         }
-        write_fully(buf, offset, |buf, offset| self.write_some_durable(buf, offset))
+        let how = if how == Submission::Inline { self.shared.lone_frames } else { how };
+        write_fully(buf, offset, |buf, offset| self.write_some_durable(buf, offset, how))
     }
 
     fn sync_data(&self) -> Result<()> {
@@ -303,7 +339,11 @@ mod tests {
 
     /// Runs `test` on a fresh file, or skips it if this machine has no io_uring.
     fn with_file(test: impl FnOnce(&UringIo, &UringFile)) {
-        let uring = match UringIo::new() {
+        with_file_of(Submission::Inline, test);
+    }
+
+    fn with_file_of(lone_frames: Submission, test: impl FnOnce(&UringIo, &UringFile)) {
+        let uring = match UringIo::new(lone_frames) {
             Ok(uring) => uring,
             Err(e) => return ferric_test_support::skip("io-uring", e),
         };
@@ -327,6 +367,39 @@ mod tests {
             file.write_durable(b"second", 5).unwrap();
             assert_eq!(uring.shared.ring.operations(), 3);
             assert_eq!(read(file, 11), b"firstsecond");
+        });
+    }
+
+    #[test]
+    fn a_lone_frame_bypasses_the_ring_unless_that_was_chosen_for_all_frames() {
+        for (lone_frames, operations) in [(Submission::Inline, 0), (Submission::Queued, 1)] {
+            with_file_of(lone_frames, |uring, file| {
+                file.sync_data().unwrap();
+                let before = uring.shared.ring.operations();
+                file.write_frames(b"lone", 2, Submission::Inline).unwrap();
+                assert_eq!(uring.shared.ring.operations() - before, operations);
+                assert_eq!(read(file, 6), b"\0\0lone");
+            });
+        }
+    }
+
+    #[test]
+    fn a_lone_frame_syncs_earlier_writes_too() {
+        with_file(|uring, file| {
+            file.write_all_at(b"plain", 0).unwrap();
+            file.write_frames(b"lone", 4096, Submission::Inline).unwrap();
+            assert!(!uring.shared.unsynced.contains(file.id));
+        });
+    }
+
+    #[test]
+    fn a_lone_frame_is_written_beyond_four_gibibytes() {
+        with_file(|_, file| {
+            let (offset, mut found) = ((5 << 30) + 7, [0; 4]);
+            file.sync_data().unwrap();
+            file.write_frames(b"lone", offset, Submission::Inline).unwrap();
+            file.read_exact_at(&mut found, offset).unwrap();
+            assert_eq!((&found, file.len().unwrap()), (b"lone", offset + 4));
         });
     }
 
@@ -372,7 +445,7 @@ mod tests {
 
     #[test]
     fn an_unknown_file_system_is_not_given_a_dsync_write() {
-        let Ok(uring) = UringIo::new() else {
+        let Ok(uring) = UringIo::new(Submission::Inline) else {
             return ferric_test_support::skip("io-uring", "no io_uring");
         };
         let dir = TempDir::new();

@@ -12,7 +12,7 @@ use memmap2::{Advice, MmapMut, MmapRaw, RemapOptions, UncheckedAdvice};
 
 use super::{Platform, is_unsupported};
 use crate::base::io::uring::UringIo;
-use crate::base::io::{Io, Volume};
+use crate::base::io::{Io, Submission, Volume};
 
 /// Values of `f_type` in statfs(2).
 const BTRFS: u32 = 0x9123_683e;
@@ -29,8 +29,8 @@ impl Platform for Linux {
     const LOST_DATA: &[i32] =
         &[libc::EIO, libc::ENODATA, libc::EILSEQ, libc::EBADMSG, libc::EUCLEAN, libc::EREMOTEIO];
 
-    fn open_uring() -> Result<Arc<dyn Io>> {
-        Ok(Arc::new(UringIo::new()?))
+    fn open_uring(lone_frames: Submission) -> Result<Arc<dyn Io>> {
+        Ok(Arc::new(UringIo::new(lone_frames)?))
     }
 
     fn sync_data(file: &File) -> Result<()> {

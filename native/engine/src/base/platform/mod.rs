@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use memmap2::{MmapMut, MmapRaw};
 
-use crate::base::io::{Io, Volume};
+use crate::base::io::{Io, Submission, Volume};
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;
@@ -26,8 +26,9 @@ pub(crate) trait Platform {
     /// The error numbers with which a device or a file system reports lost data.
     const LOST_DATA: &[i32];
 
-    /// Opens the io_uring back end, or says why there is none.
-    fn open_uring() -> Result<Arc<dyn Io>>;
+    /// Opens the io_uring back end, or says why there is none. `lone_frames` is how it writes those
+    /// that may be written inline.
+    fn open_uring(lone_frames: Submission) -> Result<Arc<dyn Io>>;
 
     /// Puts the file's data on stable storage, past the drive's cache.
     fn sync_data(file: &File) -> Result<()>;

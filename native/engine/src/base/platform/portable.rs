@@ -10,7 +10,7 @@ use std::sync::Arc;
 use memmap2::{MmapMut, MmapRaw, UncheckedAdvice};
 
 use super::{Platform, is_unsupported};
-use crate::base::io::{Io, Volume};
+use crate::base::io::{Io, Submission, Volume};
 
 /// On macOS, `MADV_DONTNEED` only makes the pages the first to be swapped out.
 #[cfg(target_os = "macos")]
@@ -31,7 +31,7 @@ impl Platform for Portable {
         libc::EDEVERR,
     ];
 
-    fn open_uring() -> Result<Arc<dyn Io>> {
+    fn open_uring(_: Submission) -> Result<Arc<dyn Io>> {
         Err(Error::new(ErrorKind::Unsupported, "io_uring: not available on this platform"))
     }
 

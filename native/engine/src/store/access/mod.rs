@@ -347,8 +347,11 @@ impl Drop for Access<'_> {
             self.roll_back();
         }
         self.release_kept();
-        if self.wrote && !self.commits {
-            self.core.log.kick();
+        if self.wrote {
+            self.core.log.note_writer();
+            if !self.commits {
+                self.core.log.kick();
+            }
         }
         if self.uses > 0 {
             self.core.collections.objects().uses.fetch_add(self.uses, Ordering::Relaxed);

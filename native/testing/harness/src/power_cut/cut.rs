@@ -24,6 +24,10 @@ const LOAD_MS: (u64, u64) = (20, 1200);
 /// Time for clients to read the replies that the server sent before it was paused.
 const DRAIN: Duration = Duration::from_millis(50);
 
+/// The values of `FERRICSTORE_IO`, each of which writes frames in another way. Disks use them in
+/// turn.
+const BACKENDS: [&str; 3] = ["auto", "uring", "posix"];
+
 /// The test's parameters.
 #[derive(Debug, Clone)]
 pub struct CutPlan {
@@ -69,10 +73,11 @@ pub fn run(
     mut passed: impl FnMut(),
 ) -> Result<(), CutError> {
     let mut left = rounds;
-    while left > 0 {
-        let count = left.min(ROUNDS_PER_DISK);
+    let per_disk = ROUNDS_PER_DISK.min(rounds.div_ceil(BACKENDS.len() as u64));
+    for backend in BACKENDS.into_iter().cycle().take(rounds.div_ceil(per_disk.max(1)) as usize) {
+        let count = left.min(per_disk);
         let mut scratch = scratch()?;
-        let result = on_one_disk(plan, count, rng.fork(), scratch.path(), &mut passed);
+        let result = on_one_disk(plan, backend, count, rng.fork(), scratch.path(), &mut passed);
         if keep && matches!(result, Err(CutError::Broken(_))) {
             scratch.keep();
             println!("the disk as it was then is kept in {}", copy_of(scratch.path()).display());
@@ -94,6 +99,7 @@ fn copy_of(scratch: &Path) -> PathBuf {
 
 fn on_one_disk(
     plan: &CutPlan,
+    backend: &'static str,
     rounds: u64,
     mut rng: Rng,
     scratch: &Path,
@@ -107,7 +113,8 @@ fn on_one_disk(
         maintenance: plan.maintenance,
     };
     let mut store = LargeStore::new(large, rng.fork());
-    let server = Server::start(settings(plan, disk.path(), &scratch.join("server")))?;
+    let usual = settings(plan, disk.path(), &scratch.join("server"));
+    let server = Server::start(Settings { io: backend, ..usual })?;
     store.fill(server.port()).map_err(CutError::Broken)?;
     let verified = store.verify(server.port(), &store.everything(), false);
     store.restart(verified.map_err(CutError::Broken)?);

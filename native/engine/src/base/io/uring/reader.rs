@@ -377,7 +377,9 @@ mod tests {
 
     /// Runs `test` with a reader and a file of 64 KiB, each byte its offset's quotient by 256.
     fn with_reader(depth: usize, test: impl FnOnce(UringReader, Arc<dyn File>)) {
-        let (Ok(uring), Ok(reader)) = (UringIo::new(), UringReader::open(depth)) else {
+        let (Ok(uring), Ok(reader)) =
+            (UringIo::new(crate::base::io::Submission::Queued), UringReader::open(depth))
+        else {
             return ferric_test_support::skip("io-uring", "no io_uring");
         };
         let dir = TempDir::new();
