@@ -2,10 +2,11 @@
 //!
 //! [`ferric_server::forward`] has the protocol. These threads only move its bytes and keep time.
 
+mod own;
+
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsRawFd;
-use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{Builder, JoinHandle};
@@ -21,6 +22,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::stream::unless_blocked;
 use crate::workers::Workers;
+use own::OwnLink;
 
 const SOCKET: Token = Token(0);
 const WAKER: Token = Token(1);
@@ -170,20 +172,28 @@ impl Shared {
         self.changed.notify_all();
     }
 
-    fn serve(self: &Arc<Shared>, name: &str, stream: Box<dyn PeerStream>) {
+    fn spawner(self: &Arc<Shared>) -> Spawn {
         let for_workers = Arc::clone(self);
-        let spawn: Spawn = Arc::new(move |job| {
+        Arc::new(move |job| {
             let peers = Arc::clone(&for_workers.peers);
             for_workers.workers.run(move || {
                 job();
                 peers.after_commands();
             });
-        });
-        self.state.lock().served += 1;
+        })
+    }
+
+    fn serve(self: &Arc<Shared>, name: &str, stream: Box<dyn PeerStream>) {
+        let spawn = self.spawner();
         let begin =
             |server: &Arc<Server>, wake| Inbound::new(server, name, wake, spawn, steady_ms());
-        let ended = self.run(stream, begin, &AtomicBool::new(true));
-        report(ended, "from", name);
+        self.while_serving(name, || self.run(stream, begin, &AtomicBool::new(true)));
+    }
+
+    /// Makes [`Links::stop`] wait for the link that `run` serves.
+    fn while_serving(&self, name: &str, run: impl FnOnce() -> io::Result<()>) {
+        self.state.lock().served += 1;
+        report(run(), "from", name);
         self.state.lock().served -= 1;
         self.changed.notify_all();
     }
@@ -202,20 +212,26 @@ impl Shared {
         peers
     }
 
-    fn connect(self: &Arc<Shared>, name: &str, address: &str) -> io::Result<Box<dyn PeerStream>> {
-        let server = self.server.get().ok_or(ErrorKind::NotConnected)?;
-        let (is_own, has_groups) = (name == server.node_name(), server.has_groups());
-        drop(server);
-        if !is_own {
-            return self.peers.connect(name, address, has_groups);
+    /// Opens a link to a node, and runs it until it breaks or is no longer wanted.
+    fn connect(self: &Arc<Shared>, name: &str, address: &str, is_wanted: &AtomicBool) {
+        let Some(server) = self.server.get().filter(|_| !self.is_stopping()) else { return };
+        if name == server.node_name() {
+            let link = OwnLink::open(&server, self.spawner());
+            drop(server);
+            self.while_serving(name, || {
+                let ended = self.pump_own(&link, is_wanted);
+                link.close();
+                self.peers.after_commands();
+                ended
+            });
+            return;
         }
-        let (near, far) = UnixStream::pair()?;
-        near.set_nonblocking(true).and_then(|()| far.set_nonblocking(true))?;
-        let (shared, name) = (Arc::clone(self), name.to_owned());
-        Builder::new()
-            .name("ferric-peer".into())
-            .spawn(move || shared.serve(&name, Box::new(far)))?;
-        Ok(Box::new(near))
+        let has_groups = server.has_groups();
+        drop(server);
+        if let Ok(stream) = self.peers.connect(name, address, has_groups) {
+            let begin = |server: &Arc<Server>, wake| Outbound::new(server, name, wake, steady_ms());
+            report(self.run(stream, begin, is_wanted), "to", name);
+        }
     }
 
     fn stop(&self) {
@@ -256,12 +272,7 @@ impl Shared {
         let keep = move || {
             while flag.load(Ordering::Relaxed) {
                 let began = Instant::now();
-                if let Ok(stream) = shared.connect(&name, &address) {
-                    let begin = |server: &Arc<Server>, wake| {
-                        Outbound::new(server, &name, wake, steady_ms())
-                    };
-                    report(shared.run(stream, begin, &flag), "to", &name);
-                }
+                shared.connect(&name, &address, &flag);
                 std::thread::sleep(HEARTBEAT.saturating_sub(began.elapsed()));
             }
         };
@@ -293,24 +304,55 @@ impl Shared {
         endpoint: &mut impl Endpoint,
         is_wanted: &AtomicBool,
     ) -> io::Result<()> {
-        let mut stopping_since = None;
+        let mut shutdown = Shutdown::default();
         loop {
             socket.alarm.is_due.store(false, Ordering::SeqCst);
             // Receive first, so that a pause of this process is not mistaken for the peer's
             // silence.
             socket.receive(endpoint)?;
-            let mut timeout = Duration::from_millis(endpoint.poll(steady_ms()).map_err(explain)?);
+            let timeout = Duration::from_millis(endpoint.poll(steady_ms()).map_err(explain)?);
             let is_sent = socket.send(endpoint)?;
             self.peers.after_commands();
-            if self.is_stopping() || !is_wanted.load(Ordering::Relaxed) {
-                let waited = stopping_since.get_or_insert_with(Instant::now).elapsed();
-                if endpoint.wind_down() && is_sent && waited >= LINGER.0 || waited >= LINGER.1 {
-                    return Ok(());
-                }
-                timeout = timeout.min(LINGER.0 / 5);
+            if self.should_end(is_wanted) && shutdown.is_over(endpoint.wind_down() && is_sent) {
+                return Ok(());
             }
-            socket.wait(timeout)?;
+            socket.wait(shutdown.limit(timeout))?;
         }
+    }
+
+    fn pump_own(&self, link: &OwnLink, is_wanted: &AtomicBool) -> io::Result<()> {
+        let mut shutdown = Shutdown::default();
+        loop {
+            let timeout = link.poll().map_err(explain)?;
+            self.peers.after_commands();
+            if self.should_end(is_wanted) && shutdown.is_over(link.wind_down()) {
+                return Ok(());
+            }
+            link.wait(shutdown.limit(timeout));
+        }
+    }
+
+    fn should_end(&self, is_wanted: &AtomicBool) -> bool {
+        self.is_stopping() || !is_wanted.load(Ordering::Relaxed)
+    }
+}
+
+/// Keeps a link that should end for the times of [`LINGER`].
+#[derive(Default)]
+struct Shutdown {
+    since: Option<Instant>,
+}
+
+impl Shutdown {
+    /// The first call starts the shutdown. `is_idle` says that closing loses no reply.
+    fn is_over(&mut self, is_idle: bool) -> bool {
+        let waited = self.since.get_or_insert_with(Instant::now).elapsed();
+        is_idle && waited >= LINGER.0 || waited >= LINGER.1
+    }
+
+    /// Shortens a wait once the shutdown has started.
+    fn limit(&self, timeout: Duration) -> Duration {
+        self.since.map_or(timeout, |_| timeout.min(LINGER.0 / 5))
     }
 }
 

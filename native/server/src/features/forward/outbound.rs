@@ -72,6 +72,12 @@ impl Outbound {
         }
     }
 
+    /// Makes [`Server::flush_forwarded`] call `flush` instead of waking the link's thread. Only the
+    /// first call counts.
+    pub fn on_flush(&self, flush: Wake) {
+        let _ = self.link.on_flush.set(flush);
+    }
+
     fn advance(&mut self, server: &Server, arrival: Arrival<'_>) {
         self.advanced_ms = self.now_ms;
         server.receive_in_order(self.id, arrival);
@@ -234,8 +240,8 @@ impl Endpoint for Outbound {
                 server.tracking().invalidate_all_here(Sending::now(server.config()));
             }
             // Other leaders' messages wait for this peer's only as long as commands wait for it.
-            let patience_ms = if leads() { router.timeout_ms() } else { SUSPECT_MS };
-            if now_ms.saturating_sub(self.advanced_ms) > patience_ms {
+            let timeout_ms = if leads() { router.timeout_ms() } else { SUSPECT_MS };
+            if now_ms.saturating_sub(self.advanced_ms) > timeout_ms {
                 server.receive_in_order(self.id, Arrival::Stalled);
             }
             let is_superseded = is_suspect

@@ -4,8 +4,8 @@
 //! repaired or replaced.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ferric_runtime::random::HashMap;
@@ -15,6 +15,7 @@ use super::slot::Slot;
 use super::targets::{Demand, Targets};
 use crate::node::catalog::{Catalog, PeerLibraries};
 use crate::node::server::Server;
+use crate::state::forward::Wake;
 use crate::state::forward::outbox::Outbox;
 use crate::state::forward::wire::{Message, Role, Stage};
 use crate::state::tracking::Sending;
@@ -36,6 +37,8 @@ pub(crate) struct Link {
     /// The peer has been silent for a while.
     pub(crate) is_suspect: AtomicBool,
     pub(crate) libraries: Mutex<PeerLibraries>,
+    /// Replaces waking the link's thread in [`Server::flush_forwarded`].
+    pub(crate) on_flush: OnceLock<Wake>,
 }
 
 impl Link {
@@ -166,6 +169,7 @@ impl Router {
             leads,
             is_suspect,
             libraries,
+            on_flush: OnceLock::new(),
         });
         let peer = Peer { link: Arc::clone(&link), leads: false, cluster: 0, catalog: None };
         self.state.lock().peers.push(peer);
@@ -271,9 +275,11 @@ impl Server {
         }
         let (own, foreign) =
             ([router.target.load(), router.own_link.load()], router.foreign.load());
-        let own = own.iter().filter_map(|link| link.as_ref());
-        let links = own.chain(foreign.iter().map(|(_, link)| link));
-        links.filter(|link| link.outbox.len() > 0).for_each(|link| link.outbox.wake());
+        // The node's own part comes last, because it is executed here while the others travel.
+        let links = foreign.iter().map(|(_, link)| link).chain(own.iter().flat_map(|it| it.iter()));
+        for link in links.filter(|link| link.outbox.len() > 0) {
+            link.on_flush.get().map_or_else(|| link.outbox.wake(), |flush| flush());
+        }
     }
 
     pub(crate) fn route(&self) -> Route {
