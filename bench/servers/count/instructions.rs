@@ -67,15 +67,25 @@ impl ProfiledServer {
         Ok(())
     }
 
-    /// Counts the instructions executed during `work`. If profiles are kept, saves one under
-    /// `name`.
+    /// Counts the instructions executed during `work`; see [`ProfiledServer::end`].
     pub fn during(
         &mut self,
         name: &str,
         work: impl FnOnce() -> Result<(), Failure>,
     ) -> Result<f64, Failure> {
-        self.dump()?;
+        self.begin()?;
         work()?;
+        self.end(name)
+    }
+
+    /// Starts a count.
+    pub fn begin(&mut self) -> Result<(), Failure> {
+        self.dump().map(drop)
+    }
+
+    /// The instructions since [`ProfiledServer::begin`]. If profiles are kept, saves one under
+    /// `name`.
+    pub fn end(&mut self, name: &str) -> Result<f64, Failure> {
         let count = self.dump()?;
         if count == 0.0 {
             return Err("nothing was counted: no thread of the server calls epoll_wait".into());

@@ -10,11 +10,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use ferric_bench_servers::workloads::{Line, WORKLOADS, replay};
 use ferric_harness::machine;
 use ferric_harness::options::{Options, program};
 use ferric_harness::report::{Report, median};
 use ferric_harness::server::{Durability, Product, Scratch, Server, Settings};
 
+use budgets::Count;
 use instructions::ProfiledServer;
 use kernel::Counted;
 use requests::{Clients, Kind};
@@ -33,6 +35,10 @@ const DURABLE_SHARE: usize = 20;
 /// Pipelines that are counted under valgrind, and the requests in each.
 const UNPIPELINED: (usize, usize) = (2000, 1);
 const PIPELINED: (usize, usize) = (1000, 16);
+
+/// The workloads whose traces are counted, and the duration of their phases.
+const QUEUES: [&str; 2] = ["bullmq", "sidekiq"];
+const TRACE_MS: u32 = 300;
 
 const BUDGETS: &str = "bench/instruction-budgets.txt";
 
@@ -136,8 +142,10 @@ fn check_or_update(options: &Options) -> Result<(), Failure> {
     let mut server = start_ours(options, &scratch)?;
     let mut counts = Vec::new();
     for kind in Kind::PIPELINED {
-        counts.push((kind.name(), observe(&mut server, kind, PIPELINED)?));
+        let instructions = observe(&mut server, kind, PIPELINED)?;
+        counts.push(Count { name: kind.name().into(), instructions, is_recorded: false });
     }
+    counts.extend(observe_queues(&mut server)?);
     let path = options.text("budgets").unwrap_or(BUDGETS);
     if options.has("update") {
         fs::write(path, budgets::render(&counts))?;
@@ -171,7 +179,33 @@ fn instructions(options: &Options) -> Result<Vec<Vec<String>>, Failure> {
             ]);
         }
     }
+    for (mine, other) in observe_queues(&mut ours)?.into_iter().zip(observe_queues(&mut theirs)?) {
+        let (name, mine, other) = (mine.name, mine.instructions, other.instructions);
+        let ratio = format!("{:.2}", mine / other);
+        rows.push(vec![name, format!("{mine:.0}"), format!("{other:.0}"), ratio]);
+    }
     Ok(rows)
+}
+
+/// Instructions per job in each phase of the job queues' traces.
+fn observe_queues(server: &mut ProfiledServer) -> Result<Vec<Count>, Failure> {
+    let mut counts = Vec::new();
+    for workload in WORKLOADS.iter().filter(|workload| QUEUES.contains(&workload.name)) {
+        let mut name = String::new();
+        replay(server.port, &workload.trace(TRACE_MS)?, |line| match line {
+            Line::Begin(phase) => {
+                name = format!("{}: {phase}", workload.name);
+                server.begin()
+            }
+            Line::End(jobs) => {
+                let profile = name.replace(": ", "-").replace(' ', "-");
+                let instructions = server.end(&profile)? / jobs as f64;
+                counts.push(Count { name: name.clone(), instructions, is_recorded: true });
+                Ok(())
+            }
+        })?;
+    }
+    Ok(counts)
 }
 
 fn start_ours(options: &Options, scratch: &Scratch) -> Result<ProfiledServer, Failure> {

@@ -9,6 +9,7 @@
 //! The client is redis-benchmark, or a lighter one (`--light`). The compared servers are measured
 //! in turn, so that background load affects all of them alike. See the folder's README.
 
+mod floor;
 mod matrix;
 mod measure;
 mod table;
@@ -23,10 +24,11 @@ use ferric_bench_servers::{is_selected, suspend, take_turn};
 use ferric_harness::contest::{self, Contestants};
 use ferric_harness::machine;
 use ferric_harness::options::Options;
-use ferric_harness::report::paired_ratio;
-use matrix::{Client, Contest, Workload};
-use measure::{Measured, fill, measure, run_length};
-use table::{Report, Row};
+use ferric_harness::report::{median, paired_ratio};
+use ferric_harness::server::Scratch;
+use matrix::{Client, Contest, SET, Workload};
+use measure::{Measured, Target, fill, measure, run_length};
+use table::{FloorResult, Report, Row};
 
 type Failure = Box<dyn std::error::Error>;
 
@@ -35,6 +37,9 @@ const RUNS: u64 = 3;
 
 /// Approximate duration of a run.
 const RUN_MS: u64 = 2000;
+
+/// Time for what servers do in the background after their start, such as preparing files.
+const START_UP: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
     match run() {
@@ -113,17 +118,24 @@ fn run_contest(
     let (ours, theirs) = contest.durabilities();
     let servers = Contestants::start(options, ours, theirs)?;
     report.begin(contest, servers.describe()?);
+    std::thread::sleep(START_UP);
     servers.all().iter().try_for_each(suspend)?;
+    let floor_dir = Scratch::new("floor")?;
+    // The floor speaks no TLS.
+    let has_floor = contest == Contest::Durable && !options.has("tls");
+    let floor = has_floor.then(|| floor::start(floor_dir.path())).transpose()?;
+    let floor = floor.map(|port| Target { port, pid: std::process::id() });
     let mut filled = None;
     for workload in workloads {
         let needed = Some((workload.command.fill, workload.value));
         if filled != needed && !workload.command.consumes {
             for server in servers.all() {
-                take_turn(server, || fill(server, workload))?;
+                take_turn(server, || fill(Target::of(server), workload))?;
             }
             filled = needed;
         }
-        let row = compare(workload, &servers, report.runs, report.time)?;
+        let floor = floor.filter(|_| workload.command == SET);
+        let row = compare(workload, &servers, floor, report.runs, report.time)?;
         println!("{}: {}", contest.name(), row.summary());
         report.add(row);
     }
@@ -134,15 +146,23 @@ fn run_contest(
 fn compare(
     workload: &Workload,
     servers: &Contestants,
+    floor: Option<Target>,
     runs: u64,
     time: Duration,
 ) -> Result<Row, Failure> {
     let on = |at| Workload { tls_port: servers.tls_port(at), ..*workload };
     let all = servers.all().iter().enumerate();
-    let lengths = all.map(|(at, server)| take_turn(server, || run_length(server, &on(at), time)));
+    let lengths =
+        all.map(|(at, server)| take_turn(server, || run_length(Target::of(server), &on(at), time)));
     let lengths = lengths.collect::<Result<Vec<_>, _>>()?;
-    let results = servers
-        .in_turn(runs, |at, server| take_turn(server, || measure(server, &on(at), lengths[at])))?;
+    let mut floor_rates = Vec::new();
+    let results = servers.in_turn(runs, |at, server| {
+        // Just before FerricStore's turn, and with as many requests.
+        if let Some(floor) = floor.filter(|_| at == 0) {
+            floor_rates.push(measure(floor, workload, lengths[at])?.rate);
+        }
+        take_turn(server, || measure(Target::of(server), &on(at), lengths[at]))
+    })?;
     let lowest = |of: fn(Measured) -> f64| {
         of(Measured::median(results.best_peer(|runs| -of(Measured::median(runs)))))
     };
@@ -157,5 +177,9 @@ fn compare(
             cpu: lowest(|run| run.cpu),
         },
         ratio: paired_ratio(results.ours.iter().map(rate), theirs.iter().map(rate)),
+        floor: floor.map(|_| FloorResult {
+            rate: median(floor_rates.iter().copied()),
+            ratio: paired_ratio(results.ours.iter().map(rate), floor_rates),
+        }),
     })
 }

@@ -148,7 +148,7 @@ pub fn workloads(contest: Contest, quick: bool, types: bool) -> Vec<Workload> {
         (false, _) => full(),
         (true, Contest::Durable) => {
             let load = |pipeline, clients| workload(SET, 3, pipeline, clients);
-            vec![load(1, 1), load(1, 50), load(1, 200), load(16, 50), load(128, 50)]
+            vec![load(1, 1), load(1, 8), load(1, 50), load(1, 200), load(16, 50), load(128, 50)]
         }
         (true, _) => {
             let commands = [GET, SET];

@@ -21,6 +21,19 @@ const WARM_UP: Duration = Duration::from_millis(100);
 /// Minimum and maximum number of requests in a run.
 const REQUESTS: std::ops::RangeInclusive<u64> = 200..=50_000_000;
 
+/// A server that is measured.
+#[derive(Debug, Clone, Copy)]
+pub struct Target {
+    pub port: u16,
+    pub pid: u32,
+}
+
+impl Target {
+    pub fn of(server: &Server) -> Target {
+        Target { port: server.port(), pid: server.pid() }
+    }
+}
+
 /// The result of a run, or the median of several.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Measured {
@@ -49,7 +62,7 @@ impl Measured {
 }
 
 /// The length of a run that takes about `time`.
-pub fn run_length(server: &Server, load: &Workload, time: Duration) -> Result<Length, Failure> {
+pub fn run_length(server: Target, load: &Workload, time: Duration) -> Result<Length, Failure> {
     if load.client == Client::Light && !load.command.consumes {
         measure(server, load, Length::Time(WARM_UP.min(time)))?;
         return Ok(Length::Time(time));
@@ -68,11 +81,11 @@ pub fn run_length(server: &Server, load: &Workload, time: Duration) -> Result<Le
 }
 
 /// Creates the data that a workload needs: each of its keys is written three times, on average.
-pub fn fill(server: &Server, load: &Workload) -> Result<(), Failure> {
+pub fn fill(server: Target, load: &Workload) -> Result<(), Failure> {
     fill_with(server, load, load.keys() * 3)
 }
 
-fn fill_with(server: &Server, load: &Workload, requests: u64) -> Result<(), Failure> {
+fn fill_with(server: Target, load: &Workload, requests: u64) -> Result<(), Failure> {
     for words in load.command.fill {
         // Every client sends a whole pipeline, which with large values would be gigabytes.
         let pipeline = (requests / 1000).clamp(1, 64) as u32;
@@ -83,21 +96,21 @@ fn fill_with(server: &Server, load: &Workload, requests: u64) -> Result<(), Fail
 }
 
 /// Runs a workload once.
-pub fn measure(server: &Server, load: &Workload, length: Length) -> Result<Measured, Failure> {
+pub fn measure(server: Target, load: &Workload, length: Length) -> Result<Measured, Failure> {
     if load.command.consumes
         && let Length::Requests(requests) = length
     {
         fill_with(server, load, requests)?;
     }
-    let before = cpu_seconds(server.pid())?;
+    let before = cpu_seconds(server.pid)?;
     let (requests, [rate, p99]) = benchmark(server, load, load.command.words, length)?;
-    let cpu = (cpu_seconds(server.pid())? - before) * 1e6 / requests as f64;
+    let cpu = (cpu_seconds(server.pid)? - before) * 1e6 / requests as f64;
     Ok(Measured { rate, p99, cpu })
 }
 
 /// Sends `words`. Returns the number of requests, their rate and the p99 latency.
 fn benchmark(
-    server: &Server,
+    server: Target,
     load: &Workload,
     words: &[&str],
     length: Length,
@@ -108,7 +121,7 @@ fn benchmark(
     let Workload { value, pipeline: depth, clients, .. } = *load;
     let load = Load { words, closing: &[], value, numbers: load.keys(), depth };
     let connect = |_| {
-        let stream = TcpStream::connect(("127.0.0.1", server.port()))?;
+        let stream = TcpStream::connect(("127.0.0.1", server.port))?;
         stream.set_nodelay(true).map(|()| stream.into())
     };
     let sockets = (0..clients).map(connect).collect::<Result<_, _>>()?;
@@ -118,7 +131,7 @@ fn benchmark(
 }
 
 fn redis_benchmark(
-    server: &Server,
+    server: Target,
     load: &Workload,
     words: &[&str],
     requests: u64,
@@ -130,13 +143,7 @@ fn redis_benchmark(
         words.iter().map(|&word| if word == "__data__" { &value } else { word }).collect();
     let piped = words.pop_if(|last| *last == value);
     let mut child = Command::new("redis-benchmark")
-        .args([
-            "-h",
-            "127.0.0.1",
-            "-p",
-            &load.tls_port.unwrap_or(server.port()).to_string(),
-            "--csv",
-        ])
+        .args(["-h", "127.0.0.1", "-p", &load.tls_port.unwrap_or(server.port).to_string(), "--csv"])
         .args(if load.tls_port.is_some() { &["--tls", "--insecure"][..] } else { &[] })
         .args(["-P", &load.pipeline.to_string(), "-c", &load.clients.to_string()])
         .args(["-n", &requests.to_string(), "-r", &load.keys().to_string()])

@@ -16,6 +16,13 @@ pub struct Row {
     pub theirs: Measured,
     /// The ratio of the rates, with its spread.
     pub ratio: String,
+    pub floor: Option<FloorResult>,
+}
+
+/// The rate of the server that only logs requests, and FerricStore's ratio to it.
+pub struct FloorResult {
+    pub rate: f64,
+    pub ratio: String,
 }
 
 impl Row {
@@ -82,17 +89,32 @@ impl Report {
         );
         for section in &self.sections {
             let _ = write!(text, "\n## {}\n\n{}\n\n", section.contest.title(), section.servers);
-            text.push_str(HEADING);
-            section.rows.iter().for_each(|row| write_row(&mut text, row));
+            let has_floor = section.rows.iter().any(|row| row.floor.is_some());
+            for (usual, of_floor) in HEADING {
+                let _ = writeln!(text, "{usual}{}", if has_floor { of_floor } else { "" });
+            }
+            for row in &section.rows {
+                write_row(&mut text, row);
+                match &row.floor {
+                    Some(floor) => _ = write!(text, " {} | {} |", short(floor.rate), floor.ratio),
+                    None if has_floor => text.push_str(" – | – |"),
+                    None => {}
+                }
+                text.push('\n');
+            }
         }
         text
     }
 }
 
-const HEADING: &str = "\
-| command | pipeline | clients | requests/s | peer | ratio | p99, ms | peer | CPU, µs | peer |
-|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|
-";
+/// The two lines of a table's heading, each with its continuation for the floor.
+const HEADING: [(&str, &str); 2] = [
+    (
+        "| command | pipeline | clients | requests/s | peer | ratio | p99, ms | peer | CPU, µs | peer |",
+        " floor | ratio to floor |",
+    ),
+    ("|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|", "--:|--:|"),
+];
 
 fn write_row(text: &mut String, row: &Row) {
     let Workload { command, value, pipeline, clients, .. } = row.workload;
@@ -100,7 +122,7 @@ fn write_row(text: &mut String, row: &Row) {
     let (name, rest) = command.name.split_at(command.name.find(' ').unwrap_or(command.name.len()));
     let (ours, theirs) = (row.ours, row.theirs);
     // Writing to a String cannot fail.
-    let _ = writeln!(
+    let _ = write!(
         text,
         "| {}{rest}{value} | {pipeline} | {clients} | {} | {} | {} | {} | {} | {} | {} |",
         name.to_uppercase(),

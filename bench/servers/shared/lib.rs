@@ -1,6 +1,7 @@
-//! Starting and isolating the servers that the benchmarks compare.
+//! What the benchmarks share: starting and isolating servers, and real client programs.
 
 pub mod contender;
+pub mod workloads;
 
 use std::io;
 use std::path::PathBuf;

@@ -3,15 +3,10 @@
 
 mod commands;
 mod phase;
-mod program;
-mod record;
-mod replay;
-mod trace;
 
-use std::fs;
-use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use ferric_bench_servers::workloads::{Line, WORKLOADS, Workload, replay};
 use ferric_harness::client::Client;
 use ferric_harness::contest::{self, Contestants};
 use ferric_harness::machine;
@@ -22,8 +17,6 @@ use ferric_resp::Value;
 
 use commands::Calls;
 use phase::{Meter, Phase};
-use program::{Line, WORKLOADS, Workload};
-use replay::Replayed;
 
 type Failure = Box<dyn std::error::Error>;
 
@@ -31,8 +24,8 @@ const HELP: &str = "bench-workloads [--only NAME,NAME… | --replay NAME,NAME…
     [--durability async|quorum] [--runs N (3)] [--seconds N (1)] [--out FILE] \
     [--server PATH|redis] [--io uring|posix] [--shards N] [--peers PROGRAM,PROGRAM…]";
 
-/// Directory of the recorded traces.
-const TRACES: &str = "target/workloads";
+/// The duration of a trace's phases.
+const TRACE_MS: u32 = 1000;
 
 /// Maximum number of commands listed per workload.
 const MAX_LISTED_COMMANDS: usize = 12;
@@ -59,6 +52,12 @@ struct Measurement {
     replay: bool,
     runs: u64,
     seconds: f64,
+}
+
+/// The result of a phase, and its command statistics.
+struct Replayed {
+    phase: Phase,
+    calls: Vec<Calls>,
 }
 
 /// The runs of a workload on one server.
@@ -121,7 +120,7 @@ impl Measurement {
     fn compare(&self, servers: &Contestants, report: &mut Report) -> Result<(), Failure> {
         let (mut rows, mut commands) = (Vec::new(), Vec::new());
         for workload in &self.workloads {
-            let trace = self.replay.then(|| trace_of(workload)).transpose()?;
+            let trace = self.replay.then(|| workload.trace(TRACE_MS)).transpose()?;
             let results = servers
                 .in_turn(self.runs, |_, server| self.measure(workload, trace.as_deref(), server))?;
             let our_runs = &results.ours;
@@ -171,7 +170,7 @@ impl Measurement {
         server: &Server,
     ) -> Result<Vec<Replayed>, Failure> {
         if let Some(trace) = trace {
-            return replay::replay(server.port(), Some(server.pid()), &trace::parse(trace)?);
+            return measure_replay(server.port(), Some(server.pid()), trace);
         }
         server.connect()?.call(&["FLUSHALL"])?;
         let (mut meter, mut phases) = (Meter::new(Some(server.pid())), Vec::new());
@@ -201,10 +200,9 @@ impl Measurement {
             other => return Err(format!("INFO keyspace: {other:?}").into()),
         }
         for workload in &self.workloads {
-            let trace = trace_of(workload)?;
-            let events = trace::parse(&trace)?;
+            let trace = workload.trace(TRACE_MS)?;
             for _ in 0..self.runs {
-                for Replayed { phase, .. } in replay::replay(port, None, &events)? {
+                for Replayed { phase, .. } in measure_replay(port, None, &trace)? {
                     println!("{}: {} {} a second", workload.name, short(phase.rate), phase.name);
                 }
             }
@@ -214,16 +212,26 @@ impl Measurement {
     }
 }
 
-/// The trace of a workload, which is recorded if there is none.
-fn trace_of(workload: &Workload) -> Result<Vec<u8>, Failure> {
-    let path: PathBuf = Path::new(TRACES).join(workload.name).with_extension("trace");
-    if !path.exists() && !record::record(workload, &path)? {
-        fs::remove_file(&path)?;
-        return Err(
-            format!("{} cannot be installed, so there is no trace of it", workload.name).into()
-        );
-    }
-    Ok(fs::read(path)?)
+/// Replays a trace, and measures its phases.
+fn measure_replay(port: u16, pid: Option<u32>, trace: &[u8]) -> Result<Vec<Replayed>, Failure> {
+    let (mut control, mut meter) = (Client::connect(port)?, Meter::new(pid));
+    let mut replayed = Vec::new();
+    replay(port, trace, |line| {
+        match line {
+            Line::Begin(name) => {
+                control.call(&["CONFIG", "RESETSTAT"])?;
+                meter.begin(name)?;
+            }
+            Line::End(operations) => {
+                if let Some(phase) = meter.end(operations)? {
+                    let calls = commands::called(&mut control, operations)?;
+                    replayed.push(Replayed { phase, calls });
+                }
+            }
+        }
+        Ok(())
+    })?;
+    Ok(replayed)
 }
 
 /// Rows for the commands of a phase, the most expensive first.

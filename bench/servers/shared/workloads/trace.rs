@@ -14,7 +14,7 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-use crate::Failure;
+use super::Failure;
 
 /// More connections than any of the programs opens.
 const MAX_CONNECTIONS: usize = 1000;

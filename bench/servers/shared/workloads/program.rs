@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use crate::Failure;
+use super::Failure;
 
 /// Maximum time without output from a program. It is long because the first run installs
 /// dependencies.
@@ -16,11 +16,13 @@ const SKIPPED: i32 = 77;
 
 /// A selectable workload.
 pub struct Workload {
+    /// Its name on the command line.
     pub name: &'static str,
     folder: &'static str,
     program: &'static str,
 }
 
+/// All workloads.
 pub const WORKLOADS: [Workload; 6] = [
     Workload { name: "bullmq", folder: "node", program: "bullmq.js" },
     Workload { name: "sidekiq", folder: "ruby", program: "sidekiq.rb" },
@@ -32,7 +34,9 @@ pub const WORKLOADS: [Workload; 6] = [
 
 /// A line of a program's output.
 pub enum Line<'a> {
+    /// A measured phase begins.
     Begin(&'a str),
+    /// The phase ends, after this many operations.
     End(u64),
 }
 
@@ -50,6 +54,9 @@ impl Drop for Running {
 impl Workload {
     /// Runs the program against the server at `port`, with phases of `seconds`. Returns whether it
     /// could be installed.
+    ///
+    /// # Errors
+    /// The program fails or stays silent, or `on_line` fails.
     pub fn run(
         &self,
         port: u16,

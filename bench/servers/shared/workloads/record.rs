@@ -8,15 +8,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use ferric_harness::server::{Durability, Product, Scratch, Server, Settings};
 use ferric_resp::Value;
 
-use crate::Failure;
-use crate::program::{Line, Workload};
-use crate::trace::{Event, Writer};
+use super::Failure;
+use super::program::{Line, Workload};
+use super::trace::{Event, Writer};
 
 /// Bytes read at a time.
 const READ_BUFFER_BYTES: usize = 64 << 10;
-
-/// Duration of a phase while recording.
-const SECONDS: f64 = 1.0;
 
 /// The shared trace writer; `None` once the trace is complete.
 #[derive(Clone)]
@@ -37,7 +34,7 @@ impl Recorder {
 }
 
 /// Writes the trace of a workload to `path`. Returns whether its program could be installed.
-pub fn record(workload: &Workload, path: &Path) -> Result<bool, Failure> {
+pub fn record(workload: &Workload, seconds: f64, path: &Path) -> Result<bool, Failure> {
     let scratch = Scratch::new("record")?;
     let data = scratch.path().join("redis");
     let server = Server::start(Settings::new(Product::Redis, Durability::Never, data))?;
@@ -48,7 +45,7 @@ pub fn record(workload: &Workload, path: &Path) -> Result<bool, Failure> {
     let (accepting, server_port) = (recorder.clone(), server.port());
     // The thread accepts connections until this process exits.
     std::thread::spawn(move || accept(&listener, server_port, &accepting));
-    let installed = workload.run(port, SECONDS, |line| {
+    let installed = workload.run(port, seconds, |line| {
         let event = match line {
             Line::Begin(name) => Event::Begin(name),
             Line::End(operations) => Event::End(operations),

@@ -6,25 +6,25 @@ use std::collections::BTreeMap;
 use ferric_harness::client::Client;
 use ferric_resp::Value;
 
-use crate::Failure;
-use crate::commands::{self, Calls};
-use crate::phase::{Meter, Phase};
-use crate::trace::Event;
+use super::Failure;
+use super::program::Line;
+use super::trace::{self, Event};
 
-/// The result of a phase, and its command statistics.
-pub struct Replayed {
-    pub phase: Phase,
-    pub calls: Vec<Calls>,
-}
-
-/// Empties the server at `port` and replays a trace on it.
-pub fn replay(port: u16, pid: Option<u32>, trace: &[Event<'_>]) -> Result<Vec<Replayed>, Failure> {
+/// Empties the server at `port` and replays a trace on it. `on_line` is told of its phases.
+///
+/// # Errors
+/// The trace is malformed, the server's replies differ in their errors, or `on_line` fails.
+pub fn replay(
+    port: u16,
+    trace: &[u8],
+    mut on_line: impl FnMut(Line<'_>) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let trace = trace::parse(trace)?;
     let mut control = Client::connect(port)?;
     for command in [&["FLUSHALL"][..], &["SCRIPT", "FLUSH"]] {
         control.call(command)?;
     }
     let mut clients: BTreeMap<usize, Client> = BTreeMap::new();
-    let (mut meter, mut replayed) = (Meter::new(pid), Vec::new());
     let end = trace.iter().rposition(|event| matches!(event, Event::End(_))).map_or(0, |at| at + 1);
     for event in &trace[..end] {
         match event {
@@ -34,19 +34,11 @@ pub fn replay(port: u16, pid: Option<u32>, trace: &[Event<'_>]) -> Result<Vec<Re
             Event::Wait { connection, replies, errors } => {
                 await_replies(client(&mut clients, *connection, port)?, *replies, *errors)?;
             }
-            Event::Begin(name) => {
-                control.call(&["CONFIG", "RESETSTAT"])?;
-                meter.begin(name)?;
-            }
-            Event::End(operations) => {
-                if let Some(phase) = meter.end(*operations)? {
-                    let calls = commands::called(&mut control, *operations)?;
-                    replayed.push(Replayed { phase, calls });
-                }
-            }
+            Event::Begin(name) => on_line(Line::Begin(name))?,
+            Event::End(operations) => on_line(Line::End(*operations))?,
         }
     }
-    Ok(replayed)
+    Ok(())
 }
 
 fn client(
