@@ -722,7 +722,8 @@ impl Log {
     /// Notes the end of a batch of commands that has written.
     pub(crate) fn note_writer(&self) {
         if self.is_shared() {
-            self.pacing.add_writer();
+            let next = self.reservation.next().unwrap_or_else(|| self.lock_tail().address);
+            self.pacing.add_writer(next.saturating_sub(self.submitted()));
         }
     }
 

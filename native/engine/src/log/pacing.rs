@@ -9,7 +9,7 @@
 //! been slower than the fastest. A long network path delays all commits alike, and causes no hold.
 //! An idle cluster has no frame to wait for.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use ferric_runtime::sync::{Condvar, Mutex};
@@ -22,6 +22,9 @@ const HOLD_FACTOR: u32 = 2;
 const MAX_HOLD: Duration = Duration::from_millis(4);
 /// With fewer writers in a frame, nothing suggests that they will write again at once.
 const MIN_AWAITED_WRITERS: u64 = 4;
+/// A frame of this size is not held. Its records cost about as much as the frame itself, and
+/// waiting would keep the nodes from working on two frames at once.
+const UNHELD_FRAME_BYTES: u64 = 32 << 10;
 /// The weight of a new sample in the average is one divided by this.
 const AVERAGE_DIVISOR: u32 = 8;
 /// With each sample the fastest time grows by itself divided by this, so that a slower path is
@@ -37,6 +40,8 @@ pub(super) struct Pacing {
     writers: AtomicU64,
     /// The count that ends the current hold.
     awaited_writers: AtomicU64,
+    /// The open frame has reached `UNHELD_FRAME_BYTES`.
+    is_frame_large: AtomicBool,
 }
 
 #[derive(Default)]
@@ -109,10 +114,17 @@ impl Pacing {
         self.writers.load(Ordering::SeqCst)
     }
 
-    /// Counts a batch of commands that has written.
-    pub(super) fn add_writer(&self) {
+    fn hold_left(&self, timing: &Timing) -> Option<Duration> {
+        let is_large = self.is_frame_large.load(Ordering::SeqCst);
+        timing.hold_left(self.writers(), time::now()).filter(|_| !is_large)
+    }
+
+    /// Counts a batch of commands that has written, after which the open frame has `frame_bytes`.
+    pub(super) fn add_writer(&self, frame_bytes: u64) {
         let writers = self.writers.fetch_add(1, Ordering::SeqCst) + 1;
-        if writers == self.awaited_writers.load(Ordering::SeqCst) {
+        let has_become_large =
+            frame_bytes >= UNHELD_FRAME_BYTES && !self.is_frame_large.swap(true, Ordering::SeqCst);
+        if has_become_large || writers == self.awaited_writers.load(Ordering::SeqCst) {
             // Under the lock, so that a thread which has just found too few is waiting by now.
             let _timing = self.timing.lock();
             self.changed.notify_one();
@@ -121,6 +133,7 @@ impl Pacing {
 
     /// Notes that the frame which ends at `position` is about to be sent and written.
     pub(super) fn sealed(&self, position: Lsn) {
+        self.is_frame_large.store(false, Ordering::SeqCst);
         self.timing.lock().sealed(position, self.writers(), time::now());
     }
 
@@ -130,24 +143,24 @@ impl Pacing {
     }
 
     pub(super) fn committed(&self, durable: Lsn) {
-        let (mut timing, now) = (self.timing.lock(), time::now());
-        timing.committed(durable, self.writers(), now);
+        let mut timing = self.timing.lock();
+        timing.committed(durable, self.writers(), time::now());
         if let Some(Hold { until: Awaited::Writers(awaited), .. }) = timing.hold {
             self.awaited_writers.store(awaited, Ordering::SeqCst);
         }
-        if timing.hold_left(self.writers(), now).is_none() {
+        if self.hold_left(&timing).is_none() {
             self.changed.notify_one();
         }
     }
 
     pub(super) fn holds(&self) -> bool {
-        self.timing.lock().hold_left(self.writers(), time::now()).is_some()
+        self.hold_left(&self.timing.lock()).is_some()
     }
 
     /// Blocks until the next frame may be sealed.
     pub(super) fn wait(&self) {
         let mut timing = self.timing.lock();
-        while let Some(left) = timing.hold_left(self.writers(), time::now()) {
+        while let Some(left) = self.hold_left(&timing) {
             self.changed.wait_for(&mut timing, left);
         }
     }
@@ -200,6 +213,18 @@ mod tests {
         assert_eq!(hold_after(times(10, 300).chain(times(100, 50_000))), MAX_HOLD);
         let hold = hold_after(times(10, 300).chain(times(1, 60_000_000)).chain(times(50, 300)));
         assert!(hold < Duration::from_micros(2), "{hold:?}");
+    }
+
+    #[test]
+    fn a_large_frame_is_not_held() {
+        let (mut timing, now) = after(congested(), 20);
+        let until = Awaited::Commit(LAST);
+        timing.hold = Some(Hold { until, deadline: now + Duration::from_secs(3600) });
+        let pacing = Pacing { timing: Mutex::new(timing), ..Pacing::default() };
+        pacing.add_writer(UNHELD_FRAME_BYTES - 1);
+        assert!(pacing.holds());
+        pacing.add_writer(UNHELD_FRAME_BYTES);
+        assert!(!pacing.holds());
     }
 
     #[test]
