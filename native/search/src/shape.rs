@@ -7,8 +7,8 @@ use ferric_values::numbers::parse_f64;
 use geo::line_intersection::LineIntersection;
 use geo::sweep::Intersections;
 use geo::{
-    Area, BoundingRect, Coord, Geometry, Haversine, InterpolatePoint, Intersects, LineString,
-    Point, Polygon, Rect, Relate, Translate,
+    Area, BoundingRect, Contains, Coord, Geometry, Haversine, InterpolatePoint, Intersects,
+    LineString, Point, Polygon, Rect, Relate, Translate,
 };
 
 use crate::arguments::keyword;
@@ -122,12 +122,16 @@ impl Shape {
     }
 
     pub fn has(&self, relation: Relation, other: &Shape) -> bool {
-        let matrix = self.geometry.relate(&other.geometry);
-        match relation {
-            Relation::Within => matrix.is_within(),
-            Relation::Contains => matrix.is_contains(),
-            Relation::Intersects => matrix.is_intersects(),
-            Relation::Disjoint => matrix.is_disjoint(),
+        // The general relation builds a graph of both shapes, which a point does not need.
+        match (relation, &self.geometry, &other.geometry) {
+            (Relation::Within, Geometry::Point(point), shape)
+            | (Relation::Contains, shape, Geometry::Point(point)) => shape.contains(point),
+            (Relation::Intersects, Geometry::Point(point), shape)
+            | (Relation::Intersects, shape, Geometry::Point(point)) => shape.intersects(point),
+            (Relation::Within, own, other) => own.relate(other).is_within(),
+            (Relation::Contains, own, other) => own.relate(other).is_contains(),
+            (Relation::Intersects, own, other) => own.relate(other).is_intersects(),
+            (Relation::Disjoint, ..) => !self.has(Relation::Intersects, other),
         }
     }
 }

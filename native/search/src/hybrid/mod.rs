@@ -10,6 +10,7 @@ use std::sync::Arc;
 use ferric_resp::Encoder;
 
 use crate::aggregate::{Pipeline, Route, Step};
+use crate::arguments::keyword;
 use crate::context::{Context, WorkMeter};
 use crate::error::{Error, Result, excerpt, invalid};
 use crate::request::{Column, Origin, Output, Plan, Request, aggregate, search};
@@ -101,7 +102,7 @@ fn similarity(plan: &Plan, hit: &Hit) -> f64 {
 
 /// A document with its scores: those of the text and the vector, and their combination.
 struct Fused {
-    key: Arc<[u8]>,
+    hit: Hit,
     row: Row,
     scores: [Option<f64>; 2],
     combined: f64,
@@ -135,14 +136,10 @@ impl HybridReply {
         let is_limited = steps.iter().any(|step| matches!(step, Step::Arrange { .. }));
         let total = pipeline.total().unwrap_or(total);
         let mut rows = pipeline.take_rows(if is_limited { usize::MAX } else { DEFAULT_COUNT });
-        // As in Redis, LOAD replaces the key and the score unless it names them.
-        if !written.loaded.is_empty() && !steps.iter().any(|it| matches!(it, Step::Group { .. })) {
-            let is_loaded =
-                |name| written.loaded.iter().any(|it| it.strip_prefix(b"@").unwrap_or(it) == name);
-            for (at, _) in [KEY, SCORE].into_iter().enumerate().filter(|(_, it)| !is_loaded(*it)) {
-                rows.iter_mut()
-                    .flat_map(|row| row.cells.get_mut(at))
-                    .for_each(|it| *it = Cell::Missing);
+        if !steps.iter().any(|step| matches!(step, Step::Group { .. })) {
+            for column in hidden_columns(&written) {
+                let cells = rows.iter_mut().filter_map(|row| row.cells.get_mut(column));
+                cells.for_each(|cell| *cell = Cell::Missing);
             }
         }
         let names = if let Output::Rows { names, .. } = plan.output { names } else { Vec::new() };
@@ -165,6 +162,21 @@ impl HybridReply {
     }
 }
 
+/// As in Redis, `LOAD` replaces the key and the score unless it names them, and so does another
+/// name for the score.
+fn hidden_columns(written: &Written<'_>) -> Vec<usize> {
+    let is_loaded = |name: &[u8]| {
+        let is_renamed =
+            |at: usize| written.loaded.get(at + 1).is_some_and(|it| keyword(it) == "AS");
+        let mut sources =
+            written.loaded.iter().map(|it| it.strip_prefix(b"@").unwrap_or(it)).enumerate();
+        sources.any(|(at, source)| source == name && !is_renamed(at))
+    };
+    let has_load = !written.loaded.is_empty();
+    let is_replaced = [has_load, has_load || written.score_names[2].is_some()];
+    (0..2).filter(|at| is_replaced[*at] && !is_loaded([KEY, SCORE][*at])).collect()
+}
+
 /// The documents of both searches, the best first.
 fn fuse(written: &Written<'_>, parts: [&[&[u8]]; 2]) -> Result<(Arc<Definition>, Vec<Fused>)> {
     let text = merged_hits(parts[0], |definition| search_of(definition, written, false))?;
@@ -173,10 +185,14 @@ fn fuse(written: &Written<'_>, parts: [&[&[u8]]; 2]) -> Result<(Arc<Definition>,
     let (mut documents, mut places) = (Vec::<Fused>::new(), HashMap::new());
     for (side, (request, hits)) in [text, vector].into_iter().enumerate() {
         for (rank, (hit, row)) in hits.into_iter().enumerate() {
-            let score = if side == 0 { hit.score } else { similarity(&request.plan, &hit) };
+            let score = match side {
+                0 if request.plan.query.has_words => hit.score,
+                0 => 0.0,
+                _ => similarity(&request.plan, &hit),
+            };
             let place = *places.entry(hit.key.clone()).or_insert(documents.len());
             if place == documents.len() {
-                documents.push(Fused { key: hit.key, row, scores: [None; 2], combined: 0.0 });
+                documents.push(Fused { hit, row, scores: [None; 2], combined: 0.0 });
             }
             documents[place].scores[side] = Some(score);
             documents[place].combined += match written.fusion {
@@ -185,6 +201,9 @@ fn fuse(written: &Written<'_>, parts: [&[&[u8]]; 2]) -> Result<(Arc<Definition>,
             };
         }
     }
-    documents.sort_by(|a, b| b.combined.total_cmp(&a.combined).then_with(|| a.key.cmp(&b.key)));
+    documents.sort_by(|a, b| {
+        let by_age = || (a.hit.sequence, &a.hit.key).cmp(&(b.hit.sequence, &b.hit.key));
+        b.combined.total_cmp(&a.combined).then_with(by_age)
+    });
     Ok((definition, documents))
 }

@@ -62,7 +62,7 @@ pub(crate) fn parse(definition: &Arc<Definition>, arguments: &[&[u8]]) -> Result
     if highlighter.is_active() {
         if definition.key_type() == KeyType::Json && (plan.wraps_json || returned.is_none()) {
             return Err(invalid!(
-                "HIGHLIGHT/SUMMARIZE on a JSON index needs RETURN with its fields, and DIALECT 1 or 2"
+                "HIGHLIGHT/SUMMARIZE on a JSON index needs RETURN, and DIALECT 1 or 2"
             ));
         }
         highlighter.bind(definition, returned.as_deref());

@@ -45,6 +45,9 @@ fn scores_are_weighted_named_and_aggregated() {
     assert_contains(&reply, "[[__score 11 text 1 near 1 t red car] [__score 2 text 2 t red red]]");
     let reply = hybrid(&format!("{head} GROUPBY 1 @g REDUCE SUM 1 @__score AS sum PARAMS 2 q V:0"));
     assert_contains(&reply, "[[g x sum 15]]");
+    let tags = "SEARCH @g:{y} VSIM @v V:1 KNN 2 K 1 COMBINE LINEAR 4 BETA 2 YIELD_SCORE_AS both";
+    assert_contains(&hybrid(tags), "[[__key c both 2]]");
+    assert_contains(&hybrid(&format!("{tags} LOAD 3 @__key AS id")), "[[both 2 id c]]");
 }
 
 #[test]

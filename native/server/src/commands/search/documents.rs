@@ -17,7 +17,7 @@ pub(crate) const HANDLERS: Handlers = &[
     ("ft.del", delete),
 ];
 
-/// These commands name their keys, so they need neither the index itself nor access to all its keys.
+/// These commands name their keys, so they need neither the index nor access to all its keys.
 fn definition_of(ctx: &mut Context<'_, '_>, name: &[u8]) -> Result<Arc<Definition>, Fault> {
     let stored = definitions::read(ctx.access)?;
     let index = definitions::resolve(&stored, ctx.db, name);
