@@ -58,7 +58,7 @@ server has the store open.
     --memory SIZE   memory to use, such as 4gb (default 1gb); less memory takes more passes
     --bucket URL    the cloud tier, if the store has one; each pass downloads all of it
 
-Exit status: 0 = nothing was lost, 1 = some data was lost, 2 = no store was written.
+Exit status: 0 = nothing was lost, 1 = data may have been lost, 2 = no store was written.
 ";
 
 const STAT: &str = "\

@@ -83,6 +83,7 @@ pub(crate) fn salvage(report: &SalvageReport) -> String {
     if report.unnamed > 0 {
         let places = report.unnamed;
         line(&mut out, format_args!("the keys of {places} lost ranges cannot be named"));
+        line(&mut out, format_args!("keys that are not listed may be missing, shortened or older"));
     }
     if report.is_complete() {
         line(&mut out, format_args!("nothing was lost"));

@@ -19,6 +19,7 @@ LOAD_BYTES = 256 << 10
 # A field or list element begins with this many bytes that each update changes.
 VERSION_BYTES = 8
 NOISE = random.Random(seed()).randbytes(4 << 20)
+ADDITIONS = {"hash": "HSET", "zset": "ZADD", "set": "SADD", "list": "RPUSH"}
 
 Command = tuple[object, ...]
 # A command, and a test of its reply.
@@ -79,7 +80,7 @@ def addition(group: Group, key: bytes, elements: range) -> Command:
             words.append(bytes(VERSION_BYTES) + value)
         else:
             words += [element, value] if group.kind == "zset" else [value]
-    return ({"hash": "HSET", "zset": "ZADD", "set": "SADD", "list": "RPUSH"}[group.kind], key, *words)
+    return (ADDITIONS[group.kind], key, *words)
 
 
 def additions(group: Group, data_bytes: int) -> Iterator[list[Command]]:
@@ -162,8 +163,10 @@ def main() -> None:
     commands = sum(it.result() for it in clients)
     print(f"use: {commands} commands, at most {peak >> 20} MiB that the kernel cannot reclaim")
     info = client.info("everything")
-    if info["stalled_commands"] != "0" or info["page_bytes"] == "0":
-        raise SystemExit(f"{info['stalled_commands']} stalled commands, {info['page_bytes']} bytes in pages")
+    if info["stalled_commands"] != "0":
+        raise SystemExit(f"{info['stalled_commands']} commands kept losing their data")
+    if info["page_bytes"] == "0":
+        raise SystemExit("no collection has pages")
 
 
 if __name__ == "__main__":

@@ -28,14 +28,16 @@ NAME = "user:__rand_int__"
 def fill(client: Client, command: str, key: str, count: int, padding: int = 0) -> None:
     """Adds elements with the names that redis-benchmark makes of `NAME`, and random padding."""
     name = b"$%d\r\nuser:%%012d%%b\r\n" % (len(NAME) + padding)
-    element = {"HSET": name + b"$7\r\n%07d\r\n", "ZADD": b"$7\r\n%07d\r\n" + name}.get(command, name)
+    score = b"$7\r\n%07d\r\n"
+    element = {"HSET": name + score, "ZADD": score + name}.get(command, name)
     for first in range(0, count, BATCH):
         numbers = range(first, min(count, first + BATCH))
         tails = [random.randbytes(padding) for _ in numbers] if padding else [b""] * len(numbers)
         values: list[tuple[object, ...]] = list(zip(numbers, tails))
         if command in ("HSET", "ZADD"):
             scores = (number * 7919 % 9_999_991 for number in numbers)
-            values = list(zip(numbers, tails, scores) if command == "HSET" else zip(scores, numbers, tails))
+            is_hash = command == "HSET"
+            values = list(zip(numbers, tails, scores) if is_hash else zip(scores, numbers, tails))
         words = len(numbers) * element.count(b"$") + 2
         head = b"*%d\r\n" % words + encode([command, key])[4:]
         client.socket.sendall(head + b"".join(element % it for it in values))
@@ -54,9 +56,13 @@ def wait_until_idle(client: Client) -> None:
     wait_until("the background work is done", is_idle)
 
 
-def table(heading: list[str], rows: list[list[str]]) -> None:
-    print("| " + " | ".join(heading) + " |\n|---" + "|--:" * (len(heading) - 1) + "|")
-    print("".join("| " + " | ".join(row) + " |\n" for row in rows))
+def print_row(*cells: str) -> None:
+    print("| " + " | ".join(cells) + " |", flush=True)
+
+
+def print_heading(*cells: str) -> None:
+    print_row(*cells)
+    print("|---" + "|--:" * (len(cells) - 1) + "|")
 
 
 def bystander(port: int, control: Connection) -> None:
@@ -103,7 +109,7 @@ def long_commands(options: argparse.Namespace) -> None:
     control, other_end = multiprocessing.Pipe()
     multiprocessing.Process(target=bystander, args=(server.port, other_end), daemon=True).start()
     wait_until_idle(client)
-    rows = []
+    print_heading("command", "takes, ms", "`SET` p99, ms", "`SET` maximum, ms")
     for name, source, commands in cases:
         client("COPY", "{a}" + source, "{a}k")
         control.send(True)
@@ -113,11 +119,10 @@ def long_commands(options: argparse.Namespace) -> None:
         control.send(False)
         latencies = control.recv()
         p99 = latencies[len(latencies) * 99 // 100]
-        rows.append([name, *(f"{it * 1000:.0f}" for it in (took, p99, latencies[-1]))])
+        print_row(name, *(f"{it * 1000:.0f}" for it in (took, p99, latencies[-1])))
         client("DEL", "{a}k", "{a}out")
     control.send(False)
     server.kill()
-    table(["command", "takes, ms", "`SET` p99, ms", "`SET` maximum, ms"], rows)
 
 
 def benchmark(server: Server, command: str, count: int, *options: object) -> float:
@@ -138,10 +143,11 @@ def first_command(server: Server, lookup: str) -> str:
 
 
 def restart(options: argparse.Namespace) -> None:
-    count, rows = options.elements or 5_000_000, []
+    count = options.elements or 5_000_000
+    print_heading("value", "after a stop, ms", "after `kill -9`, ms", "reads/s", "changes/s")
     for kind in [options.only] if options.only else COMMANDS:
         change, lookup = COMMANDS[kind]
-        for form, limit in [("whole", 0), ("with pages", count // 2)]:
+        for form, limit in [("with pages", count // 2), ("whole", 0)]:
             directory = f"{options.directory}/store"
             server = Server(options.server, directory, max_memory="4gb", max_whole_elements=limit)
             client = server.launch().connect()
@@ -160,8 +166,7 @@ def restart(options: argparse.Namespace) -> None:
             server.kill()
             shutil.rmtree(directory)
             rates = [f"{it / 1000:.0f} K" for it in (reads, writes)]
-            rows.append([f"{kind}, {form}", after_stop, after_crash, *rates])
-    table(["value", "after a stop, ms", "after `kill -9`, ms", "reads/s", "changes/s"], rows)
+            print_row(f"{kind}, {form}", after_stop, after_crash, *rates)
 
 
 def main() -> None:
