@@ -95,6 +95,13 @@ ERRORS = [
     "FT.SEARCH i * FILTER n 1",
     "FT.SEARCH i * FILTER n x 1",
     "FT.SEARCH i * GEOFILTER l 0 0 1 yd",
+    "FT.AGGREGATE i * WHAT",
+    "FT.AGGREGATE i * APPLY @unknown AS x",
+    "FT.AGGREGATE i * APPLY geodistance(1) AS x",
+    "FT.AGGREGATE i * GROUPBY 0 REDUCE QUANTILE 2 n 2",
+    "FT.AGGREGATE i * GROUPBY 1 @g REDUCE COUNT 0 AS g",
+    "FT.CURSOR DEL i 1",
+    "FT.CURSOR READ i 1",
     "FT.SUGADD suggestions word x",
     "FT.SUGGET 1 word",
 ]

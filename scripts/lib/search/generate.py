@@ -14,6 +14,32 @@ STOP_WORDS = ["the", "of", "is"]
 TAGS = ["a", "ab", "abc", "Red", "new york", "a-b", "x.y@z", "12", "1.5", "to be", "é", "true"]
 NUMBERS = ["0", "1", "2", "5", "-3", "2.5", "1e1", "100"]
 DOCUMENTS = 40
+COMPUTED_NUMBERS = [
+    "@m + @u * 2",
+    "abs(@m) - 1",
+    "floor(@m / 3)",
+    "@m > 4",
+    "strlen(@k)",
+    "contains(@k, 'b') + startswith(@k, 'a')",
+    "dayofweek(@u * 400000) + dayofyear(@u * 400000)",
+    "monthofyear(month(@u * 4000000)) + hour(@u * 999)",
+    "parsetime(timefmt(@u * 99999), '%FT%TZ')",
+    "floor(geodistance(@m, @u, '1,2') / 1000)",
+]
+COMPUTED_TEXTS = [
+    "upper(@k)",
+    "substr(@k, 1, 2)",
+    "substr(@k, -2, -1)",
+    "format('%s:%s', lower(@k), @m)",
+    "timefmt(@u * 999999, '%b %Y')",
+]
+FILTERS = ["@x >= 2", "@m < 9 && @u > 3", "@k != 'ab'"]
+# A `?` stands for a column of numbers.
+REDUCERS = [
+    *(f"{name} 1 @?" for name in ("SUM", "MIN", "MAX", "AVG", "STDDEV", "COUNT_DISTINCT")),
+    "QUANTILE 2 @? 0.5",
+    "FIRST_VALUE 4 @k BY @u DESC",
+]
 
 
 def escaped(text: str) -> str:
@@ -193,23 +219,34 @@ class Round:
 
     def aggregation(self) -> Command:
         words: Command = ["FT.AGGREGATE", "i", self.pick(["*", self.expression(1)])]
+        if self.chance(0.25):
+            return [*words, *self.steps_without_load()]
         words += ["LOAD", "3", "@k", "@m", "@u"]
-        numeric = ["@m + @u * 2", "abs(@m) - 1", "floor(@m / 3)", "@m > 4"]
-        filters = ["@x >= 2", "@m < 9 && @u > 3"]
-        if not (self.is_json and self.dialect == 3):
-            numeric, filters = [*numeric, "strlen(@k)"], [*filters, "@k != 'ab'"]
-        words += ["APPLY", self.pick(numeric), "AS", "x"]
+        # In dialect 3, Redis does not take a loaded JSON string for a string.
+        is_wrapped = self.is_json and self.dialect == 3
+        numbers, texts, filters = (
+            [it for it in choices if not (is_wrapped and "@k" in it)]
+            for choices in (COMPUTED_NUMBERS, COMPUTED_TEXTS, FILTERS)
+        )
+        words += ["APPLY", self.pick(numbers), "AS", "x", "APPLY", self.pick(texts), "AS", "y"]
         if self.chance(0.3):
             words += ["FILTER", self.pick(filters)]
         order = self.pick(["ASC", "DESC"])
         if self.chance(0.4):
-            count = self.pick(["MAX 7", "LIMIT 2 5", ""]).split()
-            return [*words, "SORTBY", "4", "@x", order, "@u", "ASC", *count]
-        key = self.pick(["@k", "@x"])
+            count = self.pick(["MAX 7", "LIMIT 2 5", "MAX 3 LIMIT 2 5", ""]).split()
+            return [*words, "SORTBY", "4", self.pick(["@x", "@y"]), order, "@u", "ASC", *count]
+        key = self.pick(["@k", "@x", "@y"])
         words += ["GROUPBY", "1", key, "REDUCE", "COUNT", "0", "AS", "count"]
-        for reducer in self.random.sample(["SUM", "MIN", "MAX", "AVG", "COUNT_DISTINCT"], 2):
-            words += ["REDUCE", reducer, "1", self.pick(["@u", "@x"]), "AS", reducer.lower()]
+        for at, reducer in enumerate(self.random.sample(REDUCERS, 3)):
+            words += ["REDUCE", *reducer.replace("?", self.pick("ux")).split(), "AS", f"r{at}"]
         return [*words, "SORTBY", "2", key, order, "LIMIT", "0", "100"]
+
+    def steps_without_load(self) -> list[str]:
+        """Steps on the values of the index."""
+        key, order = self.pick(["@k", "@m"]), self.pick(["ASC", "DESC"])
+        if self.chance(0.5):
+            return f"SORTBY 4 {key} {order} @u ASC LIMIT 1 9".split()
+        return f"GROUPBY 1 {key} REDUCE SUM 1 @u AS sum SORTBY 2 {key} {order} MAX 100".split()
 
     def command(self) -> Command:
         self.dialect, self.parameters = self.random.randint(1, 3), []
