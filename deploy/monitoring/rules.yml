@@ -287,11 +287,11 @@ groups:
             The leader's log gives the reason.
 
       - alert: FerricStoreIndexFillsMemory
-        expr: ferricstore_index_bytes / ferricstore_max_memory_bytes > 0.6
+        expr: ferricstore_index_bytes / ferricstore_max_memory_bytes > 0.5
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: The index uses more than 60 % of the memory budget.
+          summary: The index uses more than 50 % of the memory budget.
           description: >-
             Little memory is left to cache values, and new keys may soon be refused. Raise
             FERRICSTORE_MAX_MEMORY.
