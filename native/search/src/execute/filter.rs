@@ -11,7 +11,7 @@ use crate::query::{Clause, Pattern, Proximity};
 use crate::vector::Candidates;
 
 /// Documents of a bitmap whose processing counts as one unit of work.
-const DOCUMENTS_PER_WORK: u64 = 256;
+pub(super) const DOCUMENTS_PER_WORK: u64 = 256;
 
 /// The words through which a clause matched, for scores and proximity.
 pub(super) enum Evidence {
@@ -37,7 +37,9 @@ impl Execution<'_> {
         clause: &Clause,
         within: &RoaringBitmap,
     ) -> Result<(RoaringBitmap, Evidence)> {
-        self.meter.spend(1 + (within.len() / DOCUMENTS_PER_WORK) as usize)?;
+        // The cost of tags follows their own documents, so a rare one is cheap in any index.
+        let documents = if let Clause::Tags(..) = clause { 0 } else { within.len() };
+        self.meter.spend(1 + (documents / DOCUMENTS_PER_WORK) as usize)?;
         Ok(match clause {
             Clause::And(parts, proximity) => self.intersection(parts, *proximity, within)?,
             Clause::Or(alternatives) => {

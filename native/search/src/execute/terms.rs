@@ -3,6 +3,7 @@
 use roaring::{MultiOps, RoaringBitmap};
 
 use super::Execution;
+use super::filter::DOCUMENTS_PER_WORK;
 use crate::error::{Result, invalid};
 use crate::index::{Postings, TermId};
 use crate::limits::MAX_EXPANSIONS;
@@ -70,6 +71,7 @@ impl<'a> Execution<'a> {
         within: &RoaringBitmap,
     ) -> Result<RoaringBitmap> {
         if let [term] = terms {
+            self.meter.spend(self.postings(*term).len() / DOCUMENTS_PER_WORK as usize)?;
             return Ok(self.postings(*term).within(within));
         }
         let (mut single, mut bitmaps) = (Vec::new(), Vec::new());

@@ -12,6 +12,7 @@ use crate::arguments::{Arguments, keyword, unexpected_at};
 use crate::error::{Result, excerpt, invalid};
 use crate::limits::{MAX_LIST_ITEMS, MAX_RESULTS};
 use crate::query::QueryOptions;
+use crate::results::Cell;
 use crate::schema::{Definition, KeyType};
 
 const DEFAULT_CURSOR_COUNT: usize = 1000;
@@ -243,8 +244,17 @@ impl Binder {
             return Err(invalid!("LOAD cannot follow GROUPBY"));
         }
         for (source, name) in aliased(list)? {
-            if self.position(property(name)).is_none() {
-                self.add(property(name), self.origin(property(source))?)?;
+            let (name, origin) = (property(name), self.origin(property(source))?);
+            let is_sort_key = |origin: &Origin| origin.loader().is_some_and(Loader::is_sort_key);
+            match self.position(name) {
+                None => _ = self.add(name, origin)?,
+                // An earlier step has read the sort key. From here on, the value replaces it.
+                Some(at) if is_sort_key(&self.plan.columns[at].origin) && !is_sort_key(&origin) => {
+                    let loaded = self.add(name, origin)?;
+                    self.steps.push(Step::Apply(at, Expression::Column(loaded)));
+                    self.steps.push(Step::Apply(loaded, Expression::Constant(Cell::Missing)));
+                }
+                Some(_) => (),
             }
         }
         Ok(())

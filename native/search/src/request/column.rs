@@ -87,9 +87,13 @@ impl Loader {
             path: field.path.clone(),
             indexed_field: is_in_index.then_some(at),
             is_numeric: matches!(field.kind, FieldType::Numeric),
-            is_sort_key: field.sortable,
+            is_sort_key: field.folds_sort_key() || field.sortable && field.path.is_some(),
             folds_case: field.folds_sort_key(),
         }
+    }
+
+    pub fn is_sort_key(&self) -> bool {
+        self.is_sort_key
     }
 
     /// Whether it names one place in a document.
@@ -111,7 +115,7 @@ impl Loader {
     #[inline]
     pub fn look_up(&self, index: &Index, id: DocId) -> Option<Cell> {
         let field = &index.fields[self.indexed_field?];
-        if field.converted.contains(id) {
+        if self.path.is_some() && field.converted.contains(id) {
             return None;
         }
         let first = match &field.data {

@@ -227,6 +227,7 @@ fn loaded_sortable_field_keeps_its_case() {
     let index = Fixture::new("SCHEMA g TAG SORTABLE", &["k g Ab"]);
     assert_eq!(index.aggregate("* SORTBY 1 @g"), "[:1 [g ab]]");
     assert_eq!(index.aggregate("* LOAD 1 g SORTBY 1 @g"), "[:1 [g Ab]]");
+    assert_eq!(index.aggregate("* SORTBY 1 @g LOAD 1 g"), "[:1 [g Ab]]");
     assert_eq!(index.aggregate("* LOAD * SORTBY 1 @g"), "[:1 [g Ab]]");
     assert_eq!(index.search("* RETURN 2 __key g"), "[:1 k [__key k g Ab]]");
 }

@@ -11,7 +11,7 @@ use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
 use super::{
-    default_timeout, fault_of, find, limited_timeout, replies_with_part, view_request,
+    default_timeout, fault_of, find, limited_timeout, permit, replies_with_part, view_request,
     with_default_dialect,
 };
 use crate::node::context::{Args, Caller, Context, Fault, Handlers, Outcome, Rerun};
@@ -78,7 +78,7 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
         request.cursor().inspect(|_| ctx.reply.array(1));
         ctx.reply.bulk(&part);
     } else if let Some(options) = request.cursor() {
-        reply_with_cursor(ctx, Cursor::new(owner(ctx, live.id), query, options))?;
+        reply_with_cursor(ctx, Cursor::new(owner(ctx, live.id, args[1]), query, options))?;
     } else {
         query.take_reply().write(ctx.reply);
     }
@@ -194,8 +194,9 @@ fn explain(ctx: &mut Context<'_, '_>, args: Args<'_>, as_lines: bool) -> Outcome
     Ok(())
 }
 
-fn owner(ctx: &Context<'_, '_>, index: u64) -> Owner {
-    Owner { index, user: ctx.caller.session.account().name().to_vec() }
+fn owner(ctx: &Context<'_, '_>, index: u64, name: &[u8]) -> Owner {
+    let user = ctx.caller.session.account().name().to_vec();
+    Owner { index, name: (ctx.db, name.to_vec()), user }
 }
 
 fn reply_with_cursor(ctx: &mut Context<'_, '_>, mut cursor: Cursor) -> Outcome {
@@ -215,8 +216,13 @@ fn take_cursor(
     let live = find(ctx, args, args[2])?.ok_or_else(|| no_such_index(args[2]))?;
     let id = parse_i64(args[3]).and_then(|id| u64::try_from(id).ok());
     let id = id.ok_or(Fault::error("Bad cursor ID"))?;
-    let cursor = ctx.caller.server.search().cursors().take(&owner(ctx, live.id), id);
-    Ok((live, id, cursor))
+    let search = ctx.caller.server.search();
+    let cursor = search.cursors().take(&owner(ctx, live.id, args[2]), id);
+    let Some(own) = cursor.as_ref().and_then(|it| search.with_id(it.owner.index)) else {
+        return Ok((live, id, None));
+    };
+    permit(ctx, args, &own.definition, false)?;
+    Ok((own, id, cursor))
 }
 
 /// `FT.CURSOR READ index cursor [COUNT count]`

@@ -23,15 +23,16 @@ const TOO_MANY: Fault = Fault::error(
 );
 
 /// The index and the user that a cursor belongs to.
-#[derive(PartialEq, Eq)]
 pub(crate) struct Owner {
     pub(crate) index: u64,
+    /// The database and the name in the command. An alias may be given to another index later.
+    pub(crate) name: (u16, Vec<u8>),
     pub(crate) user: Vec<u8>,
 }
 
 pub(crate) struct Cursor {
     id: u64,
-    owner: Owner,
+    pub(crate) owner: Owner,
     pub(crate) query: Query,
     /// Rows per reply.
     pub(crate) count: usize,
@@ -81,11 +82,16 @@ impl Cursors {
 
     pub(crate) fn take(&self, owner: &Owner, id: u64) -> Option<Cursor> {
         let mut all = self.0.lock();
-        all.get(&id).filter(|cursor| cursor.owner == *owner)?;
+        let own = &all.get(&id)?.owner;
+        if own.user != owner.user || own.index != owner.index && own.name != owner.name {
+            return None;
+        }
         all.remove(&id)
     }
 
-    pub(super) fn remove_idle(&self) {
-        self.0.lock().retain(|_, cursor| time::since(cursor.used) < cursor.max_idle);
+    /// Ends the cursors that are idle, or whose index is gone.
+    pub(super) fn remove_unused(&self, exists: impl Fn(u64) -> bool) {
+        let is_used = |it: &Cursor| time::since(it.used) < it.max_idle && exists(it.owner.index);
+        self.0.lock().retain(|_, cursor| is_used(cursor));
     }
 }

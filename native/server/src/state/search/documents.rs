@@ -147,9 +147,10 @@ pub(super) struct Reader<'a> {
     pub(super) touches: bool,
     /// See [`retry_while_locked`].
     pub(super) transactions: &'a AtomicUsize,
-    /// After the first fetch: the keys from the current one on that have been fetched together.
-    /// They are not fetched together again, because a small cache would evict them each time.
-    pub(super) read_ahead: Option<usize>,
+    /// Whether the keys have been documents a moment ago. Otherwise a key's type is checked first,
+    /// which takes another read of the disk but never loads a large value of another type.
+    pub(super) expects_documents: bool,
+    pub(super) has_fetched: bool,
 }
 
 impl Reader<'_> {
@@ -167,26 +168,26 @@ impl Reader<'_> {
         fields: &Fields,
     ) -> Result<Vec<Option<Value>>, Fault> {
         let together = &names[..names.len().min(max_keys)];
-        let values = retry_until_loaded(access, |access| {
+        retry_until_loaded(access, |access| {
             let values = retry_while_locked(self.transactions, || {
                 with_steady_clock(access, |it, now_ms| {
                     self.read_resident(it, together, fields, now_ms)
                 })
             });
-            if matches!(values, Err(Fault::Rerun(Rerun::Cold))) && self.read_ahead < Some(1) {
-                let noted = access.read_ahead(|access| {
-                    let fits = |name: &&Arc<[u8]>| {
+            // A large value takes two fetches, of its record and of its object. Each reads ahead.
+            if matches!(values, Err(Fault::Rerun(Rerun::Cold))) {
+                self.has_fetched = true;
+                access.read_ahead(|access| {
+                    for name in names {
                         access.look_for(&self.key(access, name), Part::Value);
-                        !access.is_fetch_full()
-                    };
-                    names.iter().take_while(fits).count()
+                        if access.is_fetch_full() {
+                            break;
+                        }
+                    }
                 });
-                self.read_ahead = Some(noted.max(1));
             }
             values
-        })?;
-        self.read_ahead = self.read_ahead.map(|keys| keys.saturating_sub(values.len()));
-        Ok(values)
+        })
     }
 
     fn read_resident(
@@ -202,7 +203,7 @@ impl Reader<'_> {
             match self.take(&mut locked, key, fields, now_ms, &mut bytes) {
                 Ok(Some(value)) => taken.push(value),
                 // The first fetch may bring all the keys, so that they can be read together.
-                Err(cold @ Fault::Rerun(Rerun::Cold)) if self.read_ahead.is_none() => {
+                Err(cold @ Fault::Rerun(Rerun::Cold)) if !self.has_fetched => {
                     return Err(cold);
                 }
                 _ if !taken.is_empty() => break,
@@ -267,11 +268,15 @@ impl Reader<'_> {
         let is_document = |meta: Meta| {
             meta.kind == kind_of(self.key_type) && !(1..now_ms).contains(&meta.end_ms())
         };
-        if !locked.value_info(key)?.is_some_and(|info| is_document(info.meta)) {
+        if !self.expects_documents
+            && !locked.value_info(key)?.is_some_and(|info| is_document(info.meta))
+        {
             return Ok(Some(Taken::Copied(None)));
         }
         let entry = if self.touches { locked.get(key)? } else { locked.peek(key)? };
-        let Some(entry) = entry else { return Ok(Some(Taken::Copied(None))) };
+        let Some(entry) = entry.filter(|it| is_document(it.meta)) else {
+            return Ok(Some(Taken::Copied(None)));
+        };
         if paged_bytes(&entry).is_some() {
             return Ok(None);
         }

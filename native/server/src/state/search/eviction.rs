@@ -88,6 +88,13 @@ impl Search {
             candidates.extend(keys.into_iter().map(|key| (live.db, key)));
         }
         self.lacks_victims.store(candidates.is_empty(), Relaxed);
+        if !candidates.is_empty() && !self.has_evicted.swap(true, Relaxed) {
+            log::warn!(
+                "search indexes take half of the memory budget, so maxmemory-policy {} evicts \
+                 their documents; drop an index or raise FERRICSTORE_MAX_MEMORY to keep them",
+                eviction.policy().name
+            );
+        }
         let shards = engine.shards() as u16;
         let keys =
             candidates.iter().map(|(db, it)| access.key(*db, slot::shard_of(it, shards), it));

@@ -128,15 +128,16 @@ impl LiveIndex {
         self.backlog.lock().is_long()
     }
 
-    /// With `touches`, a read counts as a use of the key.
-    pub(super) fn reader(&self, engine: &Engine, touches: bool) -> Reader<'_> {
+    /// A reader of changed keys.
+    pub(super) fn reader(&self, engine: &Engine) -> Reader<'_> {
         Reader {
             db: self.db,
             shards: engine.shards() as u16,
             key_type: self.definition.key_type(),
-            touches,
+            touches: false,
             transactions: &self.transactions,
-            read_ahead: None,
+            expects_documents: false,
+            has_fetched: false,
         }
     }
 
@@ -243,7 +244,7 @@ impl LiveIndex {
         if keys.is_empty() {
             return Ok(());
         }
-        let (mut reader, fields) = (self.reader(engine, false), self.indexed_fields());
+        let (mut reader, fields) = (self.reader(engine), self.indexed_fields());
         let (mut unread, mut outcome) = (Vec::new(), Ok(()));
         self.store_values(contents, engine, |store| {
             for (number, key) in keys.iter().enumerate() {

@@ -80,7 +80,7 @@ impl Indexer {
                 task.save(search, engine);
             }
         }
-        search.cursors().remove_idle();
+        search.cursors().remove_unused(|index| search.with_id(index).is_some());
         search.memory().publish(engine);
         search.set_throttled(self.tasks.iter().any(|task| task.live.backlog.lock().is_long()));
         search.waiters.end_round(&search.registry.load());

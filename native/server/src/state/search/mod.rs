@@ -70,6 +70,8 @@ pub(crate) struct Search {
     evicting: Mutex<()>,
     /// The last eviction has found no document that its policy allows.
     lacks_victims: AtomicBool,
+    /// The first eviction has been logged.
+    has_evicted: AtomicBool,
     cursors: Cursors,
     waiters: Waiters,
     scans: AtomicU64,
@@ -98,6 +100,7 @@ impl Default for Search {
             memory: Arc::default(),
             evicting: Mutex::new(()),
             lacks_victims: AtomicBool::new(false),
+            has_evicted: AtomicBool::new(false),
             cursors: Cursors::default(),
             waiters: Waiters::default(),
             scans: AtomicU64::new(0),
@@ -345,6 +348,10 @@ impl Search {
         mut accepts: impl FnMut(&LiveIndex) -> bool,
     ) -> Option<Arc<LiveIndex>> {
         self.registry.load().covering(db, key).find(|live| accepts(live)).cloned()
+    }
+
+    pub(crate) fn with_id(&self, id: u64) -> Option<Arc<LiveIndex>> {
+        self.registry.load().live().find(|live| live.id == id).cloned()
     }
 
     pub(crate) fn memory(&self) -> &Memory {

@@ -38,6 +38,11 @@ pub(crate) struct QueryContext<'c> {
 }
 
 impl QueryContext<'_> {
+    fn reader<'l>(&self, live: &'l LiveIndex) -> Reader<'l> {
+        let touches = self.view.touches;
+        Reader { touches, expects_documents: true, ..live.reader(self.view.engine) }
+    }
+
     fn run<R>(
         &self,
         charge: &Charge,
@@ -143,7 +148,7 @@ impl Query {
         if query.run.need() == Need::Documents && query.run.match_count() <= MAX_QUICK_HITS {
             let keys: Vec<_> = query.run.next_keys().cloned().collect();
             let fields = Fields::of(query.run.hash_fields());
-            let reader = live.reader(context.view.engine, context.view.touches);
+            let reader = context.reader(live);
             let values = reader.read_small(access, &keys, &fields, MAX_QUICK_BYTES)?;
             if live.backlog.lock().may_have_changed(&keys, changes) {
                 return None;
@@ -207,7 +212,7 @@ impl Query {
         needed_changes: u64,
         mut restart: Restart<'_>,
     ) -> Result<(), Stop> {
-        let mut reader = live.reader(context.view.engine, context.view.touches);
+        let mut reader = context.reader(live);
         let now_ms = access.expiry_clock_ms();
         let mut is_verifying = false;
         loop {
@@ -261,7 +266,8 @@ impl Query {
             }
             // Memory can be reclaimed only between epochs.
             access.unpinned(|| ());
-            let values = reader.read(access, &keys, MAX_KEYS_TOGETHER, &fields)?;
+            let values = reader.read(access, &keys, MAX_KEYS_TOGETHER, &fields);
+            let values = values.map_err(|fault| unreadable(&keys, fault))?;
             let (backlog, is_alone) = (live.backlog.lock(), access.is_in_transaction());
             let document = |(value, key): (Option<Value>, &Arc<[u8]>)| {
                 let key = std::slice::from_ref(key);
@@ -325,4 +331,15 @@ struct Document {
     value: Option<Value>,
     /// Whether the key has certainly not been written since the index read it.
     is_unchanged: bool,
+}
+
+/// Names the document in the error of a read, which is that of its first key.
+fn unreadable(keys: &[Arc<[u8]>], fault: Fault) -> Fault {
+    let (Fault::Error(cause), Some(key)) = (&fault, keys.first()) else { return fault };
+    let (key, cause) = (key[..key.len().min(128)].escape_ascii(), cause.trim_start_matches("ERR "));
+    format!(
+        "ERR the query cannot read {key} ({cause}); name single fields in LOAD or RETURN, or leave \
+         that key out"
+    )
+    .into()
 }

@@ -309,7 +309,7 @@ impl LiveIndex {
         });
         drop(access.take_missing());
         let Some(Cut { changes, keys, indexed, copied }) = cut? else { return Ok(false) };
-        let (reader, fields) = (self.reader(request.engine, false), self.indexed_fields());
+        let (reader, fields) = (self.reader(request.engine), self.indexed_fields());
         let mut unread = Vec::new();
         self.store_values(contents, request.engine, |store| {
             for (key, taken) in keys.iter().zip(indexed) {
@@ -340,7 +340,7 @@ impl LiveIndex {
         copies: Option<&Copies>,
         now_ms: u64,
     ) -> Result<Option<Cut>, Fault> {
-        let (reader, fields) = (self.reader(request.engine, false), self.indexed_fields());
+        let (reader, fields) = (self.reader(request.engine), self.indexed_fields());
         let mut locked = access.acquire_every()?;
         // Reading an expired key adds it to the backlog, which therefore cannot stay locked.
         let keys: Vec<_> = self.backlog.lock().keys().take(MAX_CUT_KEYS + 1).cloned().collect();

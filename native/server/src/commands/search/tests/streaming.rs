@@ -63,12 +63,15 @@ fn a_result_beyond_the_budget_is_refused_whole_and_can_be_read_by_a_cursor() {
 }
 
 #[test]
-fn one_field_of_cold_hits_needs_little_memory() {
+fn one_field_of_cold_hits_needs_little_memory_and_no_names() {
     let _simulation = simulated();
     let mut store = catalog();
+    let names_fetched = store.server.engine().stats().names_fetched;
     let reply = store.ask("FT.SEARCH i * RETURN 1 views LIMIT 0 9999");
     assert_eq!(items(&reply).len(), 1 + 2 * DOCUMENTS);
-    assert!(store.server.engine().stats().memory_bytes() < BUDGET * 5 / 4);
+    let stats = store.server.engine().stats();
+    assert!(stats.memory_bytes() < BUDGET * 5 / 4);
+    assert_eq!(stats.names_fetched, names_fetched);
 }
 
 #[test]
@@ -82,6 +85,18 @@ fn a_cursor_sees_acknowledged_writes_and_ends_with_an_error_after_a_rebuild() {
     store.write("SWAPDB 0 1");
     assert!(store.say(&read).starts_with("ERR the index has been rebuilt"));
     assert!(store.say(&read).starts_with("Cursor not found"));
+}
+
+#[test]
+fn a_cursor_outlasts_its_alias_and_ends_with_its_index() {
+    let mut store = with_index();
+    store.write("HSET d:3 n 3; FT.CREATE j PREFIX 1 e: SCHEMA n NUMERIC; FT.ALIASADD a i");
+    let reply = store.ask("FT.AGGREGATE a * SORTBY 1 @n WITHCURSOR COUNT 1");
+    store.write("FT.ALIASUPDATE a j");
+    let read = format!("FT.CURSOR READ a {}", text(&items(&reply)[1]));
+    assert!(store.say(&read).starts_with("3 n 2 "));
+    store.write("FT.DROPINDEX i");
+    wait_until!(store.server.search().memory().bytes() == 0);
 }
 
 #[test]
