@@ -7,7 +7,8 @@ its result depends on their neighbors. A disputed document is therefore indexed 
 difference is accepted if Redis then agrees with FerricStore.
 
 The generator also avoids two cases of dialect 3 on JSON. Redis omits a returned field that is an
-empty array, and its expressions do not take a loaded string as a string. The differences of
+empty array, and its expressions do not take a loaded string as a string. And it avoids `@f:` with
+an INFIELDS that lacks `f`, after which Redis can ignore conditions on tags. The differences of
 aggregations are in docs/reference/aggregation.md.
 """
 

@@ -205,7 +205,7 @@ class Round:
             f"FILTER m {self.pick(NUMBERS)} {self.pick(['+inf', '(9'])}",
             "GEOFILTER l 1 41 200 km",
             "INKEYS 4 d1 d2 d3 none",
-            "INFIELDS 1 t",
+            "VERBATIM" if "@b" in query else "INFIELDS 1 t",
             "VERBATIM",
         ]
         words += (

@@ -57,6 +57,22 @@ pub(crate) fn decode_parts<T>(
     parts: &[&[u8]],
     contents: impl Fn(&mut BlockReader<'_>) -> io::Result<T>,
 ) -> Result<(Definition, Vec<T>)> {
+    match decode_altered_parts(parts, contents)? {
+        (newest, None, contents) => Ok((newest, contents)),
+        _ => Err(not_altered_everywhere()),
+    }
+}
+
+fn not_altered_everywhere() -> Error {
+    invalid!("TRYAGAIN some groups lack fields of the index; if that lasts, repeat FT.ALTER")
+}
+
+/// The same while `FT.ALTER` has reached only some groups: the newest definition, the oldest if
+/// that differs, and the contents.
+fn decode_altered_parts<T>(
+    parts: &[&[u8]],
+    contents: impl Fn(&mut BlockReader<'_>) -> io::Result<T>,
+) -> Result<(Definition, Option<Definition>, Vec<T>)> {
     let decode = |mut bytes: &[u8]| {
         let mut input = BlockReader::new(&mut bytes);
         ensure(input.u32()? == PART_VERSION, "another version")?;
@@ -66,11 +82,16 @@ pub(crate) fn decode_parts<T>(
     let decoded = parts.iter().map(|bytes| decode(bytes)).collect::<io::Result<(Vec<_>, Vec<_>)>>();
     let (mut definitions, contents) =
         decoded.map_err(|error| invalid!("Cannot read a group's result: {error}"))?;
+    definitions.sort_by_key(Vec::len);
     definitions.dedup();
-    let [arguments] = definitions.as_slice() else {
-        return Err(invalid!("The groups have different definitions of the index"));
-    };
-    Ok((Definition::parse(&arguments.iter().map(Vec::as_slice).collect::<Vec<_>>())?, contents))
+    let parse =
+        |it: &Vec<Vec<u8>>| Definition::parse(&Vec::from_iter(it.iter().map(Vec::as_slice)));
+    let mut definitions = definitions.iter().map(parse).collect::<Result<Vec<_>>>()?;
+    let is_chain = definitions.windows(2).all(|pair| pair[1].extends(&pair[0]));
+    let newest = definitions.pop().filter(|_| is_chain).ok_or_else(|| {
+        invalid!("The groups have different definitions of the index; drop it and create it again")
+    })?;
+    Ok((newest, definitions.into_iter().next(), contents))
 }
 
 pub(super) fn encode(
@@ -125,10 +146,13 @@ impl Reply {
         parts: &[&[u8]],
         context: &Context<'_>,
     ) -> std::result::Result<Reply, Error> {
-        let (definition, parts) = decode_parts(parts, Part::read)?;
+        let (definition, oldest, parts) = decode_altered_parts(parts, Part::read)?;
         let is_search = parts.iter().all(|part| part.kind == SEARCH);
         let parse = if is_search { Request::search } else { Request::aggregate };
         let request = parse(&Arc::new(definition), arguments)?;
+        if oldest.is_some_and(|it| request.for_predecessor(&Arc::new(it), arguments).is_none()) {
+            return Err(not_altered_everywhere());
+        }
         let (plan, meter) = (&*request.plan, WorkMeter::new(context));
         let (mut total, mut results, mut groups) = (0_usize, Vec::new(), Vec::new());
         for part in parts {

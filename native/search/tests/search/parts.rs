@@ -84,3 +84,17 @@ fn large_part_holds_groups_instead_of_rows() {
         assert_eq!(whole.show(merged), whole.aggregate(line));
     }
 }
+
+#[test]
+fn parts_merge_while_only_some_groups_are_altered_unless_a_new_field_is_needed() {
+    let indexes = [
+        Fixture::new("SCHEMA n NUMERIC added TAG", &["1 n 1 added x"]),
+        Fixture::new("SCHEMA n NUMERIC", &["2 n 1 added x"]),
+    ];
+    let merged = |line: &str| {
+        let parts = indexes.each_ref().map(|it| it.part(&it.request(line).unwrap(), &CONTEXT));
+        indexes[0].show(Reply::from_parts(&slices(&arguments(line)), &slices(&parts), &CONTEXT))
+    };
+    assert_eq!(merged("@n:[1,1] NOCONTENT"), "[:2 1 2]");
+    assert_contains(&merged("@added:{x} NOCONTENT"), "-TRYAGAIN");
+}
