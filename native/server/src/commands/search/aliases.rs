@@ -28,6 +28,9 @@ fn set(ctx: &mut Context<'_, '_>, args: Args<'_>, replaces: bool) -> Outcome {
     change_definitions(ctx, |ctx, stored| {
         let target = stored.iter().find(|it| it.is(ctx.db, args[2])).ok_or(UNKNOWN_TARGET)?;
         permit_stored(ctx, args, target)?;
+        // The alias would take the queries of an index with its name once that is dropped.
+        let mut namesakes = stored.iter().filter(|it| it.is(ctx.db, args[1]));
+        namesakes.try_for_each(|index| permit_stored(ctx, args, index))?;
         match remove(ctx, args, stored)? {
             Some(_) if replaces => {}
             // Another group may lack the alias, and then gets a different one.

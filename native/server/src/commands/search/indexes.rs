@@ -17,7 +17,7 @@ use super::{
     DEFAULT_TIMEOUT, accept, change_definitions, deadline, fault_of, find, permit, permit_stored,
     replies_with_part, view_request, wait_for_build,
 };
-use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
+use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::state::search::definitions::{self, CORRUPT, StoredIndex, resolve};
 use crate::state::search::documents::retry_until_loaded;
 use crate::state::search::index::LiveIndex;
@@ -58,9 +58,13 @@ fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         Some(_) => Err(Fault::error(INDEX_EXISTS)),
         None => Ok(()),
     };
-    check_name(&definitions::read(ctx.access)?)?;
+    let stored = definitions::read(ctx.access)?;
+    check_name(&stored)?;
     let definition = Definition::parse(&args[2..]).map_err(|error| error.to_string())?;
     permit(ctx, args, &definition, true)?;
+    // The index would take the queries of an alias with its name.
+    let hidden = resolve(&stored, db, name);
+    hidden.iter().try_for_each(|index| permit_stored(ctx, args, index))?;
     let is_full = search.refuses_growth(ctx.caller.server.config().eviction());
     if search.limits_writes() && is_full && !ctx.caller.session.is_source {
         return Err(Fault::error(OUT_OF_MEMORY));
@@ -68,6 +72,10 @@ fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let mut locked = ctx.access.acquire(&key)?;
     let (_, mut indexes) = definitions::load(&mut locked, &key)?;
     check_name(&indexes)?;
+    // An alias that has appeared since then was not checked.
+    if resolve(&indexes, db, name) != hidden {
+        return Err(Fault::Rerun(Rerun::Contended));
+    }
     indexes.push(StoredIndex::new(db, name, definition.arguments()));
     definitions::store(&mut locked, &key, &indexes)?;
     search.note_definitions_changed();

@@ -33,6 +33,18 @@ fn an_alias_takes_over_when_the_index_of_its_name_is_dropped() {
 }
 
 #[test]
+fn a_user_cannot_take_the_name_or_alias_of_an_index_over_other_keys() {
+    let _simulation = simulated();
+    let mut store = with_index();
+    store.write("FT.ALIASADD a i; ACL SETUSER u on >p ~own:* +@all; AUTH u p");
+    store.write("FT.CREATE own PREFIX 1 own: SCHEMA n NUMERIC");
+    let create = "FT.CREATE a PREFIX 1 own: SCHEMA n NUMERIC";
+    for line in [create, "FT.ALIASADD i own", "FT.ALIASUPDATE a own", "FT.ALIASDEL a"] {
+        assert!(store.say(line).starts_with("NOPERM"), "{line}");
+    }
+}
+
+#[test]
 fn an_added_field_covers_the_existing_documents() {
     let _simulation = simulated();
     let mut store = with_index();
