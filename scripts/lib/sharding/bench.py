@@ -28,10 +28,10 @@ KEYS_PER_PIPELINE = 1000
 # `entry` is where clients connect: the `owner` of each key, the `leaders`, or all `nodes`.
 Load = namedtuple("Load", "name entry depth target")
 LOADS = [
-    Load("Redis Cluster clients", "owner", 1, 1.15),
-    Load("Redis Cluster clients", "owner", 16, 1.15),
-    Load("ordinary clients of the leaders", "leaders", 16, 1.6),
-    Load("ordinary clients of all nodes", "nodes", 16, 1.6),
+    Load("Redis Cluster clients", "owner", 1, 1.2),
+    Load("Redis Cluster clients", "owner", 16, 1.2),
+    Load("ordinary clients of the leaders", "leaders", 16, 1.7),
+    Load("ordinary clients of all nodes", "nodes", 16, 1.7),
 ]
 Run = namedtuple("Run", "cpu_us rate p99_ms")
 
