@@ -18,6 +18,7 @@ use crate::words::fold;
 pub(super) type Values<'a> = &'a [Cow<'a, Cell>];
 
 #[derive(Clone, Copy)]
+#[expect(clippy::enum_variant_names, reason = "each is a function of one type")]
 pub(crate) enum Function {
     OfNumber(fn(f64) -> f64),
     /// Of a Unix time in seconds.

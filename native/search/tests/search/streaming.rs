@@ -97,7 +97,7 @@ fn cursor_holds_a_position_instead_of_rows() {
 }
 
 fn start(index: &Fixture, line: &str) -> Run {
-    index.index.query(&index.aggregation(line).unwrap(), &CONTEXT).unwrap()
+    index.index.query(&index.aggregation(line).expect("it parses"), &CONTEXT).expect("it runs")
 }
 
 /// Of six documents with the tag `a`: removes 2, takes the tag from 3, changes 4, and adds one.

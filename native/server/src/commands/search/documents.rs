@@ -42,7 +42,7 @@ fn write_document(ctx: &mut Context<'_, '_>, definition: &Definition, name: &[u8
     let (key, lookup, now_ms) = (ctx.key(name), Lookup::new(ctx), ctx.expiry_clock_ms());
     let Context { access, reply, .. } = ctx;
     let written = lookup.view_as::<Hash, _>(access, &key, |held| {
-        let fields = held.map(|held| held.view.live(now_ms)).filter(|it| it.len() > 0);
+        let fields = held.map(|held| held.view.live(now_ms)).filter(|it| !it.is_empty());
         let Some(fields) = fields else { return Ok(false) };
         reply.array(2 * fields.len());
         fields.for_each(|name, field| [name, field.value].iter().for_each(|it| reply.bulk(it)));
