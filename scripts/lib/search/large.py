@@ -24,8 +24,10 @@ DOCUMENT_BYTES = 100_000
 CATEGORIES = 10
 RUNS = 5
 SET_INTERVAL_S = 0.002
-SCHEMA = "FT.CREATE i PREFIX 1 d: SCHEMA category TAG SORTABLE price NUMERIC SORTABLE".split()
-FACETS = "FT.AGGREGATE i * GROUPBY 1 @category REDUCE COUNT 0 AS n TIMEOUT 60000".split()
+FIELDS = ["category", "TAG", "SORTABLE", "price", "NUMERIC", "SORTABLE"]
+SCHEMA = ["FT.CREATE", "i", "PREFIX", "1", "d:", "SCHEMA", *FIELDS]
+GROUPING = ["GROUPBY", "1", "@category", "REDUCE", "COUNT", "0", "AS", "n"]
+FACETS = ["FT.AGGREGATE", "i", "*", *GROUPING, "TIMEOUT", "60000"]
 
 Command = list[str | int | bytes]
 

@@ -348,7 +348,7 @@ mod tests {
         for setting in mutable().filter(|it| it.parameter_kind != Kind::Text) {
             let (config, name) = (config(), setting.parameter.expect("a name"));
             let before = value(&config, name);
-            let mut candidates = vec!["2097152", "77", "no", "yes"];
+            let mut candidates = vec!["2097152", "77", "2", "no", "yes"];
             if let Kind::Choice(choices) = setting.parameter_kind {
                 candidates = choices.to_vec();
             }
