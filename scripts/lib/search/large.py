@@ -24,6 +24,7 @@ DOCUMENT_BYTES = 100_000
 CATEGORIES = 10
 RUNS = 5
 SET_INTERVAL_S = 0.002
+SET_SECONDS = 5
 FIELDS = ["category", "TAG", "SORTABLE", "price", "NUMERIC", "SORTABLE"]
 SCHEMA = ["FT.CREATE", "i", "PREFIX", "1", "d:", "SCHEMA", *FIELDS]
 GROUPING = ["GROUPBY", "1", "@category", "REDUCE", "COUNT", "0", "AS", "n"]
@@ -106,19 +107,33 @@ def cold(server: Server, count: int) -> None:
         if sum(len(fields) == 2 for fields in reply[2::2]) != count:
             raise SystemExit("FT.SEARCH has not returned every document")
 
+    def restart() -> None:
+        """Leaves no document in memory."""
+        nonlocal client, pid
+        server.stop()
+        client = server.launch().connect()
+        pid = int(client.info("server")["process_id"])
+        count_facets(client, count)
+
+    def compare(state: str, prepare: Callable[[], None]) -> None:
+        seconds: dict[str, list[float]] = {"HGET": [], "FT.SEARCH": []}
+        peaks_kib = dict.fromkeys(seconds, 0)
+        for _ in range(RUNS):
+            for name, work in ("HGET", hget), ("FT.SEARCH", search):
+                prepare()
+                Path(f"/proc/{pid}/clear_refs").write_text("5", encoding="utf-8")
+                seconds[name].append(seconds_of(work))
+                peaks_kib[name] = max(peaks_kib[name], process_number(pid, "status", "VmHWM"))
+        print(f"  one field of {count:,} documents, {state}")
+        for name, times in seconds.items():
+            share = (peaks_kib[name] - empty_kib) / 1024 / BUDGET_MIB
+            print(f"    {name}: {summary(times)}, {share:.2f} × the budget")
+        ratio = statistics.median(seconds["FT.SEARCH"]) / statistics.median(seconds["HGET"])
+        print(f"    FT.SEARCH takes {ratio:.2f} × as long as HGET")
+
     hget()
-    seconds: dict[str, list[float]] = {"HGET": [], "FT.SEARCH": []}
-    peaks_kib = dict.fromkeys(seconds, 0)
-    for _ in range(RUNS):
-        for name, work in ("HGET", hget), ("FT.SEARCH", search):
-            Path(f"/proc/{pid}/clear_refs").write_text("5", encoding="utf-8")
-            seconds[name].append(seconds_of(work))
-            peaks_kib[name] = max(peaks_kib[name], process_number(pid, "status", "VmHWM"))
-    for name, times in seconds.items():
-        share = (peaks_kib[name] - empty_kib) / 1024 / BUDGET_MIB
-        print(f"  one field of {count:,} by {name}: {summary(times)}, {share:.2f} × the budget")
-    ratio = statistics.median(seconds["FT.SEARCH"]) / statistics.median(seconds["HGET"])
-    print(f"  FT.SEARCH takes {ratio:.2f} × as long as HGET")
+    compare("read again", lambda: None)
+    compare("after a restart", restart)
 
     before = process_number(pid, "io", "read_bytes")
     times = [seconds_of(lambda: count_facets(client, count)) for _ in range(RUNS)]
@@ -126,11 +141,15 @@ def cold(server: Server, count: int) -> None:
     print(f"  facet count: {summary(times)}, {read:,} bytes read")
 
     def queries() -> None:
-        for _ in range(RUNS):
+        end = time.monotonic() + SET_SECONDS
+        while time.monotonic() < end:
             search()
             count_facets(client, count)
 
-    print(f"  p99 of SET alone: {set_p99_during(server.port, lambda: time.sleep(2))}")
+    def idle() -> None:
+        time.sleep(SET_SECONDS)
+
+    print(f"  p99 of SET alone: {set_p99_during(server.port, idle)}")
     print(f"  p99 of SET during both queries: {set_p99_during(server.port, queries)}", flush=True)
 
 

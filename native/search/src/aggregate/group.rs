@@ -1,6 +1,7 @@
 //! `GROUPBY`, which holds the keys and the reducers' states of each group.
 
 use std::hash::{Hash, Hasher};
+use std::sync::Arc;
 
 use indexmap::{Equivalent, IndexMap};
 use smallvec::SmallVec;
@@ -13,6 +14,9 @@ use crate::results::{Cell, Row};
 
 /// Estimated bytes of a group beyond its keys and accumulators.
 const GROUP_BYTES: usize = 2 * ALLOCATION_BYTES + 72;
+
+/// A prime, so that texts at regular distances take different slots.
+const ADDRESS_SLOTS: usize = 509;
 
 struct GroupKey(Box<[Cell]>);
 
@@ -51,6 +55,14 @@ struct Group {
 }
 
 impl Group {
+    #[inline]
+    fn add(&mut self, reducers: &[Reducer], row: &Row, meter: &WorkMeter<'_>) -> Result<()> {
+        let added = reducers.iter().zip(&mut self.accumulators).map(|(it, to)| it.add(to, row));
+        let bytes = added.sum();
+        self.grow(bytes, meter)
+    }
+
+    #[inline]
     fn grow(&mut self, bytes: usize, meter: &WorkMeter<'_>) -> Result<()> {
         self.bytes += bytes;
         if bytes > 0 { meter.allocate(bytes) } else { Ok(()) }
@@ -59,7 +71,12 @@ impl Group {
 
 /// The groups, in the order of their first members.
 #[derive(Default)]
-pub(super) struct Groups(IndexMap<GroupKey, Group>);
+pub(super) struct Groups {
+    all: IndexMap<GroupKey, Group>,
+    /// The likely positions of groups with one text as their key, by its address. Equal tags from
+    /// an index share their text, so most rows of a facet count need no hashing.
+    by_address: Vec<usize>,
+}
 
 impl Groups {
     /// Adds a row to its group. If keys are lists, it is in one for each combination of elements.
@@ -70,6 +87,12 @@ impl Groups {
         row: &Row,
         meter: &WorkMeter<'_>,
     ) -> Result<()> {
+        if let [key] = keys
+            && let Cell::Text(text) = row.cell(*key)
+        {
+            meter.spend(1 + reducers.len())?;
+            return self.group_of_text(text, reducers, meter)?.add(reducers, row, meter);
+        }
         let mut chosen: SmallVec<[usize; 4]> = SmallVec::from_elem(0, keys.len());
         loop {
             meter.spend(1 + keys.len() + reducers.len())?;
@@ -77,11 +100,7 @@ impl Groups {
                 choices(row.cell(*key)).get(*at).unwrap_or(&Cell::Null)
             };
             let key: SmallVec<[&Cell; 4]> = keys.iter().zip(&chosen).map(element).collect();
-            let group = self.group(&key, reducers, meter)?;
-            let added =
-                reducers.iter().zip(&mut group.accumulators).map(|(it, to)| it.add(to, row));
-            let bytes = added.sum();
-            group.grow(bytes, meter)?;
+            self.group(&key, reducers, meter)?.add(reducers, row, meter)?;
             let has_next = |at: &usize| chosen[*at] + 1 < choices(row.cell(keys[*at])).len();
             let Some(advancing) = (0..keys.len()).rfind(has_next) else { return Ok(()) };
             chosen[advancing] += 1;
@@ -109,14 +128,41 @@ impl Groups {
     }
 
     #[inline]
+    fn group_of_text(
+        &mut self,
+        text: &Arc<[u8]>,
+        reducers: &[Reducer],
+        meter: &WorkMeter<'_>,
+    ) -> Result<&mut Group> {
+        self.by_address.resize(ADDRESS_SLOTS, 0);
+        let slot = text.as_ptr().addr() / ALLOCATION_BYTES % ADDRESS_SLOTS;
+        let is_known = self.all.get_index(self.by_address[slot]).is_some_and(
+            |(key, _)| matches!(&key.0[..], [Cell::Text(known)] if Arc::ptr_eq(known, text)),
+        );
+        if !is_known {
+            self.by_address[slot] = self.position(&[&Cell::Text(text.clone())], reducers, meter)?;
+        }
+        Ok(&mut self.all[self.by_address[slot]])
+    }
+
     fn group(
         &mut self,
         key: &[&Cell],
         reducers: &[Reducer],
         meter: &WorkMeter<'_>,
     ) -> Result<&mut Group> {
-        if let Some(position) = self.0.get_index_of(&BorrowedKey(key)) {
-            return Ok(&mut self.0[position]);
+        self.position(key, reducers, meter).map(|position| &mut self.all[position])
+    }
+
+    /// Finds or adds a group.
+    fn position(
+        &mut self,
+        key: &[&Cell],
+        reducers: &[Reducer],
+        meter: &WorkMeter<'_>,
+    ) -> Result<usize> {
+        if let Some(position) = self.all.get_index_of(&BorrowedKey(key)) {
+            return Ok(position);
         }
         let owned = |cell: &&Cell| if cell.is_missing() { Cell::Null } else { (*cell).clone() };
         let key = GroupKey(key.iter().map(owned).collect());
@@ -124,7 +170,7 @@ impl Groups {
         let key_bytes: usize = key.0.iter().map(Cell::memory_bytes).sum();
         let bytes = GROUP_BYTES + key_bytes + size_of_val(&*accumulators);
         meter.allocate(bytes)?;
-        Ok(self.0.entry(key).or_insert(Group { accumulators, bytes }))
+        Ok(self.all.insert_full(key, Group { accumulators, bytes }).0)
     }
 
     /// A row for each group. That of a partial one has the reducers' states instead of values.
@@ -134,7 +180,7 @@ impl Groups {
         is_partial: bool,
         meter: &WorkMeter<'_>,
     ) -> impl Iterator<Item = Row> {
-        self.0.into_iter().map(move |(key, group)| {
+        self.all.into_iter().map(move |(key, group)| {
             meter.free(group.bytes);
             let results = reducers.iter().zip(group.accumulators).map(|(reducer, accumulator)| {
                 if is_partial { accumulator.into_state() } else { reducer.result(accumulator) }

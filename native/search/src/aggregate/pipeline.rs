@@ -120,6 +120,7 @@ impl Pipeline {
         }
     }
 
+    #[inline]
     fn push_from(
         &mut self,
         first_stage: usize,

@@ -22,6 +22,7 @@ pub(crate) struct Matches {
 }
 
 impl Matches {
+    #[inline]
     pub fn score(&self, place: usize, plan: &Plan) -> f64 {
         self.scores.get(place).copied().unwrap_or(plan.definition.score)
     }

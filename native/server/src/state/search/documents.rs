@@ -179,7 +179,11 @@ impl Reader<'_> {
                 self.has_fetched = true;
                 access.read_ahead(|access| {
                     for name in names {
-                        access.look_for(&self.key(access, name), Part::Value);
+                        let key = self.key(access, name);
+                        access.look_for(&key, Part::Value);
+                        if let Fields::Named(fields) = fields {
+                            fields.iter().for_each(|it| access.look_for_element_pages(&key, it));
+                        }
                         if access.is_fetch_full() {
                             break;
                         }
@@ -256,7 +260,7 @@ impl Reader<'_> {
         names.iter().map(take).collect()
     }
 
-    /// `None` for a hash with pages. Adds the value's size to `bytes`.
+    /// `None` for a hash that needs [`read_paged`]. Adds the value's size to `bytes`.
     fn take(
         &self,
         locked: &mut Locked<'_, '_>,
@@ -273,19 +277,38 @@ impl Reader<'_> {
         {
             return Ok(Some(Taken::Copied(None)));
         }
+        let mut pages = locked.page_reader();
         let entry = if self.touches { locked.get(key)? } else { locked.peek(key)? };
         let Some(entry) = entry.filter(|it| is_document(it.meta)) else {
             return Ok(Some(Taken::Copied(None)));
         };
         if paged_bytes(&entry).is_some() {
-            return Ok(None);
+            let Fields::Named(names) = fields else { return Ok(None) };
+            let taken = with_elements::<Hash, _>(Some(entry), &mut pages, |hash| {
+                let Some(live) = hash.map(|hash| hash.view.live(now_ms)) else { return Ok(None) };
+                let len = value_bytes(live, names);
+                let copy = || (Taken::Copied(copy_hash(&entry, live, fields)), len);
+                Ok((len <= MAX_LOCKED_COPY_BYTES).then(copy))
+            });
+            return match taken {
+                Ok(Some((taken, len))) => {
+                    *bytes += len;
+                    Ok(Some(taken))
+                }
+                Err(cold @ Fault::Rerun(Rerun::Cold)) => {
+                    locked.note_pages(&pages);
+                    Err(cold)
+                }
+                // A reader that waits for its pages can read more of them, and reports any error.
+                Ok(None) | Err(_) => Ok(None),
+            };
         }
         let len = match fields {
             Fields::Named(names) if self.key_type == KeyType::Hash => {
                 let live = StoredValue::<Hash>::of(entry)?.view.live(now_ms);
                 match live.bytes() {
                     small @ ..=SMALL_HASH_BYTES => small,
-                    _ => names.iter().filter_map(|it| live.get(it)).map(|it| it.value.len()).sum(),
+                    _ => value_bytes(live, names),
                 }
             }
             _ => entry.image_len(),
@@ -354,6 +377,10 @@ fn read_paged(
             Ok(hash.and_then(|hash| copy_hash(&entry, hash.view.live(now_ms), fields)))
         })
     })?
+}
+
+fn value_bytes(live: Live<'_>, names: &[Box<[u8]>]) -> usize {
+    names.iter().filter_map(|name| live.get(name)).map(|field| field.value.len()).sum()
 }
 
 /// `None` if all fields have expired. The cost depends only on the chosen fields, unless the hash
