@@ -31,14 +31,6 @@ pub struct Context<'a> {
     pub grant_memory: &'a dyn Fn(usize) -> bool,
 }
 
-impl<'a> Context<'a> {
-    /// The context in which parts are merged, which reads no index.
-    pub fn for_merge(interrupted: &'a dyn Fn() -> bool) -> Context<'a> {
-        let grant_memory = &|bytes| bytes <= crate::limits::MAX_RESULT_BYTES;
-        Context { now_ms: 0, visible: None, interrupted, grant_memory }
-    }
-}
-
 /// The memory of a query's rows, groups and matches.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct MemoryUse {

@@ -36,6 +36,6 @@ pub use error::{
 pub use hybrid::{HybridReply, hybrid_searches};
 pub use index::{Index, Progress, Stamp};
 pub use request::{CursorOptions, Request};
-pub use results::{Hit, Need, Reply, Run, SortKey};
+pub use results::{Delivery, Hit, MergedRun, Need, Reply, Run, SortKey};
 pub use schema::{Definition, KeyType};
 pub use vocabulary::{Spelling, SpellingOptions};

@@ -48,7 +48,7 @@ pub const MAX_PATTERN_BYTES: usize = 256;
 /// Offset plus count of a search's `LIMIT`, `K` of `KNN`, and rows in one reply of a cursor.
 pub const MAX_RESULTS: usize = 1_000_000;
 
-/// The text of one JSON value, and the memory in which the results of several groups are merged.
+/// The text of one JSON value.
 pub const MAX_RESULT_BYTES: usize = 512 << 20;
 
 /// Parameters, returned fields, columns of an aggregation, and its steps.

@@ -14,6 +14,7 @@ pub use keyed::{with_elements, with_reader};
 pub use lookup::{Lookup, MAX_COPY, MAX_KEYS};
 pub(crate) use paged::has_pages;
 pub use paged::paged_bytes;
-pub(crate) use reply_limit::{RESULT_TOO_LARGE, max_result_bytes};
+pub use reply_limit::RESULT_TOO_LARGE;
+pub(crate) use reply_limit::max_result_bytes;
 pub use snapshot::{Snapshot, Values};
 pub use string::{overwritten, overwritten_at, replaced};

@@ -10,7 +10,7 @@ use crate::fault::{Fault, Outcome};
 use crate::streaming::PART_BYTES;
 
 /// The error for a result above the limit.
-pub(crate) const RESULT_TOO_LARGE: Fault = Fault::error(
+pub const RESULT_TOO_LARGE: Fault = Fault::error(
     "ERR the result would exceed the memory budget; read the value in ranges or with a scan, or \
      raise FERRICSTORE_MAX_MEMORY",
 );

@@ -80,8 +80,8 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
             Spread::Shared(Merge::Search)
         }
         "ft.dictadd" | "ft.dictdel" | "ft.config|set" => Spread::Shared(First),
-        "ft.cursor|read" | "ft.cursor|del" | "ft.config|get" | "ft.dictdump" | "ft.explain"
-        | "ft.explaincli" => Spread::Any,
+        "ft.cursor|read" | "ft.cursor|del" => Spread::Shared(Merge::Search),
+        "ft.config|get" | "ft.dictdump" | "ft.explain" | "ft.explaincli" => Spread::Any,
         "scan" => Spread::Scan,
         "acl|load" | "ferricstore.token|create" | "ferricstore.token|revoke" => Spread::First,
         "ping" | "time" | "script|show" | "function|list" | "function|dump" | "function|stats"

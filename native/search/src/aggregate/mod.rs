@@ -17,7 +17,7 @@ pub(crate) use expression::Expression;
 pub(crate) use pipeline::Pipeline;
 pub(crate) use reducer::Reducer;
 pub(crate) use route::Route;
-pub(crate) use sort::SortColumn;
+pub(crate) use sort::{SortColumn, compare_rows};
 
 /// Gives the position of the column with a name.
 pub(crate) type ColumnLookup<'a> = &'a mut dyn FnMut(&[u8]) -> Result<usize>;

@@ -1,6 +1,7 @@
 //! Which steps one pass over the matches runs, and which columns those read.
 
 use super::Step;
+use crate::results::Delivery;
 
 /// What a pipeline yields.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -24,18 +25,28 @@ pub(crate) struct Route {
 
 impl Route {
     pub fn whole(steps: &[Step]) -> Route {
-        Route { steps: (0..steps.len()).collect(), counted_from: 0, yields: Yield::Rows }
+        Route::starting_at(steps, 0)
+    }
+
+    pub fn starting_at(steps: &[Step], first: usize) -> Route {
+        Route { steps: (first..steps.len()).collect(), counted_from: 0, yields: Yield::Rows }
+    }
+
+    /// The position of its last step.
+    pub fn last_step(&self) -> usize {
+        self.steps.last().copied().unwrap_or(0)
     }
 
     /// The steps up to the first that sorts or limits documents, if there is one. In a part it must
     /// not follow a filter, because the node that merges the parts counts the rows which pass that.
-    pub fn selection(steps: &[Step], is_part: bool) -> Option<Route> {
+    pub fn selection(steps: &[Step], delivery: Delivery) -> Option<Route> {
         let precedes = |step: &Step| match step {
-            Step::Filter(_) => !is_part,
+            Step::Filter(_) => delivery != Delivery::Part,
             _ => step.is_per_row(),
         };
         let last = steps.iter().position(|step| !precedes(step))?;
-        let yields = if is_part { Yield::PlacesFromFirst } else { Yield::Places };
+        let yields =
+            if delivery == Delivery::Reply { Yield::Places } else { Yield::PlacesFromFirst };
         matches!(steps[last], Step::Arrange { .. })
             .then(|| Route { yields, ..Route::whole(&steps[..=last]) })
     }

@@ -40,7 +40,6 @@ impl SortEntry {
         self.compare_with(other.keys.iter(), other.place, keys)
     }
 
-    /// As in Redis, the direction of the last key also applies to ties.
     #[inline]
     fn compare_with<'c>(
         &self,
@@ -48,14 +47,29 @@ impl SortEntry {
         place: u32,
         keys: &[SortColumn],
     ) -> Ordering {
-        let mut orderings = self.keys.iter().zip(cells).zip(keys).map(|((a, b), key)| {
-            SortValue::compare(a.sort_value(), b.sort_value(), key.descending)
-        });
-        orderings.find(|ordering| ordering.is_ne()).unwrap_or_else(|| match keys.last() {
-            Some(key) if key.descending => place.cmp(&self.place),
-            _ => self.place.cmp(&place),
-        })
+        compare_cells(keys, self.keys.iter().zip(cells), self.place.cmp(&place))
     }
+}
+
+/// As in Redis, the direction of the last key also applies to the order of ties.
+#[inline]
+fn compare_cells<'a, 'b>(
+    keys: &[SortColumn],
+    pairs: impl Iterator<Item = (&'a Cell, &'b Cell)>,
+    of_ties: Ordering,
+) -> Ordering {
+    let mut orderings = pairs
+        .zip(keys)
+        .map(|((a, b), key)| SortValue::compare(a.sort_value(), b.sort_value(), key.descending));
+    orderings.find(|ordering| ordering.is_ne()).unwrap_or_else(|| match keys.last() {
+        Some(key) if key.descending => of_ties.reverse(),
+        _ => of_ties,
+    })
+}
+
+/// The order that `SORTBY` gives two rows, if their order before it is `of_ties`.
+pub(crate) fn compare_rows(keys: &[SortColumn], a: &Row, b: &Row, of_ties: Ordering) -> Ordering {
+    compare_cells(keys, keys.iter().map(|key| (a.cell(key.column), b.cell(key.column))), of_ties)
 }
 
 pub(super) struct Sorter {

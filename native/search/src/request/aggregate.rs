@@ -58,7 +58,7 @@ pub(crate) fn parse(
     let mut common = CommonOptions::new(definition, &mut arguments)?;
     let (mut written, mut cursor) = (Vec::new(), None);
     let (mut adds_scores, mut loads_all) = (false, false);
-    let mut counts_all = false;
+    let (mut counts_all, mut is_reordered) = (false, false);
     while let Some(argument) = arguments.next() {
         match keyword(argument).as_str() {
             "ADDSCORES" => adds_scores = true,
@@ -72,12 +72,14 @@ pub(crate) fn parse(
             _ => {
                 let position = argument_count - arguments.remaining() - 1;
                 let unknown = || unexpected_at(argument, position, UNSUPPORTED_OPTIONS);
-                add_step(&mut written, parse_step(argument, &mut arguments)?.ok_or_else(unknown)?);
+                let step = parse_step(argument, &mut arguments)?.ok_or_else(unknown)?;
+                is_reordered |= add_step(&mut written, step);
             }
         }
     }
     let mut plan = common.plan(Output::Rows { steps: Vec::new(), names: Vec::new(), cursor })?;
     (plan.returns_scores, plan.loads_all, plan.counts_all) = (adds_scores, loads_all, counts_all);
+    plan.differs_in_0_2 = is_reordered;
     plan.columns.splice(..0, columns);
     if adds_scores {
         plan.columns.insert(0, Column { name: b"__score".to_vec(), origin: Origin::Score });
@@ -91,19 +93,24 @@ pub(crate) fn parse(
 
 /// As in Redis, `SORTBY` and `LIMIT` between two groupings are one step at the place of the first,
 /// and the last count applies. Redis refuses the sorts that remain steps of their own here.
-fn add_step<'a>(written: &mut Vec<WrittenStep<'a>>, step: WrittenStep<'a>) {
-    let WrittenStep::Arrange(later) = step else { return written.push(step) };
+/// Returns whether that differs from running the steps as they are written.
+fn add_step<'a>(written: &mut Vec<WrittenStep<'a>>, step: WrittenStep<'a>) -> bool {
+    let WrittenStep::Arrange(later) = step else {
+        written.push(step);
+        return false;
+    };
     let is_key =
         |name: &[u8]| later.keys.is_some_and(|it| it.iter().any(|it| property(it) == name));
-    for earlier in written.iter_mut().rev() {
+    for (distance, earlier) in written.iter_mut().rev().enumerate() {
         match earlier {
             WrittenStep::Arrange(earlier) if earlier.keys.is_none() || later.keys.is_none() => {
+                let directly_limits_sort = distance == 0 && earlier.offset.is_none();
                 *earlier = Arrangement {
                     keys: later.keys.or(earlier.keys),
                     offset: later.offset.or(earlier.offset),
                     count: later.count.or(earlier.count),
                 };
-                return;
+                return !directly_limits_sort;
             }
             WrittenStep::Filter(_) => (),
             WrittenStep::Apply { name, .. } if !is_key(name) => (),
@@ -112,6 +119,7 @@ fn add_step<'a>(written: &mut Vec<WrittenStep<'a>>, step: WrittenStep<'a>) {
         }
     }
     written.push(step);
+    false
 }
 
 fn parse_cursor(arguments: &mut Arguments<'_>) -> Result<CursorOptions> {
@@ -251,6 +259,7 @@ impl Binder {
                 // An earlier step has read the sort key. From here on, the value replaces it.
                 Some(at) if is_sort_key(&self.plan.columns[at].origin) && !is_sort_key(&origin) => {
                     let loaded = self.add(name, origin)?;
+                    self.plan.differs_in_0_2 = true;
                     self.steps.push(Step::Apply(at, Expression::Column(loaded)));
                     self.steps.push(Step::Apply(loaded, Expression::Constant(Cell::Missing)));
                 }

@@ -129,6 +129,7 @@ impl<'a> CommonOptions<'a> {
             loads_all: false,
             wraps_json: self.query.dialect >= 3,
             counts_all: false,
+            differs_in_0_2: false,
             output,
         })
     }

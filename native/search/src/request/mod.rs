@@ -125,6 +125,9 @@ pub(crate) struct Plan {
     pub highlighter: Highlighter,
     /// `WITHCOUNT` of an aggregation: its total is exact even if that needs all documents.
     pub counts_all: bool,
+    /// Release 0.2.0 gives this aggregation other columns, or another order of its steps. Their
+    /// parts must not be merged.
+    pub differs_in_0_2: bool,
     /// `WITHPAYLOADS`.
     pub returns_payloads: bool,
     /// The altered definition, if the request runs on the index that it replaces.

@@ -24,7 +24,7 @@ pub struct Hit {
 }
 
 impl Hit {
-    fn compare(&self, other: &Hit, order: Order, plan: &Plan) -> Ordering {
+    pub(super) fn compare(&self, other: &Hit, order: Order, plan: &Plan) -> Ordering {
         order.compare(&self.rank(plan), &other.rank(plan)).then_with(|| self.key.cmp(&other.key))
     }
 

@@ -2,7 +2,8 @@
 //!
 //! A part holds the definition, the number of matches, and the hits that can appear in the reply
 //! with their loaded rows. For an aggregation, those are the rows before the first step. If many
-//! rows are grouped, it has none of them, and ends with a list of partial groups instead.
+//! rows are grouped, it has none of them, and ends with a list of partial groups instead. A
+//! cursor's part comes in several pages.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -22,6 +23,9 @@ const PART_VERSION: u32 = 1;
 const SEARCH: u32 = 0;
 const ROWS: u32 = 1;
 const GROUPS: u32 = 2;
+
+/// A page takes no further row beyond this size.
+pub(super) const MAX_PAGE_BYTES: usize = 512 << 10;
 
 /// Lists in the state of a reducer, which may hold the list that a function has returned.
 const MAX_LIST_DEPTH: usize = 2;
@@ -63,6 +67,10 @@ pub(crate) fn decode_parts<T>(
     }
 }
 
+fn defined_differently() -> Error {
+    invalid!("The groups have different definitions of the index; drop it and create it again")
+}
+
 fn not_altered_everywhere() -> Error {
     invalid!("TRYAGAIN some groups lack fields of the index; if that lasts, repeat FT.ALTER")
 }
@@ -88,9 +96,7 @@ fn decode_altered_parts<T>(
         |it: &Vec<Vec<u8>>| Definition::parse(&Vec::from_iter(it.iter().map(Vec::as_slice)));
     let mut definitions = definitions.iter().map(parse).collect::<Result<Vec<_>>>()?;
     let is_chain = definitions.windows(2).all(|pair| pair[1].extends(&pair[0]));
-    let newest = definitions.pop().filter(|_| is_chain).ok_or_else(|| {
-        invalid!("The groups have different definitions of the index; drop it and create it again")
-    })?;
+    let newest = definitions.pop().filter(|_| is_chain).ok_or_else(defined_differently)?;
     Ok((newest, definitions.into_iter().next(), contents))
 }
 
@@ -100,6 +106,8 @@ pub(super) fn encode(
     results: &[(Hit, Row)],
     groups: Option<&[Row]>,
 ) -> Result<Vec<u8>> {
+    // The list of groups keeps release 0.2.0 from merging rows that it would misread.
+    let groups = groups.or(request.plan.differs_in_0_2.then_some(&[]));
     encode_part(request.plan.successor.as_ref().unwrap_or(&request.plan.definition), |out| {
         out.u32(match (&request.plan.output, groups) {
             (Output::Documents { .. }, _) => SEARCH,
@@ -107,11 +115,52 @@ pub(super) fn encode(
             (Output::Rows { .. }, Some(_)) => GROUPS,
         })?;
         out.u64(total as u64)?;
-        out.list(results, |out, (hit, row)| {
-            write_hit(hit, out).and_then(|()| write_row(row, out))
-        })?;
-        groups.map_or(Ok(()), |all| out.list(all, |out, group| out.list(&group.cells, write_cell)))
+        out.list(results, write_result)?;
+        groups.map_or(Ok(()), |all| out.list(all, write_group))
     })
+}
+
+/// The next rows, or partial groups, of a cursor's part.
+pub(super) struct Page {
+    /// Counts the pages, so that a lost one is noticed.
+    pub number: u64,
+    pub total: usize,
+    pub has_more: bool,
+    /// The key of a document that has been left out after these rows.
+    pub skipped: Option<Arc<[u8]>>,
+    pub rows: Vec<(Hit, Row)>,
+    pub groups: Vec<Row>,
+}
+
+impl Page {
+    pub fn encode(&self, definition: &Definition) -> Result<Vec<u8>> {
+        encode_part(definition, |out| {
+            let numbers = [self.number, self.total as u64, self.has_more.into()];
+            numbers.into_iter().try_for_each(|number| out.u64(number))?;
+            out.list(self.skipped.as_slice(), |out, key| out.string(key))?;
+            out.list(&self.rows, write_result)?;
+            out.list(&self.groups, write_group)
+        })
+    }
+
+    pub fn decode(bytes: &[u8], expected: &Definition) -> Result<Page> {
+        let (definition, mut pages) = decode_parts(&[bytes], |input| {
+            Ok(Page {
+                number: input.u64()?,
+                total: input.u64()? as usize,
+                has_more: input.u64()? != 0,
+                skipped: input.list(BlockReader::string)?.pop().map(Arc::from),
+                rows: input.list(read_result)?,
+                groups: input.list(read_group)?,
+            })
+        })?;
+        let is_altered = definition.extends(expected) || expected.extends(&definition);
+        match pages.pop() {
+            Some(page) if definition.arguments() == expected.arguments() => Ok(page),
+            _ if is_altered => Err(not_altered_everywhere()),
+            _ => Err(defined_differently()),
+        }
+    }
 }
 
 struct Part {
@@ -124,11 +173,7 @@ struct Part {
 impl Part {
     fn read(input: &mut BlockReader<'_>) -> io::Result<Part> {
         let (kind, total) = (input.u32()?, input.u64()? as usize);
-        let results = input.list(|input| Ok((read_hit(input)?, read_row(input)?)))?;
-        let read_group = |input: &mut BlockReader<'_>| {
-            let cells = input.list(|input| read_cell(input, MAX_LIST_DEPTH + 1))?;
-            Ok(Row { cells, rest: Vec::new() })
-        };
+        let results = input.list(read_result)?;
         let groups = if kind == GROUPS { input.list(read_group)? } else { Vec::new() };
         Ok(Part { kind, total, results, groups })
     }
@@ -154,6 +199,12 @@ impl Reply {
             return Err(not_altered_everywhere());
         }
         let (plan, meter) = (&*request.plan, WorkMeter::new(context));
+        if plan.differs_in_0_2 && parts.iter().any(|part| part.kind == ROWS) {
+            return Err(invalid!(
+                "TRYAGAIN a group runs release 0.2.0, which reads these steps differently; finish \
+                 the upgrade, or write LOAD first and LIMIT directly after SORTBY"
+            ));
+        }
         let (mut total, mut results, mut groups) = (0_usize, Vec::new(), Vec::new());
         for part in parts {
             total = total.saturating_add(part.total);
@@ -192,13 +243,29 @@ pub(crate) fn merged_hits(
 }
 
 /// Gives the cells that were sent as text their values again.
-fn restore(plan: &Plan, row: &mut Row) -> Result<()> {
+pub(super) fn restore(plan: &Plan, row: &mut Row) -> Result<()> {
     for (cell, column) in row.cells.iter_mut().zip(&plan.columns) {
         if let (Cell::Text(text), Origin::Document(loader)) = (&*cell, &column.origin) {
             *cell = loader.restore(text, plan.wraps_json)?;
         }
     }
     Ok(())
+}
+
+fn write_result(out: &mut BlockWriter<'_>, (hit, row): &(Hit, Row)) -> io::Result<()> {
+    write_hit(hit, out).and_then(|()| write_row(row, out))
+}
+
+fn read_result(input: &mut BlockReader<'_>) -> io::Result<(Hit, Row)> {
+    Ok((read_hit(input)?, read_row(input)?))
+}
+
+fn write_group(out: &mut BlockWriter<'_>, group: &Row) -> io::Result<()> {
+    out.list(&group.cells, write_cell)
+}
+
+fn read_group(input: &mut BlockReader<'_>) -> io::Result<Row> {
+    Ok(Row { cells: input.list(|input| read_cell(input, MAX_LIST_DEPTH + 1))?, rest: Vec::new() })
 }
 
 fn write_hit(hit: &Hit, out: &mut BlockWriter<'_>) -> io::Result<()> {

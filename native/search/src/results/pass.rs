@@ -52,8 +52,11 @@ impl Pass {
         if self.needs_documents {
             return false;
         }
-        row.cells.clear();
-        row.cells.resize(plan.columns.len(), Cell::Missing);
+        // A step may have set any column of the previous row.
+        if row.cells.len() != plan.columns.len() || self.columns.len() != plan.columns.len() {
+            row.cells.clear();
+            row.cells.resize(plan.columns.len(), Cell::Missing);
+        }
         for column in &self.columns {
             row.cells[*column] = match &plan.columns[*column].origin {
                 Origin::Key => Cell::Text(index.table.entry(id).key.clone()),
@@ -90,6 +93,7 @@ impl Pass {
             }
         }
         let mut bytes = row.memory_bytes();
+        meter.check_room(bytes)?;
         for column in &self.columns {
             let cell = match &plan.columns[*column].origin {
                 Origin::Key => Cell::Text(hit.key.clone()),

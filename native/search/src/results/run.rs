@@ -12,6 +12,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::hits::LoadedHits;
+use super::part::{MAX_PAGE_BYTES, Page};
 use super::pass::Pass;
 use super::{Hit, Reply, Row, SortKey, part};
 use crate::aggregate::{Pipeline, Route};
@@ -39,6 +40,17 @@ pub enum Need {
     Nothing,
 }
 
+/// The form of a [`Run`]'s result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    /// [`Run::take_reply`].
+    Reply,
+    /// [`Run::into_part`].
+    Part,
+    /// [`Run::take_page`].
+    Pages,
+}
+
 /// A match that has been taken from the index.
 struct Queued {
     hit: Hit,
@@ -53,6 +65,8 @@ struct Queued {
 enum Sink {
     /// Of a search, or of a part without groups.
     Hits(LoadedHits),
+    /// The rows of the next page, and their bytes.
+    Page(Vec<(Hit, Row)>, usize),
     Selection(Pipeline),
     Steps(Pipeline),
 }
@@ -60,7 +74,7 @@ enum Sink {
 /// The execution of a request.
 pub struct Run {
     request: Request,
-    is_part: bool,
+    delivery: Delivery,
     matches: Matches,
     /// The position of the next match to take from the index.
     next: usize,
@@ -70,6 +84,10 @@ pub struct Run {
     sink: Sink,
     /// The rows with which a cursor pauses.
     wanted_rows: usize,
+    /// The number of pages that have been taken.
+    pages: u64,
+    /// See [`Run::take_skipped`].
+    skipped: Option<Arc<[u8]>>,
     is_finished: bool,
     memory: MemoryUse,
 }
@@ -81,7 +99,7 @@ impl Index {
     /// The query was interrupted, exceeded a limit or was parsed for another definition, or an
     /// expression cannot be evaluated.
     pub fn query(&self, request: &Request, context: &Context<'_>) -> Result<Run> {
-        Run::start(self, request, context, false)
+        Run::start(self, request, context, Delivery::Reply)
     }
 
     /// Like [`Index::query`], for a result that another node merges. It ends with
@@ -90,7 +108,15 @@ impl Index {
     /// # Errors
     /// As for [`Index::query`].
     pub fn query_part(&self, request: &Request, context: &Context<'_>) -> Result<Run> {
-        Run::start(self, request, context, true)
+        Run::start(self, request, context, Delivery::Part)
+    }
+
+    /// Like [`Index::query_part`] for a cursor, whose pages a [`MergedRun`](super::MergedRun) takes.
+    ///
+    /// # Errors
+    /// As for [`Index::query`].
+    pub fn query_pages(&self, request: &Request, context: &Context<'_>) -> Result<Run> {
+        Run::start(self, request, context, Delivery::Pages)
     }
 }
 
@@ -99,28 +125,35 @@ impl Run {
         index: &Index,
         request: &Request,
         context: &Context<'_>,
-        is_part: bool,
+        delivery: Delivery,
     ) -> Result<Run> {
         let (plan, meter) = (&*request.plan, WorkMeter::new(context));
         let mut matches = execute::find(index, plan, context, &meter)?;
         if let Output::Documents { offset, count, .. } = plan.output
             && plan.sort_loader().is_none()
-            && !is_part
+            && delivery == Delivery::Reply
         {
             matches.keep(offset..offset + count);
         }
         meter.allocate(matches.memory_bytes())?;
-        let (pass, sink) = first_pass(plan, &matches, is_part);
-        let cursor = request.cursor().filter(|_| !is_part);
+        let (pass, sink) = first_pass(plan, &matches, delivery);
+        let wanted_rows = match (delivery, request.cursor()) {
+            (Delivery::Reply, Some(cursor)) => cursor.count,
+            // Rows wait until a page is asked for. Groups are made at once, by all indexes together.
+            (Delivery::Pages, _) => matches!(sink, Sink::Steps(_)).into(),
+            _ => usize::MAX,
+        };
         let mut run = Run {
             request: request.clone(),
-            is_part,
+            delivery,
             matches,
             next: 0,
             queue: VecDeque::new(),
             pass,
             sink,
-            wanted_rows: cursor.map_or(usize::MAX, |cursor| cursor.count),
+            wanted_rows,
+            pages: 0,
+            skipped: None,
             is_finished: false,
             memory: MemoryUse::default(),
         };
@@ -134,10 +167,20 @@ impl Run {
         &self.request
     }
 
+    /// The form of its result.
+    pub fn delivery(&self) -> Delivery {
+        self.delivery
+    }
+
     /// What it needs next.
     pub fn need(&self) -> Need {
         match &self.sink {
-            _ if self.is_finished => Need::Nothing,
+            _ if self.is_finished || self.skipped.is_some() => Need::Nothing,
+            Sink::Page(rows, bytes)
+                if rows.len() >= self.wanted_rows || *bytes >= MAX_PAGE_BYTES =>
+            {
+                Need::Nothing
+            }
             _ if !self.queue.is_empty() => Need::Documents,
             Sink::Steps(steps) if steps.row_count() >= self.wanted_rows => Need::Nothing,
             _ => Need::Index,
@@ -218,6 +261,28 @@ impl Run {
         })
     }
 
+    /// Whether it is a cursor, which can [skip](Run::skip) a document.
+    pub fn can_skip(&self) -> bool {
+        self.request.cursor().is_some() && self.delivery != Delivery::Part
+    }
+
+    /// Leaves out the next document, which is too large. The current reply ends before it.
+    ///
+    /// # Errors
+    /// As for [`Run::resume`].
+    pub fn skip(&mut self, context: &Context<'_>) -> Result<()> {
+        self.metered(context, |run, plan, meter| {
+            run.skipped = Some(run.queue.pop_front().ok_or_else(no_document_needed)?.hit.key);
+            run.settle(plan, meter)
+        })
+    }
+
+    /// The key of a document that has been left out. The caller must report it, and the cursor
+    /// continues only then.
+    pub fn take_skipped(&mut self) -> Option<Arc<[u8]>> {
+        self.skipped.take()
+    }
+
     /// Sets the number of rows of a cursor's next reply. Matches that wait for their documents
     /// are taken from the index again.
     pub fn want_rows(&mut self, count: usize) {
@@ -228,7 +293,8 @@ impl Run {
 
     /// Whether rows may follow those that have been taken.
     pub fn has_more(&self) -> bool {
-        !self.is_finished || matches!(&self.sink, Sink::Steps(steps) if steps.row_count() > 0)
+        let owes_page = self.delivery == Delivery::Pages && self.pages == 0;
+        !self.is_finished || self.sink.row_count() > 0 || self.skipped.is_some() || owes_page
     }
 
     /// Takes the result once nothing is needed. A cursor can take the rows so far at any time.
@@ -245,7 +311,9 @@ impl Run {
                 let (hits, rows) = items.into_iter().unzip();
                 Reply::new(request, total, hits, rows)
             }
-            Sink::Selection(_) => Reply::new(request, total, Vec::new(), Vec::new()),
+            Sink::Page(..) | Sink::Selection(_) => {
+                Reply::new(request, total, Vec::new(), Vec::new())
+            }
             Sink::Steps(steps) => {
                 let rows = steps.take_rows(self.wanted_rows);
                 if request.cursor().is_some() {
@@ -262,13 +330,36 @@ impl Run {
     /// The run is not that of a part, or still needs something.
     pub fn into_part(mut self) -> Result<Vec<u8>> {
         let (request, total) = (&self.request, self.matches.total);
+        let is_complete = self.delivery == Delivery::Part && self.is_finished;
         match &mut self.sink {
-            _ if !self.is_part || !self.is_finished => Err(invalid!("The part is not complete")),
-            Sink::Hits(hits) => part::encode(request, total, &hits.take(&request.plan), None),
-            Sink::Selection(steps) | Sink::Steps(steps) => {
+            Sink::Hits(hits) if is_complete => {
+                part::encode(request, total, &hits.take(&request.plan), None)
+            }
+            Sink::Steps(steps) if is_complete => {
                 part::encode(request, total, &[], Some(&steps.take_rows(usize::MAX)))
             }
+            _ => Err(invalid!("The part is not complete")),
         }
+    }
+
+    /// Encodes the rows or groups so far, for [`MergedRun::add_page`](super::MergedRun::add_page).
+    ///
+    /// # Errors
+    /// A value cannot be encoded.
+    pub fn take_page(&mut self) -> Result<Vec<u8>> {
+        let (rows, groups) = match &mut self.sink {
+            Sink::Page(rows, bytes) => {
+                self.memory.free(std::mem::take(bytes));
+                (std::mem::take(rows), Vec::new())
+            }
+            Sink::Steps(steps) => (Vec::new(), steps.take_rows(self.wanted_rows)),
+            Sink::Hits(_) | Sink::Selection(_) => Default::default(),
+        };
+        self.memory.free(groups.iter().map(Row::memory_bytes).sum());
+        let (number, total, skipped) = (self.pages, self.matches.total, self.skipped.take());
+        self.pages += 1;
+        let page = Page { number, total, has_more: self.has_more(), skipped, rows, groups };
+        page.encode(&self.request.plan.definition)
     }
 
     fn metered(
@@ -293,9 +384,9 @@ impl Run {
     ) -> Result<()> {
         self.settle(plan, meter)?;
         while self.need() == Need::Index {
-            let room = match &self.sink {
-                Sink::Steps(steps) if steps.is_streaming() => self.wanted_rows - steps.row_count(),
-                _ => BATCH_MATCHES,
+            let room = match self.sink.is_streaming() {
+                true => self.wanted_rows - self.sink.row_count(),
+                false => BATCH_MATCHES,
             };
             let places = self.next..self.match_count().min(self.next + room.min(BATCH_MATCHES));
             let ids = &self.matches.ids[places.clone()];
@@ -335,8 +426,21 @@ impl Run {
         if let Some(loader) = plan.sort_loader() {
             hit.sort_key = loader.load(source, false)?.sort_value().map(SortKey::from);
         }
-        let mut row = self.pass.load(plan, &hit, source, meter)?;
-        self.sink.push(plan, place, || hit, &mut row, meter)
+        match self.pass.load(plan, &hit, source, meter) {
+            Ok(mut row) => return self.sink.push(plan, place, || hit, &mut row, meter),
+            Err(Error::OutOfMemory) if self.can_skip() && self.sink.is_streaming() => (),
+            Err(error) => return Err(error),
+        }
+        if self.sink.row_count() > 0 {
+            // The reply ends here, and the next one begins with this document.
+            (self.next, self.wanted_rows) = (place, self.sink.row_count());
+            self.queue.clear();
+        } else {
+            // If not even this much is left, the document is not the cause.
+            meter.check_room(MAX_PAGE_BYTES)?;
+            self.skipped = Some(hit.key);
+        }
+        Ok(())
     }
 
     /// Passes on the rows that wait for no document, and ends the pass after its last match.
@@ -361,7 +465,7 @@ impl Run {
 
     fn end_pass(&mut self, plan: &Plan, meter: &WorkMeter<'_>) -> Result<()> {
         match &mut self.sink {
-            Sink::Hits(_) => self.is_finished = true,
+            Sink::Hits(_) | Sink::Page(..) => self.is_finished = true,
             Sink::Steps(steps) => {
                 steps.finish(plan.steps(), meter)?;
                 self.is_finished = true;
@@ -373,9 +477,9 @@ impl Run {
                 self.matches.select(steps.selected());
                 meter.allocate(self.matches.memory_bytes())?;
                 self.next = 0;
-                (self.pass, self.sink) = match self.is_part {
-                    true => rows_of_part(plan),
-                    false => last_pass(plan, Route::after_selection(plan.steps())),
+                (self.pass, self.sink) = match self.delivery {
+                    Delivery::Reply => last_pass(plan, Route::after_selection(plan.steps())),
+                    delivery => rows_of_part(plan, delivery),
                 };
             }
         }
@@ -384,6 +488,24 @@ impl Run {
 }
 
 impl Sink {
+    /// Whether each row comes out before the next goes in.
+    fn is_streaming(&self) -> bool {
+        match self {
+            Sink::Page(..) => true,
+            Sink::Steps(steps) => steps.is_streaming(),
+            Sink::Hits(_) | Sink::Selection(_) => false,
+        }
+    }
+
+    /// The number of rows that a cursor can take.
+    fn row_count(&self) -> usize {
+        match self {
+            Sink::Page(rows, _) => rows.len(),
+            Sink::Steps(steps) => steps.row_count(),
+            Sink::Hits(_) | Sink::Selection(_) => 0,
+        }
+    }
+
     #[inline]
     fn push(
         &mut self,
@@ -395,6 +517,12 @@ impl Sink {
     ) -> Result<()> {
         match self {
             Sink::Hits(hits) => hits.push(plan, (hit(), std::mem::take(row)), meter),
+            Sink::Page(rows, bytes) => {
+                meter.allocate(row.memory_bytes())?;
+                *bytes += row.memory_bytes();
+                rows.push((hit(), std::mem::take(row)));
+                Ok(())
+            }
             Sink::Selection(steps) | Sink::Steps(steps) => {
                 steps.push(plan.steps(), place, row, meter)
             }
@@ -406,7 +534,8 @@ fn no_document_needed() -> Error {
     invalid!("The query needs no document now")
 }
 
-fn first_pass(plan: &Plan, matches: &Matches, is_part: bool) -> (Pass, Sink) {
+fn first_pass(plan: &Plan, matches: &Matches, delivery: Delivery) -> (Pass, Sink) {
+    let is_part = delivery != Delivery::Reply;
     // The node that merges parts chooses the neighbors, so it needs them all.
     let sends_all = is_part && plan.query.nearest.is_some();
     let (steps, cursor) = match &plan.output {
@@ -414,10 +543,10 @@ fn first_pass(plan: &Plan, matches: &Matches, is_part: bool) -> (Pass, Sink) {
             let wanted = if sends_all { usize::MAX } else { offset + count };
             return (Pass::new(plan, None), Sink::Hits(LoadedHits::new(wanted)));
         }
-        Output::Rows { .. } if sends_all => return rows_of_part(plan),
+        Output::Rows { .. } if sends_all => return rows_of_part(plan, delivery),
         Output::Rows { steps, cursor, .. } => (steps, cursor),
     };
-    if let Some(mut route) = Route::selection(steps, is_part) {
+    if let Some(mut route) = Route::selection(steps, delivery) {
         let pass = Pass::of_route(plan, steps, &mut route);
         // Rows that one reply returns anyway need not be read from their documents twice.
         if !pass.needs_documents || cursor.is_some() || is_part {
@@ -427,8 +556,10 @@ fn first_pass(plan: &Plan, matches: &Matches, is_part: bool) -> (Pass, Sink) {
     }
     match Route::partial_groups(steps) {
         _ if !is_part => last_pass(plan, Route::whole(steps)),
-        Some(route) if matches.total > MAX_UNGROUPED_MATCHES => last_pass(plan, route),
-        _ => rows_of_part(plan),
+        Some(route) if delivery == Delivery::Pages || matches.total > MAX_UNGROUPED_MATCHES => {
+            last_pass(plan, route)
+        }
+        _ => rows_of_part(plan, delivery),
     }
 }
 
@@ -439,7 +570,10 @@ fn last_pass(plan: &Plan, mut route: Route) -> (Pass, Sink) {
 }
 
 /// The rows before the first step.
-fn rows_of_part(plan: &Plan) -> (Pass, Sink) {
+fn rows_of_part(plan: &Plan, delivery: Delivery) -> (Pass, Sink) {
     let pass = Pass::of_route(plan, plan.steps(), &mut Route::whole(plan.steps()));
-    (pass, Sink::Hits(LoadedHits::new(usize::MAX)))
+    match delivery {
+        Delivery::Pages => (pass, Sink::Page(Vec::new(), 0)),
+        _ => (pass, Sink::Hits(LoadedHits::new(usize::MAX))),
+    }
 }

@@ -73,6 +73,7 @@ const ALL: &[Handlers] = &[
     scripts::eval::HANDLERS,
     scripts::function::HANDLERS,
     search::aliases::HANDLERS,
+    search::cursors::HANDLERS,
     search::documents::HANDLERS,
     search::indexes::HANDLERS,
     search::query::HANDLERS,

@@ -1,6 +1,7 @@
 //! The `FT.*` commands. [`crate::state::search`] describes how indexes follow their keys.
 
 pub(crate) mod aliases;
+pub(crate) mod cursors;
 pub(crate) mod documents;
 pub(crate) mod indexes;
 pub(crate) mod query;
@@ -20,6 +21,7 @@ use crate::state::search::Building;
 use crate::state::search::definitions::{self, StoredIndex};
 use crate::state::search::documents::retry_until_loaded;
 use crate::state::search::index::LiveIndex;
+use crate::state::search::merged::RELAYED;
 use crate::state::search::view::{Stop, ViewRequest};
 use crate::state::search::waiters::Awaited;
 
@@ -51,7 +53,16 @@ fn find(
 /// Checks that the user may read, and perhaps write, every key with a prefix of the index. Hiding
 /// single documents would not do, because scores and counts depend on all of them.
 fn permit(ctx: &Context<'_, '_>, args: Args<'_>, definition: &Definition, writes: bool) -> Outcome {
-    let (session, prefixes) = (&*ctx.caller.session, definition.prefixes());
+    permit_keys(ctx, args, definition.prefixes(), writes)
+}
+
+fn permit_keys(
+    ctx: &Context<'_, '_>,
+    args: Args<'_>,
+    prefixes: &[Vec<u8>],
+    writes: bool,
+) -> Outcome {
+    let session = &*ctx.caller.session;
     let account = session.account();
     if account.is_unrestricted()
         || account.user().allows_prefixes((ctx.caller.entry, args), prefixes, writes)
@@ -130,6 +141,18 @@ fn with_default_dialect<'a>(ctx: &Context<'_, '_>, arguments: &[&'a [u8]]) -> Ve
 /// Whether the command has come from a node that merges the replies of several groups.
 fn replies_with_part(ctx: &Context<'_, '_>) -> bool {
     ctx.caller.session.forward.is_remote && ctx.caller.server.is_sharded()
+}
+
+/// The arguments without the mark of a node that relays cursors, and whether they had it. At least
+/// `min_len` remain.
+fn without_relay_mark<'a>(
+    ctx: &Context<'_, '_>,
+    args: Args<'a>,
+    min_len: usize,
+) -> (Args<'a>, bool) {
+    let is_marked = args.len() > min_len && args.last() == Some(&RELAYED.as_bytes());
+    let is_relayed = is_marked && replies_with_part(ctx);
+    (&args[..args.len() - usize::from(is_relayed)], is_relayed)
 }
 
 /// The end of a command's time, which includes its waits.

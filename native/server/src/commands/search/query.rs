@@ -1,21 +1,18 @@
-//! The commands that take a query, and FT.CURSOR.
+//! The commands that take a query.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ferric_commands::families::help;
 use ferric_resp::{Encoder, Protocol};
 use ferric_runtime::time;
-use ferric_search::{Definition, HybridReply, Request, hybrid_searches, no_such_index};
-use ferric_values::numbers::parse_i64;
+use ferric_search::{Definition, Delivery, HybridReply, Request, hybrid_searches, no_such_index};
 use ferric_values::pattern::is_option;
 
 use super::{
-    default_timeout, fault_of, find, limited_timeout, permit, replies_with_part, view_request,
-    with_default_dialect,
+    cursors, default_timeout, fault_of, find, limited_timeout, replies_with_part, view_request,
+    with_default_dialect, without_relay_mark,
 };
 use crate::node::context::{Args, Caller, Context, Fault, Handlers, Outcome, Rerun};
-use crate::state::search::cursors::{Cursor, Owner};
 use crate::state::search::index::LiveIndex;
 use crate::state::search::query::{Query, QueryContext};
 
@@ -26,16 +23,6 @@ pub(crate) const HANDLERS: Handlers = &[
     ("ft.profile", profile),
     ("ft.explain", |ctx, args| explain(ctx, args, false)),
     ("ft.explaincli", |ctx, args| explain(ctx, args, true)),
-    ("ft.cursor|read", read_cursor),
-    ("ft.cursor|del", delete_cursor),
-    ("ft.cursor|help", |ctx, _| help(ctx.reply, "FT.CURSOR", CURSOR_HELP)),
-];
-
-const CURSOR_HELP: &[&str] = &[
-    "READ <index> <cursor> [COUNT <count>]",
-    "    Return the next rows of an aggregation.",
-    "DEL <index> <cursor>",
-    "    Discard the remaining rows.",
 ];
 
 /// The most bytes of arguments that are parsed on a thread that must not block.
@@ -45,6 +32,7 @@ type Parser = fn(&Arc<Definition>, &[&[u8]]) -> Result<Request, ferric_search::E
 
 fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
     const LONG: Fault = Fault::Rerun(Rerun::Long);
+    let (args, is_relayed) = without_relay_mark(ctx, args, 3);
     let is_nested = ctx.access.is_in_transaction();
     let may_block = ctx.long || !is_nested && ctx.access.may_block();
     let argument_bytes = || args.iter().map(|argument| argument.len()).sum::<usize>();
@@ -60,8 +48,13 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
     if request.cursor().is_some() && is_nested {
         return Err(Fault::error("ERR WITHCURSOR is not allowed in a transaction or script"));
     }
-    let (is_part, timeout) = (replies_with_part(ctx), timeout_of(ctx, &request));
-    let started = with_query_context(ctx, &request, |ctx, context| match may_block {
+    let delivery = match request.cursor() {
+        Some(_) if is_relayed => Delivery::Pages,
+        _ if replies_with_part(ctx) => Delivery::Part,
+        _ => Delivery::Reply,
+    };
+    let timeout = timeout_of(ctx, &request);
+    let started = with_query_context(ctx, &request, delivery, |ctx, context| match may_block {
         true => Query::start(&live, ctx.access, &request, context).map(Some),
         false if !request.polls_often() => Ok(None),
         false => Ok(Query::run_quickly(&live, ctx.access, &request, context)),
@@ -73,12 +66,12 @@ fn query(ctx: &mut Context<'_, '_>, args: Args<'_>, parse: Parser) -> Outcome {
     if is_stand_in && !is_kept() {
         return Err(Fault::Rerun(Rerun::Contended));
     }
-    if is_part {
+    if delivery == Delivery::Part {
         let part = query.into_part()?;
         request.cursor().inspect(|_| ctx.reply.array(1));
         ctx.reply.bulk(&part);
     } else if let Some(options) = request.cursor() {
-        reply_with_cursor(ctx, Cursor::new(owner(ctx, live.id, args[1]), query, options))?;
+        cursors::open(ctx, (&live, args[1]), query, options)?;
     } else {
         query.take_reply().write(ctx.reply);
     }
@@ -105,8 +98,8 @@ fn hybrid(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let searches = hybrid_searches(&live.definition, &args[2..]).map_err(|it| it.to_string())?;
     let (timeout, mut parts) = (timeout_of(ctx, &searches[0]), Vec::new());
     for request in &searches {
-        let query = with_query_context(ctx, request, |ctx, context| {
-            Query::start(&live, ctx.access, request, QueryContext { is_part: true, ..context })
+        let query = with_query_context(ctx, request, Delivery::Part, |ctx, context| {
+            Query::start(&live, ctx.access, request, context)
         });
         parts.push(query.map_err(|stop| fault_of(ctx, &live, stop, timeout))?.into_part()?);
     }
@@ -115,10 +108,11 @@ fn hybrid(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         parts.iter().for_each(|part| ctx.reply.bulk(part));
         return Ok(());
     }
-    let interrupted = &|| time::now() >= start + timeout;
-    let context = ferric_search::Context::for_merge(interrupted);
-    let reply = HybridReply::from_parts(&args[2..], [&[&parts[0]], &[&parts[1]]], &context);
-    reply.map_err(|error| error.to_string())?.write(elapsed_ms(start), ctx.reply);
+    let (server, time_left) = (ctx.caller.server, timeout.saturating_sub(time::since(start)));
+    let reply = server.search().merge(server.engine(), time_left, |context| {
+        HybridReply::from_parts(&args[2..], [&[&parts[0]], &[&parts[1]]], context)
+    });
+    reply?.write(elapsed_ms(start), ctx.reply);
     Ok(())
 }
 
@@ -162,22 +156,24 @@ fn profile(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-fn timeout_of(ctx: &Context<'_, '_>, request: &Request) -> Duration {
+pub(super) fn timeout_of(ctx: &Context<'_, '_>, request: &Request) -> Duration {
     request.timeout_ms().map_or_else(|| default_timeout(ctx), limited_timeout)
 }
 
-fn with_query_context<R>(
+pub(super) fn with_query_context<R>(
     ctx: &mut Context<'_, '_>,
     request: &Request,
+    delivery: Delivery,
     run: impl FnOnce(&mut Context<'_, '_>, QueryContext<'_>) -> R,
 ) -> R {
-    let (timeout, is_part) = (timeout_of(ctx, request), replies_with_part(ctx));
+    let timeout = timeout_of(ctx, request);
     let view = view_request(ctx, timeout);
     // After a split, the other group's keys remain until they have been trimmed.
     let is_owned = ctx.caller.owned_keys();
     let visible = is_owned.as_deref().map(|it| it as _);
-    let pause_at = request.cursor().filter(|_| !is_part).map(|_| view.deadline - timeout / 2);
-    run(ctx, QueryContext { view, visible, is_part, pause_at })
+    let cursor = request.cursor().filter(|_| delivery != Delivery::Part);
+    let pause_at = cursor.map(|_| view.deadline - timeout / 2);
+    run(ctx, QueryContext { view, visible, delivery, pause_at })
 }
 
 /// `FT.EXPLAIN index query [option ...]`, with the options of FT.SEARCH.
@@ -191,68 +187,5 @@ fn explain(ctx: &mut Context<'_, '_>, args: Args<'_>, as_lines: bool) -> Outcome
     } else {
         ctx.reply.bulk(text.as_bytes());
     }
-    Ok(())
-}
-
-fn owner(ctx: &Context<'_, '_>, index: u64, name: &[u8]) -> Owner {
-    let user = ctx.caller.session.account().name().to_vec();
-    Owner { index, name: (ctx.db, name.to_vec()), user }
-}
-
-fn reply_with_cursor(ctx: &mut Context<'_, '_>, mut cursor: Cursor) -> Outcome {
-    let (rows, server) = (cursor.query.take_reply(), ctx.caller.server);
-    let id = server.search().cursors().keep(server.engine(), cursor)?;
-    ctx.reply.array(2);
-    rows.write(ctx.reply);
-    ctx.reply.integer(id as i64);
-    Ok(())
-}
-
-/// Parses `index cursor`, and takes the cursor if it exists.
-fn take_cursor(
-    ctx: &mut Context<'_, '_>,
-    args: Args<'_>,
-) -> Result<(Arc<LiveIndex>, u64, Option<Cursor>), Fault> {
-    let live = find(ctx, args, args[2])?.ok_or_else(|| no_such_index(args[2]))?;
-    let id = parse_i64(args[3]).and_then(|id| u64::try_from(id).ok());
-    let id = id.ok_or(Fault::error("Bad cursor ID"))?;
-    let search = ctx.caller.server.search();
-    let cursor = search.cursors().take(&owner(ctx, live.id, args[2]), id);
-    let Some(own) = cursor.as_ref().and_then(|it| search.with_id(it.owner.index)) else {
-        return Ok((live, id, None));
-    };
-    permit(ctx, args, &own.definition, false)?;
-    Ok((own, id, cursor))
-}
-
-/// `FT.CURSOR READ index cursor [COUNT count]`
-fn read_cursor(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let count = match args[4..] {
-        [] => None,
-        [option, count] if is_option(option, "COUNT") => {
-            let count = parse_i64(count).and_then(|it| usize::try_from(it).ok());
-            Some(count.filter(|it| *it > 0).ok_or(Fault::error("ERR COUNT must be positive"))?)
-        }
-        _ => return Err(Fault::error("ERR syntax error")),
-    };
-    let (live, id, cursor) = take_cursor(ctx, args)?;
-    let mut cursor = cursor.ok_or_else(|| format!("Cursor not found, id: {id}"))?;
-    cursor.count = count.unwrap_or(cursor.count);
-    let request = cursor.query.request().clone();
-    let resumed = with_query_context(ctx, &request, |ctx, context| {
-        cursor.query.resume(&live, ctx.access, cursor.count, context)
-    });
-    let timeout = timeout_of(ctx, &request);
-    let Err(stop) = resumed else { return reply_with_cursor(ctx, cursor) };
-    // The command may be run again, by the executor or by its client.
-    let server = ctx.caller.server;
-    server.search().cursors().keep(server.engine(), cursor)?;
-    Err(fault_of(ctx, &live, stop, timeout))
-}
-
-/// `FT.CURSOR DEL index cursor`
-fn delete_cursor(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    take_cursor(ctx, args)?.2.ok_or(Fault::error("Cursor does not exist"))?;
-    ctx.reply.ok();
     Ok(())
 }

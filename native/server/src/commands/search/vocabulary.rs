@@ -9,8 +9,8 @@ use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
 use super::{
-    change_definitions, check_name, default_timeout, fault_of, find, replies_with_part,
-    view_request,
+    change_definitions, check_name, default_timeout, fault_of, find, permit_keys,
+    replies_with_part, view_request,
 };
 use crate::node::context::{Args, Caller, Context, Fault, Handlers, Outcome};
 use crate::state::search::definitions::{self, StoredIndex};
@@ -26,6 +26,10 @@ pub(crate) const HANDLERS: Handlers = &[
 ];
 
 const MAX_DISTANCE: i64 = 4;
+
+const NO_PERMISSION: Fault = Fault::error(
+    "NOPERM this user has no permissions to write the keys that begin with the dictionary's name",
+);
 
 /// Calls `read` with the current index.
 fn read_index<R>(
@@ -117,6 +121,7 @@ fn change_dictionary(
     change: fn(&mut BTreeSet<Vec<u8>>, &[u8]) -> bool,
 ) -> Outcome {
     check_name(args[1])?;
+    permit_keys(ctx, args, &[args[1].to_vec()], true).map_err(|_| NO_PERMISSION)?;
     let count = change_definitions(ctx, |ctx, stored| {
         let mut words = dictionary(stored, ctx.db, args[1]).iter().cloned().collect();
         let count = args[2..].iter().filter(|word| change(&mut words, word)).count();

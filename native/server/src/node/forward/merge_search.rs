@@ -1,10 +1,10 @@
 //! Makes one reply of those that several groups have given to a search command.
 //!
-//! An index that only some groups have, because one was down, counts as missing. Creating or
-//! dropping it again then completes the change.
+//! An index that only some groups have, because one was down, is listed but cannot be queried.
+//! Creating or dropping it again then completes the change.
 //!
-//! A group's part of a result is a bulk string, or with `WITHCURSOR` an array of one. No cursor is
-//! opened then, because its reads could not return to this node: the first reply has all rows.
+//! A group's part of a result is a bulk string. Cursors are [relayed](super::relay) instead, except
+//! while a group runs release 0.2.0: the part is then an array of one, and the reply has all rows.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use ferric_commands::table::{CommandEntry, Flag, Merge, Spread};
 use ferric_resp::{Encoder, Protocol};
 use ferric_runtime::time;
 use ferric_search::{
-    ALIAS_EXISTS, Context, DUPLICATE_FIELD, HybridReply, INDEX_EXISTS, Index, Reply, Spelling,
+    ALIAS_EXISTS, DUPLICATE_FIELD, HybridReply, INDEX_EXISTS, Index, Reply, Spelling,
     UNKNOWN_ALIAS, UNKNOWN_INDEX, UNKNOWN_INDEX_CAPITALIZED, no_such_index, with_dialect,
 };
 
@@ -41,7 +41,7 @@ fn is_error(reply: &[u8], text: &str) -> bool {
 }
 
 /// The contents of a bulk string.
-fn contents(reply: &[u8]) -> Option<&[u8]> {
+pub(super) fn contents(reply: &[u8]) -> Option<&[u8]> {
     let rest = reply.strip_prefix(b"$")?;
     rest[memchr::memchr(b'\n', rest)? + 1..].strip_suffix(b"\r\n")
 }
@@ -100,10 +100,9 @@ fn write(
     out: &mut Encoder,
 ) -> Result<(), String> {
     if entry.command.name == "ft._list" {
-        let is_common =
-            |name: &&[u8]| parts.iter().all(|it| replies_in(&it.reply).any(|it| it == *name));
-        let first = parts.iter().take(1).flat_map(|part| replies_in(&part.reply));
-        let names: Vec<&[u8]> = first.filter(is_common).collect();
+        let mut seen = BTreeSet::new();
+        let names = parts.iter().flat_map(|part| replies_in(&part.reply));
+        let names: Vec<&[u8]> = names.filter(|name| seen.insert(*name)).collect();
         out.set(names.len());
         names.iter().for_each(|name| out.raw(name));
         return Ok(());
@@ -115,17 +114,18 @@ fn write(
         tags.iter().for_each(|tag| out.bulk(tag));
         return Ok(());
     }
-    let start = time::now();
-    let interrupted = &|| time::now() >= start + TIMEOUT;
-    let context = Context::for_merge(interrupted);
+    let (start, search) = (time::now(), server.search());
     if entry.command.name == "ft.hybrid" {
         let [text, vector] = [0, 1].map(|at| {
             let of_search = parts.iter().map(|part| contents(replies_in(&part.reply).nth(at)?));
             of_search.collect::<Option<Vec<_>>>().ok_or(NOT_A_PART)
         });
-        let reply = HybridReply::from_parts(&args[2..], [&text?, &vector?], &context);
+        let (text, vector) = (text?, vector?);
+        let reply = search.merge(server.engine(), TIMEOUT, |context| {
+            HybridReply::from_parts(&args[2..], [&text, &vector], context)
+        });
         let elapsed_ms = (time::now() - start).as_secs_f64() * 1000.0;
-        reply.map_err(|error| error.to_string())?.write(elapsed_ms, out);
+        reply?.write(elapsed_ms, out);
         return Ok(());
     }
     let has_cursor = parts.iter().any(|part| part.reply.starts_with(IN_ARRAY));
@@ -147,7 +147,7 @@ fn write(
     }
     let arguments = with_dialect(server.config().tunables().search_dialect.size(), &args[2..]);
     let rows =
-        Reply::from_parts(&arguments, &parts, &context).map_err(|error| error.to_string())?;
+        search.merge(server.engine(), TIMEOUT, |it| Reply::from_parts(&arguments, &parts, it))?;
     if has_cursor {
         out.array(2);
     }

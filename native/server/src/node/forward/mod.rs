@@ -19,6 +19,7 @@ mod listeners;
 mod login;
 mod merge;
 mod merge_search;
+mod relay;
 pub(crate) mod replies;
 pub(crate) mod round;
 pub(crate) mod router;

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use ferric_commands::table::{Merge, Spread};
 use ferric_resp::Protocol;
-use ferric_sharding::SlotSet;
 use smallvec::SmallVec;
 
 use super::merge::{PartReply, merge, note_partial_success, scan_reply};
+use super::relay::{Errand, Next, Relay};
 use super::round::{Purpose, Round, each_reply, with_first};
 use super::slot::Update;
 use super::streams::Stream;
@@ -33,6 +33,8 @@ pub(super) struct Scatter {
     /// Pieces that have not been sent, or have been declined.
     unsent: Vec<Piece>,
     legs: Vec<Leg>,
+    /// Set for a command about a cursor, which has its round to itself.
+    relay: Option<Relay>,
 }
 
 #[derive(Default)]
@@ -54,14 +56,52 @@ struct Leg {
 impl Scatter {
     pub(super) fn new(round: &Round) -> Scatter {
         let unsent: Vec<Piece> = match round.purpose {
-            Purpose::Confirmation => vec![Piece { command: 0, part: Part::Slots(SlotSet::all()) }],
+            Purpose::Confirmation => vec![Piece::for_all(0)],
             _ => (0..round.places.len()).map(|command| Piece::of(round, command)).collect(),
         };
         let outcomes = unsent.iter().map(|_| Outcome { missing: 1, ..Outcome::default() });
-        Scatter { outcomes: outcomes.collect(), unsent, legs: Vec::new() }
+        let mut scatter =
+            Scatter { outcomes: outcomes.collect(), unsent, legs: Vec::new(), relay: None };
+        if let [(entry, _)] = round.commands[..]
+            && merge_search::applies_to(entry)
+            && let Some((relay, errand)) = with_first(&round.bytes, |it| Relay::begin(entry, it))
+        {
+            scatter.relay = Some(relay);
+            scatter.send_instead(vec![errand]);
+        }
+        scatter
     }
 
-    fn answer(&mut self, Piece { command, part }: Piece, reply: &[u8]) {
+    /// Replaces the pieces of the round's only command.
+    fn send_instead(&mut self, errands: Vec<Errand>) {
+        self.outcomes[0] = Outcome { missing: errands.len(), ..Outcome::default() };
+        self.unsent = errands.into_iter().map(Piece::of_errand).collect();
+    }
+
+    /// Gives the relay the replies that it has waited for.
+    fn advance_relay(&mut self, server: &Server, round: &Round, protocol: Protocol) {
+        let Some(mut relay) = self.relay.take_if(|_| self.outcomes[0].missing == 0) else { return };
+        let Outcome { reply, parts, .. } = std::mem::take(&mut self.outcomes[0]);
+        let merge = || {
+            let (entry, mut out) = (round.commands[0].0, Vec::new());
+            with_first(&round.bytes, |args| {
+                merge_search::merge(server, (entry, args), &parts, protocol, &mut out);
+            });
+            out
+        };
+        match relay.advance((&reply, &parts), merge) {
+            Next::Send(errands) => {
+                self.send_instead(errands);
+                self.relay = Some(relay);
+            }
+            Next::Reply(reply) => self.outcomes[0].reply = reply.into(),
+            Next::SendUnchanged => {
+                self.send_instead(vec![Errand { slot: None, command: round.bytes.clone() }]);
+            }
+        }
+    }
+
+    fn answer(&mut self, Piece { command, part, .. }: Piece, reply: &[u8]) {
         let outcome = &mut self.outcomes[command];
         outcome.missing -= 1;
         match part {
@@ -135,6 +175,7 @@ impl Scatter {
         protocol: Protocol,
         out: &mut Vec<u8>,
     ) -> bool {
+        self.advance_relay(server, round, protocol);
         while let Some(outcome) = self.outcomes.get_mut(round.answered).filter(|it| it.missing == 0)
         {
             let Outcome { reply, parts, .. } = std::mem::take(outcome);

@@ -49,6 +49,8 @@ pub(super) struct Backlog {
     fitting_keys: usize,
     /// A query has kept the indexer from the index since keys were last taken.
     is_held: bool,
+    /// Keys are added faster than a query can read them.
+    is_outpacing: bool,
     /// The number of changes so far.
     changes: u64,
     /// The number of the last change by the hash of the key, also if that has been taken.
@@ -68,6 +70,7 @@ impl Backlog {
             bytes: 0,
             fitting_keys: 0,
             is_held: false,
+            is_outpacing: false,
             changes: 0,
             last_changes: vec![0; CHANGE_BUCKETS].into(),
             taken: 0,
@@ -126,7 +129,7 @@ impl Backlog {
     /// Whether writers should wait. The indexer takes no keys while it loads a file.
     pub(super) fn is_long(&self) -> bool {
         let max_keys = if self.is_held { MAX_HELD_KEYS } else { MAX_THROTTLE_KEYS };
-        self.len() >= self.fitting_keys.clamp(MIN_THROTTLE_KEYS, max_keys)
+        (self.is_outpacing || self.len() >= self.fitting_keys.clamp(MIN_THROTTLE_KEYS, max_keys))
             && self.building != Some(Building::Loading)
     }
 
@@ -138,6 +141,11 @@ impl Backlog {
     /// Notes that the indexer waits for a query, for which writers need not wait as well.
     pub(super) fn note_held(&mut self) {
         self.is_held = true;
+    }
+
+    /// Makes writers wait at any length, so that a query can catch up with them.
+    pub(super) fn set_outpacing(&mut self, is_outpacing: bool) {
+        self.is_outpacing = is_outpacing;
     }
 
     pub(super) fn changes(&self) -> u64 {
@@ -202,6 +210,17 @@ mod tests {
         assert!(!backlog.is_long());
         backlog.take(1);
         assert!(backlog.is_long());
+    }
+
+    #[test]
+    fn writers_wait_at_any_length_only_while_they_outpace_a_query() {
+        let mut backlog = Backlog::new();
+        backlog.report(0, None);
+        backlog.add(b"key");
+        for is_outpacing in [true, false] {
+            backlog.set_outpacing(is_outpacing);
+            assert_eq!(backlog.is_long(), is_outpacing);
+        }
     }
 
     #[test]

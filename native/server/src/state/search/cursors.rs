@@ -1,4 +1,4 @@
-//! The paused queries of `FT.AGGREGATE … WITHCURSOR`. They exist only on the node that began them.
+//! The paused queries of `FT.AGGREGATE … WITHCURSOR`. They exist only on the leader that began them.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,9 @@ use ferric_runtime::random::{HashMap, random_u64};
 use ferric_runtime::sync::Mutex;
 use ferric_runtime::time;
 use ferric_search::CursorOptions;
+use ferric_sharding::{SLOTS, SlotSet};
 
+use super::merged::{IDLE_FACTOR, MergedQuery};
 use super::query::Query;
 
 const MAX_CURSORS: usize = 1024;
@@ -23,37 +25,49 @@ const TOO_MANY: Fault = Fault::error(
 );
 
 /// The index and the user that a cursor belongs to.
+#[derive(Clone)]
 pub(crate) struct Owner {
     pub(crate) index: u64,
     /// The database and the name in the command. An alias may be given to another index later.
     pub(crate) name: (u16, Vec<u8>),
     pub(crate) user: Vec<u8>,
+    /// Those of the leader's group.
+    pub(crate) slots: SlotSet,
+}
+
+pub(crate) enum Paused {
+    Query(Query),
+    Merged(MergedQuery),
+}
+
+/// A slot of the group that has a cursor.
+pub(crate) fn slot_of_cursor(id: u64) -> u16 {
+    (id % u64::from(SLOTS)) as u16
 }
 
 pub(crate) struct Cursor {
     id: u64,
     pub(crate) owner: Owner,
-    pub(crate) query: Query,
-    /// Rows per reply.
-    pub(crate) count: usize,
-    max_idle: Duration,
+    pub(crate) query: Paused,
+    pub(crate) options: CursorOptions,
     used: Instant,
     /// The memory with which it was last kept.
     kept_bytes: Option<usize>,
 }
 
 impl Cursor {
-    pub(crate) fn new(owner: Owner, query: Query, options: CursorOptions) -> Cursor {
-        Cursor {
-            // JavaScript's numbers have 53 bits.
-            id: (random_u64() >> 11).max(1),
-            owner,
-            query,
-            count: options.count,
-            max_idle: options.max_idle_ms.map_or(MAX_IDLE, Duration::from_millis).min(MAX_IDLE),
-            used: time::now(),
-            kept_bytes: None,
-        }
+    pub(crate) fn new(owner: Owner, query: Paused, options: CursorOptions) -> Cursor {
+        // JavaScript's numbers have 53 bits.
+        let random = (random_u64() >> 11).max(SLOTS.into());
+        let id = random - u64::from(slot_of_cursor(random));
+        let id = id + u64::from(owner.slots.first().unwrap_or(0));
+        Cursor { id, owner, query, options, used: time::now(), kept_bytes: None }
+    }
+
+    pub(crate) fn max_idle(&self) -> Duration {
+        let max_idle = self.options.max_idle_ms.map_or(MAX_IDLE, Duration::from_millis);
+        let is_source = matches!(&self.query, Paused::Query(query) if query.yields_pages());
+        max_idle.min(MAX_IDLE) * if is_source { IDLE_FACTOR } else { 1 }
     }
 }
 
@@ -64,10 +78,12 @@ pub(crate) struct Cursors(Mutex<HashMap<u64, Cursor>>);
 impl Cursors {
     /// Keeps a cursor if more rows can be read from it. Returns its ID, or else 0.
     pub(crate) fn keep(&self, engine: &Engine, mut cursor: Cursor) -> Result<u64, Fault> {
-        if !cursor.query.can_continue() {
-            return Ok(0);
-        }
-        let (id, bytes, mut all) = (cursor.id, cursor.query.pause(), self.0.lock());
+        let bytes = match &mut cursor.query {
+            Paused::Query(query) if query.can_continue() => query.pause(),
+            Paused::Merged(query) if query.can_continue() => query.kept_bytes(),
+            _ => return Ok(0),
+        };
+        let (id, mut all) = (cursor.id, self.0.lock());
         let others = || all.values().filter_map(|other| other.kept_bytes).sum::<usize>();
         if cursor.kept_bytes.is_none() && all.len() >= MAX_CURSORS
             || cursor.kept_bytes < Some(bytes)
@@ -89,9 +105,14 @@ impl Cursors {
         all.remove(&id)
     }
 
+    #[cfg(test)]
+    pub(crate) fn count(&self) -> usize {
+        self.0.lock().len()
+    }
+
     /// Ends the cursors that are idle, or whose index is gone.
     pub(super) fn remove_unused(&self, exists: impl Fn(u64) -> bool) {
-        let is_used = |it: &Cursor| time::since(it.used) < it.max_idle && exists(it.owner.index);
+        let is_used = |it: &Cursor| time::since(it.used) < it.max_idle() && exists(it.owner.index);
         self.0.lock().retain(|_, cursor| is_used(cursor));
     }
 }

@@ -3,8 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::time::Duration;
 
 use ferric_engine::Engine;
+use ferric_runtime::time;
+use ferric_search::{Context, Error};
 
 /// A query may take this much whatever others hold. The number of workers bounds their sum.
 const MIN_QUERY_BYTES: usize = 4 << 20;
@@ -75,6 +78,23 @@ impl Charge {
         }
         engine.set_external_memory(self.memory.bytes());
         true
+    }
+
+    /// Runs work that reads no index, and charges its memory.
+    pub(super) fn merge<R>(
+        &self,
+        engine: &Engine,
+        timeout: Duration,
+        work: impl FnOnce(&Context<'_>) -> Result<R, Error>,
+    ) -> Result<R, String> {
+        let deadline = time::now() + timeout;
+        let context = Context {
+            now_ms: 0,
+            visible: None,
+            interrupted: &|| time::now() >= deadline,
+            grant_memory: &|bytes| self.grow(engine, bytes),
+        };
+        work(&context).map_err(|error| error.to_string())
     }
 
     /// Returns the previous charge. The store learns of the change in the indexer's next round.

@@ -13,6 +13,7 @@ mod eviction;
 pub(crate) mod index;
 mod indexer;
 pub(crate) mod memory;
+pub(crate) mod merged;
 pub(crate) mod query;
 mod registry;
 pub(crate) mod saved;
@@ -29,13 +30,14 @@ use ferric_commands::{Fault, Outcome, Rerun};
 use ferric_engine::{Access, Engine};
 use ferric_runtime::sync::{Condvar, Mutex};
 use ferric_runtime::thread::{Builder, JoinHandle};
+use ferric_search::{Context, Error};
 
 pub(crate) use backlog::Building;
 use cursors::Cursors;
 use documents::retry_until_loaded;
 use index::{BATCH_KEYS, LiveIndex};
 use indexer::Indexer;
-use memory::Memory;
+use memory::{Charge, Memory};
 use registry::Registry;
 use saved::Directory;
 use waiters::{Awaited, Waiters};
@@ -356,6 +358,16 @@ impl Search {
 
     pub(crate) fn memory(&self) -> &Memory {
         &self.memory
+    }
+
+    /// Merges the parts of a result, within the memory that is left for queries.
+    pub(crate) fn merge<R>(
+        &self,
+        engine: &Engine,
+        timeout: Duration,
+        work: impl FnOnce(&Context<'_>) -> Result<R, Error>,
+    ) -> Result<R, String> {
+        Charge::new(&self.memory).merge(engine, timeout, work)
     }
 
     pub(crate) fn cursors(&self) -> &Cursors {

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use ferric_commands::Fault;
+use ferric_commands::stored::RESULT_TOO_LARGE;
 use ferric_engine::{Access, Lsn};
 use ferric_runtime::time;
-use ferric_search::{Context, Error, KeyFilter, Need, Reply, Request, Run};
+use ferric_search::{Context, Delivery, Error, KeyFilter, Need, Reply, Request, Run};
 
 use super::documents::{Fields, MAX_KEYS_TOGETHER, Reader, Value};
 use super::index::{BATCH_KEYS, LiveIndex};
@@ -31,8 +32,7 @@ const REBUILT: Fault =
 pub(crate) struct QueryContext<'c> {
     pub(crate) view: ViewRequest<'c>,
     pub(crate) visible: Option<KeyFilter<'c>>,
-    /// Whether another node merges the result with others.
-    pub(crate) is_part: bool,
+    pub(crate) delivery: Delivery,
     /// When a cursor replies with the rows that it has so far.
     pub(crate) pause_at: Option<Instant>,
 }
@@ -64,10 +64,10 @@ impl QueryContext<'_> {
         request: &Request,
         context: &Context<'_>,
     ) -> Result<Run, Error> {
-        if self.is_part {
-            index.query_part(request, context)
-        } else {
-            index.query(request, context)
+        match self.delivery {
+            Delivery::Reply => index.query(request, context),
+            Delivery::Part => index.query_part(request, context),
+            Delivery::Pages => index.query_pages(request, context),
         }
     }
 }
@@ -188,6 +188,23 @@ impl Query {
         self.run.take_reply()
     }
 
+    pub(crate) fn delivery(&self) -> Delivery {
+        self.run.delivery()
+    }
+
+    pub(crate) fn yields_pages(&self) -> bool {
+        self.delivery() == Delivery::Pages
+    }
+
+    pub(crate) fn take_page(&mut self) -> Result<Vec<u8>, Fault> {
+        Ok(self.run.take_page().map_err(|error| error.to_string())?)
+    }
+
+    /// See [`Run::take_skipped`].
+    pub(crate) fn take_skipped(&mut self) -> Option<Arc<[u8]>> {
+        self.run.take_skipped()
+    }
+
     pub(crate) fn into_part(self) -> Result<Vec<u8>, Fault> {
         Ok(self.run.into_part().map_err(|error| error.to_string())?)
     }
@@ -233,11 +250,17 @@ impl Query {
                 }
                 Need::Documents => {
                     context.view.check_deadline()?;
-                    let batch =
-                        self.read(live, access, &mut reader, &mut restart, &mut is_verifying)?;
-                    batch
-                        .into_iter()
-                        .try_for_each(|it| self.load(it, context, now_ms, restart.is_allowed))?;
+                    match self.read(live, access, &mut reader, &mut restart, &mut is_verifying) {
+                        Ok(batch) => batch.into_iter().try_for_each(|document| {
+                            self.load(document, context, now_ms, restart.is_allowed)
+                        })?,
+                        Err(fault) if fault == RESULT_TOO_LARGE && self.run.can_skip() => {
+                            self.step(context, now_ms, Run::skip)?;
+                        }
+                        Err(fault) => {
+                            return Err(unreadable(self.run.next_keys().next(), fault).into());
+                        }
+                    }
                 }
             }
         }
@@ -251,7 +274,7 @@ impl Query {
         reader: &mut Reader<'_>,
         restart: &mut Restart<'_>,
         is_verifying: &mut bool,
-    ) -> Result<Vec<Document>, Stop> {
+    ) -> Result<Vec<Document>, Fault> {
         let mut keys: Vec<Arc<[u8]>> = self.run.next_keys().take(BATCH_KEYS).cloned().collect();
         let mut fields = Fields::of(self.run.hash_fields());
         if let Some(copies) = restart.copies.as_mut().filter(|it| it.has_fields(&fields)) {
@@ -266,8 +289,7 @@ impl Query {
             }
             // Memory can be reclaimed only between epochs.
             access.unpinned(|| ());
-            let values = reader.read(access, &keys, MAX_KEYS_TOGETHER, &fields);
-            let values = values.map_err(|fault| unreadable(&keys, fault))?;
+            let values = reader.read(access, &keys, MAX_KEYS_TOGETHER, &fields)?;
             let (backlog, is_alone) = (live.backlog.lock(), access.is_in_transaction());
             let document = |(value, key): (Option<Value>, &Arc<[u8]>)| {
                 let key = std::slice::from_ref(key);
@@ -334,8 +356,8 @@ struct Document {
 }
 
 /// Names the document in the error of a read, which is that of its first key.
-fn unreadable(keys: &[Arc<[u8]>], fault: Fault) -> Fault {
-    let (Fault::Error(cause), Some(key)) = (&fault, keys.first()) else { return fault };
+fn unreadable(key: Option<&Arc<[u8]>>, fault: Fault) -> Fault {
+    let (Fault::Error(cause), Some(key)) = (&fault, key) else { return fault };
     let (key, cause) = (key[..key.len().min(128)].escape_ascii(), cause.trim_start_matches("ERR "));
     format!(
         "ERR the query cannot read {key} ({cause}); name single fields in LOAD or RETURN, or leave \

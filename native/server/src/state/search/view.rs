@@ -28,7 +28,7 @@ const MAX_CHASED_KEYS: usize = 4 * BATCH_KEYS;
 /// The most keys and bytes that a cut copies.
 const MAX_CUT_KEYS: usize = 16 << 10;
 const MAX_CUT_BYTES: usize = 16 << 20;
-/// Cuts that may fail before a query reads the backlog in a transaction, which can wait for pages.
+/// Cuts that may fail before the index's writers are slowed, because they outpace a query.
 const MAX_CUTS: u32 = 4;
 /// How long a transaction waits for an index. Others release it sooner if they need a shard.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_millis(100);
@@ -270,26 +270,28 @@ impl LiveIndex {
     ) -> Result<RwLockReadGuard<'_, Contents>, Stop> {
         let mut contents = self.write_contents(access, request.deadline).ok_or(Stop::TimedOut)?;
         copies.iter_mut().for_each(|copies| copies.values.clear());
-        for attempt in 0..MAX_CUTS {
+        let mut attempt = |number: u32| {
             let keys = self.backlog.lock().len();
             // The keys that were written last are the likeliest hits to change again.
             let keeps_backlog = copies.is_some()
-                && attempt == 0
+                && number == 0
                 && keys <= MAX_KEYS_TOGETHER
                 && !contents.has_due(access.expiry_clock_ms());
             let is_drained = !keeps_backlog
                 && self.drain(&mut contents, access, request, keys + MAX_CHASED_KEYS)?;
-            if is_drained && copies.is_none()
-                || self.cut(&mut contents, access, request, copies.as_deref_mut())?
-            {
-                return Ok(RwLockWriteGuard::downgrade(contents));
+            Ok(is_drained && (copies.is_none() || number >= MAX_CUTS)
+                || self.cut(&mut contents, access, request, copies.as_deref_mut())?)
+        };
+        let outcome = (0..).find_map(|number| {
+            self.backlog.lock().set_outpacing(number >= MAX_CUTS);
+            match attempt(number) {
+                Ok(true) => Some(Ok(())),
+                Ok(false) => request.check_deadline().err().map(Err),
+                Err(stop) => Some(Err(stop)),
             }
-        }
-        retry_while_locked(&self.transactions, || Ok(access.begin(None)?))?;
-        access.let_transaction_wait();
-        let drained = self.drain(&mut contents, access, request, usize::MAX);
-        access.roll_back();
-        drained.map(|_| RwLockWriteGuard::downgrade(contents))
+        });
+        self.backlog.lock().set_outpacing(false);
+        outcome.unwrap_or(Err(Stop::TimedOut)).map(|()| RwLockWriteGuard::downgrade(contents))
     }
 
     /// Gives the index the values that the backlog's keys have at one instant. Returns `false`

@@ -45,6 +45,17 @@ fn a_user_cannot_take_the_name_or_alias_of_an_index_over_other_keys() {
 }
 
 #[test]
+fn changing_a_dictionary_needs_write_access_to_its_name() {
+    let _simulation = simulated();
+    let mut store = open(SimIo::new());
+    store.write("FT.DICTADD slang a; ACL SETUSER u on >p %R~* ~own:* +@all; AUTH u p");
+    for line in ["FT.DICTADD slang b", "FT.DICTDEL slang a"] {
+        assert!(store.say(line).starts_with("NOPERM"), "{line}");
+    }
+    assert_eq!(store.say("FT.DICTADD own:slang b") + &store.say("FT.DICTDUMP slang"), "1a");
+}
+
+#[test]
 fn an_added_field_covers_the_existing_documents() {
     let _simulation = simulated();
     let mut store = with_index();

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 
 use ferric_resp::{Encoder, Protocol};
 use ferric_runtime::time;
-use ferric_search::Request;
+use ferric_search::{Delivery, Request};
 use ferric_test_support::wait_until;
 
 use super::*;
@@ -60,6 +60,21 @@ fn a_result_beyond_the_budget_is_refused_whole_and_can_be_read_by_a_cursor() {
         }
         assert!((1..20_000).contains(&held), "{held}");
     }
+}
+
+#[test]
+fn a_cursor_names_a_document_beyond_the_budget_and_continues_after_it() {
+    let _simulation = simulated();
+    let mut store =
+        open_with(SimIo::new(), |it| (it.segment_size, it.max_memory) = (64 << 10, BUDGET));
+    store.write(&format!("{CREATE}; HSET d:1 n 1; HSET d:2 n 2; HSET d:3 n 3"));
+    (0..200).for_each(|n| _ = store.say(&format!("HSET d:2 field{n} {n:030000}")));
+    store.server.engine().tidy_pages();
+    let reply = store.ask("FT.AGGREGATE i * LOAD * SORTBY 1 @n WITHCURSOR");
+    let read = format!("FT.CURSOR READ i {}", text(&items(&reply)[1]));
+    assert_eq!(text(&items(&reply)[0]), "3 n 1");
+    assert!(store.say(&read).starts_with("ERR the cursor has left out d:2,"));
+    assert_eq!(store.say(&read), "3 n 3 0");
 }
 
 #[test]
@@ -137,7 +152,8 @@ fn search_during(store: &Store, query: &str, writes: impl Fn(usize) -> String) -
     let request = Request::search(&live.definition, &arguments).expect("valid");
     let view =
         ViewRequest { engine, deadline: time::now() + Duration::from_secs(60), touches: true };
-    let context = QueryContext { view, visible: Some(&visible), is_part: false, pause_at: None };
+    let context =
+        QueryContext { view, visible: Some(&visible), delivery: Delivery::Reply, pause_at: None };
     let mut out = Encoder::new(Protocol::Resp2);
     Query::start(&live, &mut access, &request, context)
         .expect("a result")

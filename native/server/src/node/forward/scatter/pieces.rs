@@ -8,6 +8,7 @@ use ferric_sharding::{Group, ScanCursor, SlotSet};
 use ferric_values::numbers::parse_strtoul;
 
 use super::{Leg, Scatter};
+use crate::node::forward::relay::Errand;
 use crate::node::forward::round::{Purpose, Round, encode, with_first};
 use crate::node::forward::router::Route;
 use crate::node::forward::slot::Slot;
@@ -22,6 +23,8 @@ pub(super) struct Piece {
     /// The command's number in the round.
     pub(super) command: usize,
     pub(super) part: Part,
+    /// What is sent in place of the command.
+    substitute: Option<Arc<[u8]>>,
 }
 
 pub(super) enum Part {
@@ -59,13 +62,24 @@ impl Piece {
                 .map_or(Part::Slot(0), |cursor| Part::Scan(ScanCursor::unpack(cursor), None)),
             Place::All | Place::Any | Place::Group(_) => Part::Slots(SlotSet::all()),
         };
-        Piece { command, part }
+        Piece { command, part, substitute: None }
+    }
+
+    pub(super) fn for_all(command: usize) -> Piece {
+        Piece { command, part: Part::Slots(SlotSet::all()), substitute: None }
+    }
+
+    pub(super) fn of_errand(Errand { slot, command }: Errand) -> Piece {
+        let part = slot.map_or_else(|| Part::Slots(SlotSet::all()), Part::Slot);
+        Piece { command: 0, part, substitute: Some(command.into()) }
     }
 
     /// Adds one piece for each group that this one concerns.
     fn divide(self, round: &Round, routes: &Routes, out: &mut Vec<(Position, Piece)>) {
-        let (command, owners) = (self.command, &routes.owners);
-        let mut add = |position, part| out.push((position, Piece { command, part }));
+        let (command, substitute, owners) = (self.command, self.substitute, &routes.owners);
+        let mut add = |position, part| {
+            out.push((position, Piece { command, part, substitute: substitute.clone() }));
+        };
         match self.part {
             Part::Slot(slot) => add(owners.of(slot), self.part),
             Part::Scan(cursor, _) => {
@@ -102,7 +116,9 @@ impl Piece {
         }
         let (entry, bytes) = (round.commands[self.command].0, round.bytes_of(self.command));
         match &self.part {
-            Part::Slot(_) | Part::Slots(_) => out.extend_from_slice(bytes),
+            Part::Slot(_) | Part::Slots(_) => {
+                out.extend_from_slice(self.substitute.as_deref().unwrap_or(bytes));
+            }
             Part::Keys(keys) => with_first(bytes, |args| {
                 let step = if entry.command.name == "mset" { 2 } else { 1 };
                 let rest = keys.iter().flat_map(|at| &args[*at..*at + step]);
@@ -221,7 +237,8 @@ impl Scatter {
                     continue;
                 }
             };
-            if (continues || has_replies[piece.command]) && entry.is_some_and(has_effects) {
+            let may_apply = entry.is_some_and(has_effects) && piece.substitute.is_none();
+            if (continues || has_replies[piece.command]) && may_apply {
                 error += crate::node::forward::merge::PARTLY_APPLIED;
             }
             if let Part::Scan(_, owner) = &mut piece.part {

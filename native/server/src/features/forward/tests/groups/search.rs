@@ -32,7 +32,7 @@ fn results_of_all_groups_are_merged_on_any_node() {
         assert!(run("FT.INFO i").contains("num_docs 4 "));
         let page = run("FT.SEARCH i @tag:{x} SORTBY n DESC LIMIT 1 2 NOCONTENT");
         assert_eq!(page, "[3 b a]");
-        let sums = run("FT.AGGREGATE i * GROUPBY 1 @tag REDUCE SUM 1 @n AS sum WITHCURSOR COUNT 1");
+        let sums = run("FT.AGGREGATE i * GROUPBY 1 @tag REDUCE SUM 1 @n AS sum WITHCURSOR COUNT 9");
         assert!(sums.contains("x sum 7") && sums.contains("y sum 3") && sums.ends_with(" 0]"));
         assert_eq!(run("FT.SEARCH j *"), "j: no such index");
         assert!(run("HELLO 3; FT.SEARCH i * LIMIT 0 0").contains("total_results=4"));
@@ -43,6 +43,64 @@ fn results_of_all_groups_are_merged_on_any_node() {
             .contains("FT.SEARCH concerns all groups")
     );
     assert_eq!(writer.run(&mut world, "FT.DROPINDEX i DD; FT._LIST; DBSIZE"), "OK; []; 0");
+}
+
+const OPEN_CURSOR: &str = "FT.AGGREGATE i * SORTBY 2 @n DESC WITHCURSOR COUNT 1";
+
+/// The rows of a cursor's reply, and its ID.
+fn rows_and_id(reply: &str) -> (&str, &str) {
+    reply[1..reply.len() - 1].rsplit_once(' ').expect("rows and an ID")
+}
+
+fn cursor_count(world: &World) -> usize {
+    world.servers.iter().map(|server| server.search().cursors().count()).sum()
+}
+
+#[test]
+fn a_cursor_returns_the_rows_of_all_groups_in_order_through_any_node() {
+    let (mut world, mut clients) = two_groups([1, 0, 3, 2]);
+    clients[0].run(&mut world, &format!("{CREATE}; {DOCUMENTS}"));
+    wait_for_builds(&world);
+    let mut command = OPEN_CURSOR.to_owned();
+    for (client, n) in clients.iter_mut().zip([4, 3, 2, 1]) {
+        let reply = client.run(&mut world, &command);
+        let (rows, id) = rows_and_id(&reply);
+        assert_eq!((rows, id == "0"), (&*format!("[4 [n {n}]]"), n == 1));
+        command = format!("FT.CURSOR READ i {id}");
+    }
+    assert_eq!(cursor_count(&world), 0);
+}
+
+#[test]
+fn the_cursors_of_all_groups_end_with_a_deletion_a_limit_or_an_error() {
+    let (mut world, [mut client]) = two_groups([1]);
+    client.run(&mut world, &format!("{CREATE}; {DOCUMENTS}; HSET e n 0; HSET f n 0"));
+    wait_for_builds(&world);
+    let reply = client.run(&mut world, OPEN_CURSOR);
+    assert_eq!(cursor_count(&world), 3);
+    let delete = format!("FT.CURSOR DEL i {}", rows_and_id(&reply).1);
+    assert_eq!(client.run(&mut world, &format!("{delete}; {delete}")), "OK; Cursor does not exist");
+    let reply = client.run(&mut world, &format!("{OPEN_CURSOR} LIMIT 1 1"));
+    let read = format!("FT.CURSOR READ i {}", rows_and_id(&reply).1);
+    assert!(reply.starts_with("[[6 [n 3]] "), "{reply}");
+    client.run(&mut world, &read);
+    let failing = "FT.AGGREGATE i * APPLY @tag+1 AS x WITHCURSOR COUNT 1";
+    assert!(!client.run(&mut world, failing).starts_with('['));
+    Client::socket(&world, 0).run(&mut world, "FERRICSTORE.GROUP USE 8192; FLUSHDB");
+    assert!(client.run(&mut world, OPEN_CURSOR).contains("no such index in some groups"));
+    assert_eq!(cursor_count(&world), 0);
+}
+
+#[test]
+fn a_cursor_ends_with_an_error_after_a_split() {
+    let mut world = World::new();
+    let mut client = Client::socket(&world, 1);
+    client.run(&mut world, &format!("{CREATE}; {DOCUMENTS}"));
+    wait_for_builds(&world);
+    let read = format!("FT.CURSOR READ i {}", rows_and_id(&client.run(&mut world, OPEN_CURSOR)).1);
+    Splitting::new(&world, 0, UPPER).run_until(&mut world, Splitting::STEPS);
+    world.pass(300);
+    assert!(client.run(&mut world, &read).starts_with("ERR slots have moved"));
 }
 
 #[test]
@@ -113,7 +171,7 @@ fn an_index_that_only_some_groups_have_is_completed_by_repeating_the_command() {
     wait_for_builds(&world);
     assert_eq!(operator.run(&mut world, flush_one), "OK; OK");
     let replies = client.run(&mut world, "FT._LIST; FT.SEARCH i *");
-    assert_eq!(replies, "[]; i: no such index in some groups; repeat FT.CREATE or FT.DROPINDEX");
+    assert_eq!(replies, "[i]; i: no such index in some groups; repeat FT.CREATE or FT.DROPINDEX");
     let replies = client.run(&mut world, &format!("{CREATE}; {CREATE}; FT._LIST"));
     assert_eq!(replies, "OK; Index already exists; [i]");
 

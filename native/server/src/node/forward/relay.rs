@@ -1,0 +1,158 @@
+//! Carries the pages of a cursor between groups.
+//!
+//! With several groups, each leader keeps a cursor over its own documents, and one of them keeps the
+//! client's cursor, which merges their pages. An ID names a slot of its group, so the client can
+//! read on any node. That node holds no state between two commands: it does what the merging leader
+//! asks for, until the leader has a reply.
+
+use ferric_commands::Args;
+use ferric_commands::table::CommandEntry;
+use ferric_runtime::random::random_u64;
+use ferric_values::numbers::parse_i64;
+use ferric_values::pattern::is_option;
+
+use super::merge::PartReply;
+use super::merge_search::contents;
+use super::round::{encode, replies_in};
+use crate::state::search::cursors::slot_of_cursor;
+use crate::state::search::merged::{CLOSE, FETCH, PAGE, RELAYED, ROWS, SOURCES};
+
+/// A command for the owner of a slot, or else for all groups.
+pub(super) struct Errand {
+    pub(super) slot: Option<u16>,
+    pub(super) command: Vec<u8>,
+}
+
+/// How the client's command continues.
+pub(super) enum Next {
+    Send(Vec<Errand>),
+    Reply(Vec<u8>),
+    /// A group runs release 0.2.0. The command is sent as it is, and its reply has all rows.
+    SendUnchanged,
+}
+
+/// What the awaited replies are.
+enum Phase {
+    /// The IDs of the groups' cursors.
+    Opening,
+    /// The merging leader's reply, or its request.
+    Merging,
+    /// A page for the cursor with this ID.
+    Fetching(u64),
+    /// Those of deleting cursors. They are ignored, because an idle cursor ends by itself.
+    Closing(Next),
+}
+
+/// The state of one command of the client.
+pub(super) struct Relay {
+    index: Vec<u8>,
+    phase: Phase,
+    /// The cursors that the client cannot delete, because it has yet to get an ID.
+    opened: Vec<u64>,
+}
+
+impl Relay {
+    /// The relay of a command that may need one, and its first errand.
+    pub(super) fn begin(entry: &CommandEntry, args: Args<'_>) -> Option<(Relay, Errand)> {
+        let (index, phase, slot) = match &*entry.full_name {
+            // If the word is only a value, the groups reply as they do without a relay.
+            "ft.aggregate" if args[3..].iter().any(|it| is_option(it, "WITHCURSOR")) => {
+                (args[1], Phase::Opening, None)
+            }
+            "ft.cursor|read" | "ft.cursor|del" => {
+                let id = parse_i64(args[3]).unwrap_or(0) as u64;
+                (args[2], Phase::Merging, Some(slot_of_cursor(id)))
+            }
+            _ => return None,
+        };
+        Some((Relay { index: index.to_vec(), phase, opened: Vec::new() }, errand(slot, args)))
+    }
+
+    /// Takes the reply of one group, or the `parts` of all. `merge` makes one reply of those.
+    pub(super) fn advance(
+        &mut self,
+        (reply, parts): (&[u8], &[PartReply]),
+        merge: impl FnOnce() -> Vec<u8>,
+    ) -> Next {
+        match std::mem::replace(&mut self.phase, Phase::Merging) {
+            Phase::Opening => self.begin_merging(parts, merge),
+            Phase::Merging => self.follow(reply),
+            Phase::Fetching(id) => match contents(reply) {
+                Some(page) => Next::Send(vec![self.errand(b"READ", id, &[PAGE.as_bytes(), page])]),
+                None => self.fail(reply),
+            },
+            Phase::Closing(next) => next,
+        }
+    }
+
+    fn begin_merging(&mut self, parts: &[PartReply], merge: impl FnOnce() -> Vec<u8>) -> Next {
+        let is_refusal = |PartReply { reply, .. }: &PartReply| {
+            reply.starts_with(b"-") && memchr::memmem::find(reply, RELAYED.as_bytes()).is_some()
+        };
+        self.opened = parts.iter().filter_map(|part| integer(&part.reply)).collect();
+        if self.opened.len() < parts.len() {
+            let is_refused = parts.iter().any(is_refusal);
+            return self.close(if is_refused { Next::SendUnchanged } else { Next::Reply(merge()) });
+        }
+        let ids: Vec<String> = self.opened.iter().map(u64::to_string).collect();
+        let options = [SOURCES].into_iter().chain(ids.iter().map(String::as_str));
+        let options: Vec<&[u8]> = options.map(str::as_bytes).collect();
+        let merging = self.opened[random_u64() as usize % self.opened.len()];
+        Next::Send(vec![self.errand(b"READ", merging, &options)])
+    }
+
+    fn follow(&mut self, reply: &[u8]) -> Next {
+        let elements: Vec<&[u8]> = replies_in(reply).collect();
+        let is = |element: &[u8], word: &str| {
+            element.trim_ascii_end().strip_prefix(b"+") == Some(word.as_bytes())
+        };
+        match elements[..] {
+            _ if reply.starts_with(b"-") => self.fail(reply),
+            [word, id, source, rows] if is(word, FETCH) => {
+                let [id, source, rows] = [id, source, rows].map(|it| integer(it).unwrap_or(0));
+                if !self.opened.is_empty() && !self.opened.contains(&id) {
+                    self.opened.push(id);
+                }
+                self.phase = Phase::Fetching(id);
+                let rows = rows.to_string();
+                Next::Send(vec![self.errand(b"READ", source, &[ROWS.as_bytes(), rows.as_bytes()])])
+            }
+            [word, reply, ref ids @ ..] if is(word, CLOSE) => {
+                self.opened = ids.iter().filter_map(|id| integer(id)).collect();
+                self.close(Next::Reply(reply.to_vec()))
+            }
+            _ => Next::Reply(reply.to_vec()),
+        }
+    }
+
+    /// A client that has the cursor's ID can read it again.
+    fn fail(&mut self, error: &[u8]) -> Next {
+        self.close(Next::Reply(error.to_vec()))
+    }
+
+    fn close(&mut self, next: Next) -> Next {
+        if self.opened.is_empty() {
+            return next;
+        }
+        self.phase = Phase::Closing(next);
+        Next::Send(self.opened.iter().map(|id| self.errand(b"DEL", *id, &[])).collect())
+    }
+
+    fn errand(&self, subcommand: &[u8], id: u64, options: &[&[u8]]) -> Errand {
+        let digits = id.to_string();
+        let args = [&[b"FT.CURSOR", subcommand, &self.index, digits.as_bytes()], options].concat();
+        errand(Some(slot_of_cursor(id)), &args)
+    }
+}
+
+fn errand(slot: Option<u16>, args: Args<'_>) -> Errand {
+    let deletes = is_option(args[0], "FT.CURSOR") && is_option(args[1], "DEL");
+    let mark = (!deletes).then_some(RELAYED.as_bytes());
+    let mut command = Vec::new();
+    encode(&mut command, &[args, mark.as_slice()].concat());
+    Errand { slot, command }
+}
+
+fn integer(reply: &[u8]) -> Option<u64> {
+    parse_i64(reply.strip_prefix(b":")?.trim_ascii_end())?.try_into().ok()
+}
