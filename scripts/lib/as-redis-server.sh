@@ -9,7 +9,7 @@
 # have a meaning. Its HTTP port is 10,000 above that for clients, where Redis has its cluster's.
 set -euo pipefail
 
-declare -A SETTINGS=() LATER=()
+declare -A SETTINGS=() LATER=([reported-redis-version]=7.0.0)
 USERS=""
 DIR="$PWD"
 

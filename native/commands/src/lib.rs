@@ -12,6 +12,7 @@ pub mod field_expiry;
 pub mod limits;
 pub mod lookup_counters;
 pub mod notifications;
+mod redis_version;
 pub mod slot;
 pub mod stored;
 pub mod streaming;
@@ -19,3 +20,4 @@ pub mod table;
 
 pub use context::{Args, BlockRequest, Caller, Context, Prepared};
 pub use fault::{Fault, Outcome, Rerun};
+pub use redis_version::RedisVersion;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use ferric_values::string;
 use ferric_values::thresholds::{Limit, Thresholds};
 
+use crate::RedisVersion;
 use crate::eviction::Eviction;
 
 /// Sizes and limits. Some can be changed while commands run.
@@ -16,8 +17,8 @@ pub struct Limits {
     pub thresholds: Thresholds,
     /// `maxmemory` and the related settings.
     pub eviction: Arc<Eviction>,
-    /// 1 if the server reports itself as Redis 8, whose clients expect more fields in some replies.
-    pub reports_redis_8: Limit,
+    /// The position of `reported-redis-version` among its choices. See [`Limits::redis_version`].
+    pub reported_version: Limit,
     max_bulk: AtomicU64,
 }
 
@@ -28,9 +29,15 @@ impl Limits {
             databases,
             thresholds: Thresholds::default(),
             eviction: Arc::default(),
-            reports_redis_8: Limit::new(0),
+            reported_version: Limit::new(RedisVersion::V7_4 as i64),
             max_bulk: AtomicU64::new(512 << 20),
         }
+    }
+
+    /// The Redis version whose behaviour clients expect.
+    #[inline]
+    pub fn redis_version(&self) -> RedisVersion {
+        RedisVersion::of_choice(self.reported_version.get())
     }
 
     /// Longest argument on the wire, in bytes (`proto-max-bulk-len`).

@@ -1,6 +1,6 @@
 //! The `redis` table that scripts use.
 
-use ferric_resp::{DoubleText, Protocol};
+use ferric_resp::{DoubleFormat, DoubleText, Protocol};
 use smallvec::SmallVec;
 
 use crate::Refused;
@@ -95,7 +95,7 @@ fn command(stack: Stack<'_>, raise: bool) -> Outcome {
     let protocol = stack.runtime.protocol.get();
     let is_error = stack.runtime.ask(|host| {
         let (mut numbers, mut args) = (Numbers::new(), Args::new());
-        let refused = match read_args(stack, &mut numbers, &mut args) {
+        let refused = match read_args(stack, host.number_format(), &mut numbers, &mut args) {
             Ok(()) => match host.call(&args, protocol) {
                 // Most calls that write ignore their reply, so it is not converted.
                 Ok(reply) if stack.discards_results() && !reply.starts_with(b"-") => {
@@ -127,6 +127,7 @@ type Numbers = SmallVec<[(usize, DoubleText); 4]>;
 /// There are no arguments, one is neither a string nor a number, or their total size is too large.
 fn read_args<'w>(
     stack: Stack<'w>,
+    format: DoubleFormat,
     numbers: &'w mut Numbers,
     args: &mut Args<'w>,
 ) -> Result<(), &'static str> {
@@ -139,7 +140,7 @@ fn read_args<'w>(
         let word = match argument {
             Argument::Text(text) => text,
             Argument::Number(number) => {
-                numbers.push((args.len(), DoubleText::new(number)));
+                numbers.push((args.len(), argument_text(number, format)));
                 &[]
             }
             Argument::Other => {
@@ -159,10 +160,17 @@ fn read_args<'w>(
     Ok(())
 }
 
+/// Redis 7.2 and later pass negative zero as the integer that commands accept.
+fn argument_text(number: f64, format: DoubleFormat) -> DoubleText {
+    let is_integer_zero = number == 0.0 && format == DoubleFormat::Shortest;
+    DoubleText::new(if is_integer_zero { 0.0 } else { number }, format)
+}
+
 fn may_run(stack: Stack<'_>) -> Outcome {
     in_script(stack, "redis.acl_check_cmd")?;
     let (mut numbers, mut args) = (Numbers::new(), Args::new());
-    read_args(stack, &mut numbers, &mut args).map_err(|text| errors::reply(stack, text))?;
+    let format = stack.runtime.ask(|host| host.number_format()).unwrap_or_default();
+    read_args(stack, format, &mut numbers, &mut args).map_err(|text| errors::reply(stack, text))?;
     let Some(allowed) = stack.runtime.ask(|host| host.may_run(&args)).flatten() else {
         return Err(errors::reply(stack, "Invalid command passed to redis.acl_check_cmd()"));
     };

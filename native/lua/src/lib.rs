@@ -49,7 +49,7 @@ pub use interpreter::{Chunk, End, Failure, Interpreter, Run};
 pub use library::Registered;
 pub use watch::{Allowance, INSTRUCTIONS_PER_CHECK, Stop, Watch};
 
-use ferric_resp::Protocol;
+use ferric_resp::{DoubleFormat, Protocol};
 
 /// Maximum length of a script, in bytes.
 pub const MAX_SOURCE: usize = 16 << 20;
@@ -61,6 +61,11 @@ pub trait Host {
     /// # Errors
     /// The command was not run.
     fn call(&mut self, args: &[&[u8]], protocol: Protocol) -> Result<&[u8], Refused>;
+
+    /// How numbers are printed when a script passes them to a command.
+    fn number_format(&self) -> DoubleFormat {
+        DoubleFormat::Shortest
+    }
 
     /// Whether the script's user may run a command; `None` if there is no such command.
     fn may_run(&mut self, args: &[&[u8]]) -> Option<bool>;

@@ -6,37 +6,55 @@ use std::io::Write;
 const DIGITS: usize = 17;
 /// Integers below this are exact in a double and have fewer than 17 digits.
 const EXACT_INTEGER: f64 = 1e15;
+/// Redis 7.2 and later print whole numbers up to this with all their digits.
+const MAX_PRINTED_INTEGER: f64 = (1u64 << 62) as f64;
 
-/// A double as Redis 7.0 prints it: C's `%.17g`, with `inf`, `-inf`, `nan` and `-nan`.
+/// How doubles are printed. Both forms are read back as the same double.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DoubleFormat {
+    /// The fewest digits that identify the double, laid out as in Redis 7.2 and later.
+    #[default]
+    Shortest,
+    /// C's `%.17g`, as in Redis 7.0.
+    SeventeenDigits,
+}
+
+/// A double as Redis prints it.
 ///
 /// ```
-/// use ferric_resp::DoubleText;
-/// assert_eq!(DoubleText::new(3.0).as_bytes(), b"3");
-/// assert_eq!(DoubleText::new(0.1).as_bytes(), b"0.10000000000000001");
-/// assert_eq!(DoubleText::new(1e17).as_bytes(), b"1e+17");
+/// use ferric_resp::{DoubleFormat, DoubleText};
+/// assert_eq!(DoubleText::new(0.1, DoubleFormat::Shortest).as_bytes(), b"0.1");
+/// let text = DoubleText::new(0.1, DoubleFormat::SeventeenDigits);
+/// assert_eq!(text.as_bytes(), b"0.10000000000000001");
 /// ```
 #[derive(Clone, Copy)]
 pub struct DoubleText {
-    // The longest text is a sign, a point, 17 digits and `e-308`: 24 bytes.
+    // The longest text is a sign, 17 digits and 7 zeros: 25 bytes.
     bytes: [u8; 32],
     len: usize,
 }
 
 impl DoubleText {
     /// Formats `value`.
-    pub fn new(value: f64) -> Self {
+    pub fn new(value: f64, format: DoubleFormat) -> Self {
         let mut text = Self { bytes: [0; 32], len: 0 };
-        if value.is_nan() {
-            text.push_all(if value.is_sign_negative() { b"-nan" } else { b"nan" });
-        } else if value.is_infinite() {
-            text.push_all(if value < 0.0 { b"-inf" } else { b"inf" });
-        } else if value.trunc() == value
-            && value.abs() < EXACT_INTEGER
-            && (value != 0.0 || value.is_sign_positive())
-        {
-            text.push_all(itoa::Buffer::new().format(value as i64).as_bytes());
-        } else {
-            text.push_general(value);
+        let is_shortest = format == DoubleFormat::Shortest;
+        let max_integer = if is_shortest { MAX_PRINTED_INTEGER } else { EXACT_INTEGER };
+        let integer = value as i64;
+        // Comparing bits leaves out negative zero.
+        if (integer as f64).to_bits() == value.to_bits() && value.abs() <= max_integer {
+            text.push_all(itoa::Buffer::new().format(integer).as_bytes());
+            return text;
+        }
+        if value.is_sign_negative() && !(is_shortest && value.is_nan()) {
+            text.push_all(b"-");
+        }
+        match value.abs() {
+            0.0 => text.push_all(b"0"),
+            f64::INFINITY => text.push_all(b"inf"),
+            magnitude if magnitude.is_nan() => text.push_all(b"nan"),
+            magnitude if is_shortest => text.push_shortest(magnitude),
+            magnitude => text.push_general(magnitude),
         }
         text
     }
@@ -55,37 +73,61 @@ impl DoubleText {
         self.push_all(&b"00000000000000000"[..count]);
     }
 
-    /// Formats a finite value in the rules of `%g`: 17 significant digits without trailing zeros,
-    /// with an exponent when it is below −4 or above 16.
+    /// Formats a finite, positive value in the rules of `%g`: 17 significant digits without
+    /// trailing zeros, with an exponent when it is below −4 or above 16.
     fn push_general(&mut self, value: f64) {
-        let (digits, exponent) = significant_digits(value.abs());
-        let used = digits.iter().rposition(|&digit| digit != b'0').map_or(1, |last| last + 1);
-        let digits = &digits[..used];
-        if value.is_sign_negative() {
-            self.push_all(b"-");
+        let mut scientific = [0u8; 32];
+        let mut rest = scientific.as_mut_slice();
+        write!(rest, "{:.*e}", DIGITS - 1, value).expect("23 bytes fit");
+        let unused = rest.len();
+        let decimal = Decimal::parse(&scientific[..scientific.len() - unused]);
+        if (-4..DIGITS as i32).contains(&decimal.exponent) {
+            self.push_plain(&decimal);
+        } else {
+            self.push_scientific(&decimal, 2);
         }
-        match usize::try_from(exponent) {
-            Ok(exponent) if exponent < DIGITS => {
-                let whole = used.min(exponent + 1);
-                self.push_all(&digits[..whole]);
-                self.push_zeros(exponent + 1 - whole);
-                self.push_fraction(&digits[whole..]);
-            }
-            Err(_) if exponent >= -4 => {
-                self.push_all(b"0.");
-                self.push_zeros(exponent.unsigned_abs() as usize - 1);
-                self.push_all(digits);
-            }
-            _ => {
-                self.push_all(&digits[..1]);
-                self.push_fraction(&digits[1..]);
-                self.push_all(if exponent < 0 { b"e-" } else { b"e+" });
-                if exponent.unsigned_abs() < 10 {
-                    self.push_all(b"0");
-                }
-                self.push_all(itoa::Buffer::new().format(exponent.unsigned_abs()).as_bytes());
-            }
+    }
+
+    /// Formats a finite, positive value with the fewest digits. It gets an exponent if it would end
+    /// in more than 7 zeros, or has more than 6 decimals and is outside 0.001 to 10,000.
+    fn push_shortest(&mut self, value: f64) {
+        let mut buffer = ryu::Buffer::new();
+        let shortest = buffer.format_finite(value).as_bytes();
+        if (0.001..10_000.0).contains(&value) {
+            return self.push_all(shortest);
         }
+        let decimal = Decimal::parse(shortest);
+        let last_digit_exponent = decimal.exponent + 1 - decimal.len as i32;
+        if (-6..=7).contains(&last_digit_exponent) {
+            self.push_plain(&decimal);
+        } else {
+            self.push_scientific(&decimal, 1);
+        }
+    }
+
+    fn push_plain(&mut self, decimal: &Decimal) {
+        let digits = decimal.digits();
+        if let Ok(exponent) = usize::try_from(decimal.exponent) {
+            let whole = digits.len().min(exponent + 1);
+            self.push_all(&digits[..whole]);
+            self.push_zeros(exponent + 1 - whole);
+            self.push_fraction(&digits[whole..]);
+        } else {
+            self.push_all(b"0.");
+            self.push_zeros(decimal.exponent.unsigned_abs() as usize - 1);
+            self.push_all(digits);
+        }
+    }
+
+    fn push_scientific(&mut self, decimal: &Decimal, min_exponent_digits: usize) {
+        let (first, fraction) = decimal.digits().split_at(1);
+        self.push_all(first);
+        self.push_fraction(fraction);
+        self.push_all(if decimal.exponent < 0 { b"e-" } else { b"e+" });
+        let mut buffer = itoa::Buffer::new();
+        let exponent = buffer.format(decimal.exponent.unsigned_abs());
+        self.push_zeros(min_exponent_digits.saturating_sub(exponent.len()));
+        self.push_all(exponent.as_bytes());
     }
 
     fn push_fraction(&mut self, digits: &[u8]) {
@@ -96,34 +138,95 @@ impl DoubleText {
     }
 }
 
-/// The first 17 decimal digits of a finite, non-negative value, correctly rounded, and the decimal
-/// exponent of the first one.
-fn significant_digits(value: f64) -> ([u8; DIGITS], i32) {
-    // `d.dddddddddddddddde-ddd`
-    let mut scientific = [0u8; 32];
-    let mut rest = scientific.as_mut_slice();
-    write!(rest, "{:.*e}", DIGITS - 1, value).expect("24 bytes fit");
-    let unused = rest.len();
-    let text = &scientific[..scientific.len() - unused];
-    let mut digits = [b'0'; DIGITS];
-    digits[0] = text[0];
-    digits[1..].copy_from_slice(&text[2..DIGITS + 1]);
-    let exponent = &text[DIGITS + 2..];
-    let (negative, exponent) = match exponent {
-        [b'-', magnitude @ ..] => (true, magnitude),
-        _ => (false, exponent),
-    };
-    let magnitude = exponent.iter().fold(0, |value, byte| value * 10 + i32::from(byte - b'0'));
-    (digits, if negative { -magnitude } else { magnitude })
+/// The significant digits of a positive number.
+struct Decimal {
+    digits: [u8; 32],
+    /// The number of digits, without trailing zeros.
+    len: usize,
+    /// The decimal exponent of the first digit.
+    exponent: i32,
+}
+
+impl Decimal {
+    /// Reads a positive number of at most 32 bytes, such as `12.5`, `0.003` or `1.5e-7`.
+    fn parse(text: &[u8]) -> Decimal {
+        let end = text.iter().position(|&byte| byte == b'e').unwrap_or(text.len());
+        let (mantissa, suffix) = text.split_at(end);
+        let point = mantissa.iter().position(|&byte| byte == b'.').unwrap_or(end);
+        let magnitude = suffix.iter().filter(|byte| byte.is_ascii_digit());
+        let magnitude = magnitude.fold(0, |value, byte| value * 10 + i32::from(byte - b'0'));
+        let scale = if suffix.starts_with(b"e-") { -magnitude } else { magnitude };
+
+        let mut decimal = Decimal { digits: [0; 32], len: 0, exponent: scale + point as i32 - 1 };
+        let mut written = 0;
+        for &digit in mantissa.iter().filter(|&&byte| byte != b'.') {
+            if written == 0 && digit == b'0' {
+                decimal.exponent -= 1;
+                continue;
+            }
+            decimal.digits[written] = digit;
+            written += 1;
+            if digit != b'0' {
+                decimal.len = written;
+            }
+        }
+        decimal
+    }
+
+    fn digits(&self) -> &[u8] {
+        &self.digits[..self.len]
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::DoubleText;
+    use super::{DoubleFormat, DoubleText};
+
+    /// Scores and the text that Redis 8.8 and Valkey 9.1 give for them.
+    #[test]
+    fn the_shortest_form_is_laid_out_as_in_redis_8() {
+        for text in [
+            "0",
+            "-0",
+            "3",
+            "-2.5",
+            "0.1",
+            "19.99",
+            "0.30000000000000004",
+            "0.001",
+            "0.0001",
+            "0.000001",
+            "1e-7",
+            "-1.5e-7",
+            "1.2345e-4",
+            "0.00123456789",
+            "1234.56789012",
+            "12345.678901",
+            "1.2345678901234567e+4",
+            "1767055264.123456",
+            "100000000000000000",
+            "1234567890123456768",
+            "4611686018427387904",
+            "4611686018427389000",
+            "1e+19",
+            "1.2345678e+22",
+            "-123456789012345690000000",
+            "1.5e+300",
+            "5e-324",
+            "-1.7976931348623157e+308",
+            "inf",
+            "-inf",
+            "nan",
+        ] {
+            let printed = DoubleText::new(text.parse().unwrap(), DoubleFormat::Shortest);
+            assert_eq!(std::str::from_utf8(printed.as_bytes()), Ok(text));
+        }
+        assert_eq!(DoubleText::new(-f64::NAN, DoubleFormat::Shortest).as_bytes(), b"nan");
+    }
 
     /// Scores and the text redis-server 7.0.15 gives for them (`ZSCORE`, `EVAL`).
     #[test]
-    fn prints_as_redis_does() {
+    fn seventeen_digits_are_laid_out_as_in_redis_7_0() {
         for (value, text) in [
             (0.0, "0"),
             (-0.0, "-0"),
@@ -152,7 +255,7 @@ mod tests {
             (f64::NAN.copysign(1.0), "nan"),
             (f64::NAN.copysign(-1.0), "-nan"),
         ] {
-            let printed = DoubleText::new(value);
+            let printed = DoubleText::new(value, DoubleFormat::SeventeenDigits);
             assert_eq!(std::str::from_utf8(printed.as_bytes()), Ok(text), "{value:e}");
         }
     }

@@ -1,6 +1,6 @@
 //! The encoder of replies.
 
-use crate::double::DoubleText;
+use crate::double::{DoubleFormat, DoubleText};
 use crate::pool;
 
 const OK: &[u8] = b"+OK\r\n";
@@ -36,6 +36,7 @@ pub struct DeferredLength(usize);
 pub struct Encoder {
     buf: Vec<u8>,
     proto: Protocol,
+    double_format: DoubleFormat,
     /// Maximum length of the buffer, in bytes.
     limit: usize,
     /// The offset of the first string that was omitted because of `limit`.
@@ -58,6 +59,7 @@ impl Encoder {
         Self {
             buf,
             proto,
+            double_format: DoubleFormat::Shortest,
             limit: usize::MAX,
             missing_at: None,
             accepts_gap: false,
@@ -111,6 +113,18 @@ impl Encoder {
     /// Changes the version for the replies that follow.
     pub fn set_protocol(&mut self, proto: Protocol) {
         self.proto = proto;
+    }
+
+    /// How doubles are printed.
+    #[inline]
+    pub fn double_format(&self) -> DoubleFormat {
+        self.double_format
+    }
+
+    /// Changes how the doubles that follow are printed.
+    #[inline]
+    pub fn set_double_format(&mut self, format: DoubleFormat) {
+        self.double_format = format;
     }
 
     /// Bytes in the buffer.
@@ -307,9 +321,9 @@ impl Encoder {
         if value { self.versioned(ONE, TRUE) } else { self.versioned(ZERO, FALSE) }
     }
 
-    /// A double, printed as [`DoubleText`] says. RESP2: a bulk string.
+    /// A double, in the encoder's [`DoubleFormat`]. RESP2: a bulk string.
     pub fn double(&mut self, value: f64) {
-        let text = DoubleText::new(value);
+        let text = DoubleText::new(value, self.double_format);
         self.bulk_or_line(b',', text.as_bytes());
     }
 

@@ -27,7 +27,7 @@ mod work;
 
 pub use args::{ArgSlices, Args};
 pub use decoder::{Decoder, Feed, Step};
-pub use double::DoubleText;
+pub use double::{DoubleFormat, DoubleText};
 pub use encoder::{DeferredLength, Encoder, Protocol};
 pub use error::ProtocolError;
 pub use inline::words;

@@ -193,7 +193,8 @@ fn entry(
 ) -> CommandEntry {
     let flags = command.flags.iter().fold(0, |bits, &flag| bits | bit(flag));
     let has = |flag: Flag| flags & bit(flag) != 0;
-    let is_quick = has(Flag::Fast) && !has(Flag::NoScript) && !command.keys.is_empty();
+    let is_quick =
+        has(Flag::Fast) && !has(Flag::NoScript) && !has(Flag::Blocking) && !command.keys.is_empty();
     let traits = command.traits.iter().fold(0, |bits, &which| bits | 1 << which as u8);
     let (spread, max_single_key_args) =
         (spread_of(&full_name, command), max_single_key_args(command));

@@ -484,8 +484,8 @@ const MONITORING: &[Setting] = &[
         .doc("Maximum number of entries in the log of large requests."),
     parameter("commandlog-large-reply-max-len", COUNT, "128")
         .doc("Maximum number of entries in the log of large replies."),
-    parameter("reported-redis-version", Choice(&["7.4.0", "8.8.0"]), "7.4.0")
-        .doc("The Redis version in `INFO` and `HELLO`, by which some libraries choose commands."),
+    parameter("reported-redis-version", Choice(&["7.0.0", "7.4.0", "8.8.0"]), "7.4.0")
+        .doc("The Redis version in `INFO` and `HELLO`. Replies follow it where versions differ."),
     parameter("search-default-dialect", integer(1, 4), "1")
         .doc("The dialect of a search query without `DIALECT`."),
     parameter("search-timeout", COUNT, "10000")

@@ -126,8 +126,11 @@ proptest! {
     }
 
     #[test]
-    fn doubles_are_read_back_exactly(value in any::<f64>()) {
+    fn doubles_are_read_back_exactly(value in any::<f64>(), is_shortest in any::<bool>()) {
         let mut out = Encoder::new(Protocol::Resp3);
+        if !is_shortest {
+            out.set_double_format(ferric_resp::DoubleFormat::SeventeenDigits);
+        }
         out.double(value);
         let Ok(Some((Value::Double(read), _))) = Value::parse(out.as_slice()) else {
             return Err(TestCaseError::fail("no double"));

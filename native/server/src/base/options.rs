@@ -6,7 +6,7 @@ use ferric_bucket::S3Options;
 use ferric_engine::Durability;
 
 /// The Redis version whose command set is implemented. Clients use it to detect features.
-pub const REDIS_VERSION: &str = "7.4.0";
+pub const REDIS_VERSION: &str = ferric_commands::RedisVersion::V7_4.text();
 
 /// The startup options that commands show or need.
 #[derive(Clone, Debug)]

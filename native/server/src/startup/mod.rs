@@ -56,6 +56,7 @@ impl Server {
         if is_single {
             server.discard_catalog();
             server.warn_if_replicas_are_required();
+            server.acl().warn_of_open_access();
         }
         server.start_archiving().map_err(OpenError::Config)?;
         if is_single {

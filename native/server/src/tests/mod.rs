@@ -3,4 +3,5 @@
 mod commands;
 mod cursors;
 mod older_store;
+mod redis_versions;
 mod security;

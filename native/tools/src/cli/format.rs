@@ -1,6 +1,6 @@
 //! Formats replies as text. The recursion depth equals a reply's nesting, which the parser bounds.
 
-use ferric_resp::{DoubleText, Value};
+use ferric_resp::{DoubleFormat, DoubleText, Value};
 
 /// The output format.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -66,7 +66,9 @@ fn raw(value: &Value, delimiter: &[u8]) -> Vec<u8> {
         | Value::BigNumber(text)
         | Value::Verbatim { text, .. } => text.clone(),
         Value::Integer(number) => number.to_string().into_bytes(),
-        Value::Double(number) => DoubleText::new(*number).as_bytes().to_vec(),
+        Value::Double(number) => {
+            DoubleText::new(*number, DoubleFormat::Shortest).as_bytes().to_vec()
+        }
         Value::Boolean(truth) => format!("({truth})").into_bytes(),
         Value::Array(items) | Value::Set(items) | Value::Push(items) => {
             each(items, raw).join(delimiter)

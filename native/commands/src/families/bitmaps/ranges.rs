@@ -3,15 +3,19 @@
 use ferric_values::{bitmap, string};
 
 use super::{MAX_SCAN, Range, SYNTAX, is_bit_unit};
+use crate::RedisVersion;
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome};
 use crate::stored::Lookup;
 
 /// `BITCOUNT key [start end [BYTE | BIT]]`
-///
-/// The arguments after the key are parsed only if the key exists, as in Redis 7.0.
 pub fn bitcount(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    // Redis 7.0 parses the range only if the key exists.
+    if ctx.limits.redis_version() != RedisVersion::V7_0 {
+        count_range(&args[2..])?;
+        args.get(4).copied().map(is_bit_unit).transpose()?;
+    }
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let ones = lookup.view(ctx.access, &key, |entry| {
         let Some(entry) = string::check(entry)? else { return Ok(0) };
@@ -50,6 +54,9 @@ pub fn bitpos(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         1 => true,
         _ => return Err(Fault::error("ERR The bit argument must be 1 or 0.")),
     };
+    if ctx.limits.redis_version() != RedisVersion::V7_0 {
+        search_range(&args[3..])?;
+    }
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let position = lookup.view(ctx.access, &key, |entry| {
         // A missing key counts as an endless run of zeros.

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use ferric_engine::{Entry, Malformed, Meta, PageSource};
 use ferric_rdb::encode::{NodeSize, Writer};
 use ferric_rdb::payload;
-use ferric_resp::DoubleText;
+use ferric_resp::{DoubleFormat, DoubleText};
 use ferric_values::hash::{self, Hash};
 use ferric_values::list::{End, List};
 use ferric_values::numbers::parse_i64;
@@ -156,7 +156,10 @@ fn write_sorted_set(writer: &mut Writer, set: sorted::View<'_>, flags: u8) {
     if is_table {
         writer.sorted_set(entries.len(), entries);
     } else {
-        let text = |(member, score)| (member, DoubleText::new(score).as_bytes().to_vec());
+        // The bytes of a dump do not depend on the reported version.
+        let text = |(member, score)| {
+            (member, DoubleText::new(score, DoubleFormat::SeventeenDigits).as_bytes().to_vec())
+        };
         writer.small_sorted_set(entries.into_iter().map(text));
     }
 }

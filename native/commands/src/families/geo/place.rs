@@ -7,6 +7,7 @@ use ferric_values::sorted::SortedSet;
 use super::geohash::Position;
 use super::shape::distance;
 use super::units::{parse_position, parse_unit};
+use crate::RedisVersion;
 use crate::context::{Args, Context};
 use crate::families::sorted_sets::add::{Options, add};
 use crate::fault::{Fault, Outcome};
@@ -64,7 +65,7 @@ pub fn geopos(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     ctx.reply.array(positions.len());
     for place in positions {
         match place {
-            Some(place) => put_position(ctx.reply, place),
+            Some(place) => put_position(ctx.reply, place, ctx.limits.redis_version()),
             None => ctx.reply.null_array(),
         }
     }
@@ -100,10 +101,15 @@ pub fn geodist(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     Ok(())
 }
 
-/// Replies with longitude and latitude to 17 decimals, without trailing zeros.
-pub fn put_position(reply: &mut Encoder, place: Position) {
+/// Replies with longitude and latitude. Before Redis 8 they have 17 decimals, without trailing
+/// zeros.
+pub fn put_position(reply: &mut Encoder, place: Position, version: RedisVersion) {
     reply.array(2);
     for degrees in [place.longitude, place.latitude] {
+        if version == RedisVersion::V8_8 {
+            reply.double(degrees);
+            continue;
+        }
         let text = format!("{degrees:.17}");
         let text = text.trim_end_matches('0').trim_end_matches('.');
         reply.double_text(if text == "-0" { "0" } else { text });

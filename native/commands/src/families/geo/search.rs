@@ -14,6 +14,7 @@ use super::partial_sort::sort_first;
 use super::place::{put_distance, put_position};
 use super::polygon::Polygon;
 use super::shape::Centre;
+use crate::RedisVersion;
 use crate::context::{Args, Context};
 use crate::families::sorted_sets::limits::Limits;
 use crate::families::sorted_sets::store::{Entries, replace};
@@ -83,6 +84,7 @@ fn search(ctx: &mut Context<'_, '_>, args: Args<'_>, command: Command) -> Outcom
     let max_bytes = max_result_bytes(&ctx.access.page_reader());
     // Redis looks up the key first, and skips some argument checks if it does not exist.
     let Some(target) = Options::target(args, command) else {
+        let version = ctx.limits.redis_version();
         let Context { access, reply, .. } = ctx;
         return lookup.view_as::<SortedSet, ()>(access, &source, |held| {
             let view = held.as_ref().map(|held| held.view);
@@ -94,7 +96,7 @@ fn search(ctx: &mut Context<'_, '_>, args: Args<'_>, command: Command) -> Outcom
             let start = reply.len();
             reply.array(found.len());
             for found in &found {
-                put_found(reply, found, &options);
+                put_found(reply, found, &options, version);
             }
             lookup.bound(reply.len() - start, MAX_COPY)
         });
@@ -132,7 +134,12 @@ fn entries_to_store(
     Ok(entries)
 }
 
-fn put_found(reply: &mut ferric_resp::Encoder, found: &Found<'_>, options: &Options<'_>) {
+fn put_found(
+    reply: &mut ferric_resp::Encoder,
+    found: &Found<'_>,
+    options: &Options<'_>,
+    version: RedisVersion,
+) {
     let more = [options.with_distance, options.with_hash, options.with_position];
     let more = more.into_iter().filter(|wanted| *wanted).count();
     if more > 0 {
@@ -146,7 +153,7 @@ fn put_found(reply: &mut ferric_resp::Encoder, found: &Found<'_>, options: &Opti
         reply.integer(found.score as i64);
     }
     if options.with_position {
-        put_position(reply, found.place);
+        put_position(reply, found.place, version);
     }
 }
 

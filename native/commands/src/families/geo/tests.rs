@@ -1,4 +1,4 @@
-//! Replies as redis-server 7.0.15 gives them, line ends as spaces.
+//! Replies as redis-server 7.0.15 gives them, with the scores of Redis 7.2. Line ends are spaces.
 
 use ferric_server::testing::Fixture;
 
@@ -62,7 +62,7 @@ const REPLIES: &[(&str, &str)] = &[
     ("GEOSEARCHSTORE d g FROMLONLAT 15 37 BYRADIUS 200 km STOREDIST", ":2"),
     (
         "ZRANGE d 0 -1 WITHSCORES",
-        "*4 $7 Catania $18 56.441257870158204 $7 Palermo $18 190.44242984775784",
+        "*4 $7 Catania $16 56.4412578701582 $7 Palermo $18 190.44242984775784",
     ),
     (
         "GEOSEARCHSTORE d g FROMLONLAT 15 37 BYRADIUS 200 km WITHDIST",

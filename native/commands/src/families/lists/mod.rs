@@ -122,7 +122,7 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "blmove",
         arity: 6,
-        flags: &[Flag::Write, Flag::DenyOom, Flag::NoScript, Flag::Blocking],
+        flags: &[Flag::Write, Flag::DenyOom, Flag::Blocking],
         keys: MOVE.keys,
         since: "6.2.0",
         summary: "Moves an element from an end of a list to an end of another; waits for one.",
@@ -133,7 +133,7 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "brpoplpush",
         arity: 4,
-        flags: &[Flag::Write, Flag::DenyOom, Flag::NoScript, Flag::Blocking],
+        flags: &[Flag::Write, Flag::DenyOom, Flag::Blocking],
         keys: MOVE.keys,
         since: "2.2.0",
         summary: "Moves the last element of a list to the beginning of another; waits for one.",
@@ -282,7 +282,7 @@ const MOVE: Command = Command {
 /// Defaults for blocking commands.
 const WAIT: Command = Command {
     arity: -3,
-    flags: &[Flag::Write, Flag::NoScript, Flag::Blocking],
+    flags: &[Flag::Write, Flag::Blocking],
     categories: &["write", "list", "slow", "blocking"],
     complexity: "O(N) for N keys",
     ..CHANGE

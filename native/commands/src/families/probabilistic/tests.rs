@@ -280,7 +280,7 @@ fn top_ks() {
         ("TOPK.ADD s a", WRONG_TYPE),
         ("TOPK.RESERVE usual 3", "+OK"),
         ("TOPK.ADD usual foo", "*1 $-1"),
-        ("TOPK.INFO usual", "*8 +k :3 +width :8 +depth :7 +decay $19 0.90000000000000002"),
+        ("TOPK.INFO usual", "*8 +k :3 +width :8 +depth :7 +decay $3 0.9"),
     ]);
 }
 
@@ -323,7 +323,7 @@ fn t_digests() {
                             +Total compressions :1 +Memory usage :96240",
         ),
         ("TDIGEST.MERGE v 1 u COMPRESSION 50 OVERRIDE", "+OK"),
-        ("TDIGEST.CDF v 0 30 70", "*3 $1 0 $19 0.41666666666666669 $1 1"),
+        ("TDIGEST.CDF v 0 30 70", "*3 $1 0 $18 0.4166666666666667 $1 1"),
         ("TDIGEST.RESET v", "+OK"),
         ("TDIGEST.MAX v", "$3 nan"),
         ("TDIGEST.CREATE t", "-ERR T-Digest: key already exists"),

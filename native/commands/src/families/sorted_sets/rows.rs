@@ -396,7 +396,7 @@ const WRITE: Command = Command {
 /// Defaults for blocking commands.
 const WAIT: Command = Command {
     arity: -3,
-    flags: &[Flag::Write, Flag::NoScript, Flag::Blocking, Flag::Fast],
+    flags: &[Flag::Write, Flag::Blocking, Flag::Fast],
     categories: &["write", "sortedset", "fast", "blocking"],
     keys: &[names_before_timeout()],
     since: "5.0.0",

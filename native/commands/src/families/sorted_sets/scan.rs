@@ -44,6 +44,6 @@ fn put_score(reply: &mut Encoder, score: f64, compact: bool) {
     if compact && score.abs() <= MAX_INTEGER && score.trunc() == score {
         reply.bulk(itoa::Buffer::new().format(score as i64).as_bytes());
     } else {
-        reply.bulk(DoubleText::new(score).as_bytes());
+        reply.bulk(DoubleText::new(score, reply.double_format()).as_bytes());
     }
 }

@@ -1,4 +1,4 @@
-//! Replies as redis-server 7.0.15 gives them, line ends as spaces.
+//! Replies as redis-server 7.0.15 gives them, with the scores of Redis 7.2. Line ends are spaces.
 
 use ferric_server::testing::Fixture;
 
@@ -116,7 +116,7 @@ const REPLIES: &[(&str, &str)] = &[
     ("ZADD o -0 a-member-that-is-longer-than-sixty-four-bytes-so-that-it-is-kept-apart", ":1"),
     ("OBJECT ENCODING o", "$8 skiplist"),
     ("ZSCORE o a-member-that-is-longer-than-sixty-four-bytes-so-that-it-is-kept-apart", "$2 -0"),
-    ("ZSCAN o 0 MATCH b", "*2 $1 0 *2 $1 b $5 1e+18"),
+    ("ZSCAN o 0 MATCH b", "*2 $1 0 *2 $1 b $19 1000000000000000000"),
     ("ZSCAN nokey 0 NOSUCH", "*2 $1 0 *0"),
     ("ZSCAN o x", "-ERR invalid cursor"),
     ("CONFIG SET zset-max-listpack-entries 1", "+OK"),

@@ -14,6 +14,7 @@ use super::pending::since;
 use super::reply::{
     Budget, Selection, limit, no_group_at_key, put_entries, put_entry, put_id, wrong_subcommand,
 };
+use crate::RedisVersion;
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
 use crate::families;
@@ -87,7 +88,7 @@ pub fn groups(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `XINFO STREAM key [FULL [COUNT count]]`
 pub fn stream(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (lookup, now_ms) = (Lookup::new(ctx), ctx.now_ms());
-    let as_redis_8 = ctx.limits.reports_redis_8.get() != 0;
+    let as_redis_8 = ctx.limits.redis_version() == RedisVersion::V8_8;
     let unused = as_redis_8.then(|| Idempotence::new(Recorder::new(ctx).defaults));
     about(ctx, args, |reply, stream, budget, pages| {
         if stream.footprint().slices > 0 {

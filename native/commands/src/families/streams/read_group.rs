@@ -10,12 +10,14 @@ use super::lag::ReadCounter;
 use super::pending::{next_delivery_count, since};
 use super::read::{ReadReply, Request};
 use super::reply::{Budget, Selection, limit, no_group, put_claimed, put_each, put_entry, put_id};
+use crate::RedisVersion;
 use crate::context::{Args, BlockRequest, Context};
 use crate::fault::{Fault, Outcome, WRONG_TYPE};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_KEYS, tend};
 
-/// The errors for a client whose stream or group was deleted while it was blocked.
+/// Redis 7.0's errors for a client whose stream or group was deleted while it was blocked. Later
+/// versions give the errors of a new call.
 const GONE_STREAM: Fault = Fault::error("UNBLOCKED the stream key no longer exists");
 const GONE_GROUP: Fault =
     Fault::error("NOGROUP the consumer group this client was blocked on no longer exists");
@@ -38,18 +40,19 @@ pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let may_wait = ctx.may_wait();
     let mut locked = ctx.access.acquire_all(&keys)?;
     let (mut after, mut expiry_ms) = (Vec::with_capacity(keys.len()), None);
-    let has_waited = ctx.caller.has_waited();
+    let reports_removal =
+        ctx.caller.has_waited() && ctx.limits.redis_version() == RedisVersion::V7_0;
     for (key, arg) in keys.iter().zip(request.after) {
         let held = match lookup.read_as::<Stream>(&mut locked, key) {
-            Ok(None) if has_waited => return Err(GONE_STREAM),
-            Err(fault) if has_waited && fault == WRONG_TYPE => return Err(GONE_STREAM),
+            Ok(None) if reports_removal => return Err(GONE_STREAM),
+            Err(fault) if reports_removal && fault == WRONG_TYPE => return Err(GONE_STREAM),
             held => held?,
         };
         let expiry = held.as_ref().map_or(0, |held| held.meta.expiry_ms);
         let stream = held.map(|held| held.view.to_stream()).transpose()?;
         if stream.is_none_or(|stream| stream.group(name).is_none()) {
             let gone = no_group(key.bytes, name, " in XREADGROUP with GROUP option");
-            return Err(if has_waited { GONE_GROUP } else { gone });
+            return Err(if reports_removal { GONE_GROUP } else { gone });
         }
         if expiry != 0 {
             // The key expires only after its expiry time has passed.

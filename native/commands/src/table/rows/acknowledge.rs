@@ -1,10 +1,8 @@
 //! Commands about acknowledging writes.
 
 use crate::table::Command;
-use crate::table::Flag::NoScript;
 
 const ROW: Command = Command {
-    flags: &[NoScript],
     categories: &["slow", "connection"],
     tips: &["request_policy:all_shards", "response_policy:agg_min"],
     group: "generic",

@@ -77,6 +77,7 @@ fn load(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         disconnect_removed(ctx);
         crate::features::archive::record_files(ctx.caller.server, ctx.access)?;
     }
+    server.acl().warn_of_open_access();
     ctx.reply.ok();
     Ok(())
 }

@@ -107,7 +107,14 @@ fn dryrun(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     match account.user().check(entry, argv) {
         Ok(()) => ctx.reply.ok(),
-        Err(denied) => ctx.reply.bulk(&denied.explain(entry, argv)),
+        Err(denied) => {
+            ctx.reply.bulk(&denied.explain(
+                entry,
+                argv,
+                account.name(),
+                ctx.limits.redis_version(),
+            ));
+        }
     }
     Ok(())
 }

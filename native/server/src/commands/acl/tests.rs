@@ -29,7 +29,7 @@ fn run(server: &Server, session: &mut Session, command: &str) -> String {
 #[test]
 fn users_log_in_and_are_limited_by_their_rules() {
     let mut fixture = Fixture::new();
-    let denied = "-NOPERM this user has no permissions to";
+    let denied = "-NOPERM User bob has no permissions to";
     for (command, reply) in [
         ("ACL WHOAMI", "$7\r\ndefault\r\n".to_owned()),
         ("ACL SETUSER bob >one", "+OK\r\n".to_owned()),
@@ -40,11 +40,11 @@ fn users_log_in_and_are_limited_by_their_rules() {
         ("AUTH bob one", "+OK\r\n".to_owned()),
         ("ACL WHOAMI", "$3\r\nbob\r\n".to_owned()),
         ("SET b:1 x", "+OK\r\n".to_owned()),
-        ("SET c:1 x", format!("{denied} access one of the keys used as arguments\r\n")),
+        ("SET c:1 x", "-NOPERM No permissions to access a key\r\n".to_owned()),
         ("LPUSH b:2 x", format!("{denied} run the 'lpush' command\r\n")),
         ("CONFIG GET port", format!("{denied} run the 'config|get' command\r\n")),
         ("MULTI", "+OK\r\n".to_owned()),
-        ("SET c:1 x", format!("{denied} access one of the keys used as arguments\r\n")),
+        ("SET c:1 x", "-NOPERM No permissions to access a key\r\n".to_owned()),
         ("EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n".to_owned()),
         ("RESET", "+RESET\r\n".to_owned()),
         ("ACL WHOAMI", "$7\r\ndefault\r\n".to_owned()),
@@ -118,6 +118,29 @@ fn subscribers_are_disconnected_when_their_channel_is_revoked() {
         fixture.run(&format!("ACL SETUSER bob {taken}"));
         assert!(!fixture.run("CLIENT LIST").contains(" user=bob "), "{topic}");
     }
+}
+
+#[test]
+fn an_acl_file_that_leaves_the_server_open_is_warned_about() {
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.server.acl().open_access_warning(), None, "there is no file");
+    for (text, cause) in [
+        ("", Some("is empty")),
+        ("\n# users\n", Some("is empty")),
+        ("user bob on >secret +@all\n", Some("does not define the user default")),
+        ("user default on nopass +@all ~*\n", None),
+        ("user default off\n", None),
+    ] {
+        fixture.server.acl().file().write(text.as_bytes()).expect("written");
+        fixture = fixture.reopened(ServerOptions::default());
+        let warning = fixture.server.acl().open_access_warning();
+        let found = warning.as_deref().and_then(|it| it.split_once(", so the server is open"));
+        assert_eq!(found.and_then(|it| it.0.split_once("users.acl ")).map(|it| it.1), cause);
+    }
+    fixture.server.acl().file().write(b"").expect("written");
+    let password = Some(b"secret".to_vec());
+    let fixture = fixture.reopened(ServerOptions { password, ..ServerOptions::default() });
+    assert_eq!(fixture.server.acl().open_access_warning(), None);
 }
 
 #[test]

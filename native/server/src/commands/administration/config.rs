@@ -120,6 +120,8 @@ fn set(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     store_login(ctx, &pairs)?;
     catalog::set_parameters(ctx, &pairs)?;
     ctx.caller.server.limit_tracking();
+    // The rest of the pipeline shares this encoder.
+    ctx.reply.set_double_format(config.redis_version().double_format());
     if pairs.iter().any(|(name, _)| is_option(name, "maxmemory-clients")) {
         ctx.caller.session.running.control =
             ctx.caller.server.dismiss_now(ctx.caller.session.client(), steady_ms());

@@ -113,7 +113,7 @@ fn server(text: &mut Text, ctx: &mut Context<'_, '_>) {
     let server = ctx.caller.server;
     let uptime = time::since(server.started()).as_secs();
     let executable = std::env::current_exe().unwrap_or_default();
-    text.field("redis_version", ctx.caller.server.config().redis_version());
+    text.field("redis_version", ctx.caller.server.config().redis_version().text());
     text.field("ferricstore_version", server.version());
     text.field("ferricstore_commit", &server.config().options().commit);
     text.field("redis_git_sha1", "00000000");

@@ -179,7 +179,7 @@ fn introduce(ctx: &mut Context<'_, '_>) {
     reply.bulk_str("server");
     reply.bulk_str("redis");
     reply.bulk_str("version");
-    reply.bulk_str(ctx.caller.server.config().redis_version());
+    reply.bulk_str(ctx.caller.server.config().redis_version().text());
     reply.bulk_str("proto");
     reply.integer(protocol);
     reply.bulk_str("id");

@@ -111,6 +111,7 @@ impl<'c> Batch<'c> {
         };
         let start = buffer.len();
         let mut reply = Encoder::with_buffer(buffer, session.protocol());
+        reply.set_double_format(server.config().redis_version().double_format());
         reply.set_limit(start.saturating_add(server.largest_reply(session)));
         let measures = server.observation().wants_sizes(server.config().tunables());
         let is_timed =

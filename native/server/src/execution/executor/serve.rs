@@ -137,6 +137,7 @@ impl Batch<'_> {
             Session::on_behalf_of((server.clients(), server.blocked()), waiter, name)
         };
         let mut reply = Encoder::with_buffer(Vec::new(), waiter.protocol);
+        reply.set_double_format(self.reply.double_format());
         let (entry, args) = (waiter.command.entry, waiter.command.args());
         // The user's rules may have changed since the command blocked.
         if let Err(text) = self.server.permit(&session, entry, &args, CallOrigin::Top) {

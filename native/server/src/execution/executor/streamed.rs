@@ -40,6 +40,7 @@ impl Server {
 
         let (start, began) = (out.len(), time::now());
         let mut reply = Encoder::with_buffer(std::mem::take(out), session.protocol());
+        reply.set_double_format(self.config().redis_version().double_format());
         reply.set_limit(start.saturating_add(self.largest_reply(session)));
         let written = streamed.rest.write_part(&mut self.engine().enter(now_us / 1000), &mut reply);
         let is_overflown = reply.is_overflown();

@@ -185,6 +185,7 @@ fn capture(
     run: impl FnOnce(&mut Context<'_, '_>) -> Outcome,
 ) -> Result<Vec<u8>, Fault> {
     let mut reply = Encoder::recording();
+    reply.set_double_format(ctx.reply.double_format());
     reply.set_limit(MAX_REPLY_BYTES);
     let Invocation { server, session, entry, functions } = &mut *ctx.caller;
     let env = ExecutionEnv {

@@ -3,9 +3,10 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::Relaxed;
 
+use ferric_commands::RedisVersion;
 use ferric_commands::table::{CommandEntry, Flag, named_by};
 use ferric_lua::{Host, Refused};
-use ferric_resp::{Encoder, Protocol};
+use ferric_resp::{DoubleFormat, Encoder, Protocol};
 use ferric_values::pattern::is_option;
 
 use crate::execution::indexed_writes;
@@ -22,6 +23,11 @@ const MAX_LOG_LINES: usize = 999;
 
 const READ_ONLY: &[u8] = b"ERR Write commands are not allowed from read-only scripts.";
 
+/// Commands that may wait. Later versions run them in a script as in a transaction, without
+/// waiting.
+const REFUSED_BY_REDIS_7_0: [&str; 8] =
+    ["blmove", "blpop", "brpop", "brpoplpush", "bzpopmax", "bzpopmin", "wait", "waitaof"];
+
 /// Runs a script's commands in the context of the command that runs the script.
 pub(super) struct Commands<'h, 'c, 'e> {
     pub(super) ctx: &'h mut Context<'c, 'e>,
@@ -32,6 +38,7 @@ pub(super) struct Commands<'h, 'c, 'e> {
     /// The buffer for the commands' replies.
     reply: &'h mut Encoder,
     read_only: bool,
+    is_redis_7_0: bool,
     /// The script must not add data. Cleared by its first write, because it cannot stop midway.
     is_full: bool,
     /// The script must not write, for lack of replicas. That is decided once, so that it never
@@ -58,6 +65,7 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
         Commands {
             reply,
             read_only: read_only || flags.no_writes,
+            is_redis_7_0: ctx.limits.redis_version() == RedisVersion::V7_0,
             is_full: ctx.caller.server.config().eviction().is_exhausted() && !flags.allow_oom,
             lacks_replicas: flags.compatible && ctx.caller.server.lacks_replicas(),
             is_undecided: !flags.allow_oom,
@@ -82,7 +90,9 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
             return refuse(b"ERR Wrong number of args calling Redis command from script");
         }
         let may_debug = || self.ctx.caller.server.scripts().may_debug.load(Relaxed);
-        if entry.has(Flag::NoScript) && !(entry.command.name == "debug" && may_debug()) {
+        if entry.has(Flag::NoScript) && !(entry.command.name == "debug" && may_debug())
+            || self.is_redis_7_0 && REFUSED_BY_REDIS_7_0.contains(&entry.command.name)
+        {
             return refuse(b"ERR This Redis command is not allowed from script");
         }
         if let Err(text) =
@@ -106,7 +116,11 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
         {
             return refuse(search::OUT_OF_MEMORY.as_bytes());
         }
-        if entry.has(Flag::Blocking) && args.iter().any(|arg| is_option(arg, "BLOCK")) {
+        if self.is_redis_7_0
+            && entry.has(Flag::Blocking)
+            && entry.command.group == "stream"
+            && args.iter().any(|arg| is_option(arg, "BLOCK"))
+        {
             let name = entry.command.name;
             let text = format!("ERR {name} command is not allowed with BLOCK option from scripts");
             return refuse(text.as_bytes());
@@ -147,9 +161,9 @@ impl Host for Commands<'_, '_, '_> {
         self.is_undecided &= !entry.has(Flag::Write);
         let Context { caller: Invocation { server, session, .. }, events, .. } = &*self.ctx;
         if session.client().tracking().is_on() {
-            // Register all declared keys, as in Redis: the script's result may depend on any of
-            // them.
-            if !entry.has(Flag::Readonly) {
+            // Register all declared keys, as Redis 7.0 does. Later versions register the keys
+            // that the script reads.
+            if !self.is_redis_7_0 || !entry.has(Flag::Readonly) {
                 server.track(session.client(), (entry, args), Some(events));
             } else if !self.is_registered {
                 server.register_all(session.client(), self.keys, events);
@@ -168,6 +182,15 @@ impl Host for Commands<'_, '_, '_> {
             Err(_) => self.fault = Some(Fault::Ended("ERR internal error")),
         }
         Err(Refused::Stop)
+    }
+
+    fn number_format(&self) -> DoubleFormat {
+        // Only Redis before 7.0 logs and replicates scripts instead of their effects. The replay
+        // must store the same bytes as the source did.
+        if self.ctx.caller.session.is_replaying() {
+            return DoubleFormat::SeventeenDigits;
+        }
+        self.reply.double_format()
     }
 
     fn may_run(&mut self, args: &[&[u8]]) -> Option<bool> {

@@ -117,6 +117,8 @@ fn run_once(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault
     let (db, now_us, started) = (ctx.caller.session.db(), ctx.now_us, long.then(time::now));
     ctx.now_us = ctx.caller.session.first_run_at(now_us);
     reply.set_protocol(ctx.reply.protocol());
+    reply.set_double_format(ctx.reply.double_format());
+    inner.set_double_format(ctx.reply.double_format());
     let mut commands = Commands::new(ctx, call.keys, (code.flags(), call.read_only), inner);
     let end = interpreter.run(&chunk, &run, &mut commands, reply);
     let Commands { fault, log, .. } = commands;

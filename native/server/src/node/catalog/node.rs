@@ -41,6 +41,7 @@ impl Server {
     /// server. Call it after [`Server::set_gate`], before the node takes part in the cluster.
     pub fn follow_catalog(self: &Arc<Server>) {
         self.open_catalog();
+        self.acl().warn_of_open_access();
         let server = self.current();
         let thread = thread::Builder::named("ferric-catalog");
         if let Err(error) = thread.spawn(move || poll(&server)) {

@@ -86,6 +86,7 @@ pub(super) fn merge(
         return out.extend_from_slice(b"+OK\r\n");
     }
     let mut merged = Encoder::with_buffer(std::mem::take(out), protocol);
+    merged.set_double_format(server.config().redis_version().double_format());
     if let Err(error) = write(server, entry, args, parts, &mut merged) {
         merged.error(&error);
     }

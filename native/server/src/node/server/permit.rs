@@ -48,7 +48,8 @@ impl Server {
         }
         let account = session.account();
         if !account.is_unrestricted() {
-            self.node.acl.check(account, session.client(), (entry, args), origin)?;
+            let version = self.config().redis_version();
+            self.node.acl.check(account, session.client(), (entry, args), origin, version)?;
         }
         if entry.has(Flag::Write) && self.is_read_only() && refuses(session, entry) {
             return Err(READ_ONLY.into());

@@ -1,7 +1,7 @@
 //! Error texts and log fields for ACL denials.
 
-use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
+use ferric_commands::{Args, RedisVersion};
 
 /// The part of a call that was denied. If several selectors deny it, the greatest value is
 /// reported.
@@ -58,17 +58,48 @@ impl Denied {
     }
 
     /// The reply of ACL DRYRUN.
-    pub(crate) fn explain(self, entry: &CommandEntry, args: Args<'_>) -> Vec<u8> {
+    pub(crate) fn explain(
+        self,
+        entry: &CommandEntry,
+        args: Args<'_>,
+        user: &[u8],
+        version: RedisVersion,
+    ) -> Vec<u8> {
         let (before, after): (&[u8], &[u8]) = match self {
             Denied::Command => (b"run the '", b"' command"),
             Denied::Key(_) => (b"access the '", b"' key"),
             Denied::Channel(_) => (b"access the '", b"' channel"),
         };
-        [b"This user has no permissions to ", before, self.object(entry, args), after].concat()
+        let subject = if version == RedisVersion::V7_0 {
+            b"This user".to_vec()
+        } else {
+            [b"User ", user].concat()
+        };
+        [&subject[..], b" has no permissions to ", before, self.object(entry, args), after].concat()
     }
 
     /// The error line, without its `-`.
-    pub(super) fn text(self, entry: &CommandEntry, origin: CallOrigin) -> Vec<u8> {
+    pub(super) fn text(
+        self,
+        (entry, args): (&CommandEntry, Args<'_>),
+        origin: CallOrigin,
+        user: &[u8],
+        version: RedisVersion,
+    ) -> Vec<u8> {
+        if version == RedisVersion::V7_0 || origin == CallOrigin::Exec {
+            return self.text_of_redis_7_0(entry, origin);
+        }
+        let reason = match self {
+            Denied::Command => self.explain(entry, args, user, version),
+            Denied::Key(_) => b"No permissions to access a key".to_vec(),
+            Denied::Channel(_) => b"No permissions to access a channel".to_vec(),
+        };
+        let prefix =
+            if origin == CallOrigin::Script { "ERR ACL failure in script: " } else { "NOPERM " };
+        [prefix.as_bytes(), &reason].concat()
+    }
+
+    fn text_of_redis_7_0(self, entry: &CommandEntry, origin: CallOrigin) -> Vec<u8> {
         match origin {
             CallOrigin::Top | CallOrigin::Multi => self.refusal(entry),
             CallOrigin::Exec => format!(

@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
+use ferric_commands::RedisVersion;
 use ferric_commands::table::CommandEntry;
 use ferric_commands::{Args, Fault, Rerun};
 use ferric_engine::io::Io;
@@ -344,6 +345,32 @@ impl Acl {
         Ok(users)
     }
 
+    /// A warning if there is an ACL file, and clients need no login because it does not mention the
+    /// default user. An empty file is the usual cause: a secret that was not filled in.
+    pub(crate) fn open_access_warning(&self) -> Option<String> {
+        if self.is_closed() {
+            return None;
+        }
+        let users = self.parse(&self.file.read().ok()?).ok()?;
+        if users.contains_key(DEFAULT) {
+            return None;
+        }
+        let path = self.file.path().display();
+        let cause = if users.is_empty() { "is empty" } else { "does not define the user default" };
+        Some(format!(
+            "the ACL file {path} {cause}, so the server is open: clients can run every command \
+             without a password. Set FERRICSTORE_PASSWORD, or add your users and the line \
+             `user default off` to the file"
+        ))
+    }
+
+    /// Logs the [`Acl::open_access_warning`], if there is one.
+    pub(crate) fn warn_of_open_access(&self) {
+        if let Some(warning) = self.open_access_warning() {
+            ::log::warn!("{warning}");
+        }
+    }
+
     /// Parses `text` and adds the users from the startup options.
     fn parse(&self, text: &[u8]) -> Result<BTreeMap<Box<[u8]>, User>, String> {
         let mut users = file::parse(self.file.path(), text, self.open_channels())?;
@@ -391,12 +418,13 @@ impl Acl {
         client: &Client,
         command: (&CommandEntry, Args<'_>),
         origin: CallOrigin,
+        version: RedisVersion,
     ) -> Result<(), Vec<u8>> {
         let (entry, args) = command;
         account.user().check(entry, args).map_err(|denied| {
             let object = denied.object(entry, args);
             self.note(denied.reason(), origin, object, account.name(), client);
-            denied.text(entry, origin)
+            denied.text(command, origin, account.name(), version)
         })
     }
 

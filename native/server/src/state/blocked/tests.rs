@@ -178,11 +178,12 @@ fn an_entry_serves_all_readers_but_one_group_consumer() {
     assert_eq!(members[0].reply(&fixture), entry);
     assert!(!members[1].is_woken());
     fixture.run("FLUSHALL");
-    assert_eq!(members[1].reply(&fixture), "-UNBLOCKED the stream key no longer exists\r\n");
+    assert_eq!(members[1].reply(&fixture), GONE);
 }
 
 const OF_GROUP: &str = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >";
-const GONE: &str = "-UNBLOCKED the stream key no longer exists\r\n";
+const GONE: &str =
+    "-NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option\r\n";
 
 /// Runs commands while a client is blocked on a consumer group, and returns that client's reply.
 fn reply_after(lines: &[&str]) -> String {
@@ -195,12 +196,18 @@ fn reply_after(lines: &[&str]) -> String {
 
 #[test]
 fn a_group_consumer_is_unblocked_when_its_group_is_removed() {
-    for line in ["DEL s", "SET s 1", "RENAME s t", "MOVE s 1", "SWAPDB 0 1", "PEXPIREAT s 1"] {
+    let redis_7_0 = "CONFIG SET reported-redis-version 7.0.0";
+    let no_stream = "-UNBLOCKED the stream key no longer exists\r\n";
+    for line in ["DEL s", "RENAME s t", "MOVE s 1", "SWAPDB 0 1", "PEXPIREAT s 1"] {
         assert_eq!(reply_after(&[line]), GONE, "{line}");
     }
+    assert!(reply_after(&["SET s 1"]).starts_with("-WRONGTYPE"));
+    assert_eq!(reply_after(&["XGROUP DESTROY s g"]), GONE);
+    assert_eq!(reply_after(&["XADD t 1-1 f v", "RENAME t s"]), GONE);
+    assert_eq!(reply_after(&[redis_7_0, "DEL s"]), no_stream);
+    assert_eq!(reply_after(&[redis_7_0, "SET s 1"]), no_stream);
     let no_group = "-NOGROUP the consumer group this client was blocked on no longer exists\r\n";
-    assert_eq!(reply_after(&["XGROUP DESTROY s g"]), no_group);
-    assert_eq!(reply_after(&["XADD t 1-1 f v", "RENAME t s"]), no_group);
+    assert_eq!(reply_after(&[redis_7_0, "XGROUP DESTROY s g"]), no_group);
     assert_eq!(reply_after(&["XGROUP CREATE s h $", "XGROUP DESTROY s h", "PERSIST s"]), "");
 }
 
@@ -369,5 +376,16 @@ fn a_reply_that_is_not_wanted_is_not_sent_after_a_wait() {
             session.end_wait();
         }
         assert_eq!(execute(&fixture.server, &mut session, b"").0, "+PONG\r\n");
+    }
+}
+
+#[test]
+fn a_blocked_client_gets_its_score_in_the_form_of_the_reported_version() {
+    for (version, score) in [("7.4.0", "\n19.99\r\n"), ("7.0.0", "\n19.989999999999998\r\n")] {
+        let mut fixture = Fixture::new();
+        fixture.run(&format!("CONFIG SET reported-redis-version {version}"));
+        let mut waiting = Waiting::with(&fixture, "BZPOPMIN z 0");
+        fixture.run("ZADD z 19.99 a");
+        assert!(waiting.reply(&fixture).ends_with(score), "{version}");
     }
 }

@@ -86,7 +86,7 @@ pub(crate) fn of(parameter: &str) -> Option<Binding> {
         "commandlog-reply-larger-than" => limit!(tunables.reply_larger_than),
         "commandlog-large-request-max-len" => limit!(tunables.large_request_max_len),
         "commandlog-large-reply-max-len" => limit!(tunables.large_reply_max_len),
-        "reported-redis-version" => limit!(limits.reports_redis_8),
+        "reported-redis-version" => limit!(limits.reported_version),
         "search-default-dialect" => limit!(tunables.search_dialect),
         "search-timeout" => limit!(tunables.search_timeout_ms),
         "slowlog-max-len" => limit!(tunables.slowlog_max_len),

@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
+use ferric_commands::RedisVersion;
 use ferric_commands::eviction::Eviction;
 use ferric_commands::limits::Limits;
 use ferric_commands::notifications::EventFilter;
@@ -172,12 +173,9 @@ impl Config {
     }
 
     /// The version of Redis that INFO and HELLO show: the setting `reported-redis-version`.
-    pub fn redis_version(&self) -> &'static str {
-        if self.limits.reports_redis_8.get() == 0 {
-            crate::base::options::REDIS_VERSION
-        } else {
-            "8.8.0"
-        }
+    #[inline]
+    pub fn redis_version(&self) -> RedisVersion {
+        self.limits.redis_version()
     }
 
     /// Numeric settings that can be changed at run time.

@@ -153,8 +153,18 @@ fn the_table_is_kept_to_its_size() {
 }
 
 #[test]
-fn a_script_that_reads_registers_all_its_keys() {
+fn a_script_registers_the_keys_that_it_reads() {
     let mut fixture = Fixture::asynchronous();
+    let mut reader = tracker(&fixture, "");
+    run(&fixture.server, &mut reader, "EVAL return(redis.call('get','c')) 2 a b");
+    fixture.run("MSET a 1 b 1 c 1");
+    assert_eq!(forgotten(&fixture.server, &mut reader), vec![["c"]]);
+}
+
+#[test]
+fn as_redis_7_0_a_script_that_reads_registers_its_declared_keys() {
+    let mut fixture = Fixture::asynchronous();
+    fixture.run("CONFIG SET reported-redis-version 7.0.0");
     let mut reader = tracker(&fixture, "");
     let changed = |fixture: &mut Fixture, reader: &mut Session, command: &str| {
         run(&fixture.server, reader, command);

@@ -51,7 +51,7 @@ fn no_command_runs_that_is_not_allowed() {
             }
             let name = &entry.full_name;
             let expected =
-                format!("-NOPERM this user has no permissions to run the '{name}' command\r\n");
+                format!("-NOPERM User bob has no permissions to run the '{name}' command\r\n");
             assert_eq!(run(&mut fixture, &argv), expected);
         }
         let reply = fixture.run("EXEC");
@@ -64,8 +64,7 @@ fn no_command_runs_that_is_not_allowed() {
 
 #[test]
 fn no_key_is_read_or_written_that_is_not_allowed() {
-    let expected =
-        "-NOPERM this user has no permissions to access one of the keys used as arguments\r\n";
+    let expected = "-NOPERM No permissions to access a key\r\n";
     // Users with no access to the key, with read access only, and with write access only.
     for (rule, missing) in [
         (&b"~other"[..], &["access", "update", "insert", "delete", ""][..]),
@@ -91,8 +90,7 @@ fn no_key_is_read_or_written_that_is_not_allowed() {
 #[test]
 fn no_channel_is_used_that_is_not_allowed() {
     let mut fixture = server_for(&[b"on", b"nopass", b"+@all", b"~*", b"&other"]);
-    let expected =
-        "-NOPERM this user has no permissions to access one of the channels used as arguments\r\n";
+    let expected = "-NOPERM No permissions to access a channel\r\n";
     let mut denied = 0;
     for (entry, argv) in calls().filter(|(entry, _)| entry.has(Flag::Pubsub)) {
         // Any user may inspect subscriptions, and unsubscribe.

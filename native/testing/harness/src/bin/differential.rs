@@ -68,7 +68,8 @@ fn run() -> Result<bool, Failure> {
             (settings.redis_program, peer) = (program.into(), Some(kind));
         }
     }
-    let pair = Pair::new(ours, Server::start(settings)?)?;
+    let version = if peer.is_some() { "7.4.0" } else { "7.0.0" };
+    let pair = Pair::new(ours, Server::start(settings)?, version)?;
     let seed = options.number("seed")?.unwrap_or_else(fresh_seed);
     let mut test =
         Test { pair, peer, found: BTreeMap::new(), counters: Counters::default(), options };

@@ -65,6 +65,8 @@ pub enum PairError {
 pub struct Pair {
     ours: Side,
     theirs: Side,
+    /// The Redis version that the tested server reports, and so follows.
+    version: &'static str,
 }
 
 struct Side {
@@ -74,12 +76,12 @@ struct Side {
 }
 
 impl Pair {
-    /// A pair of running servers, the tested one first.
+    /// A pair of running servers, the tested one first. It will report `version`.
     ///
     /// # Errors
     /// When they cannot be reached.
-    pub fn new(ours: Server, theirs: Server) -> Result<Pair, PairError> {
-        Ok(Pair { ours: Side::new("ours", ours)?, theirs: Side::new("redis", theirs)? })
+    pub fn new(ours: Server, theirs: Server, version: &'static str) -> Result<Pair, PairError> {
+        Ok(Pair { ours: Side::new("ours", ours)?, theirs: Side::new("redis", theirs)?, version })
     }
 
     /// Ports of the tested server and of the other.
@@ -100,7 +102,7 @@ impl Pair {
         for side in [&mut self.ours, &mut self.theirs] {
             side.reset(password)?;
         }
-        Ok(())
+        self.ours.prepare(&["CONFIG", "SET", "reported-redis-version", self.version])
     }
 
     /// Runs `session` on both, up to the first difference.

@@ -90,7 +90,10 @@ fn users_and_tokens_work_on_a_follower_at_once() {
     let token = admin.run(&mut world, "FERRICSTORE.TOKEN CREATE u");
     assert_eq!(user.run(&mut world, &format!("AUTH {token}; ACL WHOAMI; SET u:1 x")), "OK; u; OK");
     let script = user.run(&mut world, "EVAL return(redis.call('GET','other')) 0");
-    assert!(script.contains("can't access"), "the leader applies the user's rules: {script}");
+    assert!(
+        script.contains("No permissions to access a key"),
+        "the leader applies the user's rules: {script}"
+    );
     assert!(admin.run(&mut world, "AUTH u wrong").starts_with("WRONGPASS"));
     assert_eq!(user.run(&mut world, "ACL DELUSER u"), "1; (closed)");
 }

@@ -28,9 +28,9 @@ pub fn session(seed: u64, peer: Peer) -> Session {
     let pipeline = |connection, commands| Step::Pipeline { connection, commands, cuts: Vec::new() };
     let (families, mutate): (&[&[Template]], _) = match peer {
         Peer::Redis => {
-            (&[STRINGS, COMBINED, FIELDS, ODD_FIELDS, STREAMS, STREAMS], Mutation::Allowed)
+            (&[STRINGS, COMBINED, FIELDS, ODD_FIELDS, STREAMS, STREAMS, CHANGED], Mutation::Allowed)
         }
-        Peer::Valkey => (&[VALKEY, FIELDS], Mutation::Forbidden),
+        Peer::Valkey => (&[VALKEY, FIELDS, CHANGED], Mutation::Forbidden),
     };
     let mut steps =
         vec![pipeline(1, vec![words::command(&["HELLO", "3"])]), pipeline(0, data(rng))];
@@ -57,6 +57,8 @@ pub fn session(seed: u64, peer: Peer) -> Session {
         ["h1", "h2"].map(|key| words::command(&[name, key, "FIELDS", "5", "a", "b", "c", "d", "e"]))
     });
     steps.push(pipeline(0, last.collect()));
+    // They also print scores into the digest differently.
+    steps.push(pipeline(0, vec![words::command(&["DEL", "prices"])]));
     Session { password: false, steps }
 }
 
@@ -172,6 +174,40 @@ const COMBINED: &[Template] = &[
         &[one_of!("ZUNION", "ZINTER"), WEIGHED, W("AGGREGATE"), W("COUNT"), W("WITHSCORES")],
     ),
     intact(5, &[one_of!("ZUNIONSTORE", "ZINTERSTORE"), ZSET, WEIGHED, W("AGGREGATE"), W("COUNT")]),
+];
+
+const PRICES: Arg = Text("prices");
+const PRICE: Arg = one_of!(
+    "19.99",
+    "0.1",
+    "-4.7",
+    "1e-5",
+    "1.2345e-4",
+    "1e-7",
+    "1e17",
+    "1e19",
+    "1767055264.123456",
+    "12345.678901234567",
+    "4611686018427388928",
+    "1.5e300",
+    "inf"
+);
+const CALL: Arg = Text("return redis.call(unpack(ARGV))");
+
+/// Older commands whose replies have changed since Redis 7.0.
+const CHANGED: &[Template] = &[
+    intact(30, &[W("ZADD"), PRICES, PRICE, MEMBER]),
+    intact(10, &[W("ZSCORE"), PRICES, MEMBER]),
+    intact(10, &[W("ZRANGE"), PRICES, Text("0"), Text("-1"), W("WITHSCORES")]),
+    intact(5, &[W("ZSCAN"), PRICES, Text("0")]),
+    intact(10, &[W("EVAL"), Text("return redis.call('echo', ARGV[1] + 0)"), Text("0"), PRICE]),
+    intact(10, &[W("EVAL"), CALL, Text("0"), one_of!("BZPOPMIN", "BZPOPMAX"), PRICES, Text("0")]),
+    intact(5, &[W("EVAL"), CALL, Text("0"), one_of!("BLPOP", "BRPOP"), Text("list"), Text("0")]),
+    intact(
+        5,
+        &[W("EVAL"), CALL, Text("0"), W("XREAD"), W("BLOCK"), Text("0"), W("STREAMS"), STREAM, ID],
+    ),
+    intact(5, &[W("BITCOUNT"), Text("missing"), one_of!("0", "x"), Text("-1")]),
 ];
 
 const HASH: Arg = one_of!("h1", "h1", "h1", "h2", "h2", "list");
