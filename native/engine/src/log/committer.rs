@@ -369,15 +369,29 @@ impl Committer {
         Ok(Frame::format_flags(self.log.format.get()))
     }
 
-    /// The file of the frame's segment, made if this is its first frame.
+    /// The file of the frame's segment, with space for the frame.
     pub(super) fn file_of(&mut self, sealed: &SealedFrame) -> Result<Arc<dyn File>> {
+        let file = self.segment_file(sealed)?;
+        let end = sealed.end - self.log.segments.start(sealed.segment);
+        self.files.grow_segment(&*file, sealed.segment, sealed.span, end)?;
+        Ok(file)
+    }
+
+    /// The file of the frame's segment, made if this is its first frame.
+    fn segment_file(&mut self, sealed: &SealedFrame) -> Result<Arc<dyn File>> {
         if let Some((id, file)) = &self.current
             && *id == sealed.segment
         {
             return Ok(Arc::clone(file));
         }
-        let (file, source) =
-            self.files.create_segment(sealed.segment, sealed.span, sealed.previous_end)?;
+        // Followers cannot refuse frames, so the nodes of a cluster take their space in advance.
+        let may_grow = !self.log.is_shared();
+        let (file, source) = self.files.create_segment(
+            sealed.segment,
+            sealed.span,
+            sealed.previous_end,
+            may_grow,
+        )?;
         self.files.record_newest_segment(sealed.segment, file.len()?)?;
         self.log.segments.set_file(sealed.segment, Arc::clone(&file));
         if self.files.was_refused.load(Ordering::Acquire) {

@@ -20,6 +20,7 @@ use crate::format::names::{
 };
 use crate::format::record::segment_header::SegmentHeader;
 use crate::format::record::segments_file::SegmentsFile;
+use crate::log::growth::Growth;
 use crate::log::remote_file::RemoteStorage;
 
 /// Bytes of the spare file that are written per call.
@@ -91,6 +92,7 @@ pub(crate) struct Files {
     /// The address up to which new segments of the log have taken their space. Locked while one
     /// does, so that a measurement sees either both the file and this, or neither.
     pub allocated_end: Mutex<u64>,
+    pub growth: Growth,
     /// Numbers of the reserve files.
     pub(super) reserve: Mutex<Vec<u64>>,
     pub(super) has_last_reserve: AtomicBool,
@@ -126,6 +128,7 @@ impl Files {
             spare,
             unfinished,
             allocated_end: Mutex::default(),
+            growth: Growth::default(),
             reserve: Mutex::default(),
             has_last_reserve: AtomicBool::new(false),
             was_refused: AtomicBool::new(false),
@@ -325,7 +328,8 @@ impl Files {
 
     /// Creates the file of a new segment, with its header, and makes its name durable. The file has
     /// a temporary name until then, so that a crash leaves no partial segment. Its disk space is
-    /// reserved at once, so writing to it cannot find the disk full.
+    /// reserved at once, so writing to it cannot find the disk full. If it `may_grow`, a small
+    /// store reserves only the beginning.
     ///
     /// # Errors
     /// The call may be retried if it lacked space ([`is_full`]) or a descriptor.
@@ -334,16 +338,22 @@ impl Files {
         id: u64,
         span: u32,
         previous_end: u64,
+        may_grow: bool,
     ) -> Result<(Arc<dyn File>, Source)> {
         let mut allocated_end = self.allocated_end.lock();
+        let whole = u64::from(span) << self.shift;
+        let len = if may_grow { self.initial_len(span, previous_end) } else { whole };
         let spare = span == 1 && self.take_spare();
         let from = self.dir.join(if spare { SPARE } else { NEW_SEGMENT });
         let (file, source) = if spare {
             let opened = self.open(&from, OpenMode::Write);
             (opened.inspect_err(|_| self.spare.store(READY, Ordering::Release))?, Source::FreeSpace)
+        } else if len < whole {
+            (self.allocate(&from, len)?, Source::FreeSpace)
         } else {
             self.allocate_segment(&from, span)?
         };
+        self.growth.set(if spare { whole } else { len }, whole);
         *allocated_end = (id + u64::from(span)) << self.shift;
         drop(allocated_end);
         let (log_id, shift, region) = (self.log_id, self.shift, Region::Log);
@@ -491,7 +501,7 @@ mod tests {
         let background = Arc::clone(&files);
         io.on_call(Box::new(move |_, _| assert!(background.prepare_spare().unwrap())));
         for id in 0..3 {
-            files.create_segment(id, 1, 0).unwrap();
+            files.create_segment(id, 1, 0, false).unwrap();
             let file = io.open(&segment_path(dir, id), OpenMode::Read).unwrap();
             let header = file.map(4096).unwrap();
             assert_eq!(SegmentHeader::decode(&header).map(|header| header.id), Ok(id));
@@ -518,7 +528,7 @@ mod tests {
         let files = Files::new(Arc::new(io.clone()), dir.into(), 7, 16);
         files.grow_reserve().unwrap();
         files.spares_free_space.store(true, Ordering::Release);
-        files.create_segment(0, 1, 0).unwrap();
+        files.create_segment(0, 1, 0, false).unwrap();
         assert_eq!((files.reserve_files(), io.free_space(dir).unwrap()), (0, 2 << 16));
     }
 }

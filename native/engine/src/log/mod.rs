@@ -17,6 +17,7 @@ mod extend;
 pub(crate) mod extent;
 pub(crate) mod files;
 mod follow;
+mod growth;
 mod pacing;
 mod prefault;
 mod publish;

@@ -33,6 +33,7 @@ mod reserved;
 mod scrub;
 mod seccomp;
 mod share;
+mod small_stores;
 mod store;
 mod tiers;
 mod timeouts;

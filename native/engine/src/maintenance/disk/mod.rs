@@ -219,7 +219,7 @@ impl Disk {
         // A segment has its space some syncs before it is listed with its file.
         let unlisted =
             allocation.as_ref().map_or(0, |end| end.saturating_sub(layout.allocated_end));
-        let held = self.held();
+        let (held, missing) = (self.held(), files.growth.missing_bytes());
         let merged_bytes = files.merged_bytes.load(Ordering::Relaxed);
         // An error here says nothing about space; writes report what is wrong with the disk.
         state.volume = files.io.volume(&files.dir).unwrap_or(state.volume);
@@ -230,15 +230,19 @@ impl Disk {
             Some(probe) => (probe.pool + probe.consumed).saturating_sub(layout.consumed + unlisted),
             None => MAX_SPACE_BYTES,
         };
+        // The open segment's file grows into the free space, as far as there is any.
+        let free = state.volume.free.min(MAX_SPACE_BYTES);
+        let promised = missing.min(free).min(known.saturating_sub(held));
+        let allocated_end = (layout.allocated_end + unlisted + promised).saturating_sub(missing);
         let changed = self.core.image_space(self.core.collections.objects().heap.changed());
         // Everything logged since the segment statistics were taken may be deltas.
         let peak =
             state.peak.map_or(changed, |(peak, at)| peak + log.position().saturating_sub(at));
         Budget::of(Measurement {
             segment_size: size,
-            pool: (state.volume.free.min(MAX_SPACE_BYTES) + held).min(known),
+            pool: (free + held).min(known) - promised,
             position: log.position(),
-            allocated_end: if preallocates { layout.allocated_end + unlisted } else { durable },
+            allocated_end: if preallocates { allocated_end } else { durable },
             preallocates,
             stored: log.segments.disk_bytes() + unlisted,
             segments: layout.segments,
@@ -268,11 +272,13 @@ impl Disk {
     }
 
     /// Whether to fill the next segment with zeros ahead of need. Where blocks are never
-    /// overwritten in place, that would take the space twice and speed up nothing.
+    /// overwritten in place, that would take the space twice and speed up nothing. A small store
+    /// is far from needing it.
     pub(crate) fn wants_spare(&self) -> bool {
         let (budget, volume) = *self.last.lock();
         let size = budget.measured.segment_size;
-        !volume.copy_on_write && !budget.measured.probed && budget.affords(2 * size)
+        let is_small = !self.core.log.is_shared() && self.files.is_small(budget.measured.stored);
+        !is_small && !volume.copy_on_write && !budget.measured.probed && budget.affords(2 * size)
     }
 
     /// Sets whether compaction is working for space, so that writers are slowed to its pace.

@@ -134,7 +134,7 @@ impl Sweeper {
     /// Runs until stopped.
     pub(crate) fn run(&self) {
         let (mut expiry, mut uses) = (Expiry::new(&self.core), Uses::default());
-        // Prepare the first spare at once: a new store's first segment may use it.
+        // Prepare the first spare at once: a new cluster's first segment may use it.
         while !self.prepare_spare() {}
         let mut spares = SparePolicy::default();
         let (mut trimmer, mut packer) = (HeapTrimmer::default(), IndexPacker::default());
