@@ -103,7 +103,7 @@ pub trait Collection: Object + Sized {
 }
 
 /// Encodes a collection with the incremental writer that background work uses.
-pub fn encode_by_parts(value: &impl Object) -> Vec<u8> {
+pub fn encode_by_parts(value: &(impl Object + ?Sized)) -> Vec<u8> {
     let (mut image, mut out) = (value.freeze(), Vec::with_capacity(value.image_len()));
     while image.write(&mut out, usize::MAX) {}
     out

@@ -43,7 +43,7 @@ impl<'c> Lookup<'c> {
 
     /// Whether the command may take long, and wait for the disk.
     #[inline]
-    pub(super) fn is_long(&self) -> bool {
+    pub(crate) fn is_long(&self) -> bool {
         self.long
     }
 

@@ -27,8 +27,8 @@ use std::vec::IntoIter;
 
 use ferric_engine::{Image, Malformed, Meta, Object, Paged};
 
-use super::collection::Collection;
-use super::page::{put_word, read_word};
+use super::collection::{Collection, encode_by_parts};
+use super::page::{PAGED, put_word, read_word};
 use super::wire::{MAX_NUMBER, Reader, bytes_len, put_bytes, put_number};
 use super::{Kind, ValueChange};
 use chunk::Chunk;
@@ -142,6 +142,14 @@ pub fn put<'e>(
 ) -> ValueChange {
     let meta = Meta { expiry_ms, kind: Kind::List as u8, ..Meta::default() };
     ValueChange::put_image(meta, image(elements))
+}
+
+/// Replaces a key's value, of any type, with `list`, which may have pages. It gets no expiry.
+pub fn put_object(list: &dyn Object) -> ValueChange {
+    let has_pages = list.paged().is_some_and(|it| it.footprint().family != 0);
+    let flags = if has_pages { PAGED } else { 0 };
+    let meta = Meta { kind: Kind::List as u8, flags, ..Meta::default() };
+    ValueChange::Put { meta, image: encode_by_parts(list), object: list.snapshot() }
 }
 
 impl List {

@@ -3,10 +3,12 @@
 mod options;
 mod pattern;
 mod related;
+mod store;
 mod vector;
 
 use ferric_engine::{Entry, Keep, Locked, PageReader};
-use ferric_values::{Kind, list, registry};
+use ferric_values::list::{self, List};
+use ferric_values::{Kind, registry};
 use options::{Options, Order};
 use pattern::Pattern;
 use related::PatternReader;
@@ -122,28 +124,57 @@ fn run(ctx: &mut Context<'_, '_>, args: Args<'_>, options: &Options<'_>) -> Outc
             load(&lookup, entry, pages, options)
         })?;
     }
-    let numbers = arrange(&mut keys, &mut locked, &loaded, options)?;
-    let chosen = &numbers[loaded.from..loaded.from + loaded.count];
-    let chosen = chosen.iter().map(|&number| loaded.elements.get(number));
-    let total = chosen.len() * options.columns().len();
+    let total = loaded.count * options.columns().len();
     keys.lookup.bound(total, MAX_KEYS)?;
     let Some(store) = store else {
+        let numbers = arrange(&mut keys, Some(&mut locked), &loaded, options)?;
         reply.array(total);
-        return keys.each_value(&mut locked, chosen, options.columns(), |value| match value {
-            Some(value) => reply.bulk(value),
-            None => reply.null(),
-        });
+        let chosen = loaded.chosen(&numbers);
+        return keys.each_value(
+            Some(&mut locked),
+            chosen,
+            options.columns(),
+            |value| match value {
+                Some(value) => reply.bulk(value),
+                None => reply.null(),
+            },
+        );
     };
-    let mut result = Strings::default();
-    keys.each_value(&mut locked, chosen, options.columns(), |value| {
-        result.push(value.unwrap_or_default());
-    })?;
+    let mut draft = None;
+    let is_large =
+        total.max(loaded.elements.len()) > MAX_KEYS || loaded.elements.bytes() > MAX_COPY;
+    let change = if is_large && lookup.is_long() && !options.reads_other_keys() {
+        // A destination on disk would otherwise restart the command after all its work.
+        locked.exists(&store)?;
+        let draft = draft.insert(locked.draft(&store, Box::<List>::default())?);
+        locked.suspend(&[], Keep::Keys, || {
+            // Freed without the lock.
+            let loaded = loaded;
+            store::prepare(draft, &result(&mut keys, None, &loaded, options)?)
+        })??
+    } else {
+        list::put(result(&mut keys, Some(&mut locked), &loaded, options)?.iter(), 0)
+    };
     reply.integer(total as i64);
     if total == 0 {
         return clear(&mut locked, ctx.events, store);
     }
-    let event = (Class::List, "sortstore");
-    commit_as(&mut locked, ctx.events, event, store, list::put(result.iter(), 0))
+    commit_as(&mut locked, ctx.events, (Class::List, "sortstore"), store, change)
+}
+
+/// The elements that STORE writes. `locked` is needed if the options read other keys.
+fn result(
+    keys: &mut PatternReader<'_>,
+    mut locked: Option<&mut Locked<'_, '_>>,
+    loaded: &Loaded,
+    options: &Options<'_>,
+) -> Result<Strings, Fault> {
+    let numbers = arrange(keys, locked.as_deref_mut(), loaded, options)?;
+    let mut result = Strings::default();
+    keys.each_value(locked, loaded.chosen(&numbers), options.columns(), |value| {
+        result.push(value.unwrap_or_default());
+    })?;
+    Ok(result)
 }
 
 /// The input of the sort.
@@ -154,6 +185,14 @@ struct Loaded {
     /// The start and length of the requested range, after sorting.
     from: usize,
     count: usize,
+}
+
+impl Loaded {
+    /// The requested elements, given the indices of all in their order.
+    fn chosen<'l>(&'l self, numbers: &'l [usize]) -> impl Iterator<Item = &'l [u8]> {
+        let chosen = &numbers[self.from..self.from + self.count];
+        chosen.iter().map(|&number| self.elements.get(number))
+    }
 }
 
 fn load(
@@ -222,7 +261,7 @@ fn first_sorted(
 /// The indices of the elements in the requested order.
 fn arrange(
     keys: &mut PatternReader<'_>,
-    locked: &mut Locked<'_, '_>,
+    locked: Option<&mut Locked<'_, '_>>,
     loaded: &Loaded,
     options: &Options<'_>,
 ) -> Result<Vec<usize>, Fault> {

@@ -1,6 +1,6 @@
 //! The keys whose names depend on the elements.
 
-use ferric_engine::{Keep, Locked, ReadError};
+use ferric_engine::{Keep, Locked, Malformed, ReadError};
 use ferric_values::{keyed, registry};
 
 use super::pattern::Pattern;
@@ -38,21 +38,22 @@ impl<'c> PatternReader<'c> {
         }
     }
 
-    /// Calls `each` with the value of every pattern, for one element after the other.
+    /// Calls `each` with the value of every pattern, for one element after the other. `locked` is
+    /// needed only for patterns that name keys.
     ///
     /// # Errors
     /// [`Rerun::Cold`] if any key was on disk only. All such keys have then been requested, up to
     /// the number that is fetched at a time.
     pub(super) fn each_value<'e>(
         &mut self,
-        locked: &mut Locked<'_, '_>,
+        mut locked: Option<&mut Locked<'_, '_>>,
         elements: impl Iterator<Item = &'e [u8]>,
         patterns: &[Pattern<'_>],
         mut each: impl FnMut(Option<&[u8]>),
     ) -> Outcome {
         for element in elements {
             for pattern in patterns {
-                self.value(locked, pattern, element, &mut each)?;
+                self.value(locked.as_deref_mut(), pattern, element, &mut each)?;
             }
         }
         if self.cold == 0 { Ok(()) } else { Err(Fault::Rerun(Rerun::Cold)) }
@@ -60,7 +61,7 @@ impl<'c> PatternReader<'c> {
 
     fn value(
         &mut self,
-        locked: &mut Locked<'_, '_>,
+        locked: Option<&mut Locked<'_, '_>>,
         pattern: &Pattern<'_>,
         element: &[u8],
         each: impl FnOnce(Option<&[u8]>),
@@ -72,7 +73,7 @@ impl<'c> PatternReader<'c> {
                 self.name.clear();
                 let parts = [prefix, element, suffix];
                 parts.iter().for_each(|part| self.name.extend_from_slice(part));
-                self.look_up(locked, field, each)?;
+                self.look_up(locked.ok_or(Malformed)?, field, each)?;
             }
         }
         Ok(())

@@ -16,7 +16,7 @@ use super::{PageReader, keys};
 use crate::format::error::WriteError;
 use crate::format::meta::Meta;
 use crate::keyspace::object::Object;
-use crate::keyspace::paged::{PageId, WriteBack, WriteBackRequest};
+use crate::keyspace::paged::{PageId, PageRequest, WriteBack, WriteBackRequest};
 use crate::log::Tier;
 use crate::store::access::{Access, Op};
 use crate::store::core::Core;
@@ -110,7 +110,22 @@ impl<'e> Draft<'e> {
         while self.root.paged().is_some_and(|root| root.dirty().total > self.core.max_dirty()) {
             self.write_back()?;
         }
-        Ok(())
+        self.spill()
+    }
+
+    /// Moves contents of a value that grows at its ends to pages, while that is due.
+    fn spill(&mut self) -> Result<(), WriteError> {
+        let (core, mut pages) = (self.core, Vec::new());
+        while let Some(root) = self.root.paged().filter(|_| core.is_spill_due(&*self.root)) {
+            let id = core.random_page(self.family, self.shard).ok_or(WriteError::NoObject)?;
+            let len = core.page_len(&root.footprint());
+            let Some(page) = root.spill(PageRequest { id, len, max_len: usize::MAX }) else {
+                break;
+            };
+            self.root.apply(&page.delta).map_err(|_| WriteError::NoObject)?;
+            pages.push((id.number, page.bytes));
+        }
+        if pages.is_empty() { Ok(()) } else { self.put_in_batches(&pages) }
     }
 
     /// Leaves no changes in the root, which is then small and quick to load.
@@ -151,11 +166,22 @@ impl<'e> Draft<'e> {
         };
         let WriteBack { pages, delta, replaced, .. } =
             root.write_back(request, &mut self.reader())?.ok_or(WriteError::NoObject)?;
+        self.put_in_batches(&pages)?;
+        self.root.apply(&delta).map_err(|_| WriteError::NoObject)?;
+        // The collector leaves the family alone, and a large draft rewrites its pages many times.
+        let unused = replaced.into_iter().filter(|number| self.own_pages.remove(number));
+        let unused: Vec<_> =
+            unused.map(|number| keys::of_page(PageId { family, number })).collect();
+        self.log(&unused.iter().map(|key| (&key[..], None)).collect::<Vec<_>>())
+    }
+
+    /// Logs pages, after the holder if they are the first.
+    fn put_in_batches(&mut self, pages: &[(u64, Vec<u8>)]) -> Result<(), WriteError> {
         if !self.has_written {
             self.log(&[(&self.holder, Some(&[]))])?;
             self.has_written = true;
         }
-        let mut left = &pages[..];
+        let mut left = pages;
         while !left.is_empty() {
             let mut bytes = 0;
             let is_within = |(_, page): &&(u64, Vec<u8>)| {
@@ -167,12 +193,7 @@ impl<'e> Draft<'e> {
             self.put_pages(batch)?;
             left = rest;
         }
-        self.root.apply(&delta).map_err(|_| WriteError::NoObject)?;
-        // The collector leaves the family alone, and a large draft rewrites its pages many times.
-        let unused = replaced.into_iter().filter(|number| self.own_pages.remove(number));
-        let unused: Vec<_> =
-            unused.map(|number| keys::of_page(PageId { family, number })).collect();
-        self.log(&unused.iter().map(|key| (&key[..], None)).collect::<Vec<_>>())
+        Ok(())
     }
 
     fn put_pages(&mut self, pages: &[(u64, Vec<u8>)]) -> Result<(), WriteError> {

@@ -28,8 +28,8 @@ const FAMILIES_PER_ROUND: usize = 1024;
 const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 /// How often a step waits for the disk or a lock.
 pub(super) const MAX_ATTEMPTS: u32 = 32;
-/// The unsynced bytes above which a step waits for the disk.
-const MAX_UNDURABLE: u64 = 2 << 20;
+/// The unsynced bytes above which a step waits for the disk. A client's write waits behind them.
+const MAX_UNDURABLE: u64 = 1 << 20;
 /// Steps of writing back between two steps of other work.
 const WRITE_BACK_STEPS: usize = 16;
 /// The pause after a failed conversion, which has only made garbage.

@@ -209,3 +209,28 @@ fn a_long_command_does_not_write_while_a_transaction_has_reserved_its_shard() {
         thread.expect("in memory").join().expect("no panic");
     });
 }
+
+#[test]
+fn a_long_sort_that_stores_holds_only_its_two_keys() {
+    sim::run(1, || {
+        let writes = ["SET {a}other 1", "DEL {a}set", "DEL {a}copy"];
+        let sort = "ZCARD {a}set\r\nSORT {a}set ALPHA GET # GET # GET # GET # STORE {a}copy";
+        assert_eq!(waiting_during(sort, &writes), [false, true, true]);
+    });
+}
+
+#[test]
+fn a_long_sort_stores_a_list_with_pages_that_survives_a_crash() {
+    for wrapper in [["", ""], ["MULTI\r\n", "RPOP k\r\nRPUSH k last\r\nEXEC\r\n"]] {
+        sim::run(1, || {
+            let mut store = Store::new(2000, u64::MAX);
+            add(&mut store, "SADD", "k", 0..2500);
+            let sorted = store.run("SORT k ALPHA DESC LIMIT 0 2499");
+            store.send(wrapper.join("SORT k ALPHA DESC STORE k\r\n").as_bytes());
+            let mut store = store.crashed(1);
+            assert_eq!(store.number("LLEN k"), 2500);
+            assert!(store.page_records() > 0);
+            assert_eq!(store.run("LRANGE k 0 -2"), sorted);
+        });
+    }
+}
