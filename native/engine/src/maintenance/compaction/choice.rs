@@ -17,8 +17,8 @@ const MAX_COPIED: u64 = 4;
 const MAX_READ: u64 = 16;
 /// Share of a segment that must be garbage, in percent.
 const MIN_DEAD: u64 = DEFAULT_GARBAGE_PERMILLE / 10;
-/// The same for [`Effort::Sparing`]. Freeing a byte then copies at most one instead of three.
-const MIN_DEAD_SPARING: u64 = 50;
+/// The same for [`Effort::Sparing`]. Freeing three bytes then copies at most two instead of nine.
+const MIN_DEAD_SPARING: u64 = 60;
 /// The same while the store is idle and garbage takes memory, and the minimum bytes of garbage
 /// then.
 const MIN_DEAD_IDLE: u64 = 10;

@@ -8,6 +8,7 @@
 use std::sync::atomic::Ordering;
 
 use super::base_rewrite::{SMALL_IMAGE, locate_chain};
+use super::keep::KEPT_QUARTERS;
 use crate::format::address::ChainLocation;
 use crate::format::record::total_len;
 use crate::keyspace::chains::{Chain, ColdValue, Discarded, IdleCursor};
@@ -140,6 +141,9 @@ impl Core {
             if !gone.is_empty() && chain.used_s() > until_s || is_spared(chain, is_last, now_s) {
                 return;
             }
+            if self.spares_root(chain, excess - freed, now_s) {
+                return;
+            }
             if self.can_convert(chain) && !self.log.follows() {
                 let (id, name) = (shard.spaces[space].id, chain.key.clone());
                 let objects = self.collections.objects();
@@ -175,6 +179,16 @@ impl Core {
             };
             gone.extend(discarded);
         }
+    }
+
+    /// Whether the chain has a root in use for which the read cache should give up `excess` bytes.
+    /// Reloading a root takes a read for each of its deltas, and its cached pages are of no use
+    /// without it.
+    fn spares_root(&self, chain: &Chain, excess: u64, now_s: u32) -> bool {
+        let objects = self.collections.objects();
+        chain.paged_bytes() > 0
+            && now_s.saturating_sub(chain.used_s()) < SPARED_S
+            && objects.limit().saturating_add(excess) <= objects.capacity() / 4 * KEPT_QUARTERS
     }
 
     /// Evicts a value's object that was only needed briefly.

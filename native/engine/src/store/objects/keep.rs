@@ -16,7 +16,7 @@ use crate::store::core::Core;
 const LARGE_PART: u64 = 128;
 const MIN_LARGE: u64 = 64 << 10;
 /// Kept objects may take this many quarters of the memory for objects and records.
-const KEPT_QUARTERS: u64 = 3;
+pub(super) const KEPT_QUARTERS: u64 = 3;
 /// This many objects are kept even if they take more.
 const ALWAYS_KEPT: usize = 4;
 /// An object counts as in use for the minimum time after a command, plus a second per

@@ -135,7 +135,7 @@ fn a_record_larger_than_a_segment_moves_too() {
 }
 
 #[test]
-fn sparing_compaction_waits_until_half_of_a_segment_is_garbage() {
+fn sparing_compaction_waits_until_most_of_a_segment_is_garbage() {
     for (effort, deleted_thirds, is_compacted) in
         [(Effort::Patient, 1, true), (Effort::Sparing, 1, false), (Effort::Sparing, 2, true)]
     {

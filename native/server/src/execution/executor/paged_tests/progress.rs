@@ -7,6 +7,7 @@ use fastrand::Rng;
 use ferric_runtime::{sim, thread};
 use ferric_test_support::seeds;
 
+use super::keyed::add;
 use super::steps::{assert_same_reply, combine};
 use super::store::{LITTLE_MEMORY, Store};
 use super::{keyed_model, model};
@@ -154,5 +155,32 @@ fn a_pipeline_reads_no_further_ahead_than_memory_holds() {
         let stats = store.stats();
         assert!(stats.fetched.max(stats.objects_loaded) <= KEYS * 5 / 4, "{stats:?}");
         assert!(store.cold_stops < KEYS as usize, "{} stops", store.cold_stops);
+    });
+}
+
+#[test]
+fn roots_in_use_stay_in_memory_while_other_keys_are_read_far_more_often() {
+    const ROOTS: usize = 100;
+    sim::run(1, || {
+        let mut store = Store::new(2000, LITTLE_MEMORY + (2 << 20));
+        (0..400).for_each(|n| _ = store.run(&format!("SET s{n} {}", "x".repeat(10_000))));
+        for n in 0..ROOTS {
+            add(&mut store, "HSET", &format!("h{n}"), 0..30);
+            add(&mut store, "HSET", &format!("h{n}"), 30..40);
+            assert!(store.page_records() > 2 * n as u64);
+        }
+        (0..ROOTS).for_each(|n| add(&mut store, "HSET", &format!("h{n}"), 40..50));
+        let read_strings = |store: &mut Store| {
+            for _ in 0..3 {
+                (0..1000).for_each(|n| _ = store.run(&format!("STRLEN s{}", n % 400)));
+                thread::sleep(Duration::from_millis(300));
+            }
+            store.stats().objects_evicted
+        };
+        (0..ROOTS).for_each(|n| assert_eq!(store.number(&format!("HLEN h{n}")), 50));
+        let before = store.stats().objects_evicted;
+        assert_eq!(read_strings(&mut store), before);
+        store.pass_time(10_000);
+        assert!(read_strings(&mut store) > before, "idle roots give way to the strings");
     });
 }
