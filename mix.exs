@@ -39,6 +39,8 @@ defmodule FerricStore.MixProject do
       description: "A durable, Redis-compatible store: a Rust engine behind an OTP application",
       start_permanent: Mix.env() == :prod,
       elixirc_paths: elixirc_paths(Mix.env()),
+      # That folder is a project of its own. Elixir 1.19 warns about files that it does not load.
+      test_ignore_filters: [&String.starts_with?(&1, "test/adapters/")],
       # Before :elixir, because the module that loads the library runs while lib/ is being compiled.
       compilers: [:cargo, :ferricstore_stamp | Mix.compilers()],
       # An application that depends on FerricStore has no use for the program that looks after stores.

@@ -1,6 +1,6 @@
 # Sourced by tests that start servers.
 
-PYTHON_SUPPORT="$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)/support.py"
+PYTHON_SUPPORT="$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)/test/support/__init__.py"
 
 # free_port: prints a TCP port that no concurrent check is given.
 free_port() { python3 "$PYTHON_SUPPORT"; }

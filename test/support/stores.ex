@@ -119,7 +119,7 @@ defmodule FerricStore.Test.Stores do
 
   @doc """
   Reserves a port for a server that cannot use port 0, in the same way as `free_port` in
-  `scripts/lib/support.py`, which explains it.
+  `test/support/__init__.py`, which explains it.
   """
   @spec free_port() :: :inet.port_number()
   def free_port do

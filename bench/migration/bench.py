@@ -7,7 +7,7 @@ import statistics
 import threading
 import time
 
-from servers import Node, Source, cut_over
+from migration.servers import Node, Source, cut_over
 from support import encode, wait_until
 
 VALUE_BYTES = 200

@@ -1,6 +1,6 @@
 """A RESP client, ports, waits, the seed and servers for all checks and benchmarks in Python.
 
-Programs in other folders import it through a link. As a program, it prints `free_port(OFFSET...)`.
+scripts/lib/python.sh makes it importable. As a program, it prints `free_port(OFFSET...)`.
 """
 
 import atexit

@@ -213,7 +213,7 @@ serves_clients() {
 
 # run_workload <mode> <port>: with Debian's Python, for which python3-redis is installed.
 run_workload() {
-  quietly timeout 120 /usr/bin/python3 scripts/lib/images/workload.py "$1" "$PUBLISH_ON" "$2"
+  quietly timeout 120 /usr/bin/python3 test/images/workload.py "$1" "$PUBLISH_ON" "$2"
 }
 
 # An operator of the previous release who wants to keep one server.

@@ -7,7 +7,7 @@ import statistics
 import subprocess
 import time
 
-from servers import wait_for_archive
+from archive.servers import wait_for_archive
 from support import Server, cpu_seconds, encode
 
 

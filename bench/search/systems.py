@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from load import PostgresConnection, RespConnection, execute_prepared, message
-from peers import Peer
+from search.peers import Peer
 from support import HOST, cpu_seconds, encode, wait_until
 
 NEIGHBORS = 10

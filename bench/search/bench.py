@@ -7,7 +7,7 @@ from pathlib import Path
 
 import numpy
 from load import run_load
-from peers import Redis, redis_stack
+from search.peers import Redis, redis_stack
 from support import Server, encode, seed, wait_until
 from systems import GROUPS, NEIGHBORS, Pgvector, Postgres, Search, VectorSets, number_of
 

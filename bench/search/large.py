@@ -16,7 +16,7 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
-from peers import redis_stack
+from search.peers import redis_stack
 from support import Client, Process, Server, seed, wait_until
 
 BUDGET_MIB = 64

@@ -44,8 +44,11 @@ defmodule AdapterCheck.MixProject do
       deps_path: Path.join(build, "deps"),
       lockfile: Path.join(build, "mix.lock"),
       test_paths: ["test/#{set}"],
+      # Not *_test.exs, which FerricStore's own `mix test` would load without these libraries.
+      test_pattern: "*_suite.exs",
+      test_load_filters: [&String.ends_with?(&1, "_suite.exs")],
       # First, because the order must not matter.
-      deps: [{:ferricstore, path: "../../.."} | libraries(set)]
+      deps: [{:ferricstore, path: "../.."} | libraries(set)]
     ]
   end
 
