@@ -3,20 +3,21 @@
 import { toBytes } from "./format.js";
 
 const TIMEOUT_MS = 30_000;
+const SLOW_TIMEOUT_MS = 300_000;
 
 /** Keeps a login for as long as the tab is open. */
 export const remember = (user, password) => sessionStorage.setItem("login", btoa(toBytes(`${user}:${password}`)));
 export const hasLogin = () => sessionStorage.getItem("login") !== null;
 export const forget = () => sessionStorage.removeItem("login");
 
-async function ask(path, options) {
+async function ask(path, options, timeoutMs = TIMEOUT_MS) {
   // Other sites cannot send this header, so they cannot make the browser run commands.
   const headers = { "x-ferricstore-dashboard": "1" };
   if (hasLogin()) headers.authorization = `Basic ${sessionStorage.getItem("login")}`;
   const response = await fetch(`dashboard/${path}`, {
     ...options,
     headers,
-    signal: AbortSignal.timeout(TIMEOUT_MS),
+    signal: AbortSignal.timeout(timeoutMs),
   }).catch(() => {
     throw new Error("The server did not reply. A command that was sent may still have run.");
   });
@@ -42,9 +43,9 @@ function decode(reply) {
   return reply.length % 4 === 0 && !/[^A-Za-z0-9+/=]/.test(reply) ? atob(reply) : new Status(reply);
 }
 
-async function post(route, commands, db) {
+async function post(route, commands, db, timeoutMs) {
   const body = JSON.stringify(commands.map((words) => words.map((word) => btoa(word))));
-  const answers = await ask(`${route}?db=${db}`, { method: "POST", body });
+  const answers = await ask(`${route}?db=${db}`, { method: "POST", body }, timeoutMs);
   return answers.map(({ result, error }) => (error ? new Error(error) : decode(result)));
 }
 
@@ -62,6 +63,9 @@ export const pipeline = async (commands, db = 0) => (commands.length === 0 ? [] 
 
 /** The reply to one read-only command. */
 export const command = async (words, db = 0) => firstOrThrow(await pipeline([words], db));
+
+/** The same for a command whose reply can be large. */
+export const slowCommand = async (words, db) => firstOrThrow(await post("commands", [words], db, SLOW_TIMEOUT_MS));
 
 /** The reply to any command that the user's ACL allows. */
 export const execute = async (words, db = 0) => firstOrThrow(await post("console", [words], db));

@@ -34,6 +34,24 @@ const replace = (name, key, read, expected, write) => ({
 
 const remove = (request) => ({ label: "Remove", question: "Remove this element?", request });
 
+/** The typed TTL. Zero or less would delete the data. */
+export function ttlSeconds(typed) {
+  if (!/^[1-9]\d*$/.test(typed.trim())) throw new Error("The TTL must be a whole number of seconds, at least 1.");
+  return typed.trim();
+}
+
+const FIELD_TTL = "Seconds (empty for no TTL)";
+
+const expireField = (key, field, ttlMs) => ({
+  label: "TTL",
+  title: "Set the field's TTL",
+  fields: { [FIELD_TTL]: ttlMs < 0 ? "" : String(Math.ceil(ttlMs / 1000)) },
+  request: (typed) => ({
+    words: [...(typed.trim() ? ["HEXPIRE", key, ttlSeconds(typed)] : ["HPERSIST", key]), "FIELDS", 1, field],
+    ifMissing: "This field no longer exists.",
+  }),
+});
+
 /** Redis cannot remove by index, so the element is replaced by a unique marker, which is removed. */
 function removeAt(key, index, expected) {
   const marker = `removed-${crypto.getRandomValues(new Uint32Array(4)).join("-")}`;
@@ -61,7 +79,7 @@ export const EDITS = {
   },
   hash: {
     add: add("hash"),
-    ofRow: (key, [field, old]) => [
+    ofRow: (key, [field, old, ttlMs]) => [
       replace("Value", key, ["HGET", key, field], old, (value) => [
         "HSETEX",
         key,
@@ -71,6 +89,7 @@ export const EDITS = {
         field,
         value,
       ]),
+      expireField(key, field, ttlMs),
       remove(() => ({ words: ["HDEL", key, field] })),
     ],
   },

@@ -2,20 +2,29 @@
 
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const three = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
-const hex = (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, "0")}`;
+export const hex = (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, "0")}`;
 
 /** The byte string of what somebody has typed. */
 export const toBytes = (typed) =>
   Array.from(new TextEncoder().encode(typed), (byte) => String.fromCharCode(byte)).join("");
 
-/** A byte string as text, with escapes for what is none. */
-export function text(bytes) {
+export function toArray(bytes) {
+  const array = new Uint8Array(bytes.length);
+  for (let at = 0; at < bytes.length; at++) array[at] = bytes.charCodeAt(at);
+  return array;
+}
+
+/** The text of a byte string, or undefined if it is not UTF-8. */
+export function decodeUtf8(bytes) {
   try {
-    return utf8.decode(Uint8Array.from(bytes, (byte) => byte.charCodeAt(0))).replace(/(?![\n\t])\p{Cc}/gu, hex);
+    return utf8.decode(toArray(bytes));
   } catch {
-    return bytes.replace(/[^ -~]/g, hex);
+    return undefined;
   }
 }
+
+/** A byte string as text, with escapes for what is none. */
+export const text = (bytes) => decodeUtf8(bytes)?.replace(/(?![\n\t])\p{Cc}/gu, hex) ?? bytes.replace(/[^ -~]/g, hex);
 
 /** The same for a cell of a table. */
 export function brief(value, most = 300) {

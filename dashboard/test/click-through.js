@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
+import { readFile } from "node:fs/promises";
 import { after, afterEach, test } from "node:test";
 import { chromium } from "playwright-core";
 
@@ -37,6 +38,7 @@ cli(
   "ACL SETUSER operator on >word %R~* +@all",
   "SELECT 2",
   `SET "\\xff${MARKUP}" "${MARKUP}"`,
+  "SLOWLOG RESET",
   "CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 500",
   "KEYS slow:*",
   "CONFIG SET slowlog-log-slower-than 10000000",
@@ -255,6 +257,196 @@ test("a key is created, given a TTL and deleted", async () => {
   assert.equal(cli("TTL edit:new"), "-1\n");
   await change("Delete key", {});
   assert.equal(cli("EXISTS edit:new"), "0\n");
+});
+
+async function search(pattern) {
+  await page.getByLabel("Pattern").fill(pattern);
+  await page.getByLabel("Pattern").press("Enter");
+}
+
+test("each panel and dialog names its database, and another database closes the value", async () => {
+  await open("both", "SET both production", "SELECT 3", "SET both staging");
+  await shows(card("Value"), "Database 0");
+  await page.getByLabel("Database").fill("3");
+  await card("Value").waitFor({ state: "detached" });
+  await shows(card("Keys"), "Database 3");
+  await search("both");
+  await follow("both");
+  await shows(card("Value"), "staging");
+  await press("Delete key");
+  assert.match(await dialog.innerText(), /Database 3.*both/s);
+  await page.keyboard.press("Enter");
+  await card("Value").waitFor({ state: "detached" });
+  assert.equal(cli("GET both", "SELECT 3", "EXISTS both"), "production\nOK\n0\n");
+});
+
+test("a link to another database takes the list and the form along", async () => {
+  await open("both");
+  await shows(card("Keys"), "Database 0");
+  await card("Keys").getByRole("link", { name: "both" }).waitFor();
+  assert.equal(await page.getByLabel("Database").inputValue(), "0");
+  await page.getByLabel("Database").fill("99");
+  await shows(card("Keys").getByRole("alert"), "out of range");
+  assert.doesNotMatch(await card("Keys").innerText(), /No key/);
+  await open("both");
+});
+
+test("a value is read again by its button, its link, a search and the timer", async () => {
+  const refreshes = {
+    button: () => press("Refresh"),
+    link: () => follow("both"),
+    search: () => press("Search"),
+  };
+  for (const [value, refresh] of Object.entries(refreshes)) {
+    cli(`SET both ${value}`);
+    await refresh();
+    await shows(card("Value").locator("pre"), value);
+  }
+  await page.getByLabel("Auto-refresh").check();
+  for (const value of ["first", "second"]) {
+    cli(`SET both ${value}`);
+    await shows(card("Value").locator("pre"), value);
+  }
+  cli("DEL both", "HSET both now hash");
+  await row("now").waitFor();
+  cli("DEL both");
+  await shows(card("Value"), "does not exist");
+});
+
+test("an exact name is found without a scan, also if it looks like a pattern", async () => {
+  cli("MSET cart[1] x user:17 x user:170 x");
+  const scans = [];
+  const note = (request) => request.postData()?.includes(`"${btoa("SCAN")}"`) && scans.push(request.url());
+  page.on("request", note);
+  await search("user:17");
+  await card("Keys").getByRole("link", { name: "user:17", exact: true }).waitFor();
+  assert.equal(await card("Keys").getByRole("link").count(), 1);
+  await search("user:1");
+  await shows(card("Keys"), "No key has this name");
+  page.off("request", note);
+  assert.deepEqual(scans, []);
+  await search("cart[1]");
+  await card("Keys").getByRole("link", { name: "cart[1]" }).waitFor();
+});
+
+test("names that differ in invisible characters look different, and can be typed", async () => {
+  const names = ["odd", "odd\\x20", "odd\\n", "odd\\t", "odd\\xc2\\xa0", "odd\\xe2\\x80\\x8b", "odd\\xff"];
+  cli(...names.map((name) => `SET "${name}" x`));
+  await search("odd*");
+  await card("Keys").getByRole("link", { name: "odd\\xff" }).waitFor();
+  assert.deepEqual((await card("Keys").getByRole("link").allInnerTexts()).sort(), names.toSorted());
+  await search("odd\\n");
+  await card("Keys").getByRole("link", { name: "odd\\xff" }).waitFor({ state: "detached" });
+  await follow("odd\\n");
+  await shows(card("Value").getByRole("heading"), "\\n");
+  await press("Rename");
+  assert.equal(await dialog.getByRole("textbox").inputValue(), "odd\\n");
+  await press("Cancel");
+});
+
+test("Enter submits a dialog, except in a value of several lines", async () => {
+  await press("New key");
+  await dialog.getByRole("textbox", { name: "Key" }).press("Enter");
+  await shows(dialog, "needs a name");
+  await dialog.getByRole("textbox", { name: "Key" }).fill("edit:enter");
+  await dialog.getByRole("textbox", { name: "Value" }).fill("one");
+  for (const key of ["Shift+Enter", "2", "Enter"]) await page.keyboard.press(key);
+  await shows(card("Value").locator("pre"), "one");
+  await press("Edit");
+  for (const key of ["Control+End", "Enter", "3", "Control+Enter"]) await dialog.getByRole("textbox").press(key);
+  await dialog.waitFor({ state: "detached" });
+  assert.equal(cli("GET edit:enter"), "one\n2\n3\n");
+});
+
+test("a rename keeps the TTL and overwrites no key", async () => {
+  await open("edit:old", "SET edit:old mine EX 5000", "SET edit:taken theirs");
+  await submit("Rename", { "New name": "edit:taken" });
+  await shows(dialog, "already exists");
+  await press("Cancel");
+  await change("Rename", { "New name": "edit:renamed" });
+  await card("Value").getByRole("heading", { name: "edit:renamed" }).waitFor();
+  assert.equal(cli("MGET edit:old edit:taken edit:renamed"), "\ntheirs\nmine\n");
+  assert.ok(Number(cli("TTL edit:renamed")) > 0);
+});
+
+test("each kind of collection can be searched beyond its first page", async () => {
+  for (const [key, command] of Object.entries({
+    hash: "'HSET', KEYS[1], item, n",
+    set: "'SADD', KEYS[1], item",
+    zset: "'ZADD', KEYS[1], n, item",
+    list: "'RPUSH', KEYS[1], item",
+    stream: "'XADD', KEYS[1], '*', 'name', item",
+  })) {
+    const fill = `for n = 1, 1500 do local item = 'item[' .. n .. ']' redis.call(${command}) end`;
+    await open(`find:${key}`, `EVAL "${fill}" 1 find:${key}`);
+    await card("Value").getByRole("row").nth(50).waitFor();
+    await page.getByLabel("contains").fill("m[*234]");
+    await page.getByLabel("contains").press("Enter");
+    await card("Value").getByRole("row").nth(3).waitFor({ state: "detached" });
+    await row("item[234]").waitFor();
+    await row("item[1234]").waitFor();
+  }
+});
+
+test("a field's TTL is shown, set, kept by an edit and removed", async () => {
+  await open("edit:session", "HSET edit:session token abc user ada");
+  await change("TTL", { Seconds: "7200" }, row("token"));
+  await shows(row("token"), "expires in 2 h");
+  await change("Edit", { Value: "def" }, row("token"));
+  await shows(row("def"), "expires in");
+  await change("TTL", { Seconds: "" }, row("token"));
+  assert.equal(cli("HTTL edit:session FIELDS 2 token user"), "-1\n-1\n");
+  await row("user").waitFor();
+  cli("HDEL edit:session user");
+  await submit("TTL", { Seconds: "60" }, row("user"));
+  await shows(dialog, "no longer exists");
+  await press("Cancel");
+});
+
+test("JSON in a string is indented without changing its numbers", async () => {
+  const stored = '{"id":12345678901234567890,"price":1.50,"tags":[],"note":"a, \\"b\\": {"}';
+  await open("edit:cached", `SET edit:cached '${stored}'`);
+  const shown = card("Value").locator("pre");
+  const indented = '{\n  "id": 12345678901234567890,\n  "price": 1.50,\n  "tags": [],\n  "note": "a, \\"b\\": {"\n}';
+  assert.equal(await shown.innerText(), indented);
+  await page.getByLabel("Format JSON").uncheck();
+  await shows(shown, stored);
+});
+
+async function downloaded() {
+  const [file] = await Promise.all([page.waitForEvent("download"), press("Download")]);
+  return readFile(await file.path());
+}
+
+test("a whole value can be loaded and downloaded", async () => {
+  await open("edit:long", 'SETRANGE edit:long 70000 "\\xffend"');
+  await press("Load all");
+  await shows(card("Value").locator("pre"), "end");
+  assert.deepEqual(await downloaded(), Buffer.concat([Buffer.alloc(70_000), Buffer.from("\xffend", "latin1")]));
+  await open("edit:wide", `HSET edit:wide größe "\\xff" long ${"x".repeat(3000)}end`);
+  await press("Show all");
+  await shows(card("Value"), "xend");
+  assert.deepEqual(JSON.parse(await downloaded())[0], { field: "größe", value: { base64: "/w==" } });
+  await open("find:list");
+  assert.equal(JSON.parse(await downloaded()).length, 1500);
+});
+
+test("buttons keep their labels on one line at both widths", async () => {
+  const profile = `'{"name":"Ada Lovelace","address":"12 St James Square, London","roles":["admin"]}'`;
+  await open("edit:user", `HSET edit:user profile ${profile} "token " abc`, 'HEXPIRE edit:user 900 FIELDS 1 "token "');
+  for (const [name, width] of Object.entries({ narrow: 375, wide: 1280 })) {
+    await page.setViewportSize({ width, height: 860 });
+    const lines = await row("profile")
+      .getByRole("button", { name: "Remove" })
+      .evaluate((button) => {
+        const range = document.createRange();
+        range.selectNodeContents(button);
+        return range.getClientRects().length;
+      });
+    assert.equal(lines, 1, name);
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), name);
+    await screenshot(`value-${name}`);
+  }
 });
 
 test("the tree groups keys by prefix", async () => {

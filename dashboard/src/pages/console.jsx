@@ -31,8 +31,8 @@ function format(reply) {
 async function run(line, db) {
   try {
     const words = splitLine(line);
-    if (/^flush(all|db)$/i.test(words[0]) && !confirm(`${words[0]} deletes all keys. Run it?`))
-      return { output: "(cancelled)" };
+    const scope = { FLUSHALL: "all databases", FLUSHDB: `database ${db}` }[words[0].toUpperCase()];
+    if (scope && !confirm(`${words[0]} deletes all keys of ${scope}. Run it?`)) return { output: "(cancelled)" };
     return { output: format(await execute(words, db)) };
   } catch (error) {
     return { output: `(error) ${error.message}`, failed: true };
@@ -41,6 +41,7 @@ async function run(line, db) {
 
 export function Console() {
   const [entries, setEntries] = useState([]);
+  const [db, setDb] = useState(0);
   const [input, transcript] = [useRef(), useRef()];
   const recalled = useRef(0);
   const lastRun = useRef(Promise.resolve());
@@ -48,7 +49,7 @@ export function Console() {
     if (entries.length > 0) transcript.current.scrollTop = transcript.current.scrollHeight;
   }, [entries, transcript]);
 
-  function submit({ line, db }) {
+  function submit({ line }) {
     if (!line.trim()) return;
     [input.current.value, recalled.current] = ["", 0];
     const entry = { id: (entries.at(-1)?.id ?? 0) + 1, line, db, output: "…" };
@@ -71,6 +72,7 @@ export function Console() {
   return (
     <Card
       title="Console"
+      db={db}
       note="Runs one command at a time as the logged-in user. Transactions and subscriptions need redis-cli."
     >
       <div class="transcript" role="log" ref={transcript}>
@@ -95,7 +97,7 @@ export function Console() {
             onKeyDown={recall}
           />
         </label>
-        <Database db={0} />
+        <Database db={db} onChange={setDb} />
         <button type="submit">Run</button>
       </form>
     </Card>

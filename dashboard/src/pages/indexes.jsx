@@ -38,23 +38,19 @@ function describe({ name, info }) {
 }
 
 export function Indexes() {
-  const [db, setDb] = useState("0");
-  return <IndexesOf key={db} db={db} setDb={setDb} />;
-}
-
-function IndexesOf({ db, setDb }) {
-  const { data: indexes, error } = useLoaded(() => loadIndexes(db), 2000);
-  const [search, setSearch] = useState();
-  const run = ({ at, query }) => setSearch({ name: indexes[at].name, query, time: Date.now() });
+  const [db, setDb] = useState(0);
+  const [shows, setShows] = useState(0);
+  const loaded = useLoaded(async () => ({ db, indexes: await loadIndexes(db) }), 2000, `${db} ${shows}`);
+  const indexes = loaded.data?.db === db ? loaded.data.indexes : undefined;
   return (
     <>
-      <Card title="Search indexes" note="A key is left out if one of its values does not fit its field.">
-        <form onSubmit={submitted((form) => setDb(form.db))}>
-          <Database db={db} />
+      <Card title="Search indexes" db={db} note="A key is left out if one of its values does not fit its field.">
+        <form onSubmit={submitted(() => setShows(shows + 1))}>
+          <Database db={db} onChange={setDb} />
           <button type="submit">Show</button>
         </form>
-        <Problem error={error} />
-        {!error && (
+        <Problem error={loaded.error} />
+        {!loaded.error && (
           <Table
             columns={["Name", "State", "Keys", "Fields", "#Documents", "#Left out"]}
             empty="No indexes. FT.CREATE makes one."
@@ -62,29 +58,35 @@ function IndexesOf({ db, setDb }) {
           />
         )}
       </Card>
-      {indexes?.length > 0 && (
-        <Card title="Try a query" note="For example: @genre:{novel} @year:[1950 2000] desert">
-          <form onSubmit={submitted(run)}>
-            <label>
-              Index
-              <select name="at">
-                {indexes.map(({ name }, at) => (
-                  <option key={name} value={at}>
-                    {brief(name, 60)}
-                  </option>
-                ))}
-              </select>
-            </label>
-            <label class="wide">
-              Query
-              <input class="key" name="query" placeholder="*" autocomplete="off" autocapitalize="off" />
-            </label>
-            <button type="submit">Run</button>
-          </form>
-          {search && <Results key={search.time} db={db} {...search} />}
-        </Card>
-      )}
+      {indexes?.length > 0 && <Query key={db} {...{ db, indexes }} />}
     </>
+  );
+}
+
+function Query({ db, indexes }) {
+  const [search, setSearch] = useState();
+  const run = ({ at, query }) => setSearch({ name: indexes[at].name, query, time: Date.now() });
+  return (
+    <Card title="Try a query" db={db} note="For example: @genre:{novel} @year:[1950 2000] desert">
+      <form onSubmit={submitted(run)}>
+        <label>
+          Index
+          <select name="at">
+            {indexes.map(({ name }, at) => (
+              <option key={name} value={at}>
+                {brief(name, 60)}
+              </option>
+            ))}
+          </select>
+        </label>
+        <label class="wide">
+          Query
+          <input class="key" name="query" placeholder="*" autocomplete="off" autocapitalize="off" />
+        </label>
+        <button type="submit">Run</button>
+      </form>
+      {search && <Results key={search.time} db={db} {...search} />}
+    </Card>
   );
 }
 

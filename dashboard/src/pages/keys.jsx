@@ -1,8 +1,9 @@
 import { useState } from "preact/hooks";
 import { command, pipeline } from "../api.js";
+import { fromEscaped } from "../escapes.js";
 import { toBytes } from "../format.js";
 import { usePages } from "../hooks.js";
-import { Card, Database, KeyLink, Pages, Problem, submitted } from "../parts/basics.jsx";
+import { Card, Database, KeyLink, keysHash, Pages, Problem, submitted } from "../parts/basics.jsx";
 import { NewKey } from "../parts/key-actions.jsx";
 import { PrefixTree } from "../parts/prefix-tree.jsx";
 import { labelOf, TYPES } from "../types.js";
@@ -11,17 +12,28 @@ import { Value } from "./value.jsx";
 /** One click scans until it has found this many keys, or has sent STEPS commands. */
 const ENOUGH = { list: 50, tree: 10_000 };
 const STEPS = 50;
+const GLOB = /[*?[]/;
 
+/** The address holds the database and the open key, so the list and the value cannot differ in their database. */
 export function Keys({ query }) {
   const db = Number(query.get("db"));
-  const [search, setSearch] = useState({ db, pattern: "", type: "", view: "list", separator: ":", number: 0 });
-  const refresh = () => setSearch((last) => ({ ...last, number: last.number + 1 }));
+  const [search, setSearch] = useState({ pattern: "", type: "", view: "list", separator: ":", number: 0 });
+  const [clicks, setClicks] = useState(0);
+  const open = (key) => {
+    location.hash = keysHash(db, key);
+    setSearch((last) => ({ ...last, number: last.number + 1 }));
+  };
+  // A click on the open key's link changes no address.
+  const reopen = ({ target }) => target.closest("a")?.href === location.href && setClicks(clicks + 1);
+  const select = (other) => {
+    location.hash = keysHash(other);
+  };
   return (
-    <div class="columns browser">
-      <Card title="Keys">
-        <form onSubmit={submitted((fields) => setSearch({ ...fields, number: search.number + 1 }))}>
+    <div class="columns browser" onClickCapture={reopen}>
+      <Card title="Keys" db={db}>
+        <form onSubmit={submitted(({ db: _, ...fields }) => setSearch({ ...fields, number: search.number + 1 }))}>
           <label class="wide">
-            Pattern
+            Name or pattern
             <input name="pattern" placeholder="user:*" autocapitalize="off" />
           </label>
           <label>
@@ -35,7 +47,7 @@ export function Keys({ query }) {
               ))}
             </select>
           </label>
-          <Database db={db} />
+          <Database db={db} onChange={select} />
           <label>
             View
             <select name="view">
@@ -49,17 +61,34 @@ export function Keys({ query }) {
           </label>
           <button type="submit">Search</button>
         </form>
-        <NewKey db={search.db} onCreated={refresh} />
-        <Found key={search.number} {...search} />
+        <NewKey key={db} db={db} onCreated={open} />
+        <Found key={`${db} ${search.number}`} db={db} {...search} />
       </Card>
-      {query.has("key") && <Value key={String(query)} db={db} name={query.get("key")} onDeleted={refresh} />}
+      {query.has("key") && (
+        <Value key={String(query)} db={db} name={query.get("key")} version={search.number + clicks} onMoved={open} />
+      )}
     </div>
   );
 }
 
+/** The keys whose name is the typed text: as it is, without spaces around it, or read as the escapes that we show. */
+async function namedKeys(db, typed, type) {
+  const names = [...new Set([toBytes(typed), toBytes(typed.trim()), fromEscaped(typed)])].filter(Boolean);
+  const types = await pipeline(
+    names.map((name) => ["TYPE", name]),
+    db,
+  );
+  if (types[0] instanceof Error && !GLOB.test(typed)) throw types[0];
+  const isWanted = (found) => TYPES[found] && (!type || found === type);
+  return names.map((name, at) => [name, types[at]]).filter(([, found]) => isWanted(found));
+}
+
 function Found({ db, pattern, type, view, separator }) {
   const filter = ["MATCH", toBytes(pattern || "*"), ...(type ? ["TYPE", type] : [])];
+  const isName = pattern !== "" && !GLOB.test(pattern);
   const pages = usePages(async (from, before) => {
+    const named = from === undefined ? await namedKeys(db, pattern, type) : [];
+    if (isName) return { rows: named };
     let [cursor, names] = [from ?? 0, []];
     for (let step = 1; step <= STEPS && cursor !== "0" && names.length < ENOUGH[view]; step++) {
       const [next, more] = await command(["SCAN", cursor, "COUNT", 100 * step, ...filter], db);
@@ -71,11 +100,11 @@ function Found({ db, pattern, type, view, separator }) {
       db,
     );
     return {
-      rows: [...new Map([...before, ...names.map((name, at) => [name, types[at]])])],
+      rows: [...new Map([...named, ...before, ...names.map((name, at) => [name, types[at]])])],
       next: cursor !== "0" && cursor,
     };
   });
-  if (view === "tree" && pages.rows.length > 0)
+  if (view === "tree" && !isName && pages.rows.length > 0)
     return (
       <>
         <Problem error={pages.error} />
@@ -87,13 +116,14 @@ function Found({ db, pattern, type, view, separator }) {
         )}
       </>
     );
+  const noMatch = pages.next ? "No match so far." : "No key matches.";
   const cells = ([name, type]) => [<KeyLink key={name} db={db} name={name} />, labelOf(type)];
   return (
     <Pages
       pages={pages}
       columns={["Key", "Type"]}
       cells={cells}
-      empty={pages.next ? "No match so far." : "No key matches."}
+      empty={isName ? "No key has this name. Add * to search for its beginning." : noMatch}
     />
   );
 }

@@ -10,7 +10,7 @@ const STEPS = 50;
 
 export function TopKeys() {
   const hot = useLoaded(() => command(["FERRICSTORE.HOTKEYS", "COUNT", SHOWN]), 2000);
-  const [scan, setScan] = useState();
+  const [{ db, time }, setScan] = useState({ db: 0 });
   return (
     <div class="columns">
       <Card title="Hottest keys" note="Estimated by sampling recent commands while this page is open.">
@@ -23,12 +23,12 @@ export function TopKeys() {
           />
         )}
       </Card>
-      <Card title="Largest keys" note="Measuring reads each key, from disk if it is cold.">
-        <form onSubmit={submitted(({ db }) => setScan({ db, time: Date.now() }))}>
-          <Database db={0} />
+      <Card title="Largest keys" db={db} note="Measuring reads each key, from disk if it is cold.">
+        <form onSubmit={submitted(() => setScan({ db, time: Date.now() }))}>
+          <Database db={db} onChange={(other) => setScan({ db: other })} />
           <button type="submit">Measure</button>
         </form>
-        {scan && <Largest key={scan.time} db={scan.db} />}
+        {time && <Largest key={time} db={db} />}
       </Card>
     </div>
   );

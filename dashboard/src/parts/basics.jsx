@@ -1,13 +1,45 @@
 // What the pages are made of. Text of users only ever becomes a text node.
 
-import { brief, size } from "../format.js";
+import { useLayoutEffect, useRef } from "preact/hooks";
+import { size } from "../format.js";
+import { nameParts } from "../names.js";
 
-export const Card = ({ title, note, children }) => (
+/** `db` is the database whose data the card shows, if there is one. */
+export const Card = ({ title, db, note, children }) => (
   <section class="card" aria-label={title}>
-    <h2>{title}</h2>
+    <div class="title">
+      <h2>{title}</h2>
+      {db !== undefined && <DatabaseBadge db={db} />}
+    </div>
     {note && <p class="note">{note}</p>}
     {children}
   </section>
+);
+
+export const DatabaseBadge = ({ db }) => <span class="badge">Database {db}</span>;
+
+/** A name of at most `most` characters. Escapes are marked, so they differ from a typed backslash. */
+export function Name({ bytes, most = 120 }) {
+  if (bytes === "") return <span class="escape">""</span>;
+  let left = most;
+  return nameParts(bytes).map((part, at) => {
+    if (left < 0) return null;
+    const shown = part.length > left ? `${part.slice(0, left)}…` : part;
+    left -= part.length;
+    if (at % 2 === 0) return shown;
+    return (
+      <span key={at} class="escape">
+        {shown}
+      </span>
+    );
+  });
+}
+
+export const Checkbox = ({ label, isOn, onChange }) => (
+  <label class="checkbox">
+    <input type="checkbox" checked={isOn} onChange={(event) => onChange(event.currentTarget.checked)} />
+    {label}
+  </label>
 );
 
 export const Problem = ({ error }) =>
@@ -53,11 +85,13 @@ export function Table({ columns, rows, empty = "Nothing here." }) {
 export const Pages = ({ pages, columns, cells, empty, label = "Load more" }) => (
   <>
     <Problem error={pages.error} />
-    <Table
-      columns={columns}
-      rows={pages.isLoading && !pages.rows.length ? null : pages.rows.map(cells)}
-      empty={empty}
-    />
+    {(!pages.error || pages.rows.length > 0) && (
+      <Table
+        columns={columns}
+        rows={pages.isLoading && !pages.rows.length ? null : pages.rows.map(cells)}
+        empty={empty}
+      />
+    )}
     {pages.next && (
       <button type="button" disabled={pages.isLoading} onClick={pages.more}>
         {label}
@@ -106,18 +140,29 @@ export function Shares({ parts, total = 0 }) {
   );
 }
 
+/** The address of the key browser, with a key open if one is named. */
+export const keysHash = (db, key) => `#keys?${new URLSearchParams(key === undefined ? { db } : { db, key })}`;
+
 export const KeyLink = ({ db, name, label = name }) => (
-  <a class="key" href={`#keys?${new URLSearchParams({ db, key: name })}`}>
-    {brief(label, 120) || '""'}
+  <a class="key" href={keysHash(db, name)}>
+    <Name bytes={label} />
   </a>
 );
 
-export const Database = ({ db }) => (
-  <label>
-    Database
-    <input name="db" type="number" min="0" required defaultValue={db} />
-  </label>
-);
+/** Reports each valid number as it is typed, so that the page never shows another database than this field. */
+export function Database({ db, onChange }) {
+  const input = useRef();
+  useLayoutEffect(() => {
+    if (input.current.valueAsNumber !== db) input.current.value = db;
+  }, [db]);
+  const report = ({ currentTarget }) => currentTarget.validity.valid && onChange(currentTarget.valueAsNumber);
+  return (
+    <label>
+      Database
+      <input name="db" type="number" min="0" required defaultValue={db} ref={input} onInput={report} />
+    </label>
+  );
+}
 
 /** A handler that gives `take` the fields of a form. */
 export const submitted = (take) => (event) => {

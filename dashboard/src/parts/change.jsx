@@ -4,38 +4,50 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { edit, execute } from "../api.js";
 import { fromEscaped, isPlainText, toEscaped } from "../escapes.js";
 import { text, toBytes } from "../format.js";
-import { Problem, submitted } from "./basics.jsx";
+import { isPlainName, toEscapedName } from "../names.js";
+import { DatabaseBadge, Name, Problem, submitted } from "./basics.jsx";
 
-/**
- * `fields` maps each label to its initial bytes. `request` takes the entered bytes and returns either
- * `{words, ifZero}`, where `ifZero` is the error for a reply of 0, or the arguments of `edit`.
- */
-export function Change({ label, ...dialog }) {
-  const [isOpen, setOpen] = useState(false);
+/** The reply for a hash field that does not exist. */
+const NO_SUCH_FIELD = -2;
+
+/** A button for a `Dialog`, which keeps the properties that it was opened with although the page refreshes. */
+export function Change(props) {
+  const [opened, setOpened] = useState();
   return (
     <>
-      <button type="button" class="small" onClick={() => setOpen(true)}>
-        {label}
+      <button type="button" class="small" onClick={() => setOpened(props)}>
+        {props.label}
       </button>
-      {isOpen && <Dialog label={label} close={() => setOpen(false)} {...dialog} />}
+      {opened && <Dialog {...opened} close={() => setOpened(undefined)} />}
     </>
   );
 }
 
-function Dialog({ db, label, question, fields = {}, request, onChanged, close, children }) {
+/**
+ * `fields` maps each label to its initial bytes, which `editsName` marks as a name. `request` takes the entered bytes
+ * and returns either the arguments of `edit` or `{words, ifZero, ifMissing}`. The last two are the errors for a reply of
+ * 0 and for a missing hash field.
+ */
+export function Dialog(props) {
+  const { db, name, label, title, question, fields = {}, editsName, request, onChanged, close, children } = props;
+  const [isPlain, escaped] = editsName ? [isPlainName, toEscapedName] : [isPlainText, toEscaped];
+  const isMultiline = (old) => !editsName && old.includes("\n");
   const [{ error, isSending }, setState] = useState({});
   const dialog = useRef();
-  useEffect(() => dialog.current.showModal(), []);
+  useEffect(() => {
+    dialog.current.showModal();
+    dialog.current.querySelector("textarea")?.focus();
+  }, []);
 
   async function send(typed) {
+    if (isSending) return;
     setState({ isSending: true });
     try {
-      const values = Object.entries(fields).map(([name, old]) =>
-        (isPlainText(old) ? toBytes : fromEscaped)(typed[name]),
-      );
+      const values = Object.entries(fields).map(([field, old]) => (isPlain(old) ? toBytes : fromEscaped)(typed[field]));
       const change = request(...values);
       const reply = await (change.words ? execute(change.words, db) : edit(change, db));
       if (reply === 0 && change.ifZero) throw new Error(change.ifZero);
+      if (reply?.[0] === NO_SUCH_FIELD && change.ifMissing) throw new Error(change.ifMissing);
       close();
       onChanged(...values);
     } catch (error) {
@@ -46,19 +58,39 @@ function Dialog({ db, label, question, fields = {}, request, onChanged, close, c
   return (
     <dialog class="card" ref={dialog} onClose={close} aria-label={label}>
       <form onSubmit={submitted(send)}>
-        <h2>{question ?? label}</h2>
+        <div class="title">
+          <h2>{question ?? title ?? label}</h2>
+          <DatabaseBadge db={db} />
+        </div>
+        {name !== undefined && (
+          <p class="note">
+            Key:{" "}
+            <span class="key">
+              <Name bytes={name} most={300} />
+            </span>
+          </p>
+        )}
         {children}
-        {Object.entries(fields).map(([name, old]) => (
-          <label key={name}>
-            {isPlainText(old) ? name : `${name} (binary: write bytes as \\xHH and a backslash as \\\\)`}
+        {Object.entries(fields).map(([field, old]) => (
+          <label key={field}>
+            {isPlain(old) ? field : `${field} (write bytes as \\xHH and a backslash as \\\\)`}
             <textarea
-              name={name}
+              name={field}
               rows={Math.min(old.split("\n").length + (old.length >> 6), 16)}
               spellcheck={false}
-              defaultValue={isPlainText(old) ? text(old) : toEscaped(old)}
+              autocapitalize="off"
+              defaultValue={isPlain(old) ? text(old) : escaped(old)}
+              onKeyDown={(event) => submitOnEnter(event, isMultiline(old))}
             />
           </label>
         ))}
+        {Object.keys(fields).length > 0 && (
+          <p class="note">
+            {Object.values(fields).some(isMultiline)
+              ? "Ctrl+Enter saves."
+              : "Enter saves. Shift+Enter starts a new line."}
+          </p>
+        )}
         <Problem error={error} />
         <div>
           <button type="submit" disabled={isSending}>
@@ -71,4 +103,12 @@ function Dialog({ db, label, question, fields = {}, request, onChanged, close, c
       </form>
     </dialog>
   );
+}
+
+/** In a value that already has several lines, Enter adds another. */
+function submitOnEnter(event, isMultiline) {
+  if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
+  if (isMultiline && !event.ctrlKey && !event.metaKey) return;
+  event.preventDefault();
+  event.currentTarget.form.requestSubmit();
 }

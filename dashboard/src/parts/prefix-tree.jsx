@@ -1,8 +1,8 @@
 // Key names grouped by prefix. A level is built only when it is opened.
 
 import { useState } from "preact/hooks";
-import { brief, count } from "../format.js";
-import { KeyLink } from "./basics.jsx";
+import { count } from "../format.js";
+import { KeyLink, Name } from "./basics.jsx";
 
 const PAGE = 100;
 const byName = new Intl.Collator("en", { numeric: true }).compare;
@@ -53,7 +53,10 @@ function Folder({ prefix, ...level }) {
     <li>
       <details onToggle={(event) => setOpen(event.currentTarget.open)}>
         <summary>
-          <span class="key">{brief(prefix, 120)}</span> <span class="note">{count(level.names.length)}</span>
+          <span class="key">
+            <Name bytes={prefix} />
+          </span>{" "}
+          <span class="note">{count(level.names.length)}</span>
         </summary>
         {isOpen && <PrefixTree {...level} />}
       </details>
