@@ -7,28 +7,6 @@ defmodule FerricStore.ReleaseScripts do
 
   @tool "ferricstore-tool"
 
-  # The last line of the start script's help, and what is said behind it of the commands that env.sh hands on.
-  @last_help "version        Prints the release name and version to be booted"
-  @tool_help """
-
-      check          Reports damage in a data directory
-      salvage        Copies the intact data of a data directory to a new one
-      stat           Describes a data directory
-      restore        Makes a data directory from an archive
-      import         Imports an RDB or AOF file into the running server
-      export         Writes an RDB file for Redis or Valkey
-      verify         Compares two servers key by key
-      cli            A client for the terminal, like redis-cli
-      bench          Measures a server, or two side by side
-      doctor         Checks this machine and the settings
-      health         Reports whether the running server is ready
-      cluster status [--json] | add NAME[:PORT] | replace NAME | remove NAME | transfer-leader [NAME] | finalize | recover | accept-copy | scrub
-                     Shows or changes the cluster of the running server\
-  """
-
-  # The help is inside double quotes in the script, where backticks and $ would be expanded.
-  @start_help "Starts the system\n"
-
   @cookie ~S(--cookie "$RELEASE_COOKIE")
   # Only a command for a server on another machine has one to give.
   @given_cookie ~S(${RELEASE_GIVEN_COOKIE:+--cookie "$RELEASE_GIVEN_COOKIE"})
@@ -57,9 +35,6 @@ defmodule FerricStore.ReleaseScripts do
     add_dashboard(Path.join([release.path, "lib", "ferricstore-#{version}", "priv", "dashboard"]))
 
     change(Path.join(bin, "#{release.name}"), [
-      {@last_help, @last_help <> @tool_help},
-      {@start_help, "Starts the server; 'start --help' lists its options\n"},
-      {" via a remote command", ""},
       {@cookie, @given_cookie},
       {@first_line, @stoppable},
       {@run_start, @untrap <> @run_start}

@@ -108,7 +108,7 @@ defmodule FerricStore.ClusterOperationsTest do
     silent = "the leader does not hear from it"
 
     assert Report.text(overview) == """
-           follower; leader: b; term 2, frame 5, agreed 8
+           follower; leader: b; term 2, frame 5, committed 8
            NAME  ROLE      VERSION  COMMIT    FRAME  LAG  DISK     SYNC    STATE
            a     follower  1.0      0a1b2c3d  5      4    full     1.5 ms  #{silent}
            b     leader    1.0      -         9      -    healthy  1.5 ms  ready

@@ -48,7 +48,7 @@ defmodule FerricStore.ClusterTest do
     own = %{standing: :leader, leader: "a", term: 2, last: 9, agreed: 8}
 
     assert Cluster.describe(Map.merge(own, %{problem: nil, disk: :full, peers: peers})) == """
-           leader; leader: a; term 2, frame 9, agreed 8
+           leader; leader: a; term 2, frame 9, committed 8
            disk: full
            other nodes:
              b at host, up to date

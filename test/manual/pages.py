@@ -14,7 +14,7 @@ INLINE_COMMANDS = ("bin/ferricstore ", "cp ")
 # The parts of `cluster status` that differ between runs, and their replacements.
 VARIABLE_OUTPUT = [
     (r" +", " "),
-    (r"\b(term|frame|agreed) \d+", r"\1 N"),
+    (r"\b(term|frame|committed) \d+", r"\1 N"),
     (r"[\w.+-]+ \d+ (\d+|-) (\w+) [\d.]+ ms", r"COMMIT FRAME LAG \2 SYNC"),
 ]
 

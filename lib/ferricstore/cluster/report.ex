@@ -216,7 +216,7 @@ defmodule FerricStore.Cluster.Report do
 
   defp summary(status) do
     "#{status.standing}; leader: #{status.leader || "none"}; term #{status.term}, " <>
-      "frame #{status.last}, agreed #{status.agreed}\n"
+      "frame #{status.last}, committed #{status.agreed}\n"
   end
 
   defp condition(%{heard_ms: nil}), do: ", no contact yet"

@@ -8,29 +8,7 @@ use lexopt::{Parser, ValueExt};
 
 use crate::{Outcome, import};
 
-const HELP: &str = "\
-Commands for a data directory that no server has open:
-
-    check DIR           verify all files and report damage
-    salvage DIR OUT     copy all intact data to a new store
-    stat DIR            summarize the files of a store
-    restore ARCHIVE DIR make a new one from an archive
-
-Other commands:
-
-    import FILE         load Redis data into a running server
-    import --follow URL follow a running Redis or Valkey server
-    export FILE         write an RDB file for Redis or Valkey
-    verify A B          compare two servers key by key
-    cli [COMMAND]       a client, compatible with redis-cli
-    bench               benchmark a server, or compare two
-    doctor              check this machine and the settings
-    health              check whether the local server is ready
-
-Run `ferricstore COMMAND --help` for details.
-";
-
-const CHECK: &str = "\
+pub(crate) const CHECK: &str = "\
 check [--json] [--progress] [--memory SIZE] [--bucket URL] DIR
 
 Verifies every checksum in the store in DIR, and that its manifest, segment list, checkpoints,
@@ -45,7 +23,7 @@ nothing. Fails if a server has the store open.
 Exit status: 0 = intact, 1 = damaged, 2 = the check could not run.
 ";
 
-const SALVAGE: &str = "\
+pub(crate) const SALVAGE: &str = "\
 salvage [--json] [--progress] [--memory SIZE] [--bucket URL] DIR OUT
 
 Copies the newest intact value of each key, with its type and expiry, from the damaged store in DIR
@@ -61,7 +39,7 @@ server has the store open.
 Exit status: 0 = nothing was lost, 1 = data may have been lost, 2 = no store was written.
 ";
 
-const STAT: &str = "\
+pub(crate) const STAT: &str = "\
 stat [--json] [--progress] DIR
 
 Summarizes the store in DIR from its file headers, without verifying them: segments, records and
@@ -105,11 +83,8 @@ pub(crate) enum Invocation {
 /// # Errors
 /// A message that says which argument is wrong.
 pub(crate) fn parse(args: &[OsString]) -> Outcome<Invocation> {
-    let (name, rest) = match args.split_first() {
-        None => return Ok(Invocation::Help(HELP)),
-        Some((name, rest)) => (name.to_string_lossy(), rest),
-    };
-    let (name, help, directories) = match &*name {
+    let (name, rest) = args.split_first().ok_or("a command is required")?;
+    let (name, help, directories) = match &*name.to_string_lossy() {
         "check" => ("check", CHECK, 1),
         "salvage" => ("salvage", SALVAGE, 2),
         "stat" => ("stat", STAT, 1),
@@ -118,7 +93,6 @@ pub(crate) fn parse(args: &[OsString]) -> Outcome<Invocation> {
             return Ok(options.map_or(Invocation::Help(import::HELP), Invocation::Import));
         }
         "settings" => return Ok(Invocation::Settings(rest.to_vec())),
-        "help" | "--help" | "-h" => return Ok(Invocation::Help(HELP)),
         _ => return Err("unknown command; see `ferricstore --help`".into()),
     };
     let mut command = Command {
@@ -235,9 +209,7 @@ mod tests {
 
     #[test]
     fn every_command_has_help() {
-        for (line, text) in [("", HELP), ("help", HELP), ("check --help", CHECK)] {
-            assert_eq!(parse_line(line), Ok(Invocation::Help(text)));
-        }
+        assert_eq!(parse_line("check --help"), Ok(Invocation::Help(CHECK)));
         assert_eq!(parse_line("salvage x -h"), Ok(Invocation::Help(SALVAGE)));
         assert_eq!(parse_line("stat --help"), Ok(Invocation::Help(STAT)));
     }

@@ -15,15 +15,6 @@ use nix::unistd::Pid;
 use crate::instance::{self, Identity, Server, TOKEN, process};
 use crate::{EXIT_OK, Outcome, distribution, doctor, print, start};
 
-const CLUSTER_USAGE: &str = "\
-cluster status [--json] | add NAME[:PORT] | replace NAME | remove NAME | transfer-leader [NAME]
-        | bootstrap | finalize | recover | accept-copy | scrub | strict [on|off] | meet NAME[:PORT]
-        | split [NAME[:PORT]...] [--slots RANGES] [--trim-rate KEYS] [--yes] [--abort]
-
-Shows or changes the cluster of the local server. See docs/operations/cluster.md.
---port, --node-name or --data-dir selects one of several local servers.
-";
-
 /// The start options that select a server. `cluster` has other options of its own.
 const ADDRESS_OPTIONS: [&str; 4] = ["--port", "--node-name", "--data-dir", "--dir"];
 
@@ -45,9 +36,9 @@ pub(crate) fn run(command: &str, args: &[OsString]) -> Outcome<u8> {
         "cluster" => (&cluster_args[..], &cluster_address[..]),
         _ => (&[][..], &args[..]),
     };
-    match (command, own.first().map(String::as_str), start::help(address)) {
-        (_, _, Some(help)) => return Ok(print(&help, EXIT_OK)),
-        ("cluster", Some("--help" | "-h" | "help"), _) => return Ok(print(CLUSTER_USAGE, EXIT_OK)),
+    match (command, own.first().map(String::as_str), start::version(address)) {
+        (_, _, Some(version)) => return Ok(print(&version, EXIT_OK)),
+        ("cluster", None, _) => return Err("a command is required; see --help".into()),
         ("rpc", None | Some(""), _) => return Err("an expression is required".into()),
         _ => {}
     }

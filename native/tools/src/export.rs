@@ -30,7 +30,7 @@ use crate::{EXIT_FAILED, EXIT_OK, Outcome, print, text_report};
 
 const EXIT_UNSUPPORTED: u8 = 1;
 
-const HELP: &str = "\
+pub(crate) const HELP: &str = "\
 export --target TARGET [options] FILE
 
 Writes all databases and function libraries, as they were at one moment, to an RDB file that Redis

@@ -10,7 +10,7 @@ use ferric_config::{Environment, table};
 use crate::instance::{self, Identity, Server};
 use crate::{EXIT_OK, EXIT_PROBLEM, Outcome, control, print, variables};
 
-const HELP: &str = "\
+pub(crate) const HELP: &str = "\
 health [FILE] [--NAME VALUE...]...
 
 Prints whether the local server is ready, as /health/ready does. It needs no health port. The
@@ -25,9 +25,6 @@ const MAX_RESPONSE_BYTES: u64 = 1 << 20;
 /// Runs the command and returns its exit status.
 pub(crate) fn run(args: &[OsString]) -> Outcome<u8> {
     let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
-    if matches!(args.first().map(String::as_str), Some("--help" | "-h" | "help")) {
-        return Ok(print(HELP, EXIT_OK));
-    }
     let (env, server) = control::locate(&args)?;
     let port = env.value(table::get("health-port"))?.integer().unwrap_or_default();
     let server = server.filter(|server| port == 0 || !names_another_address(&env, server));

@@ -13,6 +13,7 @@ mod distribution;
 mod doctor;
 mod export;
 mod health;
+mod help;
 mod import;
 mod input;
 mod instance;
@@ -50,6 +51,10 @@ fn main() -> ExitCode {
     #[cfg(feature = "s3")]
     ferric_s3::register();
     let args: Vec<_> = std::env::args_os().skip(1).collect();
+    let words: Vec<_> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
+    if let Some(text) = help::requested(&words) {
+        return ExitCode::from(print(&text, EXIT_OK));
+    }
     let name = args.first().and_then(|name| name.to_str()).unwrap_or_default();
     let outcome = match name {
         "cli" => cli::run(&args[1..]),

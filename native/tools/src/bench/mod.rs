@@ -7,7 +7,8 @@ use std::io::{self, Write, stdout};
 use std::time::Duration;
 
 use ferric_load::{Histogram, Load};
-use options::{HELP, Options, Output};
+pub(crate) use options::HELP;
+use options::{Options, Output};
 
 use crate::client::Connection;
 use crate::{EXIT_OK, Outcome, print};

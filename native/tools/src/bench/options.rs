@@ -10,7 +10,7 @@ use crate::Outcome;
 use crate::arguments::{Arg, next_arg};
 use crate::client::Endpoint;
 
-pub(super) const HELP: &str = "\
+pub(crate) const HELP: &str = "\
 bench [options] [COMMAND [ARGUMENT...]]
 
 Generates load from one thread and reports throughput and latency. The tests write keys that start

@@ -13,7 +13,8 @@ use std::ffi::OsString;
 use std::io::{IsTerminal, Read, stdin};
 
 use ferric_server::options::REDIS_VERSION;
-use options::{FromInput, HELP, Mode, Options};
+pub(crate) use options::HELP;
+use options::{FromInput, Mode, Options};
 use session::Session;
 
 use crate::client::Connection;

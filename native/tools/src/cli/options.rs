@@ -13,7 +13,7 @@ use crate::arguments::{Arg, next_arg, value_of};
 use crate::client::Endpoint;
 use crate::input::words::Args;
 
-pub(super) const HELP: &str = "\
+pub(crate) const HELP: &str = "\
 cli [options] [COMMAND [ARGUMENT...]]
 
 Runs COMMAND, or the commands on the standard input, or an interactive prompt with history,

@@ -24,7 +24,7 @@ use finding::{Finding, Severity};
 use crate::instance::Server;
 use crate::{EXIT_OK, EXIT_PROBLEM, Outcome, print};
 
-const HELP: &str = "\
+pub(crate) const HELP: &str = "\
 doctor [--env-file PATH] [FILE | -] [--NAME VALUE...]...
 
 Validates the settings as `start` does, then checks what affects speed and safety: io_uring, the
@@ -46,9 +46,6 @@ server would not start.
 /// Runs the command and returns its exit status.
 pub(crate) fn run(args: &[OsString]) -> Outcome<u8> {
     let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
-    if matches!(args.first().map(String::as_str), Some("--help" | "-h" | "help")) {
-        return Ok(print(HELP, EXIT_OK));
-    }
     let mut findings = Vec::new();
     if let Err(problem) = examine(args, &mut findings) {
         findings.push(problem);

@@ -24,7 +24,7 @@ use crate::arguments::{Arg, next_arg, value_of};
 use crate::progress::Display;
 use crate::{EXIT_FAILED, EXIT_OK, EXIT_PROBLEM, Outcome, print, text_report};
 
-const HELP: &str = "\
+pub(crate) const HELP: &str = "\
 restore [--to TIME | --frame N | --before-flush] [--verify] ARCHIVE DIR
 restore --list ARCHIVE
 restore --verify ARCHIVE

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use ferric_config::conf::{self, Overrides};
-use ferric_config::{Environment, Settings, reference, table};
+use ferric_config::{Environment, Settings, table};
 use ferric_server::config::startup;
 use ferric_server::machine::cores;
 
@@ -24,29 +24,15 @@ const STARTING: &[&str] = &["start", "start_iex", "daemon", "daemon_iex"];
 
 type Variables = BTreeMap<String, String>;
 
-const USAGE: &str = "\
-start [FILE | -] [--NAME VALUE...]...
-
-Runs the server in the foreground; `daemon` runs it in the background. FILE is a Redis
-configuration file, and `-` reads one from standard input. Every directive is also an option:
-
-    start /etc/redis/redis.conf
-    start --port 7000 --requirepass secret --maxmemory 2gb --maxmemory-policy allkeys-lru
-
-Options override the file, and the file overrides variables such as FERRICSTORE_DATA_DIR. To read
-a secret from a file, append -file to its option: --password-file /run/secrets/password.
-`stop`, `restart`, `pid`, `remote`, `health` and `doctor` take the same arguments.
-docs/reference/configuration.md has the details.
-";
-
 /// Runs the command and returns its exit status.
 pub(crate) fn run(words: &[OsString]) -> u8 {
     let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let (command, arguments) = words.split_first().map_or(("", &[][..]), |(it, rest)| (it, rest));
     let arguments = if STARTING.contains(&command) { arguments } else { &[] };
     // Mix's own `version` command does not know the commit.
-    let answer = if command == "version" { Some(crate::version::line()) } else { help(arguments) };
-    let script = match answer {
+    let version =
+        if command == "version" { Some(crate::version::line()) } else { version(arguments) };
+    let script = match crate::help::requested(&words).or(version) {
         Some(text) => Ok(then_exit(&text)),
         None => script(command, arguments, Environment::of_process()),
     };
@@ -67,13 +53,9 @@ fn report(line: &str) {
     eprint!("{line}");
 }
 
-/// The text to print if the arguments of a start ask for help or the version.
-pub(crate) fn help(arguments: &[String]) -> Option<String> {
-    match arguments.first()?.as_str() {
-        "--help" | "-h" | "help" => Some(format!("{USAGE}{}", reference::options())),
-        "--version" | "-v" => Some(crate::version::line()),
-        _ => None,
-    }
+/// The text to print if the arguments of a start ask for the version.
+pub(crate) fn version(arguments: &[String]) -> Option<String> {
+    matches!(arguments.first()?.as_str(), "--version" | "-v").then(crate::version::line)
 }
 
 /// Lets the arguments of a start override the variables in `env`.

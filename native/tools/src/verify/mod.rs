@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex};
 
 use crate::progress::Counter;
 use crate::{EXIT_FAILED, EXIT_OK, Outcome, print};
+pub(crate) use options::HELP;
 use options::Options;
 use recheck::{Comparer, Databases};
 use report::Report;
@@ -40,7 +41,7 @@ struct Batch {
 /// Runs the command and returns its exit status.
 pub(crate) fn run(args: &[OsString]) -> u8 {
     let outcome = options::parse(args).and_then(|options| match options {
-        None => Ok((options::HELP.into(), EXIT_OK)),
+        None => Ok((HELP.into(), EXIT_OK)),
         Some(options) => Ok(compare(&options)?.finish(options.json)),
     });
     match outcome {

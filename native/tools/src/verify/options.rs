@@ -11,7 +11,7 @@ use crate::arguments::{Arg, next_arg, value_of};
 use crate::client::Endpoint;
 use crate::import::options::{databases, password};
 
-pub(super) const HELP: &str = "\
+pub(crate) const HELP: &str = "\
 verify [options] A B
 
 Compares two servers key by key: types, contents, expiry times of keys and hash fields, stream
