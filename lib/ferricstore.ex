@@ -3,8 +3,8 @@ defmodule FerricStore do
   A durable key-value and data-structure store that runs inside your application and can also serve
   Redis clients.
 
-  This module is the whole public API. It needs no server or socket: each command runs in the
-  calling process.
+  This module has the commands of Redis, whose values are binaries. `FerricStore.Term` has those for
+  Elixir terms. Neither needs a server or socket: each command runs in the calling process.
 
   ## Starting a store
 
@@ -38,6 +38,16 @@ defmodule FerricStore do
       iex> FerricStore.get("answer")
       "42"
 
+  A tuple is a composite key. Its elements can be any terms, and two tuples are the same key only if
+  they are equal. Functions that return keys, such as `scan_stream/1`, return it as a binary for
+  `FerricStore.Term.decode/2`, and `command/1` takes it from `FerricStore.Term.encode/1`.
+
+      iex> FerricStore.incr({:visits, "/pricing", ~D[2030-01-01]})
+      1
+
+  **A list is iodata, not a composite key:** `["user", "1"]` is the key `"user1"`, and
+  `["user", 65]` is `"userA"`.
+
   An Erlang string is the same key as its binary. Where a function takes one key or several, such as
   `del/2`, a flat list of integers from 32 to 255 is therefore one key. Where it takes several
   elements or fields, such as `sadd/3`, a flat list is always a list of numbers: write `[~c"text"]`.
@@ -60,6 +70,9 @@ defmodule FerricStore do
       iex> FerricStore.ttl("session:7")
       :infinity
 
+  Every time can also be given with its unit, as in `ex: {30, :minute}`, or as a `Duration`. See
+  `FerricStore.Interval`.
+
   ## Multiple keys
 
       iex> FerricStore.mset(%{"user:1" => "Ada", "user:2" => "Grace"})
@@ -80,6 +93,7 @@ defmodule FerricStore do
           {:error, "ERR value is not an integer or out of range"}
 
   Functions raise only if the call itself is invalid, for example with an unknown store or option.
+  While its supervisor restarts a store, they return `{:error, "ERR the store has been stopped"}`.
 
   ## Databases and multiple stores
 
@@ -131,6 +145,8 @@ defmodule FerricStore do
       :ok
       iex> FerricStore.fetch("user:1")
       {:ok, %{name: "Ada", tags: [:admin]}}
+      iex> FerricStore.fetch_term!("user:1").name
+      "Ada"
 
   `fetch/3` computes a missing value once, however many processes ask for it:
 
@@ -249,7 +265,8 @@ defmodule FerricStore do
   def command(arguments, options) when is_list(arguments),
     do: Embedded.command(arguments, options)
 
-  def command(store, arguments) when is_atom(store), do: Embedded.command(arguments, store: store)
+  def command(store, arguments) when is_atom(store) or is_tuple(store),
+    do: Embedded.command(arguments, store: store)
 
   @doc """
   Returns the store's statistics, such as keys, bytes, commands and group commits. See

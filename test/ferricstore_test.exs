@@ -10,6 +10,8 @@ defmodule FerricStoreTest do
 
   doctest FerricStore
   doctest FerricStore.Error
+  doctest FerricStore.Interval
+  doctest FerricStore.Term
 
   test "each function of a family is one of FerricStore, and raises under a second name what it returns as an error" do
     for {family, function} <- [{Strings, {:get, 1}}, {Hashes, {:hget, 2}}, {Terms, {:put, 3}}] do

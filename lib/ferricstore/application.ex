@@ -16,6 +16,10 @@ defmodule FerricStore.Application do
 
   @impl Application
   def start(_type, _arguments) do
+    with :ok <- Native.Library.check(), do: start_children()
+  end
+
+  defp start_children do
     :ok = FerricStore.Embedded.Flights.prepare()
     :ok = FerricStore.Embedded.Turns.prepare()
     :ok = FerricStore.Embedded.Sandbox.prepare()
@@ -65,6 +69,7 @@ defmodule FerricStore.Application do
 
     store = [
       name: FerricStore,
+      standalone: true,
       background: true,
       on_open_error: &abort_store/1,
       clustered: cluster != nil

@@ -7,7 +7,7 @@ defmodule FerricStore.Embedded do
   and `FerricStore.Embedded.Session` handles commands that have to wait.
   """
 
-  alias FerricStore.Embedded.{Argument, Deadline, Once, Raw, Scope}
+  alias FerricStore.Embedded.{Argument, Deadline, Once, Raw, Scope, Session}
   alias FerricStore.Store
 
   @typedoc """
@@ -19,7 +19,7 @@ defmodule FerricStore.Embedded do
   @type target :: [
           store: Store.name(),
           db: non_neg_integer(),
-          timeout: timeout(),
+          timeout: timeout() | FerricStore.Interval.t(),
           once: Once.option() | nil,
           group: non_neg_integer() | nil
         ]
@@ -56,16 +56,22 @@ defmodule FerricStore.Embedded do
 
   defp execute_plain(arguments, target) do
     case resolve(target) do
-      {store, db, :infinity} -> Scope.run(store, Store.entry(store), db, binaries(arguments))
-      _with_timeout -> at(target, &Scope.run(&1, binaries(arguments)))
+      {store, db, :infinity} ->
+        case Store.lookup(store) do
+          :unavailable -> Session.stopped()
+          entry -> Scope.run(store, entry, db, binaries(arguments))
+        end
+
+      _with_timeout ->
+        at(target, &Scope.run(&1, binaries(arguments)))
     end
   end
 
   @doc "Calls `fun` with the database that the options select, under their timeout."
-  @spec at(target(), (Scope.site() -> result)) :: result when result: term()
+  @spec at(target(), (Scope.site() -> result)) :: result | error() when result: term()
   def at(target, fun) do
     {store, db, timeout} = resolve(target)
-    Deadline.within(timeout, fn -> fun.(Scope.site(store, db)) end)
+    Deadline.within(timeout, fn -> Scope.at(store, db, fun) end)
   end
 
   @doc """

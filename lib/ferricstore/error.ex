@@ -3,11 +3,13 @@ defmodule FerricStore.Error do
   Raised by the functions that end in `!` when a command fails. The message is the Redis error.
 
   `code` is the first word of the message, such as `"WRONGTYPE"`, or `"ERR"` for generic errors.
+  If `FerricStore.Term` cannot decode a value, `reply` is the command's whole reply, so that what a
+  pop has removed is not lost.
   """
 
-  defexception [:message, :code]
+  defexception [:message, :code, :reply]
 
-  @type t :: %__MODULE__{message: String.t(), code: String.t()}
+  @type t :: %__MODULE__{message: String.t(), code: String.t(), reply: term()}
 
   @unknown [
     "ERR another node leads now; the command may or may not",

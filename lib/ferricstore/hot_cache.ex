@@ -37,6 +37,9 @@ defmodule FerricStore.HotCache do
   @typedoc "The `FerricStore` functions that can use the cache."
   @type kind :: :get | :fetch | :hgetall
 
+  @typedoc "The store option `:cache`."
+  @type options :: [max_bytes: non_neg_integer(), prefixes: [binary()]]
+
   @typedoc "Cache statistics: hits, misses, entries and approximate size in bytes."
   @type figures :: %{
           hits: non_neg_integer(),
@@ -62,7 +65,7 @@ defmodule FerricStore.HotCache do
   Creates an empty cache that lives as long as the calling process. The options are `:max_bytes`
   (default 64 MiB) and `:prefixes` of keys that are always read through it.
   """
-  @spec new(keyword()) :: t()
+  @spec new(options()) :: t()
   def new(options) do
     options = Keyword.validate!(options, @defaults)
 
@@ -89,20 +92,25 @@ defmodule FerricStore.HotCache do
   def read(kind, key, options, decode, stays? \\ fn _value -> true end) do
     case wishes(options) do
       {wanted?, {store, database, :infinity}} ->
-        {handle, _owner, %{cache: cache}} = entry = Store.entry(store)
         key = Argument.to_binary(key)
 
-        # A transaction has to watch what it reads.
-        if cache != nil and wanted?(wanted?, cache, key) and Scope.current() == nil do
-          id = {key, kind, database}
+        case Store.lookup(store) do
+          # A transaction has to watch what it reads.
+          {handle, _owner, %{cache: cache}} = entry ->
+            if cache != nil and wanted?(wanted?, cache, key) and Scope.current() == nil do
+              id = {key, kind, database}
 
-          with :miss <- find(cache, store, handle, id) do
-            :counters.add(cache.reads, @misses, 1)
-            load = fn -> decode.(Scope.run(store, entry, database, [command(kind), key])) end
-            fill(cache, {store, handle}, id, load, stays?)
-          end
-        else
-          decode.(Scope.run(store, entry, database, [command(kind), key]))
+              with :miss <- find(cache, store, handle, id) do
+                :counters.add(cache.reads, @misses, 1)
+                load = fn -> decode.(Scope.run(store, entry, database, [command(kind), key])) end
+                fill(cache, {store, handle}, id, load, stays?)
+              end
+            else
+              decode.(Scope.run(store, entry, database, [command(kind), key]))
+            end
+
+          :unavailable ->
+            Session.stopped()
         end
 
       {_wanted?, {_store, _database, timeout}} ->

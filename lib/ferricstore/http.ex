@@ -25,6 +25,8 @@ defmodule FerricStore.HTTP do
     on_error: nil
   ]
 
+  @types [port: :port, dashboard: :flag, listening?: {:optional, {:function, 0}}]
+
   # Health checks and scrapes are few; more than this are not what the port is for.
   @max_connections 1024
 
@@ -37,8 +39,8 @@ defmodule FerricStore.HTTP do
   def child_spec(options), do: Listeners.child_spec(__MODULE__, options)
 
   @doc "Starts to listen; see `child_spec/1` for the options."
-  @spec start_link(keyword()) :: Supervisor.on_start()
-  def start_link(options), do: Listeners.start_link(options, @defaults, &listeners/1)
+  @spec start_link(keyword() | (() -> keyword())) :: Supervisor.on_start()
+  def start_link(options), do: Listeners.start_link(options, @defaults, @types, &listeners/1)
 
   @doc "The port it listens on."
   @spec port(Supervisor.supervisor()) :: :inet.port_number()

@@ -48,6 +48,7 @@ defmodule FerricStore.Native do
   """
 
   use FerricStore.Native.Library
+  alias FerricStore.Native.Library
 
   @on_load :load
 
@@ -236,6 +237,11 @@ defmodule FerricStore.Native do
   @doc "Parses the value of a CONFIG parameter. An error says what the value must be."
   @spec parse_parameter(String.t(), String.t()) :: {:ok, term()} | {:error, String.t()}
   defnif parse_parameter(name, value)
+
+  @doc "Checks an embedded store's parameters. Also returns the names of those without an effect."
+  @spec resolve_parameters([{String.t(), String.t()}]) ::
+          {:ok, {[{String.t(), String.t()}], [String.t()]}} | {:error, String.t()}
+  defnif resolve_parameters(parameters)
 
   @doc "The names of all variables that are settings."
   @spec setting_variables() :: [String.t()]
@@ -504,7 +510,8 @@ defmodule FerricStore.Native do
     case module.load_nif(path) do
       # This module was reloaded, and the library has stayed.
       {:error, {:reload, _text}} -> :ok
-      result -> result
+      {:error, {_kind, text}} = error -> tap(error, fn _ -> Library.note_failure(text) end)
+      :ok -> :ok
     end
   end
 end

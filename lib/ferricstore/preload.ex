@@ -48,7 +48,7 @@ defmodule FerricStore.Preload do
              cowboy_websocket mod_*),
     http3: ~w(cow_capsule cow_http3* cow_qpack cowboy_http3 cowboy_quicer cowboy_webtransport),
     deprecated: ~w(gen_fsm pool slave Behaviour Dict GenEvent* HashDict HashSet Set),
-    embedding: ~w(FerricStore FerricStore.Adapters.*)
+    embedding: ~w(FerricStore FerricStore.Adapters.* FerricStore.Term*)
   ]
   @unused_names @unused |> Keyword.values() |> List.flatten()
   @unused_prefixes for name <- @unused_names, name =~ "*", do: String.trim_trailing(name, "*")

@@ -21,10 +21,12 @@ defmodule FerricStore.REST do
   alias FerricStore.HTTP.Listeners
   alias FerricStore.REST.{BodyBudget, Connection, CORS, KeysHandler, NotFoundHandler, OpenAPI}
   alias FerricStore.REST.{Credentials, Spans, StreamHandler, SubscriptionHandler, Upload}
-  alias FerricStore.Server.Listener
+  alias FerricStore.Server.{Listener, Tls}
 
   # Well below the minute after which most proxies close a silent connection.
   @heartbeat_ms 15_000
+
+  @max_count 2 ** 32 - 1
 
   @defaults [
     store: FerricStore,
@@ -63,8 +65,21 @@ defmodule FerricStore.REST do
   def child_spec(options), do: Listeners.child_spec(__MODULE__, options)
 
   @doc "Starts to listen; see `child_spec/1` for the options."
-  @spec start_link(keyword()) :: Supervisor.on_start()
-  def start_link(options), do: Listeners.start_link(options, @defaults, &listeners/1)
+  @spec start_link(keyword() | (() -> keyword())) :: Supervisor.on_start()
+  def start_link(options), do: Listeners.start_link(options, @defaults, types(), &listeners/1)
+
+  defp types do
+    [
+      port: {:optional, :port},
+      tls: Tls.option_type(:port),
+      max_connections: {:either, [{:integer, 1..@max_count}, {:one_of, [:infinity]}]},
+      cors_origins: {:list, :string},
+      heartbeat_ms: {:time, :millisecond, 1..@max_count},
+      linger_ms: {:time, :millisecond, 0..@max_count},
+      tracing: {:optional, {:tuple, [:atom, :ratio]}},
+      leader: {:optional, {:function, 0}}
+    ]
+  end
 
   @doc "The port it listens on."
   @spec port(Supervisor.supervisor()) :: :inet.port_number()

@@ -12,6 +12,9 @@ defmodule FerricStore.Sandbox do
 
       setup do: FerricStore.Sandbox.checkout()
 
+  Your application's own processes were not started by the test. `allow/2` lets one of them use the
+  test's database, and `share/1` all of them.
+
   The test's database takes the place of database 0, also in `FerricStore.move/3`,
   `FerricStore.copy/3`, `FerricStore.swapdb/3` and key events. `FerricStore.flushall/1` empties only
   that database. Other database numbers are not isolated, and naming one that another test has
@@ -50,6 +53,25 @@ defmodule FerricStore.Sandbox do
         :ok = FerricStore.flushdb(store: store)
     end
   end
+
+  @doc """
+  Lets a process, and those that it starts, use the calling test's database until the test ends.
+  Raises if another running test has allowed the same process.
+  """
+  @spec allow(GenServer.server(), Store.name()) :: :ok
+  def allow(process, store \\ FerricStore) do
+    case GenServer.whereis(process) do
+      pid when is_pid(pid) -> Sandbox.invite(sandbox(store), pid)
+      _none -> raise ArgumentError, "there is no local process #{inspect(process)}"
+    end
+  end
+
+  @doc """
+  Lets every process that has no database of its own use the calling test's, until the test ends.
+  One test at a time can do that, so it needs `async: false`.
+  """
+  @spec share(Store.name()) :: :ok
+  def share(store \\ FerricStore), do: Sandbox.invite(sandbox(store), :all)
 
   @doc "Releases the calling process's database."
   @spec checkin(Store.name()) :: :ok

@@ -4,7 +4,8 @@ defmodule FerricStore.Server do
 
   It starts to listen when the store is open, and not before: a client that could connect earlier would only wait.
   When it stops it closes the listening sockets first, lets every connection finish the command it is executing, and
-  then closes those that are left.
+  then closes those that are left. While its store is being restarted it does not listen, and
+  afterwards it listens again.
 
   An application that embeds a store can put this process behind it to let Redis clients in:
 
@@ -15,9 +16,11 @@ defmodule FerricStore.Server do
   """
 
   use GenServer
-  alias FerricStore.{Native, Resident}
+  require Logger
+  alias FerricStore.{Native, Options, Resident}
   alias FerricStore.REST.Credentials
-  alias FerricStore.Server.{Acceptor, Address, DiscoveryPorts, ListeningSocket, Tls, UnixSocket}
+  alias FerricStore.Server.{Acceptor, Address, DiscoveryPorts, Listener, ListeningSocket}
+  alias FerricStore.Server.{Tls, UnixSocket}
   alias FerricStore.Store
 
   # Not System.stop/0: it passes a status on, and then the virtual machine unloads all of its code before it ends, which
@@ -38,6 +41,11 @@ defmodule FerricStore.Server do
     on_error: nil,
     on_shutdown: &:init.stop/0
   ]
+
+  @closed %{handle: nil, monitor: nil, network: nil, listeners: [], secured: nil, discovered: []}
+
+  # How often to look for a store that has no process, in milliseconds.
+  @store_poll_interval 20
 
   # How long connections may take to finish their command when the server stops, in milliseconds.
   @drain_timeout 5_000
@@ -74,7 +82,7 @@ defmodule FerricStore.Server do
   @spec child_spec(keyword()) :: Supervisor.child_spec()
   def child_spec(options) do
     %{
-      id: {__MODULE__, Keyword.get(options, :name, __MODULE__)},
+      id: {__MODULE__, Keyword.get(Options.keyword!(options), :name, __MODULE__)},
       # Supervisors report what they have started, and TLS may have a passphrase.
       start: {__MODULE__, :start_link, [Resident.conceal(options)]},
       # Beyond the drain there is only closing sockets.
@@ -82,13 +90,40 @@ defmodule FerricStore.Server do
     }
   end
 
-  @doc "Starts the server; see `child_spec/1` for the options."
+  @doc """
+  Starts the server; see `child_spec/1` for the options. Raises `ArgumentError` if one is invalid.
+  Returns `{:error, {:shutdown, message}}` if it cannot listen, or if the store has not been started.
+  """
   @spec start_link(keyword() | (() -> keyword())) :: GenServer.on_start()
   def start_link(options) when is_function(options, 0), do: start_link(options.())
 
   def start_link(options) do
-    options = options |> Keyword.validate!(@defaults) |> Map.new()
-    GenServer.start_link(__MODULE__, options, name: options.name)
+    options = Options.validate!(options, @defaults, types())
+    {secrets, options} = Map.split(options, [:tls, :discovery])
+    # A crash report shows the state, and TLS may have a passphrase.
+    state = Map.put(options, :secrets, Resident.conceal(secrets))
+    GenServer.start_link(__MODULE__, state, name: options.name)
+  end
+
+  defp types do
+    kinds = {:one_of, [:cluster, :sentinel, :sentinel_data]}
+
+    [
+      store: :name,
+      name: {:optional, :name},
+      bind: {:list, :ip_address},
+      port: {:optional, :port},
+      unix_socket: {:optional, :path},
+      unix_socket_mode: {:optional, {:integer, 0..0o7777}},
+      unix_socket_group: {:optional, {:either, [:string, {:integer, 0..(2 ** 32 - 1)}]}},
+      tls: Tls.option_type(:port),
+      https: {:optional, :name},
+      discovery: {:list, {:tuple, [kinds, :port, Tls.option_type({:optional, :port})]}},
+      socket_buffers: {:either, [{:integer, 1..(2 ** 31 - 1)}, {:one_of, [:auto]}]},
+      on_listening: {:optional, {:function, 1}},
+      on_error: {:optional, {:function, 1}},
+      on_shutdown: {:function, 0}
+    ]
   end
 
   @doc "The TCP port of the first address the server listens on. Waits until it listens."
@@ -102,44 +137,48 @@ defmodule FerricStore.Server do
   @impl GenServer
   def init(options) do
     Resident.await_reloads()
-    state = Map.merge(options, %{network: nil, listeners: [], secured: nil, discovered: []})
-    {:ok, state, {:continue, :listen}}
-  end
-
-  @impl GenServer
-  def handle_continue(:listen, state) do
-    :ok = Store.await(state.store)
-
-    # So that terminate/2 runs, and drains, when the supervisor stops this process. While it waits for the store, there is
-    # nothing to drain, and it ends at once.
+    # So that terminate/2 runs, and drains, when the supervisor stops this process.
     Process.flag(:trap_exit, true)
-    # A store that is started anew is another one.
-    Process.monitor(Store.owner(state.store))
+    state = options |> Map.merge(@closed) |> Map.merge(%{request: nil, callers: []})
+    Process.send_after(self(), :renew, @renewal_interval)
+    if List.keymember?(state.secrets.().discovery, :sentinel, 0), do: send(self(), :sentinel)
 
-    case Native.network(Store.handle(state.store)) do
-      {:ok, network} -> listen_everywhere(%{state | network: network})
-      {:error, message} -> fail(message, state)
+    with :ok <- check_start(state),
+         {:ok, state} <- attach(state) do
+      {:ok, state}
+    else
+      {:error, message} ->
+        if fail(message, state), do: {:ok, state}, else: {:stop, {:shutdown, message}}
     end
   end
 
   @impl GenServer
-  def handle_call(:port, _from, state), do: {:reply, first_port(state.listeners), state}
-  def handle_call(:tls_port, _from, state), do: {:reply, first_port(tls_places(state)), state}
+  def handle_call(question, from, %{request: request} = state) when request != nil,
+    do: {:noreply, %{state | callers: [{question, from} | state.callers]}}
+
+  def handle_call(question, _from, state), do: {:reply, answer(question, state), state}
 
   @impl GenServer
   def handle_info(:renew, state) do
     Process.send_after(self(), :renew, @renewal_interval)
     discovered = DiscoveryPorts.reload(state.discovered)
-    {:noreply, %{state | secured: Tls.Ports.reload(state.secured), discovered: discovered}}
+    secured = state.secured && Tls.Ports.reload(state.secured)
+    {:noreply, %{state | secured: secured, discovered: discovered}}
   end
 
   def handle_info(:sentinel, state) do
     Process.send_after(self(), :sentinel, @sentinel_interval)
-
-    with {handle, _owner, _parts} <- Store.entry_or_nil(state.store),
-         do: Native.publish_sentinel_events(handle)
-
+    if state.handle, do: Native.publish_sentinel_events(state.handle)
     {:noreply, state}
+  end
+
+  def handle_info(:look_for_store, state), do: reattach(state)
+
+  # Other messages meanwhile come from the store that has ended.
+  def handle_info(message, %{request: request} = state) when request != nil do
+    if request == :polling or :gen_server.check_response(message, request) == :no_reply,
+      do: {:noreply, state},
+      else: reattach(state)
   end
 
   # CONFIG SET of what only we know.
@@ -150,7 +189,7 @@ defmodule FerricStore.Server do
         {:error, message} -> {message, state}
       end
 
-    Native.configured(Store.handle(state.store), number, wrong)
+    Native.configured(state.handle, number, wrong)
     {:noreply, state}
   end
 
@@ -162,26 +201,103 @@ defmodule FerricStore.Server do
   # The supervisor starts anew: clients connect again.
   def handle_info(:ferric_network_failed, state), do: {:stop, :network_failed, state}
 
-  def handle_info({:DOWN, _monitor, :process, _store, _reason}, state),
-    do: {:stop, {:shutdown, :store_ended}, state}
+  # Exiting would cost the supervisor a restart, and many more for as long as the store is away.
+  def handle_info({:DOWN, monitor, :process, _store, _reason}, %{monitor: monitor} = state) do
+    # Without a store no command comes to its end.
+    close(state, 0)
+    reattach(Map.merge(state, @closed))
+  end
 
   def handle_info(_other, state), do: {:noreply, state}
 
-  # What a crash report says. The settings of TLS may have a key's passphrase.
   @impl GenServer
-  def format_status(_reason, [_dictionary, state]) do
-    state = %{state | discovery: [], discovered: DiscoveryPorts.describe(state.discovered)}
-    %{state | tls: if(state.tls, do: state.tls.port), secured: tls_places(state)}
+  def terminate(_reason, state) do
+    if state.secured, do: Store.announce_stop(state.store)
+    close(state, @drain_timeout)
   end
 
-  @impl GenServer
-  def terminate(reason, state) do
-    if state.secured, do: Store.announce_stop(state.store)
+  defp close(state, timeout) do
     Acceptor.forget(state.listeners)
-    # Without a store no command comes to its end.
-    timeout = if reason == {:shutdown, :store_ended}, do: 0, else: @drain_timeout
     if state.network, do: Native.network_stop(state.network, timeout)
+    all = [state.secured | Keyword.values(state.discovered)]
+    for %Tls.Ports{} = ports <- all, do: Tls.Ports.retire(ports)
   end
+
+  # A store may take minutes to recover, and a mistake should not show only then. Whoever has
+  # `:on_error` hears of it at any time.
+  defp check_start(%{store: store} = state) do
+    cond do
+      open_store(store) != nil -> :ok
+      Store.Names.parent(store) == nil -> {:error, no_store(store)}
+      state.on_error != nil -> :ok
+      true -> check_places(state)
+    end
+  end
+
+  defp no_store(store) do
+    "no FerricStore is called #{inspect(store)}: start the store before the server, " <>
+      "and name it in the option :store"
+  end
+
+  defp check_places(state) do
+    %{tls: tls, discovery: discovery} = state.secrets.()
+    ports = [state.port, tls[:port] | Enum.map(discovery, &elem(&1, 1))]
+    places = for port <- ports, port != nil, address <- state.bind, do: {address, port}
+
+    case tls && Tls.read(tls) do
+      {:error, refusal} ->
+        {:error, Tls.describe(refusal)}
+
+      _usable ->
+        Enum.find_value(places, :ok, &with(:ok <- Listener.try_place(&1, :auto), do: nil))
+    end
+  end
+
+  defp open_store(store) do
+    with {_handle, owner, _parts} = entry <- Store.entry_or_nil(store),
+         do: if(Process.alive?(owner) and Store.status(store) != :recovering, do: entry)
+  end
+
+  # Listens if the store is open, and otherwise arranges for a message when it may be.
+  defp attach(state) do
+    case {open_store(state.store), Store.whereis(state.store)} do
+      {{handle, owner, _parts}, _process} ->
+        with {:ok, network} <- Native.network(handle),
+             {:ok, state} <- listen_everywhere(%{state | handle: handle, network: network}),
+             do: {:ok, %{state | monitor: Process.monitor(owner)}}
+
+      {nil, nil} ->
+        Process.send_after(self(), :look_for_store, @store_poll_interval)
+        {:ok, %{state | request: :polling}}
+
+      {nil, process} ->
+        {:ok, %{state | request: :gen_server.send_request(process, :await)}}
+    end
+  end
+
+  defp reattach(state) do
+    state = %{state | request: nil}
+
+    case attach(state) do
+      {:ok, state} ->
+        {:noreply, answer_callers(state)}
+
+      {:error, message} ->
+        if fail(message, state),
+          do: {:noreply, answer_callers(state)},
+          else: {:stop, {:shutdown, message}, state}
+    end
+  end
+
+  defp answer_callers(%{request: nil} = state) do
+    for {question, from} <- state.callers, do: GenServer.reply(from, answer(question, state))
+    %{state | callers: []}
+  end
+
+  defp answer_callers(state), do: state
+
+  defp answer(:port, state), do: first_port(state.listeners)
+  defp answer(:tls_port, state), do: first_port(tls_places(state))
 
   defp change_tls(%{https: nil} = state, changes), do: Tls.Ports.change(state.secured, changes)
 
@@ -202,15 +318,14 @@ defmodule FerricStore.Server do
   defp listen_everywhere(state) do
     with {:ok, listeners} <- listen(state),
          {:ok, state} <- complete(%{state | listeners: listeners}) do
-      Native.listens(Store.handle(state.store))
-      Process.send_after(self(), :renew, @renewal_interval)
-      if List.keymember?(state.discovery, :sentinel, 0), do: send(self(), :sentinel)
+      Native.listens(state.handle)
+      Store.announce_start(state.store)
       if state.on_listening, do: state.on_listening.(places(state))
-      {:noreply, state}
+      {:ok, state}
     else
-      {:error, message} ->
+      {:error, _message} = error ->
         Native.network_stop(state.network, 0)
-        fail(message, %{state | network: nil})
+        error
     end
   end
 
@@ -223,7 +338,7 @@ defmodule FerricStore.Server do
   defp complete(state) do
     with :ok <- share_unix_socket(state),
          {:ok, secured} <- listen_secured(state),
-         {:ok, discovered} <- DiscoveryPorts.open(state.discovery, closed_ports(state)) do
+         {:ok, discovered} <- DiscoveryPorts.open(state.secrets.().discovery, closed_ports(state)) do
       {:ok, %{state | secured: secured, discovered: discovered}}
     else
       {:error, _message} = error ->
@@ -242,7 +357,8 @@ defmodule FerricStore.Server do
 
   defp listen_secured(state) do
     ports = closed_ports(state)
-    if state.tls, do: Tls.Ports.open(ports, state.tls), else: {:ok, ports}
+    %{tls: tls} = state.secrets.()
+    if tls, do: Tls.Ports.open(ports, tls), else: {:ok, ports}
   end
 
   defp closed_ports(state),
@@ -260,10 +376,14 @@ defmodule FerricStore.Server do
     plain ++ secured ++ DiscoveryPorts.describe(state.discovered)
   end
 
-  defp fail(message, %{on_error: nil} = state), do: {:stop, {:shutdown, message}, state}
+  # Returns whether the process stays. Supervisors do not log a `:shutdown` reason.
+  defp fail(message, %{on_error: nil}) do
+    Logger.error("FerricStore.Server: #{message}")
+    false
+  end
 
-  defp fail(message, %{on_error: on_error} = state) do
+  defp fail(message, %{on_error: on_error}) do
     on_error.(message)
-    {:noreply, state}
+    true
   end
 end

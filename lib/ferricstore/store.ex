@@ -8,11 +8,11 @@ defmodule FerricStore.Store do
 
   use GenServer
   require Logger
-  alias FerricStore.{Cluster, HotCache, Native, Resident, Sandbox, Store, Telemetry}
-  alias FerricStore.Store.{Audit, DataDirectory, Messenger}
+  alias FerricStore.{Cluster, HotCache, Native, Options, Resident, Store, Telemetry}
+  alias FerricStore.Store.{Audit, DataDirectory, Messenger, Names}
 
   @typedoc "The name of a store, as given in the `:name` option."
-  @type name :: atom()
+  @type name :: atom() | {:global, term()} | {:via, module(), term()}
 
   @typedoc """
   A store's per-VM state: its cache, its test sandbox and whether it emits telemetry events.
@@ -21,7 +21,8 @@ defmodule FerricStore.Store do
           cache: HotCache.t() | nil,
           clustered: boolean(),
           sandbox: FerricStore.Embedded.Sandbox.t() | nil,
-          telemetry: boolean()
+          telemetry: boolean(),
+          trust_stored_terms: boolean()
         }
 
   @typedoc """
@@ -35,32 +36,6 @@ defmodule FerricStore.Store do
           | {:paused, reason :: String.t()}
           | {:failed, reason :: String.t()}
 
-  # What the engine is told; what this process itself needs is listed in `init/1`.
-  @engine_defaults [
-    data_dir: nil,
-    shards: 0,
-    durability: :quorum,
-    io: :auto,
-    password: nil,
-    acl_file: nil,
-    disabled_commands: [],
-    max_clients: 10_000,
-    protected_mode: true,
-    scripting: true,
-    port: 0,
-    unix_socket: nil,
-    parameters: [],
-    s3: [],
-    archive: nil,
-    cloud_tier: nil,
-    segment_size: 64 * 1024 * 1024,
-    databases: 16,
-    max_memory: 0,
-    compression: :lz4,
-    merge_rate: 128 * 1024 * 1024,
-    scrub_interval: 86_400
-  ]
-
   # How often to look whether the log has failed, in milliseconds: async writers hear of it from nobody else.
   @watch_interval 1_000
 
@@ -71,7 +46,8 @@ defmodule FerricStore.Store do
 
     * `:data_dir` (required) - the data directory, which is created if needed. Use `:memory` for a
       test store whose data is discarded when it stops
-    * `:name` - an atom. Defaults to `FerricStore`
+    * `:name` - an atom, `{:via, module, term}` or `{:global, term}`. Defaults to `FerricStore`.
+      Calls name the store in the same way, and only on its own node
     * `:durability` - `:quorum` (default) syncs each write before acknowledging it, and `:async`
       afterwards
     * `:shards` - the number of index shards. Defaults to 0, which means one per CPU
@@ -97,12 +73,16 @@ defmodule FerricStore.Store do
     * `:telemetry` - whether to emit events for this application's commands. See
       `FerricStore.Telemetry`
     * `:sandbox` - whether tests can check out private databases. See `FerricStore.Sandbox`
+    * `:trust_stored_terms` - whether everyone who can write to the store is trusted. Reading a term
+      then creates the atoms that it names, so it stays readable after a deploy has removed a
+      struct's field or a module. Defaults to `false`, because a client could fill the atom table
     * `:scripting` - whether Lua scripts are allowed
     * `:password`, `:max_clients`, `:protected_mode`, `:port`, `:unix_socket` - settings that apply
       to clients of `FerricStore.Server` and appear in `INFO`
-    * `:parameters` - initial `CONFIG SET` parameters as pairs of strings, such as
-      `{"maxmemory", "1gb"}` and `{"maxmemory-policy", "allkeys-lru"}`. For listener parameters such
-      as `tls-port`, this only sets what `CONFIG GET` reports
+    * `:parameters` - settings of the server that have no option here, as a keyword list, a map or
+      pairs, such as `[max_data: "1gb", eviction_policy: "allkeys-lru"]`. A name can be Redis's or
+      FerricStore's, in any case, with hyphens or underscores. An unknown name or an invalid value
+      fails the start. One that has no effect here, such as `tls-port`, is named in a warning
     * `:archive` - a directory or `s3://bucket/prefix` to which the store is backed up continuously.
       The other settings of an archive, such as `archive-retention`, go into `:parameters`
     * `:cloud_tier` - keeps the least-read data only in a bucket, such as
@@ -120,7 +100,7 @@ defmodule FerricStore.Store do
   @spec child_spec(keyword()) :: Supervisor.child_spec()
   def child_spec(options) do
     %{
-      id: {__MODULE__, Keyword.get(options, :name, FerricStore)},
+      id: {__MODULE__, Keyword.get(Options.keyword!(options), :name, FerricStore)},
       # Supervisors report what they have started, and the options may have a password among them.
       start: {__MODULE__, :start_link, [Resident.conceal(options)]},
       type: :supervisor,
@@ -129,68 +109,34 @@ defmodule FerricStore.Store do
   end
 
   @doc """
-  Starts and opens a store. See `child_spec/1` for the options. Raises `ArgumentError` if they are
-  invalid.
+  Starts and opens a store. See `child_spec/1` for the options.
+
+  Raises `ArgumentError` if an option is unknown or malformed. Returns `{:error, {kind, message}}`
+  if the engine refuses a setting or cannot open the directory, and
+  `{:error, {:already_started, pid}}` if a store has this name. No error shows a secret.
   """
   @spec start_link(keyword() | (() -> keyword())) :: Supervisor.on_start()
   def start_link(options) when is_function(options, 0), do: start_link(options.())
 
   def start_link(options) do
-    case Keyword.pop(options, :cluster) do
-      {nil, options} -> start_store(options)
-      {cluster, options} -> Cluster.Member.start_link(cluster, options)
+    {cluster, options} = options |> Options.keyword!() |> Keyword.pop(:cluster)
+
+    if cluster != nil do
+      Cluster.Member.start_link(cluster, options)
+    else
+      with {:ok, state} <- Store.Options.parse(options), do: Store.Supervisor.start_link(state)
     end
-  end
-
-  defp start_store(options) do
-    own_defaults = [
-      name: FerricStore,
-      background: false,
-      on_open_error: nil,
-      audit: nil,
-      clustered: false,
-      cache: [],
-      telemetry: false,
-      sandbox: false
-    ]
-
-    options =
-      if options[:sandbox],
-        do: Keyword.put_new(options, :databases, Sandbox.databases()),
-        else: options
-
-    {own, engine} =
-      options
-      |> Keyword.validate!(own_defaults ++ @engine_defaults)
-      |> Keyword.split(Keyword.keys(own_defaults))
-
-    state = own |> Map.new() |> Map.put(:engine, engine_options(engine))
-
-    unless state.sandbox || Keyword.keyword?(state.cache) do
-      raise ArgumentError,
-            "cache: must be a keyword list with :max_bytes and :prefixes, got: " <>
-              inspect(state.cache)
-    end
-
-    if state.telemetry and not Telemetry.available?(),
-      do:
-        raise(
-          ArgumentError,
-          "telemetry: true needs {:telemetry, \"~> 1.0\"} among the dependencies in mix.exs"
-        )
-
-    Store.Supervisor.start_link(state.name, Resident.conceal(state), state.audit)
   end
 
   @doc false
-  @spec start_owner(name(), (() -> map())) :: GenServer.on_start()
-  def start_owner(name, state),
-    do: GenServer.start_link(__MODULE__, state, name: process_name(name))
+  @spec start_owner(map()) :: GenServer.on_start()
+  def start_owner(state), do: GenServer.start_link(__MODULE__, state)
 
   @doc """
   Returns the handle of an open store, for use with `FerricStore.Native`.
 
-  Raises `ArgumentError` if no store of this name is open.
+  Raises `ArgumentError` if there is no store of this name, and `FerricStore.Error` while it is
+  starting or its supervisor has stopped it.
   """
   @spec handle(name()) :: Native.store()
   def handle(name) do
@@ -228,18 +174,25 @@ defmodule FerricStore.Store do
   @doc "Returns the store's handle, owner and per-VM state. Raises like `handle/1`."
   @spec entry(name()) :: {Native.store(), pid(), parts()}
   def entry(name) do
-    :persistent_term.get({__MODULE__, name}, nil) ||
+    with :unavailable <- lookup(name),
+         do: raise(FerricStore.Error, "ERR the store has been stopped: #{inspect(name)}")
+  end
+
+  @doc "Same as `entry/1`, but returns `:unavailable` for a store that is expected to open."
+  @spec lookup(name()) :: {Native.store(), pid(), parts()} | :unavailable
+  def lookup(name) do
+    :persistent_term.get({__MODULE__, name}, nil) || (Names.expected?(name) && :unavailable) ||
       raise ArgumentError,
             "no open FerricStore is called #{inspect(name)}: has it been started?"
   end
 
   @doc "Waits until a store that opens in the background is open. Exits if it cannot be opened."
   @spec await(name(), timeout()) :: :ok
-  def await(name, timeout \\ :infinity), do: GenServer.call(process_name(name), :await, timeout)
+  def await(name, timeout \\ :infinity), do: GenServer.call(process(name), :await, timeout)
 
   @doc false
   @spec whereis(name()) :: pid() | nil
-  def whereis(name), do: Process.whereis(process_name(name))
+  def whereis(name), do: Names.whereis(name, __MODULE__)
 
   @doc "Returns the current state of the store."
   @spec status(name()) :: status()
@@ -263,7 +216,7 @@ defmodule FerricStore.Store do
   @doc "Closes the store; its supervisor opens it again."
   @spec reopen(name(), timeout()) :: :ok
   def reopen(name, timeout) do
-    GenServer.stop(process_name(name), {:shutdown, :reopen}, timeout)
+    GenServer.stop(process(name), {:shutdown, :reopen}, timeout)
   catch
     # It is closing, or being opened, and will know what there is to know.
     :exit, _reason -> :ok
@@ -274,11 +227,18 @@ defmodule FerricStore.Store do
   stay, and their commands go to the leader meanwhile. Returns at once.
   """
   @spec reopen_engine(name()) :: :ok
-  def reopen_engine(name), do: GenServer.cast(process_name(name), :reopen_engine)
+  def reopen_engine(name), do: GenServer.cast(process(name), :reopen_engine)
 
   @doc "Sets the store's `status/1` to `:stopping`."
   @spec announce_stop(name()) :: :ok
   def announce_stop(name), do: :persistent_term.put({__MODULE__, name, :status}, :stopping)
+
+  @doc "Undoes `announce_stop/1`, for a server that has been restarted without its store."
+  @spec announce_start(name()) :: :ok
+  def announce_start(name) do
+    change_status(name, :stopping, :open)
+    :ok
+  end
 
   @doc "Returns the store's statistics, or `nil` if it is not open."
   @spec figures(name()) :: map() | nil
@@ -297,12 +257,13 @@ defmodule FerricStore.Store do
 
   @impl GenServer
   def init(state) do
-    state = state.()
+    Names.register(state.name, __MODULE__, self())
     Resident.await_reloads()
     # So that terminate/2 runs, and closes the store, when the supervisor stops this process.
     Process.flag(:trap_exit, true)
 
-    state = Map.merge(state, %{handle: nil, paused: false, failed: false})
+    messenger = Messenger.of(state.name)
+    state = Map.merge(state, %{handle: nil, messenger: messenger, paused: false, failed: false})
 
     if state.background do
       {:ok, state, {:continue, :open}}
@@ -399,15 +360,10 @@ defmodule FerricStore.Store do
   def handle_info({:EXIT, _from, reason}, state), do: {:stop, reason, state}
   def handle_info(_other, state), do: {:noreply, state}
 
-  # What a crash report says: logs are read by more people than may know the password.
-  @impl GenServer
-  def format_status(_reason, [_dictionary, state]),
-    do: %{state | engine: Map.take(state.engine, [:data_dir])}
-
   @impl GenServer
   def terminate(_reason, %{handle: nil}), do: :ok
 
-  def terminate(_reason, %{handle: handle, name: name, engine: engine}) do
+  def terminate(_reason, %{handle: handle, name: name, engine: engine} = state) do
     :persistent_term.erase({__MODULE__, name, :opening})
     :persistent_term.erase({__MODULE__, name, :status})
     :persistent_term.erase({__MODULE__, name})
@@ -417,7 +373,7 @@ defmodule FerricStore.Store do
       {:error, message} -> Logger.error("closing #{engine.data_dir}: #{message}")
     end
 
-    Messenger.flush(name)
+    Messenger.flush(state.messenger)
     # A script may halt the VM next, without stopping the application.
     FerricStore.NativeLog.flush()
   end
@@ -428,10 +384,9 @@ defmodule FerricStore.Store do
     # A node's store has its place below the data directory.
     with :ok <-
            if(state.clustered or engine.io == :memory, do: :ok, else: look_at(engine.data_dir)),
-         messenger = Messenger.of(name),
          cluster = if(state.clustered, do: Cluster.node()),
-         own = %{messenger: messenger, audit: state.audit != nil, cluster: cluster},
-         options = Map.merge(engine, own),
+         own = %{messenger: state.messenger, audit: state.audit != nil, cluster: cluster},
+         options = engine |> Map.merge(own) |> Map.merge(state.secrets.()),
          {:ok, handle, opener} <- open_engine(options, name),
          :ok <- check_audit(state.audit, opener) do
       :persistent_term.put({__MODULE__, name}, {handle, self(), parts(state)})
@@ -449,7 +404,8 @@ defmodule FerricStore.Store do
       cache: if(state.sandbox, do: nil, else: HotCache.new(state.cache)),
       clustered: state.clustered,
       sandbox: if(state.sandbox, do: FerricStore.Embedded.Sandbox.new(state.name)),
-      telemetry: !!state.telemetry
+      telemetry: state.telemetry,
+      trust_stored_terms: state.trust_stored_terms
     }
   end
 
@@ -540,9 +496,15 @@ defmodule FerricStore.Store do
     end
 
     case :persistent_term.get({__MODULE__, name}, nil) do
-      nil -> :ok
-      {handle, _owner, _parts} -> Native.close(handle)
+      nil ->
+        :ok
+
+      {handle, _owner, _parts} ->
+        :persistent_term.erase({__MODULE__, name})
+        Native.close(handle)
     end
+
+    :persistent_term.erase({__MODULE__, name, :status})
   end
 
   defp watch, do: Process.send_after(self(), :watch, @watch_interval)
@@ -567,55 +529,6 @@ defmodule FerricStore.Store do
   defp engine_status(%{state: :paused, paused: reason}), do: {:paused, reason}
   defp engine_status(%{state: :failed, failure: failure}), do: {:failed, failure || "unknown"}
 
-  defp engine_options(options) do
-    data_dir = options[:data_dir] || raise ArgumentError, "FerricStore needs a data_dir: option"
-    if data_dir in ["", []], do: raise(ArgumentError, "data_dir: must not be empty")
-    options = options |> Map.new() |> Map.update!(:max_memory, &memory_budget/1)
-    options = options |> Map.update!(:s3, &s3_settings/1) |> archive_as_parameter()
-    options = Map.update!(options, :cloud_tier, &FerricStore.Store.CloudTier.options/1)
-
-    place =
-      if data_dir == :memory,
-        do: %{data_dir: "memory", io: :memory},
-        else: %{data_dir: Path.expand(data_dir)}
-
-    build = %{version: FerricStore.Build.version(), commit: FerricStore.Build.commit()}
-    options |> Map.merge(place) |> Map.merge(build)
-  end
-
-  defp archive_as_parameter(options) do
-    case Map.pop(options, :archive) do
-      {nil, options} -> options
-      {place, options} -> Map.update!(options, :parameters, &(&1 ++ [{"archive", "#{place}"}]))
-    end
-  end
-
-  # The message must not show the options, since they include the credentials.
-  @doc false
-  @spec s3_settings(keyword()) :: [{String.t(), String.t()}]
-  def s3_settings(options) do
-    plain? = fn {_name, value} -> is_binary(value) or is_atom(value) end
-
-    unless Keyword.keyword?(options) and Enum.all?(options, plain?),
-      do: raise(ArgumentError, "s3: must be a keyword list of strings, atoms and booleans")
-
-    for {name, value} <- options, value != nil, do: {to_string(name), to_string(value)}
-  end
-
-  defp memory_budget(bytes) when is_integer(bytes) and bytes >= 0, do: bytes
-
-  defp memory_budget(size) do
-    case is_binary(size) and size != "" and
-           Native.load_settings([{"FERRICSTORE_MAX_MEMORY", size}]) do
-      {:ok, %{values: %{max_memory: bytes}}} ->
-        bytes
-
-      _invalid ->
-        raise ArgumentError,
-              ~s(max_memory: must be bytes or a size such as "1gb", at least 16 MiB, got: ) <>
-                inspect(size)
-    end
-  end
-
-  defp process_name(name), do: Module.concat(__MODULE__, name)
+  # A call to a name that is not registered exits as one to a dead process does.
+  defp process(name), do: whereis(name) || :"no such store"
 end

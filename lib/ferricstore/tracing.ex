@@ -8,7 +8,7 @@ defmodule FerricStore.Tracing do
 
   use GenServer
   require Logger
-  alias FerricStore.{Native, Store}
+  alias FerricStore.{Native, Options, Resident, Store}
   alias FerricStore.Tracing.Span
 
   @most_waiting 4_096
@@ -18,6 +18,14 @@ defmodule FerricStore.Tracing do
   @interval 1_000
   @timeout 2_000
 
+  @defaults [headers: [], store: FerricStore, name: __MODULE__]
+  @types [
+    endpoint: {:secret, :string},
+    headers: {:secret, {:list, {:tuple, [:string, :string]}}},
+    store: :name,
+    name: :atom
+  ]
+
   @doc """
   A child specification. Options: `:endpoint` (the collector's URL, with or without `/v1/traces`), `:headers` (pairs of texts),
   `:store` (its name), and the `:name` that `record/2` is given.
@@ -25,12 +33,23 @@ defmodule FerricStore.Tracing do
   @spec child_spec(keyword()) :: Supervisor.child_spec()
   def child_spec(options) do
     # Supervisors report what they have started, and headers are secrets.
-    %{id: __MODULE__, start: {__MODULE__, :start_link, [fn -> options end]}}
+    %{id: __MODULE__, start: {__MODULE__, :start_link, [Resident.conceal(options)]}}
   end
 
   @doc false
-  @spec start_link((() -> keyword())) :: GenServer.on_start()
-  def start_link(options), do: GenServer.start_link(__MODULE__, options)
+  @spec start_link(keyword() | (() -> keyword())) :: GenServer.on_start()
+  def start_link(options) when is_function(options, 0), do: start_link(options.())
+
+  def start_link(options) do
+    options = Options.validate!(options, @defaults, @types)
+
+    unless options.endpoint =~ ~r"\Ahttps?://[^/]"i,
+      do: raise(ArgumentError, "endpoint: must be a URL such as http://collector:4318")
+
+    {secrets, options} = Map.split(options, [:endpoint, :headers])
+    state = Map.put(options, :secrets, Resident.conceal(secrets))
+    GenServer.start_link(__MODULE__, state, name: options.name)
+  end
 
   @doc "Has a span sent that has ended, if there is room for it."
   @spec record(atom(), Span.t()) :: :ok
@@ -42,10 +61,6 @@ defmodule FerricStore.Tracing do
   @impl GenServer
   def init(options) do
     Process.flag(:trap_exit, true)
-
-    options =
-      Keyword.validate!(options.(), [:endpoint, headers: [], store: FerricStore, name: __MODULE__])
-
     :ets.new(options[:name], [:named_table, :public, write_concurrency: true])
     Process.send_after(self(), :export, @interval)
 
@@ -55,8 +70,7 @@ defmodule FerricStore.Tracing do
     :ok = :httpc.set_options([ipfamily: :inet6fb4], client)
 
     # newest: the store's process, and the last entry of its slow log that was sent
-    {:ok,
-     options |> Map.new() |> Map.merge(%{client: client, newest: {nil, -1}, failing?: false})}
+    {:ok, Map.merge(options, %{client: client, newest: {nil, -1}, failing?: false})}
   end
 
   @impl GenServer
@@ -70,9 +84,6 @@ defmodule FerricStore.Tracing do
 
   @impl GenServer
   def terminate(_reason, state), do: export(state)
-
-  @impl GenServer
-  def format_status(_reason, [_dictionary, state]), do: Map.drop(state, [:headers, :endpoint])
 
   defp export(state) do
     {slow, state} = slow_commands(Store.entry_or_nil(state.store), state)
@@ -140,10 +151,10 @@ defmodule FerricStore.Tracing do
     }
 
     body = spans |> Span.export(resource) |> Native.json_reply_dirty(false)
-    url = state.endpoint |> String.trim_trailing("/") |> String.replace_suffix("/v1/traces", "")
+    %{endpoint: endpoint, headers: headers} = state.secrets.()
+    url = endpoint |> String.trim_trailing("/") |> String.replace_suffix("/v1/traces", "")
 
-    headers =
-      for {name, value} <- state.headers, do: {to_charlist(name), :binary.bin_to_list(value)}
+    headers = for {name, value} <- headers, do: {to_charlist(name), :binary.bin_to_list(value)}
 
     request =
       {~c"#{url}/v1/traces", Enum.uniq_by(headers ++ [host(url)], &elem(&1, 0)),

@@ -179,8 +179,8 @@ defmodule FerricStore.CompositionTest do
   defp exported, do: FerricStore.__info__(:functions) -- @apart
 
   defp row_key({name, arity}, rows) do
-    name = name |> Atom.to_string() |> String.trim_trailing("!") |> String.to_atom()
-    Enum.find([{name, arity}, name], &Map.has_key?(rows, &1))
+    plain = name |> Atom.to_string() |> String.trim_trailing("!") |> String.to_atom()
+    Enum.find([{plain, arity}, plain, name], &Map.has_key?(rows, &1))
   end
 
   # The highest arity has room for options, and shows that each function accepts :timeout.
@@ -245,7 +245,9 @@ defmodule FerricStore.CompositionTest do
         for db <- 0..1, FerricStore.dbsize(db: db) > 0, do: :ok = FerricStore.flushdb(db: db)
         replies = FerricStore.pipeline(call.fixture)
         assert Enum.filter(replies, &match?({:error, _}, &1)) == []
-        :ok = FerricStore.subscribe("news")
+        :ok = FerricStore.subscribe(["news", "left"])
+        :ok = FerricStore.psubscribe("left*")
+        :ok = FerricStore.subscribe_keys("left*")
         before = Process.get_keys()
 
         result =
@@ -269,7 +271,9 @@ defmodule FerricStore.CompositionTest do
     libraries =
       if ~w(FUNCTION FLUSH) in call.fixture, do: FerricStore.command!(~w(FUNCTION LIST)), else: []
 
-    listeners = {FerricStore.publish("other", ""), FerricStore.command(~w(PUBSUB NUMPAT))}
+    listeners =
+      Enum.map([~w(PUBSUB NUMSUB other left), ~w(PUBSUB NUMPAT)], &FerricStore.command/1)
+
     store = FerricStore.Store.open?(FunctionTable)
 
     %{

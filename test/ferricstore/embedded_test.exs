@@ -86,9 +86,15 @@ defmodule FerricStore.EmbeddedTest do
     assert FerricStore.mget([104, 105], store: store) == [nil, nil]
   end
 
-  test "a term as a key, or options in place of an argument, are named", %{store: store} do
-    assert_raise ArgumentError, ~r/must be iodata.*got: {:user, 1}/, fn ->
-      FerricStore.put({:user, 1}, 1, store: store)
+  test "a term as a key or a plain value, or options in place of an argument, are named", %{
+    store: store
+  } do
+    assert_raise ArgumentError, ~r/must be iodata.*got: %{user: 1}/, fn ->
+      FerricStore.put(%{user: 1}, 1, store: store)
+    end
+
+    assert_raise ArgumentError, ~r/got: {:user, 1}. FerricStore.Term/, fn ->
+      FerricStore.set("a", {:user, 1}, store: store)
     end
 
     assert_raise ArgumentError, ~r/got the options \[count: 1\]/, fn ->

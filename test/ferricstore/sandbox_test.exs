@@ -33,6 +33,41 @@ defmodule FerricStore.SandboxTest do
     assert FerricStore.get("key", store: store) == "shared"
   end
 
+  test "a test shares its database with one process of the application, or with all" do
+    store = start_store(data_dir: :memory, sandbox: true)
+    :ok = FerricStore.set("key", "shared", store: store)
+    [first, second] = for id <- 1..2, do: start_supervised!({Agent, fn -> nil end}, id: id)
+    read = fn agent -> Agent.get(agent, fn _ -> FerricStore.get("key", store: store) end) end
+    assert_raise ArgumentError, ~r/checkout/, fn -> Sandbox.allow(first, store) end
+
+    # The agents do not descend from these tests, as an application's processes do not.
+    for test <- ["one", "two"] do
+      run_to_exit(fn ->
+        :ok = Sandbox.checkout(store)
+        :ok = FerricStore.set("key", test, store: store)
+        for _twice <- 1..2, do: :ok = Sandbox.allow(first, store)
+        assert {read.(first), read.(second)} == {test, "shared"}
+        :ok = Sandbox.share(store)
+        assert read.(second) == test
+
+        run_to_exit(fn ->
+          :ok = Sandbox.checkout(store)
+          assert FerricStore.get("key", store: store) == nil
+          assert_raise ArgumentError, ~r/another test/, fn -> Sandbox.allow(first, store) end
+          assert_raise ArgumentError, ~r/another test/, fn -> Sandbox.share(store) end
+        end)
+      end)
+
+      assert {read.(first), read.(second)} == {"shared", "shared"}
+    end
+  end
+
+  defp run_to_exit(fun) do
+    {_pid, monitor} = spawn_monitor(fun)
+    assert_receive {:DOWN, ^monitor, :process, _pid, reason}
+    assert reason == :normal
+  end
+
   test "databases are given back by who ends, and are not more than there are" do
     store = start_store(data_dir: :memory, sandbox: true, databases: 2)
 

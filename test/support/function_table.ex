@@ -121,7 +121,9 @@ defmodule FerricStore.Test.FunctionTable do
         subscribe: ["other"],
         psubscribe: ["other*"],
         subscribe_keys: ["other*"],
-        unsubscribe: [],
+        unsubscribe: ["left"],
+        punsubscribe: ["left*"],
+        unsubscribe_keys: ["left*"],
         start_link: [[name: __MODULE__, data_dir: :memory]]
       ]
     ]
@@ -131,6 +133,7 @@ defmodule FerricStore.Test.FunctionTable do
     [
       child_spec: [[data_dir: :memory]],
       fetch: ["text"],
+      fetch_term!: ["text"],
       get: ["text"],
       mget: [["text", "missing"]],
       strlen: ["text"],

@@ -49,6 +49,7 @@ cond do
       def child_spec(options) do
         {own, others} = Keyword.split(options, Keyword.keys(@defaults))
         own = @defaults |> Keyword.merge(own) |> Keyword.put(:target, Commands.target!(own))
+        own = Keyword.update!(own, :ttl, &FerricStore.Interval.to(&1, :second))
 
         for {name, least} <- [history: 0, ttl: 1],
             not (is_integer(own[name]) and own[name] >= least) do
@@ -102,7 +103,7 @@ cond do
         {key, own} = place(pubsub, topic)
 
         for {id, [{"message", bytes}]} <- FerricStore.xrange!(key, "(" <> last, "+", own.target),
-            {:ok, message} <- [Terms.decode(bytes)],
+            {:ok, message} <- [Terms.decode(bytes, own.target)],
             do: {id, message}
       end
 

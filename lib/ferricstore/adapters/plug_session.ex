@@ -36,7 +36,7 @@ cond do
       @impl Plug.Session.Store
       def init(options) do
         options = Enum.to_list(options)
-        ttl = Keyword.get(options, :ttl, 30 * 24 * 3600)
+        ttl = FerricStore.Interval.to(Keyword.get(options, :ttl, {30, :day}), :second)
         prefix = Keyword.get(options, :prefix, "session:")
 
         if not (is_integer(ttl) and ttl > 0),

@@ -31,10 +31,22 @@ defmodule FerricStore.Cluster.Member do
   """
 
   use Supervisor
-  alias FerricStore.{Cluster, Resident, Store}
+  alias FerricStore.{Cluster, Options, Resident, Store}
+  alias FerricStore.Store.Names
 
-  @defaults [:name, :nodes, :secret, :listen, :reminder_dir] ++
-              [clients: "", election_ms: 1_000, read_index: false, bootstrap: true]
+  @defaults [clients: "", election_ms: 1_000, read_index: false, bootstrap: true]
+
+  @types [
+    name: :string,
+    nodes: {:list, :string},
+    secret: {:secret, :string},
+    listen: {:optional, {:either, [:string, {:list, :string}]}},
+    clients: {:optional, :string},
+    election_ms: {:optional, {:time, :millisecond, 100..60_000}},
+    read_index: {:one_of, [true, false, nil]},
+    bootstrap: {:one_of, [true, false, nil]},
+    reminder_dir: {:optional, :path}
+  ]
 
   defmodule HandOver do
     @moduledoc false
@@ -59,15 +71,42 @@ defmodule FerricStore.Cluster.Member do
   def start_link(cluster, store) do
     check!(Keyword.get(store, :name, FerricStore) == FerricStore, "needs the default store name")
     check!(store[:data_dir] not in [nil, :memory], "needs a :data_dir on disk")
-    node = [data_dir: to_string(store[:data_dir])] ++ node_options(cluster)
-    node = node ++ Keyword.take(store, [:durability]) ++ Store.CloudTier.cluster_options(store)
-    store = Keyword.put(store, :clustered, true)
-    # Supervisors report their arguments, which include secrets.
-    Supervisor.start_link(__MODULE__, {Resident.conceal(node), Resident.conceal(store)})
+    node = node_options(cluster)
+
+    # The store's options are checked first, because a node creates files and joins its cluster.
+    with {:ok, _state} <- Store.Options.parse(store),
+         :ok <- check_unused() do
+      node = [data_dir: to_string(store[:data_dir])] ++ node
+      node = node ++ Keyword.take(store, [:durability]) ++ Store.CloudTier.cluster_options(store)
+      store = Keyword.put(store, :clustered, true)
+      # Supervisors report their arguments, which include secrets.
+      arguments = {Resident.conceal(node), Resident.conceal(store), self()}
+
+      with {:error, {:shutdown, {:failed_to_start_child, _child, reason}}} <-
+             Supervisor.start_link(__MODULE__, arguments, name: __MODULE__),
+           do: {:error, reason}
+    end
+  end
+
+  # A store that an earlier node has started is about to end, because that node was killed.
+  defp check_unused do
+    store =
+      with pid when pid != nil <- GenServer.whereis(Names.supervisor(FerricStore)),
+           {:dictionary, entries} <- Process.info(pid, :dictionary),
+           do: if(List.first(entries[:"$ancestors"] || []) != __MODULE__, do: pid)
+
+    case Process.whereis(__MODULE__) || store do
+      nil -> :ok
+      pid -> {:error, {:already_started, pid}}
+    end
   end
 
   @impl Supervisor
-  def init({node, store}) do
+  def init({node, store, parent}) do
+    Names.put_parent(FerricStore, parent)
+    leftovers = [Names.supervisor(FerricStore), Cluster.Supervisor, Cluster]
+    Names.await_exits(Enum.map(leftovers, &GenServer.whereis/1))
+
     children = [
       %{id: Cluster, start: {__MODULE__, :start_node, [node]}},
       {Cluster.Supervisor, []},
@@ -85,21 +124,12 @@ defmodule FerricStore.Cluster.Member do
   defp node_options(options) do
     check!(Keyword.keyword?(options), "must be a keyword list")
 
-    # Keyword.validate!/2 would print the secret.
-    options =
-      case Keyword.validate(options, @defaults) do
-        {:ok, options} -> options
-        {:error, unknown} -> invalid!("has unknown options: #{inspect(unknown)}")
-      end
+    %{cluster: options} = Options.validate!([cluster: options], [], cluster: {:nested, @types})
+    options = Keyword.merge(@defaults, Enum.reject(options, &is_nil(elem(&1, 1))))
 
     for name <- [:name, :secret],
-        do: check!(is_binary(options[name]) and options[name] != "", "needs #{name}: as a string")
+        do: check!(options[name] != "", "needs a #{name}: that is not empty")
 
-    check!(is_list(options[:nodes]), "needs nodes: as a list")
-    check!(options[:election_ms] in 100..60_000, "needs election_ms: from 100 to 60,000")
-    check!(is_boolean(options[:read_index]), "needs read_index: as a boolean")
-    check!(is_boolean(options[:bootstrap]), "needs bootstrap: as a boolean")
-    check!(is_binary(options[:reminder_dir] || ""), "needs reminder_dir: as a string")
     nodes = Enum.map(options[:nodes], &parse_node/1)
     own = List.keyfind(nodes, options[:name], 0)
     check!(own != nil, "needs its name #{options[:name]} among the nodes")
@@ -107,7 +137,7 @@ defmodule FerricStore.Cluster.Member do
   end
 
   defp parse_node(node) do
-    case is_binary(node) && Regex.run(~r/^([^@]+@(.+)):(\d+)$/, node) do
+    case Regex.run(~r/^([^@]+@(.+)):(\d+)$/, node) do
       [_all, name, host, port] -> {name, "#{host}:#{port}"}
       _other -> invalid!("needs each node as \"name@host:port\", got: #{inspect(node)}")
     end

@@ -9,7 +9,7 @@ defmodule FerricStore.Cluster.Supervisor do
 
   @doc "Starts them, after `FerricStore.Cluster`. The options are `Reconciler`'s."
   @spec start_link(keyword()) :: Supervisor.on_start()
-  def start_link(options), do: Supervisor.start_link(__MODULE__, options)
+  def start_link(options), do: Supervisor.start_link(__MODULE__, options, name: __MODULE__)
 
   @impl Supervisor
   def init(options) do

@@ -3,8 +3,25 @@ defmodule FerricStore.Embedded.Argument do
   Converts Elixir terms to command arguments, which are binaries.
   """
 
+  require FerricStore.Interval
+  alias FerricStore.Embedded.TermKey
+  alias FerricStore.Interval
+
   @typedoc "A key, value or other argument: a binary, or a term with an obvious text form."
   @type t :: iodata() | integer() | float() | atom()
+
+  @typedoc "A key. A tuple is a composite key, whose elements can be any terms."
+  @type key :: t() | tuple()
+
+  @in_milliseconds %{
+    "EX" => "PX",
+    "EXAT" => "PXAT",
+    "EXPIRE" => "PEXPIRE",
+    "EXPIREAT" => "PEXPIREAT",
+    "HEXPIRE" => "HPEXPIRE",
+    "HEXPIREAT" => "HPEXPIREAT",
+    "SETEX" => "PSETEX"
+  }
 
   @target [:store, :db, :timeout, :once]
 
@@ -36,8 +53,45 @@ defmodule FerricStore.Embedded.Argument do
 
   def to_binary(argument) do
     raise ArgumentError,
-          "a key or other argument must be iodata, a number or an atom, got: #{inspect(argument)}"
+          "an argument must be iodata, a number or an atom, and a key can also be a tuple, " <>
+            "got: #{inspect(argument)}. FerricStore.Term stores other terms"
   end
+
+  @doc """
+  Encodes a composite key, and returns any other argument unchanged.
+
+      iex> FerricStore.Embedded.Argument.key({:id, 7})
+      <<131, 104, 2, 119, 2, "id", 97, 7>>
+  """
+  @spec key(key()) :: t()
+  def key(key) when is_tuple(key), do: TermKey.encode(key)
+  def key(key), do: key
+
+  @doc "Same as `key/1`, for a parameter that takes one key or a list of them."
+  @spec keys(key() | [key()]) :: t() | [t()]
+  def keys([first | rest]), do: [key(first) | keys(rest)]
+  def keys(key), do: key(key)
+
+  @doc """
+  Returns the word for an expiry in seconds, such as `"EXPIRE"` or `"EXAT"`, and its argument. A
+  time with a unit, or a `DateTime`, selects the word for milliseconds, so no precision is lost.
+
+      iex> FerricStore.Embedded.Argument.expiry("EXPIRE", {1.5, :second})
+      {"PEXPIRE", 1500}
+  """
+  @spec expiry(String.t(), term()) :: {String.t(), term()}
+  def expiry(word, time) when Interval.is_interval(time) do
+    milliseconds =
+      case {String.ends_with?(word, "AT"), time} do
+        {false, interval} -> Interval.to(interval, :millisecond)
+        {true, %DateTime{}} -> DateTime.to_unix(time, :millisecond)
+        {true, _other} -> raise ArgumentError, "#{word} needs a Unix time or a DateTime"
+      end
+
+    {Map.get(@in_milliseconds, word, word), milliseconds}
+  end
+
+  def expiry(word, time), do: {word, time}
 
   defp misplaced(options) do
     raise ArgumentError,
@@ -70,8 +124,12 @@ defmodule FerricStore.Embedded.Argument do
       iex> FerricStore.Embedded.Argument.timeout(0)
       0.001
   """
-  @spec timeout(timeout() | float()) :: number()
+  @spec timeout(timeout() | float() | Interval.t()) :: number()
   def timeout(:infinity), do: 0
+
+  def timeout(time) when Interval.is_interval(time),
+    do: timeout(Interval.to(time, :millisecond) / 1000)
+
   def timeout(seconds) when seconds < 0.001, do: 0.001
   def timeout(seconds), do: seconds
 
@@ -108,5 +166,15 @@ defmodule FerricStore.Embedded.Argument do
 
   defp words(_word, absent) when absent in [false, nil], do: []
   defp words(word, true), do: [word]
+
+  defp words(word, time) when word in ~w(EX PX EXAT PXAT) do
+    {word, count} = expiry(word, time)
+    [word, to_binary(count)]
+  end
+
+  defp words(word, time) when word in ~w(BLOCK CLAIM IDLE),
+    do: [word, to_binary(Interval.to(time, :millisecond))]
+
+  defp words("DURATION", time), do: ["DURATION", to_binary(Interval.to(time, :second))]
   defp words(word, value), do: [word, to_binary(value)]
 end

@@ -11,7 +11,7 @@ defmodule FerricStore.Embedded.Bitmaps do
   alias FerricStore.Embedded
   alias FerricStore.Embedded.Argument
 
-  @type key :: Argument.t()
+  @type key :: Argument.key()
   @type error :: Embedded.error()
   @type options :: Embedded.target()
 

@@ -96,7 +96,7 @@ defmodule FerricStore.Embedded.Changes do
     {words, target} = Argument.options(options, [:match, :count])
     {store, db, timeout} = Embedded.resolve(target)
     if follow?, do: Scope.refuse_in_transaction!("changes with follow: true")
-    %{database: database} = Scope.site(store, db)
+    database = store |> Scope.at(db, & &1.database) |> FerricStore.Error.unwrap()
 
     feed = %{
       store: store,

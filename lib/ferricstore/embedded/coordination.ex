@@ -5,10 +5,10 @@ defmodule FerricStore.Embedded.Coordination do
   """
 
   use FerricStore.Embedded.Family, group: "Locks and limits"
-  alias FerricStore.Embedded
+  alias FerricStore.{Embedded, Interval}
   alias FerricStore.Embedded.{Argument, Deadline, Locks, Optimistic, Scope}
 
-  @type key :: Argument.t()
+  @type key :: Argument.key()
   @type error :: Embedded.error()
 
   # Milliseconds.
@@ -71,7 +71,7 @@ defmodule FerricStore.Embedded.Coordination do
     Scope.refuse_in_transaction!("lock")
     {target, own} = Argument.split(options)
     own = Keyword.validate!(own, @lock_defaults)
-    {key, ttl} = {Argument.to_binary(key), positive!(own[:ttl], :ttl)}
+    {key, ttl} = {Argument.to_binary(key), positive!(Interval.to(own[:ttl], :millisecond), :ttl)}
     wait = with wait when is_integer(wait) <- own[:wait], do: max(wait, 0)
     wait = Deadline.validate!(wait, :wait)
     kind = if is_function(fun, 1), do: :fenced, else: :plain
@@ -94,9 +94,11 @@ defmodule FerricStore.Embedded.Coordination do
       iex> FerricStore.extend_lock("report", 1, 60_000)
       false
   """
-  @spec extend_lock(key(), pos_integer(), pos_integer(), Embedded.target()) :: boolean() | error()
+  @spec extend_lock(key(), pos_integer(), pos_integer() | Interval.t(), Embedded.target()) ::
+          boolean() | error()
   def extend_lock(key, token, ttl, options \\ []) do
-    [key, token, ttl] = Embedded.binaries([key, token, positive!(ttl, :ttl)])
+    ttl = positive!(Interval.to(ttl, :millisecond), :ttl)
+    [key, token, ttl] = Embedded.binaries([key, token, ttl])
     Embedded.at(options, &Locks.if_held(&1, key, token, ["PEXPIRE", key, ttl]))
   end
 
@@ -110,10 +112,10 @@ defmodule FerricStore.Embedded.Coordination do
       iex> milliseconds in 1..30_000
       true
   """
-  @spec rate_limit(key(), pos_integer(), pos_integer(), Embedded.target()) ::
+  @spec rate_limit(key(), pos_integer(), pos_integer() | Interval.t(), Embedded.target()) ::
           {:ok, non_neg_integer()} | {:wait, pos_integer()} | error()
   def rate_limit(key, limit, window, options \\ []) do
-    key = Argument.to_binary(key)
+    {key, window} = {Argument.to_binary(key), Interval.to(window, :millisecond)}
     arguments = [positive!(limit, :limit, &is_number/1), positive!(window, :window, &is_number/1)]
 
     Embedded.at(options, fn site ->
@@ -159,7 +161,7 @@ defmodule FerricStore.Embedded.Coordination do
 
   @doc """
   Replaces a value if it equals the expected one, and returns whether it did. Expecting `nil` means
-  that the key must not exist. The TTL is preserved.
+  that the key must not exist. The TTL is preserved. For terms, use `FerricStore.Term.cas/4`.
 
       iex> FerricStore.set("state", "new")
       iex> FerricStore.cas("state", "new", "paid")

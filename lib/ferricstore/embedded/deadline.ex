@@ -6,18 +6,20 @@ defmodule FerricStore.Embedded.Deadline do
   command that finishes at once does not pay for it.
   """
 
+  alias FerricStore.Interval
+
   @key :ferric_deadline
 
   # The longest `after` that the VM accepts, in milliseconds.
   @longest 4_294_967_295
 
   @doc "Runs `fun` with a deadline in `timeout` milliseconds, unless an earlier one is in force."
-  @spec within(timeout(), (() -> result)) :: result when result: term()
+  @spec within(timeout() | Interval.t(), (() -> result)) :: result when result: term()
   def within(:infinity, fun), do: fun.()
 
   def within(timeout, fun) do
     outer = Process.get(@key)
-    deadline = now() + timeout
+    deadline = now() + Interval.to(timeout, :millisecond)
     Process.put(@key, min(outer || deadline, deadline))
 
     try do
@@ -53,13 +55,18 @@ defmodule FerricStore.Embedded.Deadline do
   @spec passed?() :: boolean()
   def passed?, do: limit(:infinity) == 0
 
-  @doc "Returns `value` if it is a valid timeout, and raises otherwise."
+  @doc "Returns a valid timeout in milliseconds, and raises otherwise."
   @spec validate!(term(), option :: atom()) :: timeout()
-  def validate!(value, _option) when value == :infinity or (is_integer(value) and value >= 0),
-    do: value
-
   def validate!(value, option) do
-    raise ArgumentError, "#{option}: must be milliseconds or :infinity, got: #{inspect(value)}"
+    case Interval.convert(value, :millisecond) do
+      {:ok, timeout} when timeout == :infinity or (is_integer(timeout) and timeout >= 0) ->
+        timeout
+
+      _invalid ->
+        raise ArgumentError,
+              "#{option}: must be milliseconds, a time with its unit or :infinity, " <>
+                "got: #{inspect(value)}"
+    end
   end
 
   defp now, do: System.monotonic_time(:millisecond)

@@ -12,10 +12,10 @@ defmodule FerricStore.Embedded.Expiry do
   """
 
   use FerricStore.Embedded.Family, group: "Expiry"
-  alias FerricStore.Embedded
+  alias FerricStore.{Embedded, Interval}
   alias FerricStore.Embedded.Argument
 
-  @type key :: Argument.t()
+  @type key :: Argument.key()
   @type error :: Embedded.error()
   @type options :: Embedded.target()
 
@@ -33,7 +33,7 @@ defmodule FerricStore.Embedded.Expiry do
       iex> FerricStore.expire("b", 100)
       false
   """
-  @spec expire(key(), integer(), keyword()) :: boolean() | error()
+  @spec expire(key(), integer() | Interval.t(), keyword()) :: boolean() | error()
   def expire(key, seconds, options \\ []), do: set("EXPIRE", key, seconds, options)
 
   @doc """
@@ -43,7 +43,7 @@ defmodule FerricStore.Embedded.Expiry do
       iex> FerricStore.pexpire("a", 1500, nx: true)
       true
   """
-  @spec pexpire(key(), integer(), keyword()) :: boolean() | error()
+  @spec pexpire(key(), integer() | Interval.t(), keyword()) :: boolean() | error()
   def pexpire(key, milliseconds, options \\ []), do: set("PEXPIRE", key, milliseconds, options)
 
   @doc """
@@ -55,7 +55,7 @@ defmodule FerricStore.Embedded.Expiry do
       iex> FerricStore.expiretime("a")
       4_102_444_800
   """
-  @spec expireat(key(), integer(), keyword()) :: boolean() | error()
+  @spec expireat(key(), integer() | DateTime.t(), keyword()) :: boolean() | error()
   def expireat(key, time, options \\ []), do: set("EXPIREAT", key, time, options)
 
   @doc """
@@ -67,7 +67,7 @@ defmodule FerricStore.Embedded.Expiry do
       iex> FerricStore.pexpireat("a", 4_102_444_800_124, lt: true)
       false
   """
-  @spec pexpireat(key(), integer(), keyword()) :: boolean() | error()
+  @spec pexpireat(key(), integer() | DateTime.t(), keyword()) :: boolean() | error()
   def pexpireat(key, time, options \\ []), do: set("PEXPIREAT", key, time, options)
 
   @doc """
@@ -130,6 +130,7 @@ defmodule FerricStore.Embedded.Expiry do
   end
 
   defp set(command, key, time, options) do
+    {command, time} = Argument.expiry(command, time)
     {words, target} = Argument.options(options, [:nx, :xx, :gt, :lt])
     [command, key, time | words] |> Embedded.execute(target) |> Embedded.truth()
   end

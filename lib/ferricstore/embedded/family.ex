@@ -5,7 +5,8 @@ defmodule FerricStore.Embedded.Family do
   `use FerricStore.Embedded.Family, group: "Lists"` in the module that has them notes each documented function. `offer/1`, in
   `FerricStore`, defines it there with the same documentation and types, and a second one that raises what the first returns
   as an error: `get!` for `get`. So a function is written, specified and documented in one place.
-  A family can also define the second one itself.
+  A family can also define the second one itself. A parameter of the type `key()` or `[key()]` gets
+  its composite keys encoded there, so that a tuple in any other place is still refused.
   """
 
   @typedoc "A function: name, parameters, documentation, and its types as `@spec` has them."
@@ -63,7 +64,7 @@ defmodule FerricStore.Embedded.Family do
 
   defp define(family, group, {name, parameters, text, specs}, own_variant?) do
     raising = :"#{name}!"
-    variables = Enum.map(parameters, &variable/1)
+    variables = parameters |> Enum.map(&variable/1) |> Enum.with_index(&argument(&1, &2, specs))
     arity = length(parameters)
     plain = quote do: unquote(family).unquote(name)(unquote_splicing(variables))
 
@@ -102,6 +103,27 @@ defmodule FerricStore.Embedded.Family do
 
   defp variable({:\\, _, [variable, _default]}), do: variable
   defp variable(variable), do: variable
+
+  defp argument(variable, index, specs) do
+    kinds =
+      for spec <- specs, type = Enum.at(parameters(spec), index), kind <- kinds(type), do: kind
+
+    cond do
+      Enum.any?(kinds, &(is_list(&1) and Enum.any?(&1, fn kind -> key?(kind) end))) ->
+        quote do: FerricStore.Embedded.Argument.keys(unquote(variable))
+
+      Enum.any?(kinds, &key?/1) ->
+        quote do: FerricStore.Embedded.Argument.key(unquote(variable))
+
+      true ->
+        variable
+    end
+  end
+
+  defp parameters({:when, _, [spec, _]}), do: parameters(spec)
+  defp parameters({:"::", _, [{_name, _, parameters}, _result]}), do: parameters || []
+
+  defp key?(kind), do: match?({{:., _, [_module, :key]}, _, []}, kind)
 
   defp attribute(env, name), do: Module.get_attribute(env.module, name) || []
 

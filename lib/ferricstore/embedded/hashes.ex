@@ -11,7 +11,7 @@ defmodule FerricStore.Embedded.Hashes do
   alias FerricStore.{Embedded, HotCache}
   alias FerricStore.Embedded.Argument
 
-  @type key :: Argument.t()
+  @type key :: Argument.key()
   @type field :: Argument.t()
   @type value :: Argument.t()
   @type error :: Embedded.error()
@@ -269,7 +269,8 @@ defmodule FerricStore.Embedded.Hashes do
       iex> FerricStore.hexpire("user:1", 30, "name", gt: true)
       [false]
   """
-  @spec hexpire(key(), integer(), field() | [field()], keyword()) :: [changed()] | error()
+  @spec hexpire(key(), integer() | FerricStore.Interval.t(), field() | [field()], keyword()) ::
+          [changed()] | error()
   def hexpire(key, seconds, fields, options \\ []),
     do: expire("HEXPIRE", key, seconds, fields, options)
 
@@ -280,7 +281,8 @@ defmodule FerricStore.Embedded.Hashes do
       iex> FerricStore.hpexpire("user:1", 0, "name")
       [:deleted]
   """
-  @spec hpexpire(key(), integer(), field() | [field()], keyword()) :: [changed()] | error()
+  @spec hpexpire(key(), integer() | FerricStore.Interval.t(), field() | [field()], keyword()) ::
+          [changed()] | error()
   def hpexpire(key, milliseconds, fields, options \\ []),
     do: expire("HPEXPIRE", key, milliseconds, fields, options)
 
@@ -291,7 +293,8 @@ defmodule FerricStore.Embedded.Hashes do
       iex> FerricStore.hexpireat("user:1", 4_102_444_800, "name")
       [true]
   """
-  @spec hexpireat(key(), integer(), field() | [field()], keyword()) :: [changed()] | error()
+  @spec hexpireat(key(), integer() | DateTime.t(), field() | [field()], keyword()) ::
+          [changed()] | error()
   def hexpireat(key, time, fields, options \\ []),
     do: expire("HEXPIREAT", key, time, fields, options)
 
@@ -302,7 +305,8 @@ defmodule FerricStore.Embedded.Hashes do
       iex> FerricStore.hpexpireat("user:1", 4_102_444_800_000, "name")
       [true]
   """
-  @spec hpexpireat(key(), integer(), field() | [field()], keyword()) :: [changed()] | error()
+  @spec hpexpireat(key(), integer() | DateTime.t(), field() | [field()], keyword()) ::
+          [changed()] | error()
   def hpexpireat(key, time, fields, options \\ []),
     do: expire("HPEXPIREAT", key, time, fields, options)
 
@@ -375,6 +379,7 @@ defmodule FerricStore.Embedded.Hashes do
   defp expire(_command, _key, _time, [], _options), do: []
 
   defp expire(command, key, time, fields, options) do
+    {command, time} = Argument.expiry(command, time)
     {words, target} = Argument.options(options, [:nx, :xx, :gt, :lt])
 
     ([command, key, time] ++ words ++ fields(fields))

@@ -11,7 +11,7 @@ defmodule FerricStore.Embedded.Lists do
   alias FerricStore.Embedded
   alias FerricStore.Embedded.{Argument, Scope}
 
-  @type key :: Argument.t()
+  @type key :: Argument.key()
   @type value :: Argument.t()
   @type error :: Embedded.error()
   @type options :: Embedded.target()
@@ -236,7 +236,7 @@ defmodule FerricStore.Embedded.Lists do
       iex> FerricStore.blpop("queue", 0.01)
       nil
   """
-  @spec blpop(key() | [key()], timeout() | float(), options()) ::
+  @spec blpop(key() | [key()], timeout() | float() | FerricStore.Interval.t(), options()) ::
           {binary(), binary()} | nil | error()
   def blpop(keys, timeout, options \\ []), do: wait_for("BLPOP", keys, timeout, options)
 
@@ -247,7 +247,7 @@ defmodule FerricStore.Embedded.Lists do
       iex> FerricStore.brpop("stack", 5)
       {"stack", "b"}
   """
-  @spec brpop(key() | [key()], timeout() | float(), options()) ::
+  @spec brpop(key() | [key()], timeout() | float() | FerricStore.Interval.t(), options()) ::
           {binary(), binary()} | nil | error()
   def brpop(keys, timeout, options \\ []), do: wait_for("BRPOP", keys, timeout, options)
 
@@ -267,7 +267,14 @@ defmodule FerricStore.Embedded.Lists do
       iex> FerricStore.blmove("waiting", "working", :left, :right, 5)
       "a"
   """
-  @spec blmove(key(), key(), list_end(), list_end(), timeout() | float(), options()) ::
+  @spec blmove(
+          key(),
+          key(),
+          list_end(),
+          list_end(),
+          timeout() | float() | FerricStore.Interval.t(),
+          options()
+        ) ::
           binary() | nil | error()
   def blmove(source, destination, from, to, timeout, options \\ []) do
     words = ["BLMOVE", source, destination, from, to, Argument.timeout(timeout)]

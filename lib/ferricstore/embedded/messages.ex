@@ -5,7 +5,7 @@ defmodule FerricStore.Embedded.Messages do
 
   use FerricStore.Embedded.Family, group: "Messages"
   alias FerricStore.{Embedded, Store}
-  alias FerricStore.Embedded.{Argument, Deadline, Sandbox, Scope, Subscriber}
+  alias FerricStore.Embedded.{Argument, Deadline, Sandbox, Scope, Session, Subscriber}
 
   @type error :: Embedded.error()
 
@@ -30,7 +30,7 @@ defmodule FerricStore.Embedded.Messages do
       iex> receive do: (message -> message)
       {:ferric_message, "news", "hello"}
 
-  The subscription lasts until the process exits or calls `unsubscribe/1`. It is renewed
+  The subscription lasts until the process exits or calls `unsubscribe/2`. It is renewed
   automatically after two kinds of interruption, in which messages are lost:
 
     * The store restarts. The process then receives `:ferric_resubscribed`.
@@ -76,33 +76,93 @@ defmodule FerricStore.Embedded.Messages do
   def subscribe_keys(pattern, options \\ []) do
     add("subscribe_keys", options, fn parts, db ->
       database = Sandbox.database(parts.sandbox, db)
-      channels = "__keyspace@#{database}__:" <> Argument.to_binary(pattern)
-      [{:keys, channels, Sandbox.lease(parts.sandbox, database)}]
+      [{:keys, key_channels(database, pattern), Sandbox.lease(parts.sandbox, database)}]
     end)
   end
 
   @doc """
-  Ends all of the calling process's subscriptions to this store. Messages already received stay in
-  its mailbox.
+  Leaves one or more channels, like `unsubscribe/2`. Given only options, or nothing, it ends all of
+  the calling process's subscriptions to the store.
 
       iex> FerricStore.subscribe("news")
       iex> FerricStore.unsubscribe()
       iex> FerricStore.publish("news", "hello")
       0
+
+  `[]` counts as options. For a list of channels that may be empty, use `unsubscribe/2`.
   """
-  @spec unsubscribe(Embedded.target()) :: :ok
-  def unsubscribe(options \\ []) do
-    Scope.refuse_in_transaction!("unsubscribe")
-    {store, _db} = Embedded.place(own(options))
-    Subscriber.stop(store)
+  @spec unsubscribe(Argument.t() | [Argument.t()] | Embedded.target()) :: :ok
+  def unsubscribe(channels_or_options \\ []) do
+    if Keyword.keyword?(channels_or_options) do
+      Scope.refuse_in_transaction!("unsubscribe")
+      {store, _db} = Embedded.place(own(channels_or_options))
+      Subscriber.stop(store)
+    else
+      unsubscribe(channels_or_options, [])
+    end
   end
+
+  @doc """
+  Leaves one or more channels, and keeps the process's other subscriptions. Messages already
+  received stay in its mailbox.
+
+      iex> FerricStore.subscribe(["room:1", "room:2"])
+      iex> FerricStore.unsubscribe("room:1")
+      iex> {FerricStore.publish("room:1", "hello"), FerricStore.publish("room:2", "hello")}
+      {0, 1}
+  """
+  @spec unsubscribe(Argument.t() | [Argument.t()], Embedded.target()) :: :ok
+  def unsubscribe(channels, options),
+    do: remove("unsubscribe", options, fn _store, _db -> named(:channel, channels) end)
+
+  @doc """
+  Ends what `psubscribe/2` has begun for these patterns.
+
+      iex> FerricStore.psubscribe("order:*")
+      iex> FerricStore.punsubscribe("order:*")
+      iex> FerricStore.publish("order:7", "paid")
+      0
+  """
+  @spec punsubscribe(Argument.t() | [Argument.t()], Embedded.target()) :: :ok
+  def punsubscribe(patterns, options \\ []),
+    do: remove("punsubscribe", options, fn _store, _db -> named(:pattern, patterns) end)
+
+  @doc """
+  Ends what `subscribe_keys/2` has begun for this pattern.
+
+      iex> FerricStore.subscribe_keys("session:*")
+      iex> FerricStore.unsubscribe_keys("session:*")
+      :ok
+  """
+  @spec unsubscribe_keys(Argument.t(), Embedded.target()) :: :ok
+  def unsubscribe_keys(pattern, options \\ []) do
+    # Checkouts are known while the store is restarted, and a store without a sandbox has none.
+    remove("unsubscribe_keys", options, fn store, db ->
+      [{:keys, key_channels(Sandbox.database(store, db), pattern), nil}]
+    end)
+  end
+
+  defp key_channels(database, pattern),
+    do: "__keyspace@#{database}__:" <> Argument.to_binary(pattern)
 
   # Subscriptions have their own session, so a pipeline does not tie them to its database.
   defp add(function, options, subscriptions) do
     Scope.refuse_in_transaction!(function)
     {store, db, timeout} = Embedded.resolve(own(options))
-    {_handle, _owner, parts} = Store.entry(store)
-    Deadline.within(timeout, fn -> Subscriber.add(store, subscriptions.(parts, db)) end)
+
+    case Store.lookup(store) do
+      {_handle, _owner, parts} ->
+        Deadline.within(timeout, fn -> Subscriber.add(store, subscriptions.(parts, db)) end)
+
+      :unavailable ->
+        Session.stopped()
+    end
+  end
+
+  defp remove(function, options, subscriptions) do
+    Scope.refuse_in_transaction!(function)
+    {store, db, timeout} = Embedded.resolve(own(options))
+    Deadline.within(timeout, fn -> Subscriber.remove(store, subscriptions.(store, db)) end)
   end
 
   defp own(options), do: Keyword.merge([store: FerricStore, db: 0], options)

@@ -4,9 +4,10 @@ defmodule FerricStore.Embedded.Once do
   """
 
   alias FerricStore.Embedded.{Argument, Optimistic, Sandbox, Scope, Terms}
+  alias FerricStore.Interval
 
   @typedoc "An id, or an id and for how many seconds it is remembered."
-  @type option :: Argument.t() | {Argument.t(), pos_integer()}
+  @type option :: Argument.t() | {Argument.t(), pos_integer() | Interval.t()}
 
   @typedoc "An id and its seconds, as arguments of `ONCE`."
   @type t :: {id :: binary(), seconds :: binary()}
@@ -20,7 +21,9 @@ defmodule FerricStore.Embedded.Once do
 
   @doc "Returns an id with its seconds."
   @spec new(option()) :: t()
-  def new({id, seconds}), do: {Argument.to_binary(id), Argument.to_binary(seconds)}
+  def new({id, seconds}),
+    do: {Argument.to_binary(id), Argument.to_binary(Interval.to(seconds, :second))}
+
   def new(id), do: new({id, @default_seconds})
 
   @doc "Same as `new/1`, but in a sandbox each test has ids of its own."
@@ -90,7 +93,9 @@ defmodule FerricStore.Embedded.Once do
 
   defp stored(site, once) do
     with replies when is_list(replies) <- Scope.run(site, lookup(once, @transaction)),
-         do: Enum.find(replies, &match?({:error, _}, &1)) || Terms.decode(List.last(replies))
+         do:
+           Enum.find(replies, &match?({:error, _}, &1)) ||
+             Terms.decode(List.last(replies), store: site.store)
   end
 
   defp frame(bytes) when is_binary(bytes), do: [<<?$, byte_size(bytes)::64>>, bytes]

@@ -5,7 +5,9 @@ defmodule FerricStore.Embedded.Sandbox do
   The checkouts are in a table of the application, so they outlast a restart of the store. It has an
   entry `{{store, database}, pid, lease}` for the last checkout of each database, and an entry
   `{{store, pid}, database}` for each test that has not checked in. The latter stays when the test
-  exits, so that its remaining processes are recognised.
+  exits, so that its remaining processes are recognised. An entry
+  `{{store, {:guest, pid | :all}}, test, lease}` lets other processes use a test's database for as long
+  as that test is alive and has this checkout.
   """
 
   alias FerricStore.Embedded.Scope
@@ -41,11 +43,11 @@ defmodule FerricStore.Embedded.Sandbox do
   """
   @spec database(t() | nil, non_neg_integer()) :: non_neg_integer()
   def database(nil, database), do: database
-  def database(store, 0), do: Enum.find_value(families(), 0, &owned(store, &1))
+  def database(store, 0), do: Enum.find_value(tests(store), 0, &owned(store, &1))
 
   def database(store, database) do
     for {_key, pid, _lease} <- :ets.lookup(__MODULE__, {store, database}),
-        Process.alive?(pid) and pid not in families(),
+        Process.alive?(pid) and pid not in tests(store),
         do: raise(ArgumentError, "database #{database} is checked out by another test")
 
     database
@@ -57,7 +59,7 @@ defmodule FerricStore.Embedded.Sandbox do
 
   def lease(store, database) do
     case :ets.lookup(__MODULE__, {store, database}) do
-      [{_key, pid, lease}] -> if pid in families(), do: {store, database, lease}
+      [{_key, pid, lease}] -> if pid in tests(store), do: {store, database, lease}
       [] -> nil
     end
   end
@@ -99,6 +101,29 @@ defmodule FerricStore.Embedded.Sandbox do
   @spec claim(t(), Enumerable.t(pos_integer())) :: pos_integer() | nil
   def claim(store, databases), do: Enum.find(databases, &claim_one(store, &1))
 
+  @doc "Lets a process, or `:all` that have no database, use that of the calling process's test."
+  @spec invite(t(), pid() | :all) :: :ok
+  def invite(store, guest) do
+    {_store, database, _reference} =
+      lease =
+      lease(store, database(store, 0)) ||
+        raise ArgumentError, "this process has no sandbox database: call checkout/1 first"
+
+    [{_key, test, _reference}] = :ets.lookup(__MODULE__, {store, database})
+    key = {store, {:guest, guest}}
+
+    for {_key, _test, earlier} = entry <- :ets.lookup(__MODULE__, key),
+        not valid?(entry) or earlier == lease,
+        do: :ets.delete_object(__MODULE__, entry)
+
+    :ets.insert_new(__MODULE__, {key, test, lease}) ||
+      raise ArgumentError,
+            "another test already shares its database with #{inspect(guest)}; " <>
+              "tests that share processes need async: false"
+
+    :ok
+  end
+
   @doc "Gives back what the calling process has."
   @spec release(t()) :: :ok
   def release(store) do
@@ -123,6 +148,19 @@ defmodule FerricStore.Embedded.Sandbox do
     entries = [{{store, database}, self(), make_ref()}, {{store, self()}, database}]
     :ets.insert_new(__MODULE__, entries)
   end
+
+  # The processes whose checkout the caller may use, the nearest first.
+  defp tests(store),
+    do: Enum.flat_map(families(), &[&1 | hosts(store, [&1])]) ++ hosts(store, [:all])
+
+  defp hosts(store, guests) do
+    for guest <- guests,
+        {_key, test, _lease} = entry <- :ets.lookup(__MODULE__, {store, {:guest, guest}}),
+        valid?(entry),
+        do: test
+  end
+
+  defp valid?({_key, test, lease}), do: Process.alive?(test) and current?(lease)
 
   defp owned(store, pid) do
     case :ets.lookup(__MODULE__, {store, pid}) do

@@ -34,7 +34,7 @@ defmodule FerricStore.Embedded.Scope do
   def run(store, {handle, _owner, parts}, db, arguments) do
     case {:erlang.get(@site), parts} do
       {:undefined, %{sandbox: nil, telemetry: false}} -> Session.run(store, handle, db, arguments)
-      _other -> run(site(store, db), arguments)
+      _other -> at(store, db, &run(&1, arguments))
     end
   end
 
@@ -51,17 +51,26 @@ defmodule FerricStore.Embedded.Scope do
     end)
   end
 
-  @doc "Resolves a store and database. Raises if the enclosing scope is tied to another one."
-  @spec site(Store.name(), non_neg_integer()) :: site()
-  def site(store, db) do
+  @doc """
+  Calls `fun` with a store's database, unless the store is being restarted. Raises if the enclosing
+  scope is tied to another one.
+  """
+  @spec at(Store.name(), non_neg_integer(), (site() -> result)) :: result | {:error, String.t()}
+        when result: term()
+  def at(store, db, fun) do
     case Process.get(@site) do
       nil ->
-        {handle, _owner, parts} = Store.entry(store)
-        database = Sandbox.database(parts.sandbox, db)
-        %{store: store, handle: handle, parts: parts, db: db, database: database}
+        case Store.lookup(store) do
+          {handle, _owner, parts} ->
+            database = Sandbox.database(parts.sandbox, db)
+            fun.(%{store: store, handle: handle, parts: parts, db: db, database: database})
+
+          :unavailable ->
+            Session.stopped()
+        end
 
       %{store: ^store, db: ^db} = site ->
-        site
+        fun.(site)
 
       site ->
         raise ArgumentError,

@@ -10,7 +10,7 @@ defmodule FerricStore.Embedded.Sets do
   alias FerricStore.Embedded
   alias FerricStore.Embedded.Argument
 
-  @type key :: Argument.t()
+  @type key :: Argument.key()
   @type member :: Argument.t()
   @type error :: Embedded.error()
   @type options :: Embedded.target()

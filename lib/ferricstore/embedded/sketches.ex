@@ -12,7 +12,7 @@ defmodule FerricStore.Embedded.Sketches do
   alias FerricStore.Embedded
   alias FerricStore.Embedded.Argument
 
-  @type key :: Argument.t()
+  @type key :: Argument.key()
   @type item :: Argument.t()
   @type error :: Embedded.error()
   @type options :: Embedded.target()

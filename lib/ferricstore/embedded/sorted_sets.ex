@@ -11,7 +11,7 @@ defmodule FerricStore.Embedded.SortedSets do
   alias FerricStore.Embedded
   alias FerricStore.Embedded.Argument
 
-  @type key :: Argument.t()
+  @type key :: Argument.key()
   @type member :: Argument.t()
   @type score :: number() | String.t()
   @type origin :: {number(), number()} | member() | {:polygon, [{number(), number()}]}
@@ -188,7 +188,7 @@ defmodule FerricStore.Embedded.SortedSets do
       iex> FerricStore.bzpopmin("nothing", 0.01)
       nil
   """
-  @spec bzpopmin(key() | [key()], timeout() | float(), options()) ::
+  @spec bzpopmin(key() | [key()], timeout() | float() | FerricStore.Interval.t(), options()) ::
           {binary(), binary(), score()} | nil | error()
   def bzpopmin(keys, timeout, options \\ []), do: wait_for("BZPOPMIN", keys, timeout, options)
 
@@ -199,7 +199,7 @@ defmodule FerricStore.Embedded.SortedSets do
       iex> FerricStore.bzpopmax("jobs", 5)
       {"jobs", "second", 2.0}
   """
-  @spec bzpopmax(key() | [key()], timeout() | float(), options()) ::
+  @spec bzpopmax(key() | [key()], timeout() | float() | FerricStore.Interval.t(), options()) ::
           {binary(), binary(), score()} | nil | error()
   def bzpopmax(keys, timeout, options \\ []), do: wait_for("BZPOPMAX", keys, timeout, options)
 

@@ -9,10 +9,10 @@ defmodule FerricStore.Embedded.Streams do
   """
 
   use FerricStore.Embedded.Family, group: "Streams"
-  alias FerricStore.Embedded
+  alias FerricStore.{Embedded, Interval}
   alias FerricStore.Embedded.{Argument, Scope}
 
-  @type key :: Argument.t()
+  @type key :: Argument.key()
   @type id :: Argument.t()
   @type error :: Embedded.error()
   @type options :: Embedded.target()
@@ -403,7 +403,14 @@ defmodule FerricStore.Embedded.Streams do
       iex> FerricStore.xclaim("jobs", "workers", "ada", 0, ["1-0", "2-0"], justid: true)
       ["1-0"]
   """
-  @spec xclaim(key(), Argument.t(), Argument.t(), non_neg_integer(), id() | [id()], keyword()) ::
+  @spec xclaim(
+          key(),
+          Argument.t(),
+          Argument.t(),
+          non_neg_integer() | Interval.t(),
+          id() | [id()],
+          keyword()
+        ) ::
           [entry() | binary()] | error()
   def xclaim(key, group, consumer, min_idle, ids, options \\ [])
   def xclaim(_key, _group, _consumer, _min_idle, [], _options), do: []
@@ -411,6 +418,7 @@ defmodule FerricStore.Embedded.Streams do
   def xclaim(key, group, consumer, min_idle, ids, options) do
     allowed = [:idle, :time, :retrycount, :force, :justid, :lastid]
     {words, target} = Argument.options(options, allowed)
+    min_idle = Interval.to(min_idle, :millisecond)
 
     ["XCLAIM", key, group, consumer, min_idle | Argument.names(ids) ++ words]
     |> Embedded.execute(target)
@@ -430,10 +438,18 @@ defmodule FerricStore.Embedded.Streams do
       iex> FerricStore.xautoclaim("jobs", "workers", "grace", 0)
       {"0-0", [{"1-0", [{"n", "1"}]}], []}
   """
-  @spec xautoclaim(key(), Argument.t(), Argument.t(), non_neg_integer(), id(), keyword()) ::
+  @spec xautoclaim(
+          key(),
+          Argument.t(),
+          Argument.t(),
+          non_neg_integer() | Interval.t(),
+          id(),
+          keyword()
+        ) ::
           {binary(), [entry() | binary()], [binary()]} | error()
   def xautoclaim(key, group, consumer, min_idle, start \\ "0-0", options \\ []) do
     {words, target} = Argument.options(options, [:count, :justid])
+    min_idle = Interval.to(min_idle, :millisecond)
     words = ["XAUTOCLAIM", key, group, consumer, min_idle, start | words]
 
     with [next, claimed, deleted] <- Embedded.execute(words, target),
@@ -515,7 +531,7 @@ defmodule FerricStore.Embedded.Streams do
   defp read(words, streams, target) do
     {keys, ids} = streams |> Enum.to_list() |> Enum.unzip()
 
-    case Embedded.execute_each(words ++ ["STREAMS"], keys ++ ids, %{}, target) do
+    case Embedded.execute_each(words ++ ["STREAMS"], Argument.keys(keys) ++ ids, %{}, target) do
       nil -> %{}
       %{} = read -> Map.new(read, fn {key, entries} -> {key, entries(entries)} end)
       pairs when is_list(pairs) -> Map.new(pairs, fn [key, found] -> {key, entries(found)} end)

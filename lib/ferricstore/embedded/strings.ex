@@ -7,10 +7,10 @@ defmodule FerricStore.Embedded.Strings do
   """
 
   use FerricStore.Embedded.Family, group: "Strings"
-  alias FerricStore.{Embedded, HotCache}
+  alias FerricStore.{Embedded, HotCache, Interval}
   alias FerricStore.Embedded.Argument
 
-  @type key :: Argument.t()
+  @type key :: Argument.key()
   @type value :: Argument.t()
   @type error :: Embedded.error()
   @type options :: Embedded.target()
@@ -23,8 +23,9 @@ defmodule FerricStore.Embedded.Strings do
 
   The options are:
 
-    * `:ex`, `:px` - expire after this many seconds or milliseconds
-    * `:exat`, `:pxat` - expire at this Unix time in seconds or milliseconds
+    * `:ex`, `:px` - expire after this many seconds or milliseconds, or after a
+      `FerricStore.Interval` such as `{5, :minute}`
+    * `:exat`, `:pxat` - expire at this Unix time in seconds or milliseconds, or at a `DateTime`
     * `keepttl: true` - keep the current expiry
     * `nx: true`, `xx: true` - set only if the key does not exist, or only if it does
     * `:ifeq`, `:ifne` - set only if the current value equals this one, or only if it does not
@@ -105,9 +106,9 @@ defmodule FerricStore.Embedded.Strings do
       iex> FerricStore.setex("code", 30, "1234")
       :ok
   """
-  @spec setex(key(), pos_integer(), value(), options()) :: :ok | error()
+  @spec setex(key(), pos_integer() | Interval.t(), value(), options()) :: :ok | error()
   def setex(key, seconds, value, options \\ []),
-    do: Embedded.execute(["SETEX", key, seconds, value], options)
+    do: set_expiring("SETEX", key, seconds, value, options)
 
   @doc """
   Sets `key` with a TTL in milliseconds. Same as `set/3` with `:px`.
@@ -115,9 +116,14 @@ defmodule FerricStore.Embedded.Strings do
       iex> FerricStore.psetex("code", 30_000, "1234")
       :ok
   """
-  @spec psetex(key(), pos_integer(), value(), options()) :: :ok | error()
+  @spec psetex(key(), pos_integer() | Interval.t(), value(), options()) :: :ok | error()
   def psetex(key, milliseconds, value, options \\ []),
-    do: Embedded.execute(["PSETEX", key, milliseconds, value], options)
+    do: set_expiring("PSETEX", key, milliseconds, value, options)
+
+  defp set_expiring(command, key, time, value, options) do
+    {command, time} = Argument.expiry(command, time)
+    Embedded.execute([command, key, time, value], options)
+  end
 
   @doc """
   Returns the value of `key`, or `nil`.
@@ -424,6 +430,6 @@ defmodule FerricStore.Embedded.Strings do
   end
 
   defp flatten(pairs) do
-    Enum.flat_map(pairs, fn {key, value} -> [key, value] end)
+    Enum.flat_map(pairs, fn {key, value} -> [Argument.key(key), value] end)
   end
 end

@@ -24,6 +24,14 @@ defmodule FerricStore.Embedded.Subscriber do
     GenServer.call(of_caller(store), request, :infinity)
   end
 
+  @doc "Ends these subscriptions of the calling process, also while the store is not open."
+  @spec remove(Store.name(), [subscription()]) :: :ok
+  def remove(store, subscriptions) do
+    pid = Process.get({__MODULE__, store})
+    request = {:remove, subscriptions, Deadline.limit(:infinity)}
+    if pid != nil and Process.alive?(pid), do: GenServer.call(pid, request, :infinity), else: :ok
+  end
+
   @doc "Ends the subscriptions of the calling process."
   @spec stop(Store.name()) :: :ok
   def stop(store) do
@@ -54,13 +62,21 @@ defmodule FerricStore.Embedded.Subscriber do
     Process.flag(:trap_exit, true)
     Process.monitor(subscriber)
     FerricStore.Resident.await_reloads()
-    {:ok, %{store: store, subscriber: subscriber, place: nil, monitor: nil, wanted: []}}
+
+    # `wanted` maps each `{:channel | :pattern, name}` to its uses, because a pattern can serve both
+    # `psubscribe` and `subscribe_keys`. The use `:keys` has the lease of its sandbox database.
+    {:ok, %{store: store, subscriber: subscriber, place: nil, monitor: nil, wanted: %{}}}
   end
 
   @impl GenServer
   def handle_call({:add, subscriptions, timeout}, _from, state) do
     {reply, state} = Deadline.within(timeout, fn -> add_all(check(state), subscriptions) end)
     {:reply, reply, state}
+  end
+
+  def handle_call({:remove, subscriptions, timeout}, _from, state) do
+    remove = fn -> Enum.reduce(subscriptions, check(state), &remove_one/2) end
+    {:reply, :ok, schedule(Deadline.within(timeout, remove))}
   end
 
   @impl GenServer
@@ -90,15 +106,44 @@ defmodule FerricStore.Embedded.Subscriber do
   defp add_all(state, subscriptions) do
     with {:ok, state} <- connect(state) do
       Enum.reduce_while(subscriptions, {:ok, state}, fn subscription, {:ok, state} ->
-        case subscribe(state.place, subscription) do
-          :ok -> {:cont, {:ok, %{state | wanted: [subscription | state.wanted]}}}
+        {topic, use} = split(subscription)
+
+        case subscribe(state.place, topic, use) do
+          :ok -> {:cont, {:ok, want(state, topic, use)}}
           # A timeout closes the session.
           {:error, "TIMEOUT" <> _} = error -> {:halt, {error, disconnect(state)}}
           error -> {:halt, {error, state}}
         end
       end)
     end
-    |> then(fn {reply, state} -> {reply, schedule(%{state | wanted: Enum.uniq(state.wanted)})} end)
+    |> then(fn {reply, state} -> {reply, schedule(state)} end)
+  end
+
+  defp split({:keys, pattern, lease}), do: {{:pattern, pattern}, %{keys: lease}}
+  defp split(topic), do: {topic, %{messages: nil}}
+
+  defp want(state, topic, use),
+    do: %{state | wanted: Map.update(state.wanted, topic, use, &Map.merge(&1, use))}
+
+  defp remove_one(subscription, state) do
+    {topic, use} = split(subscription)
+
+    case Map.drop(Map.get(state.wanted, topic, %{}), Map.keys(use)) do
+      none when none == %{} -> leave(%{state | wanted: Map.delete(state.wanted, topic)}, topic)
+      others -> %{state | wanted: Map.put(state.wanted, topic, others)}
+    end
+  end
+
+  defp leave(%{place: nil} = state, _topic), do: state
+
+  # If the store refuses, a new session subscribes to what is left.
+  defp leave(state, {kind, name}) do
+    command = if kind == :channel, do: "UNSUBSCRIBE", else: "PUNSUBSCRIBE"
+
+    case Session.reply(state.place, [command, name]) do
+      {:error, _message} -> disconnect(state)
+      _confirmation -> state
+    end
   end
 
   # Gives up a session that no longer works. The signal about an overflow can come late or twice, so
@@ -130,7 +175,7 @@ defmodule FerricStore.Embedded.Subscriber do
   defp resume(state), do: state |> connect() |> elem(1) |> schedule()
 
   defp schedule(state) do
-    if state.place == nil and state.wanted != [], do: Process.send_after(self(), :resume, @pause)
+    if state.place == nil and state.wanted != %{}, do: Process.send_after(self(), :resume, @pause)
     state
   end
 
@@ -147,9 +192,11 @@ defmodule FerricStore.Embedded.Subscriber do
   defp connect(state), do: {:ok, state}
 
   defp renew(state) do
-    case Enum.find_value(state.wanted, &with(:ok <- subscribe(state.place, &1), do: nil)) do
+    failure = fn {topic, uses} -> with :ok <- subscribe(state.place, topic, uses), do: nil end
+
+    case Enum.find_value(state.wanted, failure) do
       nil ->
-        if state.wanted != [], do: send(state.subscriber, :ferric_resubscribed)
+        if state.wanted != %{}, do: send(state.subscriber, :ferric_resubscribed)
         {:ok, state}
 
       error ->
@@ -158,11 +205,11 @@ defmodule FerricStore.Embedded.Subscriber do
   end
 
   # A store that has restarted has forgotten the setting.
-  defp subscribe(place, {:keys, pattern, _lease}) do
-    with :ok <- enable_events(place), do: subscribe(place, {:pattern, pattern})
+  defp subscribe(place, topic, %{keys: _lease}) do
+    with :ok <- enable_events(place), do: subscribe(place, topic, %{})
   end
 
-  defp subscribe(place, {kind, name}) do
+  defp subscribe(place, {kind, name}, _uses) do
     case Session.reply(place, [if(kind == :channel, do: "SUBSCRIBE", else: "PSUBSCRIBE"), name]) do
       {:error, _message} = error -> error
       _confirmation -> :ok
@@ -180,21 +227,18 @@ defmodule FerricStore.Embedded.Subscriber do
   # About 1 MiB at a time, so that a steady flow does not keep requests waiting.
   defp forward(session, state) do
     with [_ | _] = messages <- Native.messages(session) do
-      ended = ended(state.wanted)
-
-      for message <- messages,
-          Enum.at(message, 1) not in ended,
-          do: tell(message, state.subscriber)
-
+      for message <- messages, wanted?(message, state.wanted), do: tell(message, state.subscriber)
       send(self(), :ferric_mail)
     end
   end
 
-  # The patterns of key events whose sandbox database is no longer the subscriber's.
-  defp ended(wanted) do
-    current = for {:keys, pattern, lease} <- wanted, Sandbox.current?(lease), do: pattern
-    for {:keys, pattern, lease} <- wanted, lease != nil, pattern not in current, do: pattern
+  # A message may have waited while its channel was left, or its sandbox database was given back.
+  defp wanted?([kind, name | _rest], wanted) do
+    uses = Map.get(wanted, {if(kind == "message", do: :channel, else: :pattern), name}, %{})
+    Enum.any?(uses, fn {_use, lease} -> Sandbox.current?(lease) end)
   end
+
+  defp wanted?(_other, _wanted), do: false
 
   defp tell(["message", channel, text], pid), do: send(pid, {:ferric_message, channel, text})
 

@@ -3,19 +3,20 @@ defmodule FerricStore.Embedded.Terms do
   Stores arbitrary Elixir terms as values.
 
   Binaries are stored unchanged, so other clients can read them. Other terms are stored in Erlang's
-  external term format, which starts with the byte 131.
+  external term format, which starts with the byte 131. `FerricStore.Term` has the other functions
+  on terms.
   """
 
   use FerricStore.Embedded.Family, group: "Elixir terms"
-  alias FerricStore.{Embedded, Error, HotCache, Telemetry}
+  alias FerricStore.{Embedded, Error, HotCache, Store, Telemetry}
   alias FerricStore.Embedded.{Argument, Deadline, Flights, Locks, Optimistic, Scope, Session}
   alias FerricStore.Embedded.Strings
 
-  @type key :: Argument.t()
+  @type key :: Argument.key()
   @type error :: Embedded.error()
 
-  @typedoc "A TTL in seconds, `:infinity` or `nil` for none, or options for `FerricStore.set/3`."
-  @type ttl :: pos_integer() | :infinity | nil | keyword()
+  @typedoc "A TTL in seconds or with its unit, `:infinity` or `nil` for none, or options for `FerricStore.set/3`."
+  @type ttl :: pos_integer() | FerricStore.Interval.t() | :infinity | nil | keyword()
 
   # In a cluster, whoever computes a key holds a lock with this prefix. If its node is lost, the
   # others wait for so many milliseconds, which is longer than a failover.
@@ -26,10 +27,12 @@ defmodule FerricStore.Embedded.Terms do
   @still_computing {:error, "TIMEOUT another process is still computing this key"}
 
   @marked 131
-  @undecodable "ERR the value is not an Erlang term, or contains atoms or functions unknown to this VM"
+  @undecodable "ERR the value is not an Erlang term, or contains atoms or functions unknown to this VM; " <>
+                 "see the option :trust_stored_terms"
 
   @doc """
-  Stores any term. Takes the options of `set/3`, such as `:ex`.
+  Stores any term. Takes the options of `set/3`, such as `:ex`. Its comparisons and `get: true`
+  work on the stored bytes: `FerricStore.Term.cas/4` and `FerricStore.Term.getset/3` work on terms.
 
       iex> FerricStore.put("user:1", %{name: "Ada", tags: [:admin]}, ex: 3600)
       :ok
@@ -49,18 +52,48 @@ defmodule FerricStore.Embedded.Terms do
       :error
 
   Plain strings written by other clients are returned as binaries. Because those clients can also
-  write encoded terms, decoding rejects atoms and functions that are unknown to this VM.
+  write encoded terms, decoding rejects atoms and functions that are unknown to this VM, such as
+  the name of a struct's field that a deploy has removed. If you trust every writer, pass
+  `trust_stored_terms: true`, here or to the store.
+
+  `fetch!/2` raises only the store's errors, and returns the same as this function. For the bare
+  term, use `fetch_term!/2`.
 
   Supports `cache: true`; see `get/2`.
   """
   @spec fetch(key(), keyword()) :: {:ok, term()} | :error | error()
   def fetch(key, options \\ []) do
-    case HotCache.read(:fetch, key, options, &decode/1) do
+    case HotCache.read(:fetch, key, without_trust(options), &decode(&1, options)) do
       nil -> :error
       {:error, message} -> {:error, message}
       term -> term
     end
   end
+
+  @doc """
+  Returns the term stored at a key. Raises `KeyError` if there is none, and `FerricStore.Error` if
+  the store returns an error. Takes the options of `fetch/2`.
+
+      iex> FerricStore.put({:user, 1}, %{name: "Ada"})
+      iex> FerricStore.fetch_term!({:user, 1})
+      %{name: "Ada"}
+  """
+  @spec fetch_term!(key(), keyword()) :: term()
+  def fetch_term!(key, options \\ []) do
+    case Error.unwrap(fetch(key, options)) do
+      {:ok, term} -> term
+      :error -> raise KeyError, key: given(key), message: "key #{inspect(given(key))} not found"
+    end
+  end
+
+  defp given(<<@marked, _rest::binary>> = key) do
+    case decode(key) do
+      {:ok, composite} when is_tuple(composite) -> composite
+      _other -> key
+    end
+  end
+
+  defp given(key), do: key
 
   @doc """
   Returns the term stored at a key. If there is none, calls `fun`, stores its result for `ttl`
@@ -127,17 +160,43 @@ defmodule FerricStore.Embedded.Terms do
   def encode(text) when is_binary(text), do: text
   def encode(term), do: :erlang.term_to_binary(term)
 
+  # The options of the call say whether the bytes are trusted, or else which store does.
   @doc false
-  @spec decode(binary() | nil) :: {:ok, term()} | nil | error()
-  def decode(<<@marked, _rest::binary>> = bytes) do
+  @spec decode(binary() | nil | error(), keyword()) :: {:ok, term()} | nil | error()
+  def decode(bytes, options \\ [trust_stored_terms: false])
+
+  def decode(<<@marked, _rest::binary>> = bytes, options) do
     {:ok, read(bytes)}
   rescue
-    ArgumentError ->
-      {:error, @undecodable}
+    ArgumentError -> if trusted?(options), do: read_trusted(bytes), else: {:error, @undecodable}
   end
 
-  def decode(text) when is_binary(text), do: {:ok, text}
-  def decode(nothing), do: nothing
+  def decode(text, _options) when is_binary(text), do: {:ok, text}
+  def decode(nothing, _options), do: nothing
+
+  @doc false
+  @spec without_trust(keyword()) :: keyword()
+  def without_trust([]), do: []
+
+  def without_trust(options) do
+    case Keyword.pop(options, :trust_stored_terms) do
+      {trust, others} when is_boolean(trust) or trust == nil -> others
+      _invalid -> raise ArgumentError, "trust_stored_terms: must be true or false"
+    end
+  end
+
+  defp trusted?(options) do
+    with nil <- options[:trust_stored_terms] do
+      {store, _db} = Embedded.place(Keyword.take(options, [:store]))
+      match?({_handle, _owner, %{trust_stored_terms: true}}, Store.entry_or_nil(store))
+    end
+  end
+
+  defp read_trusted(bytes) do
+    {:ok, :erlang.binary_to_term(bytes)}
+  rescue
+    ArgumentError -> {:error, @undecodable}
+  end
 
   defp read(bytes) do
     :erlang.binary_to_term(bytes, [:safe])
@@ -174,15 +233,17 @@ defmodule FerricStore.Embedded.Terms do
         {:error, message}
 
       :error ->
-        target = Keyword.delete(options, :cache)
-        miss(%{key: key, expiry: expiry(ttl), fun: fun, keep?: keep?, target: target})
+        request = %{key: key, expiry: expiry(ttl), fun: fun, keep?: keep?, options: options}
+        miss(Map.put(request, :target, target(options)))
     end
   end
+
+  defp target(options), do: Keyword.drop(options, [:cache, :trust_stored_terms])
 
   # What an earlier fetch in the enclosing transaction has computed, if anything.
   defp queued(key, options) do
     if Scope.transaction?() do
-      last = Embedded.at(Keyword.delete(options, :cache), &Optimistic.last_write(&1, key))
+      last = Embedded.at(target(options), &Optimistic.last_write(&1, key))
       with :unknown <- last, do: Optimistic.refuse_own_write!(key)
     end
   end
@@ -191,7 +252,7 @@ defmodule FerricStore.Embedded.Terms do
     if Scope.transaction?() do
       compute_in_transaction(request)
     else
-      with {:ok, site, flight} <- Embedded.at(request.target, &board(&1, request.key)),
+      with {:ok, site, flight} <- Embedded.at(request.target, &board(&1, request)),
            do: fly(site, flight, request)
     end
   end
@@ -212,20 +273,22 @@ defmodule FerricStore.Embedded.Terms do
   end
 
   # Waits until there is a result, or it is this process's turn to compute one.
-  defp board(site, key) do
-    case Flights.enter({site.store, site.database, key}) do
+  defp board(site, request) do
+    case Flights.enter({site.store, site.database, request.key}) do
       {:ok, flight} -> {:ok, site, flight}
       {:result, result} -> {:returned, result}
       :timeout -> @still_computing
-      :again -> board_again(Scope.site(site.store, site.db), key)
+      :again -> Scope.at(site.store, site.db, &board_again(&1, request))
     end
   end
 
-  defp board_again(site, key),
-    do: with(:error <- stored(Scope.run(site, ["GET", key])), do: board(site, key))
+  defp board_again(site, request) do
+    with :error <- stored(Scope.run(site, ["GET", request.key]), request),
+         do: board(site, request)
+  end
 
-  defp stored(reply) do
-    case decode(reply) do
+  defp stored(reply, request) do
+    case decode(reply, request.options) do
       {:ok, term} -> {:returned, term}
       missing when missing in [nil, {:error, @undecodable}] -> :error
       error -> error
@@ -244,7 +307,7 @@ defmodule FerricStore.Embedded.Terms do
   defp compute_for_cluster(site, flight, request) do
     timeout = request.target[:timeout] || :infinity
 
-    with {:ok, lock} <- Deadline.within(timeout, fn -> claim(site, request.key, 1) end) do
+    with {:ok, lock} <- Deadline.within(timeout, fn -> claim(site, request, 1) end) do
       try do
         compute(site, flight, request)
       after
@@ -254,15 +317,15 @@ defmodule FerricStore.Embedded.Terms do
   end
 
   # Waits until the key has a value, or no other node computes one.
-  defp claim(site, key, pause) do
+  defp claim(site, %{key: key} = request, pause) do
     case Locks.acquire(site, @computing <> key, :renewed, @computing_ttl, 0) do
       {:error, "LOCKED" <> _} ->
         Process.sleep(Deadline.limit(pause))
 
-        with :error <- stored(Scope.run(site, ["GET", key])) do
+        with :error <- stored(Scope.run(site, ["GET", key]), request) do
           if Deadline.passed?(),
             do: @still_computing,
-            else: claim(site, key, min(2 * pause, @longest_pause))
+            else: claim(site, request, min(2 * pause, @longest_pause))
         end
 
       # The lock only saves work, and a result that is not kept needs no space.
@@ -282,7 +345,7 @@ defmodule FerricStore.Embedded.Terms do
     Optimistic.watching(site, request.key, timeout, fn place ->
       look = fn -> Session.reply(place, ["GET", request.key]) end
 
-      with :error <- stored(Deadline.within(timeout, look)) do
+      with :error <- stored(Deadline.within(timeout, look), request) do
         result = request.fun.()
 
         keep? = request.keep?.(result)

@@ -3,26 +3,47 @@ defmodule FerricStore.HTTP.Listeners do
 
   use Supervisor
 
+  alias FerricStore.{Options, Resident}
   alias FerricStore.Server.Listener
 
   @typedoc "Builds the children for the options, or says why the port cannot be opened."
   @type children :: (map() -> {:ok, [Supervisor.child_spec()]} | {:error, String.t()})
 
+  @types [
+    store: :name,
+    name: {:optional, :name},
+    bind: {:list, :ip_address},
+    on_error: {:optional, {:function, 1}}
+  ]
+
   @doc "The child specification of a port that `module.start_link/1` starts."
   @spec child_spec(module(), keyword()) :: Supervisor.child_spec()
   def child_spec(module, options) do
     %{
-      id: {module, Keyword.get(options, :name, module)},
-      start: {module, :start_link, [options]},
+      id: {module, Keyword.get(Options.keyword!(options), :name, module)},
+      # Supervisors report what they have started, and TLS may have a passphrase.
+      start: {module, :start_link, [Resident.conceal(options)]},
       type: :supervisor
     }
   end
 
   @doc "Starts Cowboy and the children. If that fails, `:on_error` is called with the reason."
-  @spec start_link(keyword(), defaults :: keyword(), children()) :: Supervisor.on_start()
-  def start_link(options, defaults, children) do
-    options = options |> Keyword.validate!(defaults) |> Map.new()
+  @spec start_link(keyword() | (() -> keyword()), keyword(), Options.schema(), children()) ::
+          Supervisor.on_start()
+  def start_link(options, defaults, types, children) when is_function(options, 0),
+    do: start_link(options.(), defaults, types, children)
 
+  def start_link(options, defaults, types, children) do
+    options = Options.validate!(options, defaults, @types ++ types)
+
+    # Before the port is tried, which the first one has.
+    case options.name && GenServer.whereis(options.name) do
+      nil -> start(options, children)
+      pid -> {:error, {:already_started, pid}}
+    end
+  end
+
+  defp start(options, children) do
     with :ok <- Listener.start_library(:cowboy, "~> 2.9"),
          {:ok, children} <- children.(options) do
       Supervisor.start_link(__MODULE__, children, name: options.name)

@@ -27,6 +27,26 @@ defmodule FerricStore.Native.Library do
     end
   end
 
+  @doc "Loads the library unless it is loaded, and says why that fails."
+  @spec check() :: :ok | {:error, {:native_library, String.t()}}
+  def check do
+    case Code.ensure_loaded(FerricStore.Native) do
+      {:module, _module} ->
+        :ok
+
+      {:error, reason} ->
+        {:error,
+         {:native_library,
+          "FerricStore cannot load its native library: " <>
+            "#{:persistent_term.get(__MODULE__, reason)}. The file must be in the application's " <>
+            "priv/native directory, which an escript lacks, and be built for this system"}}
+    end
+  end
+
+  @doc "Keeps the cause for `check/0`. The code server reports only that `on_load` has failed."
+  @spec note_failure(charlist()) :: :ok
+  def note_failure(text), do: :persistent_term.put(__MODULE__, to_string(text))
+
   @doc "Compiles the module, with a stub for each function and `load_nif/1`."
   @spec compile([{atom(), arity()}]) :: {module(), binary()}
   def compile(nifs) do

@@ -42,7 +42,8 @@ await(Module) ->
 
 await(Module, Polls) ->
     case code:ensure_loaded(Module) of
-        {error, Reason} when Reason =/= embedded, Polls > 0 ->
+        %% A native library that cannot be loaded is not a module that is being compiled.
+        {error, Reason} when Reason =/= embedded, Reason =/= on_load_failure, Polls > 0 ->
             receive after ?POLL_INTERVAL_MS -> await(Module, Polls - 1) end;
         _ ->
             ok

@@ -72,9 +72,12 @@ defmodule FerricStore.Server.Listener do
     Process.exit(pid, {:shutdown, :disconnected})
   end
 
-  # Ranch would report a place that is taken as a failure of several of its processes. Trying it first leaves one sentence to be
-  # said about it.
-  defp try_place(place, buffers) do
+  @doc """
+  Checks that a place is free. Ranch would report one that is taken as a failure of several of its
+  processes, and this leaves one sentence about it.
+  """
+  @spec try_place(Address.t(), ListeningSocket.buffers()) :: :ok | {:error, String.t()}
+  def try_place(place, buffers) do
     with {:ok, socket} <- ListeningSocket.open(place, buffers), do: :gen_tcp.close(socket)
   end
 

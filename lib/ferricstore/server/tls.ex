@@ -53,10 +53,24 @@ defmodule FerricStore.Server.Tls do
 
   @ciphers [:aes_256_gcm, :aes_128_gcm, :chacha20_poly1305]
 
+  @doc false
+  @spec option_type(port_type :: FerricStore.Options.type()) :: FerricStore.Options.type()
+  def option_type(port_type) do
+    {:optional,
+     {:nested,
+      port: port_type,
+      cert_file: :path,
+      key_file: {:secret, :path},
+      key_file_pass: {:secret, {:optional, :string}},
+      ca_file: {:optional, :path},
+      auth_clients: {:one_of, [:yes, :optional, :no, nil]},
+      protocols: {:optional, {:list, {:one_of, @defaults.protocols}}}}}
+  end
+
   @doc "Reads and checks the files."
   @spec read(settings()) :: {:ok, credentials()} | {:error, refusal()}
   def read(settings) do
-    settings = Map.merge(@defaults, settings)
+    settings = Map.merge(@defaults, Map.reject(settings, &is_nil(elem(&1, 1))))
 
     with {:ok, [certificate | _] = chain} <- certificates(:cert_file, settings.cert_file),
          {:ok, key} <- private_key(settings),

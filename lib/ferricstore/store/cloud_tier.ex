@@ -2,13 +2,20 @@ defmodule FerricStore.Store.CloudTier do
   @moduledoc false
   # The store option `:cloud_tier`, and the tier's metrics.
 
-  alias FerricStore.{Native, Resident, Store}
+  alias FerricStore.{Native, Options, Resident, Store}
 
   @settings [
     location: {"FERRICSTORE_CLOUD_TIER", :cloud_tier},
     local_limit: {"FERRICSTORE_CLOUD_TIER_LOCAL_LIMIT", :cloud_tier_local_limit},
     timeout: {"FERRICSTORE_CLOUD_TIER_TIMEOUT", :cloud_tier_timeout},
     delete_delay: {"FERRICSTORE_CLOUD_TIER_DELETE_DELAY", :cloud_tier_delete_delay}
+  ]
+
+  @number {:optional, {:either, [{:integer, 0..(2 ** 63 - 1)}, :string]}}
+  @types [
+    cloud_tier:
+      {:nested,
+       location: {:secret, :string}, local_limit: @number, timeout: @number, delete_delay: @number}
   ]
 
   # From this limit on, a cluster's usual segments of 16 MiB are small enough.
@@ -48,8 +55,10 @@ defmodule FerricStore.Store.CloudTier do
              options[:location] != "",
            do: raise(ArgumentError, "cloud_tier: must be a keyword list with a :location string")
 
+    %{cloud_tier: options} = Options.validate!([cloud_tier: options], [], @types)
+
     variables =
-      for {key, value} <- Keyword.validate!(options, Keyword.keys(@settings)),
+      for {key, value} <- options,
           do: {elem(@settings[key], 0), to_string(value)}
 
     case Native.load_settings(variables) do
@@ -72,7 +81,7 @@ defmodule FerricStore.Store.CloudTier do
         []
 
       tier ->
-        bucket = %{cloud_tier: tier, s3: Store.s3_settings(store[:s3] || [])}
+        bucket = %{cloud_tier: tier, s3: Store.Options.s3_settings(store[:s3] || [])}
         [bucket: Resident.conceal(bucket)] ++ segment_size(tier.local_limit)
     end
   end

@@ -9,6 +9,7 @@ defmodule FerricStore.Store.Messenger do
 
   alias FerricStore.{Resident, Store}
   alias FerricStore.Server.Listener
+  alias FerricStore.Store.Names
 
   @behaviour Resident
 
@@ -17,23 +18,20 @@ defmodule FerricStore.Store.Messenger do
   def start_link(store) do
     # Ahead of the connections: they wait for what it has to say.
     messenger = :proc_lib.spawn_opt(Resident, :loop, [__MODULE__, nil], [:link, priority: :high])
-    Process.register(messenger, name(store))
+    Names.register(store, __MODULE__, messenger)
     {:ok, messenger}
   end
 
   @doc "The messenger of a store."
-  @spec of(Store.name()) :: pid()
-  def of(store), do: Process.whereis(name(store))
-
-  defp name(store), do: Module.concat(__MODULE__, store)
+  @spec of(Store.name()) :: pid() | nil
+  def of(store), do: Names.whereis(store, __MODULE__)
 
   @doc """
   Returns when everything that the engine has said so far has been passed on. A store that is closed waits for this
   before it ends: somebody may wait for the last news.
   """
-  @spec flush(Store.name()) :: :ok
-  def flush(store) do
-    messenger = of(store)
+  @spec flush(pid()) :: :ok
+  def flush(messenger) do
     monitor = Process.monitor(messenger)
     send(messenger, {:flush, self(), monitor})
 

@@ -10,11 +10,11 @@ defmodule FerricStore.Store.Supervisor do
   They start in this order, stop in the reverse one, and end together: a store that was opened anew is another one. Whether it is, is
   up to the supervisor above.
 
-  Arguments are functions that return them, since supervisors report what they have started, and there may be a password among them.
+  This process has the store's name, so a second start returns `{:error, {:already_started, pid}}`.
   """
 
   alias FerricStore.Store
-  alias FerricStore.Store.{Audit, Messenger}
+  alias FerricStore.Store.{Audit, Messenger, Names}
 
   @behaviour :supervisor
 
@@ -26,21 +26,25 @@ defmodule FerricStore.Store.Supervisor do
   def shutdown_timeout, do: @shutdown_timeout
 
   @doc "Starts the processes of a store."
-  @spec start_link(Store.name(), (() -> map()), Audit.sink() | nil) :: Supervisor.on_start()
-  def start_link(name, state, audit) do
-    case :supervisor.start_link(__MODULE__, {name, state, audit}) do
+  @spec start_link(map()) :: Supervisor.on_start()
+  def start_link(state) do
+    case Supervisor.start_link(__MODULE__, {state, self()}, name: Names.supervisor(state.name)) do
       {:error, {:shutdown, {:failed_to_start_child, _child, reason}}} -> {:error, reason}
       started -> started
     end
   end
 
   @impl :supervisor
-  def init({name, state, audit}) do
+  def init({%{name: name, audit: audit} = state, parent}) do
+    # For a cluster node, the supervisor that matters is the application's.
+    if parent != Process.whereis(FerricStore.Cluster.Member), do: Names.put_parent(name, parent)
+    Names.await_exits([Store.whereis(name), Messenger.of(name)])
+
     children = [
       %{id: Messenger, start: {Messenger, :start_link, [name]}},
       %{
         id: Store,
-        start: {Store, :start_owner, [name, state]},
+        start: {Store, :start_owner, [state]},
         restart: :temporary,
         significant: true,
         shutdown: @shutdown_timeout

@@ -14,6 +14,7 @@ mod logging;
 mod memory;
 mod metrics;
 mod network;
+mod parameters;
 mod platform;
 mod process;
 mod settings;

@@ -21,6 +21,43 @@ defmodule FerricStore.Embedded.MessagesTest do
     refute_received {:ferric_message, _, _}
   end
 
+  test "a process leaves one channel or pattern and keeps the others, also after a restart" do
+    store = start_store(data_dir: :memory)
+    at = [store: store]
+    :ok = FerricStore.subscribe(["a", "b"], at)
+    :ok = FerricStore.psubscribe(["p*", "q*"], at)
+    for pattern <- ["j*", "k*"], do: :ok = FerricStore.subscribe_keys(pattern, at)
+    assert FerricStore.unsubscribe(["a", "never"], at) == :ok
+    assert FerricStore.unsubscribe([], at) == :ok
+    assert FerricStore.punsubscribe("p*", at) == :ok
+    assert Enum.map(~w(a b p q), &FerricStore.publish(&1, "", at)) == [0, 1, 0, 1]
+
+    :ok = stop_supervised(store)
+    assert FerricStore.unsubscribe_keys("j*", at) == :ok
+    start_store(name: store, data_dir: :memory)
+    assert_receive :ferric_resubscribed
+    assert Enum.map(~w(a b p q), &FerricStore.publish(&1, "", at)) == [0, 1, 0, 1]
+    for key <- ["j", "k"], do: :ok = FerricStore.set(key, 1, at)
+    assert_receive {:ferric_event, key, "set"}
+    assert key == "k"
+  end
+
+  test "joining a channel takes no more work when the process has joined thousands" do
+    store = start_store(data_dir: :memory)
+    :ok = FerricStore.subscribe("first", store: store)
+    subscriber = Process.get({FerricStore.Embedded.Subscriber, store})
+
+    reductions = fn channels ->
+      {:reductions, before} = Process.info(subscriber, :reductions)
+      for channel <- channels, do: :ok = FerricStore.subscribe(channel, store: store)
+      elem(Process.info(subscriber, :reductions), 1) - before
+    end
+
+    early = reductions.(1..1_000)
+    reductions.(1_001..4_000)
+    assert reductions.(4_001..5_000) < 2 * early
+  end
+
   test "unsubscribing takes effect before the session is garbage collected" do
     store = start_store(data_dir: :memory)
     :ok = FerricStore.subscribe("a", store: store)

@@ -34,7 +34,7 @@ defmodule FerricStore.Adapters.Cache do
   def fetch(cache, key), do: read(cache, names(cache, key))
 
   defp read(cache, names),
-    do: names |> FerricStore.mget!(cache.target) |> Enum.find(& &1) |> decode()
+    do: names |> FerricStore.mget!(cache.target) |> Enum.find(& &1) |> decode(cache)
 
   @spec has_key?(t(), term()) :: boolean()
   def has_key?(cache, key), do: fetch(cache, key) != :error
@@ -111,7 +111,10 @@ defmodule FerricStore.Adapters.Cache do
   @spec take(t(), term()) :: {:ok, term()} | :error
   def take(cache, key),
     do:
-      cache |> adopt(key, "taking a cache entry") |> FerricStore.getdel!(cache.target) |> decode()
+      cache
+      |> adopt(key, "taking a cache entry")
+      |> FerricStore.getdel!(cache.target)
+      |> decode(cache)
 
   @spec expire(t(), term(), timeout()) :: boolean()
   def expire(cache, key, ttl) do
@@ -196,7 +199,7 @@ defmodule FerricStore.Adapters.Cache do
     |> Stream.flat_map(fn name ->
       size = byte_size(cache.prefix)
 
-      case Terms.decode(binary_part(name, size, byte_size(name) - size)) do
+      case Terms.decode(binary_part(name, size, byte_size(name) - size), cache.target) do
         {:ok, key} -> [TermKey.restore(key)]
         {:error, _undecodable} -> []
       end
@@ -218,7 +221,7 @@ defmodule FerricStore.Adapters.Cache do
       |> Enum.zip(names)
       |> Enum.flat_map_reduce(values, fn {key, names}, values ->
         {own, rest} = Enum.split(values, length(names))
-        {for({:ok, value} <- [decode(Enum.find(own, & &1))], do: {key, value}), rest}
+        {for({:ok, value} <- [decode(Enum.find(own, & &1), cache)], do: {key, value}), rest}
       end)
 
     entries
@@ -247,10 +250,10 @@ defmodule FerricStore.Adapters.Cache do
   defp encode(number) when is_integer(number), do: Integer.to_string(number)
   defp encode(term), do: :erlang.term_to_binary(term)
 
-  defp decode(nil), do: :error
+  defp decode(nil, _cache), do: :error
 
-  defp decode(bytes) do
-    case Terms.decode(bytes) do
+  defp decode(bytes, cache) do
+    case Terms.decode(bytes, cache.target) do
       {:ok, ^bytes} -> {:ok, integer_or_text(bytes)}
       {:ok, term} -> {:ok, term}
       {:error, _undecodable} -> :error

@@ -73,6 +73,11 @@ defmodule FerricStore.Server.Tls.Ports do
     end
   end
 
+  @doc "Ends the process that holds the key, after the ports have been closed with their network."
+  @spec retire(t()) :: :ok
+  def retire(%{certifier: nil}), do: :ok
+  def retire(ports), do: Certifier.retire(ports.certifier)
+
   @doc "Reloads files that have changed. If they do not match, the next change may complete them."
   @spec reload(t()) :: t()
   def reload(%{open: []} = ports), do: ports
