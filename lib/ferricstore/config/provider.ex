@@ -14,7 +14,11 @@ defmodule FerricStore.Config.Provider do
 
   @impl Config.Provider
   @spec load(keyword(), nil) :: keyword()
-  def load(config, nil), do: Config.Reader.merge(config, read())
+  def load(config, nil) do
+    # `eval` boots without it, and loading it later would undo the expression's `put_env` calls.
+    _loaded = Application.load(:ferricstore)
+    Config.Reader.merge(config, read())
+  end
 
   @doc "Returns the configuration of each application, or halts the VM if a setting is invalid."
   @spec read() :: keyword(keyword())
