@@ -7,12 +7,13 @@ import sys
 import tempfile
 
 import cluster
+import embedding
 import getting_started
 import single_server
 from machines import CHECKOUT, Network
 from pages import Page
 
-PAGES = ("getting-started/*.md", "operations/*.md", "guides/search.md")
+PAGES = ("getting-started/*.md", "operations/*.md", "guides/embedding.md", "guides/search.md")
 UNCHECKED_PAGES = {
     "deployment": "it needs Docker, Kubernetes and systemd; see the steps images and package",
 }
@@ -20,6 +21,7 @@ SCENARIOS = (
     getting_started.quickstart,
     getting_started.first_cluster,
     getting_started.elixir,
+    embedding.guide,
     single_server.backup,
     single_server.damage,
     single_server.object_storage,

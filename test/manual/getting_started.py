@@ -1,8 +1,9 @@
 """Scenarios for docs/getting-started."""
 
+import pathlib
 import re
 
-from machines import CHECKOUT, Network
+from machines import CHECKOUT, Machine, Network, Terminal
 from pages import Example, Page
 
 
@@ -47,10 +48,9 @@ def first_cluster(network: Network, pages: dict[str, Page]) -> None:
     server.interrupt()
 
 
-def elixir(network: Network, pages: dict[str, Page]) -> None:
-    dependency, children, session = pages["elixir"].section("Using FerricStore from Elixir")
-    machine = network.add_machine()
-    shell, project = machine.terminal("/tmp"), machine.root / "tmp/shop"
+def new_application(machine: Machine) -> tuple[Terminal, pathlib.Path]:
+    """Runs `mix new shop` next to the checkout. Returns a terminal in it, and its directory."""
+    shell = machine.terminal("/tmp")
     shell.run(
         f"ln -s '{CHECKOUT}' ferricstore",
         # The step `dependency` tests the build with Cargo, which takes minutes.
@@ -60,6 +60,17 @@ def elixir(network: Network, pages: dict[str, Page]) -> None:
         "mix new shop --sup",
         "cd shop",
     )
+    return shell, machine.root / "tmp/shop"
+
+
+def with_assertions(code: str) -> str:
+    """Turns each `EXPRESSION #=> VALUE` into an assertion."""
+    return re.sub(r"(?m)^(.+)#=>(.+)$", r"assert (\1) === (\2)", code)
+
+
+def elixir(network: Network, pages: dict[str, Page]) -> None:
+    dependency, children, session = pages["elixir"].section("Using FerricStore from Elixir")
+    shell, project = new_application(network.add_machine())
 
     def edit(file: str, pattern: str, example: Example) -> None:
         source = (project / file).read_text()
@@ -70,7 +81,7 @@ def elixir(network: Network, pages: dict[str, Page]) -> None:
 
     edit("mix.exs", r"defp deps do.*?\n  end\n", dependency)
     edit("lib/shop/application.ex", r"children = \[.*?\]\n", children)
-    assertions = re.sub(r"(?m)^(.+)#=>(.+)$", r"assert (\1) === (\2)", session.text)
+    assertions = with_assertions(session.text)
     (project / "session.exs").write_text(f"import ExUnit.Assertions\n{assertions}")
     shell.run("mix run session.exs")
     session.has_run = True
