@@ -45,6 +45,15 @@ defmodule FerricStore.Embedded.SearchTest do
     assert {:error, _} = search.("@stars:[$value 0]", "0 9] | @stars:[0")
   end
 
+  # Query builders put parentheses around each pair of conditions, and Redis Stack takes 200.
+  test "a filter that is combined from 200 conditions one at a time is accepted" do
+    :ok = FerricStore.create_index("orders", shop: :tag)
+    for shop <- [1, 200, 201], do: FerricStore.hset("#{shop}", %{"shop" => "s#{shop}"})
+    query = 1..200 |> Enum.map(&"@shop:{s#{&1}}") |> Enum.reduce(&"(#{&2} | #{&1})")
+
+    assert Enum.sort(keys(FerricStore.search("orders", query))) == ["1", "200"]
+  end
+
   test "mistakes in the arguments are named" do
     assert_raise ArgumentError, ~r/:limt/, fn -> FerricStore.search("i", "*", limt: 1) end
 

@@ -1,0 +1,132 @@
+"""The program of `scripts/check budget`: PROGRAM DIRECTORY [SCENARIO]...
+
+Each scenario needs more data than a default test can afford.
+"""
+
+import random
+import struct
+import sys
+import time
+from collections import Counter
+from collections.abc import Callable
+from pathlib import Path
+
+from support import TIMEOUT_S, Client, Server, seed, wait_until
+
+MIB = 1 << 20
+QUERY_TIMEOUT = ("TIMEOUT", 1000 * TIMEOUT_S)
+# The VM, the program's code and the allocator's reserves, which the budget does not count.
+RUNTIME_BYTES = 160 * MIB
+
+
+def expect(condition: bool, problem: str) -> None:
+    if not condition:
+        raise SystemExit(problem)
+
+
+def start(server: Server, budget_mib: int) -> Client:
+    server.configure(max_memory=f"{budget_mib}mb")
+    return server.launch().connect()
+
+
+def aggregation_covers_more_documents_than_a_reply_may_have(server: Server) -> None:
+    documents, batch, colors = 1_005_000, 5000, ["blue", "green", "red"]
+    client = start(server, 768)
+    client("FT.CREATE", "items", "SCHEMA", "color", "TAG", "SORTABLE")
+    add = "for n = ARGV[1], ARGV[2] do redis.call('HSET', n, 'color', ARGV[3 + n % 3]) end"
+    for first in range(0, documents, batch):
+        client("EVAL", add, 0, first, first + batch - 1, *colors)
+
+    query = ("FT.AGGREGATE", "items", "*", *QUERY_TIMEOUT)
+    _, *groups = client(*query, "GROUPBY", 1, "@color", "REDUCE", "COUNT", 0)
+    counts = {group[1]: int(group[3]) for group in groups}
+    expect(counts == dict.fromkeys(colors, documents // 3), f"the counts are {counts}")
+
+    seen: Counter[str] = Counter()
+    page, cursor = client(*query, "LOAD", 1, "@color", "WITHCURSOR", "COUNT", 50_000)
+    while True:
+        seen.update(row[1] for row in page[1:])
+        if cursor == 0:
+            break
+        page, cursor = client("FT.CURSOR", "READ", "items", cursor)
+    expect(seen == counts, f"the cursor has returned {seen}")
+
+
+def vector_cache_evicts_when_maxmemory_equals_the_budget(server: Server) -> None:
+    """The index fills its share of the budget before the data reaches maxmemory."""
+    budget_mib, dimensions, rng = 32, 1024, random.Random(seed())
+    client = start(server, budget_mib)
+    client("CONFIG", "SET", "maxmemory", budget_mib * MIB, "maxmemory-policy", "allkeys-lru")
+    field = ("TYPE", "FLOAT32", "DIM", dimensions, "DISTANCE_METRIC", "L2")
+    client("FT.CREATE", "answers", "SCHEMA", "question", "VECTOR", "FLAT", len(field), *field)
+    vector = struct.pack(f"<{dimensions}f", *(rng.random() for _ in range(dimensions)))
+    entries = 2 * budget_mib * MIB // len(vector)
+    for first in range(0, entries, 64):
+        # A refusal raises an error.
+        client.pipeline([("HSET", n, "question", vector) for n in range(first, first + 64)])
+    kept = client("DBSIZE")
+    expect(entries // 8 < kept < entries // 2, f"{kept} of {entries} entries are left")
+
+
+def query_for_one_field_of_cold_documents_keeps_to_the_budget(server: Server) -> None:
+    budget_mib, documents, rng = 32, 4000, random.Random(seed())
+    client = start(server, budget_mib)
+    client("FT.CREATE", "photos", "SCHEMA", "album", "TAG")
+    for first in range(0, documents, 50):
+        fields = ((n, rng.randbytes(64 << 10)) for n in range(first, first + 50))
+        client.pipeline([("HSET", n, "album", "a", "likes", n, "image", it) for n, it in fields])
+    process = Path("/proc") / client.info("server")["process_id"]
+    # This resets the peak of the resident memory.
+    (process / "clear_refs").write_text("5")
+
+    options = ("RETURN", 1, "likes", "LIMIT", 0, documents, *QUERY_TIMEOUT)
+    _, *hits = client("FT.SEARCH", "photos", "@album:{a}", *options)
+    found = dict(zip(hits[::2], hits[1::2]))
+    expect(found == {str(n): ["likes", str(n)] for n in range(documents)}, "the hits are wrong")
+    peak = int((process / "status").read_text().partition("VmHWM:")[2].split()[0]) << 10
+    expect(peak < budget_mib * MIB + RUNTIME_BYTES, f"the peak is {peak // MIB} MiB")
+
+
+def unused_hash_with_pages_frees_its_expired_fields_after_a_restart(server: Server) -> None:
+    fields, rng = range(1500), random.Random(seed())
+    client = start(server, 16)
+    client("HSET", "carts", "permanent", 1)
+    for field in fields:
+        client("HSET", "carts", field, rng.randbytes(16 << 10))
+    wait_until("the hash has pages", lambda: client.info("everything")["page_bytes"] != "0")
+    stored = int(client.info("everything")["data_bytes"])
+    # A kill takes far less time, so the fields expire after it.
+    expiry = int(time.time()) + 5
+    client("HEXPIREAT", "carts", expiry, "FIELDS", len(fields), *fields)
+    server.kill()
+
+    client = server.launch().connect()
+
+    def is_freed() -> bool:
+        return int(client.info("everything")["data_bytes"]) < stored // 4
+
+    wait_until("the expired fields are freed", is_freed, interval=0.2)
+    expect(client("HKEYS", "carts") == ["permanent"], "the hash has the wrong fields")
+
+
+SCENARIOS: dict[str, Callable[[Server], None]] = {
+    "aggregation": aggregation_covers_more_documents_than_a_reply_may_have,
+    "eviction": vector_cache_evicts_when_maxmemory_equals_the_budget,
+    "cold-query": query_for_one_field_of_cold_documents_keeps_to_the_budget,
+    "field-expiry": unused_hash_with_pages_frees_its_expired_fields_after_a_restart,
+}
+
+
+def main(program: str, directory: str, *names: str) -> None:
+    expect(set(names) <= set(SCENARIOS), f"the scenarios are: {', '.join(SCENARIOS)}")
+    for name in names or SCENARIOS:
+        print(f"== {SCENARIOS[name].__name__.replace('_', ' ')}", flush=True)
+        server = Server(program, f"{directory}/{name}")
+        try:
+            SCENARIOS[name](server)
+        finally:
+            server.kill()
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
