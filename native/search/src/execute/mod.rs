@@ -124,10 +124,9 @@ impl<'a> Execution<'a> {
     /// All matches with their scores. They are in the order of their changes if that matters.
     fn all(&self, matches: &RoaringBitmap, evidence: &Evidence) -> Result<(Vec<DocId>, Vec<f64>)> {
         self.meter.spend(matches.len() as usize)?;
-        let (mut ids, scores) =
-            (Vec::with_capacity(matches.len() as usize), self.scores(matches, evidence)?);
-        // Internal iteration is several times as fast as `extend`.
-        matches.iter().for_each(|id| ids.push(id));
+        let (mut ids, mut rest) = (Vec::with_capacity(matches.len() as usize), matches.iter());
+        std::iter::from_fn(|| rest.next_range()).for_each(|range| ids.extend(range));
+        let scores = self.scores(matches, evidence)?;
         let sequence = |id: &DocId| self.index.table.sequence(*id);
         if !matches!(&self.plan.output, Output::Rows { steps, .. } if depends_on_order(steps)) {
             return Ok((ids, scores));

@@ -1,9 +1,11 @@
 //! The distinct tags or words of a field, each with the documents that contain it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use hashbrown::HashTable;
 use roaring::RoaringBitmap;
 
 use super::column::Column;
@@ -14,8 +16,8 @@ use crate::schema::Stemming;
 /// The number of a term in its dictionary. Numbers of removed terms are used again.
 pub(crate) type TermId = u32;
 
-/// Estimated bytes per term beyond its text: its slot, and its share of a tree node.
-const TERM_BYTES: usize = Column::<Term>::SLOT_BYTES + SHARED_BYTES + 36;
+/// Estimated bytes per term beyond its text: its slot, and its shares of a tree node and a table.
+const TERM_BYTES: usize = Column::<Term>::SLOT_BYTES + SHARED_BYTES + 44;
 
 /// Estimated bytes per stem beyond its text.
 const STEM_BYTES: usize = ALLOCATION_BYTES + 44;
@@ -66,6 +68,9 @@ struct Term {
 pub(crate) struct Dictionary {
     terms: Column<Term>,
     ids: BTreeMap<Arc<[u8]>, TermId>,
+    /// The same terms by their hashes. A lookup in the tree compares dozens of texts.
+    by_hash: HashTable<TermId>,
+    hasher: RandomState,
     free: Vec<TermId>,
     /// In a stemmed field, the terms that differ from their stem. Stems have no postings of their
     /// own: a query takes the union of their terms.
@@ -100,7 +105,7 @@ impl Dictionary {
     }
 
     pub fn find(&self, text: &[u8]) -> Option<TermId> {
-        self.ids.get(text).copied()
+        self.by_hash.find(self.hasher.hash_one(text), |term| **self.text(*term) == *text).copied()
     }
 
     pub fn text(&self, term: TermId) -> &Arc<[u8]> {
@@ -155,6 +160,8 @@ impl Dictionary {
             }
             self.ids.insert(text.clone(), term);
             self.terms.set(term, Term { text, postings: Postings::None });
+            let hash = |term: &TermId| self.hasher.hash_one(&*self.terms.get(*term).text);
+            self.by_hash.insert_unique(hash(&term), term, hash);
             term
         })
     }
@@ -188,6 +195,9 @@ impl Dictionary {
         }
         let text = self.terms.take(term).text;
         self.ids.remove(&text);
+        if let Ok(entry) = self.by_hash.find_entry(self.hasher.hash_one(&*text), |it| *it == term) {
+            entry.remove();
+        }
         self.free.push(term);
         self.bytes -= TERM_BYTES + text.len();
         if let Some((language, stems)) = &mut self.stems

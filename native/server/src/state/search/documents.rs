@@ -12,6 +12,7 @@ use ferric_search::{KeyType, Source};
 use ferric_values::hash::{Field, Hash, Live};
 use ferric_values::json::{Document, Json};
 use ferric_values::{Collection, StoredValue};
+use smallvec::SmallVec;
 
 /// How long one attempt to lock a shard takes at most; see [`retry_while_locked`].
 const SHARD_TIMEOUT: Duration = Duration::from_millis(1);
@@ -286,8 +287,10 @@ impl Reader<'_> {
             let Fields::Named(names) = fields else { return Ok(None) };
             let taken = with_elements::<Hash, _>(Some(entry), &mut pages, |hash| {
                 let Some(live) = hash.map(|hash| hash.view.live(now_ms)) else { return Ok(None) };
-                let len = value_bytes(live, names);
-                let copy = || (Taken::Copied(copy_hash(&entry, live, fields)), len);
+                // A lookup in pages is too slow to repeat.
+                let found: SmallVec<[_; 4]> = named_fields(live, names).collect();
+                let len: usize = found.iter().map(|(_, field)| field.value.len()).sum();
+                let copy = || (Taken::Copied(copy_fields(&entry, live, Some(found))), len);
                 Ok((len <= MAX_LOCKED_COPY_BYTES).then(copy))
             });
             return match taken {
@@ -308,7 +311,7 @@ impl Reader<'_> {
                 let live = StoredValue::<Hash>::of(entry)?.view.live(now_ms);
                 match live.bytes() {
                     small @ ..=SMALL_HASH_BYTES => small,
-                    _ => value_bytes(live, names),
+                    _ => named_fields(live, names).map(|(_, field)| field.value.len()).sum(),
                 }
             }
             _ => entry.image_len(),
@@ -379,13 +382,25 @@ fn read_paged(
     })?
 }
 
-fn value_bytes(live: Live<'_>, names: &[Box<[u8]>]) -> usize {
-    names.iter().filter_map(|name| live.get(name)).map(|field| field.value.len()).sum()
+fn named_fields<'n, 'v>(
+    live: Live<'v>,
+    names: &'n [Box<[u8]>],
+) -> impl Iterator<Item = (&'n [u8], Field<'v>)> {
+    names.iter().filter_map(move |name| Some((&**name, live.get(name)?)))
 }
 
-/// `None` if all fields have expired. The cost depends only on the chosen fields, unless the hash
-/// has none of them and others expire.
 fn copy_hash(entry: &Entry<'_>, live: Live<'_>, fields: &Fields) -> Option<Value> {
+    let names = if let Fields::Named(names) = fields { Some(names) } else { None };
+    copy_fields(entry, live, names.map(|names| named_fields(live, names)))
+}
+
+/// Copies the chosen fields, or else all. `None` if all fields have expired. The cost depends only
+/// on the chosen fields, unless the hash has none of them and others expire.
+fn copy_fields<'n, 'v>(
+    entry: &Entry<'_>,
+    live: Live<'_>,
+    chosen: Option<impl IntoIterator<Item = (&'n [u8], Field<'v>)>>,
+) -> Option<Value> {
     let (mut bytes, mut ends, mut field_expiry_ms) = (Vec::new(), Vec::new(), None);
     let mut add = |name: &[u8], field: Field<'_>| {
         if field.expiry_ms != 0 {
@@ -396,11 +411,9 @@ fn copy_hash(entry: &Entry<'_>, live: Live<'_>, fields: &Fields) -> Option<Value
             ends.push(bytes.len());
         }
     };
-    match fields {
-        Fields::All => live.for_each(add),
-        Fields::Named(names) => {
-            names.iter().for_each(|name| live.get(name).into_iter().for_each(|it| add(name, it)));
-        }
+    match chosen {
+        None => live.for_each(add),
+        Some(chosen) => chosen.into_iter().for_each(|(name, field)| add(name, field)),
     }
     if ends.is_empty() {
         if live.is_empty() {
