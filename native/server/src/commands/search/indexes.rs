@@ -15,7 +15,7 @@ use ferric_values::pattern::is_option;
 
 use super::{
     DEFAULT_TIMEOUT, accept, change_definitions, deadline, fault_of, find, permit, permit_stored,
-    replies_with_part, view_request, wait_for_build,
+    replies_with_part, view_request, wait_for_build, without_relay_mark,
 };
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::state::search::definitions::{self, CORRUPT, StoredIndex, resolve};
@@ -87,6 +87,10 @@ fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `FT.ALTER index SCHEMA ADD field ...`. The result is a new index under the same name.
 fn alter(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    if without_relay_mark(ctx, args, 5).1 {
+        ctx.reply.ok();
+        return Ok(());
+    }
     let search = ctx.caller.server.search();
     change_definitions(ctx, |ctx, stored| {
         let old = resolve(stored, ctx.db, args[1]).ok_or(Fault::error(UNKNOWN_INDEX))?.clone();

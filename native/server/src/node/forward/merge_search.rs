@@ -29,7 +29,8 @@ const IN_ARRAY: &[u8] = b"*1\r\n";
 /// Begins a part of FT.INFO for an alias: the name of the index, and the part itself.
 const WITH_NAME: &[u8] = b"*2\r\n";
 const NOT_A_PART: &str = "TRYAGAIN a group has yet to learn that the cluster has been split";
-const IN_SOME_GROUPS: &[u8] = b" in some groups; repeat FT.CREATE or FT.DROPINDEX\r\n";
+const IN_SOME_GROUPS: &[u8] =
+    b" in some groups; repeat FT.CREATE, FT.ALIASUPDATE or FT.DROPINDEX\r\n";
 
 /// Whether a command's replies are merged here, which takes too long for a connection's thread.
 pub(super) fn applies_to(entry: &CommandEntry) -> bool {

@@ -4,6 +4,9 @@
 //! client's cursor, which merges their pages. An ID names a slot of its group, so the client can
 //! read on any node. That node holds no state between two commands: it does what the merging leader
 //! asks for, until the leader has a reply.
+//!
+//! `FT.ALTER` also takes two steps: it first asks whether all groups know the command. Otherwise
+//! their definitions would come to differ, and nodes of release 0.2.0 could not query the index.
 
 use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
@@ -17,6 +20,9 @@ use super::round::{encode, replies_in};
 use crate::state::search::cursors::slot_of_cursor;
 use crate::state::search::merged::{CLOSE, FETCH, PAGE, RELAYED, ROWS, SOURCES};
 
+const NOT_UPGRADED: &[u8] =
+    b"-ERR FT.ALTER needs release 0.3.0 on the leaders of all groups; finish the upgrade first\r\n";
+
 /// A command for the owner of a slot, or else for all groups.
 pub(super) struct Errand {
     pub(super) slot: Option<u16>,
@@ -27,12 +33,14 @@ pub(super) struct Errand {
 pub(super) enum Next {
     Send(Vec<Errand>),
     Reply(Vec<u8>),
-    /// A group runs release 0.2.0. The command is sent as it is, and its reply has all rows.
+    /// The client's command goes to all groups as it is. A cursor's reply then has all rows.
     SendUnchanged,
 }
 
 /// What the awaited replies are.
 enum Phase {
+    /// Whether the groups know `FT.ALTER`.
+    Probing,
     /// The IDs of the groups' cursors.
     Opening,
     /// The merging leader's reply, or its request.
@@ -59,6 +67,7 @@ impl Relay {
             "ft.aggregate" if args[3..].iter().any(|it| is_option(it, "WITHCURSOR")) => {
                 (args[1], Phase::Opening, None)
             }
+            "ft.alter" | "ft._alterifnx" => (args[1], Phase::Probing, None),
             "ft.cursor|read" | "ft.cursor|del" => {
                 let id = parse_i64(args[3]).unwrap_or(0) as u64;
                 (args[2], Phase::Merging, Some(slot_of_cursor(id)))
@@ -75,6 +84,12 @@ impl Relay {
         merge: impl FnOnce() -> Vec<u8>,
     ) -> Next {
         match std::mem::replace(&mut self.phase, Phase::Merging) {
+            Phase::Probing
+                if parts.iter().any(|it| it.reply.starts_with(b"-ERR unknown command")) =>
+            {
+                Next::Reply(NOT_UPGRADED.to_vec())
+            }
+            Phase::Probing => Next::SendUnchanged,
             Phase::Opening => self.begin_merging(parts, merge),
             Phase::Merging => self.follow(reply),
             Phase::Fetching(id) => match contents(reply) {
@@ -155,4 +170,35 @@ fn errand(slot: Option<u16>, args: Args<'_>) -> Errand {
 
 fn integer(reply: &[u8]) -> Option<u64> {
     parse_i64(reply.strip_prefix(b":")?.trim_ascii_end())?.try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What follows when a command's first errand has these replies.
+    fn after(line: &str, replies: [&str; 2]) -> (Relay, Next) {
+        let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let entry = ferric_commands::table::lookup(args[0]).expect("a command");
+        let (mut relay, _) = Relay::begin(entry, &args).expect("a relay");
+        let parts = replies.map(|it| PartReply { keys: Vec::new(), reply: it.into() });
+        let next = relay.advance((b"", &parts), Vec::new);
+        (relay, next)
+    }
+
+    #[test]
+    fn no_group_is_altered_while_one_runs_release_0_2() {
+        let replies = ["+OK\r\n", "-ERR unknown command 'FT.ALTER', with args\r\n"];
+        let (_, next) = after("FT.ALTER i SCHEMA ADD f TAG", replies);
+        assert!(matches!(next, Next::Reply(reply) if reply == NOT_UPGRADED));
+    }
+
+    #[test]
+    fn a_cursor_falls_back_to_one_reply_while_a_group_runs_release_0_2() {
+        let replies = [":8192\r\n", "-Unknown argument `_RELAYED`\r\n"];
+        let (mut relay, next) = after("FT.AGGREGATE i * WITHCURSOR", replies);
+        let Next::Send(deletions) = next else { panic!("the opened cursor is not deleted") };
+        assert_eq!(deletions[0].slot, Some(8192));
+        assert!(matches!(relay.advance((b"+OK\r\n", &[]), Vec::new), Next::SendUnchanged));
+    }
 }

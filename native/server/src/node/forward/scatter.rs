@@ -33,7 +33,7 @@ pub(super) struct Scatter {
     /// Pieces that have not been sent, or have been declined.
     unsent: Vec<Piece>,
     legs: Vec<Leg>,
-    /// Set for a command about a cursor, which has its round to itself.
+    /// Set for a search command that takes several steps. It has its round to itself.
     relay: Option<Relay>,
 }
 
@@ -96,7 +96,8 @@ impl Scatter {
             }
             Next::Reply(reply) => self.outcomes[0].reply = reply.into(),
             Next::SendUnchanged => {
-                self.send_instead(vec![Errand { slot: None, command: round.bytes.clone() }]);
+                self.outcomes[0].missing = 1;
+                self.unsent = vec![Piece::for_all(0)];
             }
         }
     }

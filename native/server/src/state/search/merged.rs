@@ -15,7 +15,7 @@ use ferric_search::{MergedRun, Reply, Request};
 use super::index::LiveIndex;
 use super::memory::Charge;
 
-/// The last argument of a relayed `FT.AGGREGATE` or `FT.CURSOR READ`.
+/// The last argument of a relayed `FT.AGGREGATE` or `FT.CURSOR READ`. `FT.ALTER` does nothing with it.
 pub(crate) const RELAYED: &str = "_RELAYED";
 /// `FT.CURSOR READ index id SOURCES id ...` begins to merge cursors, among which is its own.
 pub(crate) const SOURCES: &str = "SOURCES";

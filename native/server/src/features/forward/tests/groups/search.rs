@@ -171,7 +171,10 @@ fn an_index_that_only_some_groups_have_is_completed_by_repeating_the_command() {
     wait_for_builds(&world);
     assert_eq!(operator.run(&mut world, flush_one), "OK; OK");
     let replies = client.run(&mut world, "FT._LIST; FT.SEARCH i *");
-    assert_eq!(replies, "[i]; i: no such index in some groups; repeat FT.CREATE or FT.DROPINDEX");
+    assert_eq!(
+        replies,
+        "[i]; i: no such index in some groups; repeat FT.CREATE, FT.ALIASUPDATE or FT.DROPINDEX"
+    );
     let replies = client.run(&mut world, &format!("{CREATE}; {CREATE}; FT._LIST"));
     assert_eq!(replies, "OK; Index already exists; [i]");
 
