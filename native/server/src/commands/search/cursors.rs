@@ -112,23 +112,23 @@ fn write_rows(rows: &ferric_search::Reply, id: u64, out: &mut Encoder) {
 fn take(
     ctx: &mut Context<'_, '_>,
     args: Args<'_>,
-) -> Result<(Arc<LiveIndex>, u64, Option<Cursor>), Fault> {
+) -> Result<(Arc<LiveIndex>, Option<Cursor>), Fault> {
     let live = find(ctx, args, args[2])?.ok_or_else(|| no_such_index(args[2]))?;
     let (id, search) = (parse_id(args[3])?, ctx.caller.server.search());
     let cursor = search.cursors().take(&owner(ctx, live.id, args[2]), id);
     let Some(own) = cursor.as_ref().and_then(|it| search.with_id(it.owner.index)) else {
-        return Ok((live, id, None));
+        return Ok((live, None));
     };
     permit(ctx, args, &own.definition, false)?;
-    Ok((own, id, cursor))
+    Ok((own, cursor))
 }
 
 /// `FT.CURSOR READ index cursor [COUNT count]`
 fn read(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (args, is_relayed) = without_relay_mark(ctx, args, 4);
     let read = Read::parse(&args[4..], is_relayed)?;
-    let (live, id, cursor) = take(ctx, args)?;
-    let mut cursor = cursor.ok_or_else(|| format!("Cursor not found, id: {id}"))?;
+    let (live, cursor) = take(ctx, args)?;
+    let mut cursor = cursor.ok_or(Fault::error("Cursor not found"))?;
     // It would leave out the documents that have moved.
     if cursor.owner.slots != own_slots(ctx) {
         return Err(SLOTS_MOVED);
@@ -243,7 +243,7 @@ fn close(sources: &[u64], out: &mut Encoder, reply: impl FnOnce(&mut Encoder)) {
 
 /// `FT.CURSOR DEL index cursor`
 fn delete(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    match take(ctx, args)?.2.ok_or(Fault::error("Cursor does not exist"))?.query {
+    match take(ctx, args)?.1.ok_or(Fault::error("Cursor does not exist"))?.query {
         Paused::Merged(query) => close(&query.open_cursors(), ctx.reply, Encoder::ok),
         Paused::Query(_) => ctx.reply.ok(),
     }
