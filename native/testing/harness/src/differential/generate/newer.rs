@@ -194,7 +194,8 @@ const PRICE: Arg = one_of!(
 );
 const CALL: Arg = Text("return redis.call(unpack(ARGV))");
 
-/// Older commands whose replies have changed since Redis 7.0.
+/// Older commands whose replies have changed since Redis 7.0. None of the scripts fails, because
+/// Valkey words their errors differently.
 const CHANGED: &[Template] = &[
     intact(30, &[W("ZADD"), PRICES, PRICE, MEMBER]),
     intact(10, &[W("ZSCORE"), PRICES, MEMBER]),
@@ -205,7 +206,17 @@ const CHANGED: &[Template] = &[
     intact(5, &[W("EVAL"), CALL, Text("0"), one_of!("BLPOP", "BRPOP"), Text("list"), Text("0")]),
     intact(
         5,
-        &[W("EVAL"), CALL, Text("0"), W("XREAD"), W("BLOCK"), Text("0"), W("STREAMS"), STREAM, ID],
+        &[
+            W("EVAL"),
+            CALL,
+            Text("0"),
+            W("XREAD"),
+            W("BLOCK"),
+            Text("0"),
+            W("STREAMS"),
+            Text("x1"),
+            ID,
+        ],
     ),
     intact(5, &[W("BITCOUNT"), Text("missing"), one_of!("0", "x"), Text("-1")]),
 ];

@@ -101,7 +101,19 @@ pub(super) fn command(rng: &mut Rng, family: Family) -> Command {
         time::keep_streams_predictable(&mut command);
         time::keep_waits_short(&mut command);
     }
+    avoid_aggregate_count(&mut command);
     command
+}
+
+/// A random word can form `AGGREGATE COUNT`, which Redis 7.0 lacks.
+fn avoid_aggregate_count(command: &mut Command) {
+    for at in 1..command.len() {
+        if command[at - 1].eq_ignore_ascii_case(b"aggregate")
+            && command[at].eq_ignore_ascii_case(b"count")
+        {
+            command[at] = b"AVG".to_vec();
+        }
+    }
 }
 
 /// A command of one of these templates.
