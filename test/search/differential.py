@@ -19,6 +19,8 @@ COMMANDS_PER_ROUND = 500
 MAX_SHOWN = 12
 # The name of an index of one document, and the key of that.
 ALONE = "alone"
+# One of these begins the options that do not decide which documents match.
+AFTER_QUERY = ("RETURN", "SORTBY", "NOCONTENT", "LOAD", "GROUPBY")
 
 
 def value_of(text: Any) -> Any:
@@ -79,9 +81,7 @@ class Comparison:
     ) -> bool:
         """Whether the queries' matches differ, and Redis takes our side for each document alone."""
         end = next((at for at, it in enumerate(command) if it in ("PARAMS", "DIALECT")), None)
-        own_options = [it in ("RETURN", "SORTBY", "NOCONTENT", "LOAD") for it in command].index(
-            True
-        )
+        own_options = [it in AFTER_QUERY for it in command].index(True)
         query = [*command[2:own_options], "NOCONTENT", "LIMIT", "0", str(DOCUMENTS)]
         query += command[end:] if end else []
         _, theirs, own = self.replies([["FT.SEARCH", "i", *query]])[0]
