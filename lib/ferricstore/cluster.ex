@@ -32,6 +32,8 @@ defmodule FerricStore.Cluster do
   @patience 1_000
 
   @conditions {__MODULE__, :conditions}
+  # The native node until it has been stopped, which may be after this process has ended.
+  @running {__MODULE__, :running}
 
   @doc """
   A child specification. Options: `:name` (this node's), `:nodes` (names and addresses, `host:port`, of all), `:listen`
@@ -180,6 +182,7 @@ defmodule FerricStore.Cluster do
   @impl GenServer
   def init(options) do
     Process.flag(:trap_exit, true)
+    stop_node()
     {on_error, options} = options |> Map.new() |> Map.pop(:on_error)
     defaults = %{segment_size: 16 * 1024 * 1024, read_index: false, announced: ""}
     defaults = Map.merge(defaults, %{bootstrap: true, reminder_dir: nil, durability: :quorum})
@@ -196,6 +199,7 @@ defmodule FerricStore.Cluster do
       {:ok, node} ->
         :persistent_term.put(@conditions, Map.take(options, [:bootstrap, :durability]))
         :persistent_term.put(__MODULE__, node)
+        :persistent_term.put(@running, node)
         {:ok, %{name: options.name, standing: nil}}
 
       {:error, message} ->
@@ -241,5 +245,14 @@ defmodule FerricStore.Cluster do
   @impl GenServer
   def terminate(_reason, _state) do
     :persistent_term.erase(__MODULE__)
+    # After a kill or a crash, the store is still closing, and the successor stops the node.
+    if Store.whereis(FerricStore) == nil, do: stop_node()
+  end
+
+  defp stop_node do
+    with node when node != nil <- :persistent_term.get(@running, nil) do
+      Native.cluster_stop(node)
+      :persistent_term.erase(@running)
+    end
   end
 end

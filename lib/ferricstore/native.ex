@@ -88,7 +88,7 @@ defmodule FerricStore.Native do
   @typedoc "An opening, for whoever may want to end it before it is done."
   @opaque opening :: reference()
 
-  @typedoc "A node of a cluster. It ends when nobody refers to it."
+  @typedoc "A node of a cluster. It ends with `cluster_stop/1`, or when nobody refers to it."
   @type cluster_node :: reference()
 
   @doc """
@@ -101,6 +101,10 @@ defmodule FerricStore.Native do
   @doc "Waits so many milliseconds until the node belongs to a cluster; says what is missing if it does not."
   @spec cluster_wait(cluster_node(), non_neg_integer()) :: {:ok, :ok} | {:error, String.t()}
   defnif cluster_wait(node, timeout)
+
+  @doc "Stops a node whose store is closed, so that another one can take its port and its files."
+  @spec cluster_stop(cluster_node()) :: :ok
+  defnif cluster_stop(node)
 
   @doc "Has another node lead, if this one does. Whether one can."
   @spec cluster_hand_over(cluster_node()) :: boolean()

@@ -76,6 +76,32 @@ defmodule FerricStore.Test.ClusterNodes do
     Process.unlink(supervisor)
   end
 
+  @doc """
+  Kills or pauses the node's child of its supervisor, and returns the result of starting it again.
+  The calling process keeps a session of the old store, as an application's processes do.
+  """
+  @spec restart(:kill | :pause) :: term()
+  def restart(how) do
+    id = {FerricStore.Store, FerricStore}
+    {:ok, spec} = :supervisor.get_childspec(__MODULE__, id)
+    "PONG" = FerricStore.command(["PING"])
+    :ok = Supervisor.terminate_child(__MODULE__, id)
+
+    if how == :kill do
+      {module, function, arguments} = spec.start
+      {:ok, node} = apply(module, function, arguments)
+      :ok = FerricStore.Store.await(FerricStore)
+      "PONG" = FerricStore.command(["PING"])
+      Process.unlink(node)
+      monitor = Process.monitor(node)
+      Process.exit(node, :kill)
+      receive do: ({:DOWN, ^monitor, :process, ^node, :killed} -> :ok)
+    end
+
+    with {:ok, _node} <- Supervisor.restart_child(__MODULE__, id),
+         do: FerricStore.Store.await(FerricStore)
+  end
+
   @doc "Waits until one of these nodes leads and the others follow. The leader comes first."
   @spec roles([pid()]) :: [pid()]
   def roles(nodes) do

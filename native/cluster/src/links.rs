@@ -132,7 +132,7 @@ fn maintain(shared: &Weak<Shared>, peer: &Peer, purpose: Purpose, queue: &Receiv
     // A message that found the connection closed. It is kept because Raft does not resend votes.
     let mut unsent = None;
     loop {
-        let Some(node) = shared.upgrade() else { return };
+        let Some(node) = Shared::if_running(shared) else { return };
         let connected = open(&node, peer, purpose);
         let is_blank = node.own.read().cluster == 0;
         let is_forking = node.is_forking(platform::now_ms());

@@ -52,7 +52,7 @@ pub(crate) fn bind(address: &str, only_v6: bool) -> Result<TcpListener> {
 /// Accepts connections until the node stops.
 pub(crate) fn listen(listener: &TcpListener, shared: &Weak<Shared>) {
     let count = Arc::new(());
-    while shared.strong_count() > 0 {
+    while Shared::if_running(shared).is_some() {
         let Ok((stream, from)) = listener.accept() else {
             std::thread::sleep(ACCEPT_INTERVAL);
             continue;
@@ -82,7 +82,7 @@ pub(crate) fn listen(listener: &TcpListener, shared: &Weak<Shared>) {
 fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     socket.set_nonblocking(false)?;
     SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
-    let node = shared.upgrade().ok_or(ErrorKind::NotConnected)?;
+    let node = Shared::if_running(shared).ok_or(ErrorKind::NotConnected)?;
     let own = node.own.read().clone();
     let mut handshake = Handshake::begin(socket, &node.secret, false, node.plaintext())?;
     let (hello, purpose) = Hello::receive(&mut handshake)?;
@@ -128,8 +128,10 @@ fn serve(socket: TcpStream, shared: &Weak<Shared>) -> Result<()> {
     }
     let number = CONNECTIONS.fetch_add(1, Ordering::Relaxed);
     node.incoming.lock().insert(key, number);
-    let is_wanted =
-        || shared.upgrade().is_some_and(|node| node.incoming.lock().get(&key) == Some(&number));
+    let is_wanted = || {
+        Shared::if_running(shared)
+            .is_some_and(|node| node.incoming.lock().get(&key) == Some(&number))
+    };
     let backlog = Arc::clone(&node.backlog);
     drop(node);
     let outcome = receive(stream, purpose, own.cluster, (shared, &backlog), &is_wanted);
@@ -179,7 +181,7 @@ fn receive(
             awaited.place(&chunk).map_err(Error::other)?;
             frames.extend_from_slice(chunk.bytes);
         }
-        let node = shared.upgrade().ok_or(ErrorKind::NotConnected)?;
+        let node = Shared::if_running(shared).ok_or(ErrorKind::NotConnected)?;
         let charge = backlog.charge(frames.len());
         let received = Received { cluster, message: *message, frames, charge };
         node.notify(Event::Message(Box::new(received)));

@@ -6,11 +6,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{SyncSender, channel, sync_channel};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ferric_engine::io::is_unreadable;
 use ferric_engine::replica::{Identity, Replication};
 use ferric_engine::{CloudTier, Engine, OpenError};
+use parking_lot::Mutex;
 
 use crate::channel::Channel;
 use crate::cluster_view::ClusterView;
@@ -47,6 +49,7 @@ pub struct StoreParameters {
 pub struct Node {
     shared: Arc<Shared>,
     tick_ms: u64,
+    thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Node {
@@ -82,8 +85,18 @@ impl Node {
         thread.name("ferric-cleanup".into()).spawn(clean_up).map_err(io("starting a thread"))?;
         let tick_ms = machine.tick_ms();
         let thread = std::thread::Builder::new().name("ferric-node".into());
-        thread.spawn(move || driver::run(machine, &inputs)).map_err(io("starting a thread"))?;
-        Ok(Node { shared, tick_ms })
+        let running = thread.spawn(move || driver::run(machine, &inputs));
+        let thread = Mutex::new(Some(running.map_err(io("starting a thread"))?));
+        Ok(Node { shared, tick_ms, thread })
+    }
+
+    /// Stops the node although others still refer to it, so that a new one can take its port and
+    /// its files. Returns when its state machine has ended. Close the store first.
+    pub fn stop(&self) {
+        self.shared.stop();
+        let thread = self.thread.lock().take();
+        // A panic of that thread has been reported already.
+        let _ = thread.map(JoinHandle::join);
     }
 
     /// Returns the parameters for opening this node's store. Waits up to `timeout` for the node to
@@ -278,7 +291,7 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        self.shared.send(Input::Stop);
+        self.shared.stop();
     }
 }
 

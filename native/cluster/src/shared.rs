@@ -3,8 +3,9 @@
 use std::collections::HashMap;
 use std::ops::Deref;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
+use std::sync::{Arc, Weak};
 
 use ferric_engine::history::Timeline;
 use ferric_engine::io::Io;
@@ -48,6 +49,7 @@ pub(crate) struct Shared {
     /// The names of the peers to which a control connection is open, once for each.
     pub connected: Mutex<Vec<String>>,
     read_index: bool,
+    is_stopped: AtomicBool,
 }
 
 impl Shared {
@@ -67,7 +69,19 @@ impl Shared {
             incoming: Mutex::default(),
             connected: Mutex::default(),
             read_index: settings.read_index,
+            is_stopped: AtomicBool::new(false),
         }
+    }
+
+    /// The state of a node that has not stopped. A closed store may refer to it for much longer.
+    pub(crate) fn if_running(shared: &Weak<Shared>) -> Option<Arc<Shared>> {
+        shared.upgrade().filter(|it| !it.is_stopped.load(Ordering::Relaxed))
+    }
+
+    /// Tells all threads of the node to end.
+    pub(crate) fn stop(&self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
+        self.send(Input::Stop);
     }
 
     /// Only a node of the previous release needs plaintext, and a finalized cluster has none.

@@ -75,7 +75,7 @@ pub(crate) fn receive(shared: &Shared, stream: &mut Stream, purpose: Purpose, na
 pub(crate) fn clean_up_periodically(shared: &Weak<Shared>) {
     loop {
         std::thread::sleep(CLEANUP_INTERVAL);
-        let Some(shared) = shared.upgrade() else { return };
+        let Some(shared) = Shared::if_running(shared) else { return };
         shared.snapshots.offload.tier().inspect(|tier| shared.lease_diverged_objects(tier));
         let is_full = shared.status.lock().disk == Disk::Full;
         if let Err(error) = shared.snapshots.clean_up(&shared, is_full, now_ms()) {

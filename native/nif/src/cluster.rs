@@ -365,6 +365,14 @@ fn cluster_wait(node: ResourceArc<ClusterNode>, timeout_ms: u64) -> Result<Atom,
     joined.map(|_| atoms::ok())
 }
 
+/// Stops a node whose store is closed. Idle processes may refer to that store indefinitely.
+#[rustler::nif(schedule = "DirtyIo")]
+fn cluster_stop(node: ResourceArc<ClusterNode>) -> rustler::Atom {
+    *node.announcer.lock() = None;
+    node.node.stop();
+    atoms::ok()
+}
+
 /// Transfers leadership to another node, if this one leads.
 #[rustler::nif(schedule = "DirtyIo")]
 fn cluster_hand_over(env: Env<'_>, node: ResourceArc<ClusterNode>) -> bool {

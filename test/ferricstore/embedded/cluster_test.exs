@@ -26,8 +26,22 @@ defmodule FerricStore.Embedded.ClusterTest do
     assert for({row, it} <- seen, it != expected[row], do: {row, it, expected[row]}) == []
   end
 
+  test "a node that is paused or killed comes back in its VM, and follows again", %{nodes: nodes} do
+    for how <- [:pause, :kill] do
+      [leader, follower, _] = roles(nodes)
+      assert call(follower, FerricStore.Test.ClusterNodes, :restart, [how]) == :ok
+      roles(nodes)
+      :ok = api(leader, :set, ["restarted", how])
+      assert api(follower, :get, ["restarted"]) == to_string(how)
+    end
+  end
+
   test "a search on any node sees the last write, also after a transfer", %{nodes: nodes} do
     [leader, follower, other] = roles(nodes)
+    # Another test may have left an index, which the count below would include.
+    for index <- api(leader, :command, [["FT._LIST"]]),
+        do: :ok = api(leader, :drop_index, [index])
+
     :ok = api(follower, :create_index, ["cities", [size: :numeric], [prefix: "city:"]])
 
     for size <- 1..9, node = Enum.at([leader, follower, other], rem(size, 3)) do
