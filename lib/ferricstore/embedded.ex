@@ -110,7 +110,15 @@ defmodule FerricStore.Embedded do
 
   def resolve(target) do
     {store, db, timeout} = Scope.defaults()
-    target = Keyword.validate!(target, store: store, db: db, timeout: timeout)
+    defaults = [store: store, db: db, timeout: timeout]
+
+    target =
+      case Keyword.validate(target, defaults) do
+        {:ok, target} -> target
+        # It raises, without showing the values.
+        {:error, _unknown} -> FerricStore.Options.known!(target, defaults)
+      end
+
     {target[:store], target[:db], Deadline.validate!(target[:timeout], :timeout)}
   end
 

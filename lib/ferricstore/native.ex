@@ -506,16 +506,11 @@ defmodule FerricStore.Native do
   @doc false
   def load do
     {module, binary} = @stubs
-    path = to_charlist(Application.app_dir(:ferricstore, ["priv", "native", @library]))
+    path = Application.app_dir(:ferricstore, ["priv", "native", @library])
 
     if not :erlang.module_loaded(module),
       do: {:module, ^module} = :code.load_binary(module, ~c"", binary)
 
-    case module.load_nif(path) do
-      # This module was reloaded, and the library has stayed.
-      {:error, {:reload, _text}} -> :ok
-      {:error, {_kind, text}} = error -> tap(error, fn _ -> Library.note_failure(text) end)
-      :ok -> :ok
-    end
+    Library.load(module, path)
   end
 end

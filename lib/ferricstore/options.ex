@@ -4,6 +4,7 @@ defmodule FerricStore.Options do
   # failed match print whole option lists, which hold passwords. These messages show at most the
   # value of the wrong option, and only if it is a plain one that is not marked as a secret.
 
+  require Logger
   alias FerricStore.Interval
 
   @type type ::
@@ -27,7 +28,7 @@ defmodule FerricStore.Options do
   @typedoc "The type of each option. One that is not `:optional` needs a value or a default."
   @type schema :: [{atom(), type()}]
 
-  @min_similarity 0.8
+  @min_similarity 0.77
 
   @doc "Returns the options with their defaults, or raises `ArgumentError`."
   @spec validate!(term(), defaults :: keyword(), schema()) :: map()
@@ -72,6 +73,21 @@ defmodule FerricStore.Options do
     end)
   end
 
+  @doc """
+  Warns of names that are probably misspellings of `own`. For options that are shared with another
+  library, whose own names we do not know.
+  """
+  @spec warn_of_misspellings(keyword(), [atom()], module()) :: :ok
+  def warn_of_misspellings(options, own, owner) do
+    for {name, _value} <- options, name not in own, meant = nearest(name, own) do
+      Logger.warning(
+        "#{inspect(owner)} ignores the option #{inspect(name)}; did you mean #{inspect(meant)}?"
+      )
+    end
+
+    :ok
+  end
+
   defp check_names(options, known) do
     names = Keyword.keys(options)
 
@@ -88,12 +104,16 @@ defmodule FerricStore.Options do
   end
 
   defp hint(name, known) do
-    similarity = &String.jaro_distance(Atom.to_string(&1), Atom.to_string(name))
-    nearest = Enum.max_by(known, similarity)
+    case nearest(name, known) do
+      nil -> "the valid ones are #{inspect(Enum.sort(known), limit: :infinity)}"
+      meant -> "did you mean #{inspect(meant)}?"
+    end
+  end
 
-    if similarity.(nearest) >= @min_similarity,
-      do: "did you mean #{inspect(nearest)}?",
-      else: "the valid ones are #{inspect(Enum.sort(known), limit: :infinity)}"
+  defp nearest(name, known) do
+    similarity = &String.jaro_distance(Atom.to_string(&1), Atom.to_string(name))
+    best = Enum.max_by(known, similarity)
+    if similarity.(best) >= @min_similarity, do: best
   end
 
   defp convert({:secret, type}, value), do: convert(type, value)

@@ -99,6 +99,10 @@ defmodule FerricStore.Server do
 
   def start_link(options) do
     options = Options.validate!(options, @defaults, types())
+
+    if options.bind == [] and options.unix_socket == nil,
+      do: raise(ArgumentError, "bind: must have at least one address, unless :unix_socket is set")
+
     {secrets, options} = Map.split(options, [:tls, :discovery])
     # A crash report shows the state, and TLS may have a passphrase.
     state = Map.put(options, :secrets, Resident.conceal(secrets))

@@ -40,7 +40,7 @@ defmodule FerricStore.Store do
   @watch_interval 1_000
 
   @doc """
-  Returns a child specification whose ID is based on the store's name.
+  Returns a child specification with the ID `{FerricStore.Store, name}`.
 
   ## Options
 
@@ -104,6 +104,8 @@ defmodule FerricStore.Store do
       # Supervisors report what they have started, and the options may have a password among them.
       start: {__MODULE__, :start_link, [Resident.conceal(options)]},
       type: :supervisor,
+      # `Names.expected?/1` finds a terminated store by this, whatever its ID.
+      modules: [__MODULE__],
       shutdown: Store.Supervisor.shutdown_timeout() + 5_000
     }
   end
@@ -111,9 +113,10 @@ defmodule FerricStore.Store do
   @doc """
   Starts and opens a store. See `child_spec/1` for the options.
 
-  Raises `ArgumentError` if an option is unknown or malformed. Returns `{:error, {kind, message}}`
-  if the engine refuses a setting or cannot open the directory, and
-  `{:error, {:already_started, pid}}` if a store has this name. No error shows a secret.
+  Raises `ArgumentError` if an option is unknown. A wrong value raises too, or returns
+  `{:error, {:config, message}}` if it is one of the engine's. Returns `{:error, {kind, message}}` if
+  the directory cannot be opened, and `{:error, {:already_started, pid}}` if a store has this name.
+  No error shows a secret.
   """
   @spec start_link(keyword() | (() -> keyword())) :: Supervisor.on_start()
   def start_link(options) when is_function(options, 0), do: start_link(options.())
@@ -184,6 +187,20 @@ defmodule FerricStore.Store do
     :persistent_term.get({__MODULE__, name}, nil) || (Names.expected?(name) && :unavailable) ||
       raise ArgumentError,
             "no open FerricStore is called #{inspect(name)}: has it been started?"
+  end
+
+  # For a child that may be started before its store, so that a misspelled name is not an error.
+  @doc false
+  @spec warn_unless_started(name(), term()) :: :ok
+  def warn_unless_started(name, user) do
+    if open?(name) or Names.parent(name) != nil do
+      :ok
+    else
+      Logger.warning(
+        "#{inspect(user)} uses the store #{inspect(name)}, which has not been started: " <>
+          "check the name, or start the store first"
+      )
+    end
   end
 
   @doc "Waits until a store that opens in the background is open. Exits if it cannot be opened."

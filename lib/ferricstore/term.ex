@@ -24,7 +24,8 @@ defmodule FerricStore.Term do
 
   Binaries are stored as they are, so Redis clients can read them. Numbers are terms, so
   `FerricStore.incr/2` cannot change them. Reads take `:trust_stored_terms`, as in
-  `FerricStore.fetch/2`.
+  `FerricStore.fetch/2`. A pop that cannot decode what it has removed raises too, and the exception's
+  `:reply` has the bytes.
   """
 
   alias FerricStore.{Embedded, Error}
@@ -71,7 +72,7 @@ defmodule FerricStore.Term do
   """
   @spec put(key(), term(), keyword()) :: term()
   def put(key, term, options \\ []) do
-    if Enum.any?([:ifeq, :ifne], &Keyword.has_key?(options, &1)),
+    if Enum.any?([:ifeq, :ifne], &Keyword.has_key?(Argument.options!(options), &1)),
       do: raise(ArgumentError, ":ifeq and :ifne compare bytes; use cas/4 to compare terms")
 
     Codec.run(options, :term, &FerricStore.put(key, term, &1))
@@ -80,7 +81,9 @@ defmodule FerricStore.Term do
   @doc "Stores a term unless the key exists, and returns whether it did. Takes expiry options."
   @spec put_new(key(), term(), keyword()) :: boolean() | :queued
   def put_new(key, term, options \\ []) do
-    if options[:get], do: raise(ArgumentError, "put_new/3 does not take :get; use put/3")
+    if Argument.options!(options)[:get],
+      do: raise(ArgumentError, "put_new/3 does not take :get; use put/3")
+
     with reply when reply != :queued <- put(key, term, [nx: true] ++ options), do: reply == :ok
   end
 
@@ -99,7 +102,7 @@ defmodule FerricStore.Term do
   @doc "Returns the term, or the option `:default` if the key does not exist. Takes `:cache`."
   @spec get(key(), keyword()) :: term()
   def get(key, options \\ []) do
-    {default, options} = Keyword.pop(options, :default)
+    {default, options} = Keyword.pop(Argument.options!(options), :default)
 
     case fetch(key, options) do
       {:ok, term} -> term
@@ -202,7 +205,7 @@ defmodule FerricStore.Term do
 
   # Terms are compared after decoding, because equal ones can be stored as different bytes.
   defp change(key, missing, options, decide) do
-    key = key |> Argument.key() |> Argument.to_binary()
+    key = bytes(key)
 
     step = fn bytes ->
       {result, action} = decide.(if bytes, do: Codec.decode(bytes, :term, options), else: missing)
@@ -483,16 +486,16 @@ defmodule FerricStore.Term do
   def xrevrange(key, last \\ "+", first \\ "-", options \\ []),
     do: Codec.run(options, @entries, &FerricStore.xrevrange(key, last, first, &1))
 
-  @doc "Same as `FerricStore.xread/2`, for terms."
-  @spec xread(Enumerable.t({key(), Argument.t()}), keyword()) :: %{binary() => [entry()]}
+  @doc "Same as `FerricStore.xread/2`, for terms. The keys are returned as they were given."
+  @spec xread(Enumerable.t({key(), Argument.t()}), keyword()) :: %{key() => [entry()]}
   def xread(streams, options \\ []),
-    do: Codec.run(options, @streams, &FerricStore.xread(streams, &1))
+    do: read_streams(streams, options, &FerricStore.xread(streams, &1))
 
-  @doc "Same as `FerricStore.xreadgroup/4`, for terms."
+  @doc "Same as `FerricStore.xreadgroup/4`, for terms. The keys are returned as they were given."
   @spec xreadgroup(Argument.t(), Argument.t(), Enumerable.t({key(), Argument.t()}), keyword()) ::
-          %{binary() => [tuple()]} | :queued
+          %{key() => [tuple()]} | :queued
   def xreadgroup(group, consumer, streams, options \\ []),
-    do: Codec.run(options, @streams, &FerricStore.xreadgroup(group, consumer, streams, &1))
+    do: read_streams(streams, options, &FerricStore.xreadgroup(group, consumer, streams, &1))
 
   @doc "Same as `FerricStore.zrange/4`, for terms."
   @spec zrange(key(), Argument.t(), Argument.t(), keyword()) :: [term()]
@@ -523,8 +526,16 @@ defmodule FerricStore.Term do
 
   defp pop_any(keys, options, command) do
     with popped when is_tuple(popped) <- Codec.run(options, {:tuple, [:raw, :term]}, command) do
-      popped_key? = &(Argument.to_binary(Argument.key(&1)) == elem(popped, 0))
-      put_elem(popped, 0, Enum.find(Argument.names(keys), popped_key?))
+      put_elem(popped, 0, Enum.find(Argument.names(keys), &(bytes(&1) == elem(popped, 0))))
     end
   end
+
+  defp read_streams(streams, options, command) do
+    with %{} = read <- Codec.run(options, @streams, command) do
+      given = Map.new(streams, fn {key, _id} -> {bytes(key), key} end)
+      Map.new(read, fn {key, entries} -> {given[key], entries} end)
+    end
+  end
+
+  defp bytes(key), do: key |> Argument.key() |> Argument.to_binary()
 end

@@ -93,12 +93,28 @@ defmodule FerricStore.EmbeddedTest do
       FerricStore.put(%{user: 1}, 1, store: store)
     end
 
-    assert_raise ArgumentError, ~r/got: {:user, 1}. FerricStore.Term/, fn ->
+    assert_raise ArgumentError, ~r/got: {:user, 1}.*use FerricStore.Term/, fn ->
       FerricStore.set("a", {:user, 1}, store: store)
     end
 
     assert_raise ArgumentError, ~r/got the options \[count: 1\]/, fn ->
       FerricStore.xrange("s", [count: 1], "+", store: store)
+    end
+  end
+
+  test "a store in place of a key is explained, and no option's value is shown", %{store: store} do
+    for call <- [
+          fn -> FerricStore.get(store, "a") end,
+          fn -> FerricStore.Term.put(store, "a", 1) end,
+          fn -> FerricStore.Term.lpop(store, "a") end
+        ],
+        do: assert_raise(ArgumentError, ~r/store: MyStore/, call)
+
+    error = assert_raise ArgumentError, fn -> FerricStore.get("a", password: "hidden") end
+    assert error.message =~ ":password" and not (error.message =~ "hidden")
+
+    assert_raise ArgumentError, ~r/wrap it in a tuple/, fn ->
+      FerricStore.get([:user, 1], store: store)
     end
   end
 

@@ -23,22 +23,27 @@ defmodule FerricStore.RestartTest do
       top = child(supervisor, store)
       # Mostly the process that the supervisor knows, whose children then outlive it.
       Process.exit(Enum.at([Store.owner(store), Messenger.of(store)], rem(n, 8), top), :kill)
-      wait_until(fn -> child(supervisor, store) not in [top, :restarting] end)
+      assert_started()
+      assert Process.whereis(server) == server_process
     end
 
-    assert Process.whereis(server) == server_process
     assert_reply(connect_when_listening(server), ["GET", "kills"], bulk("#{kills}"))
   end
 
   test "calls during restarts return a result or an error of the store", context do
     supervisor = supervise(context, max_restarts: 20, max_seconds: 3600)
     done = :counters.new(1, [])
-    callers = for call <- calls(context.store), do: Task.async(fn -> repeat(call, done) end)
+    # It reads what another caller writes, and so waits for the disk too.
+    read = fn ->
+      refute FerricStore.Error.unknown_outcome?(FerricStore.get("n", store: context.store))
+    end
+
+    callers =
+      for call <- [read | calls(context.store)], do: Task.async(fn -> repeat(call, done) end)
 
     for _kill <- 1..20 do
-      top = child(supervisor, context.store)
-      Process.exit(top, :kill)
-      wait_until(fn -> child(supervisor, context.store) not in [top, :restarting] end)
+      Process.exit(child(supervisor, context.store), :kill)
+      assert_started()
     end
 
     :counters.put(done, 1, 1)
@@ -57,6 +62,7 @@ defmodule FerricStore.RestartTest do
     for call <- calls(store), do: assert(call.() == @stopped)
     assert_raise FerricStore.Error, fn -> FerricStore.get!("kept", store: store) end
     assert_raise FerricStore.Error, fn -> FerricStore.stats(store) end
+    assert_raise FerricStore.Error, fn -> Enum.to_list(FerricStore.scan_stream(store: store)) end
     :ok = Supervisor.terminate_child(supervisor, {Server, server})
     {:ok, _server} = Supervisor.restart_child(supervisor, {Server, server})
 
@@ -91,9 +97,21 @@ defmodule FerricStore.RestartTest do
   end
 
   defp supervise(%{store: store, server: server, options: options}, flags) do
-    children = [{FerricStore, options}, {Server, store: store, name: server, port: 0}]
+    spec = FerricStore.child_spec(options)
+    reporting = %{spec | start: {__MODULE__, :start_and_report, [spec.start, self()]}}
+    children = [reporting, {Server, store: store, name: server, port: 0}]
     start = {Supervisor, :start_link, [children, [strategy: :one_for_one] ++ flags]}
-    start_supervised!(%{id: :application, start: start, type: :supervisor, restart: :temporary})
+    application = %{id: :application, start: start, type: :supervisor, restart: :temporary}
+    tap(start_supervised!(application), fn _supervisor -> assert_started() end)
+  end
+
+  # A supervisor hides a failed start by trying again.
+  def start_and_report({module, function, arguments}, test),
+    do: tap(apply(module, function, arguments), &send(test, {:started, &1}))
+
+  defp assert_started do
+    assert_receive {:started, result}
+    assert {:ok, _store} = result
   end
 
   defp child(supervisor, store),
@@ -127,7 +145,9 @@ defmodule FerricStore.RestartTest do
 
   # Anything that it raises, and any exit, fails the test through the task's link.
   defp repeat(call, done) do
-    with {:error, message} <- call.(), do: assert(message =~ ~r/stopped|LOCKED/)
+    with {:error, message} <- call.(),
+         do: assert(message =~ ~r/has been stopped|store is closed|LOCKED/)
+
     if :counters.get(done, 1) == 0, do: repeat(call, done)
   end
 end

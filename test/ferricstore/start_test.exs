@@ -4,6 +4,8 @@ defmodule FerricStore.StartTest do
   import ExUnit.CaptureLog
   import FerricStore.Test.Stores
   alias FerricStore.{HTTP, REST, Server, Store, Tracing}
+  alias FerricStore.Adapters.Cache
+  alias FerricStore.Native.Library
   alias FerricStore.Test.Certificates
 
   @secret "not-for-logs"
@@ -35,7 +37,8 @@ defmodule FerricStore.StartTest do
         {[pasword: @secret], "did you mean :password?"},
         {[name: "shop"], "name: must be an atom"},
         {[data_dir: nil], "data_dir: must be a path"},
-        {[data_dir: Path.join(tls.cert_file, "data")], tls.cert_file},
+        {[data_dir: Path.join(tls.cert_file, "data")], "{:io, \"cannot use the data directory"},
+        {[parameters: [requirepass: @secret <> "2"]], ":password and the parameter requirepass"},
         {[password: to_charlist(@secret)], "password: must be a string"},
         {[password: <<255>> <> @secret], "password: must be a string"},
         {[durability: :sync], "durability: must be :quorum or :async, got: :sync"},
@@ -166,6 +169,32 @@ defmodule FerricStore.StartTest do
     end
   end
 
+  test "children that can precede their store warn of a missing one, and of ignored options" do
+    log =
+      capture_log(fn ->
+        for module <- [HTTP, REST], do: start_supervised!({module, store: Typo, port: 0})
+        Cache.new(:cache, taget: [], store: Typo, target: [store: Missing], otp_app: :shop)
+        FerricStore.PlugSession.init(store: FerricStore.PlugSession, key: "_shop", tll: 5)
+        FerricStore.PhoenixPubSub.child_spec(name: :a, adapter_name: :b, histroy: 5)
+      end)
+
+    for text <- [
+          "HTTP uses the store Typo",
+          "REST uses the store Typo",
+          "NebulexAdapter uses the store Missing",
+          ":taget; did you mean :target?",
+          "write target: [store:",
+          ":tll; did you mean :ttl?",
+          ":histroy; did you mean :history?"
+        ],
+        do: assert(log =~ text)
+
+    assert length(String.split(log, "[warning]")) == 8
+    error = assert_raise ArgumentError, fn -> Cache.new(:cache, target: [password: @secret]) end
+    refute_secret(error.message)
+    assert_raise ArgumentError, ~r/db: must/, fn -> Cache.new(:cache, target: [db: "1"]) end
+  end
+
   test "a second start returns the first one's process", %{directory: directory} do
     store = start_store(data_dir: :memory)
 
@@ -251,6 +280,22 @@ defmodule FerricStore.StartTest do
     assert output =~ ~r/failed: FerricStore cannot load its native library: .*libferric_nif/
   end
 
+  test "a native library that is cut short, or lacks a function, is refused", context do
+    path = Path.join(context.directory, "library")
+    header = <<0x7F, "ELF", 2, 1, 0::34*8, 1_000_000::little-64, 0::16*8>>
+    File.write!(path <> ".so", header)
+    on_exit(fn -> :persistent_term.erase(Library) end)
+    assert Library.load(:ferricstore_nif, path) == {:error, "#{path}.so is cut short"}
+
+    assert {:error, message} = Library.load(__MODULE__.OtherBuild, path <> "2")
+    assert message =~ "is of another build: it lacks"
+  end
+
+  defmodule OtherBuild do
+    def load_nif(_path), do: :ok
+    def added, do: :erlang.nif_error(:nif_not_loaded)
+  end
+
   defp listener_mistakes(tls, taken) do
     [
       {[prot: 1], "did you mean :port?"},
@@ -259,6 +304,7 @@ defmodule FerricStore.StartTest do
       {[port: 70_000], "port: must be"},
       {[port: taken], "127.0.0.1:#{taken}: address already in use"},
       {[bind: "127.0.0.1"], "bind: must be a list"},
+      {[bind: []], "bind: must have"},
       {[bind: [{127, 0, 0}]], "bind: must be a list"},
       {[tls: true], "tls: must be"},
       {[tls: Map.delete(tls, :port)], "tls: port: must be"},

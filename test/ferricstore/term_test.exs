@@ -146,6 +146,8 @@ defmodule FerricStore.TermTest do
     assert Term.xrange("x", "-", "+", at) == entries
     assert Term.xrevrange("x", "+", "-", at) == entries
     assert Term.xread(%{"x" => 0}, at) == %{"x" => entries}
+    id = Term.xadd({:log, 1}, [n: 1], at)
+    assert Term.xread(%{{:log, 1} => 0}, at) == %{{:log, 1} => [{id, [n: 1]}]}
     :ok = FerricStore.xgroup_create("x", "group", 0, at)
     assert Term.xreadgroup("group", "ada", %{"x" => ">"}, at) == %{"x" => entries}
   end

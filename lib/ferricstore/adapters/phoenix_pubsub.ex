@@ -47,6 +47,7 @@ cond do
 
       @impl Phoenix.PubSub.Adapter
       def child_spec(options) do
+        Commands.warn_of_ignored(options, [:history, :ttl], __MODULE__)
         {own, others} = Keyword.split(options, Keyword.keys(@defaults))
         own = @defaults |> Keyword.merge(own) |> Keyword.put(:target, Commands.target!(own))
         own = Keyword.update!(own, :ttl, &FerricStore.Interval.to(&1, :second))
@@ -64,6 +65,8 @@ cond do
 
       @doc false
       def start_link(options, own, {module, function, arguments}) do
+        FerricStore.Store.warn_unless_started(own.target[:store], __MODULE__)
+
         # Applications pass the first name, and Phoenix.PubSub passes the second.
         for name <- [options[:name], options[:adapter_name]],
             do: :persistent_term.put({__MODULE__, name}, Map.put(own, :pubsub, options[:name]))

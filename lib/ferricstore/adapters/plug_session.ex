@@ -36,6 +36,8 @@ cond do
       @impl Plug.Session.Store
       def init(options) do
         options = Enum.to_list(options)
+        # Here `:store` is Plug's name for this module.
+        Commands.warn_of_ignored(Keyword.delete(options, :store), [:ttl, :prefix], __MODULE__)
         ttl = FerricStore.Interval.to(Keyword.get(options, :ttl, {30, :day}), :second)
         prefix = Keyword.get(options, :prefix, "session:")
 

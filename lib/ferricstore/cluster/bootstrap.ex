@@ -25,7 +25,7 @@ defmodule FerricStore.Cluster.Bootstrap do
     cond do
       own.cluster != nil -> {:done, "this node already belongs to a cluster"}
       members != [] -> {:error, "#{hd(members)} already belongs to a cluster"}
-      failures != [] -> {:not_yet, hd(failures)}
+      failure = List.first(failures) -> {:not_yet, failure}
       true -> {:value, own.peers}
     end
   end

@@ -46,15 +46,39 @@ defmodule FerricStore.Embedded.Argument do
   def to_binary(argument) when is_binary(argument), do: argument
   def to_binary(argument) when is_integer(argument), do: Integer.to_string(argument)
   def to_binary([{name, _value} | _] = options) when is_atom(name), do: misplaced(options)
-  def to_binary(argument) when is_list(argument), do: IO.iodata_to_binary(argument)
+
+  def to_binary(argument) when is_list(argument) do
+    IO.iodata_to_binary(argument)
+  rescue
+    ArgumentError -> invalid(argument)
+  end
+
   def to_binary(nil), do: raise(ArgumentError, "nil is not a valid command argument")
   def to_binary(argument) when is_atom(argument), do: Atom.to_string(argument)
   def to_binary(argument) when is_float(argument), do: Float.to_string(argument)
 
-  def to_binary(argument) do
+  def to_binary(argument), do: invalid(argument)
+
+  @spec invalid(term()) :: no_return()
+  defp invalid(argument) do
+    remedy =
+      if is_tuple(argument),
+        do: "A tuple can be a key, but not a pattern or a channel",
+        else: "To use it as a key, wrap it in a tuple"
+
     raise ArgumentError,
-          "an argument must be iodata, a number or an atom, and a key can also be a tuple, " <>
-            "got: #{inspect(argument)}. FerricStore.Term stores other terms"
+          "an argument must be iodata, a number or an atom, got: #{inspect(argument)}. " <>
+            "#{remedy}. To store it as a value, use FerricStore.Term"
+  end
+
+  @doc "Returns the last argument of a call if it is a list, as options are, and raises otherwise."
+  @spec options!(term()) :: keyword()
+  def options!(options) when is_list(options), do: options
+
+  def options!(_other) do
+    raise ArgumentError,
+          "the last argument must be a keyword list of options. " <>
+            "A store is named there, as in store: MyStore, and not in the first argument"
   end
 
   @doc """

@@ -104,6 +104,9 @@ defmodule FerricStore.Embedded.Family do
   defp variable({:\\, _, [variable, _default]}), do: variable
   defp variable(variable), do: variable
 
+  defp argument({:options, _meta, _context} = variable, _index, _specs),
+    do: quote(do: FerricStore.Embedded.Argument.options!(unquote(variable)))
+
   defp argument(variable, index, specs) do
     kinds =
       for spec <- specs, type = Enum.at(parameters(spec), index), kind <- kinds(type), do: kind

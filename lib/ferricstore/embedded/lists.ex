@@ -228,7 +228,8 @@ defmodule FerricStore.Embedded.Lists do
 
   @doc """
   Pops the first element of the first non-empty list and returns it with its key. Blocks for up to
-  `timeout` seconds, which can be `:infinity`. Returns `nil` on timeout.
+  `timeout` seconds, which can be `:infinity`. Returns `nil` on timeout. Unlike in Redis, 0 does not
+  wait.
 
       iex> FerricStore.rpush("queue", "job")
       iex> FerricStore.blpop(["urgent", "queue"], 5)

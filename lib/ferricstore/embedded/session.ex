@@ -66,6 +66,7 @@ defmodule FerricStore.Embedded.Session do
         case await_reply(place, arguments, reply, position) do
           :ok -> reply
           @deposed -> if read?(place, arguments), do: reply(place, arguments), else: @deposed
+          @stopped_in_doubt -> if read?(place, arguments), do: stopped(), else: @stopped_in_doubt
           error -> error
         end
     end

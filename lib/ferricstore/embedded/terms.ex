@@ -179,7 +179,7 @@ defmodule FerricStore.Embedded.Terms do
   def without_trust([]), do: []
 
   def without_trust(options) do
-    case Keyword.pop(options, :trust_stored_terms) do
+    case Keyword.pop(Argument.options!(options), :trust_stored_terms) do
       {trust, others} when is_boolean(trust) or trust == nil -> others
       _invalid -> raise ArgumentError, "trust_stored_terms: must be true or false"
     end

@@ -3,7 +3,7 @@ defmodule FerricStore.HTTP.Listeners do
 
   use Supervisor
 
-  alias FerricStore.{Options, Resident}
+  alias FerricStore.{Options, Resident, Store}
   alias FerricStore.Server.Listener
 
   @typedoc "Builds the children for the options, or says why the port cannot be opened."
@@ -35,6 +35,7 @@ defmodule FerricStore.HTTP.Listeners do
 
   def start_link(options, defaults, types, children) do
     options = Options.validate!(options, defaults, @types ++ types)
+    if options.bind == [], do: raise(ArgumentError, "bind: must have at least one address")
 
     # Before the port is tried, which the first one has.
     case options.name && GenServer.whereis(options.name) do
@@ -44,6 +45,8 @@ defmodule FerricStore.HTTP.Listeners do
   end
 
   defp start(options, children) do
+    Store.warn_unless_started(options.store, options.name || __MODULE__)
+
     with :ok <- Listener.start_library(:cowboy, "~> 2.9"),
          {:ok, children} <- children.(options) do
       Supervisor.start_link(__MODULE__, children, name: options.name)

@@ -39,13 +39,56 @@ defmodule FerricStore.Native.Library do
          {:native_library,
           "FerricStore cannot load its native library: " <>
             "#{:persistent_term.get(__MODULE__, reason)}. The file must be in the application's " <>
-            "priv/native directory, which an escript lacks, and be built for this system"}}
+            "priv/native directory, which an escript lacks, and be built from this version for this system"}}
     end
   end
 
-  @doc "Keeps the cause for `check/0`. The code server reports only that `on_load` has failed."
-  @spec note_failure(charlist()) :: :ok
-  def note_failure(text), do: :persistent_term.put(__MODULE__, to_string(text))
+  @doc "Binds the library at `path`, which has no extension, to the module from `compile/1`."
+  @spec load(module(), Path.t()) :: :ok | {:error, String.t()}
+  def load(module, path) do
+    with {:error, message} = error <- bind(module, path) do
+      # For `check/0`: the code server reports only that `on_load` has failed.
+      :persistent_term.put(__MODULE__, message)
+      error
+    end
+  end
+
+  defp bind(module, path) do
+    case with(:ok <- check_length(path <> ".so"), do: module.load_nif(to_charlist(path))) do
+      :ok -> check_functions(module, path)
+      # `FerricStore.Native` was reloaded, and the library has stayed.
+      {:error, {:reload, _text}} -> check_functions(module, path)
+      {:error, {_kind, text}} -> {:error, to_string(text)}
+    end
+  end
+
+  # Loading an ELF file that is cut short kills the VM with SIGBUS. Its section table comes last.
+  defp check_length(file) do
+    case header_and_size(file) do
+      {{:ok, <<0x7F, "ELF", 2, 1, _::binary-34, table::little-64>>}, {:ok, size}}
+      when table >= size ->
+        {:error, {:truncated, "#{file} is cut short"}}
+
+      _complete_or_left_to_the_loader ->
+        :ok
+    end
+  end
+
+  # Raw, because a release runs `on_load` before it has a file server.
+  defp header_and_size(file) do
+    with {:ok, device} <- :file.open(file, [:raw, :read, :binary]) do
+      tap({:file.read(device, 48), :file.position(device, :eof)}, fn _ -> :file.close(device) end)
+    end
+  end
+
+  defp check_functions(module, path) do
+    own = [load_nif: 1, module_info: 0, module_info: 1]
+
+    case (module.module_info(:exports) -- own) -- module.module_info(:nifs) do
+      [] -> :ok
+      [{name, arity} | _] -> {:error, "#{path}.so is of another build: it lacks #{name}/#{arity}"}
+    end
+  end
 
   @doc "Compiles the module, with a stub for each function and `load_nif/1`."
   @spec compile([{atom(), arity()}]) :: {module(), binary()}

@@ -84,6 +84,13 @@ defmodule FerricStore.Store.Options do
     prefixes: {:optional, {:either, [{:list, :string}, :string]}}
   ]
 
+  @also_parameters [
+    password: "requirepass",
+    max_clients: "maxclients",
+    protected_mode: "protected-mode",
+    archive: "archive"
+  ]
+
   # These may hold credentials.
   @secrets [:password, :parameters, :s3, :cloud_tier]
 
@@ -101,7 +108,9 @@ defmodule FerricStore.Store.Options do
     end
 
     with :ok <- Native.Library.check(),
-         {:ok, engine} <- engine_options(engine, own) do
+         {:ok, engine} <- engine_options(engine, own),
+         :ok <- check_agreement(options, engine.parameters, own),
+         :ok <- check_directory(own) do
       {secrets, engine} = Map.split(engine, @secrets)
       parts = %{engine: engine, secrets: Resident.conceal(secrets), cache: cache(own)}
       {:ok, own |> Map.drop([:data_dir, :standalone]) |> Map.merge(parts)}
@@ -143,6 +152,41 @@ defmodule FerricStore.Store.Options do
       {:ok, engine |> Map.merge(added) |> Map.merge(place(own.data_dir))}
     else
       {:error, message} -> {:error, {:config, "invalid option :#{message}"}}
+    end
+  end
+
+  # The parameter would win, so a password that is changed in the option would stay valid.
+  defp check_agreement(_options, _parameters, %{standalone: true}), do: :ok
+
+  defp check_agreement(options, parameters, _own) do
+    conflicts =
+      for {option, parameter} <- @also_parameters,
+          options[option] != nil,
+          {^parameter, value} <- parameters,
+          value != as_parameter(options[option]),
+          do: "the option :#{option} and the parameter #{parameter} differ; set only one of them"
+
+    case conflicts do
+      [] -> :ok
+      [message | _others] -> {:error, {:config, message}}
+    end
+  end
+
+  defp as_parameter(true), do: "yes"
+  defp as_parameter(false), do: "no"
+  defp as_parameter(value), do: to_string(value)
+
+  # The engine would report the first file in it that it cannot read.
+  defp check_directory(own) when own.standalone or own.data_dir == :memory, do: :ok
+
+  defp check_directory(%{data_dir: directory}) do
+    case File.ls(Path.expand(directory)) do
+      {:error, reason} when reason != :enoent ->
+        {:error,
+         {:io, "cannot use the data directory #{directory}: #{:file.format_error(reason)}"}}
+
+      _missing_or_readable ->
+        :ok
     end
   end
 

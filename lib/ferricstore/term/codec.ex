@@ -45,7 +45,11 @@ defmodule FerricStore.Term.Codec do
   def decode(reply, shape, options) do
     walk(reply, shape, options)
   rescue
-    error in Error -> reraise %{error | reply: reply}, __STACKTRACE__
+    error in Error ->
+      message =
+        error.message <> ". This exception's :reply has the bytes, which a pop has removed"
+
+      reraise %{error | message: message, reply: reply}, __STACKTRACE__
   end
 
   defp walk(bytes, :term, options) when is_binary(bytes) do

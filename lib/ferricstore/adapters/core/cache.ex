@@ -26,7 +26,10 @@ defmodule FerricStore.Adapters.Cache do
   def new(name, options) do
     prefix = Keyword.get(options, :prefix, inspect(name) <> ":")
     is_binary(prefix) || raise ArgumentError, ":prefix must be a string, got: #{inspect(prefix)}"
-    %{target: Commands.target!(options), prefix: prefix}
+    target = Commands.target!(options)
+    Commands.warn_of_ignored(options, [:prefix], FerricStore.NebulexAdapter)
+    FerricStore.Store.warn_unless_started(target[:store], FerricStore.NebulexAdapter)
+    %{target: target, prefix: prefix}
   end
 
   @doc "A value that this VM cannot decode, as after a deploy, is a miss."

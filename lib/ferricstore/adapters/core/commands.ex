@@ -2,20 +2,32 @@ defmodule FerricStore.Adapters.Commands do
   @moduledoc false
   # How the adapters run commands.
 
-  alias FerricStore.Embedded
+  require Logger
+  alias FerricStore.{Embedded, Options}
   alias FerricStore.Embedded.{Argument, Scope}
 
   @doc "Returns the `:target` option with its defaults, so that no enclosing call supplies others."
   @spec target!(keyword()) :: Embedded.target()
   def target!(options) do
-    target = options[:target] || []
+    types = [store: {:optional, :name}, db: {:optional, {:integer, 0..65_535}}]
+    given = [target: options[:target] || []]
+    %{target: target} = Options.validate!(given, [], target: {:nested, types})
+    [store: target[:store] || FerricStore, db: target[:db] || 0]
+  end
 
-    if not Keyword.keyword?(target) or Keyword.keys(target) -- [:store, :db] != [] do
-      raise ArgumentError,
-            ":target must be a keyword list with :store and :db, got: #{inspect(target)}"
+  @doc """
+  Warns of options that would leave an adapter with its defaults: misspellings of its `own`, and
+  `:store` or `:db` outside of `:target`.
+  """
+  @spec warn_of_ignored(keyword(), [atom()], module()) :: :ok
+  def warn_of_ignored(options, own, adapter) do
+    for name <- [:store, :db], Keyword.has_key?(options, name) do
+      Logger.warning(
+        "#{inspect(adapter)} ignores the option :#{name}; write target: [#{name}: …]"
+      )
     end
 
-    Keyword.merge([store: FerricStore, db: 0], target)
+    Options.warn_of_misspellings(options, [:target | own], adapter)
   end
 
   @doc "Runs commands atomically and returns their replies. Needs no scripting."
