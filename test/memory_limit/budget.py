@@ -109,11 +109,29 @@ def unused_hash_with_pages_frees_its_expired_fields_after_a_restart(server: Serv
     expect(client("HKEYS", "carts") == ["permanent"], "the hash has the wrong fields")
 
 
+def inserts_into_pages_write_at_most_15_times_their_bytes(server: Server) -> None:
+    """The count is large enough for compaction to keep up, on a slow machine as on a fast one."""
+    name_bytes, value_bytes, batch, rng = 32, 128, 500, random.Random(seed())
+    client = start(server, 16)
+    counters = Path("/proc") / client.info("server")["process_id"] / "io"
+
+    def insert(count: int) -> int:
+        for _ in range(count // batch):
+            sizes = (name_bytes, value_bytes) * batch
+            client("HSET", "profiles", *map(rng.randbytes, sizes))
+        return int(counters.read_text().partition("\nwrite_bytes:")[2].split()[0])
+
+    before = insert(200_000)
+    times = (insert(150_000) - before) / (150_000 * (name_bytes + value_bytes))
+    expect(1 < times <= 15, f"each byte was written {times:.1f} times")
+
+
 SCENARIOS: dict[str, Callable[[Server], None]] = {
     "aggregation": aggregation_covers_more_documents_than_a_reply_may_have,
     "eviction": vector_cache_evicts_when_maxmemory_equals_the_budget,
     "cold-query": query_for_one_field_of_cold_documents_keeps_to_the_budget,
     "field-expiry": unused_hash_with_pages_frees_its_expired_fields_after_a_restart,
+    "inserts": inserts_into_pages_write_at_most_15_times_their_bytes,
 }
 
 

@@ -211,6 +211,19 @@ fn a_long_command_does_not_write_while_a_transaction_has_reserved_its_shard() {
 }
 
 #[test]
+fn a_long_range_removal_holds_only_its_key() {
+    // The first copies the members that stay. The second removes the others from their pages.
+    for removal in [
+        "ZCARD {a}set\r\nZREMRANGEBYRANK {a}set 0 1500",
+        "ZCARD {a}set\r\nZREMRANGEBYRANK {a}set 0 1400",
+    ] {
+        sim::run(1, || {
+            assert_eq!(waiting_during(removal, &["SET {a}other 1", "DEL {a}set"]), [false, true]);
+        });
+    }
+}
+
+#[test]
 fn a_long_sort_that_stores_holds_only_its_two_keys() {
     sim::run(1, || {
         let writes = ["SET {a}other 1", "DEL {a}set", "DEL {a}copy"];
