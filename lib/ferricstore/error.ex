@@ -7,17 +7,11 @@ defmodule FerricStore.Error do
   pop has removed is not lost.
   """
 
+  alias FerricStore.Error.Table
+
   defexception [:message, :code, :reply]
 
   @type t :: %__MODULE__{message: String.t(), code: String.t(), reply: term()}
-
-  @unknown [
-    "ERR another node leads now; the command may or may not",
-    "ERR the log could not be synced",
-    "ERR the store has been stopped, what became",
-    "TIMEOUT the log was not synced in time",
-    "TIMEOUT the leader did not answer in time"
-  ]
 
   @impl Exception
   def exception(message) when is_binary(message) do
@@ -53,7 +47,7 @@ defmodule FerricStore.Error do
   def unknown_outcome?({:error, message}), do: unknown_outcome?(message)
 
   def unknown_outcome?(message) when is_binary(message),
-    do: String.starts_with?(message, @unknown)
+    do: Table.class(message) == :unknown_outcome
 
   def unknown_outcome?(_other), do: false
 

@@ -247,6 +247,10 @@ defmodule FerricStore.Native do
           {:ok, {[{String.t(), String.t()}], [String.t()]}} | {:error, String.t()}
   defnif resolve_parameters(parameters)
 
+  @doc "The table of our own errors, and Redis's codes for a server that is unavailable."
+  @spec own_errors() :: {[FerricStore.Error.Table.row()], [String.t()]}
+  defnif own_errors()
+
   @doc "The names of all variables that are settings."
   @spec setting_variables() :: [String.t()]
   defnif setting_variables()

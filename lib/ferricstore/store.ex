@@ -178,15 +178,17 @@ defmodule FerricStore.Store do
   @spec entry(name()) :: {Native.store(), pid(), parts()}
   def entry(name) do
     with :unavailable <- lookup(name),
-         do: raise(FerricStore.Error, "ERR the store has been stopped: #{inspect(name)}")
+         do:
+           FerricStore.Error.unwrap(FerricStore.Error.Table.error(:stopped, ": #{inspect(name)}"))
   end
+
+  @unknown_name "no open FerricStore is called"
 
   @doc "Same as `entry/1`, but returns `:unavailable` for a store that is expected to open."
   @spec lookup(name()) :: {Native.store(), pid(), parts()} | :unavailable
   def lookup(name) do
     :persistent_term.get({__MODULE__, name}, nil) || (Names.expected?(name) && :unavailable) ||
-      raise ArgumentError,
-            "no open FerricStore is called #{inspect(name)}: has it been started?"
+      raise ArgumentError, "#{@unknown_name} #{inspect(name)}: has it been started?"
   end
 
   # For a child that may be started before its store, so that a misspelled name is not an error.
@@ -202,6 +204,10 @@ defmodule FerricStore.Store do
       )
     end
   end
+
+  @doc "Whether `lookup/1` has raised this error."
+  @spec unknown_name?(Exception.t()) :: boolean()
+  def unknown_name?(error), do: String.starts_with?(Exception.message(error), @unknown_name)
 
   @doc "Waits until a store that opens in the background is open. Exits if it cannot be opened."
   @spec await(name(), timeout()) :: :ok

@@ -7,6 +7,7 @@ defmodule FerricStore.Embedded.Coordination do
   use FerricStore.Embedded.Family, group: "Locks and limits"
   alias FerricStore.{Embedded, Interval}
   alias FerricStore.Embedded.{Argument, Deadline, Locks, Optimistic, Scope}
+  alias FerricStore.Error.Table
 
   @type key :: Argument.key()
   @type error :: Embedded.error()
@@ -207,9 +208,8 @@ defmodule FerricStore.Embedded.Coordination do
     command = Embedded.binaries(["EVAL", source, 1, key | arguments])
 
     case if(Scope.transaction?(), do: :unavailable, else: Scope.run(site, command)) do
-      {:error, "ERR scripts are turned off" <> _} -> :unavailable
       {:error, "ERR unknown command" <> _} -> :unavailable
-      reply -> reply
+      reply -> if Table.name(reply) == :scripting_off, do: :unavailable, else: reply
     end
   end
 

@@ -7,6 +7,7 @@ defmodule FerricStore.Embedded.Optimistic do
   """
 
   alias FerricStore.Embedded.{CommandKind, Deadline, Scope, Session, Turns}
+  alias FerricStore.Error.Table
 
   @type error :: {:error, String.t()}
   @type command :: [binary(), ...]
@@ -292,9 +293,8 @@ defmodule FerricStore.Embedded.Optimistic do
 
   defp scripting(place) do
     case call(place, ["EVAL", "return 1", "0"]) do
-      {:error, "ERR scripts are turned off" <> _} = error -> error
       {:error, "TIMEOUT" <> _} = error -> error
-      _enabled -> :ok
+      reply -> if Table.name(reply) == :scripting_off, do: reply, else: :ok
     end
   end
 

@@ -11,6 +11,7 @@ defmodule FerricStore.Embedded.Session do
   comes later is dropped.
   """
 
+  alias FerricStore.Error.Table
   alias FerricStore.{Native, Store}
   alias FerricStore.Embedded.{Argument, CommandKind, Deadline}
 
@@ -25,15 +26,6 @@ defmodule FerricStore.Embedded.Session do
 
   @typedoc "What one or more replies wait for; see `later/2`."
   @type waits :: Native.wait() | {:both, waits(), waits()}
-
-  @deposed {:error,
-            "ERR the log could not be synced, so the outcome of this write is unknown: " <>
-              "this node is no longer the leader"}
-  @ended "ERR the store has been stopped"
-  @stopped_in_doubt {:error, @ended <> ", what became of this write is unknown"}
-  @unsynced {:error, "TIMEOUT the log was not synced in time; a write may still take effect"}
-
-  @unanswered {:error, "TIMEOUT the leader did not answer in time; a write may still take effect"}
 
   # Writes whose reply tells the caller nothing that it could not find out again.
   @acknowledged ~w(SET SETEX PSETEX MSET HMSET)
@@ -65,9 +57,7 @@ defmodule FerricStore.Embedded.Session do
       {reply, position} ->
         case await_reply(place, arguments, reply, position) do
           :ok -> reply
-          @deposed -> if read?(place, arguments), do: reply(place, arguments), else: @deposed
-          @stopped_in_doubt -> if read?(place, arguments), do: stopped(), else: @stopped_in_doubt
-          error -> error
+          error -> unconfirmed(error, place, arguments)
         end
     end
   end
@@ -80,13 +70,26 @@ defmodule FerricStore.Embedded.Session do
   @spec await_reply(place(), Native.command(), term(), Native.wait()) ::
           :ok | {:error, String.t()}
   def await_reply(place, arguments, reply, position) do
-    with @unsynced = error <- await_durable(place, position) do
+    outcome = await_durable(place, position)
+
+    if Table.name(outcome) == :sync_timeout do
       Deadline.without(fn ->
         if reply == :ok or match?(["ONCE" | _], arguments) or
              CommandKind.of(place, arguments) in [:read, :query],
-           do: error,
+           do: outcome,
            else: await_durable(place, position)
       end)
+    else
+      outcome
+    end
+  end
+
+  # A read has no outcome that could be unknown.
+  defp unconfirmed(error, place, arguments) do
+    case Table.name(error) do
+      :deposed -> if read?(place, arguments), do: reply(place, arguments), else: error
+      :stopped_in_doubt -> if read?(place, arguments), do: stopped(), else: error
+      _other -> error
     end
   end
 
@@ -165,14 +168,13 @@ defmodule FerricStore.Embedded.Session do
         :ok
 
       :ended ->
-        @stopped_in_doubt
+        Table.error(:stopped_in_doubt)
 
       :timeout ->
-        @unsynced
+        Table.error(:sync_timeout)
 
       {:failed, reason} ->
-        {:error,
-         "ERR the log could not be synced, so the outcome of this write is unknown: #{reason}"}
+        Table.error(:log_failed, reason)
     end
   end
 
@@ -203,7 +205,7 @@ defmodule FerricStore.Embedded.Session do
 
   @doc "The error for a store that has stopped."
   @spec stopped() :: {:error, String.t()}
-  def stopped, do: {:error, @ended}
+  def stopped, do: Table.error(:stopped)
 
   @doc "Returns the calling process's session of this kind, and opens it if there is none."
   @spec cached(Store.name(), Native.store(), non_neg_integer(), kind()) :: place()
@@ -295,7 +297,7 @@ defmodule FerricStore.Embedded.Session do
   defp settle({reply, position, :close}, place, _arguments) do
     Enum.each(keys_of(place), &Process.delete/1)
     # Without a reply nothing was run, which must not look like a key that is missing.
-    {reply || {:error, "ERR the client has been disconnected"}, position}
+    {reply || Table.error(:disconnected), position}
   end
 
   # `wait` is `:work` if the store has something to do first, or else how long the command blocks.
@@ -318,9 +320,14 @@ defmodule FerricStore.Embedded.Session do
     Process.demonitor(reference, [:flush])
 
     case outcome do
-      :done -> resume(place, arguments, late?)
-      :timeout -> abandon(place)
-      _ended -> {if(Native.is_in_doubt(session), do: @stopped_in_doubt, else: stopped()), 0}
+      :done ->
+        resume(place, arguments, late?)
+
+      :timeout ->
+        abandon(place)
+
+      _ended ->
+        {if(Native.is_in_doubt(session), do: Table.error(:stopped_in_doubt), else: stopped()), 0}
     end
   end
 
@@ -335,7 +342,7 @@ defmodule FerricStore.Embedded.Session do
 
   # The session remembers its unfinished command, so it cannot be used for another one.
   defp abandon({_store, _database, _handle, session} = place) do
-    error = if Native.is_in_doubt(session), do: @unanswered, else: timed_out()
+    error = if Native.is_in_doubt(session), do: Table.error(:leader_timeout), else: timed_out()
     close(place)
     {error, 0}
   end
@@ -361,7 +368,7 @@ defmodule FerricStore.Embedded.Session do
 
   defp dispensable?(_json), do: false
 
-  defp timed_out, do: {:error, "TIMEOUT the command did not finish in time"}
+  defp timed_out, do: Table.error(:command_timeout)
 
   defp await_unblocked(session, reference, timeout) do
     receive do

@@ -7,6 +7,7 @@ defmodule FerricStore.REST.Client do
   """
 
   alias FerricStore.Embedded.Session
+  alias FerricStore.Error.Table
   alias FerricStore.{Native, Store}
   alias FerricStore.REST.Browser
   alias FerricStore.Server.Address
@@ -56,20 +57,14 @@ defmodule FerricStore.REST.Client do
   @doc "The status that goes with an error's text."
   @spec status(String.t()) :: status()
   def status(@guessing), do: 429
-  def status("ERR the id has been used for another command"), do: 422
-  def status("ERR max number of clients reached"), do: 429
-  def status("ERR the client has been disconnected"), do: 503
-  def status("ERR another node leads now" <> _), do: 503
-  def status("ERR the store has been stopped" <> _), do: 503
-  def status("ERR the log could not be synced" <> _), do: 503
 
   def status(message) do
-    case message |> String.split(" ", parts: 2) |> hd() do
+    case Table.name(message) || message |> String.split(" ", parts: 2) |> hd() do
+      :id_reused -> 422
+      :too_many_clients -> 429
       code when code in ["NOAUTH", "WRONGPASS"] -> 401
       code when code in ["NOPERM", "DENIED"] -> 403
-      code when code in ~w(MISCONF LOADING CLUSTERDOWN BUSY OOM READONLY TRYAGAIN) -> 503
-      "NOREPLICAS" -> 503
-      _other -> 400
+      _other -> if Table.class(message) == :refused, do: 400, else: 503
     end
   end
 

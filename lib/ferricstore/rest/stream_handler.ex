@@ -65,7 +65,7 @@ defmodule FerricStore.REST.StreamHandler do
         respond(answer, state)
 
       {:shutdown, :disconnected} ->
-        respond({:error, "ERR the client has been disconnected"}, state)
+        respond(FerricStore.Error.Table.error(:disconnected), state)
 
       _crash ->
         respond(Answer.error(500, "ERR internal error; see the server's log"), state)

@@ -9,9 +9,8 @@ use ferric_consensus::member::Member;
 use ferric_consensus::{Change, FrameId, History, Members};
 use ferric_engine::Format;
 use ferric_engine::replica::Identity;
+use ferric_fields::{Reader, Writer};
 use sha2::{Digest, Sha256};
-
-use crate::codec::{Reader, Writer};
 
 /// The cluster version of release 1eb4713, whose members are fixed.
 pub const FIRST_VERSION: u32 = 1;
@@ -85,14 +84,18 @@ pub fn is_fork_of(cluster: u128, parent: u128) -> bool {
     parent != 0 && cluster == fork_id(parent, cluster)
 }
 
+fn read_frame(input: &mut Reader<'_>) -> Option<FrameId> {
+    Some(FrameId { number: input.number()?, term: input.number()? })
+}
+
 impl Roster {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Writer::default();
-        out.number(self.version.into()).list(&self.nodes, |out, node| {
+        out.number(self.version).list(&self.nodes, |out, node| {
             out.number(node.id).bytes(node.name.as_bytes()).bytes(node.address.as_bytes());
         });
         if let Some(Fork { cluster, voters }) = &self.fork {
-            out.bytes(&cluster.to_le_bytes()).list(voters, |out, id| _ = out.number(*id));
+            out.bytes(cluster.to_le_bytes()).list(voters, |out, id| _ = out.number(*id));
         }
         out.finish()
     }
@@ -110,7 +113,7 @@ impl Roster {
 
     fn decode(bytes: &[u8]) -> Option<Roster> {
         let mut input = Reader(bytes);
-        let version = input.number()?.try_into().ok()?;
+        let version = input.number()?;
         let nodes = input.list(|input| {
             Some(Entry { id: input.number()?, name: input.text()?, address: input.text()? })
         })?;
@@ -154,19 +157,20 @@ impl Membership {
             identity: Identity::from_bytes(input.bytes()?).ok()?,
             roster: Roster::decode(input.bytes()?)?,
             horizon: input.number()?,
-            changes: input.list(|input| Some((input.frame()?, Change::decode(input.bytes()?)?)))?,
+            changes: input
+                .list(|input| Some((read_frame(input)?, Change::decode(input.bytes()?)?)))?,
             seed: input.number()?,
-            is_seeding: input.number()? != 0,
+            is_seeding: input.flag()?,
         })
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Writer::default();
-        out.bytes(&self.identity.to_bytes()).bytes(&self.roster.encode()).number(self.horizon);
+        out.bytes(self.identity.to_bytes()).bytes(self.roster.encode()).number(self.horizon);
         out.list(&self.changes, |out, (frame, change)| {
-            out.frame(*frame).bytes(&change.encode());
+            out.number(frame.number).number(frame.term).bytes(change.encode());
         });
-        out.number(self.seed).number(self.is_seeding.into());
+        out.number(self.seed).number(self.is_seeding);
         out.finish()
     }
 
@@ -239,16 +243,17 @@ impl Configuration {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Writer::default();
-        out.bytes(&self.cluster.to_le_bytes());
+        out.bytes(self.cluster.to_le_bytes());
         let Members { voters, learners, leaving, demoted } = &self.members;
         for ids in [voters, learners, leaving, demoted] {
             out.list(ids, |out, id| {
                 out.number(*id);
             });
         }
-        out.frame(self.members_of).bytes(&self.membership.encode());
+        out.number(self.members_of.number).number(self.members_of.term);
+        out.bytes(self.membership.encode());
         if !self.history.terms().is_empty() {
-            out.bytes(&self.history.encode());
+            out.bytes(self.history.encode());
         }
         out.finish()
     }
@@ -261,7 +266,8 @@ impl Configuration {
         let mut ids = || input.list(Reader::number);
         let members =
             Members { voters: ids()?, learners: ids()?, leaving: ids()?, demoted: ids()? };
-        let (members_of, membership) = (input.frame()?, Membership::decode(input.bytes()?)?);
+        let (members_of, membership) =
+            (read_frame(&mut input)?, Membership::decode(input.bytes()?)?);
         let history = match input.0.is_empty() {
             true => History::default(),
             false => History::decode(input.bytes()?)?,

@@ -12,7 +12,6 @@ mod backlog;
 mod bootstrap;
 mod channel;
 mod cluster_view;
-mod codec;
 pub mod configuration;
 mod driver;
 mod event;
@@ -135,3 +134,6 @@ pub enum StartError {
         source: std::io::Error,
     },
 }
+
+/// Why a node has given up the writes that waited for its log.
+pub const DEPOSED: &str = "this node is no longer the leader";

@@ -12,7 +12,7 @@ const DAMAGED: &str = "ERR the key's record on disk is damaged; see FERRICSTORE.
 
 /// The reply to a command whose value cannot be downloaded. A transaction or script that contains
 /// the command is discarded whole, so that it can be sent again.
-const UNAVAILABLE: Fault =
+pub const UNAVAILABLE: Fault =
     Fault::Ended("TRYAGAIN the value is in the cloud tier, which is unavailable");
 
 /// The error for a key that holds another kind of value.

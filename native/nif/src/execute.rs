@@ -78,7 +78,7 @@ fn await_durable<'a>(
     let (generation, position) = wait.decode().map(|at: Lsn| (0, at)).or_else(|_| wait.decode())?;
     let server = store.server();
     let Some(position) = server.rebase(generation, position) else {
-        return Ok((atoms::failed(), "this node is no longer the leader").encode(env));
+        return Ok((atoms::failed(), ferric_cluster::DEPOSED).encode(env));
     };
     let caller = Caller::new(store.messenger, reference);
     Ok(waiting::call_when_durable(env, server.engine(), position, caller))

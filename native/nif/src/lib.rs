@@ -8,6 +8,7 @@ mod atoms;
 mod catalog;
 mod cloud_tier;
 mod cluster;
+mod errors;
 mod execute;
 mod json;
 mod logging;

@@ -3,6 +3,7 @@
 //! - [`Decoder`]: a client's requests, RESP arrays and inline commands, incrementally and in place.
 //! - [`Encoder`]: replies in the version a connection speaks.
 //! - [`Value`]: replies decoded, for callers that are clients themselves.
+//! - [`scan`]: where replies end, for callers that pass them on.
 //!
 //! Formats, limits and error texts are those of Redis 7.0. The format is described at
 //! <https://redis.io/docs/latest/develop/reference/protocol-spec/>.
@@ -21,6 +22,7 @@ mod line;
 mod linearity_tests;
 mod multibulk;
 pub mod pool;
+pub mod scan;
 mod value;
 mod window;
 mod work;

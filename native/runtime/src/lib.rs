@@ -7,9 +7,12 @@
 //! Simulated code must block only through this crate. The `clippy.toml` of the engine and of the
 //! server forbids the direct calls.
 
+mod backoff;
 pub mod channel;
 pub mod random;
 pub mod sim;
 pub mod sync;
 pub mod thread;
 pub mod time;
+
+pub use backoff::Backoff;

@@ -22,7 +22,7 @@ pub use base::control::Control;
 pub use base::options::ServerOptions;
 pub use base::progress::{Exclusive, Next, PinnedReply, Progress};
 pub use base::redaction::has_secrets;
-pub use base::{clock, control, job, listeners, machine, options, platform};
+pub use base::{clock, control, errors, job, listeners, machine, options, platform};
 pub use features::archive;
 pub use node::server::Server;
 pub use node::session::Session;

@@ -4,7 +4,8 @@
 //! been emptied, or put back to a time before a split. So a node listens to the other groups first,
 //! and keeps a [`Reminder`] of its group outside its data directory.
 
-use crate::codec::{Reader, Writer};
+use ferric_fields::{Reader, Writer};
+
 use crate::map::{Group, GroupId, Map};
 use crate::record::Record;
 use crate::slots::SlotSet;
@@ -31,7 +32,7 @@ impl Reminder {
     /// The contents of its file, for the node with this data directory.
     pub fn encode(&self, directory: &str) -> Vec<u8> {
         let mut out = Writer::default();
-        out.number(FORMAT).text(directory);
+        out.number(FORMAT).bytes(directory);
         out.number(self.group).number(self.epoch).number(self.cluster);
         out.finish()
     }

@@ -4,7 +4,6 @@
 //! describes the protocol.
 #![deny(unsafe_code)]
 
-mod codec;
 mod cursor;
 mod driver;
 mod knowledge;

@@ -1,7 +1,8 @@
 //! What a node knows of all groups. Nodes exchange whole maps and keep the newer entry of each
 //! group, so a stale map costs a redirect and never a wrong answer.
 
-use crate::codec::{Reader, Writer};
+use ferric_fields::{Reader, Writer};
+
 use crate::slots::{SLOTS, SlotSet};
 
 /// The first field of the encoding.
@@ -181,11 +182,11 @@ impl Map {
         let mut out = Writer::default();
         out.number(FORMAT).number(self.family).list(&self.groups, |out, group| {
             out.number(group.epoch).number(group.generation).number(group.version);
-            out.number(group.cluster).text(&group.leader);
+            out.number(group.cluster).bytes(&group.leader);
             group.slots.write(out);
             out.list(&group.members, |out, member| {
-                out.text(&member.name).text(&member.address).text(&member.announced);
-                out.text(&member.id).number(member.is_reachable);
+                out.bytes(&member.name).bytes(&member.address).bytes(&member.announced);
+                out.bytes(&member.id).number(member.is_reachable);
             });
         });
         out.finish()

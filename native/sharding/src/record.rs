@@ -1,6 +1,7 @@
 //! What a group's own log says about its slots. Every other account of them is a cache.
 
-use crate::codec::{Reader, Writer};
+use ferric_fields::{Reader, Writer};
+
 use crate::map::{Group, GroupId, Map};
 use crate::slots::SlotSet;
 
@@ -306,7 +307,7 @@ impl Record {
             };
             out.number(split.id).number(phase).number(cluster).number(split.trim_rate);
             split.slots.write(out);
-            out.list(&split.nodes, |out, node| _ = out.text(&node.name).text(&node.address));
+            out.list(&split.nodes, |out, node| _ = out.bytes(&node.name).bytes(&node.address));
         });
         out.list(self.trim.as_slice(), |out, trim| {
             out.number(trim.database).number(trim.cursor);

@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-use crate::codec::{Reader, Writer};
+use ferric_fields::{Reader, Writer};
 
 /// The number of slots.
 pub const SLOTS: u16 = 16384;
@@ -83,7 +83,7 @@ impl SlotSet {
     }
 
     pub(crate) fn write(&self, out: &mut Writer) {
-        out.text(&self.to_string());
+        out.bytes(&self.to_string());
     }
 
     pub(crate) fn read(input: &mut Reader<'_>) -> Option<SlotSet> {

@@ -60,7 +60,7 @@ defmodule FerricStore.Adapters.Commands do
       {:error, error}
 
     error in ArgumentError ->
-      if String.starts_with?(error.message, "no open FerricStore"),
+      if FerricStore.Store.unknown_name?(error),
         do: {:error, error},
         else: reraise(error, __STACKTRACE__)
   end

@@ -137,7 +137,7 @@ defmodule FerricStore.Adapters.Limiter do
       )
 
   defp explain(message, kind) do
-    if message =~ "scripts are turned off",
+    if FerricStore.Error.Table.name(message) == :scripting_off,
       do: "ERR the #{inspect(kind)} algorithm needs a store with scripting: true",
       else: message
   end

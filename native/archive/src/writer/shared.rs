@@ -368,7 +368,7 @@ pub(super) struct Backoff {
 }
 
 /// The delay after the first failure. Each further one doubles it.
-const FIRST_DELAY_MS: u64 = 100;
+const FIRST_DELAY: Duration = Duration::from_millis(100);
 /// The maximum delay while a caller is waiting.
 const FLUSH_DELAY_MS: u64 = 400;
 
@@ -379,7 +379,9 @@ impl Backoff {
 
     pub(super) fn is_due(&self, shared: &Shared) -> bool {
         let max_ms = if shared.is_flushing() { FLUSH_DELAY_MS } else { self.max_delay_ms };
-        let delay_ms = (FIRST_DELAY_MS << self.failures.saturating_sub(1).min(20)).min(max_ms);
+        let delays =
+            ferric_runtime::Backoff { min: FIRST_DELAY, max: Duration::from_millis(max_ms) };
+        let delay_ms = delays.delay(self.failures.saturating_sub(1)).as_millis() as u64;
         self.failures == 0 || shared.steady_ms() >= self.failed_at_ms + delay_ms
     }
 

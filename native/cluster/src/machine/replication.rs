@@ -299,7 +299,7 @@ impl<E: Environment> Machine<E> {
     fn stop_serving(&mut self) {
         self.withdraw();
         if let Some(open) = &mut self.open {
-            open.store.abandon("this node is no longer the leader");
+            open.store.abandon(crate::DEPOSED);
         }
     }
 

@@ -25,6 +25,7 @@ use std::time::Duration;
 use ferric_consensus::FrameId;
 use ferric_engine::Engine;
 use ferric_engine::io::Io;
+use ferric_runtime::Backoff;
 use parking_lot::Mutex;
 
 use crate::event::Snapshot;
@@ -45,10 +46,9 @@ const OUTGOING: &str = "copy";
 const KEEP_PARTIAL_MS: u64 = 15 * 60_000;
 /// How long a new transfer waits for the one that it has interrupted.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The backoff after a failure other than a broken connection doubles between these bounds. Every
-/// attempt costs the leader a backup.
-const MIN_BACKOFF_MS: u64 = 1_000;
-const MAX_BACKOFF_MS: u64 = 30_000;
+/// The pause after a failure other than a broken connection. Every attempt costs the leader a
+/// backup.
+const BACKOFF: Backoff = Backoff { min: Duration::from_secs(1), max: Duration::from_secs(30) };
 
 /// Called with the number of bytes that the receiver has, and the snapshot's total bytes.
 type Progress<'p> = &'p mut dyn FnMut(u64, u64);
@@ -61,8 +61,9 @@ pub(crate) struct Sent {
     pub transferred: u64,
 }
 
-struct Backoff {
-    pause_ms: u64,
+/// The failures in a row of transfers to one node, and when the next may begin.
+struct Pause {
+    failures: u32,
     until: u64,
 }
 
@@ -71,7 +72,7 @@ pub(crate) struct Snapshots {
     io: Arc<dyn Io>,
     dir: PathBuf,
     /// Backoffs by receiver name. The lock is held while sending.
-    outgoing: Mutex<HashMap<String, Backoff>>,
+    outgoing: Mutex<HashMap<String, Pause>>,
     /// The connection of the outgoing transfer.
     sending: Mutex<Weak<TcpStream>>,
     /// Locked while the unused store directory is changed. Holds the end of the last change, by
@@ -150,17 +151,17 @@ impl Snapshots {
     pub(crate) fn sending(&self, to: &str, send: impl FnOnce() -> Result<Sent>) -> Result<Sent> {
         let mut backoffs = self.outgoing.try_lock().ok_or(Error::Busy)?;
         let now = now_ms();
-        backoffs.retain(|_, backoff| now < backoff.until + MAX_BACKOFF_MS);
+        backoffs.retain(|_, backoff| now < backoff.until + BACKOFF.max.as_millis() as u64);
         if backoffs.get(to).is_some_and(|backoff| now < backoff.until) {
             return Err(Error::BackingOff);
         }
         let sent = send();
-        let previous = backoffs.remove(to).map_or(0, |backoff| backoff.pause_ms);
+        let earlier = backoffs.remove(to).map_or(0, |backoff| backoff.failures);
         if let Err(error) = &sent
             && !matches!(error, Error::Connection(_))
         {
-            let pause_ms = (2 * previous).clamp(MIN_BACKOFF_MS, MAX_BACKOFF_MS);
-            backoffs.insert(to.to_owned(), Backoff { pause_ms, until: now_ms() + pause_ms });
+            let until = now_ms() + BACKOFF.delay(earlier).as_millis() as u64;
+            backoffs.insert(to.to_owned(), Pause { failures: earlier + 1, until });
         }
         sent
     }

@@ -3,6 +3,7 @@
 pub mod clock;
 pub(crate) mod codec;
 pub mod control;
+pub mod errors;
 pub mod job;
 pub mod listeners;
 pub mod machine;

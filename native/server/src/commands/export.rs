@@ -11,6 +11,7 @@ use ferric_commands::arguments::parse_i64_or_fault;
 use ferric_values::pattern::is_option;
 
 use crate::base::control::Control;
+use crate::base::errors::OwnError;
 use crate::features::export::transfer::Destination;
 use crate::features::export::{Flavor, Request, Target};
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
@@ -133,7 +134,9 @@ fn export_to_file(ctx: &mut Context<'_, '_>, request: Request, path: &[u8]) -> O
     };
     match transfer.poll() {
         Ok(Event::End(outcome)) => put_summary(ctx.reply, &outcome.map_err(|it| it.reply())?),
-        Ok(Event::Length(_) | Event::Chunk(_)) => return Err(Fault::error("ERR internal error")),
+        Ok(Event::Length(_) | Event::Chunk(_)) => {
+            return Err(Fault::error(OwnError::Internal.text()));
+        }
         Err(job) => {
             session.running.export = Some(transfer);
             session.set_job(job);

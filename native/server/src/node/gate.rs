@@ -8,10 +8,6 @@ use ferric_engine::Lsn;
 use crate::node::discovery::Members;
 use crate::node::server::Server;
 
-/// The reply of a node that lost leadership while it ran a command.
-pub(crate) const OUTCOME_UNKNOWN: &str =
-    "ERR another node leads now; the command may or may not have been applied";
-
 /// The server's view of cluster leadership and membership.
 pub trait Gate: Send + Sync {
     /// Whether this node is the leader, and a majority has responded to it recently.

@@ -8,6 +8,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use ferric_resp::Value;
+use ferric_resp::scan::Header;
 use socket2::Socket;
 
 use super::command::encode;
@@ -191,24 +192,13 @@ fn read_value(input: &mut impl BufRead) -> io::Result<Value> {
         Err(error) if error.kind() == ErrorKind::Interrupted => {}
         Err(error) => return Err(error),
     }
-    let (mut bytes, mut awaited) = (Vec::new(), 1u64);
+    let (mut bytes, mut awaited) = (Vec::new(), 1);
     while awaited > 0 {
         let start = bytes.len();
         input.take(MAX_LINE_BYTES).read_until(b'\n', &mut bytes)?;
-        let (kind, digits) = bytes[start..].split_first().ok_or_else(closed)?;
-        let length =
-            str::from_utf8(digits).ok().and_then(|digits| digits.trim_end().parse::<u32>().ok());
-        match (kind, length.map(u64::from)) {
-            (b'$' | b'=' | b'!', Some(length)) => {
-                _ = input.take(length + 2).read_to_end(&mut bytes)?
-            }
-            (b'*' | b'~' | b'>', Some(length)) => awaited += length,
-            (b'%', Some(length)) => awaited += 2 * length,
-            // Attributes precede the value that they describe.
-            (b'|', Some(length)) => awaited += 2 * length + 1,
-            _ => {}
-        }
-        awaited -= 1;
+        let header = Header::of(&bytes[start..]).ok_or_else(closed)?;
+        input.take(header.body_bytes() as u64).read_to_end(&mut bytes)?;
+        awaited = awaited - 1 + header.children();
     }
     let parsed = Value::parse(&bytes)
         .map_err(|error| io::Error::other(format!("the reply is not valid RESP: {error}")));

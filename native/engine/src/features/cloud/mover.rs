@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use ferric_bucket::Error as BucketError;
 use ferric_runtime::random::HashMap;
 use ferric_runtime::thread::{Builder, scope};
-use ferric_runtime::time;
+use ferric_runtime::{Backoff, time};
 
 use super::Cloud;
 use super::client::Session;
@@ -31,9 +31,8 @@ use crate::store::offload::Offload;
 
 /// Time between two checks for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The pause after a failure doubles between these.
-const MIN_BACKOFF: Duration = Duration::from_millis(25);
-const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// The pause after a failure.
+const BACKOFF: Backoff = Backoff { min: Duration::from_millis(25), max: Duration::from_secs(5) };
 /// After this many failures in a row, writers stop waiting for uploads.
 const MAX_FAILURES: u32 = 5;
 /// The half-life of a segment's count of reads.
@@ -101,8 +100,7 @@ impl Mover<'_> {
                 Ok(true) => _ = disk.refresh(),
                 Ok(false) => _ = cloud.work.wait(POLL_INTERVAL),
                 Err(_) => {
-                    let backoff = MIN_BACKOFF * (1 << failures.min(10));
-                    retry_at = time::now() + backoff.min(MAX_BACKOFF);
+                    retry_at = time::now() + BACKOFF.delay(failures);
                     cloud.tier.client.suspicion.raise();
                 }
             }

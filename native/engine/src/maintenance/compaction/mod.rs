@@ -33,7 +33,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ferric_runtime::random::{HashMap, HashSet};
-use ferric_runtime::time;
+use ferric_runtime::{Backoff, time};
 
 pub(crate) use choice::{Effort, Goal};
 pub(crate) use control::Control;
@@ -62,9 +62,8 @@ use statistics::{SegmentInfo, SegmentStats};
 /// bytes.
 const UNTHROTTLED_RATIO: u64 = 3;
 
-/// The initial and maximum backoff for an unreadable segment. It doubles with each failure.
-const MIN_BACKOFF: Duration = Duration::from_secs(60);
-const MAX_BACKOFF: Duration = Duration::from_secs(3600);
+/// How long an unreadable segment is left alone.
+const BACKOFF: Backoff = Backoff { min: Duration::from_secs(60), max: Duration::from_secs(3600) };
 
 /// In the background, the inputs of a failed round are left alone for this long, unless they lose
 /// a quarter of their live bytes or other segments are released.
@@ -165,8 +164,8 @@ pub(crate) struct Compactor {
     next_id: u64,
     /// Segments whose needed records have been copied, and which are still part of the store.
     retired: Vec<u64>,
-    /// Unreadable segments, with the time of the last attempt and the backoff.
-    unreadable: HashMap<u64, (Instant, Duration)>,
+    /// Unreadable segments, with the time of the last attempt and the failures before it.
+    unreadable: HashMap<u64, (Instant, u32)>,
     /// Inputs of failed rounds: when that was, and their live bytes then.
     postponed: HashMap<u64, (Instant, u64)>,
     /// See [`SegmentStats::record_bytes`].
@@ -386,8 +385,10 @@ impl Compactor {
     /// those that were recently unreadable.
     fn excluded(&self) -> HashSet<u64> {
         let mut numbers = self.core.corrupt_segments();
-        let recent =
-            self.unreadable.iter().filter(|(_, (tried, wait))| time::since(*tried) < *wait);
+        let recent = self
+            .unreadable
+            .iter()
+            .filter(|(_, (tried, earlier))| time::since(*tried) < BACKOFF.delay(*earlier));
         numbers.extend(recent.map(|(number, _)| number));
         numbers
     }
@@ -398,9 +399,8 @@ impl Compactor {
     }
 
     fn back_off(&mut self, number: u64) {
-        let known = self.unreadable.get(&number);
-        let wait = known.map_or(MIN_BACKOFF, |(_, wait)| (2 * *wait).min(MAX_BACKOFF));
-        self.unreadable.insert(number, (time::now(), wait));
+        let earlier = self.unreadable.get(&number).map_or(0, |(_, earlier)| earlier + 1);
+        self.unreadable.insert(number, (time::now(), earlier));
         self.core.health.suspect(number);
         self.core.suspect(self.core.log.segments.start(number));
     }

@@ -61,7 +61,7 @@ struct Store {
 impl Compactor {
     /// Excludes exactly these segments from compaction.
     fn leave_out(&mut self, numbers: impl IntoIterator<Item = u64>) {
-        let left = |number| (number, (time::now(), MAX_BACKOFF));
+        let left = |number| (number, (time::now(), u32::MAX));
         self.unreadable = numbers.into_iter().map(left).collect();
     }
 }

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use ::log::Level;
 use ferric_runtime::sync::{Condvar, Mutex};
-use ferric_runtime::time;
+use ferric_runtime::{Backoff, time};
 
 use crate::keyspace::shard::Shard;
 use crate::log::Files;
@@ -38,9 +38,8 @@ use reclaim::{Manual, Reclaim};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The same interval while disk space is tight.
 const TIGHT_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Delay before the retry after a failure. It doubles with each further one, up to the maximum.
-const MIN_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// Delay before the retry after a failure.
+const BACKOFF: Backoff = Backoff { min: Duration::from_secs(1), max: Duration::from_secs(60) };
 /// Approximate time limit for sealing segments while the store closes.
 const CLOSE_SEAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A closing store takes a checkpoint if this many bytes have been logged, even without a record.
@@ -526,9 +525,8 @@ impl Worker {
 
     fn note_failure(&mut self, error: String) {
         self.shared.note_failure(error);
-        let wait = MIN_BACKOFF.saturating_mul(1 << self.failed.min(10)).min(MAX_BACKOFF);
+        self.retry_at = Some(time::now() + BACKOFF.delay(self.failed));
         self.failed += 1;
-        self.retry_at = Some(time::now() + wait);
     }
 
     /// Whether opening the store would take noticeably longer than necessary, or space waits to be

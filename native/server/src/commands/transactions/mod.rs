@@ -11,6 +11,7 @@ mod tests;
 use ferric_commands::stored::MAX_KEYS;
 use ferric_commands::table::{CommandEntry, Runs, Trait, keys_of};
 
+use crate::base::errors::OwnError;
 use crate::execution::cold::{self, Keyspace, MAX_COMMANDS};
 use crate::execution::nested::{nested, refuse};
 use crate::execution::once;
@@ -183,7 +184,10 @@ fn run_queue(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
         }
         let Some((entry, args)) = queue.next() else { break };
         if let Some(replies) = answered.as_mut().filter(|_| is_for_leader(entry, &args)) {
-            let reply = replies.next().unwrap_or(b"-ERR internal error\r\n");
+            let Some(reply) = replies.next() else {
+                ctx.reply.error(OwnError::Internal.text());
+                continue;
+            };
             // This node has yet to set its own parameters of a CONFIG SET.
             let has_rest = entry.command.runs == Runs::ByParameter && reply.starts_with(b"+");
             if entry.command.runs != Runs::Node && !has_rest {

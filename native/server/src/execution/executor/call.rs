@@ -6,12 +6,12 @@ use super::batch::Batch;
 use super::{Ran, not_leader};
 use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::base::control::Control;
+use crate::base::errors::OwnError;
 use crate::base::progress::{Next, Progress};
 use crate::node::context::Args;
 use crate::node::forward::drain::Permit;
 use crate::node::forward::replies::Resumed;
 use crate::node::forward::round::with_first;
-use crate::node::gate::OUTCOME_UNKNOWN;
 use crate::node::server::Server;
 use crate::node::session::Session;
 
@@ -109,6 +109,6 @@ impl Server {
 /// already have been the leader.
 pub(crate) fn unknown_outcome(out: &mut Vec<u8>, start: usize) -> Progress {
     out.truncate(start);
-    out.extend_from_slice(format!("-{OUTCOME_UNKNOWN}\r\n").as_bytes());
+    out.extend_from_slice(OwnError::LeaderChanged.reply().as_bytes());
     Progress { next: Next::Read, ..Progress::closed() }
 }

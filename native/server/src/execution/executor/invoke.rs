@@ -10,6 +10,7 @@ use super::limits::MAX_QUICK_ARGS;
 use super::repeat::Run;
 use super::{Ran, reads};
 use crate::base::control::Control;
+use crate::base::errors::OwnError;
 use crate::base::progress::Next;
 use crate::execution::run::{ExecutionEnv, run_each};
 use crate::node::context::{Args, Fault, Invocation, Outcome, Rerun};
@@ -181,7 +182,7 @@ impl<'c> Batch<'c> {
             self.events.truncate(0);
             self.session.roll_back();
         }
-        (outcome.unwrap_or(Err(Fault::error("ERR internal error"))), control)
+        (outcome.unwrap_or(Err(Fault::error(OwnError::Internal.text()))), control)
     }
 
     /// Writes a fault as the error reply, or returns why the command has to wait.

@@ -10,8 +10,8 @@ use super::Ran;
 use super::batch::Batch;
 use crate::base::clock::steady_ms;
 use crate::base::control::Control;
+use crate::base::errors::OwnError;
 use crate::base::progress::Next;
-use crate::node::gate::OUTCOME_UNKNOWN;
 use crate::state::acl::CallOrigin;
 use crate::state::blocked::{Waiter, WakeReason};
 use crate::state::clients::Transport;
@@ -36,7 +36,7 @@ impl Batch<'_> {
                     let Some(wait) = self.server.rebase(self.session.forward.generation, wait)
                     else {
                         if !self.session.has_own_thread() {
-                            self.reply.error(OUTCOME_UNKNOWN);
+                            self.reply.error(OwnError::LeaderChanged.text());
                         }
                         return Some(Next::Control(Control::Close));
                     };

@@ -11,6 +11,7 @@ use super::batch::Batch;
 use super::divide::{check_divisible, cluster_wide_part, leaders_part};
 use super::{Ran, find};
 use crate::base::control::Control;
+use crate::base::errors::OwnError;
 use crate::base::progress::Next;
 use crate::execution::once;
 use crate::execution::redirect::check_slots;
@@ -21,7 +22,6 @@ use crate::node::forward::slot::Slot;
 use crate::node::forward::{
     WRITES_IN_DOUBT, has_effects, is_for_leader, is_solitary, waits_for_replicas,
 };
-use crate::node::gate::OUTCOME_UNKNOWN;
 use crate::node::groups::place::Place;
 use crate::node::session::{ReplyMode, Session};
 use crate::state::acl::tokens;
@@ -266,7 +266,7 @@ impl Batch<'_> {
     pub(super) fn check_forwardable(&mut self, entry: &CommandEntry) -> Option<Ran> {
         let has_job = self.session.job().is_some() && !entry.has(Flag::Readonly);
         (has_job || self.session.running.migration.is_some())
-            .then(|| self.fail(entry, OUTCOME_UNKNOWN.as_bytes()))
+            .then(|| self.fail(entry, OwnError::LeaderChanged.text().as_bytes()))
     }
 
     pub(super) fn forward(&mut self, entry: &'static CommandEntry, args: Args<'_>) -> Ran {

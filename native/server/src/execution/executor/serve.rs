@@ -9,6 +9,7 @@ use ferric_values::Kind;
 
 use super::batch::Batch;
 use crate::base::clock::steady_ms;
+use crate::base::errors::OwnError;
 use crate::execution::nested::nested;
 use crate::execution::run::ExecutionEnv;
 use crate::node::context::{Fault, Invocation};
@@ -125,7 +126,7 @@ impl Batch<'_> {
             Ok(Err(_)) => Served::Ended(WakeReason::Again),
             Err(_) => {
                 self.access.roll_back();
-                Served::Ended(WakeReason::Reply(b"-ERR internal error\r\n".to_vec(), 0))
+                Served::Ended(WakeReason::Reply(OwnError::Internal.reply().into(), 0))
             }
         }
     }

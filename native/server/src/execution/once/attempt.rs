@@ -12,6 +12,7 @@ use sha2::{Digest, Sha256};
 
 use super::call::{Call, Subject};
 use super::reply;
+use crate::base::errors::OwnError;
 use crate::execution::run::ExecutionEnv;
 use crate::node::context::{Args, Context, Fault, Invocation, Outcome};
 use crate::node::once::count;
@@ -31,7 +32,7 @@ const MAX_REPLY_BYTES: usize = 1 << 20;
 const TRANSIENT_ERRORS: [&[u8]; 4] =
     [b"-NOSCRIPT ", b"-OOM ", b"-NOREPLICAS ", b"-ERR Function not found"];
 
-const OTHER_REQUEST: Fault = Fault::error("ERR the id has been used for another command");
+const OTHER_REQUEST: Fault = Fault::error(OwnError::IdReused.text());
 // `Ended` also rolls back a transaction of which the command is only a part.
 const REPLY_TOO_LARGE: Fault =
     Fault::Ended("ERR ONCE cannot store a reply of more than 1 MiB, so nothing was changed");

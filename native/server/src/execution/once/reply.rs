@@ -5,6 +5,7 @@
 
 use ferric_commands::table::CommandEntry;
 use ferric_engine::Malformed;
+use ferric_resp::scan::Item;
 use ferric_resp::{Encoder, Protocol};
 
 use crate::node::context::Context;
@@ -43,21 +44,21 @@ pub(super) fn send(recorded: &[u8], out: &mut Encoder) -> Result<(), Malformed> 
     let mut reader = Reader(recorded);
     while !reader.0.is_empty() {
         let item = reader.next()?;
-        match (item.kind, out.protocol()) {
+        match (item.header.kind, out.protocol()) {
             (FLAT_PAIRS, Protocol::Resp2) => flatten(&mut reader, out)?,
             (NESTED_PAIRS, Protocol::Resp2) => nest(&mut reader, out)?,
             (FLAT_PAIRS | NESTED_PAIRS, Protocol::Resp3) => {}
-            _ => _ = item.write(out)?,
+            _ => _ = write(&item, out)?,
         }
     }
     Ok(())
 }
 
 fn flatten(reader: &mut Reader<'_>, out: &mut Encoder) -> Result<(), Malformed> {
-    let header = reader.next()?;
-    let pairs = if header.kind == b'*' { header.len.unwrap_or(0) } else { 0 };
+    let first = reader.next()?;
+    let pairs = if first.header.kind == b'*' { first.header.len.unwrap_or(0) } else { 0 };
     if pairs == 0 || !reader.0.starts_with(b"*") {
-        return header.write(out).map(drop);
+        return write(&first, out).map(drop);
     }
     out.array(2 * pairs);
     for _ in 0..pairs {
@@ -68,8 +69,10 @@ fn flatten(reader: &mut Reader<'_>, out: &mut Encoder) -> Result<(), Malformed> 
 }
 
 fn nest(reader: &mut Reader<'_>, out: &mut Encoder) -> Result<(), Malformed> {
-    let header = reader.next()?;
-    let (b'%', Some(pairs)) = (header.kind, header.len) else { return header.write(out).map(drop) };
+    let first = reader.next()?;
+    let (b'%', Some(pairs)) = (first.header.kind, first.header.len) else {
+        return write(&first, out).map(drop);
+    };
     out.array(pairs);
     for _ in 0..pairs {
         out.array(2);
@@ -78,64 +81,36 @@ fn nest(reader: &mut Reader<'_>, out: &mut Encoder) -> Result<(), Malformed> {
     Ok(())
 }
 
-/// A scalar, or the header of an aggregate.
-struct Item<'r> {
-    kind: u8,
-    /// The length of a non-null aggregate or string.
-    len: Option<usize>,
-    text: &'r [u8],
-    /// The item's complete encoding.
-    encoded: &'r [u8],
-}
-
-impl Item<'_> {
-    /// Writes the item, and returns its number of child values.
-    fn write(&self, out: &mut Encoder) -> Result<usize, Malformed> {
-        match (self.kind, self.len) {
-            (b'*', None) => out.null_array(),
-            (b'$', None) | (b'_', _) => out.null(),
-            (b'*', Some(len)) => out.array(len),
-            (b'~', Some(len)) => out.set(len),
-            (b'%', Some(len)) => out.map(len),
-            (b'#', _) => out.boolean(self.text == b"t"),
-            (b',' | b'(', _) if out.protocol() == Protocol::Resp2 => out.bulk(self.text),
-            (b'=', _) if out.protocol() == Protocol::Resp2 => {
-                out.bulk(self.text.get(b"txt:".len()..).ok_or(Malformed)?);
-            }
-            (b'+' | b'-' | b':' | b'$' | b',' | b'(' | b'=', _) => out.raw(self.encoded),
-            _ => return Err(Malformed),
+/// Writes an item, and returns its number of child values.
+fn write(item: &Item<'_>, out: &mut Encoder) -> Result<usize, Malformed> {
+    match (item.header.kind, item.header.len) {
+        (b'*', None) => out.null_array(),
+        (b'$', None) | (b'_', _) => out.null(),
+        (b'*', Some(len)) => out.array(len),
+        (b'~', Some(len)) => out.set(len),
+        (b'%', Some(len)) => out.map(len),
+        (b'#', _) => out.boolean(item.text == b"t"),
+        (b',' | b'(', _) if out.protocol() == Protocol::Resp2 => out.bulk(item.text),
+        (b'=', _) if out.protocol() == Protocol::Resp2 => {
+            out.bulk(item.text.get(b"txt:".len()..).ok_or(Malformed)?);
         }
-        Ok(match self.kind {
-            b'*' | b'~' => self.len.unwrap_or(0),
-            b'%' => 2 * self.len.unwrap_or(0),
-            _ => 0,
-        })
+        (b'+' | b'-' | b':' | b'$' | b',' | b'(' | b'=', _) => out.raw(item.encoded),
+        _ => return Err(Malformed),
     }
+    Ok(item.header.children())
 }
 
 struct Reader<'r>(&'r [u8]);
 
 impl<'r> Reader<'r> {
     fn next(&mut self) -> Result<Item<'r>, Malformed> {
-        let bytes = self.0;
-        let line_end = memchr::memchr(b'\r', bytes).ok_or(Malformed)?;
-        let (&kind, mut text) = bytes[..line_end].split_first().ok_or(Malformed)?;
-        let has_len = matches!(kind, b'$' | b'=' | b'*' | b'~' | b'%');
-        let len = has_len.then(|| str::from_utf8(text).ok()?.parse::<u32>().ok()).flatten();
-        let (len, mut end) = (len.map(|len| len as usize), line_end + 2);
-        if let (b'$' | b'=', Some(len)) = (kind, len) {
-            text = bytes.get(end..end + len).ok_or(Malformed)?;
-            end += len + 2;
-        }
-        let (encoded, rest) = bytes.split_at_checked(end).ok_or(Malformed)?;
-        self.0 = rest;
-        Ok(Item { kind, len, text, encoded })
+        Item::split_off(&mut self.0).ok_or(Malformed)
     }
 
     /// Copies this many whole values.
     fn copy(&mut self, mut values: usize, out: &mut Encoder) -> Result<(), Malformed> {
         while values > 0 {
-            values = values - 1 + self.next()?.write(out)?;
+            values = values - 1 + write(&self.next()?, out)?;
         }
         Ok(())
     }

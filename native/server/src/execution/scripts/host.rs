@@ -9,6 +9,7 @@ use ferric_lua::{Host, Refused};
 use ferric_resp::{DoubleFormat, Encoder, Protocol};
 use ferric_values::pattern::is_option;
 
+use crate::base::errors::OwnError;
 use crate::execution::indexed_writes;
 use crate::execution::nested::nested;
 use crate::node::context::{Args, Context, Fault, Invocation};
@@ -179,7 +180,7 @@ impl Host for Commands<'_, '_, '_> {
         match outcome {
             Ok(Ok(())) => return Ok(self.reply.as_slice()),
             Ok(Err(fault)) => self.fault = Some(fault),
-            Err(_) => self.fault = Some(Fault::Ended("ERR internal error")),
+            Err(_) => self.fault = Some(Fault::Ended(OwnError::Internal.text())),
         }
         Err(Refused::Stop)
     }

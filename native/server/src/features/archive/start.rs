@@ -121,11 +121,11 @@ impl Archiving {
                  archive of its own"
             )),
             Ok(true) if self.restores => self.replace_owner(engine).map_err(|why| {
-                let hint = match why.to_string().contains("--") {
-                    true => {
-                        format!(". The options are those of `ferricstore restore {location} {dir}`")
+                let hint = match why.downcast_ref() {
+                    Some(ferric_archive::Error::NotRestorable(_)) => {
+                        format!(". For more options, run `ferricstore restore {location} {dir}`")
                     }
-                    false => String::new(),
+                    _ => String::new(),
                 };
                 format!("cannot restore {location} to {dir}: {why}{hint}")
             }),

@@ -15,6 +15,7 @@ use ferric_runtime::thread;
 
 use super::prefetch::{self, Reads};
 use super::{End, Hooks, slots};
+use crate::base::errors::OwnError;
 use crate::base::progress::Next;
 use crate::execution::nested::nested;
 use crate::node::context::{Args, Context, Fault, Outcome, Rerun};
@@ -288,7 +289,7 @@ impl<'h> Applier<'h> {
                 Next::Read if out.starts_with(b"+") => {
                     return self.session.source_work.take().map(|it| *it).ok_or(End::Cancelled);
                 }
-                Next::Read if out.starts_with(b"-ERR internal") => {
+                Next::Read if OwnError::of(&out) == Some(OwnError::Internal) => {
                     return Err(End::stopped("internal error"));
                 }
                 Next::Read if !out.starts_with(b"-BUSY") => {
@@ -330,7 +331,7 @@ impl<'h> Applier<'h> {
 pub(crate) fn run_work(ctx: &mut Context<'_, '_>) -> Outcome {
     ctx.bound(usize::MAX, 0)?;
     let mut work =
-        ctx.caller.session.source_work.take().ok_or(Fault::error("ERR internal error"))?;
+        ctx.caller.session.source_work.take().ok_or(Fault::error(OwnError::Internal.text()))?;
     let before = ctx.caller.session.checkpoint();
     let outcome = transact(ctx, &mut work);
     if matches!(outcome, Ok(Ok(()))) {
@@ -351,7 +352,7 @@ pub(crate) fn run_work(ctx: &mut Context<'_, '_>) -> Outcome {
             return Err(Fault::Rerun(rerun));
         }
         Err(Fault::Full) => Err(Failure::Temporary("the disk is full")),
-        Err(Fault::Ended(why)) if why.starts_with("TRYAGAIN") => {
+        Err(fault) if fault == ferric_commands::fault::UNAVAILABLE => {
             Err(Failure::Temporary("the cloud tier is unavailable"))
         }
         Err(Fault::Failed | Fault::Blocked(_) | Fault::Streaming) => Err(Failure::Cancelled),

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use ferric_fields::{Reader, Writer};
 use sha2::{Digest, Sha256};
 
-use super::encoding::{Reader, Writer};
 use crate::base::clock::wall_clock_us;
 
 /// Users and settings by name; see [`super::items`] for the names.
@@ -47,8 +47,8 @@ pub(super) struct Header {
 
 impl Header {
     pub(super) fn read(reader: &mut Reader<'_>) -> Option<Header> {
-        reader.number().filter(|format| *format == FORMAT)?;
-        Some(Header { revision: reader.number()?, is_final: reader.number()? != 0 })
+        reader.number().filter(|format: &u64| *format == FORMAT)?;
+        Some(Header { revision: reader.number()?, is_final: reader.flag()? })
     }
 }
 
@@ -136,7 +136,7 @@ impl Catalog {
 
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
-        writer.number(FORMAT).number(self.header.revision).number(self.header.is_final.into());
+        writer.number(FORMAT).number(self.header.revision).number(self.header.is_final);
         writer.number(self.forgotten);
         for (name, History { revision, configured }) in &self.history {
             writer.bytes(name).number(*revision);
@@ -147,10 +147,10 @@ impl Catalog {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Catalog> {
-        let mut reader = Reader::new(bytes);
+        let mut reader = Reader(bytes);
         let (header, forgotten) = (Header::read(&mut reader)?, reader.number()?);
         let mut catalog = Catalog { header, forgotten, ..Catalog::default() };
-        while !reader.is_empty() {
+        while !reader.0.is_empty() {
             let (name, revision) = (reader.bytes()?, reader.number()?);
             let configured = reader.optional()?.map(Fingerprint::try_from).transpose().ok()?;
             catalog.history.insert(name.to_vec(), History { revision, configured });

@@ -9,7 +9,6 @@
 pub(crate) mod changes;
 mod contents;
 mod copied;
-mod encoding;
 mod items;
 mod libraries;
 mod node;
@@ -25,6 +24,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use ferric_commands::slot;
 use ferric_engine::{Access, Key, Locked, Op, ReadError};
+use ferric_fields::Reader;
 use ferric_runtime::sync::{Mutex, RwLock, RwLockReadGuard};
 use ferric_values::string;
 
@@ -34,7 +34,6 @@ use crate::node::server::Server;
 use crate::state::acl::{Account, File};
 use crate::state::clients::Transport;
 use contents::Header;
-use encoding::Reader;
 use node::Startup;
 
 pub(crate) use contents::Catalog;
@@ -141,7 +140,7 @@ impl Server {
             Err(ReadError::Damaged) => return Ok(Stored::Unreadable),
             Err(error) => return Err(error.into()),
         };
-        let Some(header) = Header::read(&mut Reader::new(&bytes)) else {
+        let Some(header) = Header::read(&mut Reader(&bytes)) else {
             return Ok(Stored::Unreadable);
         };
         let installed = self.catalog().installed.lock().clone();

@@ -11,8 +11,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ferric_fields::{Reader, Writer};
+
 use super::contents::{Catalog, Fingerprint, Items, fingerprint};
-use super::encoding::{Reader, Writer};
 
 /// The record in a backup. It marks the stored catalog as belonging to another cluster.
 pub(crate) const RESTORED: &[u8] = b"backup\n";
@@ -94,10 +95,10 @@ impl Record {
     }
 
     fn decode(bytes: &[u8]) -> Option<Record> {
-        let mut reader = Reader::new(bytes);
-        reader.number().filter(|format| *format == FORMAT)?;
+        let mut reader = Reader(bytes);
+        reader.number().filter(|format: &u64| *format == FORMAT)?;
         let mut record = Record { restored: reader.number()?, ..Record::default() };
-        for _ in 0..reader.number()? {
+        for _ in 0..reader.number::<u64>()? {
             let (name, value) = (reader.bytes()?, reader.bytes()?.try_into().ok()?);
             record.items.insert(name.to_vec(), Recorded { value, pending_since: reader.number()? });
         }

@@ -6,6 +6,7 @@ use ferric_runtime::random::random_u64;
 use ferric_sharding::{Group, ScanCursor};
 
 use super::round::replies_in;
+use crate::base::errors::OwnError;
 
 /// One group's reply.
 pub(super) struct PartReply {
@@ -39,7 +40,9 @@ pub(super) fn merge(how: Merge, parts: &[PartReply], out: &mut Vec<u8>) {
     let first = replies().next().unwrap_or_default();
     let values = || replies().filter(|reply| !is_null(reply));
     let mut merged = encoder(out);
-    match (how, replies().find(|reply| is_error(reply))) {
+    // Another group's refusal must not hide that a write may have taken effect.
+    let errors = replies().filter(|reply| is_error(reply));
+    match (how, errors.min_by_key(|error| !OwnError::is_unknown_outcome(error))) {
         (Merge::FirstSuccess, _) => merged.raw(replies().find(|it| !is_error(it)).unwrap_or(first)),
         (_, Some(error)) => merged.raw(error),
         // The parts of a search go to `merge_search` instead.
@@ -77,7 +80,7 @@ pub(super) fn merge(how: Merge, parts: &[PartReply], out: &mut Vec<u8>) {
 }
 
 /// Ends an error for a command that has effects.
-pub(super) const PARTLY_APPLIED: &str = "; the other groups may have applied the command";
+pub(super) const PARTLY_APPLIED: &str = OwnError::PartlyApplied.text();
 
 /// Extends an error, which begins at `start`, if it hides that other groups have succeeded.
 pub(super) fn note_partial_success(parts: &[PartReply], start: usize, out: &mut Vec<u8>) {
@@ -125,5 +128,7 @@ mod tests {
         assert_eq!(merged(["+OK\r\n", "-OOM x\r\n"]), format!("-OOM x{PARTLY_APPLIED}\r\n"));
         assert_eq!(merged(["-OOM x\r\n", "-OOM x\r\n"]), "-OOM x\r\n");
         assert_eq!(merged(["+OK\r\n", "+OK\r\n"]), "+OK\r\n");
+        let in_doubt = OwnError::LeaderChanged.reply();
+        assert_eq!(merged(["-CLUSTERDOWN x\r\n", &in_doubt]), in_doubt);
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ferric_commands::Args;
 use ferric_commands::table::CommandEntry;
+pub(crate) use ferric_resp::scan::each_reply;
 use ferric_resp::{Decoder, Encoder, Limits, Protocol};
 use ferric_sharding::GroupId;
 
@@ -348,29 +349,4 @@ impl Answer {
 /// Splits an array, such as the reply to an EXEC, into its elements.
 pub(crate) fn replies_in(exec_reply: &[u8]) -> impl Iterator<Item = &[u8]> {
     each_reply(memchr::memchr(b'\n', exec_reply).map_or(exec_reply, |at| &exec_reply[at + 1..]))
-}
-
-/// Splits consecutive replies.
-pub(crate) fn each_reply(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
-    std::iter::from_fn(move || {
-        let (start, mut missing) = (rest, 1_usize);
-        // Unlike `ferric_resp::Value`, this has no recursion and no limit on depth.
-        while missing > 0 {
-            let line = rest.split_off(..=memchr::memchr(b'\n', rest)?)?;
-            let number =
-                || std::str::from_utf8(line.get(1..)?).ok()?.trim_end().parse::<usize>().ok();
-            missing -= 1;
-            if matches!(line[0], b'+' | b':' | b'-') {
-                continue;
-            }
-            match (line[0], number()) {
-                (b'$' | b'=' | b'!', Some(len)) => _ = rest.split_off(..len + 2)?,
-                (b'*' | b'~' | b'>', Some(len)) => missing += len,
-                (b'%', Some(len)) => missing += 2 * len,
-                (b'|', Some(len)) => missing += 2 * len + 1,
-                _ => {}
-            }
-        }
-        Some(&start[..start.len() - rest.len()])
-    })
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::Server;
 use crate::base::clock::steady_ms;
+use crate::base::errors::OwnError;
 use crate::node::session::{Session, initial_protocol, protocol_number};
 use crate::state::clients::{Client, Peer, Transport};
 
@@ -49,7 +50,7 @@ impl Server {
             Arc::new(Client::new(id, peer, steady_ms(), protocol, self.node.acl.default()));
         if !self.node.clients.add(&client, self.node.config.max_clients()) {
             self.node.stats.refused();
-            return Err("-ERR max number of clients reached\r\n".to_owned());
+            return Err(OwnError::TooManyClients.reply());
         }
         // From here on the session's drop removes the client.
         let random = self.node.random.hash_one(id);

@@ -11,6 +11,7 @@ use ferric_runtime::sync::Mutex;
 use super::Script;
 use super::libraries::Library;
 use super::limits::LONG_LIMITS;
+use crate::base::errors::OwnError;
 use crate::base::options::REDIS_VERSION;
 
 /// Maximum number of idle interpreters.
@@ -112,7 +113,7 @@ impl Pool {
         if self.enabled {
             return Ok(());
         }
-        Err(b"ERR scripts are turned off (FERRICSTORE_SCRIPTING)".to_vec())
+        Err(OwnError::ScriptingOff.text().into())
     }
 
     /// Takes an idle interpreter, or creates one.

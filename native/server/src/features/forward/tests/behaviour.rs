@@ -7,7 +7,7 @@ use ferric_engine::Durability;
 
 use super::client::Client;
 use super::world::{TIMEOUT_MS, World};
-use crate::node::gate::OUTCOME_UNKNOWN;
+use crate::base::errors::OwnError;
 use crate::state::clients::Transport;
 use crate::state::tracking::{Sending, Written};
 
@@ -158,7 +158,7 @@ fn a_lost_reply_repeats_a_read_but_never_a_write() {
     }
     lose_reply(&mut world);
     assert_eq!(writer.receive(&mut world, 1), "(closed)");
-    assert_eq!(embedded.receive(&mut world, 1), OUTCOME_UNKNOWN);
+    assert_eq!(embedded.receive(&mut world, 1), OwnError::LeaderChanged.text());
     assert_eq!(reader.receive(&mut world, 1), "2");
     assert_eq!(embedded.run(&mut world, "GET n"), "2");
 }

@@ -10,8 +10,8 @@ use ferric_test_support::Receive;
 
 use super::world::{CLUSTER_PORT, World};
 use crate::base::control::Control;
+use crate::base::errors::OwnError;
 use crate::base::progress::{Next, Progress};
-use crate::node::gate::OUTCOME_UNKNOWN;
 use crate::node::session::Session;
 use crate::state::clients::{Peer, Transport};
 use crate::testing::{encode, local_peer};
@@ -85,7 +85,7 @@ impl Client {
             if server.rebase(generation, progress.wait).is_some() {
                 return self.proceed(&progress.next, &replies);
             } else if self.is_embedded {
-                return self.proceed(&Next::Read, format!("-{OUTCOME_UNKNOWN}\r\n").as_bytes());
+                return self.proceed(&Next::Read, OwnError::LeaderChanged.reply().as_bytes());
             }
             let next = if server.retry_reads(&mut self.session) {
                 Next::Again
