@@ -90,8 +90,7 @@ impl Groups {
         if let [key] = keys
             && let Cell::Text(text) = row.cell(*key)
         {
-            meter.spend(1 + reducers.len())?;
-            return self.group_of_text(text, reducers, meter)?.add(reducers, row, meter);
+            return self.push_by_text(text, reducers, row, meter);
         }
         let mut chosen: SmallVec<[usize; 4]> = SmallVec::from_elem(0, keys.len());
         loop {
@@ -106,6 +105,19 @@ impl Groups {
             chosen[advancing] += 1;
             chosen[advancing + 1..].fill(0);
         }
+    }
+
+    /// Adds a row to the group whose only key is `text`.
+    #[inline]
+    pub fn push_by_text(
+        &mut self,
+        text: &Arc<[u8]>,
+        reducers: &[Reducer],
+        row: &Row,
+        meter: &WorkMeter<'_>,
+    ) -> Result<()> {
+        meter.spend(1 + reducers.len())?;
+        self.group_of_text(text, reducers, meter)?.add(reducers, row, meter)
     }
 
     /// Adds a partial group from [`Groups::finish`].

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 
 use super::Step;
 use super::group::Groups;
@@ -107,6 +108,28 @@ impl Pipeline {
         meter: &WorkMeter<'_>,
     ) -> Result<()> {
         self.push_from(0, steps, place as u32, row, meter)
+    }
+
+    /// The column that the first stage groups by, if it reads no other.
+    pub fn facet_column(&self, steps: &[Step]) -> Option<usize> {
+        let Step::Group { keys, reducers } = &steps[self.stages.first()?.step] else { return None };
+        let [key] = keys[..] else { return None };
+        reducers.iter().all(|reducer| reducer.columns().next().is_none()).then_some(key)
+    }
+
+    /// Takes rows of which only the texts in the [facet column](Pipeline::facet_column) are known.
+    pub fn push_facets<'t>(
+        &mut self,
+        steps: &[Step],
+        mut texts: impl Iterator<Item = &'t Arc<[u8]>>,
+        meter: &WorkMeter<'_>,
+    ) -> Result<()> {
+        let stage = self.stages.first_mut().map(|stage| (&mut stage.state, &steps[stage.step]));
+        let Some((State::Group(groups), Step::Group { reducers, .. })) = stage else {
+            return Err(invalid!("The first step is no grouping"));
+        };
+        let row = Row::default();
+        texts.try_for_each(|text| groups.push_by_text(text, reducers, &row, meter))
     }
 
     /// Takes a group that another pipeline has yielded for the first grouping.

@@ -9,7 +9,7 @@ use ferric_values::numbers::parse_f64;
 
 use crate::document::{Source, find, hash_field};
 use crate::error::Result;
-use crate::index::{DocId, FieldData, Index};
+use crate::index::{DocId, FieldData, Index, TermIndex};
 use crate::limits::MAX_RESULT_BYTES;
 use crate::results::{Cell, too_large};
 use crate::schema::{Definition, FieldType, KeyType, parse_path};
@@ -128,6 +128,12 @@ impl Loader {
         };
         let is_null = || self.path.is_some() && !self.is_sort_key && field.present.contains(id);
         Some(first.unwrap_or_else(|| if is_null() { Cell::Null } else { Cell::Missing }))
+    }
+
+    /// The index from which [`Loader::look_up`] returns every text as it is.
+    pub fn terms<'i>(&self, index: &'i Index) -> Option<&'i TermIndex> {
+        let field = &index.fields[self.indexed_field?];
+        field.terms().filter(|_| self.path.is_none() || field.converted.is_empty())
     }
 
     pub fn load(&self, source: Source<'_>, wraps_json: bool) -> Result<Cell> {

@@ -9,6 +9,7 @@
 //! only what decides the order, and yields a shorter list of matches.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::hits::LoadedHits;
@@ -394,7 +395,11 @@ impl Run {
                 later.map(|it| self.matches.gone(ids, index, plan, it, meter)).transpose()?;
             let mut row = Row::default();
             self.next = places.end;
-            for place in places {
+            let counted = match gone {
+                None => self.count_facets(plan, index, places.clone(), meter)?,
+                Some(_) => 0,
+            };
+            for place in places.skip(counted) {
                 let (id, score) = (self.matches.ids[place], self.matches.score(place, plan));
                 meter.spend(1 + plan.query.vectors.len())?;
                 if gone.as_ref().is_some_and(|gone| gone.contains(id)) {
@@ -414,6 +419,25 @@ impl Run {
             self.settle(plan, meter)?;
         }
         Ok(())
+    }
+
+    /// If the matches are only counted by a tag, does so without making rows, up to the first match
+    /// that lacks the tag. Returns how many it has counted.
+    fn count_facets(
+        &mut self,
+        plan: &Plan,
+        index: &Index,
+        places: Range<usize>,
+        meter: &WorkMeter<'_>,
+    ) -> Result<usize> {
+        let Sink::Steps(steps) = &mut self.sink else { return Ok(0) };
+        let column = steps.facet_column(plan.steps()).filter(|_| !self.pass.needs_documents);
+        let loader = column.and_then(|at| plan.columns[at].origin.loader());
+        let Some(terms) = loader.and_then(|loader| loader.terms(index)) else { return Ok(0) };
+        let (texts, mut count) =
+            (self.matches.ids[places].iter().map_while(|id| terms.sort_key(*id)), 0);
+        steps.push_facets(plan.steps(), texts.inspect(|_| count += 1), meter)?;
+        Ok(count)
     }
 
     fn accept(

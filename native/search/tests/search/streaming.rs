@@ -66,6 +66,31 @@ fn json_value_that_the_index_has_converted_comes_from_its_document() {
 }
 
 #[test]
+fn facet_count_equals_the_count_of_rows() {
+    let hashes = ["g a", "g A", "g a,b", "o x"].map(String::from);
+    let texts = [r#""a""#, r#""A""#, "null"];
+    let json = |values: &[&str]| values.iter().map(|it| format!(r#"{{"g":{it}}}"#)).collect();
+    for (definition, values) in [
+        ("SCHEMA g TAG", hashes.to_vec()),
+        ("SCHEMA g TAG SORTABLE", hashes.to_vec()),
+        ("ON JSON SCHEMA $.g AS g TAG", json(&texts)),
+        ("ON JSON SCHEMA $.g AS g TAG", json(&[texts[0], "true", r#"["a","b"]"#])),
+    ] {
+        let mut index = Fixture::new(definition, &[]);
+        for key in 0..20 {
+            index.put(&format!("{key} {}", values[key % values.len()]), Stamp::default());
+        }
+        for dialect in [2, 3] {
+            let count = format!("GROUPBY 1 @g REDUCE COUNT 0 AS n DIALECT {dialect}");
+            // A filter needs a row of each match.
+            let of_rows = index.aggregate(&format!("* FILTER 1 {count}"));
+            assert!(of_rows.contains(" n 7]") || of_rows.contains(" n 5]"), "{of_rows}");
+            assert_eq!(index.aggregate(&format!("* {count}")), of_rows, "{definition}");
+        }
+    }
+}
+
+#[test]
 fn only_rows_that_are_held_need_memory() {
     let index = catalog();
     let run = |line| index.reply(&index.aggregation(line).unwrap(), &SMALL).map(|it| it.total());
