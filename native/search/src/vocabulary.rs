@@ -7,11 +7,11 @@ use ferric_resp::{Encoder, Protocol};
 
 use crate::blocks::BlockReader;
 use crate::context::{Context, WorkMeter};
+use crate::envelope::{decode_parts, encode_part};
 use crate::error::{Error, Result, invalid};
 use crate::index::{Index, Postings};
 use crate::limits::{MAX_EXPANSIONS, MAX_PATTERN_BYTES};
 use crate::request::Request;
-use crate::results::{decode_parts, encode_part};
 use crate::schema::FieldType;
 use crate::words::{fold, is_within_edits};
 

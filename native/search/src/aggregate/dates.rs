@@ -8,7 +8,7 @@ use chrono::{DateTime, Datelike, NaiveDateTime};
 use super::function::Values;
 use super::strings::text;
 use crate::error::{Error, Result, excerpt, invalid};
-use crate::results::Cell;
+use crate::row::Cell;
 
 pub(super) const DAY_SECONDS: i64 = 86_400;
 

@@ -10,7 +10,7 @@ use super::function::Function;
 use crate::context::WorkMeter;
 use crate::error::{Result, excerpt, invalid};
 use crate::limits::MAX_COMPUTED_BYTES;
-use crate::results::{Cell, Row};
+use crate::row::{Cell, Row};
 
 pub(crate) enum Expression {
     Constant(Cell),

@@ -11,7 +11,7 @@ use crate::arguments::keyword;
 use crate::error::{Result, invalid, unsupported};
 use crate::geo::Point;
 use crate::limits::MAX_EXPRESSION_TERMS;
-use crate::results::Cell;
+use crate::row::Cell;
 use crate::words::fold;
 
 /// The values of a call's arguments.

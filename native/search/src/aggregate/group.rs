@@ -9,8 +9,8 @@ use smallvec::SmallVec;
 use super::reducer::{Accumulator, Reducer};
 use crate::context::WorkMeter;
 use crate::error::Result;
-use crate::index::ALLOCATION_BYTES;
-use crate::results::{Cell, Row};
+use crate::layout::ALLOCATION_BYTES;
+use crate::row::{Cell, Row};
 
 /// Estimated bytes of a group beyond its keys and accumulators.
 const GROUP_BYTES: usize = 2 * ALLOCATION_BYTES + 72;

@@ -11,7 +11,7 @@ use crate::error::{Result, excerpt, invalid};
 use crate::limits::{MAX_EXPRESSION_BYTES, MAX_EXPRESSION_TERMS, MAX_NESTING};
 use crate::query::QueryOptions;
 use crate::query::scanner::{Scanner, unescape};
-use crate::results::Cell;
+use crate::row::Cell;
 
 /// The precedence of `^`, which alone groups to the right and binds tighter than a sign.
 const POWER: u8 = 6;

@@ -10,7 +10,7 @@ use super::route::{Route, Yield};
 use super::sort::Sorter;
 use crate::context::WorkMeter;
 use crate::error::{Result, invalid};
-use crate::results::Row;
+use crate::row::Row;
 
 enum State {
     /// Of `APPLY` and `FILTER`.

@@ -12,7 +12,8 @@ use super::ColumnLookup;
 use crate::arguments::{integer, keyword};
 use crate::error::{Result, invalid, unsupported};
 use crate::limits::MAX_SAMPLE_VALUES;
-use crate::results::{Cell, DistinctCell, Row, SortValue};
+use crate::rank::SortValue;
+use crate::row::{Cell, DistinctCell, Row};
 
 /// The hashes that `COUNT_DISTINCTISH` keeps. Beyond them, its standard error is 1.6 %.
 const SKETCH_HASHES: usize = 4096;

@@ -1,7 +1,17 @@
 //! Which steps one pass over the matches runs, and which columns those read.
 
 use super::Step;
-use crate::results::Delivery;
+
+/// The form of a [`Run`](crate::Run)'s result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    /// [`Run::take_reply`](crate::Run::take_reply).
+    Reply,
+    /// [`Run::into_part`](crate::Run::into_part).
+    Part,
+    /// [`Run::take_page`](crate::Run::take_page).
+    Pages,
+}
 
 /// What a pipeline yields.
 #[derive(Clone, Copy, PartialEq, Eq)]

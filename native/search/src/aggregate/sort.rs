@@ -7,7 +7,8 @@ use smallvec::SmallVec;
 
 use crate::context::WorkMeter;
 use crate::error::Result;
-use crate::results::{Cell, Row, SortValue};
+use crate::rank::SortValue;
+use crate::row::{Cell, Row};
 
 #[derive(Clone, Copy)]
 pub(crate) struct SortColumn {

@@ -6,7 +6,7 @@ use super::expression::{boolean, number};
 use super::function::Values;
 use crate::error::{Result, invalid};
 use crate::limits::{MAX_COMPUTED_BYTES, MAX_FIELD_VALUES};
-use crate::results::Cell;
+use crate::row::Cell;
 
 pub(super) fn text(cell: &Cell) -> Result<Cow<'_, [u8]>> {
     cell.text().ok_or_else(|| invalid!("Could not convert a list to a string"))

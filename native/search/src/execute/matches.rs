@@ -7,7 +7,8 @@ use roaring::RoaringBitmap;
 use super::matching;
 use crate::context::{Context, WorkMeter};
 use crate::error::Result;
-use crate::index::{DocId, Index};
+use crate::index::Index;
+use crate::layout::DocId;
 use crate::request::Plan;
 
 pub(crate) struct Matches {

@@ -14,14 +14,14 @@ use roaring::RoaringBitmap;
 use crate::aggregate::depends_on_order;
 use crate::context::{Context, WorkMeter};
 use crate::error::{Result, invalid};
-use crate::index::{DocId, FieldData, Index};
+use crate::index::{FieldData, Index};
+use crate::layout::DocId;
 use crate::query::Nearest;
+use crate::rank::{Hit, Rank, SortKey, SortValue};
 use crate::request::{Output, Plan, SortSource};
-use crate::results::{Hit, Rank, SortKey, SortValue};
 use crate::vector::Candidates;
 use filter::Evidence;
 pub(crate) use matches::Matches;
-pub(crate) use score::Scorer;
 
 /// The state of one query.
 struct Execution<'a> {

@@ -6,7 +6,7 @@ use super::Execution;
 use super::filter::Evidence;
 use super::terms::FieldTerm;
 use crate::error::Result;
-use crate::index::DocId;
+use crate::layout::DocId;
 use crate::query::Proximity;
 
 impl Execution<'_> {

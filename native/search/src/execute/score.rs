@@ -9,9 +9,10 @@ use super::Execution;
 use super::filter::Evidence;
 use super::proximity::outermost_parts;
 use super::terms::FieldTerm;
-use crate::arguments::keyword;
-use crate::error::{Result, excerpt, invalid, unsupported};
-use crate::index::{DocId, TermIndex};
+use crate::error::Result;
+use crate::index::TermIndex;
+use crate::layout::DocId;
+use crate::request::Scorer;
 use crate::schema::FieldType;
 
 /// BM25's saturation of the term frequency.
@@ -19,37 +20,6 @@ const K1: f64 = 1.2;
 
 /// BM25's normalization by the document's length.
 const B: f64 = 0.75;
-
-#[derive(Clone, Copy)]
-pub(crate) enum Scorer {
-    Bm25,
-    /// Redis's older `BM25`, which disregards the length of the document, scores the word itself
-    /// apart from its other forms, and divides by the distance between the words.
-    OldBm25,
-    /// Frequency times rarity, divided by the frequency of the document's most frequent word.
-    TfIdf,
-    /// Frequency times rarity, divided by the document's length.
-    TfIdfByLength,
-    /// The sum of the frequencies, but only the best alternative of a union.
-    DisMax,
-    /// The index's `SCORE`.
-    Document,
-}
-
-impl Scorer {
-    pub fn parse(name: &[u8]) -> Result<Scorer> {
-        match keyword(name).as_str() {
-            "BM25STD" => Ok(Scorer::Bm25),
-            "BM25" => Ok(Scorer::OldBm25),
-            "TFIDF" => Ok(Scorer::TfIdf),
-            "TFIDF.DOCNORM" => Ok(Scorer::TfIdfByLength),
-            "DISMAX" => Ok(Scorer::DisMax),
-            "DOCSCORE" => Ok(Scorer::Document),
-            "HAMMING" | "BM25STD.NORM" | "BM25STD.TANH" => Err(unsupported("Scorer", name)),
-            _ => Err(invalid!("No such scorer {}", excerpt(name))),
-        }
-    }
-}
 
 /// The scoring of one query's matches.
 struct Scoring<'a> {

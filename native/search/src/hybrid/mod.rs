@@ -13,10 +13,11 @@ use crate::aggregate::{Pipeline, Route, Step};
 use crate::arguments::keyword;
 use crate::context::{Context, WorkMeter};
 use crate::error::{Error, Result, excerpt, invalid};
+use crate::rank::Hit;
 use crate::request::{Column, Origin, Output, Plan, Request, aggregate, search};
-use crate::results::{Cell, Hit, Row, merged_hits, write_fields};
-use crate::schema::{Definition, FieldType};
-use crate::vector::Metric;
+use crate::results::{merged_hits, write_fields};
+use crate::row::{Cell, Row};
+use crate::schema::{Definition, FieldType, Metric};
 use parse::{DISTANCE, Fusion, Written};
 
 /// The columns that every row begins with. The named scores follow.

@@ -8,9 +8,8 @@ use std::sync::Arc;
 use hashbrown::HashTable;
 use roaring::RoaringBitmap;
 
-use super::column::Column;
-use super::{ALLOCATION_BYTES, DocId, SHARED_BYTES};
 use crate::language::{Language, STEM_MARKER};
+use crate::layout::{ALLOCATION_BYTES, Column, DocId, SHARED_BYTES};
 use crate::schema::Stemming;
 
 /// The number of a term in its dictionary. Numbers of removed terms are used again.

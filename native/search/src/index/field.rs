@@ -5,10 +5,11 @@ use std::io;
 use roaring::RoaringBitmap;
 
 use super::shapes::ShapeIndex;
-use super::{DocId, OrderedIndex, TermIndex};
+use super::{OrderedIndex, TermIndex};
 use crate::blocks::{BlockReader, BlockWriter, ensure};
 use crate::document::Value;
 use crate::geo::Point;
+use crate::layout::DocId;
 use crate::schema::{FieldType, Stemming};
 use crate::vector::VectorIndex;
 

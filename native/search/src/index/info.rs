@@ -8,9 +8,9 @@ use ferric_resp::{Encoder, Protocol};
 
 use super::statistics::Statistics;
 use super::{Index, Progress};
+use crate::envelope::{decode_parts, encode_part};
 use crate::error::Error;
 use crate::language::Language;
-use crate::results::{decode_parts, encode_part};
 use crate::schema::{Definition, Field, FieldType, KeyType};
 
 enum Item<'a> {

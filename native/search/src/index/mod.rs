@@ -3,7 +3,6 @@
 //! Every field keeps each document's values as well as the inverted index. A document can thus be
 //! removed without its old contents, and a saved index holds only the values.
 
-pub(crate) mod column;
 mod dictionary;
 mod field;
 mod info;
@@ -25,15 +24,6 @@ pub use statistics::Progress;
 pub use table::Stamp;
 use table::Table;
 pub(crate) use terms::TermIndex;
-
-/// The number of a document in its index. Numbers of removed documents are used again.
-pub(crate) type DocId = u32;
-
-/// Estimated bytes that the allocator adds to an allocation.
-pub(crate) const ALLOCATION_BYTES: usize = 16;
-
-/// Estimated bytes of an `Arc` beyond its contents.
-pub(crate) const SHARED_BYTES: usize = ALLOCATION_BYTES + 2 * size_of::<usize>();
 
 /// The documents of one definition.
 pub struct Index {

@@ -6,12 +6,11 @@ use std::io;
 use roaring::RoaringBitmap;
 use smallvec::SmallVec;
 
-use super::column::Column;
-use super::{ALLOCATION_BYTES, DocId};
 use crate::blocks::{BlockReader, BlockWriter};
 use crate::context::WorkMeter;
 use crate::error::Result;
 use crate::geo::Point;
+use crate::layout::{ALLOCATION_BYTES, Column, DocId};
 
 /// Estimated bytes per value in the tree.
 const ENTRY_BYTES: usize = 28;

@@ -5,11 +5,10 @@ use std::io;
 use geo::Coord;
 use roaring::RoaringBitmap;
 
-use super::column::Column;
-use super::{ALLOCATION_BYTES, DocId};
 use crate::blocks::{BlockReader, BlockWriter, corrupt};
 use crate::context::WorkMeter;
 use crate::error::Result;
+use crate::layout::{ALLOCATION_BYTES, Column, DocId};
 use crate::shape::{Relation, Shape};
 
 #[derive(Default)]

@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use roaring::RoaringBitmap;
 
-use super::column::Column;
-use super::{DocId, SHARED_BYTES};
 use crate::blocks::{BlockReader, BlockWriter, ensure};
+use crate::layout::{Column, DocId, SHARED_BYTES};
 
 /// Estimated bytes per key: its entry, its sequence numbers and its bucket in the hash table.
 const KEY_BYTES: usize = Column::<Entry>::SLOT_BYTES + 2 * Column::<u64>::SLOT_BYTES + 40;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use roaring::RoaringBitmap;
 use smallvec::SmallVec;
 
-use super::column::Column;
+use super::TermId;
 use super::dictionary::Dictionary;
-use super::{ALLOCATION_BYTES, DocId, SHARED_BYTES, TermId};
 use crate::blocks::{BlockReader, BlockWriter, corrupt, ensure};
+use crate::layout::{ALLOCATION_BYTES, Column, DocId, SHARED_BYTES};
 use crate::schema::Stemming;
 
 /// Terms with their positions, sorted. A term's occurrences are adjacent, so one binary search

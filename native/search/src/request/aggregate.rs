@@ -12,7 +12,7 @@ use crate::arguments::{Arguments, keyword, unexpected_at};
 use crate::error::{Result, excerpt, invalid};
 use crate::limits::{MAX_LIST_ITEMS, MAX_RESULTS};
 use crate::query::QueryOptions;
-use crate::results::Cell;
+use crate::row::Cell;
 use crate::schema::{Definition, KeyType};
 
 const DEFAULT_CURSOR_COUNT: usize = 1000;

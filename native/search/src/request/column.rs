@@ -8,10 +8,11 @@ use ferric_values::json::text::{self, Format, Printer};
 use ferric_values::numbers::parse_f64;
 
 use crate::document::{Source, find, hash_field};
-use crate::error::Result;
-use crate::index::{DocId, FieldData, Index, TermIndex};
+use crate::error::{Result, invalid};
+use crate::index::{FieldData, Index, TermIndex};
+use crate::layout::DocId;
 use crate::limits::MAX_RESULT_BYTES;
-use crate::results::{Cell, too_large};
+use crate::row::Cell;
 use crate::schema::{Definition, FieldType, KeyType, parse_path};
 use crate::words::fold;
 
@@ -227,6 +228,6 @@ pub(crate) fn json_text(values: &[&Json], as_array: bool) -> Result<Vec<u8>> {
         Some(first) if !as_array => printer.value(first),
         _ => printer.array(values.iter().copied()),
     };
-    printed.map_err(|_| too_large())?;
+    printed.map_err(|_| invalid!("The result is larger than {MAX_RESULT_BYTES} bytes"))?;
     Ok(text)
 }

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use super::highlight::Highlighter;
 use super::{Column, Origin, Output, Plan};
-use crate::arguments::Arguments;
-use crate::error::{Result, excerpt, invalid};
-use crate::execute::Scorer;
+use crate::arguments::{Arguments, keyword};
+use crate::error::{Result, excerpt, invalid, unsupported};
 use crate::language::Language;
 use crate::limits::{MAX_LIST_ITEMS, MAX_RESULTS};
 use crate::query::{self, Proximity, QueryOptions, Restriction};
@@ -161,4 +160,36 @@ pub(super) fn aliased<'a>(list: &'a [&'a [u8]]) -> Result<Vec<(&'a [u8], &'a [u8
         pairs.push((source, if list.accept("AS") { list.value("AS")? } else { source }));
     }
     Ok(pairs)
+}
+
+/// The choices of `SCORER`.
+#[derive(Clone, Copy)]
+pub(crate) enum Scorer {
+    Bm25,
+    /// Redis's older `BM25`, which disregards the length of the document, scores the word itself
+    /// apart from its other forms, and divides by the distance between the words.
+    OldBm25,
+    /// Frequency times rarity, divided by the frequency of the document's most frequent word.
+    TfIdf,
+    /// Frequency times rarity, divided by the document's length.
+    TfIdfByLength,
+    /// The sum of the frequencies, but only the best alternative of a union.
+    DisMax,
+    /// The index's `SCORE`.
+    Document,
+}
+
+impl Scorer {
+    pub fn parse(name: &[u8]) -> Result<Scorer> {
+        match keyword(name).as_str() {
+            "BM25STD" => Ok(Scorer::Bm25),
+            "BM25" => Ok(Scorer::OldBm25),
+            "TFIDF" => Ok(Scorer::TfIdf),
+            "TFIDF.DOCNORM" => Ok(Scorer::TfIdfByLength),
+            "DISMAX" => Ok(Scorer::DisMax),
+            "DOCSCORE" => Ok(Scorer::Document),
+            "HAMMING" | "BM25STD.NORM" | "BM25STD.TANH" => Err(unsupported("Scorer", name)),
+            _ => Err(invalid!("No such scorer {}", excerpt(name))),
+        }
+    }
 }

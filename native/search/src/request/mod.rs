@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use crate::aggregate::{Step, rows_wanted};
 use crate::error::Error;
-use crate::execute::Scorer;
 use crate::query::Query;
-use crate::results::Order;
+use crate::rank::Order;
 use crate::schema::{Definition, FieldType};
 use crate::words::is_word_byte;
 pub(crate) use column::{Column, Loader, Origin, json_text};
+pub(crate) use common::Scorer;
 use highlight::Highlighter;
 
 /// Beyond this many of an aggregation's first rows, sorting all matches takes less memory than

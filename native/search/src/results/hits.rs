@@ -1,27 +1,12 @@
-//! Matching documents, and the choice among them when they come in no order.
+//! The choice among hits when they come in no order.
 
 use std::cmp::Ordering;
-use std::sync::Arc;
 
-use super::{Order, Rank, Row, SortKey};
 use crate::context::WorkMeter;
 use crate::error::Result;
+use crate::rank::{Hit, Order, Rank, SortKey};
 use crate::request::{Output, Plan};
-
-/// A matching document.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Hit {
-    /// Its key.
-    pub key: Arc<[u8]>,
-    /// Its relevance, if the request needs it.
-    pub score: f64,
-    /// Its distance for each vector clause of the query, unless it is outside the radius.
-    pub distances: Vec<Option<f32>>,
-    /// Its value of the `SORTBY` field.
-    pub sort_key: Option<SortKey>,
-    /// Its place in the order in which its index received the documents, which breaks ties.
-    pub sequence: u64,
-}
+use crate::row::Row;
 
 impl Hit {
     pub(super) fn compare(&self, other: &Hit, order: Order, plan: &Plan) -> Ordering {

@@ -9,11 +9,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::part::{MAX_PAGE_BYTES, Page, restore};
-use super::{Delivery, Hit, Reply, Row, hits};
-use crate::aggregate::{Pipeline, Route, Step, compare_rows};
+use super::{Reply, hits};
+use crate::aggregate::{Delivery, Pipeline, Route, Step, compare_rows};
 use crate::context::{Context, MemoryUse, WorkMeter};
 use crate::error::{Error, Result, invalid};
+use crate::rank::Hit;
 use crate::request::{Plan, Request};
+use crate::row::Row;
 
 /// The fewest rows of a page if they are grouped, because one reply may then need all of them.
 const MIN_GROUPED_PAGE_ROWS: usize = 4096;

@@ -8,16 +8,16 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use super::{Cell, Hit, Reply, Row, SortKey, hits};
+use super::{Reply, hits};
 use crate::aggregate::{Pipeline, Route};
-use crate::blocks::{BlockReader, BlockWriter, corrupt, ensure};
+use crate::blocks::{BlockReader, BlockWriter, corrupt};
 use crate::context::{Context, WorkMeter};
+use crate::envelope::{self, decode_parts, encode_part, not_altered_everywhere};
 use crate::error::{Error, Result, invalid};
+use crate::rank::{Hit, SortKey};
 use crate::request::{Origin, Output, Plan, Request};
+use crate::row::{Cell, Row};
 use crate::schema::Definition;
-
-/// Increment this when the contents of a part change.
-const PART_VERSION: u32 = 1;
 
 /// The kinds of part.
 const SEARCH: u32 = 0;
@@ -38,67 +38,6 @@ const COMPUTED: u8 = 3;
 const TEXT: u8 = 4;
 const PRINTED: u8 = 5;
 const LIST: u8 = 6;
-
-/// Writes a version and the definition, and then the contents.
-pub(crate) fn encode_part(
-    definition: &Definition,
-    contents: impl FnOnce(&mut BlockWriter<'_>) -> io::Result<()>,
-) -> Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let mut out = BlockWriter::new(&mut bytes);
-    let write = || {
-        out.u32(PART_VERSION)?;
-        out.list(definition.arguments(), |out, argument| out.string(argument))?;
-        contents(&mut out)?;
-        out.finish()
-    };
-    write().map_err(|error| invalid!("Cannot encode a partial result: {error}"))?;
-    Ok(bytes)
-}
-
-/// Reads the contents of each part, and their common definition.
-pub(crate) fn decode_parts<T>(
-    parts: &[&[u8]],
-    contents: impl Fn(&mut BlockReader<'_>) -> io::Result<T>,
-) -> Result<(Definition, Vec<T>)> {
-    match decode_altered_parts(parts, contents)? {
-        (newest, None, contents) => Ok((newest, contents)),
-        _ => Err(not_altered_everywhere()),
-    }
-}
-
-fn defined_differently() -> Error {
-    invalid!("The groups have different definitions of the index; drop it and create it again")
-}
-
-fn not_altered_everywhere() -> Error {
-    invalid!("TRYAGAIN some groups lack fields of the index; if that lasts, repeat FT.ALTER")
-}
-
-/// The same while `FT.ALTER` has reached only some groups: the newest definition, the oldest if
-/// that differs, and the contents.
-fn decode_altered_parts<T>(
-    parts: &[&[u8]],
-    contents: impl Fn(&mut BlockReader<'_>) -> io::Result<T>,
-) -> Result<(Definition, Option<Definition>, Vec<T>)> {
-    let decode = |mut bytes: &[u8]| {
-        let mut input = BlockReader::new(&mut bytes);
-        ensure(input.u32()? == PART_VERSION, "another version")?;
-        let part = (input.list(BlockReader::string)?, contents(&mut input)?);
-        input.finish().map(|()| part)
-    };
-    let decoded = parts.iter().map(|bytes| decode(bytes)).collect::<io::Result<(Vec<_>, Vec<_>)>>();
-    let (mut definitions, contents) =
-        decoded.map_err(|error| invalid!("Cannot read a group's result: {error}"))?;
-    definitions.sort_by_key(Vec::len);
-    definitions.dedup();
-    let parse =
-        |it: &Vec<Vec<u8>>| Definition::parse(&Vec::from_iter(it.iter().map(Vec::as_slice)));
-    let mut definitions = definitions.iter().map(parse).collect::<Result<Vec<_>>>()?;
-    let is_chain = definitions.windows(2).all(|pair| pair[1].extends(&pair[0]));
-    let newest = definitions.pop().filter(|_| is_chain).ok_or_else(defined_differently)?;
-    Ok((newest, definitions.into_iter().next(), contents))
-}
 
 pub(super) fn encode(
     request: &Request,
@@ -158,7 +97,7 @@ impl Page {
         match pages.pop() {
             Some(page) if definition.arguments() == expected.arguments() => Ok(page),
             _ if is_altered => Err(not_altered_everywhere()),
-            _ => Err(defined_differently()),
+            _ => Err(envelope::defined_differently()),
         }
     }
 }
@@ -191,7 +130,7 @@ impl Reply {
         parts: &[&[u8]],
         context: &Context<'_>,
     ) -> std::result::Result<Reply, Error> {
-        let (definition, oldest, parts) = decode_altered_parts(parts, Part::read)?;
+        let (definition, oldest, parts) = envelope::decode_altered_parts(parts, Part::read)?;
         let is_search = parts.iter().all(|part| part.kind == SEARCH);
         let parse = if is_search { Request::search } else { Request::aggregate };
         let request = parse(&Arc::new(definition), arguments)?;
@@ -252,14 +191,6 @@ pub(super) fn restore(plan: &Plan, row: &mut Row) -> Result<()> {
     Ok(())
 }
 
-fn write_result(out: &mut BlockWriter<'_>, (hit, row): &(Hit, Row)) -> io::Result<()> {
-    write_hit(hit, out).and_then(|()| write_row(row, out))
-}
-
-fn read_result(input: &mut BlockReader<'_>) -> io::Result<(Hit, Row)> {
-    Ok((read_hit(input)?, read_row(input)?))
-}
-
 fn write_group(out: &mut BlockWriter<'_>, group: &Row) -> io::Result<()> {
     out.list(&group.cells, write_cell)
 }
@@ -295,7 +226,8 @@ fn read_hit(input: &mut BlockReader<'_>) -> io::Result<Hit> {
     })
 }
 
-fn write_row(row: &Row, out: &mut BlockWriter<'_>) -> io::Result<()> {
+fn write_result(out: &mut BlockWriter<'_>, (hit, row): &(Hit, Row)) -> io::Result<()> {
+    write_hit(hit, out)?;
     out.list(&row.cells, |out, cell| match cell {
         Cell::Printed(both) => write_cell(out, &Cell::Text(both.1.clone())),
         _ => write_cell(out, cell),
@@ -303,11 +235,10 @@ fn write_row(row: &Row, out: &mut BlockWriter<'_>) -> io::Result<()> {
     out.list(&row.rest, |out, (name, value)| out.string(name).and_then(|()| out.string(value)))
 }
 
-fn read_row(input: &mut BlockReader<'_>) -> io::Result<Row> {
-    Ok(Row {
-        cells: input.list(|input| read_cell(input, 0))?,
-        rest: input.list(|input| Ok((input.string()?.into(), input.string()?.into())))?,
-    })
+fn read_result(input: &mut BlockReader<'_>) -> io::Result<(Hit, Row)> {
+    let (hit, cells) = (read_hit(input)?, input.list(|input| read_cell(input, 0))?);
+    let rest = input.list(|input| Ok((input.string()?.into(), input.string()?.into())))?;
+    Ok((hit, Row { cells, rest }))
 }
 
 fn write_cell(out: &mut BlockWriter<'_>, cell: &Cell) -> io::Result<()> {

@@ -1,13 +1,15 @@
 //! What one pass over the matches reads, and how it makes a row of each.
 
-use super::{Cell, Hit, Row};
 use crate::aggregate::{Route, Step};
 use crate::context::WorkMeter;
 use crate::document::Source;
 use crate::error::Result;
 use crate::execute::distance;
-use crate::index::{DocId, Index};
+use crate::index::Index;
+use crate::layout::DocId;
+use crate::rank::Hit;
 use crate::request::{Origin, Plan, json_text};
+use crate::row::{Cell, Row};
 
 pub(super) struct Pass {
     /// The columns that it fills. The others stay missing.

@@ -2,8 +2,9 @@
 
 use ferric_resp::{Encoder, Protocol};
 
-use super::{Cell, Hit, Row};
+use crate::rank::Hit;
 use crate::request::{Output, Request};
+use crate::row::{Cell, Row};
 
 /// The result of a request.
 pub struct Reply {

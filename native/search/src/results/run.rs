@@ -15,14 +15,16 @@ use std::sync::Arc;
 use super::hits::LoadedHits;
 use super::part::{MAX_PAGE_BYTES, Page};
 use super::pass::Pass;
-use super::{Hit, Reply, Row, SortKey, part};
-use crate::aggregate::{Pipeline, Route};
+use super::{Reply, part};
+use crate::aggregate::{Delivery, Pipeline, Route};
 use crate::context::{Context, MemoryUse, WorkMeter};
 use crate::document::Source;
 use crate::error::{Error, Result, invalid};
 use crate::execute::{self, Matches};
 use crate::index::{Index, Stamp};
+use crate::rank::{Hit, SortKey};
 use crate::request::{Output, Plan, Request};
+use crate::row::Row;
 
 /// Matches that are taken from the index at a time if their documents are needed.
 const BATCH_MATCHES: usize = 1024;
@@ -39,17 +41,6 @@ pub enum Need {
     Documents,
     /// Its reply can be taken.
     Nothing,
-}
-
-/// The form of a [`Run`]'s result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Delivery {
-    /// [`Run::take_reply`].
-    Reply,
-    /// [`Run::into_part`].
-    Part,
-    /// [`Run::take_page`].
-    Pages,
 }
 
 /// A match that has been taken from the index.

@@ -12,7 +12,7 @@ use crate::language::Language;
 use crate::limits::{MAX_DEFINITION_BYTES, MAX_FIELDS};
 use crate::words::StopWords;
 pub(crate) use field::{Field, FieldType, parse_path};
-pub(crate) use vector::{GraphOptions, VectorOptions};
+pub(crate) use vector::{ElementType, GraphOptions, Metric, VectorOptions};
 
 const UNSUPPORTED_OPTIONS: &[&str] = &[
     "ASYNC",

@@ -5,7 +5,6 @@ use crate::error::{Error, Result, invalid, unsupported};
 use crate::limits::{
     MAX_DIMENSIONS, MAX_EF_CONSTRUCTION, MAX_GRAPH_DEGREE, MAX_LIST_ITEMS, MAX_RESULTS,
 };
-use crate::vector::{ElementType, Metric};
 
 #[derive(Clone, Copy)]
 pub(crate) struct VectorOptions {
@@ -75,5 +74,61 @@ impl VectorOptions {
             metric: metric.ok_or_else(|| missing("DISTANCE_METRIC"))?,
             graph,
         })
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum ElementType {
+    Float32,
+    Float64,
+    Float16,
+    BFloat16,
+    Int8,
+    Uint8,
+}
+
+impl ElementType {
+    pub fn parse(name: &[u8]) -> Result<ElementType> {
+        use ElementType::*;
+        let all = [Float32, Float64, Float16, BFloat16, Int8, Uint8];
+        let found = all.into_iter().find(|element| element.name() == keyword(name));
+        found.ok_or_else(|| unsupported("Vector type", name))
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            ElementType::Float32 => "FLOAT32",
+            ElementType::Float64 => "FLOAT64",
+            ElementType::Float16 => "FLOAT16",
+            ElementType::BFloat16 => "BFLOAT16",
+            ElementType::Int8 => "INT8",
+            ElementType::Uint8 => "UINT8",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Metric {
+    /// One minus the inner product of vectors that were normalized when they were read.
+    Cosine,
+    /// One minus the inner product.
+    InnerProduct,
+    /// The square of the Euclidean distance, as in Redis.
+    Euclidean,
+}
+
+impl Metric {
+    pub fn parse(name: &[u8]) -> Result<Metric> {
+        let all = [Metric::Cosine, Metric::InnerProduct, Metric::Euclidean];
+        let found = all.into_iter().find(|metric| metric.name() == keyword(name));
+        found.ok_or_else(|| unsupported("Distance metric", name))
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Metric::Cosine => "COSINE",
+            Metric::InnerProduct => "IP",
+            Metric::Euclidean => "L2",
+        }
     }
 }

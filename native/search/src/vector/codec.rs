@@ -14,8 +14,8 @@ use bytemuck::{cast_slice, cast_slice_mut};
 use diskann_vector::distance::InnerProduct;
 use diskann_wide::arch::dispatch2;
 
-use super::Metric;
 use crate::blocks::{BlockReader, BlockWriter};
+use crate::schema::Metric;
 
 const MIN_QUANTIZED_DIMENSIONS: usize = 96;
 

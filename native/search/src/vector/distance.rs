@@ -3,34 +3,9 @@
 use diskann_vector::distance::{InnerProduct, SquaredL2};
 use diskann_wide::arch::dispatch2;
 
-use crate::arguments::keyword;
-use crate::error::{Result, unsupported};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Metric {
-    /// One minus the inner product of vectors that were normalized when they were read.
-    Cosine,
-    /// One minus the inner product.
-    InnerProduct,
-    /// The square of the Euclidean distance, as in Redis.
-    Euclidean,
-}
+use crate::schema::Metric;
 
 impl Metric {
-    pub fn parse(name: &[u8]) -> Result<Metric> {
-        let all = [Metric::Cosine, Metric::InnerProduct, Metric::Euclidean];
-        let found = all.into_iter().find(|metric| metric.name() == keyword(name));
-        found.ok_or_else(|| unsupported("Distance metric", name))
-    }
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Metric::Cosine => "COSINE",
-            Metric::InnerProduct => "IP",
-            Metric::Euclidean => "L2",
-        }
-    }
-
     /// The distance between vectors of equal length. Never NaN.
     pub fn distance(self, a: &[f32], b: &[f32]) -> f32 {
         let raw = self.raw_distance(a, b);

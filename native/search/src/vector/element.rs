@@ -1,41 +1,10 @@
-//! The element types in which clients send vectors. All are held as `f32`.
+//! Reads vectors in the element types in which clients send them. All are held as `f32`.
 
 use half::{bf16, f16};
 
-use super::{Metric, Vector};
-use crate::arguments::keyword;
-use crate::error::{Result, invalid, unsupported};
-use crate::schema::VectorOptions;
-
-#[derive(Clone, Copy)]
-pub(crate) enum ElementType {
-    Float32,
-    Float64,
-    Float16,
-    BFloat16,
-    Int8,
-    Uint8,
-}
-
-impl ElementType {
-    pub fn parse(name: &[u8]) -> Result<ElementType> {
-        use ElementType::*;
-        let all = [Float32, Float64, Float16, BFloat16, Int8, Uint8];
-        let found = all.into_iter().find(|element| element.name() == keyword(name));
-        found.ok_or_else(|| unsupported("Vector type", name))
-    }
-
-    pub fn name(self) -> &'static str {
-        match self {
-            ElementType::Float32 => "FLOAT32",
-            ElementType::Float64 => "FLOAT64",
-            ElementType::Float16 => "FLOAT16",
-            ElementType::BFloat16 => "BFLOAT16",
-            ElementType::Int8 => "INT8",
-            ElementType::Uint8 => "UINT8",
-        }
-    }
-}
+use super::Vector;
+use crate::error::{Result, invalid};
+use crate::schema::{ElementType, Metric, VectorOptions};
 
 /// Reads a vector of little-endian elements.
 pub(crate) fn decode(options: &VectorOptions, blob: &[u8]) -> Result<Vector> {

@@ -21,8 +21,7 @@ use super::codec::{Codec, Word};
 use super::layer::Layer;
 use super::storage::Node;
 use crate::blocks::{BlockReader, BlockWriter, corrupt, ensure};
-use crate::index::column::Column;
-use crate::index::{ALLOCATION_BYTES, DocId};
+use crate::layout::{ALLOCATION_BYTES, Column, DocId};
 use crate::schema::GraphOptions;
 
 /// The document of a dead node.

@@ -24,9 +24,9 @@ use diskann::provider::{
 use diskann::{ANNError, ANNResult};
 use diskann_vector::DistanceFunction;
 
-use super::Metric;
 use super::codec::{PointFormat, Word};
 use super::storage::{Node, Storage};
+use crate::schema::Metric;
 
 pub(super) struct Layer(DiskANNIndex<Storage>);
 

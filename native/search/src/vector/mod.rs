@@ -18,13 +18,11 @@ use std::sync::Arc;
 use roaring::RoaringBitmap;
 
 use crate::blocks::{BlockReader, BlockWriter, ensure};
-use crate::index::column::Column;
-use crate::index::{DocId, SHARED_BYTES};
+use crate::layout::{Column, DocId, SHARED_BYTES};
 use crate::limits::MAX_FIELD_VALUES;
 use crate::schema::{GraphOptions, VectorOptions};
 use codec::Codec;
-pub(crate) use distance::Metric;
-pub(crate) use element::{ElementType, decode, prepare};
+pub(crate) use element::{decode, prepare};
 use graph::Graph;
 pub(crate) use search::Candidates;
 

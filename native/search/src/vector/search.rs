@@ -5,7 +5,7 @@ use roaring::RoaringBitmap;
 use super::{MAX_EXACT_VECTORS, VectorIndex};
 use crate::context::WorkMeter;
 use crate::error::{Result, invalid};
-use crate::index::DocId;
+use crate::layout::DocId;
 
 /// Roughly how many exact comparisons cost as much as one unit of a graph search's width.
 const COMPARISONS_PER_WIDTH: usize = 16;

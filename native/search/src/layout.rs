@@ -1,8 +1,15 @@
-//! A value for each document number.
+//! How indexes lie in memory: document numbers, columns, and the overhead of allocations.
 
-use super::DocId;
+/// The number of a document in its index. Numbers of removed documents are used again.
+pub(crate) type DocId = u32;
 
-/// Documents without a value have the default one.
+/// Estimated bytes that the allocator adds to an allocation.
+pub(crate) const ALLOCATION_BYTES: usize = 16;
+
+/// Estimated bytes of an `Arc` beyond its contents.
+pub(crate) const SHARED_BYTES: usize = ALLOCATION_BYTES + 2 * size_of::<usize>();
+
+/// A value for each document number. Documents without a value have the default one.
 #[derive(Default)]
 pub(crate) struct Column<T> {
     values: Vec<T>,

@@ -1,6 +1,22 @@
-//! The order of hits, which is the same within an index and when results are merged.
+//! Hits and their order, which is the same within an index and when results are merged.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
+
+/// A matching document.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Hit {
+    /// Its key.
+    pub key: Arc<[u8]>,
+    /// Its relevance, if the request needs it.
+    pub score: f64,
+    /// Its distance for each vector clause of the query, unless it is outside the radius.
+    pub distances: Vec<Option<f32>>,
+    /// Its value of the `SORTBY` field.
+    pub sort_key: Option<SortKey>,
+    /// Its place in the order in which its index received the documents, which breaks ties.
+    pub sequence: u64,
+}
 
 /// A value by which hits are sorted.
 #[derive(Clone, Debug, PartialEq)]

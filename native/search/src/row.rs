@@ -7,10 +7,8 @@ use std::sync::Arc;
 use ferric_resp::Encoder;
 use ferric_values::numbers::{format_general, parse_f64};
 
-use super::SortValue;
-use crate::error::{Error, invalid};
-use crate::index::{ALLOCATION_BYTES, SHARED_BYTES};
-use crate::limits::MAX_RESULT_BYTES;
+use crate::layout::{ALLOCATION_BYTES, SHARED_BYTES};
+use crate::rank::SortValue;
 
 /// The significant digits of computed numbers, as in Redis.
 const COMPUTED_DIGITS: usize = 12;
@@ -226,8 +224,4 @@ impl Row {
             + self.cells.iter().map(Cell::memory_bytes).sum::<usize>()
             + self.rest.iter().map(pair_bytes).sum::<usize>()
     }
-}
-
-pub(crate) fn too_large() -> Error {
-    invalid!("The result is larger than {MAX_RESULT_BYTES} bytes")
 }
