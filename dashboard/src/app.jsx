@@ -45,7 +45,11 @@ function Entrance({ again }) {
     again();
   };
   if (!error) return user && <Dashboard user={text(user)} logOut={logOut} />;
-  const reasons = { NOAUTH: "", WRONGPASS: "Wrong user or password.", NOPERM: "This user is not an administrator." };
+  const reasons = {
+    NOAUTH: "",
+    WRONGPASS: "Wrong user or password.",
+    NOPERM: `This user is not an administrator. ${error.message}`,
+  };
   const reason = reasons[error.message.split(" ")[0]];
   const logIn = ({ user, password }) => {
     if (password) api.remember(user, password);

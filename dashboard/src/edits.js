@@ -3,6 +3,9 @@
 
 export const JSON_FORMAT = ["INDENT", "  ", "NEWLINE", "\n", "SPACE", " "];
 
+/** An edit sends the old and the new value in one request, which the server limits to 4 MiB. */
+export const MAX_EDITED_BYTES = 1024 * 1024;
+
 /** For each type: the fields of its first element, and the command that adds one. */
 export const ADDITIONS = {
   string: [["Value"], (key, value) => ["SET", key, value]],
@@ -21,6 +24,7 @@ const add = (type) => (key) => {
     fields: Object.fromEntries(names.map((name) => [name, ""])),
     request: (...values) => ({
       words: command(key, ...values),
+      addsTo: key,
       ifZero: `This ${names[0].toLowerCase()} already exists.`,
     }),
   };
@@ -62,6 +66,14 @@ function removeAt(key, index, expected) {
   return { key, read: ["LINDEX", key, index], expected, writes };
 }
 
+/** A value that is too large to send back is removed unchecked. */
+function removeField(key, field, expected) {
+  const words = ["HDEL", key, field];
+  return expected.length > MAX_EDITED_BYTES
+    ? { words }
+    : { key, read: ["HGET", key, field], expected, writes: [words] };
+}
+
 export const EDITS = {
   string: {
     replace: (key, old) => replace("Value", key, ["GET", key], old, (value) => ["SET", key, value, "KEEPTTL"]),
@@ -90,7 +102,7 @@ export const EDITS = {
         value,
       ]),
       expireField(key, field, ttlMs),
-      remove(() => ({ words: ["HDEL", key, field] })),
+      remove(() => removeField(key, field, old)),
     ],
   },
   set: {

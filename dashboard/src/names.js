@@ -4,6 +4,8 @@ import { decodeUtf8, hex, toBytes } from "./format.js";
 
 /** Spaces at either end or in a run, other white space, controls, and characters without a glyph. */
 const INVISIBLE = /(^ +| +$| {2,}|(?:(?! )[\p{Z}\p{Cc}\p{Cf}\p{Default_Ignorable_Code_Point}\u2800])+)/u;
+/** An accent that is stored apart from its letter looks like the usual single character. */
+const INVISIBLE_OR_ACCENT = new RegExp(`(\\p{M}+|${INVISIBLE.source.slice(1)}`, "u");
 const NOT_PRINTABLE_ASCII = /(^ +| +$| {2,}|[^ -~]+)/;
 const NAMED = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 
@@ -14,7 +16,8 @@ export function nameParts(bytes) {
   const decoded = decodeUtf8(bytes);
   if (decoded === undefined)
     return bytes.split(NOT_PRINTABLE_ASCII).map((part, at) => (at % 2 ? escapeBytes(part) : part));
-  return decoded.split(INVISIBLE).map((part, at) => (at % 2 ? escapeBytes(toBytes(part)) : part));
+  const marked = decoded.normalize("NFC") === decoded ? INVISIBLE : INVISIBLE_OR_ACCENT;
+  return decoded.split(marked).map((part, at) => (at % 2 ? escapeBytes(toBytes(part)) : part));
 }
 
 export const isPlainName = (bytes) => nameParts(bytes).length === 1;

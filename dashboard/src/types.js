@@ -3,7 +3,8 @@
 // `scan` is the same with a pattern that the server applies, and `find` returns the row of one name.
 // `whole` has the command that reads all of a value, and the shape of its JSON file.
 
-import { pairs } from "./format.js";
+import { fromEscaped } from "./escapes.js";
+import { pairs, toBytes } from "./format.js";
 
 const PAGE = 100;
 /** One click of a search examines this many elements per command, with at most this many commands. */
@@ -115,7 +116,7 @@ export const TYPES = {
 
 export const labelOf = (type) => TYPES[type]?.label ?? "";
 
-/** A page of rows and the next cursor. With a `search`, only rows that contain it; `*` in it stands for any text. */
+/** A page of rows and the next cursor. With a typed `search`, only rows that contain it; `*` in it stands for any text. */
 export async function readPage(run, type, key, cursor, search) {
   const [rows, next] = await (search ? searchPage(run, type, key, cursor, search) : TYPES[type].read(run, key, cursor));
   if (type !== "hash" || rows.length === 0) return [rows, next];
@@ -123,13 +124,15 @@ export async function readPage(run, type, key, cursor, search) {
   return [rows.map((row, at) => [...row, Number(ttls[at])]), next];
 }
 
-async function searchPage(run, type, key, from, search) {
+async function searchPage(run, type, key, from, typed) {
   const { read, scan, find } = TYPES[type];
+  const search = toBytes(typed);
   const pattern = `*${search.replace(/[?[\]\\]/g, "\\$&")}*`;
   // A list's index is not part of its element.
   const matches = (row) => contains(type === "list" ? row[1] : row.join("\n"), search);
   // The scan may take many clicks to reach the exact name.
-  const rows = find && from === undefined ? await find(run, key, search) : [];
+  const names = find && from === undefined ? [...new Set([search, fromEscaped(typed)])] : [];
+  const rows = (await Promise.all(names.map((name) => find(run, key, name)))).flat();
   let cursor = from;
   for (let step = 0; step < SEARCH_STEPS && cursor !== false && rows.length < PAGE; step++) {
     const [more, next] = await (scan ?? read)(run, key, cursor, SEARCH_PAGE, pattern);

@@ -330,7 +330,16 @@ test("an exact name is found without a scan, also if it looks like a pattern", a
 });
 
 test("names that differ in invisible characters look different, and can be typed", async () => {
-  const names = ["odd", "odd\\x20", "odd\\n", "odd\\t", "odd\\xc2\\xa0", "odd\\xe2\\x80\\x8b", "odd\\xff"];
+  const names = [
+    "odd",
+    "odd\\x20",
+    "odd\\n",
+    "odd\\t",
+    "odd\\xc2\\xa0",
+    "odd\\xe2\\x80\\x8b",
+    "odd\\xff",
+    "odde\\xcc\\x81",
+  ];
   cli(...names.map((name) => `SET "${name}" x`));
   await search("odd*");
   await card("Keys").getByRole("link", { name: "odd\\xff" }).waitFor();
@@ -347,6 +356,8 @@ test("names that differ in invisible characters look different, and can be typed
 test("Enter submits a dialog, except in a value of several lines", async () => {
   await press("New key");
   await dialog.getByRole("textbox", { name: "Key" }).press("Enter");
+  assert.equal(await page.evaluate(() => document.activeElement.name), "Value");
+  await page.keyboard.press("Enter");
   await shows(dialog, "needs a name");
   await dialog.getByRole("textbox", { name: "Key" }).fill("edit:enter");
   await dialog.getByRole("textbox", { name: "Value" }).fill("one");
@@ -356,6 +367,49 @@ test("Enter submits a dialog, except in a value of several lines", async () => {
   for (const key of ["Control+End", "Enter", "3", "Control+Enter"]) await dialog.getByRole("textbox").press(key);
   await dialog.waitFor({ state: "detached" });
   assert.equal(cli("GET edit:enter"), "one\n2\n3\n");
+});
+
+test("a held Enter does not confirm the dialog that it opened", async () => {
+  await open("edit:held", "SET edit:held kept");
+  await card("Value").getByRole("button", { name: "Delete key" }).focus();
+  await page.keyboard.down("Enter");
+  await dialog.waitFor();
+  await page.keyboard.down("Enter");
+  await page.keyboard.up("Enter");
+  assert.ok(await dialog.locator("[type=submit]").isEnabled());
+  await press("Cancel");
+  assert.equal(cli("GET edit:held"), "kept\n");
+});
+
+test("a changed field is not removed, and a deleted key is not created again", async () => {
+  await open("edit:stale", 'HSET edit:stale seen old "other\\n" x');
+  await page.getByLabel("contains").fill("other\\n");
+  await press("Find");
+  await row("seen").waitFor({ state: "detached" });
+  await row("other").waitFor();
+  cli('HSET edit:stale "other\\n" unseen');
+  await submit("Remove", {}, row("other"));
+  await shows(dialog, "changed after it was loaded");
+  await press("Cancel");
+  cli("DEL edit:stale");
+  await submit("Add", { Field: "new", Value: "x" });
+  await shows(dialog, "no longer exists");
+  await press("Cancel");
+  assert.equal(cli("EXISTS edit:stale"), "0\n");
+});
+
+test("a late reply does not close the key that was opened meanwhile", async () => {
+  await open("edit:slow", "MSET edit:slow x edit:next y");
+  await search("edit:slow");
+  await card("Keys").getByRole("link", { name: "edit:slow" }).waitFor();
+  const held = new Promise((resolve) => page.route("**/console?*", resolve, { times: 1 }));
+  await submit("Delete key", {});
+  const route = await held;
+  await page.keyboard.press("Escape");
+  await open("edit:next");
+  await route.continue();
+  await shows(card("Keys"), "No key has this name");
+  assert.match(page.url(), /next$/);
 });
 
 test("a rename keeps the TTL and overwrites no key", async () => {
@@ -447,6 +501,18 @@ test("buttons keep their labels on one line at both widths", async () => {
     assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), name);
     await screenshot(`value-${name}`);
   }
+});
+
+test("on a phone, a key that is tapped far down the list comes into view", async () => {
+  await page.setViewportSize({ width: 375, height: 700 });
+  cli(...Array.from({ length: 40 }, (_, n) => `SET phone:${n} value-${n}`));
+  await search("phone:*");
+  for (const n of [8, 9]) {
+    await follow(`phone:${n}`);
+    await shows(card("Value"), `value-${n}`);
+    assert.ok((await card("Value").getByRole("heading").boundingBox()).y >= 0);
+  }
+  await page.setViewportSize({ width: 1280, height: 860 });
 });
 
 test("the tree groups keys by prefix", async () => {

@@ -20,7 +20,9 @@ export function Keys({ query }) {
   const [search, setSearch] = useState({ pattern: "", type: "", view: "list", separator: ":", number: 0 });
   const [clicks, setClicks] = useState(0);
   const open = (key) => {
-    location.hash = keysHash(db, key);
+    // The reply may come after the user has gone elsewhere.
+    const [page, current] = location.hash.split("?");
+    if (page === "#keys" && String(new URLSearchParams(current)) === String(query)) location.hash = keysHash(db, key);
     setSearch((last) => ({ ...last, number: last.number + 1 }));
   };
   // A click on the open key's link changes no address.

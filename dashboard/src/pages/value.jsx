@@ -25,7 +25,7 @@ function Loaded({ db, name, version, view, setView, onChanged, onMoved }) {
     // A refresh could remove the row whose dialog is open.
     (last) => (last && box.current?.querySelector("dialog") ? last : describe(run, name)),
     view.refreshes ? AUTO_REFRESH_MS : 0,
-    version + refreshes,
+    `${version + refreshes} ${view.isWhole}`,
   );
   useEffect(() => {
     box.current.scrollIntoView({ block: "nearest" });

@@ -1,7 +1,7 @@
 // A button that asks for values or a confirmation in a dialog, then changes the store.
 
 import { useEffect, useRef, useState } from "preact/hooks";
-import { edit, execute } from "../api.js";
+import { command, edit, execute } from "../api.js";
 import { fromEscaped, isPlainText, toEscaped } from "../escapes.js";
 import { text, toBytes } from "../format.js";
 import { isPlainName, toEscapedName } from "../names.js";
@@ -25,8 +25,8 @@ export function Change(props) {
 
 /**
  * `fields` maps each label to its initial bytes, which `editsName` marks as a name. `request` takes the entered bytes
- * and returns either the arguments of `edit` or `{words, ifZero, ifMissing}`. The last two are the errors for a reply of
- * 0 and for a missing hash field.
+ * and returns either the arguments of `edit` or `{words, ifZero, ifMissing, addsTo}`. `ifZero` and `ifMissing` are
+ * the errors for a reply of 0 and for a missing hash field. `addsTo` is a key that must still exist.
  */
 export function Dialog(props) {
   const { db, name, label, title, question, fields = {}, editsName, request, onChanged, close, children } = props;
@@ -45,6 +45,9 @@ export function Dialog(props) {
     try {
       const values = Object.entries(fields).map(([field, old]) => (isPlain(old) ? toBytes : fromEscaped)(typed[field]));
       const change = request(...values);
+      // Adding would create the key again, without its TTL.
+      if (change.addsTo !== undefined && (await command(["TYPE", change.addsTo], db)) === "none")
+        throw new Error("This key no longer exists.");
       const reply = await (change.words ? execute(change.words, db) : edit(change, db));
       if (reply === 0 && change.ifZero) throw new Error(change.ifZero);
       if (reply?.[0] === NO_SUCH_FIELD && change.ifMissing) throw new Error(change.ifMissing);
@@ -56,7 +59,7 @@ export function Dialog(props) {
   }
 
   return (
-    <dialog class="card" ref={dialog} onClose={close} aria-label={label}>
+    <dialog class="card" ref={dialog} onClose={close} onKeyDownCapture={ignoreHeldEnter} aria-label={label}>
       <form onSubmit={submitted(send)}>
         <div class="title">
           <h2>{question ?? title ?? label}</h2>
@@ -105,10 +108,21 @@ export function Dialog(props) {
   );
 }
 
-/** In a value that already has several lines, Enter adds another. */
+/** The key that opened a dialog must not confirm it too. */
+function ignoreHeldEnter(event) {
+  if (event.key !== "Enter" || !event.repeat) return;
+  event.preventDefault();
+  event.stopPropagation();
+}
+
+/** In a value that already has several lines, Enter adds another. Before an empty field, it moves there. */
 function submitOnEnter(event, isMultiline) {
   if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
   if (isMultiline && !event.ctrlKey && !event.metaKey) return;
   event.preventDefault();
-  event.currentTarget.form.requestSubmit();
+  const { form } = event.currentTarget;
+  const fields = [...form.querySelectorAll("textarea")];
+  const empty = fields.slice(fields.indexOf(event.currentTarget) + 1).find((field) => field.value === "");
+  if (empty) empty.focus();
+  else form.requestSubmit();
 }

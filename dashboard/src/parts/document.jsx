@@ -2,7 +2,7 @@
 
 import { useMemo } from "preact/hooks";
 import { slowCommand } from "../api.js";
-import { EDITS, JSON_FORMAT } from "../edits.js";
+import { EDITS, JSON_FORMAT, MAX_EDITED_BYTES } from "../edits.js";
 import { size, text } from "../format.js";
 import { useLoaded } from "../hooks.js";
 import { indentJson, isJson } from "../json.js";
@@ -13,9 +13,6 @@ import { Change } from "./change.jsx";
 const STRING_BYTES = 64 * 1024;
 const DOCUMENT_BYTES = 4 * 1024 * 1024;
 const MAX_SHOWN_BYTES = 16 * 1024 * 1024;
-
-/** An edit sends the old and the new value in one request, which the server limits to 4 MiB. */
-const MAX_EDITED_BYTES = 1024 * 1024;
 
 /** Returns the whole `value`, or else the `beginning` that may be shown. */
 async function load({ db, name, loaded: { type, bytes }, view: { isWhole } }) {
@@ -32,8 +29,7 @@ async function load({ db, name, loaded: { type, bytes }, view: { isWhole } }) {
 /** `loaded` changes at each refresh. `view` has the format and the extent, which outlast an edit. */
 export function Document(props) {
   const { db, name, loaded, view, setView, onChanged } = props;
-  const version = useMemo(() => [loaded, view.isWhole], [loaded, view.isWhole]);
-  const { data, error } = useLoaded(() => load(props), 0, version);
+  const { data, error } = useLoaded(() => load(props), 0, loaded);
   const { value, beginning } = data ?? {};
   const holdsJson = useMemo(() => loaded.type === "string" && isJson(value), [loaded.type, value]);
   const isFormatted = holdsJson && (view.formatsJson ?? true);

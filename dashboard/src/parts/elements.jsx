@@ -3,7 +3,7 @@
 import { useState } from "preact/hooks";
 import { command } from "../api.js";
 import { EDITS } from "../edits.js";
-import { brief, count, pairs, seconds, text, toBytes } from "../format.js";
+import { brief, count, pairs, seconds, text } from "../format.js";
 import { useLoaded, usePages } from "../hooks.js";
 import { indentJson, isJson } from "../json.js";
 import { readPage, TYPES } from "../types.js";
@@ -20,7 +20,7 @@ export function Elements({ db, name, loaded, view, setView, onChanged }) {
   const run = (words) => command(words, db);
   const pages = usePages(
     async (cursor, before) => {
-      const [rows, next] = await readPage(run, type, name, cursor, toBytes(view.search));
+      const [rows, next] = await readPage(run, type, name, cursor, view.search);
       // A scan can return an element twice.
       return { rows: [...new Map([...before, ...rows].map((row) => [row[0], row])).values()], next };
     },
