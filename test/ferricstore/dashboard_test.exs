@@ -29,6 +29,10 @@ defmodule FerricStore.DashboardTest do
     assert {200, ~S([{"result":3}]), _} = run(port, ["STRLEN", <<255>>], bearer("secret"))
   end
 
+  test "the figures can hold a history's tag, which is any unsigned 64-bit number" do
+    assert FerricStore.REST.JSON.encode([-1, 2 ** 64 - 1]) == "[-1,18446744073709551615]"
+  end
+
   defp change(port, route, commands, headers \\ []) do
     body = FerricStore.REST.JSON.encode(commands, true)
     headers = [{"x-ferricstore-dashboard", "1"} | headers]

@@ -45,7 +45,11 @@ fn write(term: Term<'_>, encoded: bool, out: &mut Vec<u8>) -> NifResult<()> {
                 text(&bytes, out);
             }
         }
-        TermType::Integer => out.extend(term.decode::<i64>()?.to_string().into_bytes()),
+        TermType::Integer => {
+            let signed = term.decode::<i64>().map(i128::from);
+            let number = signed.or_else(|_| term.decode::<u64>().map(i128::from))?;
+            out.extend(number.to_string().into_bytes());
+        }
         TermType::Float => {
             let number = serde_json::Number::from_f64(term.decode()?);
             out.extend(number.map_or_else(|| "null".to_owned(), |it| it.to_string()).into_bytes());
