@@ -76,6 +76,8 @@ fn blocking_commands_in_scripts_do_not_wait_and_redis_7_0_refuses_them() {
         assert_eq!(new.run(&script), reply, "{command}");
         assert!(old.run(&script).contains(" is not allowed "), "{command}");
     }
+    assert!(old.run("COMMAND INFO blpop").contains("+write\r\n+noscript\r\n+blocking"));
+    assert!(new.run("COMMAND INFO blpop").contains("+write\r\n+blocking"));
     assert_eq!(old.run("EVAL return(redis.call('blmpop',0,1,'block','left')) 0"), "$-1\r\n");
 }
 

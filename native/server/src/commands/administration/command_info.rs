@@ -1,8 +1,10 @@
 //! COMMAND and COMMAND INFO: the command table as clients and proxies read it.
 
+use ferric_commands::RedisVersion;
 use ferric_commands::table::{self, Begin, CommandEntry, Find, Flag, KeySpec};
 use ferric_resp::Encoder;
 
+use crate::execution::scripts::is_refused_by_redis_7_0;
 use crate::node::context::{Args, Context, Handlers, Outcome};
 use crate::node::server::Server;
 
@@ -41,7 +43,12 @@ fn describe(server: &Server, reply: &mut Encoder, entry: &CommandEntry) {
     reply.bulk_str(&entry.full_name);
     reply.integer(command.arity.into());
     // Redis does not report this flag.
-    let flags: Vec<_> = command.flags.iter().filter(|&&flag| flag != Flag::MayReplicate).collect();
+    let mut flags: Vec<_> =
+        command.flags.iter().filter(|&&flag| flag != Flag::MayReplicate).collect();
+    if server.config().redis_version() == RedisVersion::V7_0 && is_refused_by_redis_7_0(entry) {
+        let at = flags.iter().position(|&&flag| flag == Flag::Blocking);
+        flags.insert(at.unwrap_or(flags.len()), &Flag::NoScript);
+    }
     reply.set(flags.len());
     for flag in flags {
         reply.simple(flag.name());

@@ -24,11 +24,6 @@ const MAX_LOG_LINES: usize = 999;
 
 const READ_ONLY: &[u8] = b"ERR Write commands are not allowed from read-only scripts.";
 
-/// Commands that may wait. Later versions run them in a script as in a transaction, without
-/// waiting.
-const REFUSED_BY_REDIS_7_0: [&str; 8] =
-    ["blmove", "blpop", "brpop", "brpoplpush", "bzpopmax", "bzpopmin", "wait", "waitaof"];
-
 /// Runs a script's commands in the context of the command that runs the script.
 pub(super) struct Commands<'h, 'c, 'e> {
     pub(super) ctx: &'h mut Context<'c, 'e>,
@@ -92,7 +87,7 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
         }
         let may_debug = || self.ctx.caller.server.scripts().may_debug.load(Relaxed);
         if entry.has(Flag::NoScript) && !(entry.command.name == "debug" && may_debug())
-            || self.is_redis_7_0 && REFUSED_BY_REDIS_7_0.contains(&entry.command.name)
+            || self.is_redis_7_0 && super::is_refused_by_redis_7_0(entry)
         {
             return refuse(b"ERR This Redis command is not allowed from script");
         }

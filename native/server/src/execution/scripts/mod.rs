@@ -4,11 +4,19 @@ pub(crate) mod functions;
 mod host;
 pub(crate) mod run;
 
+use ferric_commands::table::CommandEntry;
 use ferric_values::pattern::is_option;
 
 use crate::node::context::Args;
 use crate::node::session::Session;
 use crate::state::clients::Transport;
+
+/// Whether Redis 7.0 refuses the command in scripts because it may wait. Later versions run it as
+/// in a transaction, without waiting.
+pub(crate) fn is_refused_by_redis_7_0(entry: &CommandEntry) -> bool {
+    ["blmove", "blpop", "brpop", "brpoplpush", "bzpopmax", "bzpopmin", "wait", "waitaof"]
+        .contains(&entry.command.name)
+}
 
 /// Notes a refused request for the debugger, also one that an ACL rule refused. Embedded callers
 /// share sessions and do see the error.
