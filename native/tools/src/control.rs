@@ -8,7 +8,7 @@ use std::io::IsTerminal;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use ferric_config::Environment;
+use ferric_config::{Environment, table};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -16,7 +16,8 @@ use crate::instance::{self, Identity, Server, TOKEN, process};
 use crate::{EXIT_OK, Outcome, distribution, doctor, print, start};
 
 /// The start options that select a server. `cluster` has other options of its own.
-const ADDRESS_OPTIONS: [&str; 4] = ["--port", "--node-name", "--data-dir", "--dir"];
+pub(crate) const ADDRESS_OPTIONS: [&str; 4] = ["--port", "--node-name", "--data-dir", "--dir"];
+const DATA_DIR_OPTIONS: [&str; 2] = ["--data-dir", "--dir"];
 
 /// Longer than draining the connections and the last sync may take.
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
@@ -77,6 +78,10 @@ fn split_address(args: &[String]) -> (Vec<String>, Vec<String>) {
 pub(crate) fn locate(arguments: &[String]) -> Result<(Environment, Option<Server>), String> {
     let mut env = Environment::of_process();
     start::apply(arguments, &mut env)?;
+    let overridden = overridden_variables(arguments, &env)?;
+    if !overridden.is_empty() {
+        env = Environment::new(env.variables().filter(|(name, _)| !overridden.contains(name)));
+    }
     let is_set = |name| instance::is_set(&env, name);
     let is_addressed = !arguments.is_empty() || is_set("port") || is_set("node-name");
     let server = match Server::find(&env, !arguments.is_empty())? {
@@ -84,15 +89,43 @@ pub(crate) fn locate(arguments: &[String]) -> Result<(Environment, Option<Server
             .and_then(|service| Server::named(&Identity::of(&service).ok()?.node)),
         server => server,
     };
+    let is_other_server = match server.as_ref().and_then(|server| server.uses_data_dir(&env)) {
+        Some(uses_data_dir) => !uses_data_dir,
+        // Without the overridden variables, the search ends at the default port.
+        None => !overridden.is_empty(),
+    };
     // A variable or a file may have changed since the start, but an option names the server.
-    if arguments.iter().any(|arg| arg == "--data-dir" || arg == "--dir")
+    if has_option(arguments, &DATA_DIR_OPTIONS)
         && instance::is_addressed_by_data_dir(&env)
-        && server.as_ref().is_some_and(|server| server.uses_data_dir(&env) == Some(false))
+        && is_other_server
     {
         let dir = start::data_dir(&env);
         return Err(format!("no running server uses the data directory {}", dir.display()));
     }
     Ok((env, server))
+}
+
+/// The variables that select another server than an option does. The option takes precedence.
+fn overridden_variables(arguments: &[String], env: &Environment) -> Result<Vec<String>, String> {
+    if !has_option(arguments, &ADDRESS_OPTIONS) || has_option(arguments, &["--node-name"]) {
+        return Ok(Vec::new());
+    }
+    let Some(server) = Server::find(env, true)? else { return Ok(Vec::new()) };
+    let settings: &[&str] = if has_option(arguments, &["--port"]) {
+        let port = |env: &Environment| Identity::of(env).ok().map(|identity| identity.port);
+        let has_other_port = server.env.as_ref().is_some_and(|own| port(own) != port(env));
+        if has_other_port { &["node-name"] } else { &[] }
+    } else if server.uses_data_dir(env) == Some(false) {
+        &["node-name", "port"]
+    } else {
+        &[]
+    };
+    Ok(settings.iter().flat_map(|name| table::get(name).variables()).collect())
+}
+
+/// Whether the arguments have one of these options.
+pub(crate) fn has_option(arguments: &[String], options: &[&str]) -> bool {
+    arguments.iter().any(|arg| options.contains(&arg.split('=').next().unwrap_or_default()))
 }
 
 fn call(env: &Environment, server: Option<Server>, request: &[&str]) -> Outcome<u8> {

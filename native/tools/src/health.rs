@@ -27,7 +27,11 @@ pub(crate) fn run(args: &[OsString]) -> Outcome<u8> {
     let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
     let (env, server) = control::locate(&args)?;
     let port = env.value(table::get("health-port"))?.integer().unwrap_or_default();
-    let server = server.filter(|server| port == 0 || !names_another_address(&env, server));
+    // The health port of the variables may belong to another server than the one an option selects.
+    let is_selected = port == 0
+        || control::has_option(&args, &control::ADDRESS_OPTIONS)
+            && !control::has_option(&args, &["--health-port"]);
+    let server = server.filter(|server| is_selected || !names_another_address(&env, server));
     match server.map(|server| server.socket) {
         Some(Some(socket)) => {
             socket.set_timeout(TIMEOUT)?;
@@ -35,7 +39,7 @@ pub(crate) fn run(args: &[OsString]) -> Outcome<u8> {
             if exit.message.is_empty() { Ok(exit.status) } else { Err(exit.message.into()) }
         }
         Some(None) if port == 0 => Err("the server has not opened its control socket".into()),
-        None if port == 0 => Err(instance::missing(&Identity::of(&env)?).into()),
+        None if is_selected => Err(instance::missing(&Identity::of(&env)?).into()),
         _ => over_http(&env, port),
     }
 }

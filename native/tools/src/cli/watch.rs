@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use ferric_load::Histogram;
 
+use super::format::Format;
 use super::options::Options;
 use crate::Outcome;
 use crate::client::{Connection, text};
@@ -72,7 +73,16 @@ pub(super) fn latency(connection: &mut Connection, options: &Options) -> Outcome
         }
         let [min, p50, p99, max] =
             [0.0, 0.5, 0.99, 1.0].map(|share| times.quantile(share).as_secs_f64() * 1e3);
-        writeln!(stdout(), "min {min:.3}  p50 {p50:.3}  p99 {p99:.3}  max {max:.3} ms")?;
+        let line = match options.format {
+            Format::Csv => format!("{min:.3},{p50:.3},{p99:.3},{max:.3}"),
+            Format::Json => {
+                format!(r#"{{"min":{min:.3},"p50":{p50:.3},"p99":{p99:.3},"max":{max:.3}}}"#)
+            }
+            Format::Human | Format::Raw => {
+                format!("min {min:.3}  p50 {p50:.3}  p99 {p99:.3}  max {max:.3} ms")
+            }
+        };
+        writeln!(stdout(), "{line}")?;
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ use std::fmt::Write;
 
 use ferric_config::reference;
 
+use crate::start::STARTING;
 use crate::{arguments, bench, cli, doctor, export, health, import, restore, verify};
 
 /// A command's name, its line in a list of commands, and its help.
@@ -76,13 +77,13 @@ fn asks_for_help(name: &str, arguments: &[&str]) -> bool {
     }
     arguments.contains(&"--help")
         || matches!(arguments, ["help" | "-h", ..])
-        || name == "cluster" && arguments.contains(&"-h")
+        || !STARTING.contains(&name) && arguments.contains(&"-h")
 }
 
 fn describe(name: &str, arguments: &[&str]) -> Option<String> {
     let text = SECTIONS.iter().find_map(|(_, topics)| find(topics, name))?;
     Some(match name {
-        "start" | "start_iex" | "daemon" | "daemon_iex" => {
+        _ if STARTING.contains(&name) => {
             format!("{text}{}{}", server::SETTINGS, reference::options())
         }
         "stop" | "restart" | "pid" | "remote" | "rpc" => format!("{text}{}", server::SELECTION),
@@ -144,6 +145,7 @@ mod tests {
     fn help_after_other_arguments_runs_nothing() {
         for (line, start) in [
             ("stop --port 7000 --help", "stop "),
+            ("restart --port 7000 -h", "restart "),
             ("start redis.conf --help", "start "),
             ("rpc System.halt() --help", "rpc "),
             ("cluster --port 7000 remove a@b -h", "cluster remove "),

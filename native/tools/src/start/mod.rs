@@ -20,7 +20,7 @@ use crate::distribution;
 use crate::instance::{Identity, REPLACED, Server, TOKEN, process, socket, specific_addresses};
 use crate::platform::{Os, Platform};
 
-const STARTING: &[&str] = &["start", "start_iex", "daemon", "daemon_iex"];
+pub(crate) const STARTING: &[&str] = &["start", "start_iex", "daemon", "daemon_iex"];
 
 type Variables = BTreeMap<String, String>;
 

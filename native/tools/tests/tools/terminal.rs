@@ -103,6 +103,8 @@ fn options_of_redis_cli() {
     assert_eq!(cli("-d , -D ; LRANGE l 0 -1", "").1, "\u{feff}a,b;");
     assert!(cli("--version", "").1.starts_with("ferricstore-cli "));
     assert_eq!(cli("--latency -i 0", "").1.lines().count(), 1);
+    assert_eq!(cli("--latency -i 0 --csv", "").1.split(',').count(), 4);
+    assert!(cli("--latency -i 0 --json", "").1.starts_with("{\"min\":"));
     for (words, cause) in [("-X TAG GET k", "no argument"), ("-t -1", "-t takes"), ("-n x", "-n")] {
         let (status, text) = cli(words, "");
         assert!(status == 1 && text.contains(cause), "{words}: {text}");
