@@ -166,6 +166,23 @@ fn changes_are_seen_at_once_and_survive_eviction() {
 }
 
 #[test]
+fn a_base_that_an_eviction_writes_is_synced_although_no_client_waits() {
+    let _simulation = simulated();
+    let engine = open_small(&SimIo::new());
+    for n in 0..100 {
+        put(&engine, &name(n), &list(n, 40, 500));
+        assert!(wait(&engine, patch(&engine, &name(n), 3, &[7; 5000])));
+    }
+    engine.sweep_now();
+    assert!(wait(&engine, engine.written()));
+    let before = engine.stats().base_rewrites;
+    // Only reads follow. They displace the lists that were changed last.
+    (0..50).for_each(|n| _ = get(&engine, &name(n)));
+    await_state(&engine, |engine| engine.stats().base_rewrites > before);
+    await_state(&engine, |engine| engine.is_durable(engine.written()));
+}
+
+#[test]
 fn memory_stays_within_the_budget() {
     let _simulation = simulated();
     let engine = open_small(&SimIo::new());

@@ -207,6 +207,7 @@ impl BaseRewrite {
         if object.image_len() as u64 <= SMALL_IMAGE {
             chain.is_rewriting = false;
             let written = core.rewrite_small(shard, number, handle);
+            core.log.kick();
             return Err(written.map_or(RewriteOutcome::Refused, |()| RewriteOutcome::Done));
         }
         // Parts of a base that cannot be finished would only fill the disk further.

@@ -167,6 +167,8 @@ impl Core {
                 // If the write fails, the chain stays but the object is still evicted, because
                 // memory is short.
                 let rewritten = self.rewrite_small(shard, space, handle);
+                // No client waits for this record, so nothing else would start its sync.
+                self.log.kick();
                 end = if rewritten.is_ok() { Eviction::Plain } else { Eviction::Stays };
             }
             let discarded = match end {
