@@ -83,7 +83,7 @@ impl SlotSet {
     }
 
     pub(crate) fn write(&self, out: &mut Writer) {
-        out.bytes(&self.to_string());
+        out.bytes(self.to_string());
     }
 
     pub(crate) fn read(input: &mut Reader<'_>) -> Option<SlotSet> {

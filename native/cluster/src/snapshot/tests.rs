@@ -331,7 +331,7 @@ fn only_a_broken_connection_is_retried_at_once() {
     let pause_after = |error| {
         node.outgoing.lock().values_mut().for_each(|backoff| backoff.until = now_ms());
         node.sending("a", || Err(error)).expect_err("as given");
-        node.outgoing.lock().get("a").map(|backoff| backoff.pause_ms / 1000)
+        node.outgoing.lock().get("a").map(|backoff| BACKOFF.delay(backoff.failures - 1).as_secs())
     };
     let pauses: Vec<_> = (0..7).filter_map(|_| pause_after(Error::NotInstalled)).collect();
     assert_eq!(pauses, [1, 2, 4, 8, 16, 30, 30]);

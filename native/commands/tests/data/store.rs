@@ -113,7 +113,7 @@ impl Store {
                 // it.
                 Next::Long if refusals < 3 => {
                     refusals += 1;
-                    std::thread::sleep(Duration::from_millis(1));
+                    drop(self.engine.enter(0).acquire_every());
                 }
                 Next::Long => {
                     assert!(reply.is_empty(), "a command that is to be run again has replied");

@@ -44,16 +44,16 @@ fn merged_reply_equals_that_of_one_index() {
 
 /// The rows of each reply of a cursor over several indexes, and the most memory that it has held.
 fn merged_cursor(groups: &[Fixture], line: &str) -> (Vec<String>, usize) {
-    let request = groups[0].aggregation(line).unwrap();
-    let count = request.cursor().unwrap().count;
-    let open = |group: &Fixture| group.index.query_pages(&request, &CONTEXT).unwrap();
+    let request = groups[0].aggregation(line).expect("valid");
+    let count = request.cursor().expect("valid").count;
+    let open = |group: &Fixture| group.index.query_pages(&request, &CONTEXT).expect("valid");
     let mut runs: Vec<_> = groups.iter().map(open).collect();
     let (mut merged, mut replies, mut bytes) = (MergedRun::new(&request, runs.len()), vec![], 0);
     while merged.has_more() {
-        while let Some(at) = merged.advance(count, &CONTEXT).unwrap() {
+        while let Some(at) = merged.advance(count, &CONTEXT).expect("valid") {
             runs[at].want_rows(merged.page_rows(count));
-            groups[at].supply(&mut runs[at], &CONTEXT).unwrap();
-            merged.add_page(at, &runs[at].take_page().unwrap(), &CONTEXT).unwrap();
+            groups[at].supply(&mut runs[at], &CONTEXT).expect("valid");
+            merged.add_page(at, &runs[at].take_page().expect("valid"), &CONTEXT).expect("valid");
             bytes = bytes.max(merged.memory_bytes());
         }
         let reply = merged.take_reply(count);
