@@ -84,7 +84,7 @@ fn run_on_files(name: &str, args: &[OsString]) -> ExitCode {
     let status = match arguments::parse(args) {
         Ok(Invocation::Help(text)) => print(text, EXIT_OK),
         Ok(Invocation::Import(options)) => import::run(&options),
-        Ok(Invocation::Settings(args)) => start::run(&args),
+        Ok(Invocation::Settings(args)) => start::run(&args, help::requested),
         Ok(Invocation::Run(command)) => run(&command).unwrap_or_else(|error| {
             eprintln!("ferricstore {name}: {error}");
             EXIT_FAILED

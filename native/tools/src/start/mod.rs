@@ -24,15 +24,16 @@ pub(crate) const STARTING: &[&str] = &["start", "start_iex", "daemon", "daemon_i
 
 type Variables = BTreeMap<String, String>;
 
-/// Runs the command and returns its exit status.
-pub(crate) fn run(words: &[OsString]) -> u8 {
+/// Runs the command and returns its exit status. `help` gives the text for a command line that asks
+/// for help.
+pub(crate) fn run(words: &[OsString], help: fn(&[String]) -> Option<String>) -> u8 {
     let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let (command, arguments) = words.split_first().map_or(("", &[][..]), |(it, rest)| (it, rest));
     let arguments = if STARTING.contains(&command) { arguments } else { &[] };
     // Mix's own `version` command does not know the commit.
     let version =
         if command == "version" { Some(crate::version::line()) } else { version(arguments) };
-    let script = match crate::help::requested(&words).or(version) {
+    let script = match help(&words).or(version) {
         Some(text) => Ok(then_exit(&text)),
         None => script(command, arguments, Environment::of_process()),
     };
