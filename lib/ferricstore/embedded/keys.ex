@@ -291,8 +291,9 @@ defmodule FerricStore.Embedded.Keys do
   defp scan_step({0, keys}), do: {keys, :done}
   defp scan_step({cursor, keys}) when is_integer(cursor), do: {keys, cursor}
 
-  defp scan_step({:error, "ERR the store has been stopped" <> _ = message}),
-    do: raise(FerricStore.Error, message)
-
-  defp scan_step({:error, message}), do: raise(ArgumentError, message)
+  defp scan_step({:error, message}) do
+    if FerricStore.Error.Table.name(message) == :stopped,
+      do: raise(FerricStore.Error, message),
+      else: raise(ArgumentError, message)
+  end
 end

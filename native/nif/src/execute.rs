@@ -18,10 +18,15 @@ const MAX_KEPT_REPLY_BYTES: usize = 64 << 10;
 const INLINE_ARGS: usize = 8;
 /// A scheduler's time slice in microseconds.
 const SLICE_US: u128 = 1000;
+/// A command gets a stack of its own if its scheduler has less than this left. That is so on the
+/// dirty schedulers of a VM with default settings, whose 320 KiB are too few for deeply nested input.
+const MIN_STACK_BYTES: usize = 768 << 10;
+/// As much as the server's own threads have.
+const OWN_STACK_BYTES: usize = 2 << 20;
 
 #[rustler::nif]
 fn execute<'a>(env: Env<'a>, client: ResourceArc<Client>, data: Binary<'a>) -> NifResult<Term<'a>> {
-    run(env, &client, &data, false)
+    with_stack(|| run(env, &client, &data, false))
 }
 
 #[rustler::nif(schedule = "DirtyCpu")]
@@ -30,12 +35,12 @@ fn execute_dirty<'a>(
     client: ResourceArc<Client>,
     data: Binary<'a>,
 ) -> NifResult<Term<'a>> {
-    run(env, &client, &data, true)
+    with_stack(|| run(env, &client, &data, true))
 }
 
 #[rustler::nif]
 fn call<'a>(env: Env<'a>, client: ResourceArc<Client>, command: Term<'a>) -> NifResult<Term<'a>> {
-    run_one(env, &client, command, false)
+    with_stack(|| run_one(env, &client, command, false))
 }
 
 #[rustler::nif(schedule = "DirtyCpu")]
@@ -44,7 +49,11 @@ fn call_dirty<'a>(
     client: ResourceArc<Client>,
     command: Term<'a>,
 ) -> NifResult<Term<'a>> {
-    run_one(env, &client, command, true)
+    with_stack(|| run_one(env, &client, command, true))
+}
+
+fn with_stack<R>(run: impl FnOnce() -> R) -> R {
+    stacker::maybe_grow(MIN_STACK_BYTES, OWN_STACK_BYTES, run)
 }
 
 /// Notifies the calling process, tagged with `reference`, when its last command may be retried.

@@ -54,6 +54,24 @@ defmodule FerricStore.Embedded.SearchTest do
     assert Enum.sort(keys(FerricStore.search("orders", query))) == ["1", "200"]
   end
 
+  # The tests run with the VM's default stacks, as an application does.
+  test "input that is nested to its limit or beyond does not overflow a scheduler's stack" do
+    :ok = FerricStore.create_index("deep", shop: :tag)
+    FerricStore.hset("1", %{"shop" => "s"})
+    nested = &(String.duplicate(&1, &2) <> "@shop:{s}" <> String.duplicate(")", &2))
+
+    for opening <- ["(", "(@shop:{s} ", "(@shop:{t} | "] do
+      assert keys(FerricStore.search("deep", nested.(opening, 250))) == ["1"]
+      assert {:error, _} = FerricStore.search("deep", nested.(opening, 5000))
+    end
+
+    script = "return #cjson.encode(cjson.decode(ARGV[1]))"
+    json = String.duplicate("[", 900) <> "1" <> String.duplicate("]", 900)
+    assert FerricStore.eval(script, [], [json]) == 1801
+    endless = "local function f() string.gsub('a', 'a', f) end f()"
+    assert {:error, _} = FerricStore.eval(endless, [], [])
+  end
+
   test "mistakes in the arguments are named" do
     assert_raise ArgumentError, ~r/:limt/, fn -> FerricStore.search("i", "*", limt: 1) end
 
