@@ -2,6 +2,8 @@
 
 Rust lets a higher layer add methods to a type of a lower one, and calling them needs no import.
 Such calls are found by name: a method that only higher layers define must not be called.
+
+The server has further rules, which keep features out of its core; see `core_violations`.
 """
 
 import re
@@ -23,6 +25,21 @@ TEST_FILE = re.compile(r"(^|[/_])tests?(/|\.rs$)|(^|/)testing(/|\.rs$)")
 TEST_MODULE = re.compile(r"^#\[cfg\(test\)\]\nmod \w+ \{.*?^\}", re.MULTILINE | re.DOTALL)
 IMPL = re.compile(r"^impl(?:<.*?>)? (\w+)(?:<.*?>)? \{\n((?s:.*?))^\}", re.MULTILINE)
 METHOD = re.compile(r"\bpub\S* fn (\w+)(?:<.*?>)?\(\s*[^,:)]*self\b")
+
+# The executor, scripts and forwarding.
+CORE = ("execution/", "node/forward/")
+FEATURE_NAME = re.compile(
+    r"(?<![a-z])(?<!binary_)(?:search|indexer|archiv(?:e|ing)|replicaof|migration)(?![a-z])"
+    r"|Search|Archiv|Migration|\bfeed::|::feed\b|\.feed\(\)"
+)
+# The files that route and admit commands.
+ROUTING = re.compile(
+    r"node/(forward|groups)/|node/server/permit"
+    r"|execution/(nested|executor/(admit|groups|reads|route))"
+)
+NAME_TEST = re.compile(r"(?:command\.(?:name|group)|full_name)\s*(?:[=!]=|\.\w+_with\(|\.as_str|,)")
+ANY_METHOD = re.compile(r"^    (?:pub\S* )?fn ", re.MULTILINE)
+MAX_SERVER_METHODS = 126
 
 Module = tuple[str, ...]
 
@@ -100,12 +117,32 @@ def violations(layers: list[str], files: dict[str, str]) -> Iterator[str]:
                 yield f"{name} calls {method}() of {'::'.join(methods[method][0])}"
 
 
+def core_violations(files: dict[str, str]) -> Iterator[str]:
+    """Checks that the server's core names no feature, and that features stay off `Server`."""
+    count = 0
+    for name in sorted(name for name in files if not TEST_FILE.search(name)):
+        code = code_of(files[name])
+        if name.startswith(CORE):
+            for word in sorted(set(FEATURE_NAME.findall(code))):
+                yield f"{name} names a feature: {word}"
+        if ROUTING.match(name) and NAME_TEST.search(code):
+            yield f"{name} tests a command's name instead of the command table"
+        bodies = [body for owner, body in IMPL.findall(code) if owner == "Server"]
+        if bodies and name.startswith(f"{FEATURES}/"):
+            yield f"{name} adds methods to Server"
+        count += sum(len(ANY_METHOD.findall(body)) for body in bodies)
+    if count > MAX_SERVER_METHODS:
+        yield f"node/server: Server has {count} methods, more than {MAX_SERVER_METHODS}"
+
+
 def main() -> int:
     problems = []
     for crate, layers in LAYERS.items():
         src = Path(crate, "src")
         files = {str(path.relative_to(src)): path.read_text() for path in src.rglob("*.rs")}
         problems += [f"{src}/{problem}" for problem in violations(layers.split(), files)]
+        if crate == "native/server":
+            problems += [f"{src}/{problem}" for problem in core_violations(files)]
     for problem in problems:
         print(problem, file=sys.stderr)
     if problems:

@@ -208,7 +208,7 @@ impl Shared {
                 peers.push(peer);
             }
         }
-        peers.extend(server.has_groups().then(|| (own.to_owned(), String::new())));
+        peers.extend(server.groups().has_groups().then(|| (own.to_owned(), String::new())));
         peers
     }
 
@@ -226,7 +226,7 @@ impl Shared {
             });
             return;
         }
-        let has_groups = server.has_groups();
+        let has_groups = server.groups().has_groups();
         drop(server);
         if let Ok(stream) = self.peers.connect(name, address, has_groups) {
             let begin = |server: &Arc<Server>, wake| Outbound::new(server, name, wake, steady_ms());

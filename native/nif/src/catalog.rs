@@ -1,5 +1,6 @@
 //! The users and settings of a cluster; see `FerricStore.Cluster.Catalog`.
 
+use ferric_server::catalog;
 use rustler::{Atom, Binary, Env, ResourceArc, Term};
 
 use crate::store::Store;
@@ -7,7 +8,7 @@ use crate::{atoms, terms};
 
 #[rustler::nif(schedule = "DirtyCpu")]
 fn catalog_items<'a>(env: Env<'a>, store: ResourceArc<Store>) -> Vec<(Term<'a>, Term<'a>)> {
-    let items = store.server().catalog_items();
+    let items = catalog::catalog_items(&store.server());
     let encode = |bytes: Vec<u8>| terms::binary(env, &bytes);
     items.into_iter().map(|(name, value)| (encode(name), encode(value))).collect()
 }
@@ -20,7 +21,7 @@ fn access_settings(store: ResourceArc<Store>) -> (bool, bool, usize) {
 
 #[rustler::nif(schedule = "DirtyIo")]
 fn catalog_freeze(store: ResourceArc<Store>, duration_ms: u64) -> Atom {
-    store.server().freeze_catalog_items(duration_ms);
+    catalog::freeze_catalog_items(&store.server(), duration_ms);
     rustler::types::atom::ok()
 }
 
@@ -30,5 +31,5 @@ fn catalog_adopt<'a>(
     items: Vec<(Binary<'a>, Binary<'a>)>,
 ) -> Result<Atom, String> {
     let items = items.iter().map(|(name, value)| (name.to_vec(), value.to_vec())).collect();
-    store.server().adopt_catalog(&items).map(|()| atoms::ok())
+    catalog::adopt_catalog(&store.server(), &items).map(|()| atoms::ok())
 }

@@ -19,9 +19,12 @@ use ferric_engine::io::{Backend, Io, open_backend};
 use ferric_engine::{CloudTier, Options};
 use ferric_net::Links;
 use ferric_server::Server;
+use ferric_server::catalog::follow_catalog;
 use ferric_server::discovery::{Member, Members};
 use ferric_server::gate::{self, Gate, ReplicaWatcher};
-use ferric_server::groups::{Announcement, describe_directory};
+use ferric_server::groups::{
+    Announcement, await_other_groups, describe_directory, load_group_map, load_reminder,
+};
 use ferric_server::opening::Current;
 use ferric_sharding::Driver;
 use hmac::{Hmac, KeyInit, Mac};
@@ -120,7 +123,7 @@ impl Host for ErlangHost {
 
     fn prepare(&self) {
         let Some(server) = self.server.lock().upgrade() else { return };
-        server.await_other_groups(self.is_new);
+        await_other_groups(&server, self.is_new);
         if let Err(why) = server.begin_leading() {
             self.notify((atoms::error(), why));
         }
@@ -251,11 +254,11 @@ impl ClusterNode {
     ) -> std::io::Result<Arc<Links>> {
         let own = Peer { name: self.name.clone(), address: self.address.clone() };
         server.set_gate(Arc::new(NodeGate(Arc::clone(&self.node), self.signer.clone(), own)));
-        server.load_group_map();
+        load_group_map(server);
         if let Some(directory) = &self.reminder_dir {
-            server.load_reminder(directory, self.node.is_seeded());
+            load_reminder(server, directory, self.node.is_seeded());
         }
-        server.follow_catalog();
+        follow_catalog(server);
         let peers = links::Members { node: Arc::downgrade(&self.node), messenger };
         let links = Arc::new(Links::start(server, Arc::new(peers), self.election)?);
         *self.links.lock() = Arc::downgrade(&links);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ferric_engine::Lsn;
+use ferric_server::versions;
 use ferric_server::{Control, Next, Progress, Server, Session};
 use parking_lot::{MappedMutexGuard, MutexGuard};
 use rustler::{Atom, Binary, Encoder, Env, Error, ListIterator, NifResult, ResourceArc, Term};
@@ -103,7 +104,7 @@ fn messages<'a>(env: Env<'a>, client: ResourceArc<Client>) -> NifResult<Vec<Term
     terms::from_replies(env, replies)
 }
 
-/// See [`ferric_server::Server::version_of`].
+/// See [`versions::version_of`].
 #[rustler::nif]
 fn version_of<'a>(
     env: Env<'a>,
@@ -112,10 +113,12 @@ fn version_of<'a>(
     key: Binary<'_>,
 ) -> Term<'a> {
     let server = store.server();
-    if let Some(version) = server.version_of(database, &key) {
+    if let Some(version) = versions::version_of(&server, database, &key) {
         return version.encode(env);
     }
-    server.unconfirmed_version_of(database, &key).map(|it| (atoms::unconfirmed(), it)).encode(env)
+    versions::unconfirmed_version_of(&server, database, &key)
+        .map(|it| (atoms::unconfirmed(), it))
+        .encode(env)
 }
 
 /// Notifies the caller when this node has every write that was acknowledged before the call.

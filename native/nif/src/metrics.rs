@@ -1,8 +1,9 @@
 //! The statistics behind metrics, health and the ready line.
 
 use ferric_engine::Durability;
+use ferric_server::archive::archive_status;
 use ferric_server::metrics::{METRICS, Reader, Sources};
-use ferric_server::replicaof::Field;
+use ferric_server::replicaof::{Field, migration_status};
 use ferric_server::statistics::CommandStats;
 use rustler::{Atom, Encoder, Env, NifMap, NifResult, ResourceArc, Term};
 
@@ -52,7 +53,7 @@ struct Archive {
 }
 
 fn archive(server: &ferric_server::Server) -> Option<Archive> {
-    let status = server.archive_status()?;
+    let status = archive_status(server)?;
     let sent = status.requests;
     Some(Archive {
         state: status.phase.name(),
@@ -90,7 +91,7 @@ fn stats<'a>(env: Env<'a>, store: ResourceArc<Store>) -> NifResult<Term<'a>> {
         Some(us) => us.encode(env),
         None => atoms::infinity().encode(env),
     };
-    let migration = server.migration_status().into_iter().flat_map(|status| status.fields());
+    let migration = migration_status(&server).into_iter().flat_map(|status| status.fields());
     let quorum = engine.durability() == Durability::Quorum;
     let map = Metrics {
         version: server.version().to_owned(),

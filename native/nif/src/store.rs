@@ -10,10 +10,11 @@ use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Backend, Io, open_backend};
 use ferric_engine::{CloseError, Compression, Durability, OpenError, Options};
 use ferric_net::Links;
+use ferric_server::archive::finish_archive;
 use ferric_server::clients::{Peer, Transport};
 use ferric_server::clock::steady_ms;
 use ferric_server::machine::budget;
-use ferric_server::replicaof::Hooks;
+use ferric_server::replicaof::{Hooks, run_migrations};
 use ferric_server::{Server, ServerOptions, Session};
 use nix::sys::stat::{self, Mode};
 use parking_lot::Mutex;
@@ -204,7 +205,7 @@ fn open_store(options: OpenOptions, opening: &Opening) -> Result<Store, Refusal>
     let cluster = cluster.transpose()?;
     let woken = Box::new(move || waiting::deliver(messenger));
     let hooks = Hooks { secure: ferric_net::client_tls::secure_source, woken };
-    server.run_migrations(hooks).map_err(|error| (atoms::io(), error.to_string()))?;
+    run_migrations(&server, hooks).map_err(|error| (atoms::io(), error.to_string()))?;
     if shares_memory {
         memory::join(&server);
     }
@@ -367,7 +368,7 @@ fn close(env: Env<'_>, store: ResourceArc<Store>) -> Term<'_> {
     let outcome = match &store.cluster {
         None => {
             let server = store.server.load_full();
-            server.finish_archive();
+            finish_archive(&server);
             server.engine().close()
         }
         Some(cluster) => {
@@ -375,7 +376,7 @@ fn close(env: Env<'_>, store: ResourceArc<Store>) -> Term<'_> {
             // Lets the other nodes' clients receive their replies, or move to the next leader.
             let _drain = server.drain(DRAIN_TIMEOUT);
             cluster.links.stop();
-            server.finish_archive();
+            finish_archive(&server);
             cluster.node.close(&server);
             Ok(())
         }

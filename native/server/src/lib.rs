@@ -23,7 +23,7 @@ pub use base::options::ServerOptions;
 pub use base::progress::{Exclusive, Next, PinnedReply, Progress};
 pub use base::redaction::has_secrets;
 pub use base::{clock, control, errors, job, listeners, machine, options, platform};
-pub use features::archive;
+pub use features::{archive, versions};
 pub use node::server::Server;
 pub use node::session::Session;
 pub use node::{catalog, context, discovery, gate, metrics, opening, server, session};
@@ -48,9 +48,16 @@ pub mod export {
     pub use crate::state::export::summary::{Error, Summary};
 }
 
-/// The data directories and stores of single groups of a sharded cluster.
+/// The groups of a sharded cluster: their splits, and their data directories.
 pub mod groups {
-    pub use crate::node::groups::survey::Measurement;
+    pub use crate::features::groups::map::{
+        group_to_replace, load_group_map, merge_group_map, take_over_group,
+    };
+    pub use crate::features::groups::record::{change_group, group_record, stored_group_record};
+    pub use crate::features::groups::start::{await_other_groups, load_reminder};
+    pub use crate::features::groups::survey::{Measurement, measure_slots};
+    pub use crate::features::groups::{tend_groups, trim::trim_group};
+    pub use crate::state::groups::Groups;
     pub use crate::state::groups::listing::{describe, describe_directory, directory_name};
     pub use crate::state::groups::saved::Announcement;
 }

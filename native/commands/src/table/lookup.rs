@@ -6,8 +6,8 @@
 use std::ops::Range;
 use std::sync::LazyLock;
 
-use super::spread::{Spread, max_single_key_args, spread_of};
-use super::{Command, Flag, Trait, rows};
+use super::spread::{Spread, max_single_key_args, routing_traits, spread_of};
+use super::{Command, Find, Flag, KeySpec, Trait, rows};
 use crate::families::FAMILIES;
 
 /// A command or subcommand with what dispatch needs precomputed.
@@ -25,7 +25,7 @@ pub struct CommandEntry {
     pub spread: Spread,
     max_single_key_args: usize,
     flags: u32,
-    traits: u16,
+    traits: u32,
     subcommands: Range<usize>,
 }
 
@@ -47,6 +47,14 @@ impl CommandEntry {
     #[inline]
     pub fn has_one_key(&self, args: usize) -> bool {
         (2..=self.max_single_key_args).contains(&args)
+    }
+
+    /// The number of arguments that belong to each key of a [scattered](Spread::Scattered) command.
+    pub fn args_per_key(&self) -> usize {
+        match self.command.keys {
+            [KeySpec { find: Find::Range { step, .. }, .. }] => *step as usize,
+            _ => 1,
+        }
     }
 
     /// The container's subcommands; empty for an ordinary command.
@@ -195,7 +203,9 @@ fn entry(
     let has = |flag: Flag| flags & bit(flag) != 0;
     let is_quick =
         has(Flag::Fast) && !has(Flag::NoScript) && !has(Flag::Blocking) && !command.keys.is_empty();
-    let traits = command.traits.iter().fold(0, |bits, &which| bits | 1 << which as u8);
+    let routing = routing_traits(&full_name, command);
+    let traits = command.traits.iter().chain(routing.iter().flatten());
+    let traits = traits.fold(0, |bits, &which| bits | 1 << which as u8);
     let (spread, max_single_key_args) =
         (spread_of(&full_name, command), max_single_key_args(command));
     CommandEntry {

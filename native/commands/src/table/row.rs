@@ -104,6 +104,32 @@ pub enum Trait {
     Wraps,
     /// Its handler answers all of [`Context::calls`](crate::Context::calls) with one write.
     MergesCalls,
+    /// Waits for the replicas of earlier writes.
+    WaitsForReplicas,
+    /// Has options with patterns that name further keys.
+    HasKeyPatterns,
+    /// Selects the database of the following commands.
+    Selects,
+    /// Watches keys for a transaction.
+    Watches,
+    /// Subscribes to the channels that its arguments name.
+    SubscribesToChannels,
+    /// Decides whether the keys of the next command are tracked.
+    ChoosesCaching,
+    /// Its last argument is a password or token.
+    EndsWithPassword,
+    /// Reads the keys of one slot.
+    ReadsSlot,
+    /// Its reply may depend on any key, although it names none.
+    DependsOnAllKeys,
+    /// Reads or changes the access statistics of keys, which only a leader has.
+    UsesAccessStats,
+    /// Needs the store's files, also on a follower.
+    NeedsStore,
+    /// Reports subscriptions, which clients of Redis Cluster add up over all nodes.
+    CountsSubscribers,
+    /// Manages the store rather than its data, so it also runs while clients must not write.
+    ManagesStore,
 }
 
 /// A command's flag, spelled as in COMMAND INFO.

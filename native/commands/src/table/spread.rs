@@ -1,6 +1,6 @@
 //! How each command is spread over the groups of a sharded cluster.
 
-use super::{Begin, Command, Find, Runs};
+use super::{Begin, Command, Find, Flag, Runs, Trait};
 
 /// Which groups run a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,8 +46,8 @@ pub enum Merge {
     Concatenate,
     /// The elements of the arrays, in the order of their keys.
     ByKey,
-    /// By the rules of the search commands, which the server has.
-    Search,
+    /// By rules that come with the command's handler. They may take long, and several steps.
+    Custom,
 }
 
 /// A command on the leader that has no keys and is not listed here needs a chosen group, so that it
@@ -74,13 +74,13 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
         }
         "ferricstore.once|get" => Spread::OnceId,
         "ft.create" | "ft._createifnx" | "ft.dropindex" | "ft._dropindexifx" | "ft._list"
-        | "ft.search" | "ft.aggregate" | "ft.info" => Spread::Shared(Merge::Search),
+        | "ft.search" | "ft.aggregate" | "ft.info" => Spread::Shared(Merge::Custom),
         "ft.alter" | "ft._alterifnx" | "ft.aliasadd" | "ft._aliasaddifnx" | "ft.aliasupdate"
         | "ft.aliasdel" | "ft._aliasdelifx" | "ft.hybrid" | "ft.tagvals" | "ft.spellcheck" => {
-            Spread::Shared(Merge::Search)
+            Spread::Shared(Merge::Custom)
         }
         "ft.dictadd" | "ft.dictdel" | "ft.config|set" => Spread::Shared(First),
-        "ft.cursor|read" | "ft.cursor|del" => Spread::Shared(Merge::Search),
+        "ft.cursor|read" | "ft.cursor|del" => Spread::Shared(Merge::Custom),
         "ft.config|get" | "ft.dictdump" | "ft.explain" | "ft.explaincli" => Spread::Any,
         "scan" => Spread::Scan,
         "acl|load" | "ferricstore.token|create" | "ferricstore.token|revoke" => Spread::First,
@@ -97,6 +97,35 @@ pub(super) fn spread_of(full_name: &str, command: &Command) -> Spread {
         _ if command.name == "help" || command.group == "pubsub" => Spread::Any,
         _ => Spread::Chosen,
     }
+}
+
+/// What routing and admission have to know of a command, besides its spread.
+pub(super) fn routing_traits(full_name: &str, command: &Command) -> [Option<Trait>; 3] {
+    let has = |flag| command.flags.contains(&flag);
+    let own = match full_name {
+        "wait" | "waitaof" => Some(Trait::WaitsForReplicas),
+        "sort" | "sort_ro" => Some(Trait::HasKeyPatterns),
+        "select" => Some(Trait::Selects),
+        "auth" => Some(Trait::EndsWithPassword),
+        "watch" => Some(Trait::Watches),
+        "subscribe" | "ssubscribe" => Some(Trait::SubscribesToChannels),
+        "client|caching" => Some(Trait::ChoosesCaching),
+        "cluster|countkeysinslot" | "cluster|getkeysinslot" => Some(Trait::ReadsSlot),
+        _ if full_name == "touch" || full_name.starts_with("object|") => {
+            Some(Trait::UsesAccessStats)
+        }
+        _ if command.group == "search" => Some(Trait::DependsOnAllKeys),
+        _ if command.group == "pubsub"
+            && command.runs == Runs::Leader
+            && !has(Flag::MayReplicate) =>
+        {
+            Some(Trait::CountsSubscribers)
+        }
+        _ => None,
+    };
+    let needs_store = command.group == "server" && has(Flag::Admin) && !has(Flag::Loading);
+    let manages_store = full_name.starts_with("ferricstore.");
+    [own, needs_store.then_some(Trait::NeedsStore), manages_store.then_some(Trait::ManagesStore)]
 }
 
 /// The most arguments with which a call has no other key than its first argument.

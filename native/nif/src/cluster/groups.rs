@@ -7,7 +7,9 @@ use std::sync::Arc;
 use ferric_cluster::Node;
 use ferric_cluster::machine::Peer;
 use ferric_server::Server;
+use ferric_server::archive::inherit_archive;
 use ferric_server::discovery::id_of;
+use ferric_server::groups;
 use ferric_sharding::{Change, Map, Member, Phase, Record, SlotSet, Split};
 use rustler::{Atom, Binary, Env, NifMap, NifTaggedEnum, NifUnitEnum, ResourceArc, Term};
 
@@ -151,7 +153,7 @@ impl ClusterNode {
 
     fn group_map(&self) -> Map {
         let server = self.latest.lock().get();
-        server.map(|server| server.group_map()).unwrap_or_default()
+        server.map(|server| server.groups().group_map()).unwrap_or_default()
     }
 
     fn record_term(&self, record: &Record) -> RecordTerm {
@@ -186,7 +188,7 @@ pub(super) fn with_server<T>(
 /// The committed record. Only the leader has it.
 #[rustler::nif(schedule = "DirtyIo")]
 fn group_record(env: Env<'_>, node: ResourceArc<ClusterNode>) -> Result<RecordTerm, String> {
-    with_server(env, &node, |server| Ok(node.record_term(&server.group_record()?)))
+    with_server(env, &node, |server| Ok(node.record_term(&groups::group_record(server)?)))
 }
 
 #[rustler::nif(schedule = "DirtyIo")]
@@ -207,9 +209,9 @@ fn group_change(
         ChangeTerm::TrimRate(rate) => Change::TrimRate(rate),
     };
     with_server(env, &node, |server| {
-        let record = server.change_group(change)?;
+        let record = groups::change_group(server, change)?;
         if inherits == Some(record.origin) {
-            server.inherit_archive();
+            inherit_archive(server);
         }
         Ok(node.record_term(&record))
     })
@@ -218,13 +220,13 @@ fn group_change(
 /// Deletes some keys of other groups, and returns their number.
 #[rustler::nif(schedule = "DirtyIo")]
 fn group_trim(env: Env<'_>, node: ResourceArc<ClusterNode>) -> Result<u64, String> {
-    with_server(env, &node, Server::trim_group)
+    with_server(env, &node, groups::trim_group)
 }
 
 #[rustler::nif(schedule = "DirtyIo")]
 fn group_tend(env: Env<'_>, node: ResourceArc<ClusterNode>) -> Result<Atom, String> {
     match node.open_server() {
-        Ok(_) => with_server(env, &node, Server::tend_groups).map(|()| atoms::ok()),
+        Ok(_) => with_server(env, &node, groups::tend_groups).map(|()| atoms::ok()),
         Err(_) => Ok(atoms::ok()),
     }
 }
@@ -260,9 +262,9 @@ fn group_exchange<'a>(
         let map = if encoded.is_empty() { Some(Map::default()) } else { Map::decode(&encoded) };
         let map = map.ok_or("the map of groups is malformed")?;
         if !map.groups().is_empty() {
-            server.merge_group_map(&map)?;
+            groups::merge_group_map(server, &map)?;
         }
-        Ok(binary(env, &server.group_map().encode()))
+        Ok(binary(env, &server.groups().group_map().encode()))
     })
 }
 
@@ -274,7 +276,7 @@ fn group_to_replace(
     encoded: Binary<'_>,
 ) -> Result<u16, String> {
     let map = Map::decode(&encoded).ok_or("the map of groups is malformed")?;
-    with_server(env, &node, |server| server.group_to_replace(&map))
+    with_server(env, &node, |server| groups::group_to_replace(server, &map))
 }
 
 /// Merges an encoded map, and makes this leader's cluster the group with its ID.
@@ -288,8 +290,8 @@ fn group_take_over<'a>(
     let map = Map::decode(&encoded).ok_or("the map of groups is malformed")?;
     let users = users.iter().map(|(name, value)| (name.to_vec(), value.to_vec())).collect();
     with_server(env, &node, |server| {
-        server.take_over_group(&map, &users)?;
-        Ok(binary(env, &server.group_map().encode()))
+        groups::take_over_group(server, &map, &users)?;
+        Ok(binary(env, &server.groups().group_map().encode()))
     })
 }
 
@@ -303,7 +305,8 @@ fn group_owner(node: ResourceArc<ClusterNode>, slots: String) -> Result<Option<u
 
 #[rustler::nif(schedule = "DirtyCpu")]
 fn group_violations(node: ResourceArc<ClusterNode>) -> (u64, Vec<ViolationTerm>) {
-    let (total, reports) = node.server().map(|it| it.slot_violations()).unwrap_or_default();
+    let (total, reports) =
+        node.server().map(|it| it.groups().slot_violations()).unwrap_or_default();
     let term = |ferric_server::ViolationReport { command, reason, count, age_ms }| ViolationTerm {
         command,
         reason,

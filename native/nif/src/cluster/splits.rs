@@ -1,8 +1,9 @@
 //! The NIFs with which Elixir plans a split and carries out its steps; see `ferric_sharding`.
 
 use ferric_cluster::{PeerStatus, Status};
+use ferric_server::archive::owns_archive;
 use ferric_server::clock::steady_ms;
-use ferric_server::groups::Measurement;
+use ferric_server::groups::{Measurement, group_record, measure_slots};
 use ferric_sharding::{
     Answer, Change, Follower, Parent, RecordSummary, Response, SlotSet, SlotSizes, Split, Step,
     has_enough_responses,
@@ -115,7 +116,7 @@ fn parent_of(node: &ClusterNode) -> Parent {
 }
 
 fn committed_split(env: Env<'_>, node: &ClusterNode, id: u64) -> Result<Split, String> {
-    let record = with_server(env, node, |server| server.group_record())?;
+    let record = with_server(env, node, group_record)?;
     record.split.filter(|split| split.id == id).ok_or_else(|| "the split has ended".into())
 }
 
@@ -128,7 +129,7 @@ fn group_plan(
 ) -> Result<PlanTerm, String> {
     let mut split = split;
     with_server(env, &node, |server| {
-        let (record, is_chosen) = (server.group_record()?, split.slots.is_empty());
+        let (record, is_chosen) = (group_record(server)?, split.slots.is_empty());
         if is_chosen && record.slots.len() == 1 {
             return Err(format!("group {} has only one slot", record.id()));
         } else if is_chosen {
@@ -137,7 +138,7 @@ fn group_plan(
         }
         let split = split.plan()?;
         record.check_plan(&split)?;
-        let sizes = match server.measure_slots(split.id)? {
+        let sizes = match measure_slots(server, split.id)? {
             Measurement::Partial(keys) => return Ok(PlanTerm::Measuring(keys)),
             Measurement::Complete(sizes) => sizes,
         };
@@ -180,7 +181,7 @@ fn group_next_step(
         Step::Commit(other) => return Err(format!("{other:?} is no step of a split")),
         Step::Fork => StepTerm::Fork,
         Step::Activate(new) => {
-            let owns_archive = with_server(env, &node, |server| Ok(server.owns_archive()))?;
+            let owns_archive = with_server(env, &node, |server| Ok(owns_archive(server)))?;
             StepTerm::Activate(new.name, new.address, owns_archive)
         }
         Step::Remove(node) => StepTerm::Remove(node.name),

@@ -135,7 +135,7 @@ fn cluster_status(node: ResourceArc<ClusterNode>) -> NodeStatus {
         "it refuses writes until a second node has the data; add one, or list only this node in \
          FERRICSTORE_CLUSTER_NODES",
     );
-    let loss = server.as_ref().and_then(|server| server.group_loss());
+    let loss = server.as_ref().and_then(|server| server.groups().group_loss());
     NodeStatus {
         name: node.name.clone(),
         id: hex(status.id),

@@ -75,7 +75,7 @@ fn block(
             }
             None => true,
         };
-        ctx.caller.server.watch_replicas(position, Box::new(watcher));
+        ctx.caller.server.gate().watch_replicas(position, Box::new(watcher));
     }
     fault
 }

@@ -14,6 +14,7 @@ use crate::base::control::Control;
 use crate::base::errors::OwnError;
 use crate::features::export::transfer::Destination;
 use crate::features::export::{Flavor, Request, Target};
+use crate::features::replicaof::status::migration_status;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::server::Server;
 use crate::state::clients::Transport;
@@ -66,7 +67,7 @@ fn sync(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         ctx.caller.session.exporting;
     if !is_rdb_only {
         let session = &mut *ctx.caller.session;
-        let is_delayed = session.exporting.is_replica && session.has_own_thread();
+        let is_delayed = session.exporting.is_replica && session.own_thread;
         if is_delayed && ctx.name == "sync" && !session.toggle_pause() {
             session.running.control = Some(Control::Sleep(REFUSAL_DELAY_MS));
             return Err(Fault::Rerun(Rerun::Paused));
@@ -148,7 +149,7 @@ fn export_to_file(ctx: &mut Context<'_, '_>, request: Request, path: &[u8]) -> O
 
 /// Refuses during a migration's full sync: the file would look complete but lack data.
 fn refuse_partial_copy(server: &Server) -> Outcome {
-    match server.migration_status() {
+    match migration_status(server) {
         Some(status) if status.is_partial() => {
             Err(Fault::error("NOMASTERLINK the full sync of the live migration is incomplete"))
         }
@@ -164,7 +165,7 @@ fn start_stream(
 ) -> Outcome {
     refuse_partial_copy(ctx.caller.server)?;
     let session = &mut *ctx.caller.session;
-    if !session.has_own_thread() || session.forward.is_remote {
+    if !session.own_thread || session.forward.is_remote {
         return Err(Fault::error("ERR an export needs a connection that speaks RESP"));
     }
     let transfer =

@@ -7,7 +7,7 @@ mod acl;
 pub(crate) mod administration;
 mod archive;
 mod clients;
-mod discovery;
+pub(crate) mod discovery;
 mod export;
 mod feed;
 mod group;
@@ -24,7 +24,7 @@ use std::sync::LazyLock;
 
 use ferric_commands::table::{entries, lookup_full};
 
-use crate::node::context::{Handler, HandlerTables, Handlers};
+use crate::node::context::{Handler, Handlers};
 
 const ALL: &[Handlers] = &[
     acknowledge::HANDLERS,
@@ -91,12 +91,8 @@ static BY_INDEX: LazyLock<Box<[Option<Handler>]>> = LazyLock::new(|| {
     functions.into()
 });
 
-fn by_index() -> &'static [Option<Handler>] {
+pub(crate) fn by_index() -> &'static [Option<Handler>] {
     &BY_INDEX
-}
-
-pub(crate) fn tables() -> HandlerTables {
-    HandlerTables { store: by_index(), sentinel: discovery::sentinel::by_index() }
 }
 
 #[cfg(test)]

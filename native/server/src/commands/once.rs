@@ -56,7 +56,7 @@ fn once(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let outcome = transact(ctx, &attempt, (entry, inner), is_wide);
         ctx.caller.session.running.once.call = None;
         let Err(fault) = outcome else {
-            ctx.caller.session.commit(ctx.caller.server.scripts(), ctx.access);
+            ctx.caller.session.commit(&ctx.caller.server.node.scripts, ctx.access);
             return Ok(());
         };
         let was_too_narrow = ctx.access.roll_back();

@@ -4,6 +4,7 @@ use ferric_commands::families::help;
 use ferric_engine::Format;
 use ferric_values::pattern::is_option;
 
+use crate::features::replicaof::status::migration_status;
 use crate::features::replicaof::{Field, Status};
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome};
 use crate::state::replicaof::records::{
@@ -124,7 +125,7 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
     if ctx.access.is_in_transaction() {
         return Err(IN_TRANSACTION);
     }
-    let status = server.migration_status();
+    let status = migration_status(server);
     let awaits_snapshot = status.as_ref().is_some_and(Status::awaits_first_snapshot);
     let position = status.map(|it| it.position).unwrap_or_default();
     // A store with its own data must be able to cancel before the snapshot replaces that data.
@@ -140,7 +141,7 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
     // The migration may have stopped while this command was waiting, which the job then reports.
     let is_running = position.link != Link::Stopped || ctx.caller.session.job().is_some();
     if position.data == Data::Copy && is_running && !is_forced {
-        ctx.caller.job(|_, done| server.migration().drain(done))?;
+        ctx.caller.job(|_, done| server.node.migration.drain(done))?;
     }
     let limit = server.config().eviction().limit();
     let is_too_large = limit != 0 && ctx.access.exceeds(limit);
@@ -149,7 +150,7 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
     let mut locked = keys.lock(ctx.access)?;
     keys.write(&mut locked, None)?;
     server.engine().set_has_source(false);
-    server.migration().publish(None);
+    server.node.migration.publish(None);
     drop(locked);
     log::info!("migration: taking over at the source's offset {}", position.offset);
     if !is_complete {
@@ -185,10 +186,10 @@ fn change(
     let (address, records) = (source.address(), Records { source, position });
     keys.write(&mut locked, Some(records.clone()))?;
     server.engine().set_has_source(true);
-    server.migration().publish(Some(records));
+    server.node.migration.publish(Some(records));
     drop(locked);
     // Clients blocked in a pop get READONLY.
-    server.blocked().wake_all();
+    server.node.blocked.wake_all();
     log::info!("migration: following {address}; clients cannot write until REPLICAOF NO ONE");
     await_sync(ctx);
     Ok(())
@@ -239,7 +240,7 @@ pub(crate) fn store_login(ctx: &mut Context<'_, '_>, pairs: &[(&[u8], &[u8])]) -
 
 /// `FERRICSTORE.FOLLOW STATUS`
 fn status(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let Some(status) = ctx.caller.server.migration_status() else {
+    let Some(status) = migration_status(ctx.caller.server) else {
         ctx.reply.null();
         return Ok(());
     };

@@ -26,11 +26,11 @@ pub(crate) fn nested(
     entry: &'static CommandEntry,
     args: Args<'_>,
 ) -> Outcome {
-    let Invocation { server, session, entry: outer, functions } = &mut *ctx.caller;
+    let Invocation { server, session, entry: outer } = &mut *ctx.caller;
     if !ctx.long && server.may_take_long(entry, args) {
         return Err(Fault::Rerun(Rerun::Long));
     }
-    if ctx.long && entry.command.group == "search" {
+    if ctx.long && entry.is(Trait::DependsOnAllKeys) {
         ctx.access.depend_on_all_keys();
     }
     let of_script = outer.is(Trait::RunsScript);
@@ -55,7 +55,7 @@ pub(crate) fn nested(
                 in_script: ctx.in_script || of_script,
                 prepared: Default::default(),
             },
-            &mut Invocation { server, session, entry, functions },
+            &mut Invocation { server, session, entry },
             args,
         );
         if outcome != Err(Fault::Rerun(Rerun::Cold)) || !ctx.access.is_in_transaction() {
@@ -113,7 +113,7 @@ fn report(
     position: usize,
 ) {
     let Invocation { server, session, entry: outer, .. } = &mut *ctx.caller;
-    let (observation, tunables) = (server.observation(), server.config().tunables());
+    let (observation, tunables) = (&server.node.observation, server.config().tunables());
     let took = run + session.take_slept();
     observation.took(session.client(), (entry, args), took, ctx.now_us, tunables);
     // A script is counted for its own keys.

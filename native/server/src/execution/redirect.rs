@@ -41,12 +41,13 @@ pub(crate) fn check_slots(
     let mut slot = None;
     add_slots(&mut slot, inner, inner_args)?;
     // Every node of a group serves its shard channels, and any node takes SPUBLISH.
-    let is_served = |slot| entry.command.name != "ssubscribe" || !server.is_foreign_slot(slot);
+    let is_served =
+        |slot| entry.command.name != "ssubscribe" || !server.groups().is_foreign_slot(slot);
     let Some(slot) = slot.filter(|slot| !(entry.has(Flag::Pubsub) && is_served(*slot))) else {
         return Ok(());
     };
     let reads_here = session.is_readonly() && !entry.has(Flag::Write);
-    if reads_here && !server.is_foreign_slot(slot) {
+    if reads_here && !server.groups().is_foreign_slot(slot) {
         Ok(())
     } else {
         redirect(server, session, slot)

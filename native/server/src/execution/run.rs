@@ -49,7 +49,7 @@ pub(crate) fn run_each<'c, 'e, 'a>(
     if !env.in_script && (adds_data || !env.access.is_in_transaction()) {
         env.access.set_adds_data(adds_data);
     }
-    let (watches, session) = (caller.server.watches(), &*caller.session);
+    let (watches, session) = (&caller.server.node.watches, &*caller.session);
     if watches.are_any() {
         watches.before_command(session.db(), &caller.entry.full_name, args, session.watching());
     }
@@ -62,7 +62,7 @@ pub(crate) fn run_each<'c, 'e, 'a>(
             args = following;
         }
     }
-    match caller.functions.get(caller.entry.index).copied().flatten() {
+    match caller.server.handlers(caller.session).get(caller.entry.index).copied().flatten() {
         Some(handler) => handler(&mut env.of(caller), args),
         // A container has no handler. Admission rejects calls of it.
         None => Ok(()),

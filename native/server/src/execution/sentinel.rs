@@ -1,6 +1,6 @@
 //! Admission of commands on the Sentinel port.
 
-use ferric_commands::table::{CommandEntry, Flag};
+use ferric_commands::table::{CommandEntry, Flag, Trait};
 use ferric_resp::Protocol;
 
 use crate::node::context::Args;
@@ -23,10 +23,10 @@ pub(crate) fn admit(
         return Err(refusal::arity(entry));
     }
     if session.service != (Service::Sentinel { is_logged_in: true }) && !entry.has(Flag::NoAuth) {
-        return Err(refusal::unauthenticated(entry));
+        return Err(Refusal::of(entry, refusal::NO_AUTH));
     }
     let is_listening = session.is_subscriber() && session.protocol() == Protocol::Resp2;
-    if is_listening && !refusal::is_for_subscribers(entry) {
+    if is_listening && !entry.is(Trait::ForSubscribers) {
         return Err(refusal::subscribed(entry));
     }
     Ok(())

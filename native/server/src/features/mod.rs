@@ -1,8 +1,11 @@
-//! Layer 5: services on top of a running server: archiving, exports, the links between cluster
-//! nodes, live migration and value versions. They do not import each other.
+//! Layer 5: services on top of a running server. They do not import each other, and add no methods
+//! to `Server`.
 
 pub mod archive;
 pub(crate) mod export;
+pub(crate) mod feed;
 pub(crate) mod forward;
+pub(crate) mod groups;
 pub(crate) mod replicaof;
-mod versions;
+pub(crate) mod search;
+pub mod versions;

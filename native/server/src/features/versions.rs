@@ -5,51 +5,51 @@ use std::time::Duration;
 use ferric_commands::slot::{shard_of, slot_of};
 
 use crate::base::clock::wall_clock_us;
+use crate::node::groups::may_have_read;
 use crate::node::server::Server;
 
 /// How long a version lookup waits for the key's shard lock. A slow lookup is useless.
 const LOCK_TIMEOUT: Duration = Duration::from_micros(20);
 
-impl Server {
-    /// A number that identifies the key's current value; see [`ferric_engine::Access::version`].
-    pub fn version_of(&self, database: u16, name: &[u8]) -> Option<u64> {
-        self.is_sole_leader().then(|| self.local_version_of(database, name))?
-    }
+/// A number that identifies the key's current value; see [`ferric_engine::Access::version`].
+pub fn version_of(server: &Server, database: u16, name: &[u8]) -> Option<u64> {
+    server.is_sole_leader().then(|| local_version_of(server, database, name))?
+}
 
-    /// Like `version_of`, on a node that may be behind. The version is current if the key still has
-    /// it after a [read barrier](ferric_engine::Engine::read_barrier).
-    pub fn unconfirmed_version_of(&self, database: u16, name: &[u8]) -> Option<u64> {
-        if !self.forwards() || self.is_sole_leader() {
-            return None;
-        }
-        // A read index lacks the writes that were acknowledged before they were committed.
-        let can_confirm = self.serves() || self.engine().follows() && !self.config().is_async();
-        can_confirm.then(|| self.local_version_of(database, name))?
+/// Like `version_of`, on a node that may be behind. The version is current if the key still has
+/// it after a [read barrier](ferric_engine::Engine::read_barrier).
+pub fn unconfirmed_version_of(server: &Server, database: u16, name: &[u8]) -> Option<u64> {
+    if !server.forwards() || server.is_sole_leader() {
+        return None;
     }
+    // A read index lacks the writes that were acknowledged before they were committed.
+    let can_confirm = server.serves() || server.engine().follows() && !server.config().is_async();
+    can_confirm.then(|| local_version_of(server, database, name))?
+}
 
-    fn local_version_of(&self, database: u16, name: &[u8]) -> Option<u64> {
-        let engine = self.engine();
-        if database >= engine.reserved_space() {
-            return None;
-        }
-        let mut access = engine.enter(wall_clock_us() / 1000);
-        access.set_lock_timeout(LOCK_TIMEOUT);
-        // A shard's number has 16 bits.
-        let key = access.key(database, shard_of(name, engine.shards() as u16), name);
-        // A follower has no version for a key that the leader may have shown as expired.
-        let read = engine.follows().then(|| access.begin_follower_read());
-        let version = access.version(&key);
-        // A reopened log may have another value at the same address.
-        let is_valid = read.is_none_or(|read| access.end_follower_read(read));
-        // Another group may have changed a key that only awaits the trim here.
-        let is_valid = is_valid
-            && (!self.is_clustered() || self.may_have_read(&mut access, Some(slot_of(name))));
-        version.filter(|_| is_valid).map(|version| version ^ self.generation())
+fn local_version_of(server: &Server, database: u16, name: &[u8]) -> Option<u64> {
+    let engine = server.engine();
+    if database >= engine.reserved_space() {
+        return None;
     }
+    let mut access = engine.enter(wall_clock_us() / 1000);
+    access.set_lock_timeout(LOCK_TIMEOUT);
+    // A shard's number has 16 bits.
+    let key = access.key(database, shard_of(name, engine.shards() as u16), name);
+    // A follower has no version for a key that the leader may have shown as expired.
+    let read = engine.follows().then(|| access.begin_follower_read());
+    let version = access.version(&key);
+    // A reopened log may have another value at the same address.
+    let is_valid = read.is_none_or(|read| access.end_follower_read(read));
+    // Another group may have changed a key that only awaits the trim here.
+    let is_valid = is_valid
+        && (!server.is_clustered() || may_have_read(server, &mut access, Some(slot_of(name))));
+    version.filter(|_| is_valid).map(|version| version ^ server.generation())
 }
 
 #[cfg(test)]
 mod tests {
+    use super::version_of;
     use ferric_runtime::random::HashMap;
 
     use crate::testing::Fixture;
@@ -98,9 +98,9 @@ mod tests {
             });
             for (db, key) in (0..2).flat_map(|db| (0..4).map(move |key| (db, key))) {
                 let name = format!("k{key}");
-                let before = fixture.server.version_of(db, name.as_bytes());
+                let before = version_of(&fixture.server, db, name.as_bytes());
                 let value = seen(&mut fixture, db, &name);
-                let after = fixture.server.version_of(db, name.as_bytes());
+                let after = version_of(&fixture.server, db, name.as_bytes());
                 let Some(version) = before.filter(|_| before == after) else { continue };
                 let first = known.entry((db, key, version)).or_insert_with(|| value.clone());
                 assert_eq!(*first, value, "seed {seed}, step {step}, {name} of {db}");
@@ -115,12 +115,12 @@ mod tests {
     fn a_missing_key_has_no_version() {
         let mut fixture = Fixture::new();
         fixture.run("SET k v PX 400000");
-        assert!(fixture.server.version_of(0, b"k").is_some());
+        assert!(version_of(&fixture.server, 0, b"k").is_some());
         for (db, key) in [(0, &b"other"[..]), (1, b"k"), (16, b"k"), (u16::MAX, b"k")] {
-            assert_eq!(fixture.server.version_of(db, key), None);
+            assert_eq!(version_of(&fixture.server, db, key), None);
         }
         fixture.run("PEXPIRE k 40");
         crate::testing::outlive_ttl(40);
-        assert_eq!(fixture.server.version_of(0, b"k"), None);
+        assert_eq!(version_of(&fixture.server, 0, b"k"), None);
     }
 }

@@ -25,11 +25,7 @@ pub(crate) type Handler = for<'c, 'e, 'a> fn(&mut Context<'c, 'e>, Args<'a>) -> 
 pub(crate) type Handlers = &'static [(&'static str, Handler)];
 
 /// The handlers of all server commands, by [`CommandEntry::index`].
-pub(crate) struct HandlerTables {
-    pub(crate) store: &'static [Option<Handler>],
-    /// For clients of the Sentinel port, which can run no other commands.
-    pub(crate) sentinel: &'static [Option<Handler>],
-}
+pub(crate) type HandlerTable = &'static [Option<Handler>];
 
 /// The context of a server command.
 pub type Context<'c, 'e> = ferric_commands::Context<'c, 'e, Invocation<'c>>;
@@ -42,8 +38,6 @@ pub struct Invocation<'c> {
     pub session: &'c mut Session,
     /// The command (the subcommand for a container).
     pub entry: &'static CommandEntry,
-    /// The handlers of server commands, by [`CommandEntry::index`].
-    pub(crate) functions: &'static [Option<Handler>],
 }
 
 impl Caller for Invocation<'_> {
@@ -81,12 +75,13 @@ impl Caller for Invocation<'_> {
     }
 
     fn is_source(&self) -> bool {
-        self.session.is_source
+        self.session.source.is_some()
     }
 
     fn json_dialect(&self) -> Dialect {
+        let version = self.session.source.as_ref().and_then(|source| source.json_version);
         match self.session.is_replaying() {
-            true => Dialect::Module(self.session.source_json_version.unwrap_or(u32::MAX)),
+            true => Dialect::Module(version.unwrap_or(u32::MAX)),
             false => Dialect::Standard,
         }
     }

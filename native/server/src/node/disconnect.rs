@@ -11,29 +11,27 @@ use crate::state::acl::account::Account;
 use crate::state::clients::{Client, Transport};
 use crate::state::pubsub::Topic;
 
-impl Server {
-    /// The ids of the clients, of any user, with a subscription that this user may not have.
-    pub(crate) fn revoked_subscribers(&self, account: &Account) -> HashSet<u64> {
-        let user = account.user();
-        if user.selectors().any(|selector| selector.allows_all_channels()) {
-            return HashSet::default();
-        }
-        let is_denied = |topic, name: &[u8]| !user.allows_channel(name, topic == Topic::Pattern);
-        self.pubsub().subscribers_of(is_denied)
+/// The ids of the clients, of any user, with a subscription that this user may not have.
+pub(crate) fn revoked_subscribers(server: &Server, account: &Account) -> HashSet<u64> {
+    let user = account.user();
+    if user.selectors().any(|selector| selector.allows_all_channels()) {
+        return HashSet::default();
     }
+    let is_denied = |topic, name: &[u8]| !user.allows_channel(name, topic == Topic::Pattern);
+    server.pubsub().subscribers_of(is_denied)
+}
 
-    /// Returns a predicate for clients whose user was deleted, or is in `changed` and has lost
-    /// access to a subscribed channel.
-    pub(crate) fn revoked_clients(
-        &self,
-        changed: &[Arc<Account>],
-    ) -> impl Fn(&Client) -> bool + use<> {
-        let of = |account: &Arc<Account>| (Arc::clone(account), self.revoked_subscribers(account));
-        let revoked: Vec<_> = changed.iter().map(of).filter(|(_, ids)| !ids.is_empty()).collect();
-        move |client| {
-            client.account.load().is_closed()
-                || revoked.iter().any(|(user, ids)| is(client, user) && ids.contains(&client.id))
-        }
+/// Returns a predicate for clients whose user was deleted, or is in `changed` and has lost
+/// access to a subscribed channel.
+pub(crate) fn revoked_clients(
+    server: &Server,
+    changed: &[Arc<Account>],
+) -> impl Fn(&Client) -> bool + use<> {
+    let of = |account: &Arc<Account>| (Arc::clone(account), revoked_subscribers(server, account));
+    let revoked: Vec<_> = changed.iter().map(of).filter(|(_, ids)| !ids.is_empty()).collect();
+    move |client| {
+        client.account.load().is_closed()
+            || revoked.iter().any(|(user, ids)| is(client, user) && ids.contains(&client.id))
     }
 }
 

@@ -1,6 +1,5 @@
 //! Decides which node of a cluster serves clients.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use ferric_engine::Lsn;
@@ -19,7 +18,9 @@ pub trait Gate: Send + Sync {
     }
 
     /// The leader's client address, `host:port`.
-    fn leader(&self) -> Option<String>;
+    fn leader(&self) -> Option<String> {
+        None
+    }
 
     /// A signature of `claim` that only nodes of this cluster can compute; `None` without a secret.
     fn sign(&self, _claim: &str) -> Option<String> {
@@ -101,6 +102,14 @@ pub enum ServedBy {
     NoNode,
 }
 
+struct SingleServer;
+
+impl Gate for SingleServer {
+    fn serves(&self) -> bool {
+        true
+    }
+}
+
 /// Set once for a node of a cluster.
 #[derive(Clone, Default)]
 pub(crate) struct Gates(Arc<OnceLock<Arc<dyn Gate>>>);
@@ -115,22 +124,27 @@ impl Server {
     /// Makes the server serve clients only while this node is the leader. Later calls keep the
     /// first gate.
     pub fn set_gate(&self, gate: Arc<dyn Gate>) {
-        self.mesh().enable();
-        let _ = self.gates().0.set(gate);
+        self.node.mesh.enable();
+        let _ = self.node.gates.0.set(gate);
+    }
+
+    /// The node's view of its cluster.
+    pub(crate) fn gate(&self) -> &dyn Gate {
+        self.node.gates.0.get().map_or(&SingleServer, |gate| &**gate)
     }
 
     /// Whether clients may be answered.
     #[inline]
     pub fn serves(&self) -> bool {
         // The lease may be that of a later opening of the store.
-        self.gates().0.get().is_none_or(|gate| gate.serves() && !self.is_replaced())
+        self.node.gates.0.get().is_none_or(|gate| gate.serves() && !self.is_replaced())
     }
 
     /// Whether a leader may read without a barrier: see [`Gate::has_read_lease`]. Replies that wait
     /// for a confirmation anyway need none.
     #[inline]
     pub(crate) fn has_read_lease(&self) -> bool {
-        self.gates().0.get().is_none_or(|gate| gate.has_read_lease())
+        self.node.gates.0.get().is_none_or(|gate| gate.has_read_lease())
             || self.engine().confirms_reads()
     }
 
@@ -142,17 +156,12 @@ impl Server {
     /// See [`Gate::awaits_second_voter`].
     #[inline]
     pub(crate) fn awaits_second_voter(&self) -> bool {
-        self.gates().0.get().is_some_and(|gate| gate.awaits_second_voter())
-    }
-
-    /// Whether Raft knows that another node leads.
-    pub(crate) fn knows_leader(&self) -> bool {
-        self.gates().0.get().is_some_and(|gate| gate.leader().is_some())
+        self.node.gates.0.get().is_some_and(|gate| gate.awaits_second_voter())
     }
 
     /// Where a client that arrives now is served.
     pub fn served_by(&self) -> ServedBy {
-        match self.gates().0.get() {
+        match self.node.gates.0.get() {
             Some(gate) if !gate.serves() && !self.forwards() => {
                 gate.leader().map_or(ServedBy::NoNode, ServedBy::OtherNode)
             }
@@ -160,51 +169,9 @@ impl Server {
         }
     }
 
-    /// See [`Gate::sign`].
-    pub(crate) fn sign(&self, claim: &str) -> Option<String> {
-        self.gates().0.get()?.sign(claim)
-    }
-
-    /// See [`Gate::is_finalized`].
-    pub(crate) fn is_finalized(&self) -> bool {
-        self.gates().0.get().is_some_and(|gate| gate.is_finalized())
-    }
-
-    /// See [`Gate::members`].
-    pub(crate) fn members(&self) -> Option<Members> {
-        self.gates().0.get()?.members()
-    }
-
-    /// See [`Gate::tag`].
-    pub(crate) fn cluster_tag(&self) -> u64 {
-        self.gates().0.get().map_or(0, |gate| gate.tag())
-    }
-
-    /// See [`Gate::group_members`].
-    pub(crate) fn group_members(&self) -> Vec<ferric_sharding::Member> {
-        self.gates().0.get().map(|gate| gate.group_members()).unwrap_or_default()
-    }
-
-    /// See [`Gate::replicas`].
-    pub(crate) fn replicas(&self) -> Vec<Replica> {
-        self.gates().0.get().map(|gate| gate.replicas()).unwrap_or_default()
-    }
-
-    /// See [`Gate::replicas_within`].
-    pub(crate) fn replicas_within(&self, max_idle_ms: u64) -> usize {
-        self.gates().0.get().map_or(0, |gate| gate.replicas_within(max_idle_ms))
-    }
-
     /// How many replicas have synced the log up to `position`.
     pub(crate) fn replicas_with(&self, position: Lsn) -> i64 {
-        self.replicas().iter().filter(|replica| replica.synced >= position).count() as i64
-    }
-
-    /// See [`Gate::watch_replicas`].
-    pub(crate) fn watch_replicas(&self, position: Lsn, watcher: ReplicaWatcher) {
-        if let Some(gate) = self.gates().0.get() {
-            gate.watch_replicas(position, watcher);
-        }
+        self.gate().replicas().iter().filter(|replica| replica.synced >= position).count() as i64
     }
 
     /// The end of the log that is replicated. It stays 0 on a single server, as in Redis.
@@ -214,19 +181,6 @@ impl Server {
 
     /// Whether this is a node of a cluster.
     pub fn is_clustered(&self) -> bool {
-        self.gates().0.get().is_some()
-    }
-
-    /// Reloads the state outside the databases, which another leader may have changed.
-    ///
-    /// # Errors
-    /// The function libraries, the group's slots, or the users and settings cannot be loaded.
-    pub fn begin_leading(&self) -> Result<(), String> {
-        self.opening().has_led.store(true, Ordering::SeqCst);
-        let catalog =
-            self.lead_group().and(self.lead_catalog()).and(self.copy_catalog_after_outage());
-        self.field_expiry().request_scan();
-        let functions = self.restore_functions().map_err(|error| error.to_string());
-        functions.and_then(|()| self.copy_libraries_after_outage()).and(catalog)
+        self.node.gates.0.get().is_some()
     }
 }

@@ -25,7 +25,7 @@ impl Server {
         if self.config().tunables().clients_memory.get() == 0 {
             return None;
         }
-        let limit = self.clients_memory_limit();
+        let limit = clients_memory_limit(self);
         let is_large = limit > 0 && client.memory() > limit / LARGE_CLIENT_DIVISOR;
         if is_large { self.dismiss_now(client, now_ms) } else { None }
     }
@@ -33,7 +33,7 @@ impl Server {
     /// Enforces `maxmemory-clients` whenever all client buffers together have grown by a fraction
     /// of it, so that many small clients cannot overshoot it between two rounds.
     pub(crate) fn after_buffer_growth(&self, bytes: usize, now_ms: u64) {
-        let (limit, growth) = (self.clients_memory_limit(), &self.clients().growth);
+        let (limit, growth) = (clients_memory_limit(self), &self.clients().growth);
         if limit > 0 && growth.fetch_add(bytes, Relaxed) + bytes > limit / LARGE_CLIENT_DIVISOR {
             growth.store(0, Relaxed);
             self.dismiss(now_ms);
@@ -53,7 +53,7 @@ impl Server {
     pub fn dismiss(&self, now_ms: u64) -> Vec<u64> {
         ferric_resp::pool::release_unused();
         let config = self.config();
-        let (timeout_s, limit) = (config.tunables().timeout_s.get(), self.clients_memory_limit());
+        let (timeout_s, limit) = (config.tunables().timeout_s.get(), clients_memory_limit(self));
         let limits = config.output_limits();
         let clients = self.clients().list();
         let must_disconnect = |client: &Arc<Client>| {
@@ -94,19 +94,19 @@ impl Server {
         let dismissed = gone.iter().chain(&evicted);
         dismissed.map(|client| (client.dismiss(), client.id).1).collect()
     }
+}
 
-    /// The memory limit of all clients together, in bytes; 0 = no limit. A percentage refers to
-    /// `maxmemory`, or else to the memory budget.
-    fn clients_memory_limit(&self) -> usize {
-        let limit = self.config().tunables().clients_memory.get();
-        let bytes = match (u64::try_from(limit), self.config().eviction().limit()) {
-            (Ok(0), _) => return 0,
-            (Ok(bytes), _) => bytes,
-            (Err(_), 0) => self.engine().max_memory() / 100 * limit.unsigned_abs(),
-            (Err(_), max_memory) => max_memory.saturating_mul(limit.unsigned_abs()) / 100,
-        };
-        usize::try_from(bytes).unwrap_or(usize::MAX).max(MIN_CLIENTS_MEMORY)
-    }
+/// The memory limit of all clients together, in bytes; 0 = no limit. A percentage refers to
+/// `maxmemory`, or else to the memory budget.
+fn clients_memory_limit(server: &Server) -> usize {
+    let limit = server.config().tunables().clients_memory.get();
+    let bytes = match (u64::try_from(limit), server.config().eviction().limit()) {
+        (Ok(0), _) => return 0,
+        (Ok(bytes), _) => bytes,
+        (Err(_), 0) => server.engine().max_memory() / 100 * limit.unsigned_abs(),
+        (Err(_), max_memory) => max_memory.saturating_mul(limit.unsigned_abs()) / 100,
+    };
+    usize::try_from(bytes).unwrap_or(usize::MAX).max(MIN_CLIENTS_MEMORY)
 }
 
 /// Whether a client has sent nothing for `timeout_s`. Blocked clients, subscribers and monitors are

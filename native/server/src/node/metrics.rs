@@ -133,10 +133,10 @@ pub const METRICS: &[Metric] = &[
     // Change feed
     counter("feed_dropped_consumers",
         "Named consumers of the change feed that fell so far behind that their log was released.",
-        |s| s.server.feed_dropped_consumers()),
+        |s| s.server.feed().losses.dropped()),
     counter("feed_expired_cursors",
         "Reads of the change feed that failed because the cursor had expired.",
-        |s| s.server.feed_expired_cursors()),
+        |s| s.server.feed().losses.expired()),
     gauge("feed_held_bytes",
         "Bytes of log that a named consumer of the change feed keeps from moving to the cloud tier.",
         |s| s.server.feed().backlog.held_bytes()),

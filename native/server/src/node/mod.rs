@@ -15,6 +15,7 @@ pub(crate) mod min_replicas;
 pub(crate) mod observer;
 pub(crate) mod once;
 pub mod opening;
+pub(crate) mod seams;
 pub mod server;
 pub mod session;
 mod tracking;

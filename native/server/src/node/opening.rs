@@ -24,8 +24,8 @@ use crate::base::progress::{Next, Progress};
 use crate::node::observer::KeyspaceObserver;
 use crate::node::server::Server;
 use crate::state::acl::File;
-use crate::state::search::Search;
 use crate::state::search::saved::Directory;
+use crate::state::search::{RunIndexer, Search};
 use crate::state::statistics::ExternalCounters;
 
 /// Number of earlier generations whose committed positions are remembered.
@@ -54,6 +54,12 @@ impl Opening {
         let (leadership, is_placeholder) = (random_u64().max(1), search.is_none());
         let search = search.unwrap_or_default();
         Opening { generation, leadership, is_placeholder, search, ..Opening::default() }
+    }
+
+    /// Whether writes have to pass [`Seams::admit_write`](crate::node::seams::Seams::admit_write).
+    #[inline]
+    pub(crate) fn limits_writes(&self) -> bool {
+        self.search.limits_writes()
     }
 }
 
@@ -119,7 +125,7 @@ impl Server {
 
     /// A handle that finds this server's successors.
     pub fn current(self: &Arc<Server>) -> Current {
-        let current = &self.openings().current;
+        let current = &self.node.openings.current;
         let mut latest = current.0.write();
         if !self.is_replaced() {
             *latest = Arc::downgrade(self);
@@ -129,7 +135,7 @@ impl Server {
 
     /// Calls `watcher` after each replacement, so that idle threads release the old engine.
     pub fn on_replaced(&self, watcher: Watcher) {
-        self.openings().watchers.lock().push(watcher);
+        self.node.openings.watchers.lock().push(watcher);
     }
 
     /// Replaces a server whose engine has been closed with one that has no store, so that the old
@@ -140,7 +146,7 @@ impl Server {
     pub fn retire(&self) -> Result<Arc<Server>, OpenError> {
         let mut options = Options::new("closed", Arc::new(SimIo::new()));
         (options.shards, options.segment_size) = (self.shards(), 1 << 20);
-        let engine = Engine::open(Server::for_values(options, self.databases()))?;
+        let engine = Engine::open(for_values(options, self.databases()))?;
         // The placeholder has no data to lose.
         let _ = engine.close();
         Ok(self.replace(engine, None))
@@ -152,7 +158,12 @@ impl Server {
     /// See [`OpenError`]. This server then stays in place.
     pub fn reopen(&self, mut options: Options) -> Result<Arc<Server>, OpenError> {
         self.archiving().iter().for_each(|archiving| archiving.prepare(&mut options));
-        let (engine, search) = Server::open_engine(options, self.observer(), self.settings_file())?;
+        let (engine, search) = open_engine(
+            options,
+            &self.node.observer,
+            &self.node.settings,
+            self.node.seams.run_indexer,
+        )?;
         self.attach_archive(&engine);
         Ok(self.replace(engine, Some(search)))
     }
@@ -170,8 +181,8 @@ impl Server {
 
     fn replace(&self, engine: Arc<Engine>, search: Option<Arc<Search>>) -> Arc<Server> {
         let opening = Opening::new(self.generation() + 1, search);
-        let (next, openings) = (Arc::new(self.successor(engine, opening)), self.openings());
-        self.pause().hold_expiry(next.engine());
+        let (next, openings) = (Arc::new(self.successor(engine, opening)), &self.node.openings);
+        self.node.pause.hold_expiry(next.engine());
         let mut ends = openings.ends.lock();
         ends.truncate(MAX_ENDS - 1);
         ends.push_front(End {
@@ -182,14 +193,14 @@ impl Server {
         });
         drop(ends);
         // Other leaders may change keys without this node's engine reporting it.
-        self.watches().break_all();
+        self.node.watches.break_all();
         self.stats().reset_external(ExternalCounters::default());
         let mut current = openings.current.0.write();
         *current = Arc::downgrade(&next);
         self.opening().is_replaced.store(true, Release);
         drop(current);
-        self.blocked().wake_all();
-        self.mesh().wake_inbound();
+        self.node.blocked.wake_all();
+        self.node.mesh.wake_inbound();
         openings.watchers.lock().retain(|watcher| watcher());
         next
     }
@@ -201,7 +212,7 @@ impl Server {
         if wait == 0 || generation == self.generation() {
             return Some(wait);
         }
-        let ends = self.openings().ends.lock();
+        let ends = self.node.openings.ends.lock();
         let end = ends.iter().find(|end| end.generation == generation)?;
         // Tickets are above all positions.
         (wait <= end.durable || wait > end.written && wait <= end.released).then_some(0)
@@ -216,54 +227,55 @@ impl Server {
         let is_committed = progress.wait == 0 || earlier.engine().is_durable(progress.wait);
         is_committed.then(|| Progress { wait: 0, next, missing: Missing::default(), ..progress })
     }
+}
 
-    /// Sets the engine options that describe values and keys.
-    pub(crate) fn for_values(mut options: Options, databases: u16) -> Options {
-        options.spaces = databases;
-        options.route = slot::shard_of;
-        options.codec = value_codec();
-        options
+/// Opens the store and its search indexes, which are saved beside the file `settings`.
+pub(crate) fn open_engine(
+    options: Options,
+    observer: &KeyspaceObserver,
+    settings: &File,
+    run_indexer: RunIndexer,
+) -> Result<(Arc<Engine>, Arc<Search>), OpenError> {
+    let search = Arc::<Search>::default();
+    let observer = KeyspaceObserver { search: Arc::clone(&search), ..observer.clone() };
+    let observer = &Arc::new(observer);
+    let mut options = for_values(options, observer.config.options().databases);
+    options.usage = Arc::clone(observer.config.eviction().usage());
+    let page_size = Arc::clone(&observer.config.thresholds().page_size);
+    let config = Arc::clone(&observer.config);
+    // Pages count for more toward `maxmemory`, so they could make the store evict keys.
+    let max_whole_elements = move || match config.eviction().limit() {
+        0 => config.thresholds().max_whole_elements.size() as u64,
+        _ => 0,
+    };
+    let max_whole_elements = Some(Box::new(max_whole_elements) as _);
+    options.codec = Arc::new(ValueCodec { page_size, max_whole_elements });
+    options.observer = Arc::clone(observer) as _;
+    observer.feed.reopen();
+    // A node of a cluster scans when it begins to lead.
+    if options.replication.is_none() {
+        observer.field_expiry.request_scan();
     }
-
-    /// Opens the store and its search indexes, which are saved beside the file `settings`.
-    pub(crate) fn open_engine(
-        options: Options,
-        observer: &Arc<KeyspaceObserver>,
-        settings: &File,
-    ) -> Result<(Arc<Engine>, Arc<Search>), OpenError> {
-        let search = Arc::<Search>::default();
-        let observer = KeyspaceObserver { search: Arc::clone(&search), ..(**observer).clone() };
-        let observer = &Arc::new(observer);
-        let mut options = Server::for_values(options, observer.config.options().databases);
-        options.usage = Arc::clone(observer.config.eviction().usage());
-        let page_size = Arc::clone(&observer.config.thresholds().page_size);
-        let config = Arc::clone(&observer.config);
-        // Pages count for more toward `maxmemory`, so they could make the store evict keys.
-        let max_whole_elements = move || match config.eviction().limit() {
-            0 => config.thresholds().max_whole_elements.size() as u64,
-            _ => 0,
-        };
-        let max_whole_elements = Some(Box::new(max_whole_elements) as _);
-        options.codec = Arc::new(ValueCodec { page_size, max_whole_elements });
-        options.observer = Arc::clone(observer) as _;
-        observer.feed.reopen();
-        // A node of a cluster scans when it begins to lead.
-        if options.replication.is_none() {
-            observer.field_expiry.request_scan();
+    let (shards, databases) = (options.shards, options.spaces);
+    let (engine, regular) = (Engine::open(options)?, Arc::clone(observer));
+    let layout = Layout { shards, databases, reserved_space: engine.reserved_space() };
+    engine.set_periodic_task(Box::new(move |access| {
+        // This also ends a pause whose time is up, so that keys expire without any command.
+        if !regular.pause.is_in_effect(steady_ms()) {
+            regular.expire_and_evict(access, layout);
         }
-        let (shards, databases) = (options.shards, options.spaces);
-        let (engine, regular) = (Engine::open(options)?, Arc::clone(observer));
-        let layout = Layout { shards, databases, reserved_space: engine.reserved_space() };
-        engine.set_periodic_task(Box::new(move |access| {
-            // This also ends a pause whose time is up, so that keys expire without any command.
-            if !regular.pause.is_in_effect(steady_ms()) {
-                regular.expire_and_evict(access, layout);
-            }
-            regular.tracking.tidy();
-            regular.search.tend();
-        }));
-        let path = settings.path().with_file_name("search");
-        search.open(&engine, Directory { io: Arc::clone(settings.io()), path });
-        Ok((engine, search))
-    }
+        regular.tracking.tidy();
+        regular.search.tend();
+    }));
+    let path = settings.path().with_file_name("search");
+    search.open(&engine, Directory { io: Arc::clone(settings.io()), path }, run_indexer);
+    Ok((engine, search))
+}
+
+/// Sets the engine options that describe values and keys.
+pub(crate) fn for_values(mut options: Options, databases: u16) -> Options {
+    options.spaces = databases;
+    options.route = slot::shard_of;
+    options.codec = value_codec();
+    options
 }

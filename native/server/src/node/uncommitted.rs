@@ -14,7 +14,7 @@ impl Server {
     pub(crate) fn hold_until(&self, lsn: Lsn) -> Option<Hold<'_>> {
         (lsn != 0 && !self.config().is_async()).then(|| Hold {
             position: Position { generation: self.generation(), lsn },
-            registry: self.uncommitted(),
+            registry: &self.node.uncommitted,
         })
     }
 
@@ -27,10 +27,10 @@ impl Server {
     /// Arranges for the messages that wait for `lsn` to be sent when it is committed, or dropped if
     /// that fails.
     pub(crate) fn release_messages_at(&self, lsn: Lsn) {
-        if self.uncommitted().holders.lock().is_empty() {
+        if self.node.uncommitted.holders.lock().is_empty() {
             return;
         }
-        let (registry, generation) = (Arc::clone(self.uncommitted()), self.generation());
+        let (registry, generation) = (Arc::clone(&self.node.uncommitted), self.generation());
         let (tracking, sending) = (Arc::clone(self.tracking()), Sending::now(self.config()));
         let waiter = Box::new(move |outcome: Result<Lsn, _>| {
             let has_failed = outcome.is_err();
@@ -40,7 +40,7 @@ impl Server {
         });
         if self.engine().wait_durable(lsn, waiter).is_some() {
             let commit = Commit { has_failed: !self.engine().is_durable(lsn), ..self.commit() };
-            self.uncommitted().release(commit, self.tracking(), sending);
+            self.node.uncommitted.release(commit, self.tracking(), sending);
         }
     }
 }

@@ -4,6 +4,7 @@ pub mod check;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 
 use ferric_commands::table::lookup_full;
 use ferric_engine::{OpenError, Options};
@@ -11,9 +12,18 @@ use ferric_engine::{OpenError, Options};
 use crate::base::options::ServerOptions;
 use crate::commands;
 use crate::commands::administration::memory_use::measure_runtime;
-use crate::features::archive;
+use crate::features::archive::start_archiving;
+use crate::features::export::slots::remove_unfinished_exports;
+use crate::features::groups::alone::open_group_alone;
+use crate::features::groups::record::lead_group;
+use crate::features::{archive, search};
+use crate::node::catalog::copied::copy_catalog_after_outage;
+use crate::node::catalog::libraries::copy_libraries_after_outage;
+use crate::node::catalog::node::{discard_catalog, keep_cluster_users, lead_catalog};
+use crate::node::min_replicas::warn_if_replicas_are_required;
 use crate::node::observer::KeyspaceObserver;
-use crate::node::opening::Opening;
+use crate::node::opening::{Opening, open_engine};
+use crate::node::seams::Seams;
 use crate::node::server::{Node, Server};
 use crate::state::acl::{CommandSet, File, open_users};
 use crate::state::archive::Archiving;
@@ -41,28 +51,52 @@ impl Server {
         let files = (file(sidecars::SETTINGS), file(sidecars::STARTUP));
         let is_single = engine.replication.is_none();
         let config = Config::new(options, Arc::clone(&acl)).map_err(OpenError::Config)?;
-        let observer = Arc::new(KeyspaceObserver::new(config));
+        let observer = KeyspaceObserver::new(config);
         measure_runtime();
-        let (engine, search) = Server::open_engine(engine, &observer, &files.0)?;
-        let node = Node::new(observer, acl, disabled, files, archiving, commands::tables());
+        let seams = seams();
+        let (engine, search) = open_engine(engine, &observer, &files.0, seams.run_indexer)?;
+        let node = Node::new(observer, acl, disabled, files, archiving, seams);
         let server = Server::new(Arc::new(node), engine, Opening::new(0, Some(search)));
-        server.remove_unfinished_exports();
+        remove_unfinished_exports(&server);
         if is_single {
             // Before the saved settings, which may change the password.
-            server.keep_cluster_users().map_err(OpenError::Config)?;
+            keep_cluster_users(&server).map_err(OpenError::Config)?;
         }
-        server.config().restore(server.settings_file()).map_err(OpenError::Config)?;
+        server.config().restore(&server.node.settings).map_err(OpenError::Config)?;
         server.restore_functions()?;
         if is_single {
-            server.discard_catalog();
-            server.warn_if_replicas_are_required();
+            discard_catalog(&server);
+            warn_if_replicas_are_required(&server);
             server.acl().warn_of_open_access();
         }
-        server.start_archiving().map_err(OpenError::Config)?;
+        start_archiving(&server).map_err(OpenError::Config)?;
         if is_single {
-            server.open_group_alone().map_err(OpenError::Config)?;
+            open_group_alone(&server).map_err(OpenError::Config)?;
         }
         Ok(server)
+    }
+
+    /// Reloads the state outside the databases, which another leader may have changed.
+    ///
+    /// # Errors
+    /// The function libraries, the group's slots, or the users and settings cannot be loaded.
+    pub fn begin_leading(&self) -> Result<(), String> {
+        self.opening().has_led.store(true, SeqCst);
+        let catalog = lead_group(self).and(lead_catalog(self)).and(copy_catalog_after_outage(self));
+        self.field_expiry().request_scan();
+        let functions = self.restore_functions().map_err(|error| error.to_string());
+        functions.and_then(|()| copy_libraries_after_outage(self)).and(catalog)
+    }
+}
+
+fn seams() -> Seams {
+    Seams {
+        handlers: commands::by_index(),
+        sentinel_handlers: commands::discovery::sentinel::by_index(),
+        admit_write: search::writes::admit,
+        merge: search::merge::merge,
+        begin_relay: search::relay::begin,
+        run_indexer: search::indexer::run,
     }
 }
 

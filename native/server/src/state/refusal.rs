@@ -1,7 +1,7 @@
 //! Error replies to commands that are not run.
 
 use ferric_commands::Args;
-use ferric_commands::table::{self, CommandEntry, Flag, Trait};
+use ferric_commands::table::{self, CommandEntry, Flag};
 
 use crate::state::acl::CommandSet;
 
@@ -26,16 +26,20 @@ pub(crate) struct Refusal {
     pub(crate) text: Vec<u8>,
 }
 
-#[cold]
-pub(crate) fn arity(entry: &CommandEntry) -> Refusal {
-    let text = format!("ERR wrong number of arguments for '{}' command", entry.full_name);
-    Refusal { index: Some(entry.index), text: text.into_bytes() }
+impl Refusal {
+    #[cold]
+    pub(crate) fn of(entry: &CommandEntry, text: impl Into<Vec<u8>>) -> Refusal {
+        Refusal { index: Some(entry.index), text: text.into() }
+    }
 }
 
 #[cold]
-pub(crate) fn unauthenticated(entry: &CommandEntry) -> Refusal {
-    Refusal { index: Some(entry.index), text: b"NOAUTH Authentication required.".to_vec() }
+pub(crate) fn arity(entry: &CommandEntry) -> Refusal {
+    let text = format!("ERR wrong number of arguments for '{}' command", entry.full_name);
+    Refusal::of(entry, text)
 }
+
+pub(crate) const NO_AUTH: &str = "NOAUTH Authentication required.";
 
 /// The reply to an EXEC that was not run.
 #[cold]
@@ -49,11 +53,7 @@ pub(crate) fn aborted(refused: Refusal) -> Refusal {
     Refusal { text, ..refused }
 }
 
-#[cold]
-pub(crate) fn not_in_multi(entry: &CommandEntry) -> Refusal {
-    let text = b"ERR Command not allowed inside a transaction".to_vec();
-    Refusal { index: Some(entry.index), text }
-}
+pub(crate) const NOT_IN_MULTI: &str = "ERR Command not allowed inside a transaction";
 
 /// The reply to a RESP2 client that is subscribed, where replies and messages look alike.
 #[cold]
@@ -63,45 +63,26 @@ pub(crate) fn subscribed(entry: &CommandEntry) -> Refusal {
          allowed in this context",
         entry.full_name
     );
-    Refusal { index: Some(entry.index), text: text.into_bytes() }
+    Refusal::of(entry, text)
 }
 
 /// The reply to a monitor that sends a keyspace command.
-#[cold]
-pub(crate) fn monitoring(entry: &CommandEntry) -> Refusal {
-    let text = b"ERR Replica can't interact with the keyspace".to_vec();
-    Refusal { index: Some(entry.index), text }
-}
+pub(crate) const MONITORING: &str = "ERR Replica can't interact with the keyspace";
 
 /// Whether the command accesses the keyspace, which a monitor must not.
 pub(crate) fn accesses_keyspace(entry: &CommandEntry) -> bool {
     [Flag::Write, Flag::Readonly, Flag::MayReplicate].iter().any(|&flag| entry.has(flag))
 }
 
-/// Whether a RESP2 subscriber may run the command.
-pub(crate) fn is_for_subscribers(entry: &CommandEntry) -> bool {
-    entry.is(Trait::ForSubscribers)
-}
-
 /// The reply to a command that would add data beyond `maxmemory`.
 pub(crate) const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
-
-#[cold]
-pub(crate) fn out_of_memory(entry: &CommandEntry) -> Refusal {
-    Refusal { index: Some(entry.index), text: OUT_OF_MEMORY.into() }
-}
 
 /// The reply to a write while `min-replicas-to-write` is not met.
 pub(crate) const NO_REPLICAS: &str = "NOREPLICAS Not enough good replicas to write.";
 
 #[cold]
-pub(crate) fn no_replicas(entry: &CommandEntry) -> Refusal {
-    Refusal { index: Some(entry.index), text: NO_REPLICAS.into() }
-}
-
-#[cold]
 pub(crate) fn read_only(entry: &CommandEntry, reason: &str) -> Refusal {
-    Refusal { index: Some(entry.index), text: misconf(reason) }
+    Refusal::of(entry, misconf(reason))
 }
 
 /// The reply to a write when the log has failed.

@@ -398,8 +398,8 @@ fn memory_and_save() {
     let last_save = |fixture: &mut Fixture| -> u64 {
         fixture.run("LASTSAVE").trim()[1..].parse().expect("a number")
     };
-    wait_until!(!fixture.server.saves().runs().is_running());
-    let finish = fixture.server.saves().start();
+    wait_until!(!fixture.server.node.saves.runs().is_running());
+    let finish = fixture.server.node.saves.start();
     let refused = "-ERR Background save already in progress\r\n";
     expect(&mut fixture, &[("BGSAVE SCHEDULE", refused), ("SAVE", refused)]);
     assert!(fixture.run("INFO persistence").contains("rdb_bgsave_in_progress:1\r\n"));

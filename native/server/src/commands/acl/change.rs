@@ -1,8 +1,9 @@
 //! ACL SETUSER, DELUSER, LOAD and SAVE.
 
 use crate::node::catalog::changes as catalog;
+use crate::node::catalog::has_catalog;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
-use crate::node::disconnect::{disconnect, is};
+use crate::node::disconnect::{disconnect, is, revoked_subscribers};
 use crate::state::acl::{DEFAULT, is_word};
 
 pub(crate) const HANDLERS: Handlers =
@@ -17,7 +18,7 @@ fn setuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if !is_word(name) {
         return Err(Fault::error("ERR Usernames can't contain spaces or null characters"));
     }
-    if ctx.caller.server.has_catalog() {
+    if has_catalog(ctx.caller.server) {
         catalog::set_user(ctx, name, rules)?;
         ctx.reply.ok();
         return Ok(());
@@ -28,10 +29,10 @@ fn setuser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if !ctx.long && rules.iter().any(has_password) && ctx.caller.server.acl().has_slow_passwords() {
         return Err(Fault::Rerun(Rerun::Long));
     }
-    let _changing = ctx.caller.server.begin_local_change()?;
+    let _changing = ctx.caller.server.node.catalog.begin_local_change()?;
     let account = ctx.caller.server.acl().change(name, rules).map_err(Fault::Bytes)?;
     catalog::warn_of_local_change(ctx.caller.server, "ACL SETUSER");
-    let ids = ctx.caller.server.revoked_subscribers(&account);
+    let ids = revoked_subscribers(ctx.caller.server, &account);
     if !ids.is_empty() {
         disconnect(ctx, |client| ids.contains(&client.id) && is(client, &account));
     }
@@ -45,12 +46,12 @@ fn deluser(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if names.contains(&DEFAULT) {
         return Err(Fault::error("ERR The 'default' user cannot be removed"));
     }
-    if ctx.caller.server.has_catalog() {
+    if has_catalog(ctx.caller.server) {
         let gone = catalog::delete_users(ctx, names)?;
         ctx.reply.integer(gone as i64);
         return Ok(());
     }
-    let _changing = ctx.caller.server.begin_local_change()?;
+    let _changing = ctx.caller.server.node.catalog.begin_local_change()?;
     catalog::warn_of_local_change(ctx.caller.server, "ACL DELUSER");
     let gone = names.iter().filter_map(|name| ctx.caller.server.acl().remove(name)).count();
     ctx.reply.integer(gone as i64);
@@ -67,10 +68,10 @@ fn load(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         )
     };
     let server = ctx.caller.server;
-    if server.has_catalog() {
+    if has_catalog(server) {
         catalog::load_users(ctx, refusal)?;
     } else {
-        let _changing = server.begin_local_change()?;
+        let _changing = server.node.catalog.begin_local_change()?;
         server.acl().load(&server.config().password()).map_err(refusal)?;
         catalog::warn_of_local_change(server, "ACL LOAD");
         catalog::note_saved_users(server);

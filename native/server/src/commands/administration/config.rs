@@ -139,10 +139,11 @@ fn resetstat(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 }
 
 fn rewrite(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let saved = ctx.caller.server.save_settings();
+    let server = ctx.caller.server;
+    let saved = server.node.settings.write(server.config().changes().as_bytes());
     saved.map_err(|error| format!("ERR Rewriting config file: {error}"))?;
-    catalog::note_saved_settings(ctx.caller.server);
-    crate::features::archive::record_files(ctx.caller.server, ctx.access)?;
+    catalog::note_saved_settings(server);
+    crate::features::archive::record_files(server, ctx.access)?;
     ctx.reply.ok();
     Ok(())
 }

@@ -77,7 +77,7 @@ fn debug(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
         [name, on] if is_option(name, "set-active-expire") => set_active_expire(ctx, on),
         [name, on] if is_option(name, "set-disable-deny-scripts") => {
-            ctx.caller.server.scripts().allow_debug(is_true(on));
+            ctx.caller.server.node.scripts.allow_debug(is_true(on));
             ctx.reply.ok();
             Ok(())
         }

@@ -106,7 +106,7 @@ fn parse(ctx: &Context<'_, '_>, args: Args<'_>) -> Result<Profile, Fault> {
 }
 
 fn start(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let profiler = &ctx.caller.server.observation().key_profile;
+    let profiler = &ctx.caller.server.node.observation.key_profile;
     let mut session = profiler.session(ctx.now_ms());
     if session.as_ref().is_some_and(|profile| profile.is_running) {
         return Err(Fault::error("ERR hotkey tracking session already in progress"));
@@ -117,7 +117,7 @@ fn start(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 fn stop(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let mut session = ctx.caller.server.observation().key_profile.session(ctx.now_ms());
+    let mut session = ctx.caller.server.node.observation.key_profile.session(ctx.now_ms());
     match session.as_mut().filter(|profile| profile.is_running) {
         Some(profile) => {
             profile.stop(ctx.now_ms());
@@ -129,7 +129,7 @@ fn stop(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 }
 
 fn reset(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let mut session = ctx.caller.server.observation().key_profile.session(ctx.now_ms());
+    let mut session = ctx.caller.server.node.observation.key_profile.session(ctx.now_ms());
     if session.as_ref().is_some_and(|profile| profile.is_running) {
         return Err(Fault::error("ERR hotkey tracking session in progress, stop tracking first"));
     }
@@ -140,7 +140,7 @@ fn reset(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 
 fn get(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let now_ms = ctx.now_ms();
-    match &*ctx.caller.server.observation().key_profile.session(now_ms) {
+    match &*ctx.caller.server.node.observation.key_profile.session(now_ms) {
         Some(profile) => put_profile(ctx.reply, profile, now_ms),
         None => ctx.reply.null(),
     }
@@ -232,7 +232,7 @@ mod tests {
         let reply = fixture.run("HOTKEYS GET").replace("\r\n", " ");
         assert!(reply.ends_with("by-net-bytes *4 $1 a :50 $1 b :23 "), "{reply}");
         assert!(reply.contains("tracking-active :0") && reply.contains("by-cpu-time-us *4"));
-        assert!(!fixture.server.observation().key_profile.is_on());
+        assert!(!fixture.server.node.observation.key_profile.is_on());
         assert_eq!(fixture.run("HOTKEYS RESET") + &fixture.run("HOTKEYS GET"), "+OK\r\n$-1\r\n");
     }
 }

@@ -13,9 +13,11 @@ use super::persistence::last_sync_s;
 use crate::base::clock::steady_ms;
 use crate::base::platform::{Os, Platform};
 use crate::commands::discovery::roles;
+use crate::features::archive::archive_info;
 use crate::node::context::{Args, Context, Handlers, Outcome, engine_stats, external_counters};
 use crate::node::discovery::Service;
 use crate::node::metrics::{METRICS, Reader, Sources};
+use crate::node::min_replicas::good_replicas;
 use crate::state::clients::Client;
 use crate::state::pubsub::Topic;
 
@@ -131,7 +133,7 @@ fn server(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("hz", 10);
     text.field("configured_hz", 10);
     text.field("executable", executable.display());
-    text.field("config_file", server.settings_path().display());
+    text.field("config_file", server.node.settings.path().display());
 }
 
 fn clients(text: &mut Text, ctx: &mut Context<'_, '_>) {
@@ -144,12 +146,12 @@ fn clients(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("maxclients", ctx.caller.server.config().max_clients());
     text.field(
         "blocked_clients",
-        ctx.caller.server.blocked().len()
-            + ctx.caller.server.pause().waiting()
-            + ctx.caller.server.router().blocked_clients(),
+        ctx.caller.server.node.blocked.len()
+            + ctx.caller.server.node.pause.waiting()
+            + ctx.caller.server.node.router.blocked_clients(),
     );
     text.field("tracking_clients", ctx.caller.server.tracking().statistics().clients);
-    let (engine, pause) = (ctx.caller.server.engine(), ctx.caller.server.pause());
+    let (engine, pause) = (ctx.caller.server.engine(), &ctx.caller.server.node.pause);
     let replaying = engine.expiry_holds().saturating_sub(pause.holds_expiry().into());
     text.field("replaying_clients", replaying);
 }
@@ -172,7 +174,7 @@ fn memory(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("used_memory_buffers", stats.buffer_bytes);
     text.field("used_memory_warm", stats.mapped_bytes);
     text.field("used_memory_cache", stats.cache_bytes);
-    let (scripts, script_bytes, lua_bytes) = ctx.caller.server.scripts().statistics();
+    let (scripts, script_bytes, lua_bytes) = ctx.caller.server.node.scripts.statistics();
     text.field("used_memory_vm_eval", lua_bytes);
     text.field("used_memory_lua", lua_bytes);
     text.field("used_memory_scripts", script_bytes);
@@ -202,7 +204,8 @@ fn persistence(text: &mut Text, ctx: &mut Context<'_, '_>) {
     text.field("loading", 0);
     text.field("async_loading", 0);
     text.field("rdb_changes_since_last_save", stats.records_since_checkpoint);
-    let (saves, rewrites) = (ctx.caller.server.saves().runs(), ctx.caller.server.rewrites().runs());
+    let (saves, rewrites) =
+        (ctx.caller.server.node.saves.runs(), ctx.caller.server.node.rewrites.runs());
     text.field("rdb_bgsave_in_progress", u8::from(saves.is_running()));
     text.field("rdb_last_save_time", last_sync_s(ctx));
     text.field("rdb_last_bgsave_status", status(!failed && !saves.has_failed));
@@ -278,7 +281,7 @@ fn replication(text: &mut Text, ctx: &mut Context<'_, '_>) {
     }
     let replicas = roles::replicas_of(ctx);
     text.field("connected_slaves", replicas.len());
-    if let Some(count) = ctx.caller.server.good_replicas() {
+    if let Some(count) = good_replicas(ctx.caller.server) {
         text.field("min_slaves_good_slaves", count);
     }
     for (n, (ip, port, replica)) in replicas.iter().enumerate() {
@@ -425,7 +428,7 @@ fn ferricstore(text: &mut Text, ctx: &mut Context<'_, '_>) {
             Reader::Ratio(read) => text.field(name, format_args!("{:.2}", read(&sources))),
         }
     }
-    ctx.caller.server.archive_info().iter().for_each(|(name, value)| text.field(name, value));
+    archive_info(ctx.caller.server).iter().for_each(|(name, value)| text.field(name, value));
     cloud_tier(text, &stats);
 }
 

@@ -11,6 +11,8 @@ use ferric_sharding::Phase;
 use ferric_values::pattern::is_option;
 
 use crate::base::clock::steady_ms;
+use crate::node::catalog::has_catalog;
+use crate::node::catalog::node::catalog_files;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, engine_stats};
 use crate::state::groups::listing;
 use crate::state::sidecars;
@@ -53,11 +55,11 @@ fn backup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let server = ctx.caller.server;
     let own_files = vec![
         (server.acl().file().path().to_owned(), sidecars::USERS),
-        (server.settings_path().to_owned(), sidecars::SETTINGS),
+        (server.node.settings.path().to_owned(), sidecars::SETTINGS),
     ];
-    let (files, mut attachments) = if server.has_catalog() {
+    let (files, mut attachments) = if has_catalog(server) {
         ctx.bound(usize::MAX, 0)?;
-        (Vec::new(), server.catalog_files())
+        (Vec::new(), catalog_files(server.config()))
     } else {
         (own_files, Vec::new())
     };
@@ -72,7 +74,7 @@ fn backup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
         if is_part {
             ctx.bound(usize::MAX, 0)?;
-            let created = server.settings_file().io().create_dir(&path);
+            let created = server.node.settings.io().create_dir(&path);
             created.map_err(|error| format!("ERR group {group}: {}: {error}", path.display()))?;
             path.push(listing::directory_name(group));
         }
@@ -124,7 +126,8 @@ fn hot_keys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let hottest = ctx
         .caller
         .server
-        .observation()
+        .node
+        .observation
         .hot_keys
         .hottest(count(args, DEFAULT_HOT_COUNT)?, steady_ms());
     ctx.reply.array(hottest.len());

@@ -2,6 +2,7 @@
 //! Redis keep their meaning.
 
 use std::sync::OnceLock;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ferric_engine::Stats;
 
@@ -37,7 +38,7 @@ impl MemoryUse {
         let (used, peak) = server.note_used_memory(stats);
         let index = stats.data_bytes - stats.dataset_bytes();
         let clients = server.clients().list().iter().map(|client| client.memory() as u64).sum();
-        let (_, sources, interpreters) = server.scripts().statistics();
+        let (_, sources, interpreters) = server.node.scripts.statistics();
         let scripts = (sources + interpreters) as u64;
         let process = Os::memory();
         let runtime = RUNTIME.get().copied().unwrap_or(0);
@@ -69,6 +70,6 @@ impl Server {
         let counts_all = self.config().eviction().limit() != 0 || stats.cold_segments == 0;
         let in_memory = stats.data_bytes.min(stats.memory_bytes());
         let used = if counts_all { stats.data_bytes } else { in_memory };
-        (used, self.memory_peak(used))
+        (used, self.node.memory_peak.fetch_max(used, Relaxed).max(used))
     }
 }

@@ -15,7 +15,7 @@ fn monitor(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     }
     if !ctx.caller.session.is_monitor() {
         let watching =
-            MonitorGuard::new(ctx.caller.server.observation(), ctx.caller.session.client());
+            MonitorGuard::new(&ctx.caller.server.node.observation, ctx.caller.session.client());
         ctx.caller.session.set_monitoring(Some(watching));
         ctx.reply.ok();
     }

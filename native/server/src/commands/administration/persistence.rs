@@ -4,6 +4,7 @@
 use ferric_values::pattern::is_option;
 
 use crate::base::control::Control;
+use crate::features::archive::request_archive_snapshot;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, engine_stats};
 
 pub(crate) const HANDLERS: Handlers = &[
@@ -19,7 +20,7 @@ const SAVING: Fault = Fault::error("ERR Background save already in progress");
 
 fn save(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     start_sync(ctx)?;
-    if ctx.caller.server.saves().runs().is_running() {
+    if ctx.caller.server.node.saves.runs().is_running() {
         return Err(SAVING);
     }
     ctx.access.depend_on_tail();
@@ -36,9 +37,9 @@ fn bgsave(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         _ => return Err(SYNTAX),
     }
     start_sync(ctx)?;
-    let finish = ctx.caller.server.saves().start_alone().ok_or(SAVING)?;
+    let finish = ctx.caller.server.node.saves.start_alone().ok_or(SAVING)?;
     ctx.caller.server.engine().checkpoint(finish);
-    ctx.caller.server.request_archive_snapshot();
+    request_archive_snapshot(ctx.caller.server);
     ctx.reply.simple(if ctx.access.is_in_transaction() {
         "Background saving scheduled"
     } else {
@@ -49,7 +50,7 @@ fn bgsave(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// Compaction is the equivalent of rewriting Redis's append-only file.
 fn bgrewriteaof(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    ctx.caller.server.engine().compact_now(ctx.caller.server.rewrites().start());
+    ctx.caller.server.engine().compact_now(ctx.caller.server.node.rewrites.start());
     ctx.reply.simple(if ctx.access.is_in_transaction() {
         "Background append only file rewriting scheduled"
     } else {

@@ -48,7 +48,7 @@ fn get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             return Err(Fault::error(text));
         }
     };
-    put_entries(ctx, ctx.caller.server.observation().slowlog.newest(count))
+    put_entries(ctx, ctx.caller.server.node.observation.slowlog.newest(count))
 }
 
 fn parse_count(arg: &[u8]) -> Result<usize, Fault> {
@@ -75,13 +75,13 @@ fn put_entries(ctx: &mut Context<'_, '_>, entries: Vec<Arc<SlowLogEntry>>) -> Ou
 }
 
 fn len(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let len = ctx.caller.server.observation().slowlog.len();
+    let len = ctx.caller.server.node.observation.slowlog.len();
     ctx.reply.integer(i64::try_from(len).unwrap_or(i64::MAX));
     Ok(())
 }
 
 fn reset(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    ctx.caller.server.observation().slowlog.clear();
+    ctx.caller.server.node.observation.slowlog.clear();
     ctx.reply.ok();
     Ok(())
 }
@@ -111,16 +111,16 @@ fn commandlog_help(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 
 fn commandlog_get(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let count = parse_count(args[2])?;
-    put_entries(ctx, log_named(ctx.caller.server.observation(), args[3])?.newest(count))
+    put_entries(ctx, log_named(&ctx.caller.server.node.observation, args[3])?.newest(count))
 }
 
 fn commandlog_len(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    ctx.reply.integer(log_named(ctx.caller.server.observation(), args[2])?.len() as i64);
+    ctx.reply.integer(log_named(&ctx.caller.server.node.observation, args[2])?.len() as i64);
     Ok(())
 }
 
 fn commandlog_reset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    log_named(ctx.caller.server.observation(), args[2])?.clear();
+    log_named(&ctx.caller.server.node.observation, args[2])?.clear();
     ctx.reply.ok();
     Ok(())
 }

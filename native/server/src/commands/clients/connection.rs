@@ -13,6 +13,7 @@ use crate::commands::administration::module::put_modules;
 use crate::commands::discovery::roles;
 use crate::node::context::{Args, Context, Fault, Handlers, Outcome, Rerun};
 use crate::node::discovery::Service;
+use crate::node::forward::login::{has_current_users, unverified_login};
 use crate::node::session::protocol_number;
 use crate::state::acl::tokens;
 use crate::state::acl::{CallOrigin, DEFAULT};
@@ -70,7 +71,7 @@ fn authenticate(
     }
     let user = named.unwrap_or(DEFAULT);
     if ctx.caller.session.service.is_sentinel() {
-        if !ctx.caller.server.discovery().accepts(password) {
+        if !ctx.caller.server.node.discovery.accepts(password) {
             acl.attempts().failed(ctx.caller.session.peer(), now_ms);
             return Err(WRONG_PASSWORD);
         }
@@ -79,14 +80,14 @@ fn authenticate(
     }
     let answer = ctx.caller.session.running.answer.as_ref();
     let is_confirmed = answer.is_some() || ctx.caller.session.forward.is_remote;
-    let unverified = if is_confirmed { None } else { ctx.caller.server.unverified_login() };
+    let unverified = if is_confirmed { None } else { unverified_login(ctx.caller.server) };
     let holder = match answer.and_then(|answer| answer.holder_of(password)) {
         Some(name) => name.and_then(|name| acl.find(name)),
         None => holder(ctx, password)?,
     };
     // Client libraries that are given a password alone may add the default user's name.
     let holder = holder.filter(|it| user == DEFAULT || user == it.name());
-    let is_token_in_doubt = holder.is_some() && !ctx.caller.server.has_current_users();
+    let is_token_in_doubt = holder.is_some() && !has_current_users(ctx.caller.server);
     let account = match holder {
         Some(holder) => Some(holder),
         // A revoked or expired token must not be accepted as the password of a `nopass` user.

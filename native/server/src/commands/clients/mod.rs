@@ -103,7 +103,7 @@ fn unblock(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let id = parse_i64_or_fault(args[2])?;
     let (server, with_error) = (ctx.caller.server, matches!(ending, WakeReason::Error));
     let ended = u64::try_from(id).is_ok_and(|id| {
-        server.blocked().end(id, ending) || server.router().unblock(id, with_error)
+        server.node.blocked.end(id, ending) || server.node.router.unblock(id, with_error)
     });
     ctx.reply.integer(i64::from(ended));
     Ok(())
@@ -188,16 +188,16 @@ fn no_touch(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 fn reply(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let was_off = ctx.caller.session.reply_mode() == ReplyMode::Off;
+    let was_off = ctx.caller.session.reply_mode == ReplyMode::Off;
     if is_option(args[2], "on") {
-        ctx.caller.session.set_reply_mode(ReplyMode::On);
+        ctx.caller.session.reply_mode = ReplyMode::On;
         ctx.reply.ok();
     } else if is_option(args[2], "off") {
-        ctx.caller.session.set_reply_mode(ReplyMode::Off);
+        ctx.caller.session.reply_mode = ReplyMode::Off;
     } else if !is_option(args[2], "skip") {
         return Err(SYNTAX);
     } else if !was_off {
-        ctx.caller.session.set_reply_mode(ReplyMode::SkipNext);
+        ctx.caller.session.reply_mode = ReplyMode::SkipNext;
     }
     Ok(())
 }

@@ -22,15 +22,15 @@ fn pause(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         parse_i64(args[2]).ok_or(Fault::error("ERR timeout is not an integer or out of range"))?;
     let millis = u64::try_from(millis).map_err(|_| Fault::error("ERR timeout is negative"))?;
     let server = ctx.caller.server;
-    server.pause().begin(scope, steady_ms().saturating_add(millis));
-    server.pause().hold_expiry(server.engine());
+    server.node.pause.begin(scope, steady_ms().saturating_add(millis));
+    server.node.pause.hold_expiry(server.engine());
     ctx.reply.ok();
     Ok(())
 }
 
 /// `CLIENT UNPAUSE`
 fn unpause(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    ctx.caller.server.pause().end();
+    ctx.caller.server.node.pause.end();
     ctx.reply.ok();
     Ok(())
 }

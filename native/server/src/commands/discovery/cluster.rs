@@ -151,7 +151,7 @@ fn shards(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 }
 
 fn put_shard(reply: &mut Encoder, server: &Server, Shard { slots, topology }: &Shard) {
-    let port_name = if server.discovery().cluster_has_tls { "tls-port" } else { "port" };
+    let port_name = if server.node.discovery.cluster_has_tls { "tls-port" } else { "port" };
     // The offsets of other groups are not known.
     let is_own = topology.nodes().any(|node| node.is_own);
     let offset = if is_own { server.replication_offset() } else { 0 };
@@ -252,7 +252,7 @@ fn keys_in_slot(
     let slot = parse_i64(slot).and_then(|slot| u16::try_from(slot).ok()).filter(|it| *it < SLOTS);
     let slot = slot.ok_or(Fault::error("ERR Invalid slot"))?;
     // As in Redis, a node has no keys in the slots of other shards.
-    if ctx.caller.server.is_foreign_slot(slot) {
+    if ctx.caller.server.groups().is_foreign_slot(slot) {
         return Ok(BTreeSet::new());
     }
     redirect(ctx.caller.server, ctx.caller.session, slot)?;

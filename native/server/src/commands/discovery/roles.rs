@@ -50,5 +50,5 @@ pub(crate) fn replicas_of(ctx: &Context<'_, '_>) -> Vec<(String, u16, Replica)> 
         };
         (port != 0).then_some((host, port, replica))
     };
-    ctx.caller.server.replicas().into_iter().filter_map(locate).collect()
+    ctx.caller.server.gate().replicas().into_iter().filter_map(locate).collect()
 }

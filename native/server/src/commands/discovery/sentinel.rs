@@ -108,7 +108,7 @@ fn quorum(topology: &Topology) -> usize {
 }
 
 fn role(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let names = &ctx.caller.server.discovery().masters;
+    let names = &ctx.caller.server.node.discovery.masters;
     ctx.reply.array(2);
     ctx.reply.bulk_str("sentinel");
     ctx.reply.array(names.len());
@@ -117,7 +117,7 @@ fn role(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 }
 
 fn info(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let (topology, names) = (topology(ctx), &ctx.caller.server.discovery().masters);
+    let (topology, names) = (topology(ctx), &ctx.caller.server.node.discovery.masters);
     let is_wanted = |section: &str| {
         let names = [section, "default", "all", "everything"];
         args.len() == 1 || args[1..].iter().any(|arg| names.iter().any(|it| is_option(arg, it)))
@@ -156,7 +156,7 @@ fn sentinel(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let Some(given) = args.get(1) else { return Err(refusal::arity(ctx.caller.entry).text.into()) };
     let subcommand = String::from_utf8_lossy(&given[..given.len().min(32)]).to_lowercase();
     let (topology, server) = (topology(ctx), ctx.caller.server);
-    let names = &server.discovery().masters;
+    let names = &server.node.discovery.masters;
     let named = names.iter().find(|name| args.get(2) == Some(&name.as_bytes()));
     let named = named.ok_or(Fault::error("ERR No such master with that name"));
     let reply = &mut *ctx.reply;

@@ -6,6 +6,8 @@ use ferric_archive::Phase;
 use ferric_engine::feed::Archived;
 
 use crate::base::job::Job;
+use crate::features::archive::{archive_of, archive_status};
+use crate::features::feed::start_download;
 use crate::node::context::{Context, Fault, Rerun};
 use crate::node::server::Server;
 use crate::state::feed::Fetch;
@@ -15,7 +17,7 @@ const UNCHECKED: Fault = Fault::error("TRYAGAIN cannot read the archive: it has 
 
 /// Prepares the download of the chunk with this frame, if there is an archive.
 fn download(server: &Server, frame: u64) -> Option<Download> {
-    let (archive, timeline) = (server.archive()?, server.archive_status()?.timeline);
+    let (archive, timeline) = (archive_of(server)?, archive_status(server)?.timeline);
     // A slow bucket must not keep a closed engine in memory.
     let engine = Arc::downgrade(server.engine());
     Some(Box::new(move || {
@@ -51,19 +53,19 @@ pub(super) fn frames(
     }
     // A volume snapshot of a store may share the original's timeline but hold different changes. So
     // only frames that the archiver has verified as this store's are read.
-    match server.archive_status().map(|status| (status.phase, status.frame)) {
+    match archive_status(server).map(|status| (status.phase, status.frame)) {
         None | Some((Phase::Stopped | Phase::Waiting, _)) => return Ok(None),
         Some((_, last)) if frame > last => return Err(UNCHECKED),
         Some(_) => {}
     }
-    let (fetcher, timeline) = (&server.feed().archive, server.engine().timeline());
-    if let Some(frames) = fetcher.cached(timeline, frame) {
+    let timeline = server.engine().timeline();
+    if let Some(frames) = server.feed().archived.cached(timeline, frame) {
         return Ok(Some(frames));
     }
     let Some(download) = download(server, frame) else { return Ok(None) };
     let ((job, done), slot) = (Job::new(), Slot::default());
     session.running.fetch = Some(Fetch { frame, slot: Arc::clone(&slot) });
     session.set_job(job);
-    fetcher.start((download, timeline, slot, done));
+    start_download(server.feed(), (download, timeline, slot, done));
     Err(Fault::Rerun(Rerun::Waiting))
 }

@@ -98,7 +98,7 @@ pub(super) fn migrate(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     if ctx.caller.session.job().is_some_and(|job| job.outcome().is_none()) {
         return Err(Fault::Rerun(Rerun::Waiting));
     }
-    match ctx.caller.session.running.migration.take() {
+    match ctx.caller.session.running.sent_keys.take() {
         None => send(ctx, &options, None),
         Some(migration) => match finish(ctx, &options, &migration) {
             // The command will be rerun, so keep its state.
@@ -108,7 +108,7 @@ pub(super) fn migrate(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
                 | Fault::Rerun(Rerun::Cold)
                 | Fault::Rerun(Rerun::Busy)),
             ) => {
-                ctx.caller.session.running.migration = Some(migration);
+                ctx.caller.session.running.sent_keys = Some(migration);
                 Err(fault)
             }
             Ok(false) => send(ctx, &options, Some(&migration)),
@@ -128,7 +128,7 @@ fn send(ctx: &mut Context<'_, '_>, options: &Options<'_>, before: Option<&Migrat
     let preamble = 1 + usize::from(!options.login.is_empty());
     let arrived: HashSet<&[u8]> = before.into_iter().flat_map(Migration::arrived).collect();
     let (db, mut sent, mut seen) = (ctx.db, Vec::new(), HashSet::default());
-    let mut watch = Watch::new(ctx.caller.server.watches(), false);
+    let mut watch = Watch::new(&ctx.caller.server.node.watches, false);
     for name in options.keys.iter().copied().filter(|name| seen.insert(*name)) {
         // Watch before reading, so that no change is missed.
         watch.add_another(db, name);
@@ -159,7 +159,7 @@ fn send(ctx: &mut Context<'_, '_>, options: &Options<'_>, before: Option<&Migrat
     let answers = Arc::default();
     let job = start(options, request, &answers)?;
     let round = before.map_or(1, |before| before.round + 1);
-    ctx.caller.session.running.migration =
+    ctx.caller.session.running.sent_keys =
         Some(Box::new(Migration { watch, sent, preamble, round, answers }));
     ctx.caller.session.set_job(job);
     Err(Fault::Rerun(Rerun::Waiting))

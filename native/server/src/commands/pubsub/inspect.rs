@@ -54,7 +54,10 @@ fn channels(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     };
     let registry = ctx.caller.server.pubsub();
     let topic = if shard { Topic::Shard } else { Topic::Channel };
-    ctx.bound(registry.len(topic) + ctx.caller.server.mesh().len(topic.into()), MAX_QUICK_ITEMS)?;
+    ctx.bound(
+        registry.len(topic) + ctx.caller.server.node.mesh.len(topic.into()),
+        MAX_QUICK_ITEMS,
+    )?;
     let names = registry.active(scope(ctx), shard, pattern);
     ctx.reply.array(names.len());
     names.iter().for_each(|name| ctx.reply.bulk(name));
@@ -62,7 +65,7 @@ fn channels(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 fn patterns(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    ctx.bound(ctx.caller.server.mesh().len(Topic::Pattern.into()), MAX_QUICK_ITEMS)?;
+    ctx.bound(ctx.caller.server.node.mesh.len(Topic::Pattern.into()), MAX_QUICK_ITEMS)?;
     let count = ctx.caller.server.pubsub().active_patterns(scope(ctx));
     ctx.reply.integer(i64::try_from(count).unwrap_or(i64::MAX));
     Ok(())

@@ -34,7 +34,7 @@ fn publish(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         let receivers = registry.publish_after(post, hold, limit, steady_ms);
         ctx.caller.session.running.has_held_messages = hold.is_some() && receivers > 0;
         // Redis delivers the message to the publishing client ahead of the reply.
-        if receivers > 0 && ctx.caller.session.reply_mode() == ReplyMode::On {
+        if receivers > 0 && ctx.caller.session.reply_mode == ReplyMode::On {
             take_all_mail(ctx);
         }
         receivers

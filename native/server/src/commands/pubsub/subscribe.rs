@@ -51,7 +51,7 @@ fn add(ctx: &mut Context<'_, '_>, topic: Topic, args: Args<'_>) -> Outcome {
     ctx.bound(args.len(), MAX_QUICK_ITEMS)?;
     let server = ctx.caller.server;
     let is_sentinel = ctx.caller.session.service.is_sentinel();
-    let registry = if is_sentinel { server.discovery().channels() } else { server.pubsub() };
+    let registry = if is_sentinel { server.node.discovery.channels() } else { server.pubsub() };
     for name in &args[1..] {
         ctx.caller.session.subscriptions(registry).add(topic, name, transaction);
         confirm(ctx, topic, Some(name));

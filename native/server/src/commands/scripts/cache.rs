@@ -26,7 +26,7 @@ fn load(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 fn exists(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let scripts = ctx.caller.server.scripts();
+    let scripts = &ctx.caller.server.node.scripts;
     ctx.reply.array(args.len() - 2);
     for name in &args[2..] {
         let known = Digest::parse(name).is_some_and(|digest| scripts.knows(&digest));
@@ -36,7 +36,7 @@ fn exists(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 }
 
 fn show(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let script = Digest::parse(args[2]).and_then(|it| ctx.caller.server.scripts().find(&it));
+    let script = Digest::parse(args[2]).and_then(|it| ctx.caller.server.node.scripts.find(&it));
     let script = script.ok_or(Fault::error("NOSCRIPT No matching script."))?;
     ctx.bound(script.source.len(), MAX_COPY)?;
     ctx.reply.bulk(&script.source);
@@ -49,7 +49,7 @@ fn flush(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         [mode] if is_option(mode, "SYNC") || is_option(mode, "ASYNC") => {}
         _ => return Err(Fault::error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
     }
-    ctx.caller.server.scripts().flush();
+    ctx.caller.server.node.scripts.flush();
     ctx.reply.ok();
     Ok(())
 }
@@ -60,7 +60,7 @@ fn kill(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
 
 /// Kills the longest-running script or function, if it is of this kind.
 pub(super) fn end(ctx: &mut Context<'_, '_>, kind: Kind) -> Outcome {
-    match ctx.caller.server.scripts().kill(kind) {
+    match ctx.caller.server.node.scripts.kill(kind) {
         Kill::Done => ctx.reply.ok(),
         Kill::Idle => {
             return Err(Fault::error("NOTBUSY No scripts in execution right now."));

@@ -48,7 +48,7 @@ fn evaluate_known(ctx: &mut Context<'_, '_>, args: Args<'_>, read_only: bool) ->
     }
     let (keys, arguments) = keys_and_arguments(args, parse_i64_or_fault(args[2])?)?;
     let script =
-        digest.and_then(|digest| ctx.caller.server.scripts().find(&digest)).ok_or(UNKNOWN)?;
+        digest.and_then(|digest| ctx.caller.server.node.scripts.find(&digest)).ok_or(UNKNOWN)?;
     run(ctx, &Call { code: Code::Script(&script), keys, arguments, read_only })
 }
 
@@ -69,7 +69,7 @@ pub(super) fn learn(
     keep: bool,
 ) -> Result<Arc<Script>, Fault> {
     ctx.bound(source.len(), MAX_QUICK_SCRIPT_BYTES)?;
-    Ok(ctx.caller.server.scripts().learn(source, keep)?)
+    Ok(ctx.caller.server.node.scripts.learn(source, keep)?)
 }
 
 /// Splits the arguments after the key count into keys and other arguments.

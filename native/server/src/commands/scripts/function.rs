@@ -52,7 +52,7 @@ fn load(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let known = libraries(ctx)?;
     let is_repeated = may_be_repeated(ctx) && known.has_text(code);
     let is_free = |name: &[u8]| replace || is_repeated || !known.has(name);
-    let library = ctx.caller.server.scripts().load_library(code, is_free)?;
+    let library = ctx.caller.server.node.scripts.load_library(code, is_free)?;
     // A reference held during the change would force a copy of the libraries.
     drop(known);
     let name = library.name.clone();
@@ -138,7 +138,7 @@ fn stats(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     let libraries = libraries(ctx)?;
     ctx.reply.map(2);
     ctx.reply.bulk_str("running_script");
-    match ctx.caller.server.scripts().running_function() {
+    match ctx.caller.server.node.scripts.running_function() {
         None => ctx.reply.null(),
         Some(running) => {
             ctx.reply.map(3);
@@ -189,7 +189,7 @@ fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let texts = ferric_rdb::payload::verify(args[2])
         .ok_or(Fault::error("ERR DUMP payload version or checksum are wrong"))?;
     let texts = ferric_rdb::functions::read(texts).map_err(|why| format!("ERR {why}"))?;
-    let scripts = ctx.caller.server.scripts();
+    let scripts = &ctx.caller.server.node.scripts;
     let loaded = texts.iter().map(|text| scripts.load_library(text, |_| true));
     let libraries = loaded.collect::<Result<Vec<_>, _>>()?;
     change(ctx, LibraryChange::Add { libraries, replace, clear: flush })?;

@@ -66,7 +66,7 @@ fn create(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let hidden = resolve(&stored, db, name);
     hidden.iter().try_for_each(|index| permit_stored(ctx, args, index))?;
     let is_full = search.refuses_growth(ctx.caller.server.config().eviction());
-    if search.limits_writes() && is_full && !ctx.caller.session.is_source {
+    if search.limits_writes() && is_full && ctx.caller.session.source.is_none() {
         return Err(Fault::error(OUT_OF_MEMORY));
     }
     let mut locked = ctx.access.acquire(&key)?;
@@ -103,7 +103,10 @@ fn alter(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
         let definition = old.parse()?.with_fields(&args[4..]).map_err(|error| error.to_string())?;
         permit(ctx, args, &definition, true)?;
-        if search.limits_writes() && search.memory().is_full() && !ctx.caller.session.is_source {
+        if search.limits_writes()
+            && search.memory().is_full()
+            && ctx.caller.session.source.is_none()
+        {
             return Err(Fault::error(OUT_OF_MEMORY));
         }
         let new = StoredIndex::new(old.db, &old.name, definition.arguments());

@@ -140,7 +140,7 @@ fn with_default_dialect<'a>(ctx: &Context<'_, '_>, arguments: &[&'a [u8]]) -> Ve
 
 /// Whether the command has come from a node that merges the replies of several groups.
 fn replies_with_part(ctx: &Context<'_, '_>) -> bool {
-    ctx.caller.session.forward.is_remote && ctx.caller.server.is_sharded()
+    ctx.caller.session.forward.is_remote && ctx.caller.server.groups().is_sharded()
 }
 
 /// The arguments without the mark of a node that relays cursors, and whether they had it. At least
@@ -171,7 +171,7 @@ fn view_request<'c>(ctx: &Context<'c, '_>, timeout: Duration) -> ViewRequest<'c>
 fn wait_for_build(ctx: &mut Context<'_, '_>, live: &Arc<LiveIndex>, deadline: Instant) -> Fault {
     match ctx.caller.server.search().wait(Awaited::Built(Arc::clone(live)), deadline) {
         Ok(job) => {
-            ctx.caller.session.freshness.indexer = Some(job);
+            ctx.caller.session.freshness.delay = Some(job);
             Fault::Rerun(Rerun::Waiting)
         }
         Err(fault) => fault,

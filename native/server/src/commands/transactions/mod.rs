@@ -60,14 +60,14 @@ fn watch(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let db = ctx.db;
     for name in &args[1..] {
         // Watch before reading, so that no change is missed.
-        ctx.caller.session.watch(ctx.caller.server.watches()).add(db, name);
+        ctx.caller.session.watch(&ctx.caller.server.node.watches).add(db, name);
     }
     for name in &args[1..] {
         let key = ctx.key(name);
         // Taking the lock waits for any writer that has not seen the new watch.
         let value_info = ctx.access.acquire(&key)?.value_info(&key)?;
         let expiry_ms = value_info.map_or(0, |value_info| value_info.meta.end_ms());
-        ctx.caller.session.watch(ctx.caller.server.watches()).set_expiry(db, name, expiry_ms);
+        ctx.caller.session.watch(&ctx.caller.server.node.watches).set_expiry(db, name, expiry_ms);
     }
     ctx.reply.ok();
     Ok(())
@@ -80,9 +80,6 @@ fn unwatch(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
 }
 
 fn exec(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
-    if ctx.caller.session.is_source {
-        return crate::features::replicaof::run_work(ctx);
-    }
     let Some(multi) = ctx.caller.session.take_multi() else {
         return Err(Fault::error("ERR EXEC without MULTI"));
     };
@@ -97,7 +94,7 @@ fn exec(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     }
     match outcome {
         Ok(()) => {
-            ctx.caller.session.commit(ctx.caller.server.scripts(), ctx.access);
+            ctx.caller.session.commit(&ctx.caller.server.node.scripts, ctx.access);
             ctx.caller.session.leave_multi();
         }
         Err(Fault::Error(_) | Fault::Bytes(_) | Fault::Ended(_) | Fault::Full | Fault::Failed) => {

@@ -8,22 +8,22 @@ use super::batch::Batch;
 use super::find;
 use crate::base::clock::steady_ms;
 use crate::base::progress::Next;
-use crate::execution::indexed_writes;
 use crate::execution::once;
 use crate::execution::redirect;
 use crate::execution::sentinel;
 use crate::node::context::Args;
 use crate::node::discovery::Service;
+use crate::node::min_replicas::{lacks_replicas_for, requires_replicas};
+use crate::node::seams::{Admission, WriteRequest};
 use crate::state::acl::CallOrigin;
 use crate::state::refusal::{self, Refusal};
-use crate::state::search;
 
 impl Batch<'_> {
     /// Evicts keys before a command. Returns false if their names have to be read from disk on a
     /// thread that may block.
     #[cold]
     pub(super) fn evict(&mut self) -> bool {
-        if self.server.pause().is_in_effect(steady_ms()) {
+        if self.server.node.pause.is_in_effect(steady_ms()) {
             return true;
         }
         self.access.keep_locked(false);
@@ -42,23 +42,21 @@ impl Batch<'_> {
         }
     }
 
-    /// Makes room in the search indexes for a command, or returns why it has to stop first.
+    /// Asks the features about a command, and returns why it has to stop first. A refusal is left
+    /// for [`Batch::admit`], because other errors take precedence.
     #[cold]
-    pub(super) fn prepare_indexed_write(&mut self, args: Args<'_>) -> Option<Next> {
-        let server = self.server;
-        if indexed_writes::needs_eviction(server, self.session, &mut self.access, args)
-            && !server.pause().is_in_effect(steady_ms())
-        {
-            if !self.long {
-                return Some(Next::Long);
-            }
-            self.access.keep_locked(false);
-            server.search().evict(&mut self.access, server.config().eviction(), &self.events);
-        }
-        let is_delayed = indexed_writes::is_delayed(server, self.session, &mut self.access, args);
+    pub(super) fn admit_write(&mut self, args: Args<'_>) -> Option<Next> {
+        let Batch { server, session, access, events, long, .. } = self;
+        let request = WriteRequest { args, access, events: Some(events), long: *long };
+        let admission = (server.node.seams.admit_write)(server, session, request);
         self.access.keep_locked(false);
         self.report_evictions();
-        is_delayed.then_some(Next::Waiting)
+        match admission {
+            Admission::Admit => self.write_refusal = None,
+            Admission::Refuse(text) => self.write_refusal = Some(text),
+            Admission::Delay(next) => return Some(next),
+        }
+        None
     }
 
     /// Whether the command may run, in Redis's order of checks.
@@ -78,7 +76,7 @@ impl Batch<'_> {
             && !entry.has(Flag::NoAuth)
             && self.server.acl().is_closed()
         {
-            return Err(refusal::unauthenticated(entry));
+            return Err(Refusal::of(entry, refusal::NO_AUTH));
         }
         if let Some(reason) = &self.failure
             && (entry.has(Flag::Write) || entry.is(Trait::ChecksHealth))
@@ -86,49 +84,42 @@ impl Batch<'_> {
             return Err(refusal::read_only(entry, reason));
         }
         if entry.has(Flag::NoMulti) && self.session.multi().is_some() {
-            return Err(refusal::not_in_multi(entry));
+            return Err(Refusal::of(entry, refusal::NOT_IN_MULTI));
         }
         let origin =
             if self.session.multi().is_some() { CallOrigin::Multi } else { CallOrigin::Top };
         self.server
             .permit(self.session, entry, args, origin)
-            .map_err(|text| Refusal { index: Some(entry.index), text })?;
+            .map_err(|text| Refusal::of(entry, text))?;
         if self.session.service == Service::Cluster {
             redirect::check_slots(self.server, self.session, entry, args)
-                .map_err(|text| Refusal { index: Some(entry.index), text })?;
+                .map_err(|text| Refusal::of(entry, text))?;
         }
         if let Some(multi) = self.session.multi() {
             once::admit_queued(self.server, self.session, multi, (entry, args))
-                .map_err(|text| Refusal { index: Some(entry.index), text })?;
+                .map_err(|text| Refusal::of(entry, text))?;
         }
         if self.server.config().eviction().is_exhausted() && self.leads && self.adds_data(entry) {
-            return Err(refusal::out_of_memory(entry));
+            return Err(Refusal::of(entry, refusal::OUT_OF_MEMORY));
         }
-        if self.limits_indexed
-            && indexed_writes::is_refused(
-                self.server,
-                self.session,
-                &mut self.access,
-                (entry, args),
-            )
-        {
-            return Err(Refusal { index: Some(entry.index), text: search::OUT_OF_MEMORY.into() });
+        if let Some(text) = self.write_refusal {
+            return Err(Refusal::of(entry, text));
         }
         if self.full && entry.is(Trait::ChecksHealth) {
             return Err(refusal::read_only(entry, refusal::NO_SPACE));
         }
-        if (self.is_only_copy || self.server.requires_replicas())
+        if (self.is_only_copy || requires_replicas(self.server))
             && self.leads
-            && self.server.lacks_replicas_for(self.session, entry, args)
+            && lacks_replicas_for(self.server, self.session, entry, args)
         {
-            return Err(refusal::no_replicas(entry));
+            return Err(Refusal::of(entry, refusal::NO_REPLICAS));
         }
         if self.session.is_monitor() && refusal::accesses_keyspace(entry) {
-            return Err(refusal::monitoring(entry));
+            return Err(Refusal::of(entry, refusal::MONITORING));
         }
         if self.session.is_subscriber()
             && self.session.protocol() == Protocol::Resp2
-            && !refusal::is_for_subscribers(entry)
+            && !entry.is(Trait::ForSubscribers)
         {
             return Err(refusal::subscribed(entry));
         }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ferric_commands::notifications::Events;
-use ferric_commands::table::CommandEntry;
+use ferric_commands::table::{CommandEntry, Trait};
 use ferric_engine::{Access, Key, Lsn};
 use ferric_resp::{ArgSlices, Encoder, Feed, Limits, Step};
 
@@ -18,14 +18,13 @@ use super::{Ran, find, reads};
 use crate::base::control::Control;
 use crate::base::progress::{Exclusive, Next, PinnedReply};
 use crate::execution::scripts;
-use crate::node::context::{Args, Handler};
+use crate::node::context::Args;
 use crate::node::forward::drain::Permit;
 use crate::node::server::Server;
 use crate::node::session::{ReplyMode, Session};
 use crate::state::groups::routes::{Position, Routes};
 use crate::state::pubsub::MailEvent;
 use crate::state::refusal;
-use crate::state::transactions;
 
 /// The commands of one call.
 pub(super) struct Batch<'c> {
@@ -59,12 +58,12 @@ pub(super) struct Batch<'c> {
     pub(super) measures: bool,
     /// The disk is full: the engine refuses writes that need space.
     pub(super) full: bool,
-    /// Writes to indexed keys may have to wait, or be refused.
-    pub(super) limits_indexed: bool,
+    /// A feature may delay or refuse writes.
+    pub(super) limits_writes: bool,
+    /// Its error for the running command.
+    pub(super) write_refusal: Option<&'static str>,
     /// See [`crate::node::gate::Gate::awaits_second_voter`].
     pub(super) is_only_copy: bool,
-    /// The handlers of server commands.
-    pub(super) functions: &'static [Option<Handler>],
     /// See [`Permit`].
     pub(super) routes: bool,
     pub(super) leads: bool,
@@ -104,7 +103,7 @@ impl<'c> Batch<'c> {
         let mut buffer = std::mem::take(out);
         buffer.reserve(REPLY_RESERVE_BYTES);
         let has_long_limits = long || server.has_long_limits.load(Ordering::Relaxed);
-        let slice = match (has_long_limits, session.has_own_thread()) {
+        let slice = match (has_long_limits, session.own_thread) {
             (true, _) => server.long_slice,
             (false, true) => OWN_SLICE,
             (false, false) => SLICE,
@@ -113,9 +112,10 @@ impl<'c> Batch<'c> {
         let mut reply = Encoder::with_buffer(buffer, session.protocol());
         reply.set_double_format(server.config().redis_version().double_format());
         reply.set_limit(start.saturating_add(server.largest_reply(session)));
-        let measures = server.observation().wants_sizes(server.config().tunables());
-        let is_timed =
-            long || has_low_slowlog_threshold(server) || server.observation().key_profile.is_on();
+        let measures = server.node.observation.wants_sizes(server.config().tunables());
+        let is_timed = long
+            || has_low_slowlog_threshold(server)
+            || server.node.observation.key_profile.is_on();
         Batch {
             measures,
             has_long_limits,
@@ -127,9 +127,9 @@ impl<'c> Batch<'c> {
             failure: if leads { server.engine().failure() } else { None },
             audited: server.audit().is_on(),
             full: leads && server.engine().paused().is_some(),
-            limits_indexed: leads && server.search().limits_writes(),
+            limits_writes: leads && server.opening().limits_writes(),
+            write_refusal: None,
             is_only_copy: server.awaits_second_voter(),
-            functions: server.handlers(session),
             server,
             session,
             now_us,
@@ -159,7 +159,7 @@ impl<'c> Batch<'c> {
     pub(super) fn begin(&mut self) {
         let Batch { server, access, .. } = self;
         access.set_blocking(self.long);
-        access.set_caller_syncs(self.session.has_own_thread() && !server.config().is_async());
+        access.set_caller_syncs(self.session.own_thread && !server.config().is_async());
         access.set_lock_timeout(if self.has_long_limits {
             LONG_LOCK_TIMEOUT
         } else {
@@ -264,8 +264,8 @@ impl<'c> Batch<'c> {
         {
             return Ran::Stopped(Next::Long);
         }
-        if self.limits_indexed
-            && let Some(next) = self.prepare_indexed_write(args)
+        if self.limits_writes
+            && let Some(next) = self.admit_write(args)
         {
             return Ran::Stopped(next);
         }
@@ -280,7 +280,7 @@ impl<'c> Batch<'c> {
             }
             Ok(entry) => match self.postponed(entry, args) {
                 Some(wait) => Ran::Stopped(wait),
-                None if self.session.multi().is_some() && !transactions::is_immediate(entry) => {
+                None if self.session.multi().is_some() && !entry.is(Trait::Immediate) => {
                     self.sample(entry, args);
                     self.queue(entry, args);
                     Ran::Done

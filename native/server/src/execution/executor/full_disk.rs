@@ -22,9 +22,9 @@ impl Batch<'_> {
         let uses_keys = entry.has(Flag::Readonly)
             || entry.has(Flag::Write)
             || entry.is(Trait::RunsScript)
-            || entry.full_name == "exec";
+            || entry.is(Trait::RunsTransaction);
         // A migration's batches report a full disk themselves, and have no client.
-        if !uses_keys || !self.waits() || self.session.is_source {
+        if !uses_keys || !self.waits() || self.session.source.is_some() {
             return None;
         }
         if matches!(&*entry.full_name, "dbsize" | "keys" | "scan" | "randomkey") {

@@ -95,7 +95,7 @@ impl<'c> Batch<'c> {
             {
                 Some(self.fail(entry, routes.stalled().as_bytes()))
             }
-            Ownership::Waits => Some(self.hold(self.server.router().hold())),
+            Ownership::Waits => Some(self.hold(self.server.node.router.hold())),
             Ownership::Elsewhere if is_remote => {
                 self.session.forward.is_declined = true;
                 Some(Ran::Stopped(Next::Waiting))
@@ -248,9 +248,9 @@ impl<'c> Batch<'c> {
             // Keyspace events and invalidations come from the groups of their keys.
             !channel.starts_with(b"__key")
                 && !channel.starts_with(b"__redis__:")
-                && owner.is_some_and(|group| self.server.router().is_down(group.id()))
+                && owner.is_some_and(|group| self.server.node.router.is_down(group.id()))
         };
-        matches!(entry.command.name, "subscribe" | "ssubscribe")
+        entry.is(Trait::SubscribesToChannels)
             && self.session.peer().transport != Transport::Embedded
             && args[1..].iter().all(is_unheard)
     }

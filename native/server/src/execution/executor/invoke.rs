@@ -118,7 +118,7 @@ impl<'c> Batch<'c> {
                 self.note_size(entry, args, took.unwrap_or_default(), mark);
             }
             self.sample(entry, args);
-            if self.server.observation().monitors.any() {
+            if self.server.node.observation.monitors.any() {
                 self.access.keep_locked(false);
                 self.show(entry, args);
             }
@@ -131,7 +131,10 @@ impl<'c> Batch<'c> {
                 self.session.end_caching_choice(entry);
             }
         }
-        if self.access.has_changed() || !self.events.is_empty() || self.server.blocked().len() > 0 {
+        if self.access.has_changed()
+            || !self.events.is_empty()
+            || self.server.node.blocked.len() > 0
+        {
             self.access.keep_locked(false);
             self.propagate_changes(Some(self.session.id()));
         }
@@ -166,9 +169,7 @@ impl<'c> Batch<'c> {
                         run.prepare()
                     }),
             };
-            let (server, functions) = (self.server, self.functions);
-            let session = &mut *self.session;
-            let caller = &mut Invocation { server, session, entry, functions };
+            let caller = &mut Invocation { server: self.server, session: self.session, entry };
             run_each(env, caller, args, |ctx, succeeded| run.as_mut()?.advance(ctx, succeeded))
         }));
         self.access.set_replaying(false);
@@ -238,9 +239,9 @@ impl<'c> Batch<'c> {
     fn fail_if_script_busy(&mut self, entry: &CommandEntry, fault: Fault) -> Fault {
         let is_contended = fault == Fault::Rerun(Rerun::Contended);
         let threshold = self.server.config().busy_threshold();
-        let script = is_contended.then(|| self.server.scripts().busy(threshold)).flatten();
+        let script = is_contended.then(|| self.server.node.scripts.busy(threshold)).flatten();
         let Some(text) = script.map(Kind::busy) else { return fault };
-        let refused = Refusal { index: Some(entry.index), text: text.into() };
+        let refused = Refusal::of(entry, text);
         // Clients treat any reply to EXEC as the end of their transaction.
         Fault::Bytes(self.fail_multi(refused).text)
     }

@@ -16,7 +16,7 @@ impl Batch<'_> {
         let took = self.session.took(run);
         let tunables = self.server.config().tunables();
         let client = self.session.client();
-        self.server.observation().took(client, (entry, args), took, self.now_us, tunables);
+        self.server.node.observation.took(client, (entry, args), took, self.now_us, tunables);
     }
 
     /// Records the sizes of a command and of its reply, which begins at `mark`.
@@ -30,13 +30,13 @@ impl Batch<'_> {
     ) {
         let (client, tunables) = (self.session.client(), self.server.config().tunables());
         let cost = (run, self.reply.len().saturating_sub(mark));
-        self.server.observation().measured(client, (entry, args), cost, self.now_us, tunables);
+        self.server.node.observation.measured(client, (entry, args), cost, self.now_us, tunables);
     }
 
     /// Counts the keys of sampled commands while hot key tracking is active.
     #[inline]
     pub(super) fn sample(&self, entry: &CommandEntry, args: Args<'_>) {
-        let hot_keys = &self.server.observation().hot_keys;
+        let hot_keys = &self.server.node.observation.hot_keys;
         if hot_keys.wants_sample() {
             hot_keys.count(self.session.db(), (entry, args), steady_ms());
         }
@@ -58,7 +58,7 @@ impl Batch<'_> {
             (&[][..], &within[..])
         };
         for line in before.iter().chain(&own).chain(after) {
-            self.server.observation().monitors.show(line, limit, steady_ms());
+            self.server.node.observation.monitors.show(line, limit, steady_ms());
         }
     }
 }

@@ -13,7 +13,7 @@ impl Batch<'_> {
     /// Returns how a command has to wait, if a pause applies to it. Monitors are never paused.
     #[inline]
     pub(super) fn postponed(&mut self, entry: &CommandEntry, args: Args<'_>) -> Option<Next> {
-        if !self.server.pause().is_active() || self.session.is_monitor() {
+        if !self.server.node.pause.is_active() || self.session.is_monitor() {
             return None;
         }
         self.postpone(entry, args)
@@ -27,7 +27,8 @@ impl Batch<'_> {
         };
         let changes =
             self.may_change(entry, args) || (entry.is(Trait::RunsTransaction) && runs_changes());
-        let left = self.session.ask_for_turn(self.server.pause(), changes, steady_ms()).err()?;
+        let left =
+            self.session.ask_for_turn(&self.server.node.pause, changes, steady_ms()).err()?;
         Some(Next::Control(Control::Block(Some(left))))
     }
 
@@ -35,6 +36,6 @@ impl Batch<'_> {
     /// read-only.
     fn may_change(&self, entry: &CommandEntry, args: Args<'_>) -> bool {
         (entry.has(Flag::Write) || entry.has(Flag::MayReplicate))
-            && !self.server.scripts().declares_no_writes(entry, args)
+            && !self.server.node.scripts.declares_no_writes(entry, args)
     }
 }

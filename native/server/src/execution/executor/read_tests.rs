@@ -13,6 +13,7 @@ use ferric_test_support::Deadline;
 use crate::base::clock::wall_clock_us;
 use crate::base::options::ServerOptions;
 use crate::base::progress::Next;
+use crate::features::versions::version_of;
 use crate::node::gate::Gate;
 use crate::testing::Fixture;
 
@@ -193,7 +194,7 @@ fn a_follower_counts_its_reads_that_a_split_would_refuse() {
         pair.read_alone("SINTERCARD 2 x y\nSINTERCARD 2 {x}1 {x}2\nMGET a b\n"),
         ":0 :0 1 1"
     );
-    let (total, kinds) = pair.follower.server.slot_violations();
+    let (total, kinds) = pair.follower.server.groups().slot_violations();
     assert_eq!((total, &*kinds[0].command), (1, "sintercard"));
 }
 
@@ -319,9 +320,9 @@ fn bounded_staleness_skips_the_barrier_until_the_bound() {
 fn a_leader_without_its_read_lease_waits_for_a_confirmation() {
     let mut pair = Pair::new();
     let engine = Arc::clone(pair.leader.server.engine());
-    assert!(pair.leader.server.version_of(0, b"a").is_some());
+    assert!(version_of(&pair.leader.server, 0, b"a").is_some());
     pair.node.has_lapsed.store(true, SeqCst);
-    assert_eq!(pair.leader.server.version_of(0, b"a"), None);
+    assert_eq!(version_of(&pair.leader.server, 0, b"a"), None);
     assert_eq!(feed(&mut pair.leader, "SETNX a 2\nGET a\n"), WAITING);
     engine.take_barrier().expect("a request");
     engine.grant_barrier(0);

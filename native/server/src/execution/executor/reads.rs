@@ -15,6 +15,7 @@ use crate::base::job::Job;
 use crate::base::progress::Next;
 use crate::node::context::{Fault, Outcome, Rerun};
 use crate::node::forward::has_effects;
+use crate::node::groups::may_have_read;
 use crate::node::groups::place::Place;
 use crate::node::session::freshness::Barrier;
 
@@ -93,12 +94,10 @@ impl Batch<'_> {
 
     fn may_read_here(&self, entry: &CommandEntry) -> bool {
         let (session, config) = (&*self.session, self.server.config());
-        // Only the leader has the access statistics of keys, which it uses for eviction.
-        let uses_access_stats =
-            entry.full_name == "touch" || entry.full_name.starts_with("object|");
         // A script could hold locks that replication waits for.
-        let is_plain =
-            !entry.has(Flag::Blocking) && !entry.is(Trait::RunsScript) && !uses_access_stats;
+        let is_plain = !entry.has(Flag::Blocking)
+            && !entry.is(Trait::RunsScript)
+            && !entry.is(Trait::UsesAccessStats);
         entry.has(Flag::Readonly)
             && !has_effects(entry)
             && is_plain
@@ -165,7 +164,7 @@ impl Batch<'_> {
         let slot = if let Reading::Here(slot) = self.reading { slot } else { None };
         let is_waiting = matches!(outcome, Err(Fault::Rerun(_)));
         let is_valid = self.access.end_follower_read(read)
-            && (is_waiting || self.server.may_have_read(&mut self.access, slot));
+            && (is_waiting || may_have_read(self.server, &mut self.access, slot));
         match outcome {
             Ok(()) if is_valid => outcome,
             Err(Fault::Streaming)

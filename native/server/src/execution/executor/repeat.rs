@@ -122,10 +122,10 @@ impl<'c> Batch<'c> {
         let is_observed = self.audited
             || self.measures
             || self.meter.is_exact()
-            || server.observation().monitors.any()
-            || server.observation().hot_keys.is_on()
+            || server.node.observation.monitors.any()
+            || server.node.observation.hot_keys.is_on()
             || server.config().events().are_any()
-            || server.watches().are_any() && Watches::looks_at(entry.command.name);
+            || server.node.watches.are_any() && Watches::looks_at(entry.command.name);
         let is_ordinary_client = session.reply_mode == ReplyMode::On
             && session.account().is_unrestricted()
             && session.service != Service::Cluster
@@ -136,8 +136,8 @@ impl<'c> Batch<'c> {
             && is_ordinary_client
             && self.leads
             && !self.full
-            && !self.limits_indexed
-            && !server.pause().is_active()
+            && !self.limits_writes
+            && !server.node.pause.is_active()
             && !server.config().eviction().needs_eviction(&self.access)
     }
 
@@ -156,7 +156,7 @@ impl<'c> Batch<'c> {
         let (end, max_reply) = (current + repeats.min(self.meter.calls_left()), mark + CLOCK_BYTES);
         // Blocked clients are served, and the memory limit is checked, after every single call.
         let may_merge = entry.is(Trait::MergesCalls)
-            && self.server.blocked().len() == 0
+            && self.server.node.blocked.len() == 0
             && self.server.config().eviction().limit() == 0;
         let seeds = self.session.seeds();
         let mut run = Run {

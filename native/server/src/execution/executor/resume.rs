@@ -15,7 +15,6 @@ use crate::base::progress::Next;
 use crate::state::acl::CallOrigin;
 use crate::state::blocked::{Waiter, WakeReason};
 use crate::state::clients::Transport;
-use crate::state::feed;
 use crate::state::refusal::Refusal;
 
 impl Batch<'_> {
@@ -27,7 +26,7 @@ impl Batch<'_> {
                 let left = waiter.alarm_ms().map(|end| end.saturating_sub(steady_ms()));
                 return Some(Next::Control(Control::Block(left)));
             };
-            self.server.blocked().remove(&waiter);
+            self.server.node.blocked.remove(&waiter);
             self.session.take_blocked();
             self.unrepeatable += 1;
             let mark = self.reply.len();
@@ -35,7 +34,7 @@ impl Batch<'_> {
                 WakeReason::Reply(reply, wait) => {
                     let Some(wait) = self.server.rebase(self.session.forward.generation, wait)
                     else {
-                        if !self.session.has_own_thread() {
+                        if !self.session.own_thread {
                             self.reply.error(OwnError::LeaderChanged.text());
                         }
                         return Some(Next::Control(Control::Close));
@@ -85,7 +84,7 @@ impl Batch<'_> {
             Ok(()) => self.execute(entry, &args),
             // The user's rules have changed since the command blocked.
             Err(text) => {
-                self.refuse(Refusal { index: Some(entry.index), text });
+                self.refuse(Refusal::of(entry, text));
                 Ran::Done
             }
         };
@@ -116,7 +115,9 @@ impl Batch<'_> {
                 self.reply.integer(self.server.replicas_with(position));
             }
             TimeoutReply::NoChanges => {
-                feed::reply_without_events(&mut self.reply, waiter.command.args()[1])
+                self.reply.array(2);
+                self.reply.bulk(waiter.command.args()[1]);
+                self.reply.array(0);
             }
             TimeoutReply::Nil => self.reply.null_array(),
         }

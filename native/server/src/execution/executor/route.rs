@@ -19,9 +19,7 @@ use crate::node::discovery::Service;
 use crate::node::forward::round::{Purpose, Question};
 use crate::node::forward::router::{Link, Route};
 use crate::node::forward::slot::Slot;
-use crate::node::forward::{
-    WRITES_IN_DOUBT, has_effects, is_for_leader, is_solitary, waits_for_replicas,
-};
+use crate::node::forward::{WRITES_IN_DOUBT, has_effects, is_for_leader, is_solitary};
 use crate::node::groups::place::Place;
 use crate::node::session::{ReplyMode, Session};
 use crate::state::acl::tokens;
@@ -66,7 +64,7 @@ impl Batch<'_> {
         let (server, session, account) = (self.server, &*self.session, self.session.account());
         let is_possible = session.forward.has_space(session.reply_mode)
             && !session.is_monitor()
-            && !server.pause().is_active()
+            && !server.node.pause.is_active()
             && server.missing(args).is_none();
         find(args).ok().filter(|entry| {
             is_possible
@@ -97,7 +95,7 @@ impl Batch<'_> {
             return self.lead(entry, args, runs);
         }
         match runs {
-            Runs::Node if !self.server.is_open() && needs_store(entry) => {
+            Runs::Node if !self.server.is_open() && entry.is(Trait::NeedsStore) => {
                 self.fail(entry, b"LOADING this node is reopening its store")
             }
             Runs::Node => self.execute(entry, args),
@@ -117,7 +115,7 @@ impl Batch<'_> {
     /// Where a command runs: as the table says, except for calls that turn out to need no leader.
     fn runs(&self, entry: &CommandEntry, args: Args<'_>) -> Runs {
         let session = &*self.session;
-        if self.leads && entry.command.runs == Runs::Node && reads_slot(entry) {
+        if self.leads && entry.command.runs == Runs::Node && entry.is(Trait::ReadsSlot) {
             return Runs::Leader;
         }
         let is_local = match entry.command.runs {
@@ -191,7 +189,7 @@ impl Batch<'_> {
         if !session.follow_leader(server, group, leadership) {
             return Some(Ran::Control(Control::Close));
         }
-        if session.forward.may_have_lost_writes && waits_for_replicas(entry) {
+        if session.forward.may_have_lost_writes && entry.is(Trait::WaitsForReplicas) {
             session.forward.may_have_lost_writes = false;
             return Some(self.fail(entry, WRITES_IN_DOUBT.as_bytes()));
         }
@@ -221,7 +219,7 @@ impl Batch<'_> {
         if entry.is(Trait::RunsTransaction) {
             self.session.leave_multi();
         }
-        self.refuse(Refusal { index: Some(entry.index), text: text.to_vec() });
+        self.refuse(Refusal::of(entry, text));
         Ran::Done
     }
 
@@ -265,7 +263,7 @@ impl Batch<'_> {
     /// Fails a command that began here, while this node was its leader.
     pub(super) fn check_forwardable(&mut self, entry: &CommandEntry) -> Option<Ran> {
         let has_job = self.session.job().is_some() && !entry.has(Flag::Readonly);
-        (has_job || self.session.running.migration.is_some())
+        (has_job || self.session.running.sent_keys.is_some())
             .then(|| self.fail(entry, OwnError::LeaderChanged.text().as_bytes()))
     }
 
@@ -350,7 +348,7 @@ impl Batch<'_> {
         }
         let Some(multi) = self.session.take_multi() else { return self.execute(exec, args) };
         let mode = self.session.client().tracking();
-        let chooses = || multi.entries().any(|entry| entry.full_name == "client|caching");
+        let chooses = || multi.entries().any(|entry| entry.is(Trait::ChoosesCaching));
         let registers = mode.registers() || mode.is_on() && chooses();
         let waiting = self.ask(exec, Question::Transaction, []);
         // ONCE stores the whole reply.
@@ -471,7 +469,7 @@ impl Batch<'_> {
             return None;
         }
         self.gather_round();
-        let wakes = self.long || !self.session.has_own_thread();
+        let wakes = self.long || !self.session.own_thread;
         self.session.send_round(self.server, wakes, self.takes_streams);
         Some(Next::Waiting)
     }
@@ -501,19 +499,9 @@ impl Batch<'_> {
     }
 }
 
-/// Whether a node-local command uses the store's files.
-fn needs_store(entry: &CommandEntry) -> bool {
-    entry.command.group == "server" && entry.has(Flag::Admin) && !entry.has(Flag::Loading)
-}
-
-/// Whether a follower redirects this command, and a leader answers it from its data.
-fn reads_slot(entry: &CommandEntry) -> bool {
-    matches!(entry.full_name.as_str(), "cluster|countkeysinslot" | "cluster|getkeysinslot")
-}
-
 /// The password or token of an AUTH or HELLO.
 pub(super) fn password_in<'a>(entry: &CommandEntry, args: Args<'a>) -> Option<&'a [u8]> {
-    if entry.command.name == "auth" {
+    if entry.is(Trait::EndsWithPassword) {
         return args.last().copied();
     }
     args.get(2..)?.windows(3).find(|argv| is_option(argv[0], "auth")).map(|argv| argv[2])
@@ -521,8 +509,5 @@ pub(super) fn password_in<'a>(entry: &CommandEntry, args: Args<'a>) -> Option<&'
 
 /// Clients of Redis Cluster send PUBSUB to every node, and add up the replies.
 fn is_per_node(session: &Session, entry: &CommandEntry) -> bool {
-    session.service == Service::Cluster
-        && entry.command.group == "pubsub"
-        && entry.command.runs == Runs::Leader
-        && !entry.has(Flag::MayReplicate)
+    session.service == Service::Cluster && entry.is(Trait::CountsSubscribers)
 }

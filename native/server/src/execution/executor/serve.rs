@@ -34,7 +34,7 @@ impl Batch<'_> {
     #[cold]
     pub(super) fn propagate_changes(&mut self, client: Option<u64>) {
         let mut ready = self.notify(client);
-        ready.extend(self.server.blocked().take_changed());
+        ready.extend(self.server.node.blocked.take_changed());
         while let Some((db, key)) = ready.pop_front() {
             self.serve_key(db, &key, &mut ready);
         }
@@ -70,7 +70,7 @@ impl Batch<'_> {
 
     fn serve_key(&mut self, db: u16, name: &[u8], ready: &mut Ready) {
         let (server, mut last) = (self.server, None);
-        while let Some(waiter) = server.blocked().next(db, name, last) {
+        while let Some(waiter) = server.node.blocked.next(db, name, last) {
             last = Some(waiter.ticket);
             if waiter.client.is_abandoned() || !waiter.claim() {
                 continue;
@@ -79,7 +79,7 @@ impl Batch<'_> {
                 match self.try_waiter(&waiter, name) {
                     Served::Ended(ending) => {
                         ready.extend(self.notify(Some(waiter.client.id)));
-                        server.blocked().remove(&waiter);
+                        server.node.blocked.remove(&waiter);
                         waiter.finish(ending);
                         break;
                     }
@@ -135,7 +135,7 @@ impl Batch<'_> {
     fn run_waiter(&mut self, waiter: &Waiter, name: &[u8]) -> Result<Vec<u8>, Fault> {
         let mut session = {
             let server = self.server;
-            Session::on_behalf_of((server.clients(), server.blocked()), waiter, name)
+            Session::on_behalf_of((server.clients(), &server.node.blocked), waiter, name)
         };
         let mut reply = Encoder::with_buffer(Vec::new(), waiter.protocol);
         reply.set_double_format(self.reply.double_format());
@@ -156,8 +156,7 @@ impl Batch<'_> {
             in_script: false,
             prepared: Default::default(),
         };
-        let (server, functions) = (self.server, self.functions);
-        let mut invocation = Invocation { server, session: &mut session, entry, functions };
+        let mut invocation = Invocation { server: self.server, session: &mut session, entry };
         if let Err(fault) = nested(&mut env.of(&mut invocation), entry, &args) {
             self.events.truncate(noted);
             return Err(fault);

@@ -277,7 +277,7 @@ fn a_command_with_a_job_replies_when_the_job_is_done() {
             let permit = fixture.server.permit_call(session);
             let mut batch = Batch::new(&fixture.server, session, &permit, &mut out, false, 1_000);
             batch.begin();
-            batch.functions = &[Some(background)];
+            batch.session.handlers = Some(&[Some(background)]);
             let ran = batch.execute(entry, &[b"background", arg]);
             batch.finish(&Next::Read, &mut out, 0, 0);
             drop(batch);

@@ -188,7 +188,7 @@ fn capture(
     let mut reply = Encoder::recording();
     reply.set_double_format(ctx.reply.double_format());
     reply.set_limit(MAX_REPLY_BYTES);
-    let Invocation { server, session, entry, functions } = &mut *ctx.caller;
+    let Invocation { server, session, entry } = &mut *ctx.caller;
     let env = ExecutionEnv {
         access: &mut *ctx.access,
         reply: &mut reply,
@@ -199,7 +199,7 @@ fn capture(
         in_script: false,
         prepared: Default::default(),
     };
-    run(&mut env.of(&mut Invocation { server, session, entry, functions }))?;
+    run(&mut env.of(&mut Invocation { server, session, entry }))?;
     if reply.is_overflown() || reply.len() > MAX_REPLY_BYTES {
         return Err(REPLY_TOO_LARGE);
     }

@@ -37,7 +37,7 @@ impl<'a> Call<'a> {
     /// The error line, without its `-`.
     pub(crate) fn parse(server: &Server, args: Args<'a>) -> Result<Call<'a>, Vec<u8>> {
         // A leader of release 1eb4713 could not answer the retry.
-        if server.is_clustered() && !server.is_finalized() {
+        if server.is_clustered() && !server.gate().is_finalized() {
             return Err(NOT_FINALIZED.into());
         }
         check_id(args[1])?;

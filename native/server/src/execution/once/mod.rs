@@ -17,7 +17,7 @@ use crate::node::once::count;
 use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::acl::CallOrigin;
-use crate::state::transactions::{Multi, is_immediate};
+use crate::state::transactions::Multi;
 use call::{Call, Subject};
 
 pub(crate) use attempt::{Attempt, key_of};
@@ -43,7 +43,7 @@ pub(crate) fn admit_queued(
     (entry, args): (&CommandEntry, Args<'_>),
 ) -> Result<(), Vec<u8>> {
     if !entry.is(Trait::Wraps) {
-        let is_covered = is_marked(multi) && !is_immediate(entry);
+        let is_covered = is_marked(multi) && !entry.is(Trait::Immediate);
         return if is_covered { call::check_supported(entry) } else { Ok(()) };
     }
     match Call::parse(server, args)?.subject {

@@ -15,7 +15,7 @@ use crate::state::scripts::stored;
 /// # Errors
 /// Scripts are turned off.
 pub(crate) fn libraries(ctx: &mut Context<'_, '_>) -> Result<Arc<Libraries>, Fault> {
-    let scripts = ctx.caller.server.scripts();
+    let scripts = &ctx.caller.server.node.scripts;
     scripts.pool.check_enabled()?;
     if let Some(libraries) = ctx.caller.session.changed_libraries() {
         return Ok(Arc::clone(libraries));
@@ -28,7 +28,7 @@ pub(crate) fn libraries(ctx: &mut Context<'_, '_>) -> Result<Arc<Libraries>, Fau
 /// Whether the client may send its change to every group, as Redis Cluster clients do. Each of those
 /// commands reaches all groups, so the later ones must succeed although nothing is left to do.
 pub(crate) fn may_be_repeated(ctx: &Context<'_, '_>) -> bool {
-    ctx.caller.session.is_per_group() && ctx.caller.server.is_sharded()
+    ctx.caller.session.is_per_group() && ctx.caller.server.groups().is_sharded()
 }
 
 /// Changes the libraries in the store and for all clients, or only for the open transaction.
@@ -48,7 +48,7 @@ pub(crate) fn change(ctx: &mut Context<'_, '_>, change: LibraryChange<'_>) -> Ou
         ctx.caller.session.change_libraries(Arc::new(after));
     } else {
         drop(before);
-        ctx.caller.server.scripts().apply(change, ctx.access.depends_on());
+        ctx.caller.server.node.scripts.apply(change, ctx.access.depends_on());
     }
     Ok(())
 }

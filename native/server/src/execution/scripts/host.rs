@@ -10,14 +10,13 @@ use ferric_resp::{DoubleFormat, Encoder, Protocol};
 use ferric_values::pattern::is_option;
 
 use crate::base::errors::OwnError;
-use crate::execution::indexed_writes;
 use crate::execution::nested::nested;
 use crate::node::context::{Args, Context, Fault, Invocation};
 use crate::node::min_replicas;
+use crate::node::seams::{Admission, WriteRequest};
 use crate::state::acl::CallOrigin;
 use crate::state::refusal;
 use crate::state::scripts::shebang::Flags;
-use crate::state::search;
 
 /// Maximum log lines for one run of a script, leaving one for the line that reports dropped lines.
 const MAX_LOG_LINES: usize = 999;
@@ -63,7 +62,7 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
             read_only: read_only || flags.no_writes,
             is_redis_7_0: ctx.limits.redis_version() == RedisVersion::V7_0,
             is_full: ctx.caller.server.config().eviction().is_exhausted() && !flags.allow_oom,
-            lacks_replicas: flags.compatible && ctx.caller.server.lacks_replicas(),
+            lacks_replicas: flags.compatible && min_replicas::lacks_replicas(ctx.caller.server),
             is_undecided: !flags.allow_oom,
             ctx,
             keys,
@@ -85,7 +84,7 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
         if !entry.is_callable() || !entry.accepts(args.len()) {
             return refuse(b"ERR Wrong number of args calling Redis command from script");
         }
-        let may_debug = || self.ctx.caller.server.scripts().may_debug.load(Relaxed);
+        let may_debug = || self.ctx.caller.server.node.scripts.may_debug.load(Relaxed);
         if entry.has(Flag::NoScript) && !(entry.command.name == "debug" && may_debug())
             || self.is_redis_7_0 && super::is_refused_by_redis_7_0(entry)
         {
@@ -105,12 +104,13 @@ impl<'h, 'c, 'e> Commands<'h, 'c, 'e> {
         if self.is_full && entry.has(Flag::DenyOom) {
             return refuse(refusal::OUT_OF_MEMORY.as_bytes());
         }
-        let session = &*self.ctx.caller.session;
-        if self.is_undecided
-            && server.search().limits_writes()
-            && indexed_writes::is_refused(server, session, self.ctx.access, (entry, args))
-        {
-            return refuse(search::OUT_OF_MEMORY.as_bytes());
+        if self.is_undecided && server.opening().limits_writes() {
+            let request = WriteRequest { args, access: self.ctx.access, events: None, long: false };
+            let admission =
+                (server.node.seams.admit_write)(server, self.ctx.caller.session, request);
+            if let Admission::Refuse(text) = admission {
+                return refuse(text.as_bytes());
+            }
         }
         if self.is_redis_7_0
             && entry.has(Flag::Blocking)

@@ -49,7 +49,7 @@ pub(crate) fn run(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Outcome {
         let outcome = begin(ctx, call, is_wide).and_then(|()| finish(ctx, call));
         match outcome {
             Ok(outcome) => {
-                ctx.caller.session.commit(ctx.caller.server.scripts(), ctx.access);
+                ctx.caller.session.commit(&ctx.caller.server.node.scripts, ctx.access);
                 return outcome;
             }
             Err(fault) => {
@@ -94,7 +94,7 @@ fn finish(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault> 
 /// Runs the script in the open transaction. Returns its outcome, or the reason for a rerun.
 fn run_once(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault> {
     let (code, server, long) = (call.code, ctx.caller.server, ctx.long);
-    let scripts = server.scripts();
+    let scripts = &server.node.scripts;
     let mut worker = scripts.pool.take()?;
     if !long && !code.is_ready_in(&worker) {
         scripts.pool.put(worker);
@@ -104,8 +104,7 @@ fn run_once(ctx: &mut Context<'_, '_>, call: &Call<'_>) -> Result<Outcome, Fault
         Code::Script(script) => worker.chunk(script)?,
         Code::Function(member) => worker.function(&member.library, &member.function().name)?,
     };
-    let short =
-        if ctx.caller.session.has_own_thread() { CLIENT_THREAD_LIMITS } else { SCHEDULER_LIMITS };
+    let short = if ctx.caller.session.own_thread { CLIENT_THREAD_LIMITS } else { SCHEDULER_LIMITS };
     let run = Run {
         keys: call.keys,
         arguments: call.arguments,

@@ -33,7 +33,7 @@ pub(crate) fn record_files(server: &Server, access: &mut Access<'_>) -> Result<(
     if server.archiving().is_none() || server.config().options().node.is_some() {
         return Ok(());
     }
-    for (file, (name, key)) in [server.acl().file(), server.settings_file()].into_iter().zip(COPIES)
+    for (file, (name, key)) in [server.acl().file(), &server.node.settings].into_iter().zip(COPIES)
     {
         let recorded = match file.read() {
             Ok(text) => record(server.engine(), access, key, Some(&text)),

@@ -25,7 +25,6 @@ use ferric_sharding::{Record, SlotSet};
 
 use super::files::stored_files;
 use crate::base::machine::budget;
-use crate::node::server::Server;
 use crate::state::acl::File;
 use crate::state::groups::{listing, stored};
 use crate::state::sidecars;
@@ -111,7 +110,7 @@ pub fn restore(archive: &Archive, mut request: Request<'_>, memory: u64) -> Outc
     let options = |restored: &Restored| {
         // The engine is about to take this lock.
         drop(store_lock.take());
-        let options = Server::for_values(template.clone(), restored.spaces);
+        let options = crate::node::opening::for_values(template.clone(), restored.spaces);
         Options { shards: restored.shards, ..options }
     };
     let outcome = download(archive, &mut request, &options).map_err(Into::into);

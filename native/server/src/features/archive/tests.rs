@@ -12,6 +12,7 @@ use ferric_engine::{Options, ReadOnlyStore, tools};
 use ferric_test_support::{Receive, TIMEOUT, eventually};
 
 use super::restore::{MARKER, at_start};
+use super::{archive_of, archive_status, finish_archive, flush_archive};
 use crate::base::options::ServerOptions;
 use crate::node::server::Server;
 use crate::testing::Fixture;
@@ -47,8 +48,8 @@ fn start(disk: SimIo, options: ServerOptions) -> Fixture {
 }
 
 fn restored(fixture: &Fixture, target: Target) -> Fixture {
-    assert!(fixture.server.flush_archive(TIMEOUT), "{:?}", fixture.server.archive_status());
-    let (disk, archive) = (SimIo::new(), fixture.server.archive().expect("an archive"));
+    assert!(flush_archive(&fixture.server, TIMEOUT), "{:?}", archive_status(&fixture.server));
+    let (disk, archive) = (SimIo::new(), archive_of(&fixture.server).expect("an archive"));
     at_start(&archive, target, &Options::new(DIR, Arc::new(disk.clone())), 0).expect("restored");
     start(disk, ServerOptions::default())
 }
@@ -66,8 +67,8 @@ fn create(disk: &SimIo, name: &str) {
 fn a_restore_keeps_files_created_just_before_its_lock() {
     let dir = ArchiveDir::new();
     let fixture = start(SimIo::new(), dir.options(false));
-    assert!(fixture.server.flush_archive(TIMEOUT));
-    let archive = fixture.server.archive().expect("an archive");
+    assert!(flush_archive(&fixture.server, TIMEOUT));
+    let archive = archive_of(&fixture.server).expect("an archive");
     for (name, is_locked, why) in [
         ("STORE", false, "already holds a store"),
         ("LOCK", true, "a running server uses it"),
@@ -98,8 +99,8 @@ fn a_restored_store_that_has_lost_its_users_is_refused() {
     let mut fixture = start(SimIo::new(), dir.options(false));
     fixture.run("ACL SETUSER default resetpass >secret");
     fixture.run("ACL SAVE");
-    assert!(fixture.server.flush_archive(TIMEOUT));
-    let (disk, archive) = (SimIo::new(), fixture.server.archive().expect("an archive"));
+    assert!(flush_archive(&fixture.server, TIMEOUT));
+    let (disk, archive) = (SimIo::new(), archive_of(&fixture.server).expect("an archive"));
     let options = Options::new(DIR, Arc::new(disk.clone()));
     at_start(&archive, Target::Latest, &options, 0).expect("restored");
     disk.remove(&Path::new(DIR).join("users.acl")).expect("the restore has users");
@@ -111,10 +112,10 @@ fn a_restored_store_that_has_lost_its_users_is_refused() {
 fn a_delta_on_a_value_that_compaction_has_moved_since_the_snapshot_is_restored() {
     let dir = ArchiveDir::new();
     let mut fixture = start(SimIo::new(), dir.options(false));
-    assert!(fixture.server.flush_archive(TIMEOUT));
+    assert!(flush_archive(&fixture.server, TIMEOUT));
     fixture.run(&format!("SET long {}", "x".repeat(20_000)));
     (0..8).for_each(|_| drop(fixture.run(&format!("SET garbage {}", "y".repeat(20_000)))));
-    assert!(fixture.server.flush_archive(TIMEOUT));
+    assert!(flush_archive(&fixture.server, TIMEOUT));
     let (sender, done) = mpsc::channel();
     fixture.server.engine().compact_now(Box::new(move |outcome| drop(sender.send(outcome))));
     assert_eq!(done.receive("the compaction"), Ok(()));
@@ -127,7 +128,7 @@ fn a_delta_on_a_value_that_compaction_has_moved_since_the_snapshot_is_restored()
 fn the_state_before_a_flush_has_every_earlier_write_and_the_users_of_that_time() {
     let dir = ArchiveDir::new();
     let mut fixture = start(SimIo::new(), dir.options(false));
-    assert!(fixture.server.flush_archive(TIMEOUT));
+    assert!(flush_archive(&fixture.server, TIMEOUT));
     fixture.run("ACL SETUSER shop on >secret +@all ~*");
     fixture.run("ACL SAVE");
     let (_, progress) = fixture.feed(b"SET a 1\r\nFLUSHALL\r\nFLUSHALL\r\nSWAPDB 0 1\r\n");
@@ -148,12 +149,12 @@ fn a_flush_of_several_databases_is_listed_as_flushall() {
     use ferric_engine::history::Flush;
     let dir = ArchiveDir::new();
     let mut fixture = start(SimIo::new(), dir.options(false));
-    assert!(fixture.server.flush_archive(TIMEOUT));
+    assert!(flush_archive(&fixture.server, TIMEOUT));
     for command in ["SET a 1", "COPY a a DB 1", "FLUSHALL", "SET a 2", "FLUSHDB"] {
         fixture.run(command);
     }
-    assert!(fixture.server.flush_archive(TIMEOUT));
-    let archive = fixture.server.archive().expect("an archive");
+    assert!(flush_archive(&fixture.server, TIMEOUT));
+    let archive = archive_of(&fixture.server).expect("an archive");
     let histories = ferric_archive::restore::histories(&archive).expect("listed");
     let kinds: Vec<_> = histories[0].flushes.iter().map(|flush| flush.kind).collect();
     assert_eq!(kinds, [Flush::All, Flush::Some]);
@@ -164,13 +165,13 @@ fn an_empty_directory_never_hides_an_archive() {
     let dir = ArchiveDir::new();
     let mut fixture = start(SimIo::new(), dir.options(true));
     fixture.run("SET a 1");
-    assert!(fixture.server.flush_archive(TIMEOUT));
+    assert!(flush_archive(&fixture.server, TIMEOUT));
     assert!(refusal(SimIo::new(), dir.options(false)).contains("has a store"));
     let unmounted = ArchiveDir(dir.0.join("volume/archive"));
     for restores in [true, false] {
         assert!(refusal(SimIo::new(), unmounted.options(restores)).contains("cannot be read"));
     }
-    fixture.server.finish_archive();
+    finish_archive(&fixture.server);
 
     let disk = SimIo::new();
     disk.create_dir(Path::new(DIR)).expect("a directory");
@@ -190,7 +191,7 @@ fn a_full_backlog_refuses_all_but_deletions_until_the_archive_is_back() {
     let mut options = dir.options(false);
     options.parameters.extend([refusing, ("archive-max-backlog".into(), "1mb".into())]);
     let mut fixture = start(SimIo::new(), options);
-    assert!(fixture.server.flush_archive(TIMEOUT));
+    assert!(flush_archive(&fixture.server, TIMEOUT));
     let aside = ArchiveDir::new();
     std::fs::rename(&dir.0, &aside.0).expect("it exists");
     let write = format!("SET a {}", "x".repeat(400_000));
@@ -200,7 +201,7 @@ fn a_full_backlog_refuses_all_but_deletions_until_the_archive_is_back() {
     assert!(fixture.run("INFO").contains("archive_refusing_writes:1"));
     assert_eq!([fixture.run("STRLEN a"), fixture.run("DEL a")], [":400000\r\n", ":1\r\n"]);
     std::fs::rename(&aside.0, &dir.0).expect("it exists");
-    assert!(fixture.server.flush_archive(TIMEOUT));
+    assert!(flush_archive(&fixture.server, TIMEOUT));
     assert_eq!(fixture.run(&write), "+OK\r\n");
 }
 
@@ -220,7 +221,7 @@ fn tools_refuse_an_unfinished_restore() {
 fn a_restart_without_the_archives_directory_is_an_outage() {
     let (dir, aside) = (ArchiveDir::new(), ArchiveDir::new());
     let fixture = start(SimIo::new(), dir.options(false));
-    assert!(fixture.server.flush_archive(TIMEOUT));
+    assert!(flush_archive(&fixture.server, TIMEOUT));
     fixture.server.engine().close().expect("closed");
     let disk = fixture.disk.snapshot();
     std::fs::rename(&dir.0, &aside.0).expect("it exists");

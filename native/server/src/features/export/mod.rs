@@ -5,7 +5,7 @@
 //! and `transfer` runs that on a thread and passes the bytes to a connection.
 
 mod file;
-mod slots;
+pub(crate) mod slots;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transfer;
@@ -16,7 +16,6 @@ use std::io::Write;
 use ferric_engine::{OpenError, Options, ReadOnlyStore};
 
 use crate::base::clock::wall_clock_us;
-use crate::node::server::Server;
 use crate::state::export::summary::{Error, Summary};
 use walk::Source;
 
@@ -64,6 +63,6 @@ pub fn export_directory(
 
 fn open(options: &Options, databases: u16) -> Result<Source, OpenError> {
     let now_ms = wall_clock_us() / 1000;
-    let store = ReadOnlyStore::open(Server::for_values(options.clone(), databases))?;
+    let store = ReadOnlyStore::open(crate::node::opening::for_values(options.clone(), databases))?;
     Ok(Source { store, databases, now_ms, cancelled: options.cancelled.clone() })
 }

@@ -23,26 +23,24 @@ impl Drop for Slot {
     }
 }
 
-impl Server {
-    /// The directory is in the data directory, because hard links need the store's file system.
-    fn export_dir(&self, slot: usize) -> PathBuf {
-        self.settings_path().with_file_name(format!("export-{slot}"))
-    }
+/// The directory is in the data directory, because hard links need the store's file system.
+fn export_dir(server: &Server, slot: usize) -> PathBuf {
+    server.node.settings.path().with_file_name(format!("export-{slot}"))
+}
 
-    pub(super) fn take_export_slot(&self) -> Result<Slot, Error> {
-        let mut slots = self.export_slots().0.iter().enumerate();
-        let free = slots.find(|(_, is_taken)| !is_taken.swap(true, AcqRel));
-        let busy = || Error::Failed(format!("{MAX_EXPORTS} exports are running; try again later"));
-        let (number, is_taken) = free.ok_or_else(busy)?;
-        Ok(Slot { dir: self.export_dir(number), is_taken: Arc::clone(is_taken) })
-    }
+pub(super) fn take_export_slot(server: &Server) -> Result<Slot, Error> {
+    let mut slots = server.node.export_slots.0.iter().enumerate();
+    let free = slots.find(|(_, is_taken)| !is_taken.swap(true, AcqRel));
+    let busy = || Error::Failed(format!("{MAX_EXPORTS} exports are running; try again later"));
+    let (number, is_taken) = free.ok_or_else(busy)?;
+    Ok(Slot { dir: export_dir(server, number), is_taken: Arc::clone(is_taken) })
+}
 
-    /// Removes the copies that a crash has left, which would keep deleted segments on disk.
-    pub(crate) fn remove_unfinished_exports(&self) {
-        for dir in (0..MAX_EXPORTS).map(|slot| self.export_dir(slot)) {
-            if let Err(error) = TemporaryCopy::remove(&**self.settings_file().io(), &dir) {
-                log::warn!("cannot remove the unfinished export {}: {error}", dir.display());
-            }
+/// Removes the copies that a crash has left, which would keep deleted segments on disk.
+pub(crate) fn remove_unfinished_exports(server: &Server) {
+    for dir in (0..MAX_EXPORTS).map(|slot| export_dir(server, slot)) {
+        if let Err(error) = TemporaryCopy::remove(&**server.node.settings.io(), &dir) {
+            log::warn!("cannot remove the unfinished export {}: {error}", dir.display());
         }
     }
 }

@@ -12,7 +12,7 @@ use ferric_engine::Engine;
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::thread;
 
-use super::slots::Slot;
+use super::slots::{Slot, take_export_slot};
 use super::walk::Source;
 use super::{MAX_MEMORY, OutputFile, Request};
 use crate::node::server::Server;
@@ -48,7 +48,7 @@ impl Transfer {
         request: Request,
         destination: Destination,
     ) -> Result<Transfer, Error> {
-        let (engine, slot) = (Arc::clone(server.engine()), server.take_export_slot()?);
+        let (engine, slot) = (Arc::clone(server.engine()), take_export_slot(server)?);
         let needs_barrier = !server.is_sole_leader();
         let databases = server.databases();
         let task = Task { engine, needs_barrier, databases, slot, request, destination };

@@ -12,6 +12,8 @@ use ferric_runtime::sync::Mutex;
 use ferric_sharding::Map;
 
 use super::{Endpoint, HEARTBEAT_MS, SUSPECT_MS, send_map};
+use crate::node::catalog::libraries::announced_libraries;
+use crate::node::groups::receive_map;
 use crate::node::opening::Current;
 use crate::node::server::Server;
 use crate::state::forward::marks::{Mark, Origin};
@@ -93,7 +95,7 @@ impl Inbound {
         Inbound {
             server: Arc::clone(server),
             current: server.current(),
-            number: server.mesh().add_inbound(name, &outbox),
+            number: server.node.mesh.add_inbound(name, &outbox),
             outbox,
             frames: Frames::default(),
             events: Events(Arc::new((Mutex::default(), wake))),
@@ -104,7 +106,7 @@ impl Inbound {
             held: Vec::new(),
             awaited: 0,
             timers: BTreeSet::new(),
-            scripts: server.scripts().all(),
+            scripts: server.node.scripts.all(),
             status: None,
             sent_map: Arc::default(),
             sent_marks: None,
@@ -141,17 +143,17 @@ impl Inbound {
             }
             Message::Mark { receiver, link, count } => {
                 let mark = Mark { receiver, link, count };
-                self.server.mesh().follow_mark(self.server.node_name(), mark);
+                self.server.node.mesh.follow_mark(self.server.node_name(), mark);
             }
             Message::GetLibraries {} => {
-                let libraries = self.server.scripts().current_libraries();
+                let libraries = self.server.node.scripts.current_libraries();
                 let (digest, texts) = (libraries.digest(), &libraries.texts());
                 self.outbox.push(Message::Libraries { digest, texts });
             }
             Message::Interest { kind, name, count } => {
-                self.server.mesh().set_remote(self.number, kind, name, count);
+                self.server.node.mesh.set_remote(self.number, kind, name, count);
                 if kind == Interest::Monitor {
-                    self.server.observation().monitors.recount();
+                    self.server.node.observation.monitors.recount();
                 }
             }
             Message::Open { .. } => self.open(message)?,
@@ -161,7 +163,7 @@ impl Inbound {
             Message::Close { stream } => self.close(stream),
             Message::Map { cluster, encoded } => {
                 let map = Map::decode(encoded).ok_or(LinkError::Malformed)?;
-                self.server.receive_map(&map, cluster == self.server.cluster_tag(), self.now_ms);
+                receive_map(&self.server, &map, cluster == self.server.gate().tag(), self.now_ms);
             }
             _ => return Err(LinkError::Malformed),
         }
@@ -171,15 +173,14 @@ impl Inbound {
     /// Notifies the peer if this node's role or its map has changed.
     fn announce(&mut self) {
         let server = &self.server;
-        let (role, leadership, cluster) =
-            (server.role(), server.leadership(), server.cluster_tag());
+        let (role, leadership, cluster) = (server.role(), server.leadership(), server.gate().tag());
         // First, so that a peer which knows a leader also knows the groups.
         send_map(server, &self.outbox, &mut self.sent_map);
         if role == Role::Leads {
             self.send_catalog();
         }
         if self.status.replace((role, leadership, cluster)) != Some((role, leadership, cluster)) {
-            let libraries = if role == Role::Leads { self.server.announced_libraries() } else { 0 };
+            let libraries = if role == Role::Leads { announced_libraries(&self.server) } else { 0 };
             self.outbox.push(Message::Status {
                 role,
                 leadership,
@@ -193,7 +194,7 @@ impl Inbound {
 
     /// Called before every reply, so that a client sees its change of a user on its own node.
     fn send_catalog(&mut self) {
-        if let Some(encoded) = self.server.catalog_since(&mut self.catalog_version) {
+        if let Some(encoded) = self.server.node.catalog.catalog_since(&mut self.catalog_version) {
             self.outbox.push(Message::Catalog { encoded: &encoded });
         }
     }
@@ -250,7 +251,7 @@ impl Endpoint for Inbound {
         if now_ms >= self.heartbeat_ms {
             (self.heartbeat_ms, self.status) = (now_ms + HEARTBEAT_MS, None);
             let silence = now_ms.saturating_sub(self.received_ms);
-            if silence > self.server.router().timeout_ms() {
+            if silence > self.server.node.router.timeout_ms() {
                 return Err(LinkError::Silent);
             }
             if silence > SUSPECT_MS {
@@ -289,7 +290,7 @@ impl Endpoint for Inbound {
             && let Some(sent) = &mut self.sent_marks
         {
             let (name, is_wanted) = (self.server.node_name(), |origin| origin == Origin::Own);
-            self.server.mesh().prepend_marks(name, (buffer, sent), is_wanted);
+            self.server.node.mesh.prepend_marks(name, (buffer, sent), is_wanted);
         }
         if !self.large_replies.is_empty() {
             self.outbox.wake();
@@ -308,8 +309,8 @@ impl Drop for Inbound {
     fn drop(&mut self) {
         self.outbox.close();
         self.streams.clear();
-        self.server.mesh().remove_inbound(self.number);
-        self.server.observation().monitors.recount();
+        self.server.node.mesh.remove_inbound(self.number);
+        self.server.node.observation.monitors.recount();
         if !self.held.is_empty() {
             // No other caller would trigger a sync of these writes.
             self.server.engine().sync_soon();

@@ -26,7 +26,7 @@ fn send_map(server: &Server, outbox: &Outbox, sent: &mut Arc<[u8]>) {
     let encoded = &server.groups().routes.load().encoded;
     if !encoded.is_empty() && !Arc::ptr_eq(encoded, sent) {
         *sent = Arc::clone(encoded);
-        outbox.push(Message::Map { cluster: server.cluster_tag(), encoded });
+        outbox.push(Message::Map { cluster: server.gate().tag(), encoded });
     }
 }
 

@@ -9,7 +9,10 @@ use ferric_sharding::Map;
 
 use super::{Endpoint, HEARTBEAT_MS, SUSPECT_MS, send_map};
 use crate::node::catalog::Catalog;
+use crate::node::catalog::libraries::note_libraries;
+use crate::node::forward::listeners::{disconnect_listeners, receive_in_order};
 use crate::node::forward::router::Link;
+use crate::node::groups::receive_map;
 use crate::node::opening::Current;
 use crate::node::server::Server;
 use crate::state::forward::inbox::{Arrival, Delivery};
@@ -51,12 +54,12 @@ impl Outbound {
     pub fn new(server: &Arc<Server>, name: &str, wake: Wake, now_ms: u64) -> Outbound {
         let (outbox, is_own) = (Outbox::new(wake), name == server.node_name());
         if !is_own {
-            server.mesh().add_outbound(&outbox);
+            server.node.mesh.add_outbound(&outbox);
         }
         Outbound {
-            link: server.router().add(outbox, name, is_own),
+            link: server.node.router.add(outbox, name, is_own),
             server: server.current(),
-            id: if is_own { 0 } else { server.mesh().inbox().open() },
+            id: if is_own { 0 } else { server.node.mesh.inbox().open() },
             sent_marks: None,
             advanced_ms: now_ms,
             frames: Frames::default(),
@@ -80,7 +83,7 @@ impl Outbound {
 
     fn advance(&mut self, server: &Server, arrival: Arrival<'_>) {
         self.advanced_ms = self.now_ms;
-        server.receive_in_order(self.id, arrival);
+        receive_in_order(server, self.id, arrival);
     }
 
     fn handle(&mut self, server: &Server, message: Message<'_>) -> Result<(), LinkError> {
@@ -129,7 +132,7 @@ impl Outbound {
                 next_number: Added(next_number),
                 libraries: Added(libraries),
             } => {
-                let is_own_cluster = cluster == 0 || cluster == server.cluster_tag();
+                let is_own_cluster = cluster == 0 || cluster == server.gate().tag();
                 // An unrelated cluster may have taken over the address, with the same cookie.
                 if !is_own_cluster && !self.has_same_map {
                     return Err(LinkError::Ended);
@@ -141,23 +144,23 @@ impl Outbound {
                 if let Some(count) = next_number.checked_sub(1) {
                     self.advance(server, Arrival::Settled(count));
                 }
-                server.note_libraries(&self.link, libraries);
-                if server.router().note_status(&self.link, role, (leadership, cluster)) {
+                note_libraries(server, &self.link, libraries);
+                if server.node.router.note_status(&self.link, role, (leadership, cluster)) {
                     server.review_leader(self.now_ms);
                 }
             }
             Message::Map { cluster, encoded } => {
                 let map = Map::decode(encoded).ok_or(LinkError::Malformed)?;
                 self.has_same_map =
-                    server.receive_map(&map, cluster == server.cluster_tag(), self.now_ms);
+                    receive_map(server, &map, cluster == server.gate().tag(), self.now_ms);
             }
             Message::Catalog { encoded } => {
                 let catalog = Catalog::decode(encoded).ok_or(LinkError::Malformed)?;
-                server.router().note_catalog(&self.link, catalog);
+                server.node.router.note_catalog(&self.link, catalog);
                 server.review_leader(self.now_ms);
             }
-            Message::Script { is_loaded, source } => server.scripts().adopt(source, is_loaded),
-            Message::ScriptsFlushed {} if self.is_own_group => server.scripts().flush_here(),
+            Message::Script { is_loaded, source } => server.node.scripts.adopt(source, is_loaded),
+            Message::ScriptsFlushed {} if self.is_own_group => server.node.scripts.flush_here(),
             // Each group gets SCRIPT FLUSH itself, and this one may have loaded scripts since.
             Message::ScriptsFlushed {} => {}
             Message::Publish { shard, channel, message, number: Added(number), is_event } => {
@@ -170,13 +173,13 @@ impl Outbound {
             Message::After { link, count } => self.advance(server, Arrival::After { link, count }),
             Message::Mark { receiver, link, count } => {
                 let mark = Mark { receiver, link, count };
-                server.mesh().keep_mark(mark, Origin::Link(self.id));
-                server.mesh().follow_mark(server.node_name(), mark);
+                server.node.mesh.keep_mark(mark, Origin::Link(self.id));
+                server.node.mesh.follow_mark(server.node_name(), mark);
             }
             Message::Libraries { digest, texts } => self.link.receive_libraries(digest, texts),
             Message::Monitor { line } => {
                 let Sending { limit, now_ms, .. } = sending();
-                server.observation().monitors.show_here(&line.into(), limit, now_ms);
+                server.node.observation.monitors.show_here(&line.into(), limit, now_ms);
             }
             Message::Invalidate { key, by, is_last } => {
                 self.changed.push((key.into(), by));
@@ -200,7 +203,7 @@ impl Outbound {
                     "disconnecting subscribers: the leader publishes faster than it can send"
                 );
                 server.tracking().invalidate_all_here(sending());
-                server.disconnect_listeners();
+                disconnect_listeners(server);
             }
             _ => return Err(LinkError::Malformed),
         }
@@ -226,7 +229,7 @@ impl Endpoint for Outbound {
             let heartbeat = Message::Heartbeat { takes_parts: Added(true), link: Added(self.id) };
             self.link.outbox.push(heartbeat);
             let server = self.server.get().ok_or(LinkError::Ended)?;
-            let (router, silence) = (server.router(), now_ms.saturating_sub(self.received_ms));
+            let (router, silence) = (&server.node.router, now_ms.saturating_sub(self.received_ms));
             // The peer's group may not know where this one is.
             send_map(&server, &self.link.outbox, &mut self.sent_map);
             let is_suspect = silence > SUSPECT_MS;
@@ -242,7 +245,7 @@ impl Endpoint for Outbound {
             // Other leaders' messages wait for this peer's only as long as commands wait for it.
             let timeout_ms = if leads() { router.timeout_ms() } else { SUSPECT_MS };
             if now_ms.saturating_sub(self.advanced_ms) > timeout_ms {
-                server.receive_in_order(self.id, Arrival::Stalled);
+                receive_in_order(&server, self.id, Arrival::Stalled);
             }
             let is_superseded = is_suspect
                 && router.has_other_leader(&self.link)
@@ -261,7 +264,7 @@ impl Endpoint for Outbound {
             && let Some(server) = self.server.get()
         {
             let is_wanted = |origin| origin != Origin::Link(self.id);
-            server.mesh().prepend_marks(server.node_name(), (buffer, sent), is_wanted);
+            server.node.mesh.prepend_marks(server.node_name(), (buffer, sent), is_wanted);
         }
     }
 }
@@ -272,7 +275,7 @@ impl Drop for Outbound {
         match self.server.get() {
             Some(server) => {
                 server.end_link(&self.link, silent_since, self.now_ms);
-                server.receive_in_order(self.id, Arrival::Closed);
+                receive_in_order(&server, self.id, Arrival::Closed);
             }
             None => self.link.end(),
         }

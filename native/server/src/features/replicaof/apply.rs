@@ -5,10 +5,10 @@
 //! that command.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Weak, mpsc};
+use std::sync::{Arc, OnceLock, Weak, mpsc};
 use std::time::Duration;
 
-use ferric_commands::table::{CommandEntry, keys_of};
+use ferric_commands::table::{CommandEntry, Trait, entries, keys_of};
 use ferric_engine::WorkingSet;
 use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::thread;
@@ -18,13 +18,13 @@ use super::{End, Hooks, slots};
 use crate::base::errors::OwnError;
 use crate::base::progress::Next;
 use crate::execution::nested::nested;
-use crate::node::context::{Args, Context, Fault, Outcome, Rerun};
+use crate::node::context::{Args, Context, Fault, Handler, HandlerTable, Outcome, Rerun};
 use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::clients::{Peer, Transport};
 use crate::state::replicaof::connection::Connection;
 use crate::state::replicaof::records::{Keys, Link, Position, Records, Source};
-use crate::state::replicaof::{Failure, State, Work, shown};
+use crate::state::replicaof::{Failure, SourceSession, State, Work, shown};
 use crate::state::transactions::Multi;
 
 /// A batch locks all shards, so it is kept to about a millisecond of work.
@@ -137,11 +137,12 @@ impl<'h> Applier<'h> {
         session.set_own_thread(false);
         session.log_out(server.acl());
         session.set_replay(Some(server.engine().hold_expiry()));
-        session.is_source = true;
+        session.source = Some(Box::default());
+        session.handlers = Some(handlers(server));
         session.select(position.db.min(server.databases() - 1));
         let store = Store {
             server: Arc::downgrade(server),
-            state: Arc::clone(server.migration()),
+            state: Arc::clone(&server.node.migration),
             id: position.id,
             directory: server.config().options().data_dir.clone().into(),
         };
@@ -189,7 +190,7 @@ impl<'h> Applier<'h> {
 
     /// Makes JSON commands behave as in this version of RedisJSON.
     pub(super) fn set_json_version(&mut self, version: u32) {
-        self.session.source_json_version = Some(version);
+        source_of(&mut self.session).json_version = Some(version);
     }
 
     /// Stores and logs why the attempt has ended, unless the last one ended the same way.
@@ -277,7 +278,7 @@ impl<'h> Applier<'h> {
         if let Some(connection) = self.store.connection() {
             (work.position.lag_bytes, work.position.lag_ms) = connection.spool.lag();
         }
-        self.session.source_work = Some(Box::new(work));
+        source_of(&mut self.session).work = Some(work);
         loop {
             let (server, mut out) = (self.store.get()?, Vec::new());
             let progress = server.call(&mut self.session, &[b"EXEC"], &mut out, true);
@@ -287,7 +288,7 @@ impl<'h> Applier<'h> {
             let wake = move || _ = sender.send(());
             match progress.next {
                 Next::Read if out.starts_with(b"+") => {
-                    return self.session.source_work.take().map(|it| *it).ok_or(End::Cancelled);
+                    return source_of(&mut self.session).work.take().ok_or(End::Cancelled);
                 }
                 Next::Read if OwnError::of(&out) == Some(OwnError::Internal) => {
                     return Err(End::stopped("internal error"));
@@ -324,18 +325,34 @@ impl<'h> Applier<'h> {
     }
 }
 
-/// EXEC in the source's session.
+fn source_of(session: &mut Session) -> &mut SourceSession {
+    session.source.get_or_insert_default()
+}
+
+/// The handlers of the source's session. Its work is admitted, routed and counted as an EXEC.
+fn handlers(server: &Server) -> HandlerTable {
+    static TABLE: OnceLock<Vec<Option<Handler>>> = OnceLock::new();
+    TABLE.get_or_init(|| {
+        let handler = |entry: &CommandEntry| match entry.is(Trait::RunsTransaction) {
+            true => Some(run_work as Handler),
+            false => server.node.seams.handlers[entry.index],
+        };
+        entries().iter().map(handler).collect()
+    })
+}
+
+/// Applies the session's work as one transaction.
 ///
 /// # Errors
 /// The command has to be rerun. Any other outcome is stored in the work.
-pub(crate) fn run_work(ctx: &mut Context<'_, '_>) -> Outcome {
+fn run_work(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     ctx.bound(usize::MAX, 0)?;
     let mut work =
-        ctx.caller.session.source_work.take().ok_or(Fault::error(OwnError::Internal.text()))?;
+        source_of(ctx.caller.session).work.take().ok_or(Fault::error(OwnError::Internal.text()))?;
     let before = ctx.caller.session.checkpoint();
     let outcome = transact(ctx, &mut work);
     if matches!(outcome, Ok(Ok(()))) {
-        ctx.caller.session.commit(ctx.caller.server.scripts(), ctx.access);
+        ctx.caller.session.commit(&ctx.caller.server.node.scripts, ctx.access);
     } else {
         ctx.access.roll_back();
         ctx.events.truncate(0);
@@ -348,7 +365,7 @@ pub(crate) fn run_work(ctx: &mut Context<'_, '_>) -> Outcome {
     work.outcome = match outcome {
         Ok(outcome) => outcome,
         Err(Fault::Rerun(rerun)) => {
-            ctx.caller.session.source_work = Some(work);
+            source_of(ctx.caller.session).work = Some(work);
             return Err(Fault::Rerun(rerun));
         }
         Err(Fault::Full) => Err(Failure::Temporary("the disk is full")),
@@ -360,7 +377,7 @@ pub(crate) fn run_work(ctx: &mut Context<'_, '_>) -> Outcome {
         Err(Fault::Ended(why)) => failed(why.as_bytes()),
         Err(Fault::Bytes(why) | Fault::Counted(why)) => failed(&why),
     };
-    ctx.caller.session.source_work = Some(work);
+    source_of(ctx.caller.session).work = Some(work);
     ctx.reply.clear();
     ctx.reply.ok();
     Ok(())

@@ -17,7 +17,7 @@ mod handshake;
 mod prefetch;
 mod slots;
 pub(crate) mod snapshot;
-mod status;
+pub(crate) mod status;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -38,11 +38,10 @@ use crate::state::replicaof::records::{Keys, Link, Position, Records, Source};
 use crate::state::replicaof::{State, shown};
 use apply::Applier;
 
-pub(crate) use apply::run_work;
 pub use connection::Tls;
 pub use slots::Shard;
 pub(crate) use status::as_replica;
-pub use status::{Field, Status};
+pub use status::{Field, Status, migration_status};
 
 /// How often a node without a link polls the records, and the initial delay between attempts.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -92,18 +91,16 @@ impl From<ferric_rdb::Error> for End {
     }
 }
 
-impl Server {
-    /// Starts the thread that runs migrations, including one that the store had in progress. It
-    /// ends with the server. In a cluster, call this after [`Server::set_gate`].
-    ///
-    /// # Errors
-    /// The thread cannot be started.
-    pub fn run_migrations(self: &Arc<Server>, hooks: Hooks) -> io::Result<()> {
-        load(self);
-        let current = self.current();
-        let thread = thread::Builder::named("ferric-source");
-        thread.spawn(move || supervise(&current, &hooks)).map(drop)
-    }
+/// Starts the thread that runs migrations, including one that the store had in progress. It
+/// ends with the server. In a cluster, call this after [`Server::set_gate`].
+///
+/// # Errors
+/// The thread cannot be started.
+pub fn run_migrations(server: &Arc<Server>, hooks: Hooks) -> io::Result<()> {
+    load(server);
+    let current = server.current();
+    let thread = thread::Builder::named("ferric-source");
+    thread.spawn(move || supervise(&current, &hooks)).map(drop)
 }
 
 fn supervise(current: &Current, hooks: &Hooks) {
@@ -112,7 +109,7 @@ fn supervise(current: &Current, hooks: &Hooks) {
         if server.engine().is_closed() && !server.is_clustered() {
             return;
         }
-        let (state, records) = (Arc::clone(server.migration()), load(&server));
+        let (state, records) = (Arc::clone(&server.node.migration), load(&server));
         let id = records.as_ref().map(|it| it.position.id);
         let records = records.filter(|it| it.position.link != Link::Stopped && server.leads());
         let applier = records.map(|records| Applier::new(&server, records, hooks));
@@ -163,7 +160,7 @@ fn follow(applier: &mut Applier<'_>, state: &State) -> End {
 pub(super) fn load(server: &Server) -> Option<Records> {
     if !server.is_open() || !server.engine().has_source() {
         if server.engine().follows() {
-            server.migration().publish(None);
+            server.node.migration.publish(None);
         }
         return None;
     }
@@ -188,7 +185,7 @@ pub(super) fn load(server: &Server) -> Option<Records> {
                 (position.link, position.error) = (Link::Stopped, shown(failure.as_bytes()));
             }
         }
-        server.migration().publish(records.clone());
+        server.node.migration.publish(records.clone());
         Ok(records)
     });
     loaded.ok().flatten()

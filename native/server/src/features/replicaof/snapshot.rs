@@ -44,7 +44,7 @@ pub(crate) fn content_counts(
     access: &mut Access<'_>,
 ) -> Result<(u64, usize), Fault> {
     let keys = (0..server.databases()).map(|db| access.try_len(db)).sum::<Result<_, _>>()?;
-    Ok((keys, server.scripts().library_count()))
+    Ok((keys, server.node.scripts.library_count()))
 }
 
 /// Replaces the store's data by the snapshot that comes next.

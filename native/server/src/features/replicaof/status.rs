@@ -35,38 +35,36 @@ impl fmt::Display for Field {
     }
 }
 
-impl Server {
-    /// `None` if the store follows no source.
-    pub fn migration_status(&self) -> Option<Status> {
-        if !self.engine().has_source() {
-            return None;
-        }
-        let limit = self.config().eviction().limit();
-        let exceeds_max_data = limit != 0 && self.engine().enter(0).exceeds(limit);
-        let view = self.migration().view.lock();
-        // A cluster node learns of the records a moment after it has received them.
-        let unknown = Records::default();
-        let Records { source, position } = view.records.as_ref().unwrap_or(&unknown);
-        let mut position = position.clone();
-        if let Some(connection) = &view.connection {
-            (position.lag_bytes, position.lag_ms) = connection.spool.lag();
-        }
-        Some(Status {
-            host: source.host.clone(),
-            port: source.port,
-            address: source.address(),
-            position,
-            idle_s: view.connection.as_ref().map(|it| it.spool.idle().as_secs()),
-            exceeds_max_data,
-        })
+/// `None` if the store follows no source.
+pub fn migration_status(server: &Server) -> Option<Status> {
+    if !server.engine().has_source() {
+        return None;
     }
+    let limit = server.config().eviction().limit();
+    let exceeds_max_data = limit != 0 && server.engine().enter(0).exceeds(limit);
+    let view = server.node.migration.view.lock();
+    // A cluster node learns of the records a moment after it has received them.
+    let unknown = Records::default();
+    let Records { source, position } = view.records.as_ref().unwrap_or(&unknown);
+    let mut position = position.clone();
+    if let Some(connection) = &view.connection {
+        (position.lag_bytes, position.lag_ms) = connection.spool.lag();
+    }
+    Some(Status {
+        host: source.host.clone(),
+        port: source.port,
+        address: source.address(),
+        position,
+        idle_s: view.connection.as_ref().map(|it| it.spool.idle().as_secs()),
+        exceeds_max_data,
+    })
 }
 
 /// The migration's status, if the calling client should see this server as its source's replica.
 /// Cluster and Sentinel clients do not: they would look for the master among our nodes.
 pub(crate) fn as_replica(ctx: &Context<'_, '_>) -> Option<Status> {
     let is_discovered = matches!(ctx.caller.session.service, Service::Cluster | Service::Monitored);
-    ctx.caller.server.migration_status().filter(|_| !is_discovered)
+    migration_status(ctx.caller.server).filter(|_| !is_discovered)
 }
 
 impl Status {

@@ -15,7 +15,6 @@ use super::End;
 use super::apply::{Applier, Batch};
 use super::prefetch::Reads;
 use crate::node::context::Args;
-use crate::node::server::permit::is_store_command;
 use crate::state::replicaof::connection::Connection;
 use crate::state::replicaof::shown;
 use crate::state::replicaof::spool::Input;
@@ -147,5 +146,5 @@ fn is_replicated(entry: &CommandEntry) -> bool {
     let is_own = entry.is(Trait::Wraps) || entry.full_name == "migrate" || entry.has(Flag::Admin);
     let writes = entry.has(Flag::Write) || entry.has(Flag::MayReplicate);
     matches!(entry.full_name.as_str(), "select" | "script|load" | "script|flush")
-        || entry.is_callable() && writes && !is_own && !is_store_command(entry)
+        || entry.is_callable() && writes && !is_own && !entry.is(Trait::ManagesStore)
 }

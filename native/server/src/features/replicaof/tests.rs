@@ -13,7 +13,8 @@ use ferric_resp::{Decoder, Limits, Step};
 use ferric_runtime::channel::{recv, recv_timeout};
 use ferric_test_support::{TIMEOUT, wait_for, wait_until};
 
-use super::Hooks;
+use super::status::migration_status;
+use super::{Hooks, run_migrations};
 use crate::base::options::ServerOptions;
 use crate::base::progress::Next;
 use crate::features::export::{Flavor, Request, Target, export_directory};
@@ -54,7 +55,7 @@ impl Rig {
     fn open_with(options: Options, disk: SimIo, listener: TcpListener) -> Rig {
         let server = Arc::new(Server::open(options, ServerOptions::default()).expect("it opens"));
         let hooks = Hooks { secure: |_, _| Err("no TLS".into()), woken: Box::new(|| ()) };
-        server.run_migrations(hooks).expect("a thread");
+        run_migrations(&server, hooks).expect("a thread");
         Rig { server, disk, listener }
     }
 
@@ -102,7 +103,7 @@ impl Rig {
 
     #[track_caller]
     fn until(&self, is_reached: impl Fn(&Position) -> bool) -> Position {
-        let position = || self.server.migration_status().map(|it| it.position);
+        let position = || migration_status(&self.server).map(|it| it.position);
         wait_for("the migration reaches the expected position", || position().filter(&is_reached))
     }
 
@@ -681,7 +682,7 @@ fn json_commands_have_the_effect_that_they_have_in_the_sources_version() {
     ] {
         let mut fixture = crate::testing::Fixture::new();
         fixture.run("FERRICSTORE.REPLAY ON");
-        fixture.session.source_json_version = Some(version);
+        fixture.session.source.get_or_insert_default().json_version = Some(version);
         fixture.run(&format!("JSON.SET k $ {document}"));
         assert!(!fixture.run(&format!("JSON.{command}")).starts_with('-'), "{command}");
         assert_eq!(fixture.run("JSON.GET k").lines().last(), Some(result), "{command}");

@@ -9,9 +9,12 @@ use ferric_config::table;
 
 use super::contents::{Catalog, Items};
 use super::items::{self, PASSWORD, REQUIREPASS};
-use super::{Stored, UNREADABLE};
+use super::node::{read_configuration, record_configuration};
+use super::{
+    Stored, UNREADABLE, catalog_items, has_catalog, install_over, read_catalog, write_catalog,
+};
 use crate::node::context::{Context, Fault, Outcome};
-use crate::node::disconnect::disconnect;
+use crate::node::disconnect::{disconnect, revoked_clients};
 use crate::node::server::Server;
 use crate::state::config::Config;
 
@@ -56,10 +59,10 @@ pub(crate) fn load_users(ctx: &mut Context<'_, '_>, refusal: fn(String) -> Strin
     let server = ctx.caller.server;
     let users = server.acl().users_in_file().map_err(refusal)?;
     let mut loaded: Items = users.iter().flat_map(|(name, it)| items::of_user(name, it)).collect();
-    let configured = server.read_configuration().map_err(|why| refusal(why + " "))?;
-    let recorded: Vec<_> = server.catalog().startup.lock().record.names().cloned().collect();
+    let configured = read_configuration(server).map_err(|why| refusal(why + " "))?;
+    let recorded: Vec<_> = server.node.catalog.startup.lock().record.names().cloned().collect();
     // An unreadable catalog is accepted here, so that ACL LOAD can replace it.
-    let stored = server.read_catalog(ctx.access)?;
+    let stored = read_catalog(server, ctx.access)?;
     change_stored(ctx, &stored, |catalog| {
         if let Some(required) = catalog.items().get(REQUIREPASS) {
             loaded.insert(PASSWORD.to_vec(), required.clone());
@@ -73,7 +76,7 @@ pub(crate) fn load_users(ctx: &mut Context<'_, '_>, refusal: fn(String) -> Strin
         }
         Ok(())
     })?;
-    server.record_configuration(&configured, items::is_of_users);
+    record_configuration(server, &configured, items::is_of_users);
     Ok(())
 }
 
@@ -91,8 +94,8 @@ pub(crate) fn note_saved_settings(server: &Server) {
 /// next start would undo later changes, or the choice made when the cluster was finalized.
 fn note_saved(server: &Server, wanted: fn(&[u8]) -> bool) {
     if server.is_clustered() {
-        match server.read_configuration() {
-            Ok(configured) => server.record_configuration(&configured, wanted),
+        match read_configuration(server) {
+            Ok(configured) => record_configuration(server, &configured, wanted),
             Err(why) => log::warn!("this node cannot restart with its configuration: {why}"),
         }
     }
@@ -105,8 +108,9 @@ pub(crate) fn set_parameters(ctx: &mut Context<'_, '_>, pairs: &[(&[u8], &[u8])]
         |name| table::parameter(name).map(|it| it.1).filter(|it| it.is_cluster_wide());
     let (shared, local): (Vec<_>, Vec<_>) =
         pairs.iter().copied().partition(|(name, _)| cluster_wide(name).is_some());
-    if shared.is_empty() || !server.has_catalog() {
-        let _changing = (!shared.is_empty()).then(|| server.begin_local_change()).transpose()?;
+    if shared.is_empty() || !has_catalog(server) {
+        let _changing =
+            (!shared.is_empty()).then(|| server.node.catalog.begin_local_change()).transpose()?;
         config.set(pairs)?;
         if !shared.is_empty() {
             warn_of_local_change(server, "CONFIG SET");
@@ -154,7 +158,7 @@ fn change<T>(
     edit: impl FnOnce(&mut Catalog) -> Result<T, Fault>,
 ) -> Result<T, Fault> {
     ctx.bound(usize::MAX, 0)?;
-    match ctx.caller.server.read_catalog(ctx.access)? {
+    match read_catalog(ctx.caller.server, ctx.access)? {
         Stored::Unreadable => Err(UNREADABLE),
         stored => change_stored(ctx, &stored, edit),
     }
@@ -168,18 +172,18 @@ fn change_stored<T>(
     let server = ctx.caller.server;
     let before = match stored {
         Stored::Installed(catalog) => Arc::clone(catalog),
-        _ => Arc::new(Catalog::import(&server.catalog_items(), stored.revision())),
+        _ => Arc::new(Catalog::import(&catalog_items(server), stored.revision())),
     };
     let mut catalog = before.next();
     let (result, revision) = (edit(&mut catalog)?, catalog.header.revision);
-    let changed = server.write_catalog(ctx.access, stored, catalog)?;
+    let changed = write_catalog(server, ctx.access, stored, catalog)?;
     if ctx.access.is_in_transaction() {
         // The change is installed already, so that the transaction's next commands see it.
         let undo = &mut ctx.caller.session.catalog_undo;
         *undo = Some(Undo { before: undo.take().map_or(before, |it| it.before), revision });
     }
     await_commit(ctx);
-    disconnect(ctx, server.revoked_clients(&changed));
+    disconnect(ctx, revoked_clients(server, &changed));
     Ok(result)
 }
 
@@ -196,9 +200,9 @@ pub(crate) fn await_commit(ctx: &mut Context<'_, '_>) {
 pub(crate) fn roll_back(ctx: &mut Context<'_, '_>) {
     let Some(Undo { before, revision }) = ctx.caller.session.catalog_undo.take() else { return };
     let server = ctx.caller.server;
-    let mut installed = server.catalog().installed.lock();
+    let mut installed = server.node.catalog.installed.lock();
     // A failed commit has released the shard, so another catalog may be installed by now.
     if installed.as_ref().is_some_and(|catalog| catalog.header.revision == revision) {
-        server.install_over(&mut installed, &before);
+        install_over(server, &mut installed, &before);
     }
 }

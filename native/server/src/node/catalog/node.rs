@@ -10,8 +10,13 @@ use ferric_runtime::channel::recv_timeout;
 use ferric_runtime::thread;
 
 use super::contents::{Catalog, Items};
+use super::copied::copies_catalog;
+use super::pushed::follows_pushed_catalog;
 use super::startup::{RESTORED, Record};
-use super::{Stored, UNREADABLE, items};
+use super::{
+    KEY, Stored, UNREADABLE, catalog_items, disconnect_revoked, has_catalog, items, read_catalog,
+    write_catalog,
+};
 use crate::base::clock::wall_clock_us;
 use crate::node::context::{Fault, Rerun};
 use crate::node::opening::Current;
@@ -37,142 +42,6 @@ pub(super) struct Startup {
 }
 
 impl Server {
-    /// Installs the catalog of a cluster node, and keeps it current on a thread that ends with the
-    /// server. Call it after [`Server::set_gate`], before the node takes part in the cluster.
-    pub fn follow_catalog(self: &Arc<Server>) {
-        self.open_catalog();
-        self.acl().warn_of_open_access();
-        let server = self.current();
-        let thread = thread::Builder::named("ferric-catalog");
-        if let Err(error) = thread.spawn(move || poll(&server)) {
-            log::error!("cannot start the thread that follows users and settings: {error}");
-        }
-    }
-
-    /// Compares the configuration with that of the last start, and installs the catalog.
-    pub(super) fn open_catalog(&self) {
-        let configured = items::capture(self.acl(), self.config());
-        let stored = self.with_access(|access| self.read_catalog(access));
-        let catalog = match &stored {
-            Ok(Stored::Installed(catalog)) => Some(&**catalog),
-            _ => None,
-        };
-        let file = self.catalog().record_file.read().unwrap_or_default();
-        let record = Record::of_start(&file, &configured, catalog);
-        if let Some(pending) = catalog.map(|it| record.pending(it)).filter(|it| !it.is_empty()) {
-            let names = list(&pending);
-            log::info!("this node's configuration has changed, and applies when it leads: {names}");
-        }
-        // Without the catalog a change cannot be dated, so it is left for the next start.
-        if record.encode() != file && !matches!(stored, Err(_) | Ok(Stored::Unreadable)) {
-            self.write_record(&record);
-        }
-        *self.catalog().startup.lock() = Startup { configured, record, is_applied: false };
-    }
-
-    /// A failure only means that the next start detects the same changes again.
-    fn write_record(&self, record: &Record) {
-        let file = &self.catalog().record_file;
-        if let Err(error) = file.write(&record.encode()) {
-            log::warn!("cannot write {}: {error}", file.path().display());
-        }
-    }
-
-    /// The configuration that a restart would read now.
-    pub(super) fn read_configuration(&self) -> Result<Items, String> {
-        let (file, options) = (self.acl().file(), self.config().options());
-        let acl = open_users(Arc::clone(file.io()), file.path().to_owned(), options)?;
-        let config = Config::new(options.clone(), Arc::clone(&acl))?;
-        config.restore(self.settings_file())?;
-        Ok(items::capture(&acl, &config))
-    }
-
-    /// Keeps the next start from treating these configuration items as changed.
-    pub(super) fn record_configuration(&self, configured: &Items, wanted: fn(&[u8]) -> bool) {
-        let mut startup = self.catalog().startup.lock();
-        startup.record.update(configured, wanted);
-        self.write_record(&startup.record);
-    }
-
-    /// Brings the catalog up to date before a new leader serves clients.
-    pub(crate) fn lead_catalog(&self) -> Result<(), String> {
-        self.catalog().startup.lock().is_applied = false;
-        // The installed catalog may never have been committed.
-        self.catalog().is_suspect.store(true, SeqCst);
-        self.refresh_catalog(true).map_err(explain)
-    }
-
-    /// Installs the stored catalog. A leader also creates it, or applies its pending changes.
-    pub(super) fn refresh_catalog(&self, leads: bool) -> Result<(), Fault> {
-        self.with_access(|access| {
-            let stored = self.read_catalog(access)?;
-            if matches!(stored, Stored::Unreadable) {
-                return Err(UNREADABLE);
-            }
-            if !leads || self.catalog().startup.lock().is_applied || !self.has_catalog() {
-                return Ok(());
-            } else if self.copies_catalog() {
-                self.catalog().startup.lock().is_applied = true;
-                return Ok(());
-            }
-            if let Some((catalog, what)) = self.with_own_configuration(&stored)? {
-                self.disconnect_revoked(&self.write_catalog(access, &stored, catalog)?);
-                self.engine().sync_soon();
-                log::info!("applying this node's configuration to the cluster: {what}");
-            }
-            self.catalog().startup.lock().is_applied = true;
-            Ok(())
-        })
-    }
-
-    /// The catalog with this node's configuration applied, and a description of the changes. `None`
-    /// if there are none.
-    fn with_own_configuration(&self, stored: &Stored) -> Result<Option<(Catalog, String)>, Fault> {
-        let import =
-            |items| Some((Catalog::import(items, stored.revision()), "users and settings".into()));
-        let catalog = match stored {
-            Stored::Installed(catalog) => catalog,
-            // The cluster was finalized after the catalog was read.
-            Stored::Adopted(_) => return Err(Fault::Rerun(Rerun::Contended)),
-            _ => return Ok(import(&self.catalog_items())),
-        };
-        let startup = self.catalog().startup.lock();
-        if startup.record.replaces(catalog) {
-            return Ok(import(&startup.configured));
-        }
-        let pending = startup.record.pending(catalog);
-        let mut next = catalog.next();
-        for name in &pending {
-            let value = startup.configured.get(name);
-            next.set(name, value.cloned());
-            next.note_configured(name, value);
-        }
-        Ok((!pending.is_empty()).then(|| (next, list(&pending))))
-    }
-
-    /// Commits the catalog that takes effect when the cluster is finalized. It replaces that of an
-    /// earlier attempt, but not one that is in effect. Waits for the disks of a majority.
-    ///
-    /// # Errors
-    /// This node is not the leader, the items are incomplete, or they could not be committed.
-    pub fn adopt_catalog(&self, items: &Items) -> Result<(), String> {
-        if !self.serves() {
-            return Err("this node is not the leader".into());
-        }
-        if items::user(items, crate::state::acl::DEFAULT).is_none() {
-            return Err("the default user is missing".into());
-        }
-        let written = self.with_access(|access| {
-            let stored = self.read_catalog(access)?;
-            if !matches!(stored, Stored::Installed(_)) {
-                let catalog = Catalog::import(items, stored.revision());
-                self.disconnect_revoked(&self.write_catalog(access, &stored, catalog)?);
-            }
-            Ok(access.depends_on())
-        });
-        self.wait_for_commit(written.map_err(explain)?)
-    }
-
     /// Blocks the calling thread until the log is committed up to `position`.
     pub(crate) fn wait_for_commit(&self, position: u64) -> Result<(), String> {
         let engine = self.engine();
@@ -187,57 +56,6 @@ impl Server {
                 Some(_) => engine.wait_failure().is_none(),
             };
         if is_committed { Ok(()) } else { Err("a majority of nodes did not store them".into()) }
-    }
-
-    /// Gives a single server without an ACL file the users of the cluster that its store is from.
-    /// A copy of a node's store would otherwise be served without a password.
-    ///
-    /// # Errors
-    /// The store has users that cannot be read or saved.
-    pub(crate) fn keep_cluster_users(&self) -> Result<(), String> {
-        let file = self.acl().file();
-        if file.exists() {
-            return Ok(());
-        }
-        let path = file.path().display();
-        let failed = |why: &str| {
-            format!(
-                "cannot restore the users of this store's cluster: {why}. To start with other \
-                 users, create {path}"
-            )
-        };
-        let stored = self.with_access(|access| {
-            let key = self.catalog_key(access);
-            Ok(access.read(&key, false, |entry| entry.map(|it| it.image().into_owned()))?)
-        });
-        let Some(stored) = stored.map_err(|fault| failed(&explain(fault)))? else { return Ok(()) };
-        let users = files_of(&stored).into_iter().flatten().find(|it| it.0 == sidecars::USERS);
-        let (_, users) = users.ok_or_else(|| failed("they are corrupt"))?;
-        let password = self.config().options().password.as_deref().unwrap_or_default();
-        self.acl().restore_file(&users, password).map_err(|why| failed(&why))?;
-        log::warn!("restored the users of this store's cluster to {path}");
-        Ok(())
-    }
-
-    /// Deletes the catalog from the store of a single server. That server keeps its users in files,
-    /// so the catalog would be out of date if it became a cluster again.
-    pub(crate) fn discard_catalog(&self) {
-        let deleted = self.with_access(|access| {
-            let key = self.catalog_key(access);
-            let mut locked = access.acquire(&key)?;
-            if locked.value_info(&key)?.is_some() {
-                locked.delete(&key)?;
-            }
-            Ok(())
-        });
-        if let Err(why) = deleted.map_err(explain) {
-            log::warn!("cannot delete the users and settings of this store's cluster: {why}");
-        }
-    }
-
-    /// The files that a backup gets in place of this node's own, which may be out of date.
-    pub(crate) fn catalog_files(&self) -> Vec<Attachment> {
-        files(self.config())
     }
 
     /// Runs an operation, retrying after cold reads and contention. Blocks the calling thread.
@@ -257,7 +75,193 @@ impl Server {
     }
 }
 
-fn files(config: &Config) -> Vec<Attachment> {
+/// Installs the catalog of a cluster node, and keeps it current on a thread that ends with the
+/// server. Call it after [`Server::set_gate`], before the node takes part in the cluster.
+pub fn follow_catalog(server: &Arc<Server>) {
+    open_catalog(server);
+    server.acl().warn_of_open_access();
+    let server = server.current();
+    let thread = thread::Builder::named("ferric-catalog");
+    if let Err(error) = thread.spawn(move || poll(&server)) {
+        log::error!("cannot start the thread that follows users and settings: {error}");
+    }
+}
+
+/// Compares the configuration with that of the last start, and installs the catalog.
+pub(super) fn open_catalog(server: &Server) {
+    let configured = items::capture(server.acl(), server.config());
+    let stored = server.with_access(|access| read_catalog(server, access));
+    let catalog = match &stored {
+        Ok(Stored::Installed(catalog)) => Some(&**catalog),
+        _ => None,
+    };
+    let file = server.node.catalog.record_file.read().unwrap_or_default();
+    let record = Record::of_start(&file, &configured, catalog);
+    if let Some(pending) = catalog.map(|it| record.pending(it)).filter(|it| !it.is_empty()) {
+        let names = list(&pending);
+        log::info!("this node's configuration has changed, and applies when it leads: {names}");
+    }
+    // Without the catalog a change cannot be dated, so it is left for the next start.
+    if record.encode() != file && !matches!(stored, Err(_) | Ok(Stored::Unreadable)) {
+        write_record(server, &record);
+    }
+    *server.node.catalog.startup.lock() = Startup { configured, record, is_applied: false };
+}
+
+/// A failure only means that the next start detects the same changes again.
+fn write_record(server: &Server, record: &Record) {
+    let file = &server.node.catalog.record_file;
+    if let Err(error) = file.write(&record.encode()) {
+        log::warn!("cannot write {}: {error}", file.path().display());
+    }
+}
+
+/// The configuration that a restart would read now.
+pub(super) fn read_configuration(server: &Server) -> Result<Items, String> {
+    let (file, options) = (server.acl().file(), server.config().options());
+    let acl = open_users(Arc::clone(file.io()), file.path().to_owned(), options)?;
+    let config = Config::new(options.clone(), Arc::clone(&acl))?;
+    config.restore(&server.node.settings)?;
+    Ok(items::capture(&acl, &config))
+}
+
+/// Keeps the next start from treating these configuration items as changed.
+pub(super) fn record_configuration(server: &Server, configured: &Items, wanted: fn(&[u8]) -> bool) {
+    let mut startup = server.node.catalog.startup.lock();
+    startup.record.update(configured, wanted);
+    write_record(server, &startup.record);
+}
+
+/// Brings the catalog up to date before a new leader serves clients.
+pub(crate) fn lead_catalog(server: &Server) -> Result<(), String> {
+    server.node.catalog.startup.lock().is_applied = false;
+    // The installed catalog may never have been committed.
+    server.node.catalog.is_suspect.store(true, SeqCst);
+    refresh_catalog(server, true).map_err(explain)
+}
+
+/// Installs the stored catalog. A leader also creates it, or applies its pending changes.
+pub(super) fn refresh_catalog(server: &Server, leads: bool) -> Result<(), Fault> {
+    server.with_access(|access| {
+        let stored = read_catalog(server, access)?;
+        if matches!(stored, Stored::Unreadable) {
+            return Err(UNREADABLE);
+        }
+        if !leads || server.node.catalog.startup.lock().is_applied || !has_catalog(server) {
+            return Ok(());
+        } else if copies_catalog(server) {
+            server.node.catalog.startup.lock().is_applied = true;
+            return Ok(());
+        }
+        if let Some((catalog, what)) = with_own_configuration(server, &stored)? {
+            disconnect_revoked(server, &write_catalog(server, access, &stored, catalog)?);
+            server.engine().sync_soon();
+            log::info!("applying this node's configuration to the cluster: {what}");
+        }
+        server.node.catalog.startup.lock().is_applied = true;
+        Ok(())
+    })
+}
+
+/// The catalog with this node's configuration applied, and a description of the changes. `None`
+/// if there are none.
+fn with_own_configuration(
+    server: &Server,
+    stored: &Stored,
+) -> Result<Option<(Catalog, String)>, Fault> {
+    let import =
+        |items| Some((Catalog::import(items, stored.revision()), "users and settings".into()));
+    let catalog = match stored {
+        Stored::Installed(catalog) => catalog,
+        // The cluster was finalized after the catalog was read.
+        Stored::Adopted(_) => return Err(Fault::Rerun(Rerun::Contended)),
+        _ => return Ok(import(&catalog_items(server))),
+    };
+    let startup = server.node.catalog.startup.lock();
+    if startup.record.replaces(catalog) {
+        return Ok(import(&startup.configured));
+    }
+    let pending = startup.record.pending(catalog);
+    let mut next = catalog.next();
+    for name in &pending {
+        let value = startup.configured.get(name);
+        next.set(name, value.cloned());
+        next.note_configured(name, value);
+    }
+    Ok((!pending.is_empty()).then(|| (next, list(&pending))))
+}
+
+/// Commits the catalog that takes effect when the cluster is finalized. It replaces that of an
+/// earlier attempt, but not one that is in effect. Waits for the disks of a majority.
+///
+/// # Errors
+/// This node is not the leader, the items are incomplete, or they could not be committed.
+pub fn adopt_catalog(server: &Server, items: &Items) -> Result<(), String> {
+    if !server.serves() {
+        return Err("this node is not the leader".into());
+    }
+    if items::user(items, crate::state::acl::DEFAULT).is_none() {
+        return Err("the default user is missing".into());
+    }
+    let written = server.with_access(|access| {
+        let stored = read_catalog(server, access)?;
+        if !matches!(stored, Stored::Installed(_)) {
+            let catalog = Catalog::import(items, stored.revision());
+            disconnect_revoked(server, &write_catalog(server, access, &stored, catalog)?);
+        }
+        Ok(access.depends_on())
+    });
+    server.wait_for_commit(written.map_err(explain)?)
+}
+
+/// Gives a single server without an ACL file the users of the cluster that its store is from.
+/// A copy of a node's store would otherwise be served without a password.
+///
+/// # Errors
+/// The store has users that cannot be read or saved.
+pub(crate) fn keep_cluster_users(server: &Server) -> Result<(), String> {
+    let file = server.acl().file();
+    if file.exists() {
+        return Ok(());
+    }
+    let path = file.path().display();
+    let failed = |why: &str| {
+        format!(
+            "cannot restore the users of this store's cluster: {why}. To start with other \
+             users, create {path}"
+        )
+    };
+    let stored = server.with_access(|access| {
+        let key = access.reserved_key(KEY);
+        Ok(access.read(&key, false, |entry| entry.map(|it| it.image().into_owned()))?)
+    });
+    let Some(stored) = stored.map_err(|fault| failed(&explain(fault)))? else { return Ok(()) };
+    let users = files_of(&stored).into_iter().flatten().find(|it| it.0 == sidecars::USERS);
+    let (_, users) = users.ok_or_else(|| failed("they are corrupt"))?;
+    let password = server.config().options().password.as_deref().unwrap_or_default();
+    server.acl().restore_file(&users, password).map_err(|why| failed(&why))?;
+    log::warn!("restored the users of this store's cluster to {path}");
+    Ok(())
+}
+
+/// Deletes the catalog from the store of a single server. That server keeps its users in files,
+/// so the catalog would be out of date if it became a cluster again.
+pub(crate) fn discard_catalog(server: &Server) {
+    let deleted = server.with_access(|access| {
+        let key = access.reserved_key(KEY);
+        let mut locked = access.acquire(&key)?;
+        if locked.value_info(&key)?.is_some() {
+            locked.delete(&key)?;
+        }
+        Ok(())
+    });
+    if let Err(why) = deleted.map_err(explain) {
+        log::warn!("cannot delete the users and settings of this store's cluster: {why}");
+    }
+}
+
+/// The files that a backup gets in place of this node's own, which may be out of date.
+pub(crate) fn catalog_files(config: &Config) -> Vec<Attachment> {
     vec![
         (sidecars::USERS, config.acl().to_text()),
         (sidecars::SETTINGS, config.changes().into_bytes()),
@@ -269,7 +273,7 @@ fn files(config: &Config) -> Vec<Attachment> {
 pub(crate) fn files_of(stored: &[u8]) -> Option<Vec<Attachment>> {
     let (catalog, config) = (Catalog::decode(stored)?, Config::detached());
     items::install(config.acl(), &config, &items::capture(config.acl(), &config), catalog.items());
-    Some(files(&config))
+    Some(catalog_files(&config))
 }
 
 /// Polls the store for a new catalog. Followers authenticate clients even before a link has
@@ -279,10 +283,10 @@ fn poll(server: &Current) {
     loop {
         thread::sleep(POLL_INTERVAL);
         let Some(server) = server.get() else { return };
-        if !server.is_open() || server.follows_pushed_catalog() {
+        if !server.is_open() || follows_pushed_catalog(&server) {
             continue;
         }
-        let outcome = match server.refresh_catalog(server.serves()) {
+        let outcome = match refresh_catalog(&server, server.serves()) {
             // The store is about to be reopened.
             Err(Fault::Failed) => continue,
             outcome => outcome.map_err(explain),

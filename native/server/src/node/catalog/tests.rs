@@ -14,7 +14,8 @@ use ferric_test_support::Receive;
 use ferric_values::string;
 
 use super::contents::MAX_REMOVED;
-use super::{Catalog, Items};
+use super::node::{adopt_catalog, open_catalog, refresh_catalog};
+use super::{Catalog, Items, KEY, catalog_items, freeze_catalog_items};
 use crate::base::clock::wall_clock_us;
 use crate::base::options::ServerOptions;
 use crate::base::progress::Next;
@@ -61,7 +62,7 @@ impl Node {
         let mut node = Node { fixture: Fixture::over(disk, options), version };
         node.fixture.server.set_gate(Arc::clone(&node.version) as _);
         stored.iter().for_each(|bytes| node.store(bytes));
-        node.fixture.server.open_catalog();
+        open_catalog(&node.fixture.server);
         node.fixture.session.log_in(Arc::clone(node.fixture.server.acl().trusted()));
         node
     }
@@ -95,7 +96,7 @@ impl Node {
 
     fn follow(self, leader: &Node) -> Node {
         self.store(&leader.stored().expect("a catalog"));
-        self.fixture.server.refresh_catalog(false).expect("installed");
+        refresh_catalog(&self.fixture.server, false).expect("installed");
         self
     }
 
@@ -106,7 +107,7 @@ impl Node {
     fn store(&self, bytes: &[u8]) {
         let server = &self.fixture.server;
         let written = server.with_access(|access| {
-            let key = server.catalog_key(access);
+            let key = access.reserved_key(KEY);
             Ok(access.lock(&key).put(&key, string::meta(0), bytes)?)
         });
         written.expect("written");
@@ -140,7 +141,7 @@ fn admits(fixture: &Fixture, user: &str, word: &str) -> bool {
 
 fn stored_in(fixture: &Fixture) -> Option<Vec<u8>> {
     let read = fixture.server.with_access(|access| {
-        let key = fixture.server.catalog_key(access);
+        let key = access.reserved_key(KEY);
         Ok(access.lock(&key).get(&key)?.map(|entry| entry.image().into_owned()))
     });
     read.expect("read")
@@ -346,16 +347,16 @@ fn changes_stay_local_until_the_cluster_is_finalized() {
     assert_eq!(a.stored(), None);
     assert!(!log.lines_with("ACL DELUSER has changed only this node").is_empty());
     let server = &a.fixture.server;
-    assert_eq!(server.adopt_catalog(&Items::new()), Err("the default user is missing".into()));
+    assert_eq!(adopt_catalog(server, &Items::new()), Err("the default user is missing".into()));
     // The first attempt is interrupted, and the second one chooses another node.
-    let own = server.catalog_items();
-    server.adopt_catalog(&own).expect("committed");
-    server.adopt_catalog(&b.fixture.server.catalog_items()).expect("committed");
-    server.refresh_catalog(true).expect("read");
+    let own = catalog_items(server);
+    adopt_catalog(server, &own).expect("committed");
+    adopt_catalog(server, &catalog_items(&b.fixture.server)).expect("committed");
+    refresh_catalog(server, true).expect("read");
     assert!(a.admits("a", "1") && !a.admits("b", "2"));
     a.version.0.store(true, Relaxed);
-    server.refresh_catalog(true).expect("installed");
-    server.adopt_catalog(&own).expect("nothing to do");
+    refresh_catalog(server, true).expect("installed");
+    adopt_catalog(server, &own).expect("nothing to do");
     assert!(!a.admits("a", "1") && a.admits("b", "2"));
     a.ok(&["ACL SETUSER c on >3"]);
     assert!(b.follow(&a).lead().admits("c", "3"), "before it knows of the finalization");
@@ -462,10 +463,10 @@ fn a_user_that_is_deleted_and_created_between_two_revisions_is_logged_out() {
 fn users_and_settings_cannot_change_while_they_are_collected_for_finalizing() {
     let mut node = Node::with_version(ServerOptions::default(), "", false);
     let changes = ["ACL SETUSER app on", "ACL DELUSER app", "ACL LOAD", "CONFIG SET timeout 9"];
-    node.fixture.server.freeze_catalog_items(u64::MAX);
+    freeze_catalog_items(&node.fixture.server, u64::MAX);
     for change in changes {
         assert!(node.fixture.run(change).starts_with("-TRYAGAIN "), "{change}");
     }
-    node.fixture.server.freeze_catalog_items(0);
+    freeze_catalog_items(&node.fixture.server, 0);
     node.ok(&changes);
 }

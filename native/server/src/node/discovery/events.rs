@@ -10,7 +10,7 @@ impl Server {
     /// Publishes the topology changes since the last call on the Sentinel port. Call it several
     /// times a second.
     pub fn publish_sentinel_events(&self) {
-        let discovery = self.discovery();
+        let discovery = &self.node.discovery;
         let mut published = discovery.published.lock();
         let now = Topology::of(self, None, |it| it.port);
         if let Some(before) = published.as_ref().filter(|before| **before != now) {

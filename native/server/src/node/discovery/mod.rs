@@ -129,7 +129,9 @@ impl Discovery {
 impl Server {
     /// Sets up a new session for the port that it has connected to.
     pub(crate) fn choose_service(&self, session: &mut Session) {
-        session.service = self.discovery().service_of(session.peer());
+        session.service = self.node.discovery.service_of(session.peer());
+        session.handlers =
+            session.service.is_sentinel().then_some(self.node.seams.sentinel_handlers);
         session.client().is_cluster_mode.store(session.service == Service::Cluster, Relaxed);
         // A Sentinel client that connects to a replica wants to read there, but sends no READONLY.
         if session.service == Service::Monitored && !self.serves() {
@@ -144,7 +146,7 @@ impl Server {
     /// The whole reply to send before closing the connection.
     pub fn check_service(&self, peer: &Peer) -> Result<(), String> {
         let is_upgrading = self.is_clustered() && !self.forwards();
-        if is_upgrading && self.discovery().service_of(peer) != Service::Standalone {
+        if is_upgrading && self.node.discovery.service_of(peer) != Service::Standalone {
             return Err(NOT_FINALIZED.to_owned());
         }
         Ok(())

@@ -63,10 +63,10 @@ impl Topology {
         client: Option<&Peer>,
         port: fn(&Announcement) -> u16,
     ) -> Topology {
-        let Members { epoch, nodes } = server.members().unwrap_or_else(|| alone(server));
+        let Members { epoch, nodes } = server.gate().members().unwrap_or_else(|| alone(server));
         let leader = nodes.iter().find(|it| it.is_leader).map(|it| id_of(&it.identity));
         let last_leader = {
-            let mut last = server.discovery().last_leader.lock();
+            let mut last = server.node.discovery.last_leader.lock();
             *last = leader.clone().or(last.take());
             last.clone()
         };
@@ -90,8 +90,8 @@ impl Topology {
 
     /// Another group's nodes that have the Redis Cluster port open. `None` if there are none.
     fn of_group(server: &Server, client: &Peer, group: &Group) -> Option<Topology> {
-        let is_missing = server.router().misses(group.id());
-        let is_down = server.router().is_down(group.id());
+        let is_missing = server.node.router.misses(group.id());
+        let is_down = server.node.router.is_down(group.id());
         let listed = group.members.iter().filter(|member| !member.id.is_empty());
         let nodes = listed.map(|member| {
             let mut announced = Announcement::parse(&member.announced).unwrap_or_default();
@@ -161,7 +161,7 @@ pub(crate) fn check_is_current(server: &Server) -> Result<(), Fault> {
 }
 
 fn alone(server: &Server) -> Members {
-    let announced = server.discovery().own.to_string();
+    let announced = server.node.discovery.own.to_string();
     let identity = format!("{announced} {}", server.config().options().data_dir).into_bytes();
     let own = Member { identity, announced, is_leader: true, is_reachable: true };
     Members { epoch: 1, nodes: vec![own] }

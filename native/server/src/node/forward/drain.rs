@@ -57,8 +57,8 @@ impl Drop for Drain<'_> {
         if self.server.serves() {
             self.server.opening().is_drained.store(false, Relaxed);
         }
-        self.server.router().drains.fetch_sub(1, SeqCst);
-        self.server.mesh().wake_inbound();
+        self.server.node.router.drains.fetch_sub(1, SeqCst);
+        self.server.node.mesh.wake_inbound();
         self.server.review_leader(steady_ms());
     }
 }
@@ -70,9 +70,9 @@ impl Server {
             return Permit { routes: false, leads: true, groups: None, counted: None };
         }
         // Count before checking, so that a drain either sees this call or is seen by it.
-        self.router().running.fetch_add(1, SeqCst);
+        self.node.router.running.fetch_add(1, SeqCst);
         let mut permit =
-            Permit { routes: true, leads: true, groups: None, counted: Some(self.router()) };
+            Permit { routes: true, leads: true, groups: None, counted: Some(&self.node.router) };
         if !self.leads() || session.forward.is_recalled {
             permit = Permit { routes: true, leads: false, groups: None, counted: None };
         }
@@ -83,7 +83,7 @@ impl Server {
 
     /// Whether this node takes data commands.
     pub(crate) fn leads(&self) -> bool {
-        self.router().drains.load(SeqCst) == 0 && self.serves()
+        self.node.router.drains.load(SeqCst) == 0 && self.serves()
     }
 
     pub(crate) fn role(&self) -> Role {
@@ -104,12 +104,12 @@ impl Server {
     /// # Errors
     /// See [`Busy`]. The node then continues as before.
     pub fn drain(&self, timeout: Duration) -> Result<Drain<'_>, Busy> {
-        self.router().drains.fetch_add(1, SeqCst);
+        self.node.router.drains.fetch_add(1, SeqCst);
         let mut drain = Drain { server: self, expiry: None };
         if !self.forwards() || !self.serves() {
             return Ok(drain);
         }
-        self.mesh().wake_inbound();
+        self.node.mesh.wake_inbound();
         let deadline = time::now() + timeout;
         let wait_until = |is_done: &dyn Fn() -> bool| {
             while !is_done() && time::now() < deadline {
@@ -117,7 +117,7 @@ impl Server {
             }
             is_done()
         };
-        if !wait_until(&|| self.router().running.load(SeqCst) == 0) {
+        if !wait_until(&|| self.node.router.running.load(SeqCst) == 0) {
             return Err(Busy);
         }
         let engine = self.engine();
@@ -129,7 +129,7 @@ impl Server {
             self.opening().released.store(last, Relaxed);
             self.opening().is_drained.store(true, Relaxed);
             self.review_leader(steady_ms());
-            self.mesh().wake_inbound();
+            self.node.mesh.wake_inbound();
         }
         Ok(drain)
     }

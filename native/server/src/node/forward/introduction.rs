@@ -21,7 +21,7 @@ impl Server {
             return None;
         }
         let claim = format!("{PREFIX}{} {}", peer.address, u8::from(peer.loopback));
-        let signature = self.sign(&claim)?;
+        let signature = self.gate().sign(&claim)?;
         Some(format!("{claim} {signature}\r\n").into_bytes())
     }
 
@@ -34,7 +34,7 @@ impl Server {
         }
         let end = memchr::memmem::find(&input[..input.len().min(MAX_BYTES)], b"\r\n")?;
         let (claim, signature) = std::str::from_utf8(&input[..end]).ok()?.rsplit_once(' ')?;
-        if !bool::from(self.sign(claim)?.as_bytes().ct_eq(signature.as_bytes())) {
+        if !bool::from(self.gate().sign(claim)?.as_bytes().ct_eq(signature.as_bytes())) {
             return None;
         }
         let (address, loopback) = claim.strip_prefix(PREFIX)?.split_once(' ')?;

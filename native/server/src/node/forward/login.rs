@@ -17,18 +17,18 @@ pub(crate) struct UnverifiedLogin {
     is_by_token: bool,
 }
 
-impl Server {
-    /// Must be called before a login is checked against this node's users. `None` if they are the
-    /// leader's.
-    pub(crate) fn unverified_login(&self) -> Option<UnverifiedLogin> {
-        (self.forwards() && !self.serves())
-            .then(|| UnverifiedLogin { revision: self.catalog_revision(), is_by_token: false })
-    }
+/// Must be called before a login is checked against this node's users. `None` if they are the
+/// leader's.
+pub(crate) fn unverified_login(server: &Server) -> Option<UnverifiedLogin> {
+    (server.forwards() && !server.serves()).then(|| UnverifiedLogin {
+        revision: server.node.catalog.catalog_revision(),
+        is_by_token: false,
+    })
+}
 
-    /// Whether this node leads or has a link to the leader, and so has the current users.
-    pub(crate) fn has_current_users(&self) -> bool {
-        self.serves() || self.router().target().is_some()
-    }
+/// Whether this node leads or has a link to the leader, and so has the current users.
+pub(crate) fn has_current_users(server: &Server) -> bool {
+    server.serves() || server.node.router.target().is_some()
 }
 
 impl UnverifiedLogin {
@@ -43,12 +43,13 @@ impl Session {
     pub(crate) fn has_outdated_login(&mut self, server: &Server) -> bool {
         let Some(login) = self.forward.unverified else { return false };
         // Read first, because a leader's users are installed before the leader becomes known.
-        let is_current = server.has_current_users();
+        let is_current = has_current_users(server);
         let needs_none =
             !server.acl().is_closed() && Arc::ptr_eq(self.account(), server.acl().default());
         let is_outdated = !needs_none
             && self.is_authenticated()
-            && (login.revision != server.catalog_revision() || login.is_by_token && is_current);
+            && (login.revision != server.node.catalog.catalog_revision()
+                || login.is_by_token && is_current);
         if is_current && !is_outdated {
             self.forward.unverified = None;
         }

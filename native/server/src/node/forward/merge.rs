@@ -9,10 +9,30 @@ use super::round::replies_in;
 use crate::base::errors::OwnError;
 
 /// One group's reply.
-pub(super) struct PartReply {
+pub(crate) struct PartReply {
     /// For a scattered command, the positions of the group's keys among the arguments.
-    pub(super) keys: Vec<usize>,
-    pub(super) reply: Vec<u8>,
+    pub(crate) keys: Vec<usize>,
+    pub(crate) reply: Vec<u8>,
+}
+
+/// A command for the owner of a slot, or else for all groups.
+pub(crate) struct Errand {
+    pub(crate) slot: Option<u16>,
+    pub(crate) command: Vec<u8>,
+}
+
+/// How the client's command continues.
+pub(crate) enum Next {
+    Send(Vec<Errand>),
+    Reply(Vec<u8>),
+    /// The client's command goes to all groups as it is.
+    SendUnchanged,
+}
+
+/// The state of a command that takes several steps between the groups.
+pub(crate) trait Relay: Send + Sync {
+    /// Takes the reply of one group, or the `parts` of all. `merge` makes one reply of those.
+    fn advance(&mut self, reply: &[u8], parts: &[PartReply], merge: &dyn Fn() -> Vec<u8>) -> Next;
 }
 
 fn is_error(reply: &[u8]) -> bool {
@@ -45,8 +65,8 @@ pub(super) fn merge(how: Merge, parts: &[PartReply], out: &mut Vec<u8>) {
     match (how, errors.min_by_key(|error| !OwnError::is_unknown_outcome(error))) {
         (Merge::FirstSuccess, _) => merged.raw(replies().find(|it| !is_error(it)).unwrap_or(first)),
         (_, Some(error)) => merged.raw(error),
-        // The parts of a search go to `merge_search` instead.
-        (Merge::First | Merge::Search, _) => merged.raw(first),
+        // A custom merge does not come here.
+        (Merge::First | Merge::Custom, _) => merged.raw(first),
         (Merge::RandomValue, _) => {
             let chosen = random_u64() as usize % values().count().max(1);
             merged.raw(values().nth(chosen).unwrap_or(first));
@@ -83,7 +103,7 @@ pub(super) fn merge(how: Merge, parts: &[PartReply], out: &mut Vec<u8>) {
 pub(super) const PARTLY_APPLIED: &str = OwnError::PartlyApplied.text();
 
 /// Extends an error, which begins at `start`, if it hides that other groups have succeeded.
-pub(super) fn note_partial_success(parts: &[PartReply], start: usize, out: &mut Vec<u8>) {
+pub(crate) fn note_partial_success(parts: &[PartReply], start: usize, out: &mut Vec<u8>) {
     let Some([b'-', text @ .., b'\r', b'\n']) = out.get(start..) else { return };
     if !text.ends_with(PARTLY_APPLIED.as_bytes()) && parts.iter().any(|it| !is_error(&it.reply)) {
         out.truncate(out.len() - 2);

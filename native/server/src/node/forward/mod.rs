@@ -15,11 +15,9 @@
 
 pub(crate) mod drain;
 mod introduction;
-mod listeners;
-mod login;
-mod merge;
-mod merge_search;
-mod relay;
+pub(crate) mod listeners;
+pub(crate) mod login;
+pub(crate) mod merge;
 pub(crate) mod replies;
 pub(crate) mod round;
 pub(crate) mod router;
@@ -43,18 +41,13 @@ pub(crate) fn has_effects(entry: &CommandEntry) -> bool {
     entry.has(Flag::Write) || entry.has(Flag::MayReplicate) || entry.has(Flag::Admin)
 }
 
-/// Whether the command is WAIT or WAITAOF.
-pub(crate) fn waits_for_replicas(entry: &CommandEntry) -> bool {
-    entry.command.name.starts_with("wait")
-}
-
 /// Whether a command needs a round of its own: it may block, or change what its client may do.
 pub(crate) fn is_solitary(entry: &CommandEntry, args: Args<'_>) -> bool {
     let entry = wrapped(entry, args).map_or(entry, |(inner, _)| inner);
     entry.has(Flag::Blocking)
         || entry.has(Flag::Admin)
         || entry.is(Trait::RunsTransaction)
-        || waits_for_replicas(entry)
+        || entry.is(Trait::WaitsForReplicas)
 }
 
 /// Whether a parameter of CONFIG SET is the same on all nodes.
@@ -68,7 +61,7 @@ pub(crate) fn is_for_leader(entry: &CommandEntry, args: Args<'_>) -> bool {
         Runs::Leader => true,
         Runs::ByParameter => args.iter().skip(2).step_by(2).any(|name| is_cluster_wide(name)),
         // SELECT also sets the database of the following commands on the leader.
-        Runs::Node => entry.command.name == "select",
+        Runs::Node => entry.is(Trait::Selects),
         Runs::Announced | Runs::Login => false,
     }
 }

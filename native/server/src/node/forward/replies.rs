@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use ferric_commands::table::{Flag, keys_of};
+use ferric_commands::table::{Flag, Merge, Spread, Trait, keys_of};
 use ferric_resp::Encoder;
 
 use super::drain::Permit;
-use super::merge_search;
+use super::listeners::end_moved_subscriptions;
 use super::round::{
     Answer, Phase, Purpose, Question, Round, Wait, deadline_after, encode, with_first,
 };
@@ -54,7 +54,7 @@ impl Server {
         session.forward.held = None;
         session.forward.reads = None;
         if session.client().has_stale_slots.load(Relaxed) {
-            self.end_moved_subscriptions(session);
+            end_moved_subscriptions(self, session);
         }
         if let Some(waiter) = session.resuming()
             && !session.may_resume(permit.leads, permit.groups.as_deref(), &waiter)
@@ -66,10 +66,10 @@ impl Server {
         }
         if session.forward.round.scatter.is_some() {
             let mut commands = session.forward.round.commands.iter();
-            if !long && commands.any(|(entry, _)| merge_search::applies_to(entry)) {
+            if !long && commands.any(|(entry, _)| entry.spread == Spread::Shared(Merge::Custom)) {
                 return Resumed::Stopped(Next::Long);
             }
-            return self.resume_scattered(session, out, takes_mail);
+            return resume_scattered(self, session, out, takes_mail);
         }
         let (update, unblock) = match &session.forward.stream {
             Some(stream) if session.forward.round.phase == Phase::Sent => stream.slot.take(),
@@ -78,13 +78,13 @@ impl Server {
         let Update { stage, replies, left, is_streaming, took_ns, timeout_ms, since_us, extra } =
             update;
         if !replies.is_empty() && session.forward.round.blocked.take().is_some() {
-            self.invalidate_awaited_keys(session);
+            invalidate_awaited_keys(self, session);
         }
         if takes_mail && !session.holds_mail() {
             take_mail(session, out);
         }
         if !replies.is_empty() {
-            self.note_answered(session, left, Duration::from_nanos(took_ns), replies.len());
+            note_answered(self, session, left, Duration::from_nanos(took_ns), replies.len());
             let round = &mut session.forward.round;
             match round.purpose {
                 Purpose::Commands if round.is_silent => {}
@@ -117,87 +117,93 @@ impl Server {
         resumed
     }
 
-    fn resume_scattered(
-        &self,
-        session: &mut Session,
-        out: &mut Vec<u8>,
-        takes_mail: bool,
-    ) -> Resumed {
-        if takes_mail && !session.holds_mail() {
-            take_mail(session, out);
-        }
-        let Some(mut scatter) = session.forward.round.scatter.take() else { return Resumed::Ready };
-        let start = out.len();
-        let stage = scatter.advance((self, session), out);
-        let round = &mut session.forward.round;
-        if round.purpose != Purpose::Commands {
-            round.kept.extend(out.drain(start..));
-        } else if round.is_silent {
-            out.truncate(start);
-        }
-        match stage {
-            Some(stage) => end_round(session, stage, Vec::new(), out),
-            None => {
-                round.scatter = Some(scatter);
-                continue_round(session, None, Vec::new())
-            }
-        }
-    }
-
-    /// The change that wakes a blocked read ends its client's registration before the reply, and
-    /// further changes may have followed unnoticed. So the reply is followed by an invalidation.
-    fn invalidate_awaited_keys(&self, session: &Session) {
-        let round = &session.forward.round;
-        let [(entry, _)] = round.commands[..] else { return };
-        if round.is_tracked && entry.has(Flag::Readonly) {
-            let (client, sending) = (session.client(), Sending::now(self.config()));
-            with_first(&round.bytes, |args| {
-                for key in keys_of(entry, args).unwrap_or_default() {
-                    self.tracking().invalidate_again(client, args[key.position], sending);
-                }
-            });
-        }
-    }
-
-    /// Records statistics for a round's commands, except its last `left` bytes, as if they had run
-    /// here.
-    fn note_answered(&self, session: &mut Session, left: usize, took: Duration, bytes_out: usize) {
-        let round = &session.forward.round;
-        let end = round.bytes.len().saturating_sub(left);
-        let (first, last) = (round.answered, round.commands.partition_point(|(_, at)| *at <= end));
-        session.forward.round.answered = last.max(first);
-        let round = &session.forward.round;
-        if round.purpose != Purpose::Commands {
-            return;
-        } else if last <= first {
-            // A further part of a streamed reply.
-            return self.stats().sent(bytes_out);
-        }
-        let (each, tunables) = (took / (last - first) as u32, self.config().tunables());
-        let is_slow = (0..=each.as_micros() as i64).contains(&tunables.slowlog_slower_than.get());
-        let mut start = first.checked_sub(1).map_or(0, |before| round.commands[before].1);
-        let mut watches = false;
-        for &(entry, end) in &round.commands[first..last] {
-            self.stats().executed(entry.index, 1, 0, each);
-            watches |= entry.command.name == "watch";
-            if is_slow || tunables.latency_threshold.get() > 0 {
-                with_first(&round.bytes[start..end], |args| {
-                    let (client, now_us) = (session.client(), wall_clock_us());
-                    self.observation().took(client, (entry, args), each, now_us, tunables);
-                });
-            }
-            start = end;
-        }
-        self.stats().batch(steady_ms(), (last - first) as u64, 0, bytes_out);
-        if watches {
-            session.forward.note_watching();
-        }
-    }
-
     /// Call when the log will never commit the replies of a session's last call. If that call only
     /// read and this node no longer leads, requeues its commands and returns true.
     pub fn retry_reads(&self, session: &mut Session) -> bool {
         !self.serves() && session.repeat_reads()
+    }
+}
+
+fn resume_scattered(
+    server: &Server,
+    session: &mut Session,
+    out: &mut Vec<u8>,
+    takes_mail: bool,
+) -> Resumed {
+    if takes_mail && !session.holds_mail() {
+        take_mail(session, out);
+    }
+    let Some(mut scatter) = session.forward.round.scatter.take() else { return Resumed::Ready };
+    let start = out.len();
+    let stage = scatter.advance((server, session), out);
+    let round = &mut session.forward.round;
+    if round.purpose != Purpose::Commands {
+        round.kept.extend(out.drain(start..));
+    } else if round.is_silent {
+        out.truncate(start);
+    }
+    match stage {
+        Some(stage) => end_round(session, stage, Vec::new(), out),
+        None => {
+            round.scatter = Some(scatter);
+            continue_round(session, None, Vec::new())
+        }
+    }
+}
+
+/// The change that wakes a blocked read ends its client's registration before the reply, and
+/// further changes may have followed unnoticed. So the reply is followed by an invalidation.
+fn invalidate_awaited_keys(server: &Server, session: &Session) {
+    let round = &session.forward.round;
+    let [(entry, _)] = round.commands[..] else { return };
+    if round.is_tracked && entry.has(Flag::Readonly) {
+        let (client, sending) = (session.client(), Sending::now(server.config()));
+        with_first(&round.bytes, |args| {
+            for key in keys_of(entry, args).unwrap_or_default() {
+                server.tracking().invalidate_again(client, args[key.position], sending);
+            }
+        });
+    }
+}
+
+/// Records statistics for a round's commands, except its last `left` bytes, as if they had run
+/// here.
+fn note_answered(
+    server: &Server,
+    session: &mut Session,
+    left: usize,
+    took: Duration,
+    bytes_out: usize,
+) {
+    let round = &session.forward.round;
+    let end = round.bytes.len().saturating_sub(left);
+    let (first, last) = (round.answered, round.commands.partition_point(|(_, at)| *at <= end));
+    session.forward.round.answered = last.max(first);
+    let round = &session.forward.round;
+    if round.purpose != Purpose::Commands {
+        return;
+    } else if last <= first {
+        // A further part of a streamed reply.
+        return server.stats().sent(bytes_out);
+    }
+    let (each, tunables) = (took / (last - first) as u32, server.config().tunables());
+    let is_slow = (0..=each.as_micros() as i64).contains(&tunables.slowlog_slower_than.get());
+    let mut start = first.checked_sub(1).map_or(0, |before| round.commands[before].1);
+    let mut watches = false;
+    for &(entry, end) in &round.commands[first..last] {
+        server.stats().executed(entry.index, 1, 0, each);
+        watches |= entry.is(Trait::Watches);
+        if is_slow || tunables.latency_threshold.get() > 0 {
+            with_first(&round.bytes[start..end], |args| {
+                let (client, now_us) = (session.client(), wall_clock_us());
+                server.node.observation.took(client, (entry, args), each, now_us, tunables);
+            });
+        }
+        start = end;
+    }
+    server.stats().batch(steady_ms(), (last - first) as u64, 0, bytes_out);
+    if watches {
+        session.forward.note_watching();
     }
 }
 

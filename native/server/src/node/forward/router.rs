@@ -11,9 +11,12 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use ferric_runtime::random::HashMap;
 use ferric_runtime::sync::Mutex;
 
+use super::listeners::{disconnect_for_group, disconnect_listeners, review_shard_channels};
 use super::slot::Slot;
 use super::targets::{Demand, Targets};
+use crate::node::catalog::pushed::install_from_leader;
 use crate::node::catalog::{Catalog, PeerLibraries};
+use crate::node::groups::review_groups;
 use crate::node::server::Server;
 use crate::state::forward::Wake;
 use crate::state::forward::outbox::Outbox;
@@ -254,13 +257,13 @@ impl Server {
     /// Enables forwarding, which starts once the cluster is finalized. Commands wait up to
     /// `timeout_ms` for a leader, and a link may be silent for as long.
     pub fn enable_forwarding(&self, timeout_ms: u64) {
-        self.router().timeout_ms.store(timeout_ms.max(1), Ordering::Relaxed);
+        self.node.router.timeout_ms.store(timeout_ms.max(1), Ordering::Relaxed);
     }
 
     /// Whether this node forwards commands instead of connections.
     #[inline]
     pub fn forwards(&self) -> bool {
-        self.router().timeout_ms() != 0 && self.is_finalized()
+        self.node.router.timeout_ms() != 0 && self.gate().is_finalized()
     }
 
     /// Sends the commands that sessions [with their own thread] have queued for the leader. One
@@ -269,7 +272,7 @@ impl Server {
     /// [with their own thread]: crate::Session::set_own_thread
     #[inline]
     pub fn flush_forwarded(&self) {
-        let router = self.router();
+        let router = &self.node.router;
         if router.timeout_ms() == 0 {
             return;
         }
@@ -283,7 +286,7 @@ impl Server {
     }
 
     pub(crate) fn route(&self) -> Route {
-        let router = self.router();
+        let router = &self.node.router;
         if let Some(link) = router.target() {
             return Route::Link(link);
         }
@@ -305,21 +308,21 @@ impl Server {
         if !self.forwards() {
             return;
         }
-        let router = self.router();
+        let router = &self.node.router;
         // The node's thread ends read barriers much sooner, unless it is blocked on its disk.
         self.engine().refuse_barriers_older_than(router.timeout_ms());
-        self.review_groups(now_ms);
+        review_groups(self, now_ms);
         let mut state = router.state.lock();
         if self.is_replaced() {
             return;
         }
         let serves = self.serves();
         state.note_role(self.role(), self.leadership());
-        let own = [0, self.cluster_tag()];
+        let own = [0, self.gate().tag()];
         let leads = |it: &&Peer| it.leads && !it.link.is_own && own.contains(&it.cluster);
         let leader = state.peers.iter().rfind(leads).filter(|_| !serves);
         if let Some(catalog) = leader.and_then(|peer| peer.catalog.as_ref()) {
-            self.install_from_leader(catalog);
+            install_from_leader(self, catalog);
         }
         let link = leader.map(|peer| Arc::clone(&peer.link));
         let leadership =
@@ -341,54 +344,54 @@ impl Server {
             state.had_leader = true;
             false
         } else {
-            state.note_leaderless(self.knows_leader(), router.timeout_ms(), now_ms)
+            state.note_leaderless(self.gate().leader().is_some(), router.timeout_ms(), now_ms)
         };
         let held = std::mem::take(&mut state.held);
         drop(state);
         if has_changed {
-            self.mesh().wake_inbound();
+            self.node.mesh.wake_inbound();
         }
         if !serves {
-            self.blocked().wake_all();
+            self.node.blocked.wake_all();
         }
         if is_cut_off {
             log::warn!("no leader can be reached: commands fail, and subscribers are disconnected");
-            self.disconnect_listeners();
-            self.disconnect_discovery_clients();
+            disconnect_listeners(self);
+            disconnect_discovery_clients(self);
         }
         if hearing.is_lost || hearing.has_resumed {
-            self.disconnect_for_group(hearing);
+            disconnect_for_group(self, hearing);
         }
         if has_other_targets {
-            self.review_shard_channels();
+            review_shard_channels(self);
         }
         held.iter().for_each(|slot| slot.release());
     }
 
-    fn disconnect_discovery_clients(&self) {
-        for client in self.clients().list() {
-            if self.discovery().service_of(&client.peer).rediscovers_on_close() {
-                client.dismiss();
-            }
-        }
-    }
-
     /// Whether this node can get a command to a leader. Its replication state does not show that.
     pub fn can_reach_leader(&self) -> bool {
-        !self.forwards() || self.serves() || self.router().target.load().is_some()
+        !self.forwards() || self.serves() || self.node.router.target.load().is_some()
     }
 
     /// Whether this node has given up waiting for a leader.
     pub(crate) fn is_cut_off(&self) -> bool {
-        !self.can_reach_leader() && self.router().state.lock().is_down
+        !self.can_reach_leader() && self.node.router.state.lock().is_down
     }
 
     /// Fails the rounds that are in flight on a link.
     pub(crate) fn end_link(&self, link: &Arc<Link>, silent_since: Option<u64>, now_ms: u64) {
-        self.mesh().remove_outbound(&link.outbox);
-        self.router().remove(link, silent_since);
+        self.node.mesh.remove_outbound(&link.outbox);
+        self.node.router.remove(link, silent_since);
         self.review_leader(now_ms);
         link.end();
+    }
+}
+
+fn disconnect_discovery_clients(server: &Server) {
+    for client in server.clients().list() {
+        if server.node.discovery.service_of(&client.peer).rediscovers_on_close() {
+            client.dismiss();
+        }
     }
 }
 

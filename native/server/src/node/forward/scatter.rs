@@ -15,12 +15,11 @@ use ferric_commands::table::{Merge, Spread};
 use ferric_resp::Protocol;
 use smallvec::SmallVec;
 
-use super::merge::{PartReply, merge, note_partial_success, scan_reply};
-use super::relay::{Errand, Next, Relay};
+use super::has_effects;
+use super::merge::{Errand, Next, PartReply, Relay, merge, note_partial_success, scan_reply};
 use super::round::{Purpose, Round, each_reply, with_first};
 use super::slot::Update;
 use super::streams::Stream;
-use super::{has_effects, merge_search};
 use crate::base::clock::steady_ms;
 use crate::node::server::Server;
 use crate::node::session::Session;
@@ -33,8 +32,8 @@ pub(super) struct Scatter {
     /// Pieces that have not been sent, or have been declined.
     unsent: Vec<Piece>,
     legs: Vec<Leg>,
-    /// Set for a search command that takes several steps. It has its round to itself.
-    relay: Option<Relay>,
+    /// Set for a command that takes several steps. It has its round to itself.
+    relay: Option<Box<dyn Relay>>,
 }
 
 #[derive(Default)]
@@ -54,7 +53,7 @@ struct Leg {
 }
 
 impl Scatter {
-    pub(super) fn new(round: &Round) -> Scatter {
+    pub(super) fn new(server: &Server, round: &Round) -> Scatter {
         let unsent: Vec<Piece> = match round.purpose {
             Purpose::Confirmation => vec![Piece::for_all(0)],
             _ => (0..round.places.len()).map(|command| Piece::of(round, command)).collect(),
@@ -63,8 +62,9 @@ impl Scatter {
         let mut scatter =
             Scatter { outcomes: outcomes.collect(), unsent, legs: Vec::new(), relay: None };
         if let [(entry, _)] = round.commands[..]
-            && merge_search::applies_to(entry)
-            && let Some((relay, errand)) = with_first(&round.bytes, |it| Relay::begin(entry, it))
+            && entry.spread == Spread::Shared(Merge::Custom)
+            && let Some((relay, errand)) =
+                with_first(&round.bytes, |it| (server.node.seams.begin_relay)(entry, it))
         {
             scatter.relay = Some(relay);
             scatter.send_instead(vec![errand]);
@@ -85,11 +85,11 @@ impl Scatter {
         let merge = || {
             let (entry, mut out) = (round.commands[0].0, Vec::new());
             with_first(&round.bytes, |args| {
-                merge_search::merge(server, (entry, args), &parts, protocol, &mut out);
+                (server.node.seams.merge)(server, (entry, args), &parts, protocol, &mut out);
             });
             out
         };
-        match relay.advance((&reply, &parts), merge) {
+        match relay.advance(&reply, &parts, &merge) {
             Next::Send(errands) => {
                 self.send_instead(errands);
                 self.relay = Some(relay);
@@ -183,10 +183,10 @@ impl Scatter {
             match round.commands.get(round.answered).map(|(entry, _)| entry.spread) {
                 None => {}
                 Some(_) if parts.is_empty() => out.extend_from_slice(&reply),
-                Some(Spread::Shared(Merge::Search)) => {
+                Some(Spread::Shared(Merge::Custom)) => {
                     let entry = round.commands[round.answered].0;
                     with_first(round.bytes_of(round.answered), |args| {
-                        merge_search::merge(server, (entry, args), &parts, protocol, out);
+                        (server.node.seams.merge)(server, (entry, args), &parts, protocol, out);
                     });
                 }
                 Some(Spread::Scattered(how) | Spread::All(how) | Spread::Shared(how)) => {

@@ -109,7 +109,7 @@ impl Session {
             return true;
         }
         let has_written = std::mem::take(&mut seen.has_written);
-        self.forward.may_have_lost_writes |= has_written && !server.router().was_drained(before);
+        self.forward.may_have_lost_writes |= has_written && !server.node.router.was_drained(before);
         if self.is_replaying() {
             self.client().log_disconnect("the leader has changed during its replay");
         }
@@ -147,7 +147,7 @@ impl Session {
         self.client().begin_forwarding();
         self.forward.round.phase = Phase::Sent;
         if !self.forward.round.places.is_empty() {
-            let mut scatter = Box::new(Scatter::new(&self.forward.round));
+            let mut scatter = Box::new(Scatter::new(server, &self.forward.round));
             scatter.begin(server, self, wakes);
             self.forward.round.scatter = Some(scatter);
         } else if let Some(mut stream) = self.forward.stream.take() {

@@ -144,12 +144,12 @@ impl Router {
 impl Server {
     /// Has `wake` called whenever [`Server::group_peers`] may have changed. It must not wait.
     pub fn on_group_peers(&self, wake: Wake) {
-        self.router().state.lock().demand.wake = Some(wake);
+        self.node.router.state.lock().demand.wake = Some(wake);
     }
 
     /// The names and addresses of the nodes of other groups that this node needs links to.
     pub fn group_peers(&self) -> Vec<(String, String)> {
-        self.router().state.lock().demand.peers.clone()
+        self.node.router.state.lock().demand.peers.clone()
     }
 
     /// How many other groups have no leader that responds to this node, and how many slots belong
@@ -161,7 +161,7 @@ impl Server {
         }
         let (mut groups, mut slots) = (0, SlotSet::all().len());
         for (at, group) in routes.map.groups().iter().enumerate() {
-            let link = self.router().foreign_link(group.id());
+            let link = self.node.router.foreign_link(group.id());
             if routes.own == Some(at) || link.is_some_and(|link| !link.is_suspect()) {
                 slots -= routes.slots[at].len();
             } else {
@@ -173,7 +173,7 @@ impl Server {
 
     /// The way to a group's leader. If that is this node, it is the link to itself.
     pub(crate) fn route_to(&self, routes: &Routes, position: Position) -> Route {
-        let router = self.router();
+        let router = &self.node.router;
         if position.is_some() && position == routes.own {
             return match router.own_link.load_full() {
                 _ if !self.leads() => self.route(),
@@ -203,14 +203,14 @@ impl Server {
     /// Finds the other groups' leaders, and decides which nodes to connect to. Returns whether a
     /// leader has changed, and what that means for subscribers.
     pub(super) fn review_targets(&self, state: &mut State, now_ms: u64) -> (bool, Hearing) {
-        let (router, routes) = (self.router(), self.groups().routes.load_full());
+        let (router, routes) = (&self.node.router, self.groups().routes.load_full());
         let own_link = state.peers.iter().rfind(|peer| peer.link.is_own());
         router.own_link.store(own_link.map(|peer| Arc::clone(&peer.link)));
         if routes.map.groups().is_empty() {
             return (false, Hearing::default());
         }
         let (State { peers, demand, .. }, timeout_ms) = (state, router.timeout_ms());
-        let (listens, mut hearing) = (self.mesh().has_own_interests(), Hearing::default());
+        let (listens, mut hearing) = (self.node.mesh.has_own_interests(), Hearing::default());
         let (mut targets, mut wanted) = (Targets::new(), Vec::new());
         let foreign = routes.map.groups().iter().enumerate();
         for (_, group) in foreign.filter(|(at, _)| routes.own != Some(*at)) {

@@ -1,116 +1,129 @@
-//! This node's part in a cluster of several groups; `ferric_sharding` describes the protocol.
+//! What routing needs of a cluster of several groups. [`crate::features::groups`] has the rest.
 //!
 //! A leader keeps its group's record in memory. Only a freeze takes effect before it is committed,
 //! so whatever a leader serves or tells others is committed. Every node keeps a map of all groups.
 
-mod alone;
-mod feed;
-mod map;
 pub(crate) mod place;
-mod record;
-mod start;
-pub(crate) mod survey;
-mod trim;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
-use ferric_sharding::{Map, Record};
+use ferric_engine::Access;
+use ferric_sharding::{Group, Map, Member, Phase, Record};
 
 use crate::node::server::Server;
-use crate::state::groups::Sources;
 use crate::state::groups::routes::Routes;
-use crate::state::groups::violations::ViolationReport;
+use crate::state::groups::stored::KEY;
+use crate::state::groups::{Followed, Sources};
 
-impl Server {
-    /// This node's name. Empty on a single server.
-    pub fn node_name(&self) -> &str {
-        self.config().options().node.as_deref().unwrap_or_default()
+/// Changes what the routes are made of. `change` returns whether it has changed anything.
+pub(crate) fn change_routes(server: &Server, change: impl FnOnce(&mut Sources) -> bool) -> bool {
+    let groups = server.groups();
+    let (mut sources, tag) = (groups.sources.lock(), server.gate().tag());
+    let is_new_cluster = std::mem::replace(&mut sources.knowledge.tag, tag) != tag;
+    let has_changed = is_new_cluster | change(&mut sources);
+    if has_changed {
+        groups.routes.store(Arc::new(Routes::new(&sources, server.node_name())));
+        drop(sources);
+        server.node.mesh.wake_inbound();
     }
+    has_changed
+}
 
-    /// Changes what the routes are made of. `change` returns whether it has changed anything.
-    fn change_routes(&self, change: impl FnOnce(&mut Sources) -> bool) -> bool {
-        let groups = self.groups();
-        let (mut sources, tag) = (groups.sources.lock(), self.cluster_tag());
-        let is_new_cluster = std::mem::replace(&mut sources.knowledge.tag, tag) != tag;
-        let has_changed = is_new_cluster | change(&mut sources);
-        if has_changed {
-            groups.routes.store(Arc::new(Routes::new(&sources, self.node_name())));
-            drop(sources);
-            self.mesh().wake_inbound();
+/// Returns whether the map is this cluster's.
+pub(crate) fn receive_map(
+    server: &Server,
+    map: &Map,
+    is_from_own_group: bool,
+    now_ms: u64,
+) -> bool {
+    let mut is_related = false;
+    let has_changed = change_routes(server, |sources| {
+        let receipt = sources.knowledge.receive(map, is_from_own_group, server.node_name());
+        is_related = receipt.is_related;
+        receipt.has_changed
+    });
+    if has_changed {
+        server.review_leader(now_ms);
+    }
+    is_related
+}
+
+/// Updates this group's entry if this node leads, and notes how long the record has stood.
+pub(crate) fn review_groups(server: &Server, now_ms: u64) {
+    let serves = server.serves();
+    change_routes(server, |sources| {
+        let since_ms = *sources.record_since_ms.get_or_insert(now_ms);
+        let is_stalled = now_ms.saturating_sub(since_ms) >= server.node.router.timeout_ms();
+        server.groups().is_stalled.store(is_stalled, Relaxed);
+        serves && describe_group(server, sources)
+    });
+}
+
+/// Returns whether the map has changed.
+pub(crate) fn describe_group(server: &Server, sources: &mut Sources) -> bool {
+    describe_with(server, sources, Map::describe)
+}
+
+pub(crate) fn describe_with(
+    server: &Server,
+    sources: &mut Sources,
+    put: fn(&mut Map, u64, Group) -> bool,
+) -> bool {
+    let (name, knowledge) = (server.node_name(), &mut sources.knowledge);
+    let record = knowledge.record().filter(|it| it.family != 0 && !it.is_inherited_by(name));
+    let Some(record) = record else { return false };
+    let (family, cluster) = (record.family, knowledge.tag);
+    let mut members = server.gate().group_members();
+    let child = new_group(record, &mut members);
+    let (epoch, slots, leader) = (record.epoch, record.slots.clone(), name.to_owned());
+    let own = Group { epoch, generation: 0, version: 0, slots, cluster, leader, members };
+    let map = &mut knowledge.map;
+    put(map, family, own) | child.is_some_and(|child| map.offer(&child))
+}
+
+/// The first entry of a group that has just received its slots. Its nodes leave `members`.
+fn new_group(record: &Record, members: &mut Vec<Member>) -> Option<Group> {
+    let split = record.split.as_ref()?;
+    let Phase::HandedOver(cluster) = split.phase else { return None };
+    members.retain(|member| !record.is_inherited_by(&member.name));
+    let members = split.nodes.iter().map(|node| Member {
+        name: node.name.clone(),
+        address: node.address.clone(),
+        ..Member::default()
+    });
+    let (epoch, slots, leader) = (record.epoch, split.slots.clone(), String::new());
+    Some(Group {
+        epoch,
+        generation: 0,
+        version: 0,
+        slots,
+        cluster,
+        leader,
+        members: members.collect(),
+    })
+}
+
+/// Whether the record in the store lets this node answer a read of `slot`, or without one a read
+/// of any keys. Call it after the read: a trim only follows the record that allows it.
+pub(crate) fn may_have_read(server: &Server, access: &mut Access<'_>, slot: Option<u16>) -> bool {
+    let (key, followed) = (access.reserved_key(KEY), &server.groups().followed);
+    let allows = |it: &Followed| slot.map_or(it.is_unrestricted, |slot| it.served.contains(slot));
+    let is_allowed = access.read(&key, true, |entry| {
+        let Some(entry) = entry else { return !server.groups().routes.load().has_lost_group() };
+        let encoded = entry.image();
+        if let Some(known) = followed.load().as_deref().filter(|it| it.encoded == *encoded) {
+            return allows(known);
         }
-        has_changed
-    }
-
-    /// What this node knows of the groups. Empty until the first split is planned.
-    pub fn group_map(&self) -> Map {
-        self.groups().routes.load().map.clone()
-    }
-
-    /// Whether a split has ever been planned.
-    pub fn has_groups(&self) -> bool {
-        !self.groups().routes.load().encoded.is_empty()
-    }
-
-    /// Whether the cluster has several groups, or this node belongs to a new one.
-    pub fn is_sharded(&self) -> bool {
-        self.groups().routes.load().is_sharded
-    }
-
-    /// Why this node serves nothing, if it belongs to a group whose data it lacks.
-    pub fn group_loss(&self) -> Option<String> {
-        self.groups().routes.load().loss()
-    }
-
-    /// Whether the map gives this slot to another group.
-    pub(crate) fn is_foreign_slot(&self, slot: u16) -> bool {
-        let routes = self.groups().routes.load();
-        routes.is_foreign(routes.owners.of(slot))
-    }
-
-    /// How many commands this node has executed or refused that a split refuses, and their kinds.
-    pub fn slot_violations(&self) -> (u64, Vec<ViolationReport>) {
-        (self.groups().violations.total(), self.groups().violations.report())
-    }
-
-    /// The periodic work of a cluster node: it saves the map, and a leader brings its record and
-    /// its users up to date. Waits for the disk.
-    ///
-    /// # Errors
-    /// What has failed. The next call tries again.
-    pub fn tend_groups(&self) -> Result<(), String> {
-        let mut upkeep = self.groups().changing.lock();
-        let saved = self.save_map(&mut upkeep.saved);
-        self.tend_reminder();
-        self.compact_after_trim(&mut upkeep.trimming_ms);
-        // A follower that has just replaced a lost node lacks its group until it has the map.
-        if let Some(loss) = self.group_loss().filter(|_| self.serves()) {
-            return Err(loss);
-        } else if !self.serves() || !self.forwards() {
-            return saved;
-        }
-        let record = self.correct_record()?;
-        if self.groups().routes.load().is_displaced {
-            return Err(format!(
-                "another cluster has taken the place of group {}, and gets its commands; stop this \
-                 one, or else stop that one and run `cluster meet NODE --force` here",
-                record.id()
-            ));
-        }
-        self.copy_first_catalog(&mut upkeep).and(self.copy_first_libraries()).and(saved)
-    }
-
-    /// Accounts for a split that only the map has. The caller holds `changing`.
-    fn correct_record(&self) -> Result<Record, String> {
-        let record = self.refresh_record()?;
-        let corrected = self.groups().sources.lock().knowledge.correction(self.node_name());
-        let Some(corrected) = corrected else { return Ok(record) };
-        log::error!(
-            "this group's log lacks a split that the others know of, so it has gone back in time \
-             and lost its writes since then. Its slots are now {}. It deletes its keys of the \
-             slots {}, with any writes to them that it has acknowledged since it went back",
-            corrected.slots,
-            record.slots.without(&corrected.slots)
-        );
-        self.commit_record(corrected)
-    }
+        let Some(record) = Record::decode(&encoded) else { return false };
+        let is_unrestricted = !record.refuses_several_slots() && record.split.is_none();
+        let served = record.served_by(server.node_name());
+        let read = Arc::new(Followed { encoded: encoded.into_owned(), served, is_unrestricted });
+        followed.store(Some(Arc::clone(&read)));
+        allows(&read)
+    });
+    is_allowed.unwrap_or_else(|_| {
+        access.fetch_missing_in_background();
+        false
+    })
 }

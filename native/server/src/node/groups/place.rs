@@ -56,7 +56,7 @@ impl<'a> OneSlot<'a> {
         }
         let (entry, args) = wrapped(entry, args).unwrap_or((entry, args));
         match self.0 {
-            Some((slot, _)) if entry.command.name.starts_with("sort") => check_sort(slot, args),
+            Some((slot, _)) if entry.is(Trait::HasKeyPatterns) => check_sort(slot, args),
             _ => Ok(()),
         }
     }
@@ -146,7 +146,7 @@ impl Session {
             }
             Spread::Scattered(_) => match keys_of(entry, args) {
                 // Any group reports the wrong number of arguments.
-                Ok(_) if entry.command.name == "mset" && args.len().is_multiple_of(2) => Place::Any,
+                Ok(_) if !(args.len() - 1).is_multiple_of(entry.args_per_key()) => Place::Any,
                 Ok(keys) => {
                     let mut slots = keys.iter().map(|key| slot_of(args[key.position]));
                     let first = slots.next().unwrap_or(0);
@@ -193,7 +193,7 @@ impl Session {
         let is_allowed = match entry.spread {
             Spread::Keys | Spread::Scattered(_) | Spread::Channel | Spread::Any => true,
             // They do not wait there, and report what is known at once.
-            Spread::All(_) if entry.command.name.starts_with("wait") => true,
+            Spread::All(_) if entry.is(Trait::WaitsForReplicas) => true,
             Spread::All(_) | Spread::Scan | Spread::Chosen => self.is_per_group(),
             Spread::Shared(_) => entry.command.runs != Runs::Leader && !is_for_leader(entry, args),
             Spread::First | Spread::OnceId | Spread::Never => false,

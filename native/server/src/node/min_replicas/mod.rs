@@ -21,60 +21,58 @@ pub(crate) fn applies_to(session: &Session, entry: &CommandEntry) -> bool {
     entry.has(Flag::Write) && permit::refuses(session, entry)
 }
 
-impl Server {
-    /// Whether `min-replicas-to-write` is set.
-    #[inline]
-    pub(crate) fn requires_replicas(&self) -> bool {
-        self.config().tunables().min_replicas.get() > 0
-    }
+/// Whether `min-replicas-to-write` is set.
+#[inline]
+pub(crate) fn requires_replicas(server: &Server) -> bool {
+    server.config().tunables().min_replicas.get() > 0
+}
 
-    /// The number of followers that count; `None` if either setting turns the check off.
-    pub(crate) fn good_replicas(&self) -> Option<usize> {
-        let max_lag_s = self.config().tunables().max_replica_lag_s.get().unsigned_abs();
-        // Redis measures the lag in whole seconds.
-        (self.requires_replicas() && max_lag_s > 0)
-            .then(|| self.replicas_within(max_lag_s * 1000 + 999))
-    }
+/// The number of followers that count; `None` if either setting turns the check off.
+pub(crate) fn good_replicas(server: &Server) -> Option<usize> {
+    let max_lag_s = server.config().tunables().max_replica_lag_s.get().unsigned_abs();
+    // Redis measures the lag in whole seconds.
+    (requires_replicas(server) && max_lag_s > 0)
+        .then(|| server.gate().replicas_within(max_lag_s * 1000 + 999))
+}
 
-    /// Whether this node has to refuse writes. A follower leaves that to its leader, and the target
-    /// of a live migration is a replica itself.
-    #[inline]
-    pub(crate) fn lacks_replicas(&self) -> bool {
-        let is_short = |count| (count as i64) < self.config().tunables().min_replicas.get();
-        (self.awaits_second_voter() || self.good_replicas().is_some_and(is_short))
-            && self.serves()
-            && !self.is_read_only()
-    }
+/// Whether this node has to refuse writes. A follower leaves that to its leader, and the target
+/// of a live migration is a replica itself.
+#[inline]
+pub(crate) fn lacks_replicas(server: &Server) -> bool {
+    let is_short = |count| (count as i64) < server.config().tunables().min_replicas.get();
+    (server.awaits_second_voter() || good_replicas(server).is_some_and(is_short))
+        && server.serves()
+        && !server.is_read_only()
+}
 
-    /// Whether this command has to be refused. EXEC is a write if one of its commands is.
-    #[cold]
-    pub(crate) fn lacks_replicas_for(
-        &self,
-        session: &Session,
-        entry: &CommandEntry,
-        args: Args<'_>,
-    ) -> bool {
-        let writes = |entry: &CommandEntry, args: Args<'_>| {
-            applies_to(session, entry) || self.scripts().declares_writes(entry, args)
-        };
-        let queue_writes = || {
-            let mut queue = session.multi().into_iter().flat_map(Multi::queue);
-            queue.any(|(entry, argv)| writes(entry, &argv))
-        };
-        // A command that has waited for a job is admitted again, but may have had an effect.
-        let has_begun = session.job().is_some() || session.running.migration.is_some();
-        (writes(entry, args) || entry.is(Trait::RunsTransaction) && queue_writes())
-            && !has_begun
-            && self.lacks_replicas()
-    }
+/// Whether this command has to be refused. EXEC is a write if one of its commands is.
+#[cold]
+pub(crate) fn lacks_replicas_for(
+    server: &Server,
+    session: &Session,
+    entry: &CommandEntry,
+    args: Args<'_>,
+) -> bool {
+    let writes = |entry: &CommandEntry, args: Args<'_>| {
+        applies_to(session, entry) || server.node.scripts.declares_writes(entry, args)
+    };
+    let queue_writes = || {
+        let mut queue = session.multi().into_iter().flat_map(Multi::queue);
+        queue.any(|(entry, argv)| writes(entry, &argv))
+    };
+    // A command that has waited for a job is admitted again, but may have had an effect.
+    let has_begun = session.job().is_some() || session.running.sent_keys.is_some();
+    (writes(entry, args) || entry.is(Trait::RunsTransaction) && queue_writes())
+        && !has_begun
+        && lacks_replicas(server)
+}
 
-    /// Warns at the start of a single server, whose configuration may come from a Redis primary.
-    pub(crate) fn warn_if_replicas_are_required(&self) {
-        if self.good_replicas().is_some() {
-            log::warn!(
-                "min-replicas-to-write is set, but a single server has no replicas, so it refuses \
-                 all writes; set it to 0 or run a cluster"
-            );
-        }
+/// Warns at the start of a single server, whose configuration may come from a Redis primary.
+pub(crate) fn warn_if_replicas_are_required(server: &Server) {
+    if good_replicas(server).is_some() {
+        log::warn!(
+            "min-replicas-to-write is set, but a single server has no replicas, so it refuses \
+             all writes; set it to 0 or run a cluster"
+        );
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::Server;
 use crate::base::clock::steady_ms;
 use crate::base::errors::OwnError;
+use crate::node::forward::login::{has_current_users, unverified_login};
 use crate::node::session::{Session, initial_protocol, protocol_number};
 use crate::state::clients::{Client, Peer, Transport};
 
@@ -16,7 +17,7 @@ impl Server {
     /// The whole reply to send before closing the connection, when it is refused: too many clients,
     /// or protected mode.
     pub fn connect(&self, peer: Peer) -> Result<Session, String> {
-        let session = self.register(self.node.clients.next_id(), peer)?;
+        let session = self.register(self.clients().next_id(), peer)?;
         self.node.stats.connected();
         Ok(session)
     }
@@ -37,7 +38,7 @@ impl Server {
     /// The whole reply to send before closing the connection.
     pub fn check_protected_mode(&self, peer: &Peer) -> Result<(), String> {
         let foreign = peer.transport == Transport::Tcp && !peer.loopback;
-        if foreign && self.node.config.protected_mode() && !self.node.acl.is_closed() {
+        if foreign && self.config().protected_mode() && !self.node.acl.is_closed() {
             self.node.stats.refused();
             return Err(protected_mode_reply());
         }
@@ -48,7 +49,7 @@ impl Server {
         let protocol = protocol_number(initial_protocol(peer.transport));
         let client =
             Arc::new(Client::new(id, peer, steady_ms(), protocol, self.node.acl.default()));
-        if !self.node.clients.add(&client, self.node.config.max_clients()) {
+        if !self.clients().add(&client, self.config().max_clients()) {
             self.node.stats.refused();
             return Err(OwnError::TooManyClients.reply());
         }
@@ -56,9 +57,9 @@ impl Server {
         let random = self.node.random.hash_one(id);
         let mut session = {
             let waiters = Arc::clone(&self.node.blocked);
-            Session::new(client, Arc::clone(&self.node.clients), waiters, random)
+            Session::new(client, Arc::clone(self.clients()), waiters, random)
         };
-        let unverified = if self.has_current_users() { None } else { self.unverified_login() };
+        let unverified = if has_current_users(self) { None } else { unverified_login(self) };
         self.check_protected_mode(session.peer())?;
         session.log_out(&self.node.acl);
         self.choose_service(&mut session);
@@ -72,7 +73,7 @@ impl Server {
     pub(crate) fn connect_remote(&self, id: u64, peer: Peer) -> Session {
         let node = &*self.node;
         let client = Arc::new(Client::new(id, peer, steady_ms(), 2, node.acl.default()));
-        let (clients, waiters) = (Arc::clone(&node.clients), Arc::clone(&node.blocked));
+        let (clients, waiters) = (Arc::clone(self.clients()), Arc::clone(&node.blocked));
         let mut session = Session::new(client, clients, waiters, node.random.hash_one(id));
         session.set_own_thread(true);
         session.forward.is_remote = true;

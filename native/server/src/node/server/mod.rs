@@ -3,9 +3,7 @@
 mod connect;
 pub(crate) mod permit;
 
-use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
@@ -17,13 +15,14 @@ use ferric_runtime::time;
 use crate::base::clock::wall_clock_us;
 use crate::base::listeners::Listeners;
 use crate::node::catalog;
-use crate::node::context::{Handler, HandlerTables};
+use crate::node::context::HandlerTable;
 use crate::node::discovery::Discovery;
 use crate::node::forward::router::Router;
 use crate::node::gate::Gates;
 use crate::node::observer::KeyspaceObserver;
 use crate::node::once::count::IdCount;
 use crate::node::opening::{Opening, Openings};
+use crate::node::seams::Seams;
 use crate::node::session::Session;
 use crate::state::acl::{Acl, CommandSet, File};
 use crate::state::archive::Archiving;
@@ -52,7 +51,7 @@ pub(crate) const LONG_SLICE: Duration = Duration::from_millis(50);
 
 /// An open store with its server state. Shared by all sessions.
 pub struct Server {
-    node: Arc<Node>,
+    pub(crate) node: Arc<Node>,
     engine: Arc<Engine>,
     opening: Opening,
     field_expiry: Arc<FieldExpiry>,
@@ -67,39 +66,36 @@ pub struct Server {
 /// The state that outlives the engine when a cluster node reopens its store; see
 /// [`crate::node::opening`].
 pub(crate) struct Node {
-    handlers: HandlerTables,
-    observer: Arc<KeyspaceObserver>,
-    openings: Openings,
+    pub(crate) seams: Seams,
+    pub(crate) observer: KeyspaceObserver,
+    pub(crate) openings: Openings,
     archiving: Option<Archiving>,
-    router: Router,
-    mesh: Arc<Mesh>,
-    watches: Arc<Watches>,
-    blocked: Arc<Blocked>,
+    pub(crate) router: Router,
+    pub(crate) mesh: Arc<Mesh>,
+    pub(crate) watches: Arc<Watches>,
+    pub(crate) blocked: Arc<Blocked>,
     acl: Arc<Acl>,
     disabled: Option<CommandSet>,
-    config: Arc<Config>,
     stats: Stats,
-    clients: Arc<Clients>,
-    pubsub: Arc<PubSub>,
     /// Where CONFIG REWRITE keeps settings.
-    settings: File,
-    catalog: catalog::State,
-    observation: Arc<Observation>,
+    pub(crate) settings: File,
+    pub(crate) catalog: catalog::State,
+    pub(crate) observation: Arc<Observation>,
     listeners: Listeners,
-    discovery: Discovery,
-    pause: Arc<Pause>,
-    gates: Gates,
-    scripts: Scripts,
-    migration: Arc<replicaof::State>,
-    tracking: Arc<Tracking>,
-    uncommitted: Arc<Uncommitted>,
+    pub(crate) discovery: Discovery,
+    pub(crate) pause: Arc<Pause>,
+    pub(crate) gates: Gates,
+    pub(crate) scripts: Scripts,
+    pub(crate) migration: Arc<replicaof::State>,
+    pub(crate) uncommitted: Arc<Uncommitted>,
     version: String,
     run_id: String,
-    /// The largest `used_memory` that has been seen, in bytes.
-    memory_peak: AtomicU64,
-    export_slots: Slots,
-    saves: JobStatus,
-    rewrites: JobStatus,
+    /// The largest `used_memory` that has been seen, in bytes. It is sampled once a second.
+    pub(crate) memory_peak: AtomicU64,
+    pub(crate) export_slots: Slots,
+    /// The runs of BGSAVE and of BGREWRITEAOF.
+    pub(crate) saves: JobStatus,
+    pub(crate) rewrites: JobStatus,
     started: Instant,
     started_us: u64,
     random: HashKeys,
@@ -107,28 +103,17 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn new(
-        observer: Arc<KeyspaceObserver>,
+        observer: KeyspaceObserver,
         acl: Arc<Acl>,
         disabled: Option<CommandSet>,
         (settings, startup): (File, File),
         archiving: Option<Archiving>,
-        handlers: HandlerTables,
+        seams: Seams,
     ) -> Node {
-        let KeyspaceObserver {
-            config,
-            clients,
-            watches,
-            blocked,
-            pubsub,
-            tracking,
-            mesh,
-            gates,
-            pause,
-            ..
-        } = KeyspaceObserver::clone(&observer);
-        let random = HashKeys::default();
+        let KeyspaceObserver { config, watches, blocked, mesh, gates, pause, .. } =
+            observer.clone();
         Node {
-            handlers,
+            seams,
             observer,
             openings: Openings::default(),
             archiving,
@@ -138,15 +123,11 @@ impl Node {
             scripts: Scripts::new(config.options().scripting, &mesh),
             observation: Arc::new(Observation::new(&mesh)),
             mesh,
-            config,
             acl,
             disabled,
             watches,
             blocked,
             stats: Stats::new(),
-            clients,
-            pubsub,
-            tracking,
             uncommitted: Arc::default(),
             settings,
             catalog: catalog::State::new(startup),
@@ -161,7 +142,7 @@ impl Node {
             rewrites: JobStatus::default(),
             started: time::now(),
             started_us: wall_clock_us(),
-            random,
+            random: HashKeys::default(),
         }
     }
 }
@@ -193,51 +174,18 @@ impl Server {
 
     /// The handlers that a session's commands run.
     #[inline]
-    pub(crate) fn handlers(&self, session: &Session) -> &'static [Option<Handler>] {
-        let HandlerTables { store, sentinel } = self.node.handlers;
-        if session.service.is_sentinel() { sentinel } else { store }
+    pub(crate) fn handlers(&self, session: &Session) -> HandlerTable {
+        session.handlers.unwrap_or(self.node.seams.handlers)
     }
 
     pub(crate) fn archiving(&self) -> Option<&Archiving> {
         self.node.archiving.as_ref()
     }
 
-    pub(crate) fn openings(&self) -> &Openings {
-        &self.node.openings
-    }
-
-    pub(crate) fn observer(&self) -> &Arc<KeyspaceObserver> {
-        &self.node.observer
-    }
-
+    /// What this node knows of the cluster's groups.
     #[inline]
-    pub(crate) fn router(&self) -> &Router {
-        &self.node.router
-    }
-
-    pub(crate) fn mesh(&self) -> &Mesh {
-        &self.node.mesh
-    }
-
-    #[inline]
-    pub(crate) fn groups(&self) -> &Groups {
+    pub fn groups(&self) -> &Groups {
         &self.node.observer.groups
-    }
-
-    pub(crate) fn gates(&self) -> &Gates {
-        &self.node.gates
-    }
-
-    pub(crate) fn catalog(&self) -> &catalog::State {
-        &self.node.catalog
-    }
-
-    pub(crate) fn migration(&self) -> &Arc<replicaof::State> {
-        &self.node.migration
-    }
-
-    pub(crate) fn settings_file(&self) -> &File {
-        &self.node.settings
     }
 
     /// Loads the function libraries from the store.
@@ -247,16 +195,6 @@ impl Server {
             let way = "FERRICSTORE_SCRIPTING=off starts without them";
             OpenError::Config(format!("cannot load the function libraries ({way}): {why}"))
         })
-    }
-
-    /// The file where CONFIG REWRITE keeps settings.
-    pub(crate) fn settings_path(&self) -> &Path {
-        self.node.settings.path()
-    }
-
-    /// Saves the configuration changes for the next start.
-    pub(crate) fn save_settings(&self) -> std::io::Result<()> {
-        self.node.settings.write(self.node.config.changes().as_bytes())
     }
 
     /// The engine.
@@ -276,36 +214,12 @@ impl Server {
 
     /// The newest `count` entries of the slow log.
     pub fn slow_commands(&self, count: usize) -> Vec<Arc<SlowLogEntry>> {
-        self.observation().slowlog.newest(count)
+        self.node.observation.slowlog.newest(count)
     }
 
     /// The users.
     pub(crate) fn acl(&self) -> &Arc<Acl> {
         &self.node.acl
-    }
-
-    pub(crate) fn export_slots(&self) -> &Slots {
-        &self.node.export_slots
-    }
-
-    /// The runs of BGSAVE.
-    pub(crate) fn saves(&self) -> &JobStatus {
-        &self.node.saves
-    }
-
-    /// The runs of BGREWRITEAOF.
-    pub(crate) fn rewrites(&self) -> &JobStatus {
-        &self.node.rewrites
-    }
-
-    /// The keys that clients watch.
-    pub(crate) fn watches(&self) -> &Arc<Watches> {
-        &self.node.watches
-    }
-
-    /// The clients that wait for a key.
-    pub(crate) fn blocked(&self) -> &Arc<Blocked> {
-        &self.node.blocked
     }
 
     /// Number of shards of the key space.
@@ -317,13 +231,13 @@ impl Server {
     /// Number of databases.
     #[inline]
     pub fn databases(&self) -> u16 {
-        self.node.config.databases()
+        self.node.observer.config.databases()
     }
 
     /// The configuration.
     #[inline]
     pub fn config(&self) -> &Config {
-        &self.node.config
+        &self.node.observer.config
     }
 
     /// The counters.
@@ -339,12 +253,7 @@ impl Server {
 
     /// The Pub/Sub subscriptions.
     pub fn pubsub(&self) -> &Arc<PubSub> {
-        &self.node.pubsub
-    }
-
-    /// The slow log, latency monitor, hot keys and monitors.
-    pub(crate) fn observation(&self) -> &Arc<Observation> {
-        &self.node.observation
+        &self.node.observer.pubsub
     }
 
     /// The connection to the listeners, for changing TLS parameters.
@@ -352,34 +261,14 @@ impl Server {
         &self.node.listeners
     }
 
-    /// The state of the Cluster and Sentinel ports.
-    pub(crate) fn discovery(&self) -> &Discovery {
-        &self.node.discovery
-    }
-
-    /// The state of CLIENT PAUSE.
-    #[inline]
-    pub(crate) fn pause(&self) -> &Arc<Pause> {
-        &self.node.pause
-    }
-
-    /// The cached scripts and function libraries.
-    pub(crate) fn scripts(&self) -> &Scripts {
-        &self.node.scripts
-    }
-
     /// The keys that clients track for client-side caching.
     pub fn tracking(&self) -> &Arc<Tracking> {
-        &self.node.tracking
-    }
-
-    pub(crate) fn uncommitted(&self) -> &Arc<Uncommitted> {
-        &self.node.uncommitted
+        &self.node.observer.tracking
     }
 
     /// The connected clients.
     pub fn clients(&self) -> &Arc<Clients> {
-        &self.node.clients
+        &self.node.observer.clients
     }
 
     /// FerricStore's version.
@@ -392,11 +281,6 @@ impl Server {
         &self.node.run_id
     }
 
-    /// The largest `used_memory` that has been seen, `now` included. It is sampled once a second.
-    pub(crate) fn memory_peak(&self, now: u64) -> u64 {
-        self.node.memory_peak.fetch_max(now, Relaxed).max(now)
-    }
-
     /// When the server was started.
     pub fn started(&self) -> Instant {
         self.node.started
@@ -407,18 +291,13 @@ impl Server {
         self.node.started_us
     }
 
-    pub(crate) fn feed(&self) -> &Feed {
-        &self.observer().feed
+    pub(crate) fn feed(&self) -> &Arc<Feed> {
+        &self.node.observer.feed
     }
 
-    /// How many times log retention has been dropped for a named consumer of the change feed.
-    pub fn feed_dropped_consumers(&self) -> u64 {
-        self.feed().losses.dropped()
-    }
-
-    /// Reads of the change feed that have failed because their cursor had expired.
-    pub fn feed_expired_cursors(&self) -> u64 {
-        self.feed().losses.expired()
+    /// This node's name. Empty on a single server.
+    pub fn node_name(&self) -> &str {
+        self.config().options().node.as_deref().unwrap_or_default()
     }
 }
 

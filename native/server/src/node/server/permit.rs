@@ -1,7 +1,7 @@
 //! Whether a session may run a command: disabled commands, ACL rules and a read-only store.
 
 use ferric_commands::Args;
-use ferric_commands::table::{CommandEntry, Flag, lookup, named_by};
+use ferric_commands::table::{CommandEntry, Flag, Trait, lookup, named_by};
 
 use super::Server;
 use crate::node::session::Session;
@@ -74,10 +74,5 @@ impl Server {
 
 /// Whether a write is refused while the store is read-only.
 pub(crate) fn refuses(session: &Session, entry: &CommandEntry) -> bool {
-    !session.is_source && !is_store_command(entry)
-}
-
-/// Whether a command is a `FERRICSTORE.*` command, such as those for change feed consumers.
-pub(crate) fn is_store_command(entry: &CommandEntry) -> bool {
-    entry.full_name.starts_with("ferricstore.")
+    session.source.is_none() && !entry.is(Trait::ManagesStore)
 }

@@ -1,4 +1,4 @@
-//! A session's read barrier on a cluster node, and its wait for a search index.
+//! A session's read barrier on a cluster node, and its wait for a feature.
 
 use crate::base::job::Job;
 
@@ -9,8 +9,8 @@ pub(crate) struct Freshness {
     /// The leader has answered the client since its last barrier. Even with bounded staleness, the
     /// client must not see an older state than that.
     pub(crate) is_ahead: bool,
-    /// Ends when a search index has caught up.
-    pub(crate) indexer: Option<Job>,
+    /// Ends when what has delayed the command is over.
+    pub(crate) delay: Option<Job>,
 }
 
 pub(crate) struct Barrier {
@@ -22,10 +22,10 @@ pub(crate) struct Barrier {
 }
 
 impl Freshness {
-    /// The barrier or index that the session waits for.
+    /// The barrier or delay that the session waits for.
     pub(crate) fn awaited(&self) -> Option<&Job> {
         let barrier = self.barrier.iter().map(|it| &it.job);
-        barrier.chain(&self.indexer).find(|job| job.outcome().is_none())
+        barrier.chain(&self.delay).find(|job| job.outcome().is_none())
     }
 
     #[inline]

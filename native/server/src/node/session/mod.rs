@@ -15,6 +15,7 @@ use ferric_resp::{ArgSlices, Decoder, Protocol};
 
 use crate::base::seeds::Seeds;
 use crate::node::catalog::changes::Undo;
+use crate::node::context::HandlerTable;
 use crate::node::discovery::Service;
 use crate::node::forward::round::Forward;
 use crate::state::acl::Acl;
@@ -23,7 +24,7 @@ use crate::state::blocked::{Blocked, Waiter};
 use crate::state::clients::{Client, Clients, Identity, Peer, Transport};
 use crate::state::export::ExportState;
 use crate::state::pubsub::Subscriptions;
-use crate::state::replicaof::Work;
+use crate::state::replicaof::SourceSession;
 use crate::state::scripts::Libraries;
 use crate::state::statistics::monitors::MonitorGuard;
 use crate::state::tracking::TrackingGuard;
@@ -66,7 +67,7 @@ pub struct Session {
     is_readonly: bool,
     closing: bool,
     /// See [`Session::set_own_thread`].
-    own_thread: bool,
+    pub(crate) own_thread: bool,
     /// See [`Session::set_http`].
     pub(crate) max_exec_reply: usize,
     seeds: Seeds,
@@ -95,12 +96,10 @@ pub struct Session {
     changed_key: Option<Box<[u8]>>,
     /// The client replays a log; see `commands/replay`.
     pub(crate) replay: Option<ExpiryHold>,
-    /// The session applies a migration's commands, which are in `source_work`; see
-    /// [`crate::features::replicaof`].
-    pub(crate) is_source: bool,
-    /// The RedisJSON version of the migration's source.
-    pub(crate) source_json_version: Option<u32>,
-    pub(crate) source_work: Option<Box<Work>>,
+    /// Set if the session applies a migration's commands; see [`crate::features::replicaof`].
+    pub(crate) source: Option<Box<SourceSession>>,
+    /// Replaces the server's handlers.
+    pub(crate) handlers: Option<HandlerTable>,
     /// The client asked for the script debugger, so its scripts must not take effect.
     pub(crate) debugs_scripts: bool,
     pub(crate) service: Service,
@@ -162,9 +161,8 @@ impl Session {
             resumed: None,
             changed_key: None,
             replay: None,
-            is_source: false,
-            source_json_version: None,
-            source_work: None,
+            source: None,
+            handlers: None,
             debugs_scripts: false,
             service: Default::default(),
             group: None,
@@ -182,11 +180,6 @@ impl Session {
     /// take a few milliseconds on it.
     pub fn set_own_thread(&mut self, own_thread: bool) {
         self.own_thread = own_thread;
-    }
-
-    /// See `set_own_thread`.
-    pub(crate) fn has_own_thread(&self) -> bool {
-        self.own_thread
     }
 
     /// Marks the session of an HTTP connection. `timeout` does not end it, because HTTP has its own
@@ -309,16 +302,6 @@ impl Session {
     /// Sets CLIENT NO-EVICT, which exempts the client from eviction by `maxmemory-clients`.
     pub fn set_no_evict(&mut self, on: bool) {
         self.client.no_evict.store(on, Relaxed);
-    }
-
-    /// Sets whether replies are sent.
-    pub fn set_reply_mode(&mut self, mode: ReplyMode) {
-        self.reply_mode = mode;
-    }
-
-    /// The CLIENT REPLY mode.
-    pub fn reply_mode(&self) -> ReplyMode {
-        self.reply_mode
     }
 
     /// Restores the connection's initial state (RESET): RESP2, database 0, no name, and not

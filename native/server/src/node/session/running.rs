@@ -36,7 +36,7 @@ pub(crate) struct Running {
     /// The frames that the change feed has asked the archive for.
     pub(crate) fetch: Option<Fetch>,
     /// The keys that MIGRATE has sent away.
-    pub(crate) migration: Option<Box<Migration>>,
+    pub(crate) sent_keys: Option<Box<Migration>>,
     /// The export to a file that the command waits for.
     pub(crate) export: Option<Transfer>,
     /// Set by ONCE around a blocking command.
@@ -63,7 +63,7 @@ pub(crate) struct Running {
     pub(crate) deadline_ms: Option<u64>,
     /// When that wait began, which determines its queue position; otherwise 0.
     pub(crate) since_us: u64,
-    /// The command has waited for a search index before its admission.
+    /// The command has waited for a write limit before its admission.
     pub(crate) was_delayed: bool,
     /// Set by a command that needs the transport to act.
     pub(crate) control: Option<Control>,

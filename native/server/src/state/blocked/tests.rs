@@ -60,7 +60,7 @@ fn clients_are_served_in_the_order_in_which_they_came() {
     let mut fixture = Fixture::new();
     let mut waiting: Vec<Waiting> =
         (0..3).map(|_| Waiting::with(&fixture, "BLPOP a b 0")).collect();
-    assert_eq!(fixture.server.blocked().len(), 3);
+    assert_eq!(fixture.server.node.blocked.len(), 3);
     assert_eq!(fixture.run("RPUSH b 1 2"), ":2\r\n");
     // The waiters were served before any other command could see the elements.
     assert_eq!(fixture.run("EXISTS a b"), ":0\r\n");
@@ -70,7 +70,7 @@ fn clients_are_served_in_the_order_in_which_they_came() {
     assert_eq!(waiting[2].reply(&fixture), "");
     fixture.run("LPUSH a 3");
     assert_eq!(waiting[2].reply(&fixture), "*2\r\n$1\r\na\r\n$1\r\n3\r\n");
-    assert_eq!(fixture.server.blocked().len(), 0);
+    assert_eq!(fixture.server.node.blocked.len(), 0);
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn a_wait_ends_on_timeout_unblock_or_disconnect() {
     assert_eq!(ended.reply(&fixture), "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n");
     assert_eq!(fixture.run(&format!("CLIENT UNBLOCK {id}")), ":0\r\n");
     drop(Waiting::with(&fixture, "BLPOP l 0"));
-    assert_eq!(fixture.server.blocked().len(), 0);
+    assert_eq!(fixture.server.node.blocked.len(), 0);
     fixture.run("RPUSH l 1");
     assert_eq!(fixture.run("LLEN l"), ":1\r\n");
 }

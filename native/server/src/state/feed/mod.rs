@@ -15,7 +15,6 @@ pub(crate) mod splits;
 
 use std::sync::Arc;
 
-use ferric_resp::Encoder;
 use ferric_runtime::sync::Mutex;
 
 pub(crate) use archive::Fetch;
@@ -25,14 +24,8 @@ pub(crate) use archive::Fetch;
 pub(crate) struct Feed {
     pub(crate) leases: Mutex<retention::Leases>,
     pub(crate) sleepers: Arc<sleepers::Sleepers>,
-    pub(crate) archive: Arc<archive::Fetcher>,
+    pub(crate) downloads: Mutex<archive::Queue>,
+    pub(crate) archived: archive::Cache,
     pub(crate) losses: losses::Losses,
     pub(crate) backlog: backlog::Backlog,
-}
-
-/// The reply to FERRICSTORE.CHANGES after a timeout.
-pub(crate) fn reply_without_events(reply: &mut Encoder, cursor: &[u8]) {
-    reply.array(2);
-    reply.bulk(cursor);
-    reply.array(0);
 }

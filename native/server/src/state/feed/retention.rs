@@ -63,7 +63,7 @@ impl Feed {
 
     /// See [`ferric_engine::Observer::needs_log_from`].
     pub(crate) fn needs_log_from(&self, access: &mut Access<'_>, config: &Config) -> Option<Lsn> {
-        self.archive.release_unused();
+        self.archived.release_unused();
         let (stored, pins) = match (
             retry_until_loaded(access, read_lease),
             retry_until_loaded(access, consumers::read),

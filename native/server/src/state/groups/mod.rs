@@ -15,12 +15,13 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use ferric_commands::notifications::Post;
 use ferric_commands::slot::slot_of;
 use ferric_runtime::sync::Mutex;
-use ferric_sharding::{Knowledge, SlotSet, SlotSizes};
+use ferric_sharding::{Knowledge, Map, SlotSet, SlotSizes};
 
 use routes::Routes;
-use violations::Violations;
+use violations::{ViolationReport, Violations};
 
-pub(crate) struct Groups {
+/// A node's knowledge of the groups.
+pub struct Groups {
     /// Rebuilt from `sources` whenever they change.
     pub(crate) routes: ArcSwap<Routes>,
     pub(crate) sources: Mutex<Sources>,
@@ -122,5 +123,36 @@ impl Groups {
             None => post.channel.starts_with(b"__keyevent@").then_some(post.message),
         };
         key.is_some_and(|key| !routes.record.slots.contains(slot_of(key)))
+    }
+
+    /// What this node knows of the groups. Empty until the first split is planned.
+    pub fn group_map(&self) -> Map {
+        self.routes.load().map.clone()
+    }
+
+    /// Whether a split has ever been planned.
+    pub fn has_groups(&self) -> bool {
+        !self.routes.load().encoded.is_empty()
+    }
+
+    /// Whether the cluster has several groups, or this node belongs to a new one.
+    pub fn is_sharded(&self) -> bool {
+        self.routes.load().is_sharded
+    }
+
+    /// Why this node serves nothing, if it belongs to a group whose data it lacks.
+    pub fn group_loss(&self) -> Option<String> {
+        self.routes.load().loss()
+    }
+
+    /// Whether the map gives this slot to another group.
+    pub(crate) fn is_foreign_slot(&self, slot: u16) -> bool {
+        let routes = self.routes.load();
+        routes.is_foreign(routes.owners.of(slot))
+    }
+
+    /// How many commands this node has executed or refused that a split refuses, and their kinds.
+    pub fn slot_violations(&self) -> (u64, Vec<ViolationReport>) {
+        (self.violations.total(), self.violations.report())
     }
 }

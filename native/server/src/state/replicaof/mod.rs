@@ -88,7 +88,15 @@ pub(crate) fn shown(bytes: &[u8]) -> String {
     text.trim_end().replace(char::is_control, "?")
 }
 
-/// The input and outcome of the next EXEC in the source's session.
+/// The state of the session that applies the source's commands.
+#[derive(Default)]
+pub(crate) struct SourceSession {
+    /// The source's version of RedisJSON.
+    pub(crate) json_version: Option<u32>,
+    pub(crate) work: Option<Work>,
+}
+
+/// The input and outcome of the next transaction in the source's session.
 pub(crate) struct Work {
     pub(crate) commands: Multi,
     pub(crate) range: Range<usize>,

@@ -40,7 +40,7 @@ impl Building {
 }
 
 /// Writers lock this under their shard's lock, so nothing may be locked or awaited under it.
-pub(super) struct Backlog {
+pub(crate) struct Backlog {
     /// The keys by the number of their last change, so that documents are added in write order.
     order: BTreeMap<u64, Arc<[u8]>>,
     numbers: HashMap<Arc<[u8]>, u64>,
@@ -63,7 +63,7 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub(super) fn new() -> Backlog {
+    pub(crate) fn new() -> Backlog {
         Backlog {
             order: BTreeMap::new(),
             numbers: HashMap::default(),
@@ -79,7 +79,7 @@ impl Backlog {
         }
     }
 
-    pub(super) fn add(&mut self, key: &[u8]) {
+    pub(crate) fn add(&mut self, key: &[u8]) {
         self.changes += 1;
         self.last_changes[bucket_of(key)] = self.changes;
         let known = self.numbers.get(key).and_then(|number| self.order.remove(number));
@@ -95,7 +95,7 @@ impl Backlog {
     }
 
     /// Removes and returns the `count` oldest keys.
-    pub(super) fn take(&mut self, count: usize) -> Vec<Arc<[u8]>> {
+    pub(crate) fn take(&mut self, count: usize) -> Vec<Arc<[u8]>> {
         let oldest = std::iter::from_fn(|| self.order.pop_first()).take(count);
         let keys: Vec<_> = oldest.map(|(_, key)| key).collect();
         for key in &keys {
@@ -109,7 +109,7 @@ impl Backlog {
         keys
     }
 
-    pub(super) fn keys(&self) -> impl Iterator<Item = &Arc<[u8]>> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Arc<[u8]>> {
         self.order.values()
     }
 
@@ -118,16 +118,16 @@ impl Backlog {
         self.changes > changes && keys.iter().any(|it| self.last_changes[bucket_of(it)] > changes)
     }
 
-    pub(super) fn contains(&self, key: &[u8]) -> bool {
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
         self.numbers.contains_key(key)
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.order.len()
     }
 
     /// Whether writers should wait. The indexer takes no keys while it loads a file.
-    pub(super) fn is_long(&self) -> bool {
+    pub(crate) fn is_long(&self) -> bool {
         let max_keys = if self.is_held { MAX_HELD_KEYS } else { MAX_THROTTLE_KEYS };
         (self.is_outpacing || self.len() >= self.fitting_keys.clamp(MIN_THROTTLE_KEYS, max_keys))
             && self.building != Some(Building::Loading)
@@ -139,7 +139,7 @@ impl Backlog {
     }
 
     /// Notes that the indexer waits for a query, for which writers need not wait as well.
-    pub(super) fn note_held(&mut self) {
+    pub(crate) fn note_held(&mut self) {
         self.is_held = true;
     }
 
@@ -152,7 +152,7 @@ impl Backlog {
         self.changes
     }
 
-    pub(super) fn taken(&self) -> u64 {
+    pub(crate) fn taken(&self) -> u64 {
         self.taken
     }
 
@@ -168,16 +168,16 @@ impl Backlog {
         };
     }
 
-    pub(super) fn scan_requests(&self) -> u64 {
+    pub(crate) fn scan_requests(&self) -> u64 {
         self.scan_requests
     }
 
-    pub(super) fn building(&self) -> Option<Building> {
+    pub(crate) fn building(&self) -> Option<Building> {
         self.building
     }
 
     /// Reports the state of the build that began after `scan_requests`, unless that is void.
-    pub(super) fn report(&mut self, scan_requests: u64, building: Option<Building>) {
+    pub(crate) fn report(&mut self, scan_requests: u64, building: Option<Building>) {
         if scan_requests == self.scan_requests {
             self.building = building;
         }

@@ -111,7 +111,7 @@ impl Cursors {
     }
 
     /// Ends the cursors that are idle, or whose index is gone.
-    pub(super) fn remove_unused(&self, exists: impl Fn(u64) -> bool) {
+    pub(crate) fn remove_unused(&self, exists: impl Fn(u64) -> bool) {
         let is_used = |it: &Cursor| time::since(it.used) < it.max_idle() && exists(it.owner.index);
         self.0.lock().retain(|_, cursor| is_used(cursor));
     }

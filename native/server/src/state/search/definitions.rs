@@ -143,7 +143,7 @@ fn fault_of(error: ReadError) -> Fault {
 }
 
 /// The version of the definitions. Usually takes no lock.
-pub(super) fn version(access: &mut Access<'_>) -> Result<u64, Fault> {
+pub(crate) fn version(access: &mut Access<'_>) -> Result<u64, Fault> {
     let version = access.read(&access.reserved_key(KEY), false, |entry| {
         entry.map_or(Some(NO_VERSION), |entry| take_u64(&mut &*entry.image()))
     });

@@ -28,7 +28,7 @@ const MAX_LOCKED_COPY_BYTES: usize = 64 << 10;
 const SMALL_HASH_BYTES: usize = 1 << 10;
 
 /// Begins to read on a thread that may block, at `now_ms` or the store's later time.
-pub(super) fn enter(engine: &Engine, now_ms: u64) -> Access<'_> {
+pub(crate) fn enter(engine: &Engine, now_ms: u64) -> Access<'_> {
     let mut access = engine.enter(now_ms.max(engine.clock_ms()));
     access.set_blocking(true);
     access.set_lock_timeout(SHARD_TIMEOUT);
@@ -68,7 +68,7 @@ pub(super) fn retry_while_locked<T>(
 }
 
 /// Waits until the writes that have begun are complete, and returns the number of keys in `db`.
-pub(super) fn wait_for_writers(engine: &Engine, db: u16) -> Result<u64, Fault> {
+pub(crate) fn wait_for_writers(engine: &Engine, db: u16) -> Result<u64, Fault> {
     let mut access = engine.enter(engine.clock_ms());
     access.set_lock_timeout(SHARD_TIMEOUT * MAX_LOCK_ATTEMPTS);
     Ok(access.try_len(db)?)
@@ -120,7 +120,7 @@ impl Fields {
         fields
     }
 
-    pub(super) fn add<'n>(&mut self, more: impl IntoIterator<Item = &'n [u8]>) {
+    pub(crate) fn add<'n>(&mut self, more: impl IntoIterator<Item = &'n [u8]>) {
         if let Fields::Named(names) = self {
             names.extend(more.into_iter().map(Box::from));
             names.sort_unstable();
@@ -141,9 +141,9 @@ pub(super) enum Taken {
 /// A key's shard is always locked. A writer adds all its keys to the backlog before it unlocks, so
 /// the backlog is complete for every write that a reader has seen.
 pub(super) struct Reader<'a> {
-    pub(super) db: u16,
+    pub(crate) db: u16,
     pub(super) shards: u16,
-    pub(super) key_type: KeyType,
+    pub(crate) key_type: KeyType,
     /// Whether a read counts as a use of the key.
     pub(super) touches: bool,
     /// See [`retry_while_locked`].
@@ -161,7 +161,7 @@ impl Reader<'_> {
 
     /// The values that the first of `names`, and up to `max_keys` in all, have at one instant. A
     /// key that is missing or of another type has none. The other names are read ahead.
-    pub(super) fn read(
+    pub(crate) fn read(
         &mut self,
         access: &mut Access<'_>,
         names: &[Arc<[u8]>],
@@ -430,7 +430,7 @@ fn copy_fields<'n, 'v>(
 }
 
 /// The type tag of the values that an index covers.
-pub(super) fn kind_of(key_type: KeyType) -> u8 {
+pub(crate) fn kind_of(key_type: KeyType) -> u8 {
     match key_type {
         KeyType::Hash => Hash::KIND as u8,
         KeyType::Json => Document::KIND as u8,

@@ -19,7 +19,7 @@ use super::documents::{Fields, Reader, Value};
 use super::memory::Memory;
 
 /// Keys that are read between two checks of the time, and fetched from disk together.
-pub(super) const BATCH_KEYS: usize = 256;
+pub(crate) const BATCH_KEYS: usize = 256;
 /// How far the clock may be set back before expired keys are looked for again. The engine's time
 /// stands still for this long.
 const CLOCK_TOLERANCE_MS: u64 = 1000;
@@ -34,28 +34,28 @@ pub(crate) struct LiveIndex {
     pub(crate) db: u16,
     pub(crate) name: Vec<u8>,
     pub(crate) definition: Arc<Definition>,
-    pub(super) backlog: Mutex<Backlog>,
+    pub(crate) backlog: Mutex<Backlog>,
     /// Locked before shards, except by a transaction, which gives up after a timeout.
-    pub(super) contents: RwLock<Contents>,
+    pub(crate) contents: RwLock<Contents>,
     /// The number of transactions that wait for the contents.
     pub(super) transactions: AtomicUsize,
-    pub(super) memory: Arc<Memory>,
+    pub(crate) memory: Arc<Memory>,
     /// This index's part of `memory`.
     bytes: AtomicUsize,
 }
 
-pub(super) struct Contents {
-    pub(super) index: Index,
+pub(crate) struct Contents {
+    pub(crate) index: Index,
     /// If the index equals a state of the database: the number of changes in that state.
-    pub(super) consistent_at: Option<u64>,
+    pub(crate) consistent_at: Option<u64>,
     /// The log position that the documents depend on, and the absence of others.
-    pub(super) depends_on: Lsn,
+    pub(crate) depends_on: Lsn,
     /// The latest time at which keys may have been left out as expired.
-    pub(super) judged_ms: u64,
+    pub(crate) judged_ms: u64,
     /// The version of the documents that have been read since the last scan began.
-    pub(super) scan_version: u64,
+    pub(crate) scan_version: u64,
     /// Counts the modifications, to tell whether the saved copy is current.
-    pub(super) revision: u64,
+    pub(crate) revision: u64,
     /// Set during a modification, and therefore after a panic in one.
     is_torn: bool,
     /// Documents have been left out for lack of memory.
@@ -64,14 +64,14 @@ pub(super) struct Contents {
 
 impl Contents {
     /// Modifies the index.
-    pub(super) fn modify<R>(&mut self, change: impl FnOnce(&mut Index) -> R) -> R {
+    pub(crate) fn modify<R>(&mut self, change: impl FnOnce(&mut Index) -> R) -> R {
         let was_torn = std::mem::replace(&mut self.is_torn, true);
         let result = change(&mut self.index);
         (self.is_torn, self.revision) = (was_torn, self.revision + 1);
         result
     }
 
-    pub(super) fn has_due(&self, now_ms: u64) -> bool {
+    pub(crate) fn has_due(&self, now_ms: u64) -> bool {
         self.index.due(now_ms).next().is_some()
     }
 
@@ -83,7 +83,7 @@ impl Contents {
     }
 
     /// Whether only a scan can make the index right.
-    pub(super) fn needs_scan(&self, engine: &Engine) -> bool {
+    pub(crate) fn needs_scan(&self, engine: &Engine) -> bool {
         self.is_torn
             || self.is_incomplete
             || engine.clock_ms() + CLOCK_TOLERANCE_MS < self.judged_ms
@@ -91,7 +91,7 @@ impl Contents {
 }
 
 impl LiveIndex {
-    pub(super) fn new(
+    pub(crate) fn new(
         stored: &StoredIndex,
         definition: Arc<Definition>,
         memory: &Arc<Memory>,
@@ -166,7 +166,7 @@ impl LiveIndex {
     }
 
     /// Locks the contents for background work, unless that would make queries wait for long.
-    pub(super) fn try_write(&self) -> Option<RwLockWriteGuard<'_, Contents>> {
+    pub(crate) fn try_write(&self) -> Option<RwLockWriteGuard<'_, Contents>> {
         self.contents.try_write_for(BACKGROUND_TIMEOUT)
     }
 
@@ -185,7 +185,7 @@ impl LiveIndex {
     }
 
     /// Requests a scan if [`Contents::needs_scan`].
-    pub(super) fn scan_if_needed(&self, contents: &mut Contents, engine: &Engine) {
+    pub(crate) fn scan_if_needed(&self, contents: &mut Contents, engine: &Engine) {
         // A paused scan starts again once it has memory.
         let is_paused = || matches!(self.building(), Some(Building::OutOfMemory(_)));
         if !contents.needs_scan(engine) || !contents.is_torn && is_paused() {
@@ -199,7 +199,7 @@ impl LiveIndex {
         self.backlog.lock().request_scan();
     }
 
-    pub(super) fn note_memory(&self, contents: &Contents, engine: &Engine) {
+    pub(crate) fn note_memory(&self, contents: &Contents, engine: &Engine) {
         let bytes = contents.index.memory_bytes();
         self.memory.replace(self.bytes.swap(bytes, Relaxed), bytes);
         self.memory.publish(engine);
@@ -216,7 +216,7 @@ impl LiveIndex {
     ///
     /// # Errors
     /// A key cannot be read now. It is at the end of the backlog then.
-    pub(super) fn update(
+    pub(crate) fn update(
         &self,
         contents: &mut Contents,
         engine: &Engine,

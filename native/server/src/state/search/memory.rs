@@ -35,18 +35,18 @@ impl Memory {
     }
 
     /// Notes that an index has changed its size.
-    pub(super) fn replace(&self, old_bytes: usize, new_bytes: usize) {
+    pub(crate) fn replace(&self, old_bytes: usize, new_bytes: usize) {
         self.index_bytes.fetch_add(difference(old_bytes, new_bytes), Relaxed);
     }
 
     /// Makes the current size count for the store's caches and for writes.
-    pub(super) fn publish(&self, engine: &Engine) {
+    pub(crate) fn publish(&self, engine: &Engine) {
         engine.set_external_memory(self.bytes());
         self.is_full.store(self.index_bytes.load(Relaxed) >= write_limit(engine), Relaxed);
     }
 
     /// The bytes for which documents may still be added.
-    pub(super) fn headroom(&self, engine: &Engine) -> usize {
+    pub(crate) fn headroom(&self, engine: &Engine) -> usize {
         let left = hard_limit(engine).saturating_sub(self.index_bytes.load(Relaxed));
         usize::try_from(left).unwrap_or(usize::MAX)
     }
@@ -65,7 +65,7 @@ pub(super) struct Charge {
 }
 
 impl Charge {
-    pub(super) fn new(memory: &Arc<Memory>) -> Charge {
+    pub(crate) fn new(memory: &Arc<Memory>) -> Charge {
         Charge { memory: Arc::clone(memory), bytes: AtomicUsize::new(0) }
     }
 

@@ -1,17 +1,15 @@
 //! Search indexes.
 //!
 //! Only their [definitions] are logged. Each node derives the indexes from its own keys: a write
-//! adds its key to a [backlog], which the [indexer] and queries work off, so a query's [view] is
-//! never behind. A [saved] copy shortens the [build] after a restart.
+//! adds its key to a [backlog], which the indexer and queries work off, so a query's [view] is
+//! never behind. A [saved] copy shortens the build after a restart.
 
 mod backlog;
-mod build;
 pub(crate) mod cursors;
 pub(crate) mod definitions;
 pub(crate) mod documents;
 mod eviction;
 pub(crate) mod index;
-mod indexer;
 pub(crate) mod memory;
 pub(crate) mod merged;
 pub(crate) mod query;
@@ -36,7 +34,6 @@ pub(crate) use backlog::Building;
 use cursors::Cursors;
 use documents::retry_until_loaded;
 use index::{BATCH_KEYS, LiveIndex};
-use indexer::Indexer;
 use memory::{Charge, Memory};
 use registry::Registry;
 use saved::Directory;
@@ -45,7 +42,7 @@ use waiters::{Awaited, Waiters};
 use crate::base::job::Job;
 
 /// The length of a backlog at which a writer wakes the indexer.
-const WAKE_KEYS: usize = BATCH_KEYS;
+pub(crate) const WAKE_KEYS: usize = BATCH_KEYS;
 /// How long the indexer waits for the shard of the definitions.
 const RELOAD_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -56,13 +53,17 @@ pub(crate) const OUT_OF_MEMORY: &str = "OOM search indexes have reached half of 
 const UNCOMMITTED: Fault =
     Fault::error("ERR an index cannot be used in the transaction that creates or alters it");
 
+/// The body of the indexer's thread, which returns when the store closes.
+pub(crate) type RunIndexer = fn(&Search) -> SaveIndexes;
+pub(crate) type SaveIndexes = Box<dyn FnOnce(&Search, &Engine) + Send>;
+
 /// The indexes of one opening of the store.
+#[derive(Default)]
 pub(crate) struct Search {
     /// Whether there is any index. Without one, a write reads nothing else.
     is_active: AtomicBool,
-    /// See [`Registry::first_bytes`].
-    first_bytes: [AtomicBool; 256],
-    registry: ArcSwap<Registry>,
+    first_bytes: FirstBytes,
+    pub(crate) registry: ArcSwap<Registry>,
     /// The stored definitions may differ from the registry.
     is_outdated: AtomicBool,
     /// Some backlog is so long that writers have to wait.
@@ -75,11 +76,11 @@ pub(crate) struct Search {
     /// The first eviction has been logged.
     has_evicted: AtomicBool,
     cursors: Cursors,
-    waiters: Waiters,
+    pub(crate) waiters: Waiters,
     scans: AtomicU64,
     store: OnceLock<Store>,
     /// The indexer, from the first index on.
-    thread: Mutex<Option<JoinHandle<Indexer>>>,
+    thread: Mutex<Option<JoinHandle<SaveIndexes>>>,
     is_woken: Mutex<bool>,
     woken: Condvar,
 }
@@ -89,38 +90,31 @@ struct Store {
     engine: Weak<Engine>,
     reserved_space: u16,
     directory: Directory,
+    run_indexer: RunIndexer,
 }
 
-impl Default for Search {
-    fn default() -> Search {
-        Search {
-            is_active: AtomicBool::new(false),
-            first_bytes: [const { AtomicBool::new(false) }; 256],
-            registry: ArcSwap::default(),
-            is_outdated: AtomicBool::new(false),
-            is_throttled: AtomicBool::new(false),
-            memory: Arc::default(),
-            evicting: Mutex::new(()),
-            lacks_victims: AtomicBool::new(false),
-            has_evicted: AtomicBool::new(false),
-            cursors: Cursors::default(),
-            waiters: Waiters::default(),
-            scans: AtomicU64::new(0),
-            store: OnceLock::new(),
-            thread: Mutex::new(None),
-            is_woken: Mutex::new(false),
-            woken: Condvar::new(),
-        }
+/// See [`Registry::first_bytes`].
+struct FirstBytes([AtomicBool; 256]);
+
+impl Default for FirstBytes {
+    fn default() -> FirstBytes {
+        FirstBytes([const { AtomicBool::new(false) }; 256])
     }
 }
 
 impl Search {
     /// Reads the definitions of a store that has been opened, and begins to build the indexes.
-    pub(crate) fn open(self: &Arc<Self>, engine: &Arc<Engine>, directory: Directory) {
+    pub(crate) fn open(
+        self: &Arc<Self>,
+        engine: &Arc<Engine>,
+        directory: Directory,
+        run_indexer: RunIndexer,
+    ) {
         self.store.get_or_init(|| Store {
             engine: Arc::downgrade(engine),
             reserved_space: engine.reserved_space(),
             directory,
+            run_indexer,
         });
         self.is_outdated.store(true, SeqCst);
         self.reload_if_outdated(engine);
@@ -134,8 +128,8 @@ impl Search {
     pub(crate) fn close(&self) {
         let thread = self.thread.lock().take();
         self.wake();
-        if let (Some(Ok(indexer)), Some(engine)) = (thread.map(JoinHandle::join), self.engine()) {
-            indexer.finish(self, &engine);
+        if let (Some(Ok(save)), Some(engine)) = (thread.map(JoinHandle::join), self.engine()) {
+            save(self, &engine);
         }
         self.waiters.release_all();
     }
@@ -151,15 +145,18 @@ impl Search {
 
     fn start_indexer(self: &Arc<Self>) -> std::io::Result<()> {
         let mut thread = self.thread.lock();
-        if thread.is_none() && self.is_open() {
+        if thread.is_none()
+            && self.is_open()
+            && let Some(&Store { run_indexer, .. }) = self.store.get()
+        {
             let search = Arc::clone(self);
-            let run = move || Indexer::default().run(&search);
+            let run = move || run_indexer(&search);
             *thread = Some(Builder::named("ferric-search").spawn(run)?);
         }
         Ok(())
     }
 
-    fn engine(&self) -> Option<Arc<Engine>> {
+    pub(crate) fn engine(&self) -> Option<Arc<Engine>> {
         self.store.get()?.engine.upgrade()
     }
 
@@ -167,11 +164,11 @@ impl Search {
         self.engine().is_some_and(|engine| !engine.is_closed())
     }
 
-    fn directory(&self) -> &Directory {
+    pub(crate) fn directory(&self) -> &Directory {
         &self.store.get().expect("the indexer starts after the store is open").directory
     }
 
-    fn remove_unused_files(&self, registry: &Registry) {
+    pub(crate) fn remove_unused_files(&self, registry: &Registry) {
         if let Err(error) = self.directory().retain(registry.live().map(|live| live.id)) {
             log::warn!("cannot remove the files of dropped search indexes: {error}");
         }
@@ -182,7 +179,7 @@ impl Search {
         self.woken.notify_one();
     }
 
-    fn sleep(&self, timeout: Duration) {
+    pub(crate) fn sleep(&self, timeout: Duration) {
         let mut is_woken = self.is_woken.lock();
         if !*is_woken {
             self.woken.wait_for(&mut is_woken, timeout);
@@ -200,7 +197,7 @@ impl Search {
     /// has been registered, so it finds the changes for which this function has missed the index.
     #[inline]
     pub(crate) fn changed(&self, space: u16, key: &[u8]) {
-        let may_be_covered = |byte: &u8| self.first_bytes[usize::from(*byte)].load(Relaxed);
+        let may_be_covered = |byte: &u8| self.first_bytes.0[usize::from(*byte)].load(Relaxed);
         if key.first().is_none_or(may_be_covered) {
             self.add_to_backlogs(space, key);
         }
@@ -249,7 +246,7 @@ impl Search {
         self.wake();
     }
 
-    fn reload_if_outdated(&self, engine: &Engine) {
+    pub(crate) fn reload_if_outdated(&self, engine: &Engine) {
         if !self.is_outdated.swap(false, SeqCst) && !self.registry.load().has_retired(&self.memory)
         {
             return;
@@ -272,7 +269,7 @@ impl Search {
         if version != registry.version || registry.has_retired(&self.memory) {
             // The reserved key space follows the databases.
             let next = registry.successor((version, definitions), key.space, &self.memory);
-            let flags = self.first_bytes.iter().zip(next.first_bytes());
+            let flags = self.first_bytes.0.iter().zip(next.first_bytes());
             flags.for_each(|(flag, is_covered)| flag.store(is_covered, SeqCst));
             self.is_active.store(next.live().next().is_some(), SeqCst);
             self.registry.store(Arc::new(next));
@@ -330,7 +327,7 @@ impl Search {
         if self.is_open() { Ok(job) } else { Err(Fault::Failed) }
     }
 
-    fn set_throttled(&self, is_throttled: bool) {
+    pub(crate) fn set_throttled(&self, is_throttled: bool) {
         if self.is_throttled.load(Relaxed) != is_throttled {
             self.is_throttled.store(is_throttled, Relaxed);
         }
@@ -374,7 +371,7 @@ impl Search {
         &self.cursors
     }
 
-    fn count_scan(&self) {
+    pub(crate) fn count_scan(&self) {
         self.scans.fetch_add(1, Relaxed);
     }
 

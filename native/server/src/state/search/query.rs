@@ -215,7 +215,7 @@ impl Query {
     }
 
     /// Frees what a cursor does not need between its reads. Returns the bytes that it keeps.
-    pub(super) fn pause(&mut self) -> usize {
+    pub(crate) fn pause(&mut self) -> usize {
         self.run.want_rows(0);
         self.charge.set(self.run.memory_bytes());
         self.run.memory_bytes()

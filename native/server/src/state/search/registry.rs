@@ -14,10 +14,10 @@ use super::memory::Memory;
 pub(super) type Entry = Result<Arc<LiveIndex>, String>;
 
 #[derive(Default)]
-pub(super) struct Registry {
-    pub(super) version: u64,
+pub(crate) struct Registry {
+    pub(crate) version: u64,
     /// Counts the registries, of which one version has several while predecessors retire.
-    pub(super) generation: u64,
+    pub(crate) generation: u64,
     databases: BTreeMap<u16, Database>,
 }
 
@@ -115,12 +115,12 @@ impl Registry {
         self.databases.get(&db)?.by_name.get(name)
     }
 
-    pub(super) fn contains(&self, live: &Arc<LiveIndex>) -> bool {
+    pub(crate) fn contains(&self, live: &Arc<LiveIndex>) -> bool {
         matches!(self.get(live.db, &live.name), Some(Ok(own)) if Arc::ptr_eq(own, live))
             || self.predecessor(live).is_some_and(|own| Arc::ptr_eq(own, live))
     }
 
-    pub(super) fn live(&self) -> impl Iterator<Item = &Arc<LiveIndex>> {
+    pub(crate) fn live(&self) -> impl Iterator<Item = &Arc<LiveIndex>> {
         self.databases.values().flat_map(|database| {
             database.by_name.values().flatten().chain(database.predecessors.values())
         })

@@ -43,7 +43,7 @@ impl Directory {
     }
 
     /// Removes the files of all indexes but these, and unfinished ones.
-    pub(super) fn retain(&self, ids: impl Iterator<Item = u64>) -> Result<()> {
+    pub(crate) fn retain(&self, ids: impl Iterator<Item = u64>) -> Result<()> {
         let kept: Vec<PathBuf> = ids.map(|id| self.file(id)).collect();
         let is_ours = |path: &PathBuf| {
             path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"index-"))
@@ -60,10 +60,10 @@ fn ignore_missing<T: Default>(error: Error) -> Result<T> {
 
 /// The first block of a file.
 #[derive(Clone)]
-pub(super) struct Head {
+pub(crate) struct Head {
     id: u64,
     timeline: u64,
-    pub(super) judged_ms: u64,
+    pub(crate) judged_ms: u64,
     backlog_bytes: u64,
     backlog_crc: u64,
     /// The two positions, encoded. They are empty if they would not fit.
@@ -106,7 +106,7 @@ impl Head {
     }
 
     /// The position from which the log has the changes that the copy lacks, or why it has not.
-    pub(super) fn verify(&self, engine: &Engine) -> std::result::Result<Position, String> {
+    pub(crate) fn verify(&self, engine: &Engine) -> std::result::Result<Position, String> {
         if self.timeline != engine.timeline().0 {
             return Err("its file belongs to another history of the store".into());
         }
@@ -119,21 +119,21 @@ impl Head {
 }
 
 /// A file that this process has written or read.
-pub(super) struct Written {
-    pub(super) head: Head,
+pub(crate) struct Written {
+    pub(crate) head: Head,
     /// The revision of the contents that it has.
-    pub(super) revision: u64,
+    pub(crate) revision: u64,
 }
 
 /// The contents of a file.
-pub(super) struct Loaded {
-    pub(super) index: Index,
-    pub(super) backlog: Vec<Vec<u8>>,
-    pub(super) head: Head,
+pub(crate) struct Loaded {
+    pub(crate) index: Index,
+    pub(crate) backlog: Vec<Vec<u8>>,
+    pub(crate) head: Head,
 }
 
 /// Reads the copy of an index, if it has one.
-pub(super) fn load(dir: &Directory, engine: &Engine, live: &LiveIndex) -> Result<Option<Loaded>> {
+pub(crate) fn load(dir: &Directory, engine: &Engine, live: &LiveIndex) -> Result<Option<Loaded>> {
     let file = dir.io.open(&dir.file(live.id), OpenMode::Read);
     let Some(file) = file.map(Some).or_else(ignore_missing)? else { return Ok(None) };
     let invalid = |part| Error::new(ErrorKind::InvalidData, format!("its {part} is corrupt"));
@@ -156,7 +156,7 @@ pub(super) fn load(dir: &Directory, engine: &Engine, live: &LiveIndex) -> Result
 }
 
 /// Saves an index, given its last file. Returns `None` if it is not built, or its keys are locked.
-pub(super) fn save(
+pub(crate) fn save(
     dir: &Directory,
     engine: &Engine,
     live: &LiveIndex,

@@ -69,7 +69,7 @@ pub(crate) struct View<'v> {
     /// The number of changes in its state. Not meaningful in a transaction.
     pub(super) changes: u64,
     /// Changes when the index is rebuilt.
-    pub(super) scan_version: u64,
+    pub(crate) scan_version: u64,
 }
 
 /// The execution context of a query.
@@ -113,7 +113,7 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    pub(super) fn new(fields: Fields) -> Copies {
+    pub(crate) fn new(fields: Fields) -> Copies {
         Copies { fields, keys: Vec::new(), values: HashMap::default() }
     }
 
@@ -131,7 +131,7 @@ impl Copies {
         self.values.contains_key(key)
     }
 
-    pub(super) fn take(&mut self, key: &[u8]) -> Option<Option<Value>> {
+    pub(crate) fn take(&mut self, key: &[u8]) -> Option<Option<Value>> {
         self.values.remove(key)
     }
 }

@@ -30,21 +30,21 @@ struct Waiter {
 }
 
 #[derive(Default)]
-pub(super) struct Waiters(Mutex<Vec<Waiter>>);
+pub(crate) struct Waiters(Mutex<Vec<Waiter>>);
 
 impl Waiters {
-    pub(super) fn add(&self, awaited: Awaited, deadline: Instant) -> Job {
+    pub(crate) fn add(&self, awaited: Awaited, deadline: Instant) -> Job {
         let (job, done) = Job::new();
         self.0.lock().push(Waiter { awaited, deadline, has_round: false, done });
         job
     }
 
-    pub(super) fn begin_round(&self) {
+    pub(crate) fn begin_round(&self) {
         self.0.lock().iter_mut().for_each(|waiter| waiter.has_round = true);
     }
 
     /// Wakes the commands whose state or deadline has been reached, or whose index is gone.
-    pub(super) fn end_round(&self, registry: &Registry) {
+    pub(crate) fn end_round(&self, registry: &Registry) {
         let now = time::now();
         let is_reached = |waiter: &Waiter| match &waiter.awaited {
             Awaited::Built(live) | Awaited::ShortBacklog(live) if !registry.contains(live) => true,
@@ -59,7 +59,7 @@ impl Waiters {
         self.release_if(|waiter| now >= waiter.deadline || is_reached(waiter));
     }
 
-    pub(super) fn release_all(&self) {
+    pub(crate) fn release_all(&self) {
         self.release_if(|_| true);
     }
 

@@ -162,7 +162,7 @@ mod tests {
             r#"[3 127.0.0.1:5555] "hello" "2" "auth" "(redacted)" "(redacted)""#,
         ];
         assert_eq!(shown(&mut fixture, &commands), expected);
-        assert!(!fixture.server.observation().monitors.any(), "the watcher has gone");
+        assert!(!fixture.server.node.observation.monitors.any(), "the watcher has gone");
     }
 
     #[test]
@@ -192,7 +192,7 @@ mod tests {
         for command in ["SET abc aaaaaaaaaaaaaaaaaaaaaaaa", "GET abc", "SET abc short", "GET abc"] {
             fixture.run(command);
         }
-        let observation = fixture.server.observation();
+        let observation = &fixture.server.node.observation;
         let logged = [&observation.large_requests, &observation.large_replies].map(|log| {
             log.newest(9)
                 .iter()
@@ -212,7 +212,7 @@ mod tests {
         fixture.run(&format!("SADD s {}", "x ".repeat(40).trim_end()));
         fixture.run(&format!("GET {}", "k".repeat(130)));
         fixture.run("CONFIG SET slowlog-log-slower-than -1");
-        let newest = fixture.server.observation().slowlog.newest(9);
+        let newest = fixture.server.node.observation.slowlog.newest(9);
         let args = |at: usize| {
             let args: Vec<_> = newest[at].args.iter().map(|w| String::from_utf8_lossy(w)).collect();
             args.join(" ")

@@ -2,7 +2,7 @@
 
 pub(crate) mod watches;
 
-use ferric_commands::table::{CommandEntry, Trait};
+use ferric_commands::table::CommandEntry;
 use ferric_commands::{Args, Fault, Outcome, slot};
 use ferric_engine::Access;
 use smallvec::SmallVec;
@@ -161,9 +161,4 @@ impl Shards {
     pub(crate) fn begin(self, access: &mut Access<'_>) -> Outcome {
         Ok(access.begin(Some(&mut self.needed.into_iter()))?)
     }
-}
-
-/// Whether a command is run at once between MULTI and EXEC.
-pub(crate) fn is_immediate(entry: &CommandEntry) -> bool {
-    entry.is(Trait::Immediate)
 }

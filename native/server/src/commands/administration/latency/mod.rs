@@ -42,7 +42,7 @@ fn number(ctx: &mut Context<'_, '_>, value: u64) {
 }
 
 fn latest(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
-    let events = ctx.caller.server.observation().latency.events();
+    let events = ctx.caller.server.node.observation.latency.events();
     ctx.reply.array(events.len());
     for (event, series) in events {
         let Some(last) = series.samples.back() else { continue };
@@ -56,7 +56,7 @@ fn latest(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 }
 
 fn history(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let series = ctx.caller.server.observation().latency.series(args[2]).unwrap_or_default();
+    let series = ctx.caller.server.node.observation.latency.series(args[2]).unwrap_or_default();
     ctx.reply.array(series.samples.len());
     for sample in series.samples {
         ctx.reply.array(2);
@@ -69,13 +69,13 @@ fn history(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn reset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let names = &args[2..];
     let chosen = |event: &str| names.is_empty() || names.contains(&event.as_bytes());
-    let forgotten = ctx.caller.server.observation().latency.reset(chosen);
+    let forgotten = ctx.caller.server.node.observation.latency.reset(chosen);
     number(ctx, forgotten as u64);
     Ok(())
 }
 
 fn graph(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let Some(series) = ctx.caller.server.observation().latency.series(args[2]) else {
+    let Some(series) = ctx.caller.server.node.observation.latency.series(args[2]) else {
         let text = [b"ERR No samples available for event '", args[2], b"'"].concat();
         return Err(Fault::Bytes(text));
     };
@@ -87,7 +87,7 @@ fn graph(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 fn doctor(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let threshold = ctx.caller.server.config().tunables().latency_threshold.get();
-    let events = ctx.caller.server.observation().latency.events();
+    let events = ctx.caller.server.node.observation.latency.events();
     let text = doctor::report(threshold, &events, ctx.now_us / 1_000_000);
     ctx.reply.verbatim("txt", text.as_bytes());
     Ok(())

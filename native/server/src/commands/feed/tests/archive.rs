@@ -6,6 +6,7 @@ use ferric_test_support::TIMEOUT;
 
 use super::replicas::Group;
 use super::*;
+use crate::features::archive::{finish_archive, flush_archive};
 
 /// A temporary directory for an archive, removed on drop.
 struct Directory(PathBuf);
@@ -48,7 +49,7 @@ fn open_archived(disk: SimIo, archive: &Path) -> Store {
 }
 
 fn flush(store: &mut Store) {
-    assert!(store.server.flush_archive(TIMEOUT));
+    assert!(flush_archive(&store.server, TIMEOUT));
 }
 
 #[test]
@@ -76,7 +77,7 @@ fn a_restored_store_refuses_old_cursors_and_reads_its_own_timeline() {
     let old = store.cursor();
     store.write("FERRICSTORE.CONSUMER SET c $; SET a before");
     flush(&mut store);
-    store.server.finish_archive();
+    finish_archive(&store.server);
 
     let mut restored = open_archived(SimIo::new(), &directory.archive());
     assert_eq!(restored.say("GET a"), "before");
@@ -125,7 +126,7 @@ fn an_outage_of_the_archive_does_not_expire_a_cursor() {
     flush(&mut store);
     store.compact();
     assert!(!store.has_first_segment());
-    store.server.finish_archive();
+    finish_archive(&store.server);
 
     std::fs::rename(&archive, &aside).expect("it exists");
     // A link to itself makes every request fail.

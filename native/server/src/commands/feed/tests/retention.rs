@@ -70,7 +70,7 @@ fn a_pin_survives_a_restart_until_it_is_removed() {
 fn nothing_is_kept_beyond_the_retention() {
     let (mut store, cursor) =
         behind("FERRICSTORE.CONSUMER SET c $; CONFIG SET feed-retention 99kb");
-    assert_eq!(store.server.feed_dropped_consumers(), 0);
+    assert_eq!(store.server.feed().losses.dropped(), 0);
     store.compact();
     store.compact();
     assert_expired(&mut store, &cursor);

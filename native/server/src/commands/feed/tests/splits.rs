@@ -3,13 +3,15 @@
 use ferric_sharding::{Change, Node, Phase, Split};
 
 use super::*;
+use crate::features::groups::record::{change_group, group_record};
+use crate::features::groups::trim::trim_group;
 
 const ID: u64 = 7;
 /// Of the keys `a` and `b`, this has the slot of `a`.
 const MOVED: &str = "8192-16383";
 
 fn change(store: &Store, change: Change) {
-    store.server.change_group(change).expect("allowed");
+    change_group(&store.server, change).expect("allowed");
 }
 
 fn freeze(store: &Store) {
@@ -23,8 +25,8 @@ fn freeze(store: &Store) {
 }
 
 fn trim(store: &Store) {
-    while store.server.group_record().expect("readable").trim.is_some() {
-        store.server.trim_group().expect("trimmed");
+    while group_record(&store.server).expect("readable").trim.is_some() {
+        trim_group(&store.server).expect("trimmed");
     }
 }
 

@@ -6,9 +6,11 @@ use ferric_engine::history::Timeline;
 use ferric_sharding::{Change, Node, Phase, Split};
 
 use super::*;
+use crate::features::archive::{archive_of, archive_status, flush_archive};
+use crate::features::groups::record::{change_group, stored_group_record};
 
 fn change(fixture: &Fixture, change: Change) {
-    fixture.server.change_group(change).expect("allowed");
+    change_group(&fixture.server, change).expect("allowed");
 }
 
 /// A server with the keys `a` and `b`, which is giving the slot of `a` to the node `new`.
@@ -22,7 +24,7 @@ fn frozen(dir: &ArchiveDir) -> Fixture {
         Change::Plan(Split { id: 7, slots, nodes, trim_rate: 0, phase: Phase::Copying }),
     );
     change(&parent, Change::Freeze(7));
-    assert!(parent.server.flush_archive(TIMEOUT));
+    assert!(flush_archive(&parent.server, TIMEOUT));
     parent
 }
 
@@ -42,13 +44,13 @@ fn a_new_group_archives_only_to_its_own_folder_and_only_once_it_has_its_slots() 
     change(&parent, Change::HandOver(7, 9));
     change(&child, Change::Activate(7));
     child.run("SET a 2");
-    eventually("the new group has archived", || child.server.flush_archive(TIMEOUT));
-    let root = parent.server.archive().expect("an archive");
+    eventually("the new group has archived", || flush_archive(&child.server, TIMEOUT));
+    let root = archive_of(&parent.server).expect("an archive");
     assert_eq!(root.other_groups().expect("listed"), [8192]);
     assert_eq!(histories(&root).expect("listed").len(), 1);
     for group in [&parent, &child] {
         eventually("it is an owner", || {
-            group.server.archive_status().is_some_and(|status| status.role == Role::Owner)
+            archive_status(&group.server).is_some_and(|status| status.role == Role::Owner)
         });
     }
     assert_eq!(restored(&child, Target::Latest).run("MGET a b"), "*2\r\n$1\r\n2\r\n$-1\r\n");
@@ -59,6 +61,6 @@ fn a_new_group_archives_only_to_its_own_folder_and_only_once_it_has_its_slots() 
 fn a_restore_forgets_a_split_in_progress() {
     let dir = ArchiveDir::new();
     let mut copy = restored(&frozen(&dir), Target::Latest);
-    assert_eq!(copy.server.stored_group_record().expect("readable").split, None);
+    assert_eq!(stored_group_record(&copy.server).expect("readable").split, None);
     assert_eq!(copy.run("DBSIZE"), ":2\r\n");
 }

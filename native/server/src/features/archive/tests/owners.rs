@@ -4,6 +4,7 @@ use ferric_engine::replica::Identity;
 
 use super::*;
 use crate::commands::administration::maintenance::tests::run;
+use crate::features::archive::{archive_of, finish_archive, flush_archive};
 
 fn job(fixture: &mut Fixture, command: &str) -> String {
     run(fixture, &command.split(' ').map(str::as_bytes).collect::<Vec<_>>())
@@ -18,7 +19,7 @@ fn a_copy_names_the_command_that_makes_it_the_owner() {
     let dir = ArchiveDir::new();
     let mut original = start(SimIo::new(), dir.options(false));
     original.run("SET a original");
-    original.server.finish_archive();
+    finish_archive(&original.server);
     original.server.engine().close().expect("closed");
     let mut copy = start(original.disk.copy_of_files(), dir.options(false));
     copy.run("SET a copy");
@@ -33,21 +34,21 @@ fn a_copy_names_the_command_that_makes_it_the_owner() {
 fn replacements_restore_deltas_across_their_timelines_without_a_snapshot() {
     let dir = ArchiveDir::new();
     let mut fixture = start(SimIo::new(), dir.options(true));
-    assert!(fixture.server.flush_archive(TIMEOUT));
+    assert!(flush_archive(&fixture.server, TIMEOUT));
     fixture.run(&format!("SET long {}", "x".repeat(20_000)));
     for round in 0..3 {
         fixture.run(&format!("APPEND long {round}"));
         (0..8).for_each(|_| drop(fixture.run(&format!("SET garbage {}", "y".repeat(20_000)))));
-        assert!(fixture.server.flush_archive(TIMEOUT));
+        assert!(flush_archive(&fixture.server, TIMEOUT));
         assert_eq!(job(&mut fixture, "FERRICSTORE.MERGE NOW"), "+OK\r\n");
         fixture.run("APPEND long z");
-        assert!(fixture.server.flush_archive(TIMEOUT));
-        fixture.server.finish_archive();
+        assert!(flush_archive(&fixture.server, TIMEOUT));
+        finish_archive(&fixture.server);
         fixture = start(SimIo::new(), dir.options(true));
     }
     assert_eq!(fixture.run("GETRANGE long -7 -1"), "$7\r\nx0z1z2z\r\n");
     await_info(&mut fixture, "archive_role:owner");
-    let all = ferric_archive::restore::histories(&fixture.server.archive().expect("an archive"));
+    let all = ferric_archive::restore::histories(&archive_of(&fixture.server).expect("an archive"));
     assert!(all.expect("listed").iter().all(|history| history.snapshot_count() == 1));
 }
 
@@ -55,8 +56,8 @@ fn replacements_restore_deltas_across_their_timelines_without_a_snapshot() {
 fn snapshots_and_verifications_run_on_request() {
     let dir = ArchiveDir::new();
     let mut fixture = start(SimIo::new(), dir.options(false));
-    assert!(fixture.server.flush_archive(TIMEOUT));
-    let archive = fixture.server.archive().expect("an archive");
+    assert!(flush_archive(&fixture.server, TIMEOUT));
+    let archive = archive_of(&fixture.server).expect("an archive");
     let count =
         || ferric_archive::restore::histories(&archive).expect("listed")[0].snapshot_count();
     assert_eq!((job(&mut fixture, "FERRICSTORE.ARCHIVE SNAPSHOT"), count()), ("+OK\r\n".into(), 2));
@@ -79,7 +80,7 @@ fn an_empty_node_starts_only_on_an_archive_of_its_own_cluster() {
     }
     let dir = ArchiveDir::new();
     let fixture = start(SimIo::new(), dir.options(false));
-    assert!(fixture.server.flush_archive(TIMEOUT));
+    assert!(flush_archive(&fixture.server, TIMEOUT));
     let open = |identity| {
         let mut engine = Options::new(DIR, Arc::new(SimIo::new()));
         (engine.identity, engine.replication) = (Some(identity), Some(Arc::new(Unconnected) as _));

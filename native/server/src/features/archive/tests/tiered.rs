@@ -5,6 +5,7 @@ use ferric_engine::{CloudOptions, CloudTier};
 use ferric_test_support::{TIMEOUT, wait_until};
 
 use super::*;
+use crate::features::archive::{archive_of, archive_status, flush_archive};
 
 const LIMIT: u64 = 2 << 20;
 const DISK: u64 = 5 << 20;
@@ -38,8 +39,8 @@ impl Node {
     }
 
     fn restore(&self, from: &Fixture, tier: Option<Arc<CloudTier>>) -> Result<u64, String> {
-        assert!(from.server.flush_archive(TIMEOUT), "{:?}", from.server.archive_status());
-        let archive = from.server.archive().expect("an archive");
+        assert!(flush_archive(&from.server, TIMEOUT), "{:?}", archive_status(&from.server));
+        let archive = archive_of(&from.server).expect("an archive");
         let options = Options {
             cloud: tier.map(|it| it as _),
             ..Options::new(DIR, Arc::new(self.disk.clone()))
@@ -76,7 +77,7 @@ fn write(fixture: &mut Fixture, seed: u64, commands: u32) {
 /// A restore needs as much disk space as the server's log used, so that size must not depend on how
 /// far the archive and compaction lag.
 fn await_limit(Fixture { server, .. }: &Fixture) {
-    assert!(server.archive().is_none() || server.flush_archive(TIMEOUT));
+    assert!(archive_of(server).is_none() || flush_archive(server, TIMEOUT));
     wait_until!(
         server.engine().stats().cloud.is_some_and(|cloud| cloud.local_bytes <= LIMIT),
         server.engine().stats()
@@ -98,7 +99,7 @@ fn assert_restores_to_a_small_disk(mut original: Fixture) {
 fn a_log_that_is_longer_than_the_disk_is_restored_into_the_cloud_tier() {
     let (dir, node) = (ArchiveDir::new(), Node::new());
     let mut fixture = node.start(dir.options(false));
-    assert!(fixture.server.flush_archive(TIMEOUT));
+    assert!(flush_archive(&fixture.server, TIMEOUT));
     write(&mut fixture, 1, 800);
     assert_restores_to_a_small_disk(fixture);
 }
@@ -110,7 +111,7 @@ fn a_snapshot_that_is_larger_than_the_disk_is_restored_into_the_cloud_tier() {
     write(&mut fixture, 2, 700);
     fixture.server.engine().close().expect("closed");
     let mut fixture = node.start(dir.options(false));
-    assert!(fixture.server.flush_archive(TIMEOUT));
+    assert!(flush_archive(&fixture.server, TIMEOUT));
     write(&mut fixture, 3, 200);
     assert_restores_to_a_small_disk(fixture);
 }

@@ -411,7 +411,7 @@ impl Inbound {
 
     pub(super) fn unblock(&mut self, id: u64, with_error: bool) {
         let how = if with_error { WakeReason::Error } else { WakeReason::Timeout };
-        self.server.blocked().end(client_id(self.number, id), how);
+        self.server.node.blocked.end(client_id(self.number, id), how);
     }
 
     /// Declines the commands that are blocked, so that nothing is popped for a peer that is gone.
@@ -419,7 +419,7 @@ impl Inbound {
         for stream in self.streams.values_mut().filter(|stream| stream.state == State::Blocked) {
             let Some(session) = &mut stream.session else { continue };
             session.forward.is_recalled = true;
-            if !self.server.blocked().end(stream.client.id, WakeReason::Again) {
+            if !self.server.node.blocked.end(stream.client.id, WakeReason::Again) {
                 session.end_wait();
             }
         }

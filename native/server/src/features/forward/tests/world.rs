@@ -186,7 +186,7 @@ impl World {
             let exists = |pipe: &Pipe| pipe.nodes == (from, to) && pipe.ends[0].0.is_some();
             let server = &self.servers[from];
             let is_wanted = match from == to {
-                true => server.has_groups(),
+                true => server.groups().has_groups(),
                 false if tag_of(from) == tag_of(to) => true,
                 false => server.group_peers().iter().any(|(name, _)| *name == to.to_string()),
             };

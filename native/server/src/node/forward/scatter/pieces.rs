@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use ferric_commands::slot::slot_of;
-use ferric_commands::table::{Spread, keys_of};
+use ferric_commands::table::{Spread, Trait, keys_of};
 use ferric_sharding::{Group, ScanCursor, SlotSet};
 use ferric_values::numbers::parse_strtoul;
 
 use super::{Leg, Scatter};
-use crate::node::forward::relay::Errand;
+use crate::node::forward::merge::{Errand, PARTLY_APPLIED};
 use crate::node::forward::round::{Purpose, Round, encode, with_first};
 use crate::node::forward::router::Route;
 use crate::node::forward::slot::Slot;
-use crate::node::forward::{WRITES_IN_DOUBT, has_effects, waits_for_replicas};
+use crate::node::forward::{WRITES_IN_DOUBT, has_effects};
 use crate::node::groups::place::Place;
 use crate::node::server::Server;
 use crate::node::session::Session;
@@ -120,7 +120,7 @@ impl Piece {
                 out.extend_from_slice(self.substitute.as_deref().unwrap_or(bytes));
             }
             Part::Keys(keys) => with_first(bytes, |args| {
-                let step = if entry.command.name == "mset" { 2 } else { 1 };
+                let step = entry.args_per_key();
                 let rest = keys.iter().flat_map(|at| &args[*at..*at + step]);
                 encode(out, &args[..1].iter().chain(rest).copied().collect::<Vec<_>>());
             }),
@@ -213,7 +213,7 @@ impl Scatter {
     ) -> Vec<(Position, Piece)> {
         let forward = &mut session.forward;
         let commands = &forward.round.commands;
-        let waits = commands.first().is_some_and(|(entry, _)| waits_for_replicas(entry));
+        let waits = commands.first().is_some_and(|(entry, _)| entry.is(Trait::WaitsForReplicas));
         let is_in_doubt = waits && std::mem::take(&mut forward.may_have_lost_writes);
         if down.is_empty() && !is_in_doubt {
             return pieces;
@@ -239,7 +239,7 @@ impl Scatter {
             };
             let may_apply = entry.is_some_and(has_effects) && piece.substitute.is_none();
             if (continues || has_replies[piece.command]) && may_apply {
-                error += crate::node::forward::merge::PARTLY_APPLIED;
+                error += PARTLY_APPLIED;
             }
             if let Part::Scan(_, owner) = &mut piece.part {
                 *owner = None;

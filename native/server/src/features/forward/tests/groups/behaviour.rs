@@ -7,6 +7,11 @@ use ferric_sharding::{Change, Group};
 use super::super::client::Client;
 use super::super::world::{TIMEOUT_MS, World};
 use super::{Splitting, UPPER, split, two_groups};
+use crate::features::groups::map::{merge_group_map, take_over_group};
+use crate::features::groups::record::change_group;
+use crate::features::groups::tend_groups;
+use crate::features::versions::version_of;
+use crate::node::catalog::catalog_items;
 use crate::state::clients::Transport;
 
 const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
@@ -77,17 +82,17 @@ fn strict_mode_refuses_reversibly_what_was_only_counted_before() {
         SORT x BY w*; MULTI; DBSIZE; EXEC; SWAPDB 1 2; MGET a b; SORT {t}x BY {t}w*; DEL a b";
     let allowed = "[]; OK; QUEUED; QUEUED; [OK OK]; 1; []; OK; QUEUED; [2]; OK; [1 1]; []; 2";
     assert_eq!(client.run(&mut world, commands), allowed);
-    let (total, kinds) = world.servers[0].slot_violations();
+    let (total, kinds) = world.servers[0].groups().slot_violations();
     let names: Vec<_> = kinds.iter().map(|kind| kind.command.as_str()).collect();
     assert_eq!((total, names.join(" ")), (6, "sunion exec eval sort exec swapdb".into()));
     assert_eq!(kinds[0].reason, "\"a\" and \"b\" have different slots");
-    world.servers[0].change_group(Change::Strict(true)).expect("committed");
+    change_group(&world.servers[0], Change::Strict(true)).expect("committed");
     let replies = client.run(&mut world, commands);
     let codes: Vec<_> = replies.split("; ").flat_map(|reply| reply.split(' ').next()).collect();
     let refused =
         "CROSSSLOT OK QUEUED QUEUED CROSSSLOT ERR CROSSSLOT OK QUEUED CROSSSLOT ERR [nil [] 0";
     assert_eq!(codes.join(" "), refused);
-    world.servers[0].change_group(Change::Strict(false)).expect("committed");
+    change_group(&world.servers[0], Change::Strict(false)).expect("committed");
     assert_eq!(client.run(&mut world, commands), allowed);
 }
 
@@ -123,7 +128,7 @@ fn a_new_group_that_does_not_start_is_named_and_an_abort_frees_its_slots() {
     assert_eq!(client.run(&mut world, "INCR a"), "(waiting)");
     world.pass(TIMEOUT_MS + 200);
     assert!(client.receive(&mut world, 1).starts_with("CLUSTERDOWN The new group 8192 has not"));
-    world.servers[0].change_group(Change::Abort).expect("committed");
+    change_group(&world.servers[0], Change::Abort).expect("committed");
     assert_eq!(client.run(&mut world, "INCR a; SUNION x y"), "1; []");
 }
 
@@ -284,7 +289,7 @@ fn a_group_that_is_down_is_named_and_catches_up_with_the_users() {
     world.pipes.retain(|pipe| !pipe.is_stalled);
     world.pass(500);
     assert!(world.servers[3].acl().find(b"shop").is_some());
-    (0..2).for_each(|_| world.servers[3].tend_groups().expect("copied"));
+    (0..2).for_each(|_| tend_groups(&world.servers[3]).expect("copied"));
     assert!(world.servers[3].acl().find(b"shop").is_none());
     assert_eq!(client.run(&mut world, "GET a"), "1");
 }
@@ -329,18 +334,18 @@ fn attempts_of_a_named_request_stay_in_the_slot_of_their_id() {
 fn a_group_that_has_been_replaced_serves_nothing_until_it_takes_over_again() {
     let (mut world, [mut client]) = two_groups([3]);
     assert_eq!(client.run(&mut world, "SET a 1"), "OK");
-    let (server, mut map) = (world.servers[3].clone(), world.servers[3].group_map());
+    let (server, mut map) = (world.servers[3].clone(), world.servers[3].groups().group_map());
     let own = map.group(8192).expect("the second group").clone();
     assert!(map.take_over(map.family, Group { cluster: 77, members: Vec::new(), ..own }));
-    server.merge_group_map(&map).expect("the same cluster");
+    merge_group_map(&server, &map).expect("the same cluster");
     world.pass(100);
-    assert!(server.tend_groups().is_err_and(|why| why.contains("taken the place of group 8192")));
+    assert!(tend_groups(&server).is_err_and(|why| why.contains("taken the place of group 8192")));
     client.send("GET a");
     client.step(&world);
     world.pass(100);
     assert_eq!(client.take(), None);
 
-    server.take_over_group(&map, &server.catalog_items()).expect("it leads");
+    take_over_group(&server, &map, &catalog_items(&server)).expect("it leads");
     assert_eq!(client.run(&mut world, "GET b"), "1");
 }
 
@@ -385,7 +390,7 @@ fn a_cached_value_has_no_version_once_its_slot_has_moved() {
     let mut world = World::new();
     assert_eq!(Client::socket(&world, 0).run(&mut world, "MSET a 1 b 1"), "OK");
     let versions =
-        |world: &World| [b"a", b"b"].map(|key| world.servers[0].version_of(0, key).is_some());
+        |world: &World| [b"a", b"b"].map(|key| version_of(&world.servers[0], 0, key).is_some());
     assert_eq!(versions(&world), [true, true]);
     Splitting::new(&world, 0, UPPER).run_until(&mut world, Splitting::ACTIVE);
     assert_eq!(versions(&world), [false, true]);

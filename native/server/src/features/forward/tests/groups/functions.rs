@@ -4,6 +4,7 @@ use super::super::client::Client;
 use super::super::world::{TIMEOUT_MS, World};
 use super::behaviour::SECOND_IS_DOWN;
 use super::two_groups;
+use crate::features::groups::tend_groups;
 
 const CALL_BOTH: &str = "FCALL f 1 b; FCALL f 1 a";
 
@@ -13,7 +14,7 @@ fn library(version: u32) -> String {
 
 fn tend(world: &mut World) {
     world.pass(200);
-    world.servers[3].tend_groups().expect("it succeeds");
+    tend_groups(&world.servers[3]).expect("it succeeds");
 }
 
 #[test]

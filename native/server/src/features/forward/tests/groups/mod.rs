@@ -11,6 +11,9 @@ use ferric_sharding::{Change, Node, Phase, Split};
 
 use super::client::Client;
 use super::world::{NODES, World, tag_of};
+use crate::features::groups::map::merge_group_map;
+use crate::features::groups::record::{change_group, group_record};
+use crate::features::groups::trim::trim_group;
 
 /// The slots that the first split moves. The keys `b` and `c` stay, and `a` and `d` move.
 const UPPER: &str = "8192-16383";
@@ -40,7 +43,7 @@ impl Splitting {
             return;
         };
         let id = self.child as u64;
-        let change = |change| drop(parent.change_group(change).expect("committed"));
+        let change = |change| drop(change_group(&parent, change).expect("committed"));
         match self.steps {
             0 => {
                 let nodes = vec![Node { name: id.to_string(), address: String::new() }];
@@ -65,14 +68,14 @@ impl Splitting {
                 // A new leader describes its group at its first review.
                 parent.review_leader(world.now_ms);
                 let child = &world.servers[self.child];
-                child.merge_group_map(&parent.group_map()).expect("the same cluster");
-                child.change_group(Change::Activate(id)).expect("committed");
+                merge_group_map(child, &parent.groups().group_map()).expect("the same cluster");
+                change_group(child, Change::Activate(id)).expect("committed");
             }
             5 => change(Change::Finish(id)),
             _ => {
                 for server in [&parent, &world.servers[self.child]] {
-                    while server.group_record().expect("a leader").trim.is_some() {
-                        server.trim_group().expect("trimmed");
+                    while group_record(server).expect("a leader").trim.is_some() {
+                        trim_group(server).expect("trimmed");
                     }
                 }
             }

@@ -14,28 +14,14 @@ use ferric_runtime::random::random_u64;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
-use super::merge::PartReply;
-use super::merge_search::contents;
-use super::round::{encode, replies_in};
+use super::merge::contents;
+use crate::node::forward::merge::{Errand, Next, PartReply, Relay};
+use crate::node::forward::round::{encode, replies_in};
 use crate::state::search::cursors::slot_of_cursor;
 use crate::state::search::merged::{CLOSE, FETCH, PAGE, RELAYED, ROWS, SOURCES};
 
 const NOT_UPGRADED: &[u8] =
     b"-ERR FT.ALTER needs release 0.3.0 on the leaders of all groups; finish the upgrade first\r\n";
-
-/// A command for the owner of a slot, or else for all groups.
-pub(super) struct Errand {
-    pub(super) slot: Option<u16>,
-    pub(super) command: Vec<u8>,
-}
-
-/// How the client's command continues.
-pub(super) enum Next {
-    Send(Vec<Errand>),
-    Reply(Vec<u8>),
-    /// The client's command goes to all groups as it is. A cursor's reply then has all rows.
-    SendUnchanged,
-}
 
 /// What the awaited replies are.
 enum Phase {
@@ -52,37 +38,33 @@ enum Phase {
 }
 
 /// The state of one command of the client.
-pub(super) struct Relay {
+struct SearchRelay {
     index: Vec<u8>,
     phase: Phase,
     /// The cursors that the client cannot delete, because it has yet to get an ID.
     opened: Vec<u64>,
 }
 
-impl Relay {
-    /// The relay of a command that may need one, and its first errand.
-    pub(super) fn begin(entry: &CommandEntry, args: Args<'_>) -> Option<(Relay, Errand)> {
-        let (index, phase, slot) = match &*entry.full_name {
-            // If the word is only a value, the groups reply as they do without a relay.
-            "ft.aggregate" if args[3..].iter().any(|it| is_option(it, "WITHCURSOR")) => {
-                (args[1], Phase::Opening, None)
-            }
-            "ft.alter" | "ft._alterifnx" => (args[1], Phase::Probing, None),
-            "ft.cursor|read" | "ft.cursor|del" => {
-                let id = parse_i64(args[3]).unwrap_or(0) as u64;
-                (args[2], Phase::Merging, Some(slot_of_cursor(id)))
-            }
-            _ => return None,
-        };
-        Some((Relay { index: index.to_vec(), phase, opened: Vec::new() }, errand(slot, args)))
-    }
+/// The relay of a command that may need one, and its first errand.
+pub(crate) fn begin(entry: &CommandEntry, args: Args<'_>) -> Option<(Box<dyn Relay>, Errand)> {
+    let (index, phase, slot) = match &*entry.full_name {
+        // If the word is only a value, the groups reply as they do without a relay.
+        "ft.aggregate" if args[3..].iter().any(|it| is_option(it, "WITHCURSOR")) => {
+            (args[1], Phase::Opening, None)
+        }
+        "ft.alter" | "ft._alterifnx" => (args[1], Phase::Probing, None),
+        "ft.cursor|read" | "ft.cursor|del" => {
+            let id = parse_i64(args[3]).unwrap_or(0) as u64;
+            (args[2], Phase::Merging, Some(slot_of_cursor(id)))
+        }
+        _ => return None,
+    };
+    let relay = SearchRelay { index: index.to_vec(), phase, opened: Vec::new() };
+    Some((Box::new(relay), errand(slot, args)))
+}
 
-    /// Takes the reply of one group, or the `parts` of all. `merge` makes one reply of those.
-    pub(super) fn advance(
-        &mut self,
-        (reply, parts): (&[u8], &[PartReply]),
-        merge: impl FnOnce() -> Vec<u8>,
-    ) -> Next {
+impl Relay for SearchRelay {
+    fn advance(&mut self, reply: &[u8], parts: &[PartReply], merge: &dyn Fn() -> Vec<u8>) -> Next {
         match std::mem::replace(&mut self.phase, Phase::Merging) {
             Phase::Probing
                 if parts.iter().any(|it| it.reply.starts_with(b"-ERR unknown command")) =>
@@ -99,7 +81,9 @@ impl Relay {
             Phase::Closing(next) => next,
         }
     }
+}
 
+impl SearchRelay {
     fn begin_merging(&mut self, parts: &[PartReply], merge: impl FnOnce() -> Vec<u8>) -> Next {
         let is_refusal = |PartReply { reply, .. }: &PartReply| {
             reply.starts_with(b"-") && memchr::memmem::find(reply, RELAYED.as_bytes()).is_some()
@@ -177,12 +161,12 @@ mod tests {
     use super::*;
 
     /// What follows when a command's first errand has these replies.
-    fn after(line: &str, replies: [&str; 2]) -> (Relay, Next) {
+    fn after(line: &str, replies: [&str; 2]) -> (Box<dyn Relay>, Next) {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let entry = ferric_commands::table::lookup(args[0]).expect("a command");
-        let (mut relay, _) = Relay::begin(entry, &args).expect("a relay");
+        let (mut relay, _) = begin(entry, &args).expect("a relay");
         let parts = replies.map(|it| PartReply { keys: Vec::new(), reply: it.into() });
-        let next = relay.advance((b"", &parts), Vec::new);
+        let next = relay.advance(b"", &parts, &Vec::new);
         (relay, next)
     }
 
@@ -199,6 +183,6 @@ mod tests {
         let (mut relay, next) = after("FT.AGGREGATE i * WITHCURSOR", replies);
         let Next::Send(deletions) = next else { panic!("the opened cursor is not deleted") };
         assert_eq!(deletions[0].slot, Some(8192));
-        assert!(matches!(relay.advance((b"+OK\r\n", &[]), Vec::new), Next::SendUnchanged));
+        assert!(matches!(relay.advance(b"+OK\r\n", &[], &Vec::new), Next::SendUnchanged));
     }
 }

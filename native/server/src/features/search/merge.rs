@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ferric_commands::Args;
-use ferric_commands::table::{CommandEntry, Flag, Merge, Spread};
+use ferric_commands::table::{CommandEntry, Flag};
 use ferric_resp::{Encoder, Protocol};
 use ferric_runtime::time;
 use ferric_search::{
@@ -18,8 +18,8 @@ use ferric_search::{
     UNKNOWN_ALIAS, UNKNOWN_INDEX, UNKNOWN_INDEX_CAPITALIZED, no_such_index, with_dialect,
 };
 
-use super::merge::{PartReply, note_partial_success};
-use super::round::replies_in;
+use crate::node::forward::merge::{PartReply, note_partial_success};
+use crate::node::forward::round::replies_in;
 use crate::node::server::Server;
 
 /// The time for the steps of an aggregation, after the groups have answered.
@@ -32,11 +32,6 @@ const NOT_A_PART: &str = "TRYAGAIN a group has yet to learn that the cluster has
 const IN_SOME_GROUPS: &[u8] =
     b" in some groups; repeat FT.CREATE, FT.ALIASUPDATE or FT.DROPINDEX\r\n";
 
-/// Whether a command's replies are merged here, which takes too long for a connection's thread.
-pub(super) fn applies_to(entry: &CommandEntry) -> bool {
-    entry.spread == Spread::Shared(Merge::Search)
-}
-
 fn is_error(reply: &[u8], text: &str) -> bool {
     reply.trim_ascii_end().strip_prefix(b"-") == Some(text.as_bytes())
 }
@@ -48,7 +43,7 @@ pub(super) fn contents(reply: &[u8]) -> Option<&[u8]> {
 }
 
 /// Appends the merged reply, or the first error.
-pub(super) fn merge(
+pub(crate) fn merge(
     server: &Server,
     (entry, args): (&CommandEntry, Args<'_>),
     parts: &[PartReply],

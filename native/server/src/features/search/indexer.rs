@@ -9,9 +9,9 @@ use ferric_runtime::sync::RwLockWriteGuard;
 use ferric_runtime::time;
 
 use super::build::Build;
-use super::index::LiveIndex;
-use super::saved::{self, Written};
-use super::{Search, documents};
+use crate::state::search::index::LiveIndex;
+use crate::state::search::saved::{self, Written};
+use crate::state::search::{SaveIndexes, Search, WAKE_KEYS, documents};
 
 /// The longest pause between two rounds.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -39,33 +39,31 @@ struct Task {
 
 /// The state of the thread.
 #[derive(Default)]
-pub(super) struct Indexer {
+struct Indexer {
     tasks: Vec<Task>,
     /// That of the registry which the tasks are for.
     generation: Option<u64>,
 }
 
-impl Indexer {
-    /// Runs until the store is closed or dropped.
-    pub(super) fn run(mut self, search: &Search) -> Indexer {
-        while let Some(engine) = search.engine().filter(|engine| !engine.is_closed()) {
-            // A panic leaves its index marked as torn, so that it is rebuilt.
-            let round = catch_unwind(AssertUnwindSafe(|| self.round(search, &engine)));
-            drop(engine);
-            if !round.unwrap_or(false) {
-                search.sleep(POLL_INTERVAL);
-            }
+/// Runs until the store is closed or dropped.
+pub(crate) fn run(search: &Search) -> SaveIndexes {
+    let mut indexer = Indexer::default();
+    while let Some(engine) = search.engine().filter(|engine| !engine.is_closed()) {
+        // A panic leaves its index marked as torn, so that it is rebuilt.
+        let round = catch_unwind(AssertUnwindSafe(|| indexer.round(search, &engine)));
+        drop(engine);
+        if !round.unwrap_or(false) {
+            search.sleep(POLL_INTERVAL);
         }
-        search.waiters.release_all();
-        self
     }
+    search.waiters.release_all();
+    Box::new(move |search, engine| {
+        indexer.follow_definitions(search);
+        indexer.tasks.iter_mut().for_each(|task| task.save(search, engine));
+    })
+}
 
-    /// Saves the indexes of a store that is closing.
-    pub(super) fn finish(mut self, search: &Search, engine: &Engine) {
-        self.follow_definitions(search);
-        self.tasks.iter_mut().for_each(|task| task.save(search, engine));
-    }
-
+impl Indexer {
     /// Does a bounded amount of work on each index. Returns whether there was any.
     fn round(&mut self, search: &Search, engine: &Engine) -> bool {
         search.waiters.begin_round();
@@ -138,7 +136,7 @@ impl Task {
         };
         access.defer_changed();
         drop(access);
-        if live.backlog.lock().len() < super::WAKE_KEYS && contents.index.needs_maintenance() {
+        if live.backlog.lock().len() < WAKE_KEYS && contents.index.needs_maintenance() {
             is_busy = contents.modify(|index| index.maintain(LINK_STEPS));
             live.note_memory(&contents, engine);
         } else if live.backlog.lock().len() == 0 {

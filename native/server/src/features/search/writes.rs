@@ -12,54 +12,62 @@ use ferric_search::{Definition, KeyType};
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
+use crate::base::clock::steady_ms;
+use crate::base::progress::Next;
 use crate::node::context::Args;
+use crate::node::seams::{Admission, WriteRequest};
 use crate::node::server::Server;
 use crate::node::session::Session;
+use crate::state::search::OUT_OF_MEMORY;
 use crate::state::search::index::LiveIndex;
 use crate::state::search::waiters::Awaited;
 
 /// How long a write waits for the indexer, which may be unable to read its keys.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
-/// Whether a command has to be refused for the memory of the indexes. A script is not: the commands
-/// that it calls are.
-#[cold]
-pub(crate) fn is_refused(
+/// See [`Seams::admit_write`](crate::node::seams::Seams::admit_write).
+pub(crate) fn admit(
     server: &Server,
-    session: &Session,
-    access: &mut Access<'_>,
-    command: (&CommandEntry, Args<'_>),
-) -> bool {
-    server.search().refuses_growth(server.config().eviction())
-        && find_write(session, command, false, &mut |it| it.grown(server, access)).is_some()
-}
-
-/// Whether documents have to be evicted before a command.
-#[cold]
-pub(crate) fn needs_eviction(
-    server: &Server,
-    session: &Session,
-    access: &mut Access<'_>,
-    args: Args<'_>,
-) -> bool {
-    let grows = |it| find_write(session, (it, args), true, &mut |it| it.grown(server, access));
-    server.search().needs_eviction(server.config().eviction())
-        && admissible(session, args).and_then(grows).is_some()
+    session: &mut Session,
+    request: WriteRequest<'_, '_>,
+) -> Admission {
+    let WriteRequest { args, access, events, long } = request;
+    let (search, eviction) = (server.search(), server.config().eviction());
+    let Some(entry) = table::named_by(args).filter(|entry| entry.accepts(args.len())) else {
+        return Admission::Admit;
+    };
+    let command = (entry, args);
+    if let Some(events) = events.filter(|_| session.is_authenticated()) {
+        if search.needs_eviction(eviction)
+            && find_write(session, command, true, &mut |it| it.grown(server, access)).is_some()
+            && !server.node.pause.is_in_effect(steady_ms())
+        {
+            if !long {
+                return Admission::Delay(Next::Long);
+            }
+            access.keep_locked(false);
+            search.evict(access, eviction, events);
+        }
+        // A command waits only once, which serves waiting writers in turn.
+        if !session.running.was_delayed && is_delayed(server, session, access, command) {
+            return Admission::Delay(Next::Waiting);
+        }
+    }
+    // A script is not refused: the commands that it calls are.
+    let is_refused = search.refuses_growth(eviction)
+        && (session.is_authenticated() || !server.acl().is_closed())
+        && find_write(session, command, false, &mut |it| it.grown(server, access)).is_some();
+    if is_refused { Admission::Refuse(OUT_OF_MEMORY) } else { Admission::Admit }
 }
 
 /// Whether a command has to wait for the indexer. If so, the session has been suspended.
-#[cold]
-pub(crate) fn is_delayed(
+fn is_delayed(
     server: &Server,
     session: &mut Session,
     access: &mut Access<'_>,
-    args: Args<'_>,
+    command @ (entry, _): (&CommandEntry, Args<'_>),
 ) -> bool {
-    // A command waits only once, which serves waiting writers in turn.
-    let Some(entry) = admissible(session, args).filter(|_| !session.running.was_delayed) else {
-        return false;
-    };
-    let (search, command) = (server.search(), (entry, args));
+    let search = server.search();
     let lagging = &mut |it: &Write<'_>| search.covering(it.db, it.key(), LiveIndex::is_lagging);
     // The client may just have deleted documents.
     let awaited = if search.refuses_growth(server.config().eviction())
@@ -71,12 +79,8 @@ pub(crate) fn is_delayed(
         find_write(session, command, true, lagging).map(Awaited::ShortBacklog)
     };
     let job = awaited.and_then(|awaited| search.wait(awaited, time::now() + MAX_WAIT).ok());
-    (session.running.was_delayed, session.freshness.indexer) = (job.is_some(), job);
+    (session.running.was_delayed, session.freshness.delay) = (job.is_some(), job);
     session.running.was_delayed
-}
-
-fn admissible(session: &Session, args: Args<'_>) -> Option<&'static CommandEntry> {
-    table::named_by(args).filter(|entry| session.is_authenticated() && entry.accepts(args.len()))
 }
 
 /// A command's write to one key.

@@ -10,11 +10,10 @@ use ferric_engine::feed::{Event, FeedError, Position};
 use ferric_engine::{Engine, Lsn};
 use ferric_runtime::random::random_u64;
 
-use super::Search;
-use super::backlog::Building;
-use super::documents::{self, kind_of};
-use super::index::{BATCH_KEYS, Contents, LiveIndex};
-use super::saved::{self, Head, Written};
+use crate::state::search::documents::{self, kind_of};
+use crate::state::search::index::{BATCH_KEYS, Contents, LiveIndex};
+use crate::state::search::saved::{self, Head, Written};
+use crate::state::search::{Building, Search};
 
 /// Keys of the database that one step of a scan visits.
 const SCAN_KEYS: usize = 1024;

@@ -1,0 +1,62 @@
+//! Splits a group, and keeps its record and the map of all groups; `ferric_sharding` describes the
+//! protocol. Routing needs only [`crate::node::groups`].
+
+pub(crate) mod alone;
+mod feed;
+pub(crate) mod map;
+pub(crate) mod record;
+pub(crate) mod start;
+pub(crate) mod survey;
+pub(crate) mod trim;
+
+use ferric_sharding::Record;
+
+use crate::node::catalog::copied::copy_first_catalog;
+use crate::node::catalog::libraries::copy_first_libraries;
+use crate::node::server::Server;
+use map::save_map;
+use record::{commit_record, refresh_record};
+use start::tend_reminder;
+use trim::compact_after_trim;
+
+/// The periodic work of a cluster node: it saves the map, and a leader brings its record and
+/// its users up to date. Waits for the disk.
+///
+/// # Errors
+/// What has failed. The next call tries again.
+pub fn tend_groups(server: &Server) -> Result<(), String> {
+    let mut upkeep = server.groups().changing.lock();
+    let saved = save_map(server, &mut upkeep.saved);
+    tend_reminder(server);
+    compact_after_trim(server, &mut upkeep.trimming_ms);
+    // A follower that has just replaced a lost node lacks its group until it has the map.
+    if let Some(loss) = server.groups().group_loss().filter(|_| server.serves()) {
+        return Err(loss);
+    } else if !server.serves() || !server.forwards() {
+        return saved;
+    }
+    let record = correct_record(server)?;
+    if server.groups().routes.load().is_displaced {
+        return Err(format!(
+            "another cluster has taken the place of group {}, and gets its commands; stop this \
+             one, or else stop that one and run `cluster meet NODE --force` here",
+            record.id()
+        ));
+    }
+    copy_first_catalog(server, &mut upkeep).and(copy_first_libraries(server)).and(saved)
+}
+
+/// Accounts for a split that only the map has. The caller holds `changing`.
+fn correct_record(server: &Server) -> Result<Record, String> {
+    let record = refresh_record(server)?;
+    let corrected = server.groups().sources.lock().knowledge.correction(server.node_name());
+    let Some(corrected) = corrected else { return Ok(record) };
+    log::error!(
+        "this group's log lacks a split that the others know of, so it has gone back in time \
+         and lost its writes since then. Its slots are now {}. It deletes its keys of the \
+         slots {}, with any writes to them that it has acknowledged since it went back",
+        corrected.slots,
+        record.slots.without(&corrected.slots)
+    );
+    commit_record(server, corrected)
+}
