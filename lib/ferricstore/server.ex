@@ -227,8 +227,8 @@ defmodule FerricStore.Server do
     for %Tls.Ports{} = ports <- all, do: Tls.Ports.retire(ports)
   end
 
-  # A store may take minutes to recover, and a mistake should not show only then. Whoever has
-  # `:on_error` hears of it at any time.
+  # A store may take minutes to recover, and a mistake should not show only then. A caller with
+  # `:on_error` is told of it at any time.
   defp check_start(%{store: store} = state) do
     cond do
       open_store(store) != nil -> :ok

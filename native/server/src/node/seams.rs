@@ -13,6 +13,9 @@ use crate::node::server::Server;
 use crate::node::session::Session;
 use crate::state::search::RunIndexer;
 
+type MergeReplies = fn(&Server, (&CommandEntry, Args<'_>), &[PartReply], Protocol, &mut Vec<u8>);
+type BeginRelay = fn(&CommandEntry, Args<'_>) -> Option<(Box<dyn Relay>, Errand)>;
+
 pub(crate) struct Seams {
     pub(crate) handlers: HandlerTable,
     /// For clients of the Sentinel port, which can run no other commands.
@@ -21,9 +24,9 @@ pub(crate) struct Seams {
     /// [`Opening::limits_writes`](crate::node::opening::Opening::limits_writes).
     pub(crate) admit_write: fn(&Server, &mut Session, WriteRequest<'_, '_>) -> Admission,
     /// Appends the reply of a command with `Merge::Custom`.
-    pub(crate) merge: fn(&Server, (&CommandEntry, Args<'_>), &[PartReply], Protocol, &mut Vec<u8>),
+    pub(crate) merge: MergeReplies,
     /// The relay and the first errand of such a command, if it takes several steps.
-    pub(crate) begin_relay: fn(&CommandEntry, Args<'_>) -> Option<(Box<dyn Relay>, Errand)>,
+    pub(crate) begin_relay: BeginRelay,
     pub(crate) run_indexer: RunIndexer,
 }
 
