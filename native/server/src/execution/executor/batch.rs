@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ferric_commands::notifications::Events;
-use ferric_commands::table::{CommandEntry, Trait};
+use ferric_commands::table::{CommandEntry, Flag, Trait};
 use ferric_engine::{Access, Key, Lsn};
 use ferric_resp::{ArgSlices, Encoder, Feed, Limits, Step};
 
@@ -72,7 +72,7 @@ pub(super) struct Batch<'c> {
     pub(super) target: Option<Position>,
     /// The replies are valid only if this node is still the leader at the end of the call.
     pub(super) needs_lease: bool,
-    /// If commands are routed: the number of actions other than local reads.
+    /// The number of actions other than local reads.
     pub(super) unrepeatable: usize,
     /// A lease, or the bound on staleness, lets this call read without a barrier.
     pub(super) is_current: bool,
@@ -286,7 +286,10 @@ impl<'c> Batch<'c> {
                     Ran::Done
                 }
                 None if self.routes => self.route(entry, args),
-                None => self.execute(entry, args),
+                None => {
+                    self.unrepeatable += usize::from(!entry.has(Flag::Readonly));
+                    self.execute(entry, args)
+                }
             },
         };
         if self.session.reply_mode != ReplyMode::On && !matches!(ran, Ran::Stopped(_)) {
@@ -298,6 +301,7 @@ impl<'c> Batch<'c> {
     /// CLIENT REPLY: drops the reply that begins at `mark` when it is not wanted.
     #[cold]
     pub(super) fn drop_reply(&mut self, mark: usize, args: Args<'_>) {
+        self.unrepeatable += 1;
         match self.session.reply_mode {
             ReplyMode::On => return,
             ReplyMode::Off => {}

@@ -12,7 +12,8 @@ use crate::node::forward::replies::Resumed;
 use crate::node::server::Server;
 use crate::node::session::Session;
 
-/// Maximum input bytes kept to repeat reads if this node turns out not to have been the leader.
+/// Maximum input bytes kept to repeat reads if this node turns out not to have been the leader, or
+/// if the disk has no space for a write that they have seen.
 const MAX_REPEATED_BYTES: usize = 256 << 10;
 
 impl Server {
@@ -72,7 +73,6 @@ impl Server {
             return Progress::of(self.send_export(session, out));
         }
         let (start, permit) = (out.len(), self.permit_call(session));
-        let mut kept = None;
         if permit.routes {
             session.freshness.note_input(bytes.len());
             let (resumed, limits) =
@@ -88,13 +88,14 @@ impl Server {
                     return Progress::of(next);
                 }
             }
-            let pending = session.input.decoder.pending();
-            let may_repeat =
-                permit.leads && out.len() == start && pending.len() <= MAX_REPEATED_BYTES;
-            kept = may_repeat.then(|| pending.to_vec());
         } else if !self.serves() {
             return not_leader(out, start, Next::Control(Control::Close));
+        } else {
+            session.forward.reads = None;
         }
+        let pending = session.input.decoder.pending();
+        let may_repeat = permit.leads && out.len() == start && pending.len() <= MAX_REPEATED_BYTES;
+        let kept = may_repeat.then(|| pending.to_vec());
         if bytes.is_empty()
             && let Some(progress) = self.deliver(session, out)
         {
@@ -154,6 +155,7 @@ impl Server {
             && matches!(progress.next, Next::Read | Next::Again | Next::Cold | Next::Long)
             && (has_lapsed || progress.wait != 0 && !self.engine().is_durable(progress.wait))
             && bytes.len() <= MAX_REPEATED_BYTES
+            && (permit.routes || !self.is_clustered() && !session.gets_messages())
         {
             reads.extend_from_slice(bytes);
             reads.truncate(reads.len().saturating_sub(session.input.decoder.buffered()));

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ferric_commands::table::{Flag, Merge, Spread, Trait, keys_of};
-use ferric_resp::Encoder;
+use ferric_resp::{Encoder, Limits};
 
 use super::drain::Permit;
 use super::listeners::end_moved_subscriptions;
@@ -118,9 +118,20 @@ impl Server {
     }
 
     /// Call when the log will never commit the replies of a session's last call. If that call only
-    /// read and this node no longer leads, requeues its commands and returns true.
+    /// read, and this node no longer leads or is a single server with a full disk, requeues its
+    /// commands and returns true.
     pub fn retry_reads(&self, session: &mut Session) -> bool {
-        !self.serves() && session.repeat_reads()
+        if self.is_clustered() {
+            return !self.serves() && session.repeat_reads();
+        }
+        let engine = self.engine();
+        if engine.paused().is_none() || engine.failure().is_some() || !session.repeat_reads() {
+            return false;
+        }
+        session.requeue(&Limits::authenticated());
+        // The client has seen none of those replies.
+        session.awaited = session.awaited.min(engine.durable());
+        true
     }
 }
 
@@ -217,6 +228,11 @@ impl Session {
                 Err(_) => false,
             };
         leads && routes.filter(|routes| routes.is_strict).is_none_or(is_served)
+    }
+
+    /// Whether its replies may be mixed with messages, which would be lost with them.
+    pub(crate) fn gets_messages(&self) -> bool {
+        self.is_subscriber() || self.is_monitor() || self.client().tracking().is_on()
     }
 
     /// Requeues the commands of the last call, if they only read.

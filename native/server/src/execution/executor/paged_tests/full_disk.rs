@@ -215,6 +215,42 @@ fn reads_are_answered_while_the_log_holds_a_write_that_found_no_space() {
 }
 
 #[test]
+fn reads_that_were_waiting_when_the_disk_filled_are_answered_and_other_commands_are_not() {
+    sim::run(1, || {
+        let mut store = small_disk(u64::MAX);
+        let disk = store.fixture.disk.clone();
+        disk.copy_on_write();
+        assert!(accepts(&mut store, "SET old 1"));
+        disk.on_call(Box::new(|disk, _| {
+            thread::sleep(Duration::from_millis(100));
+            disk.disk_full_after(0);
+        }));
+        store.fixture.feed(b"SET new 1\r\n");
+        let server = &store.fixture.server;
+        let waiting = |input: &str| {
+            let mut session = server.connect(local_peer(1)).expect("accepted");
+            let progress = server.execute(&mut session, input.as_bytes(), &mut Vec::new(), true);
+            assert_ne!(progress.wait, 0, "{input}");
+            session
+        };
+        let mut reader = waiting("DBSIZE\r\nGET new\r\nGET o");
+        let others = ["GET new\r\nINCR n\r\n", "GET new\r\nSELECT 1\r\n"].map(waiting);
+        server.engine().sync_soon();
+        thread::sleep(Duration::from_secs(10));
+        assert!(server.engine().wait_failure().is_some());
+
+        assert!(others.into_iter().all(|mut session| !server.retry_reads(&mut session)));
+        assert!(server.retry_reads(&mut reader));
+        let mut replies = Vec::new();
+        assert_eq!(server.execute(&mut reader, b"ld\r\n", &mut replies, true).wait, 0);
+        let replies = String::from_utf8(replies).expect("text");
+        assert!(replies.starts_with(":1\r\n-MISCONF") && replies.ends_with("\n$1\r\n1\r\n"));
+        disk.on_call(Box::new(|_, _| {}));
+        disk.disk_full_after(DISK_BYTES);
+    });
+}
+
+#[test]
 fn keys_are_listed_as_they_are_on_disk_while_writes_find_no_space() {
     sim::run(1, || {
         let mut store = small_disk(u64::MAX);
