@@ -1,5 +1,6 @@
 //! Commands on a store in which some values are corrupt on disk.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use ferric_engine::io::{Io, OpenMode};
@@ -30,10 +31,18 @@ fn with_corruption(damaged: &[&str]) -> Fixture {
         fixture.run(&format!("RPUSH l {text}"));
         fixture.run(&format!("HSET whole {field} {text}"));
     }
-    for n in 0..KEYS {
-        fixture.run(&format!("SET k{n} {}", value(n)));
-    }
-    fixture.server.engine().close().expect("it closes");
+    let set_and_close = |fixture: &mut Fixture, numbers: Range<usize>| {
+        numbers.for_each(|n| _ = fixture.run(&format!("SET k{n} {}", value(n))));
+        fixture.server.engine().close().expect("it closes");
+    };
+    set_and_close(&mut fixture, 0..KEYS / 2);
+    // Corruption in the newest segment prevents a start. Eviction and compaction write new bases at
+    // any time, so the last segments are filled with ample memory and without compaction.
+    let mut fixture = Fixture::over_with(fixture.disk, ServerOptions::default(), |engine| {
+        settings(engine);
+        (engine.maintenance, engine.max_memory) = (false, u64::MAX);
+    });
+    set_and_close(&mut fixture, KEYS / 2..KEYS);
     damaged.iter().for_each(|key| corrupt_key(&fixture, key.as_bytes()));
     Fixture::over_with(fixture.disk, ServerOptions::default(), settings)
 }
