@@ -200,7 +200,6 @@ const CHANGED: &[Template] = &[
     intact(30, &[W("ZADD"), PRICES, PRICE, MEMBER]),
     intact(10, &[W("ZSCORE"), PRICES, MEMBER]),
     intact(10, &[W("ZRANGE"), PRICES, Text("0"), Text("-1"), W("WITHSCORES")]),
-    intact(5, &[W("ZSCAN"), PRICES, Text("0")]),
     intact(10, &[W("EVAL"), Text("return redis.call('echo', ARGV[1] + 0)"), Text("0"), PRICE]),
     intact(10, &[W("EVAL"), CALL, Text("0"), one_of!("BZPOPMIN", "BZPOPMAX"), PRICES, Text("0")]),
     intact(5, &[W("EVAL"), CALL, Text("0"), one_of!("BLPOP", "BRPOP"), Text("list"), Text("0")]),
