@@ -5,6 +5,8 @@
 
 use std::path::Path;
 
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod glibc;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;
 #[cfg(any(test, target_os = "macos"))]
