@@ -23,14 +23,16 @@ defmodule Mix.Tasks.Compile.Cargo do
     * `FERRIC_PORTABLE=1` - on Linux, selects the code that other systems use
     * `FERRIC_S3=1` - adds the S3 client, which `s3://` locations need. A precompiled
       library always has it
+    * `TARGET_ARCH`, `TARGET_OS`, `TARGET_ABI` - the system to download or build the library for,
+      if it is not this one
 
   docs/reference/platforms.md lists the variables for precompiled libraries.
   """
 
   use Mix.Task.Compiler
-  alias __MODULE__.{Build, Precompiled}
+  alias __MODULE__.{Build, Precompiled, Target}
 
-  @compile {:no_warn_undefined, [Build, Precompiled]}
+  @compile {:no_warn_undefined, [Build, Precompiled, Target]}
 
   # Erlang expects this suffix on macOS too, where cargo's is .dylib.
   @library "libferric_nif.so"
@@ -41,11 +43,22 @@ defmodule Mix.Tasks.Compile.Cargo do
 
   @impl Mix.Task.Compiler
   def run(arguments) do
-    case System.get_env(@prebuilt, "") do
-      "" ->
+    load(Target, "target.exs")
+    cross = cross_target()
+    path = System.get_env(@prebuilt, "")
+
+    cond do
+      cross != nil and @tool in Map.values(products()) ->
+        report(
+          {:error,
+           "The server cannot be built for #{cross}, because its release contains this machine's " <>
+             "Erlang. Build it there, or unset TARGET_ARCH, TARGET_OS and TARGET_ABI"}
+        )
+
+      path == "" ->
         report(provide("--force" in arguments))
 
-      path ->
+      true ->
         File.rm(manifest())
 
         case {take(path, installed_path(@library)), System.get_env("FERRIC_TOOL", "")} do
@@ -117,11 +130,12 @@ defmodule Mix.Tasks.Compile.Cargo do
     load(Precompiled, "precompiled/archive.exs")
     complete? = Enum.all?([manifest() | installed_paths()], &File.regular?/1)
     stamp = if complete?, do: File.read!(manifest()), else: ""
+    target = cross_target() || Target.host()
 
     # An archive has no ferricstore-tool.
     selection =
       if Map.values(products()) == [@library],
-        do: Precompiled.select(@root, Mix.Project.config()[:version], System.get_env()),
+        do: Precompiled.select(@root, Mix.Project.config()[:version], System.get_env(), target),
         else: :source
 
     cond do
@@ -134,7 +148,9 @@ defmodule Mix.Tasks.Compile.Cargo do
   end
 
   defp obtain({:ok, archive}) do
-    case Precompiled.fetch(archive, System.get_env()) do
+    glibc = if cross_target() == nil, do: Precompiled.glibc_version()
+
+    case Precompiled.fetch(archive, System.get_env(), glibc) do
       {:ok, bytes} -> record([{@library, bytes}], archive.checksum)
       {:unavailable, reason} -> obtain({:unavailable, reason})
       {:error, message} -> {:error, message}
@@ -163,8 +179,10 @@ defmodule Mix.Tasks.Compile.Cargo do
 
   defp plan do
     load(Build, "cargo/build.exs")
-    Build.plan(products(), settings(System.get_env()))
+    Build.plan(products(), settings(System.get_env()), cross_target())
   end
+
+  defp cross_target, do: Target.cross(System.get_env())
 
   # On demand, because every Mix command of an application compiles what mix.exs loads.
   defp load(module, file),

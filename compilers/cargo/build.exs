@@ -13,17 +13,18 @@ defmodule Mix.Tasks.Compile.Cargo.Build do
           sources: Sources.t(),
           products: products(),
           inputs: binary(),
+          cross: String.t() | nil,
           toolchain: String.t() | nil
         }
 
   @root Path.expand("../..", __DIR__)
 
-  @doc "Reads everything that determines the result of a build."
-  @spec plan(products(), String.t()) :: t()
-  def plan(products, settings) do
+  @doc "Reads everything that determines the result of a build. `cross` is a cross build's target."
+  @spec plan(products(), String.t(), String.t() | nil) :: t()
+  def plan(products, settings, cross) do
     sources = Sources.read(@root)
-    inputs = digest({Enum.sort(sources), settings, configuration(), Map.values(products)})
-    %{sources: sources, products: products, inputs: inputs, toolchain: toolchain()}
+    inputs = digest({Enum.sort(sources), settings, configuration(), Map.values(products), cross})
+    %{sources: sources, products: products, inputs: inputs, cross: cross, toolchain: toolchain()}
   end
 
   @doc "Identifies the build in the compiler's manifest."
@@ -51,12 +52,14 @@ defmodule Mix.Tasks.Compile.Cargo.Build do
         do: text
   end
 
-  defp toolchain do
+  defp toolchain, do: ask_rustc(["-vV"])
+
+  defp ask_rustc(arguments, options \\ []) do
     rustc = System.get_env("RUSTC") || System.get_env("CARGO_BUILD_RUSTC") || "rustc"
 
     with path when path != nil <- System.find_executable(rustc),
-         {version, 0} <- System.cmd(path, ["-vV"], cd: @root) do
-      version
+         {output, 0} <- System.cmd(path, arguments, [cd: @root] ++ options) do
+      output
     else
       _missing -> nil
     end
@@ -64,9 +67,10 @@ defmodule Mix.Tasks.Compile.Cargo.Build do
 
   @doc "Runs cargo, and returns the name and path of each product."
   @spec run(t()) :: {:ok, [{String.t(), Path.t()}]} | {:error, String.t()}
-  def run(%{sources: sources, products: products, toolchain: toolchain}) do
+  def run(%{sources: sources, products: products, cross: cross, toolchain: toolchain}) do
     with {:ok, features} <- features(),
          {:ok, cargo} <- find_cargo(toolchain),
+         {:ok, cross_options} <- cross_options(cross),
          {:ok, metadata} <- Command.run(cargo, ~w(metadata --no-deps --format-version 1), @root) do
       writable? = Enum.all?(["." | Map.keys(sources)], &writable?(Path.join(@root, &1)))
       {target, cache} = directories(metadata)
@@ -75,10 +79,10 @@ defmodule Mix.Tasks.Compile.Cargo.Build do
       arguments =
         ~w(build --message-format json-render-diagnostics --profile #{profile()}) ++
           ["--manifest-path", Path.join(workspace, "Cargo.toml"), "--target-dir", target] ++
-          locked ++ features ++ Enum.flat_map(Map.keys(products), &["-p", &1])
+          locked ++ cross_options ++ features ++ Enum.flat_map(Map.keys(products), &["-p", &1])
 
       # Cargo and rustup find their configuration from the working directory.
-      build = fn -> Command.run(cargo, arguments, @root) end
+      build = fn -> Command.run(cargo, arguments, @root, cross) end
 
       with {:ok, messages} <- Sources.reveal_changes(sources, workspace, cache, build),
            do: find_products(Command.strings(messages, "filenames"), Map.values(products))
@@ -109,6 +113,31 @@ defmodule Mix.Tasks.Compile.Cargo.Build do
   end
 
   defp numbers(version), do: version |> String.split(".") |> Enum.map(&String.to_integer/1)
+
+  # Cargo would report a missing linker only after minutes, as a file in the wrong format.
+  defp cross_options(nil), do: {:ok, []}
+
+  defp cross_options(target) do
+    library = ask_rustc(~w(--print target-libdir --target) ++ [target], stderr_to_stdout: true)
+    variable = "CARGO_TARGET_#{target |> String.upcase() |> String.replace("-", "_")}_LINKER"
+    flags = Enum.map(~w(RUSTFLAGS CARGO_ENCODED_RUSTFLAGS), &System.get_env(&1, ""))
+    linker? = System.get_env(variable) || Enum.any?(flags ++ configuration(), &(&1 =~ "linker"))
+    selected = "TARGET_ARCH, TARGET_OS and TARGET_ABI select #{target}"
+
+    cond do
+      not (target =~ ~r/^(x86_64|aarch64)-(unknown-linux-(gnu|musl)|apple-darwin)$/) ->
+        {:error, "#{selected}, but FerricStore needs Linux or macOS on x86_64 or aarch64"}
+
+      library == nil or not File.dir?(String.trim(library)) ->
+        {:error, "#{selected}, which this Rust lacks. Run `rustup target add #{target}`"}
+
+      !linker? ->
+        {:error, "#{selected}. Name the C compiler for that system in #{variable}"}
+
+      true ->
+        {:ok, ["--target", target]}
+    end
+  end
 
   defp features do
     with {:ok, portable} <- feature("FERRIC_PORTABLE", "portable"),

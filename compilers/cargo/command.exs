@@ -4,13 +4,12 @@ defmodule Mix.Tasks.Compile.Cargo.Command do
   # needed.
 
   @doc "Returns cargo's JSON messages. Its other output goes to the terminal."
-  @spec run(Path.t(), [String.t()], Path.t()) :: {:ok, [String.t()]} | {:error, String.t()}
-  def run(cargo, arguments, directory) do
+  @spec run(Path.t(), [String.t()], Path.t(), String.t() | nil) ::
+          {:ok, [String.t()]} | {:error, String.t()}
+  def run(cargo, arguments, directory, cross_target \\ nil) do
     options = [:binary, :exit_status, :stderr_to_stdout, line: 4096, cd: directory]
-
-    flags =
-      musl_flags(List.to_string(:erlang.system_info(:system_architecture)), System.get_env())
-
+    target = cross_target || List.to_string(:erlang.system_info(:system_architecture))
+    flags = musl_flags(target, System.get_env())
     env = for {name, value} <- flags, do: {to_charlist(name), to_charlist(value)}
     collect(Port.open({:spawn_executable, cargo}, [args: arguments, env: env] ++ options), "", [])
   end

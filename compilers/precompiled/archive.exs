@@ -29,20 +29,10 @@ defmodule Mix.Tasks.Compile.Cargo.Precompiled do
   def archive_name(version, target),
     do: "libferric_nif-v#{version}-nif-#{@nif_version}-#{target}.so.tar.gz"
 
-  @doc "Translates Erlang's name of a Linux system to Rust's. Red Hat and SUSE omit the ABI."
-  @spec target(String.t()) :: String.t()
-  def target(architecture \\ to_string(:erlang.system_info(:system_architecture))) do
-    case Regex.run(~r/^(\w+)-(?:\w+-)?linux(?:-(\w+))?$/, architecture) do
-      [_all, processor] -> "#{processor}-unknown-linux-gnu"
-      [_all, processor, abi] -> "#{processor}-unknown-linux-#{abi}"
-      nil -> architecture
-    end
-  end
-
   @doc "Finds the archive that the package in `root` lists for `target`."
   @spec select(Path.t(), String.t(), environment(), String.t()) ::
           {:ok, archive()} | :source | failure()
-  def select(root, version, environment, target \\ target()) do
+  def select(root, version, environment, target) do
     name = archive_name(version, target)
     url = setting(environment, "FERRIC_NIF_URL") || packaged_url(root)
 
@@ -89,9 +79,12 @@ defmodule Mix.Tasks.Compile.Cargo.Precompiled do
     end
   end
 
-  @doc "Returns the library in `archive`, from the cache or else from the server."
+  @doc """
+  Returns the library in `archive`, from the cache or else from the server. `glibc` is the version
+  that will load it, if that is known.
+  """
   @spec fetch(archive(), environment(), String.t() | nil) :: {:ok, binary()} | failure()
-  def fetch(archive, environment, glibc \\ glibc_version()) do
+  def fetch(archive, environment, glibc) do
     cached = cache_path(archive.name, environment)
 
     with {:ok, bytes} <- read_or_download(archive, cached, environment),
@@ -194,7 +187,9 @@ defmodule Mix.Tasks.Compile.Cargo.Precompiled do
       else: {:unavailable, "it needs glibc #{required}, and this system has #{present}"}
   end
 
-  defp glibc_version do
+  @doc "The version of this machine's glibc, if it has one."
+  @spec glibc_version() :: String.t() | nil
+  def glibc_version do
     with path when path != nil <- System.find_executable("getconf"),
          {output, 0} <- System.cmd(path, ["GNU_LIBC_VERSION"], stderr_to_stdout: true),
          [version] <- Regex.run(~r/\d+\.\d+/, output) do

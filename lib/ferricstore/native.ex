@@ -51,6 +51,8 @@ defmodule FerricStore.Native do
   alias FerricStore.Native.Library
 
   @on_load :load
+  # The machine that compiles this cannot load the library of a cross build.
+  @compile {:autoload, false}
 
   @library "libferric_nif"
 

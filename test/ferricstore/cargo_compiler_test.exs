@@ -1,5 +1,6 @@
 Code.require_file("compilers/cargo/command.exs")
 Code.require_file("compilers/precompiled/archive.exs")
+Code.require_file("compilers/target.exs")
 
 defmodule Mix.Tasks.Compile.CargoTest do
   # Real Mix and cargo, on a crate of one line that puts a mark into its library.
@@ -107,6 +108,38 @@ defmodule Mix.Tasks.Compile.CargoTest do
     refute_received {:request, _head}
   end
 
+  test "a cross build downloads its target's library, not the one built before", context do
+    %{top: top, app: app} = context
+    assert compile(app) == "first"
+    environment = publish(top, app, &NifArchives.response/1, "riscv64gc-unknown-linux-gnu")
+    assert compile(app, [TARGET_ARCH: "riscv64"] ++ environment) == "precompiled"
+  end
+
+  test "a cross build from source says what it lacks, and passes its target on", context do
+    %{top: top, app: app} = context
+    assert compile(app) == "first"
+    assert {output, 1} = mix(app, TARGET_ARCH: "arm", TARGET_ABI: "gnueabihf")
+    assert output =~ "select arm-unknown-linux-gnueabihf, but FerricStore needs"
+
+    # A toolchain for another system is too large for a test, so these only answer.
+    target = "aarch64-unknown-linux-musl"
+    rustc = ~s(#!/bin/sh\n[ "$1" = --print ] || exec rustc "$@"\necho '#{top}/'"$4"\n)
+    real = System.find_executable("cargo")
+    cargo = ~s(#!/bin/sh\n[ "$1" = build ] || exec '#{real}' "$@"\necho "$@"; exit 1\n)
+    File.chmod!(write(top, "rustc", rustc), 0o755)
+    File.chmod!(write(top, "bin/cargo", cargo), 0o755)
+    tools = [RUSTC: "#{top}/rustc", PATH: "#{top}/bin:#{System.get_env("PATH")}", CARGO_HOME: top]
+    cross = [TARGET_ARCH: "aarch64", TARGET_OS: "linux", TARGET_ABI: "musl"] ++ tools
+
+    assert {output, 1} = mix(app, cross)
+    assert output =~ "rustup target add #{target}"
+    File.mkdir!(Path.join(top, target))
+    assert {output, 1} = mix(app, cross)
+    assert output =~ "in CARGO_TARGET_AARCH64_UNKNOWN_LINUX_MUSL_LINKER"
+    assert {output, 1} = mix(app, [CARGO_TARGET_AARCH64_UNKNOWN_LINUX_MUSL_LINKER: "cc"] ++ cross)
+    assert output =~ "--target #{target}"
+  end
+
   test "a wrong checksum fails, though cargo could build", %{top: top, app: app} do
     assert {output, 1} = mix(app, publish(top, app, &NifArchives.response(&1 <> "x")))
     assert output =~ "does not match the checksum"
@@ -174,8 +207,8 @@ defmodule Mix.Tasks.Compile.CargoTest do
     assert File.stat!(installed, time: :posix).mtime == @long_ago
   end
 
-  defp publish(top, app, respond) do
-    name = Cargo.Precompiled.archive_name("0.1.0", Cargo.Precompiled.target())
+  defp publish(top, app, respond, target \\ Cargo.Target.host()) do
+    name = Cargo.Precompiled.archive_name("0.1.0", target)
     archive = NifArchives.register(app, name, "<<precompiled>>")
     write(app, "NIF_URL", NifArchives.serve(fn _head -> respond.(archive) end) <> "\n")
     [RUSTLER_PRECOMPILED_GLOBAL_CACHE_PATH: Path.join(top, "cache"), no_proxy: "*"]
@@ -194,7 +227,7 @@ defmodule Mix.Tasks.Compile.CargoTest do
           do: :code.load_binary(module, [], code)
     else
       parts = ~w(cargo/command cargo/sources cargo/build precompiled/download precompiled/archive)
-      files = ["cargo_compiler.exs" | Enum.map(parts, &("compilers/" <> &1 <> ".exs"))]
+      files = ["cargo_compiler.exs" | Enum.map(["target" | parts], &("compilers/" <> &1 <> ".exs"))]
       File.write!(cache, :erlang.term_to_binary(Enum.flat_map(files, &Code.require_file/1)))
     end
 
@@ -245,7 +278,8 @@ defmodule Mix.Tasks.Compile.CargoTest do
   end
 
   defp mix(app, environment) do
-    inherited = ~w(FERRIC CARGO_TARGET CARGO_BUILD CARGO_TERM MIX_ RUSTFLAGS RUSTC RUSTLER_)
+    inherited =
+      ~w(FERRIC CARGO_TARGET CARGO_BUILD CARGO_TERM MIX_ RUSTFLAGS RUSTC RUSTLER_ TARGET_)
 
     unset =
       for {name, _} <- System.get_env(), String.starts_with?(name, inherited), do: {name, nil}

@@ -1,11 +1,12 @@
 Code.require_file("compilers/precompiled/archive.exs")
 Code.require_file("compilers/precompiled/download.exs")
+Code.require_file("compilers/target.exs")
 
 defmodule Mix.Tasks.Compile.Cargo.PrecompiledTest do
   use ExUnit.Case, async: true
   import FerricStore.Test.NifArchives
   import FerricStore.Test.Stores, only: [free_port: 0, temporary_directory: 0]
-  alias Mix.Tasks.Compile.Cargo.Precompiled
+  alias Mix.Tasks.Compile.Cargo.{Precompiled, Target}
   alias Precompiled.Download
 
   @target "aarch64-unknown-linux-gnu"
@@ -25,7 +26,7 @@ defmodule Mix.Tasks.Compile.Cargo.PrecompiledTest do
     end
 
     test "any vendor's glibc has an archive, and other systems have none", %{root: root} do
-      select = &Precompiled.select(root, "1.2.3", %{}, Precompiled.target("aarch64-" <> &1))
+      select = &Precompiled.select(root, "1.2.3", %{}, Target.host("aarch64-" <> &1))
 
       for system <- ~w(unknown-linux-gnu conda-linux-gnu redhat-linux linux-gnu),
           do: assert({:ok, %{name: @name}} = select.(system))
@@ -34,6 +35,21 @@ defmodule Mix.Tasks.Compile.Cargo.PrecompiledTest do
                {:unavailable, "version 1.2.3 has no archive for aarch64-unknown-linux-musl"}
 
       assert {:unavailable, _reason} = select.("apple-darwin23.1.0")
+    end
+
+    test "each TARGET variable replaces its part of the host's name" do
+      cross = &Target.cross(&1, "x86_64-unknown-linux-gnu")
+      assert cross.(%{"TARGET_ARCH" => "aarch64"}) == @target
+      assert cross.(%{"TARGET_ARCH" => "arm64", "TARGET_OS" => "linux"}) == @target
+      assert cross.(%{"TARGET_ABI" => "musl"}) == "x86_64-unknown-linux-musl"
+      assert cross.(%{"TARGET_OS" => "darwin"}) == "x86_64-apple-darwin"
+      assert Target.cross(%{"TARGET_OS" => "linux"}, "aarch64-apple-darwin") == @target
+    end
+
+    test "variables that are empty or name the host make no cross build" do
+      for host <- ~w(x86_64-pc-linux-gnu x86_64-suse-linux x86_64-apple-darwin23.1.0),
+          environment <- [%{}, %{"TARGET_ARCH" => "amd64", "TARGET_OS" => ""}],
+          do: assert(Target.cross(environment, Target.host(host)) == nil)
     end
 
     test "switches select the sources", %{root: root} do
