@@ -40,6 +40,7 @@ RUN useradd --uid 10001 --user-group --no-log-init --home-dir /tmp --shell /usr/
 COPY --from=volumes /claim-volume /usr/local/libexec/
 COPY --chmod=755 deploy/image/ /usr/local/bin/
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build /usr/share/doc/ca-certificates/copyright /usr/share/doc/ca-certificates/
 COPY --from=build /opt/ferricstore /opt/ferricstore
 ENV PATH=/opt/ferricstore/bin:/usr/local/bin:/usr/sbin:/usr/bin RELEASE_TMP=/tmp/ferricstore
 # As numbers, so that Kubernetes can tell that it is not root.

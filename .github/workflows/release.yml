@@ -12,7 +12,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 180
     container:
-      # This image's glibc determines the oldest one that the files run on.
+      # On a newer system, the files would need a newer glibc than scripts/release accepts.
       image: rust:1.95-bookworm
       options: --privileged --init
     steps:

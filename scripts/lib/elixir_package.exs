@@ -4,6 +4,7 @@
 #
 # With an empty BASE_URL, the package's users have to set FERRIC_NIF_URL.
 Code.require_file("compilers/precompiled/archive.exs")
+Code.require_file("notices/notices.exs", __DIR__)
 
 defmodule FerricStore.ElixirPackage do
   @moduledoc false
@@ -16,7 +17,8 @@ defmodule FerricStore.ElixirPackage do
   def main([output, base_url | [_ | _] = libraries]) do
     %{version: version, package: package} = Map.new(Mix.Project.config())
     File.mkdir_p!(output)
-    checksums = Map.new(libraries, &pack_library(&1, version, output))
+    notices = FerricStore.Notices.for_library()
+    checksums = Map.new(libraries, &pack_library(&1, notices, version, output))
     commit = FerricstoreStamp.commit(".", System.get_env("FERRIC_COMMIT", ""))
 
     generated = [
@@ -35,10 +37,10 @@ defmodule FerricStore.ElixirPackage do
 
   def main(_arguments), do: Mix.raise("usage: elixir_package.exs OUTPUT BASE_URL LIBRARY...")
 
-  defp pack_library(path, version, output) do
+  defp pack_library(path, notices, version, output) do
     library = File.read!(path)
     name = Precompiled.archive_name(version, target(library, path))
-    pack("#{output}/#{name}", [{Path.basename(name, ".tar.gz"), library}])
+    pack("#{output}/#{name}", [{Path.basename(name, ".tar.gz"), library} | notices])
     {name, Precompiled.checksum(File.read!("#{output}/#{name}"))}
   end
 

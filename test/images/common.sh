@@ -18,6 +18,7 @@ build_image() {
     cp -a "$3/." "$stage/opt/ferricstore"
     chmod -R a+rX "$stage"
     install -D -m 644 {,"$stage"}/etc/ssl/certs/ca-certificates.crt
+    install -D -m 644 {,"$stage"}/usr/share/doc/ca-certificates/copyright
     options=(--quiet --layers --build-context "build=$stage")
   fi
   # Only Docker's format has a health check.
