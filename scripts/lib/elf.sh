@@ -28,7 +28,8 @@ required_glibc() {
 # check_symbol_floor <release or binary>: fails unless the oldest supported system can load it all.
 check_symbol_floor() {
   local files file version limit too_new=""
-  files="$(elf_files "$1")" && [ -n "$files" ] || fail "$1 has no ELF file"
+  files="$(elf_files "$1")"
+  [ -n "$files" ] || fail "$1 has no ELF file"
   while read -r file; do
     for version in $(required_versions "$file"); do
       if [[ "$version" == GCC_* && -f "$1/libexec/libgcc/libgcc_s.so.1" ]]; then continue; fi
