@@ -29,13 +29,13 @@ METHOD = re.compile(r"\bpub\S* fn (\w+)(?:<.*?>)?\(\s*[^,:)]*self\b")
 # The executor, scripts and forwarding.
 CORE = ("execution/", "node/forward/")
 FEATURE_NAME = re.compile(
-    r"(?<![a-z])(?<!binary_)(?:search|indexer|archiv(?:e|ing)|replicaof|migration)(?![a-z])"
-    r"|Search|Archiv|Migration|\bfeed::|::feed\b|\.feed\(\)"
+    r"(?<![a-z])(?<!binary_)(?:search|indexer|archiv(?:e|ing)|replicaof|migration|export(?:ing)?)(?![a-z])"
+    r"|Search|Archiv|Migration|Export|\bfeed::|::feed\b|\.feed\(\)"
 )
 # The files that route and admit commands.
 ROUTING = re.compile(
     r"node/(forward|groups)/|node/server/permit"
-    r"|execution/(nested|executor/(admit|groups|reads|route))"
+    r"|execution/(nested|redirect|executor/(admit|batch|divide|full_disk|groups|reads|route))"
 )
 NAME_TEST = re.compile(r"(?:command\.(?:name|group)|full_name)\s*(?:[=!]=|\.\w+_with\(|\.as_str|,)")
 ANY_METHOD = re.compile(r"^    (?:pub\S* )?fn ", re.MULTILINE)

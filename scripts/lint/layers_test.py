@@ -55,6 +55,7 @@ class Core(unittest.TestCase):
             ("execution/executor/batch.rs", "server.search().limits_writes()"),
             ("execution/executor/resume.rs", "use crate::state::feed;"),
             ("execution/scripts/host.rs", "server.node.migration.view"),
+            ("execution/executor/input.rs", "session.exporting.stream"),
             ("node/forward/scatter.rs", "Spread::Shared(Merge::Search)"),
             ("node/forward/mod.rs", "mod merge_search;"),
         ]:

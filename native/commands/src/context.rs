@@ -252,4 +252,12 @@ impl<'c, C: ?Sized> Context<'c, '_, C> {
     pub fn bound(&self, work: usize, limit: usize) -> Outcome {
         if self.long || work <= limit { Ok(()) } else { Err(Fault::Rerun(Rerun::Long)) }
     }
+
+    /// Requests a rerun on a thread that may block, unless the command is on one.
+    ///
+    /// # Errors
+    /// [`Rerun::Long`].
+    pub fn move_to_worker(&self) -> Outcome {
+        self.bound(1, 0)
+    }
 }

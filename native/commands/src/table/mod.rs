@@ -16,4 +16,4 @@ pub mod synopsis;
 pub use keys::{KeyAt, KeyError, Keys, LegacyRange, keys_of, legacy_range};
 pub use lookup::{CommandEntry, WRAPPED_AT, all, entries, lookup, lookup_full, named_by, wrapped};
 pub use row::{Begin, Command, Find, Flag, Handler, KeySpec, Runs, Trait};
-pub use spread::{Merge, Spread};
+pub use spread::{Merge, Spread, shard_channels_of, use_of_other_database};

@@ -128,6 +128,10 @@ pub enum Trait {
     NeedsStore,
     /// Reports subscriptions, which clients of Redis Cluster add up over all nodes.
     CountsSubscribers,
+    /// Counts or lists the keys of a database.
+    ListsKeys,
+    /// Changes how the connection's later commands run on the leader.
+    ChangesConnection,
     /// Manages the store rather than its data, so it also runs while clients must not write.
     ManagesStore,
 }

@@ -1,6 +1,10 @@
 //! How each command is spread over the groups of a sharded cluster.
 
-use super::{Begin, Command, Find, Flag, Runs, Trait};
+use ferric_values::numbers::parse_i64;
+use ferric_values::pattern::is_option;
+
+use super::{Begin, Command, CommandEntry, Find, Flag, Runs, Trait};
+use crate::context::Args;
 
 /// Which groups run a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,6 +113,8 @@ pub(super) fn routing_traits(full_name: &str, command: &Command) -> [Option<Trai
         "auth" => Some(Trait::EndsWithPassword),
         "watch" => Some(Trait::Watches),
         "subscribe" | "ssubscribe" => Some(Trait::SubscribesToChannels),
+        "dbsize" | "keys" | "scan" | "randomkey" => Some(Trait::ListsKeys),
+        "client|no-touch" => Some(Trait::ChangesConnection),
         "client|caching" => Some(Trait::ChoosesCaching),
         "cluster|countkeysinslot" | "cluster|getkeysinslot" => Some(Trait::ReadsSlot),
         _ if full_name == "touch" || full_name.starts_with("object|") => {
@@ -126,6 +132,29 @@ pub(super) fn routing_traits(full_name: &str, command: &Command) -> [Option<Trai
     let needs_store = command.group == "server" && has(Flag::Admin) && !has(Flag::Loading);
     let manages_store = full_name.starts_with("ferricstore.");
     [own, needs_store.then_some(Trait::NeedsStore), manages_store.then_some(Trait::ManagesStore)]
+}
+
+/// The shard channels among the arguments, which have slots as keys do.
+pub fn shard_channels_of<'a>(entry: &CommandEntry, args: Args<'a>) -> Args<'a> {
+    match entry.command.name {
+        "spublish" => &args[1..2],
+        "ssubscribe" | "sunsubscribe" => &args[1..],
+        _ => &[],
+    }
+}
+
+/// If the command uses a database other than 0, Redis Cluster's name for that operation.
+pub fn use_of_other_database(entry: &CommandEntry, args: Args<'_>) -> Option<&'static str> {
+    let is_other = |number: &[u8]| parse_i64(number).is_some_and(|number| number != 0);
+    match entry.command.name {
+        "select" if is_other(args[1]) => Some("SELECT"),
+        "move" => Some("MOVE"),
+        "swapdb" => Some("SWAPDB"),
+        "copy" if args[3..].windows(2).any(|it| is_option(it[0], "db") && is_other(it[1])) => {
+            Some("Copying to another database")
+        }
+        _ => None,
+    }
 }
 
 /// The most arguments with which a call has no other key than its first argument.

@@ -1,7 +1,7 @@
 //! SYNC, PSYNC and REPLCONF for clients that want only a snapshot, and FERRICSTORE.EXPORT.
 //!
 //! A command that starts an export for a connection is its last one. The executor then calls
-//! [`Server::send_export`] instead of running commands, and the connection is closed at the end.
+//! [`send::next_chunk`] instead of running commands, and the connection is closed at the end.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -12,6 +12,7 @@ use ferric_values::pattern::is_option;
 
 use crate::base::control::Control;
 use crate::base::errors::OwnError;
+use crate::features::export::send;
 use crate::features::export::transfer::Destination;
 use crate::features::export::{Flavor, Request, Target};
 use crate::features::replicaof::status::migration_status;
@@ -171,6 +172,7 @@ fn start_stream(
     let transfer =
         Transfer::start(ctx.caller.server, request, destination).map_err(|error| error.reply())?;
     session.exporting.stream = Some(Box::new(Stream { transfer, framing }));
+    session.output_source = Some(send::next_chunk);
     // Opening the copy may take longer than a client may be idle.
     session.client().no_timeout.store(true, Relaxed);
     // Ends this call, so that no further command runs.

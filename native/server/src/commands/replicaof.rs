@@ -57,7 +57,7 @@ fn replicaof(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn start(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let (mut source, replace) = Source::parse(&args[2..])?;
     add_login(&mut source, ctx.caller.server.config().changed_source_login());
-    ctx.bound(usize::MAX, 0)?;
+    ctx.move_to_worker()?;
     let is_empty =
         crate::features::replicaof::snapshot::content_counts(ctx.caller.server, ctx.access)?
             == (0, 0);
@@ -130,7 +130,7 @@ fn take_over(ctx: &mut Context<'_, '_>, is_forced: bool) -> Outcome {
     let position = status.map(|it| it.position).unwrap_or_default();
     // A store with its own data must be able to cancel before the snapshot replaces that data.
     let has_nothing = awaits_snapshot && {
-        ctx.bound(usize::MAX, 0)?;
+        ctx.move_to_worker()?;
         crate::features::replicaof::snapshot::content_counts(server, ctx.access)? == (0, 0)
     };
     let is_complete = !position.data.is_partial() && !has_nothing;

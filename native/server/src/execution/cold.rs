@@ -5,12 +5,12 @@
 //! a few restarts it moves to a thread that may block and waits there for each cold key, with its
 //! shards reserved.
 
-use ferric_commands::table::{self, CommandEntry, Trait};
+use ferric_commands::table::{self, CommandEntry, Flag, Trait};
 use ferric_commands::{Args, slot};
 use ferric_engine::{Access, Part};
 use ferric_values::pattern::is_option;
 
-use crate::node::context::{Context, Fault, Outcome, Rerun};
+use crate::node::context::{Context, Outcome};
 
 /// Times that a script or transaction is restarted for cold keys before it waits for them.
 const MAX_RESTARTS: u32 = 3;
@@ -30,14 +30,12 @@ pub(crate) struct Keyspace {
 /// cold keys.
 ///
 /// # Errors
-/// [`Rerun::Long`] if it should wait but this thread must not block.
+/// A rerun on a worker, if it should wait but this thread must not block.
 pub(crate) fn limit_restarts(ctx: &mut Context<'_, '_>) -> Outcome {
     if ctx.caller.session.cold_stops() < MAX_RESTARTS {
         return Ok(());
     }
-    if !ctx.long {
-        return Err(Fault::Rerun(Rerun::Long));
-    }
+    ctx.move_to_worker()?;
     ctx.access.let_transaction_wait();
     Ok(())
 }
@@ -78,8 +76,8 @@ pub(crate) fn note_command(
         }
         if let Some(is_last) = end {
             access.look_for_end_page(&key, is_last);
-            // The second key of a move is only pushed to.
-            end = end.filter(|_| entry.full_name.ends_with("pop"));
+            // A move, which is the only one of them that adds data, just pushes to its second key.
+            end = end.filter(|_| !entry.has(Flag::DenyOom));
         }
     }
 }

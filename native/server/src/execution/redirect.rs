@@ -6,8 +6,6 @@
 
 use ferric_commands::slot::slot_of;
 use ferric_commands::table::{self, CommandEntry, Flag, Trait};
-use ferric_values::numbers::parse_i64;
-use ferric_values::pattern::is_option;
 
 use crate::node::context::Args;
 use crate::node::discovery::topology::Topology;
@@ -37,12 +35,14 @@ pub(crate) fn check_slots(
         // ONCE replies with the error.
         return Ok(());
     }
-    check_database(inner, inner_args)?;
+    if let Some(operation) = table::use_of_other_database(inner, inner_args) {
+        return Err(format!("ERR {operation} is not allowed in cluster mode").into());
+    }
     let mut slot = None;
     add_slots(&mut slot, inner, inner_args)?;
     // Every node of a group serves its shard channels, and any node takes SPUBLISH.
     let is_served =
-        |slot| entry.command.name != "ssubscribe" || !server.groups().is_foreign_slot(slot);
+        |slot| !entry.is(Trait::SubscribesToChannels) || !server.groups().is_foreign_slot(slot);
     let Some(slot) = slot.filter(|slot| !(entry.has(Flag::Pubsub) && is_served(*slot))) else {
         return Ok(());
     };
@@ -70,11 +70,7 @@ pub(crate) fn redirect(server: &Server, session: &Session, slot: u16) -> Result<
 }
 
 fn add_slots(slot: &mut Option<u16>, entry: &CommandEntry, args: Args<'_>) -> Result<(), Vec<u8>> {
-    let channels = match entry.command.name {
-        "spublish" => &args[1..2],
-        "ssubscribe" | "sunsubscribe" => &args[1..],
-        _ => &[],
-    };
+    let channels = table::shard_channels_of(entry, args);
     let keys = table::keys_of(entry, args).unwrap_or_default();
     let mut names = keys.iter().map(|key| args[key.position]).chain(channels.iter().copied());
     let is_same = names.all(|name| {
@@ -82,18 +78,4 @@ fn add_slots(slot: &mut Option<u16>, entry: &CommandEntry, args: Args<'_>) -> Re
         *slot.get_or_insert(own) == own
     });
     if is_same { Ok(()) } else { Err(CROSS_SLOT.into()) }
-}
-
-fn check_database(entry: &CommandEntry, args: Args<'_>) -> Result<(), Vec<u8>> {
-    let is_other = |number: &[u8]| parse_i64(number).is_some_and(|number| number != 0);
-    let what = match entry.command.name {
-        "select" if is_other(args[1]) => "SELECT",
-        "move" => "MOVE",
-        "swapdb" => "SWAPDB",
-        "copy" if args[3..].windows(2).any(|it| is_option(it[0], "db") && is_other(it[1])) => {
-            "Copying to another database"
-        }
-        _ => return Ok(()),
-    };
-    Err(format!("ERR {what} is not allowed in cluster mode").into())
 }

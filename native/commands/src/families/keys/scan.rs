@@ -84,7 +84,7 @@ fn random_owned_key(
     ctx: &mut Context<'_, '_>,
     is_owned: &KeyFilter,
 ) -> Result<Option<Vec<u8>>, Fault> {
-    ctx.bound(usize::MAX, MAX_KEYS)?;
+    ctx.move_to_worker()?;
     for draw in 1..=MAX_DRAWS {
         let key = ctx.access.random(ctx.db, ctx.seed.rotate_left(3 * draw) ^ u64::from(draw))?;
         if key.as_ref().is_none_or(|key| is_owned(key)) {

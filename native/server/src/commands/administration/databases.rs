@@ -79,7 +79,7 @@ fn dbsize(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
 
 /// The index does not know slots, so until a split's trim has ended, this reads all names.
 fn count_owned(ctx: &mut Context<'_, '_>, is_owned: &KeyFilter) -> Result<u64, Fault> {
-    ctx.bound(usize::MAX, 0)?;
+    ctx.move_to_worker()?;
     let (mut count, mut cursor) = (0, 0);
     loop {
         let visit = &mut |key: &[u8], _| count += u64::from(is_owned(key));

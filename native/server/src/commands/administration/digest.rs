@@ -60,7 +60,7 @@ impl Digest {
 
 /// `DEBUG DIGEST`
 pub(super) fn all(ctx: &mut Context<'_, '_>) -> Outcome {
-    ctx.bound(usize::MAX, SCAN_BATCH)?;
+    ctx.move_to_worker()?;
     let mut total = Digest::default();
     for db in 0..ctx.caller.server.databases() {
         if ctx.access.is_empty(db) {
@@ -82,7 +82,7 @@ pub(super) fn all(ctx: &mut Context<'_, '_>) -> Outcome {
 
 /// `DEBUG DIGEST-VALUE key [key ...]`
 pub(super) fn values(ctx: &mut Context<'_, '_>, names: Args<'_>) -> Outcome {
-    ctx.bound(usize::MAX, SCAN_BATCH)?;
+    ctx.move_to_worker()?;
     ctx.reply.array(names.len());
     for name in names {
         let (key, mut digest) = (ctx.key(name), Digest::default());
@@ -94,7 +94,7 @@ pub(super) fn values(ctx: &mut Context<'_, '_>, names: Args<'_>) -> Outcome {
 
 /// `DEBUG RELOAD`: writes every in-memory object as an image, which is read back on its next use.
 pub(super) fn reload(ctx: &mut Context<'_, '_>) -> Outcome {
-    ctx.bound(usize::MAX, SCAN_BATCH)?;
+    ctx.move_to_worker()?;
     for db in 0..ctx.caller.server.databases() {
         for name in keys(ctx, db)? {
             let key = ctx.key_in(db, &name);

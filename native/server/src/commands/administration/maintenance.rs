@@ -58,7 +58,7 @@ fn backup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         (server.node.settings.path().to_owned(), sidecars::SETTINGS),
     ];
     let (files, mut attachments) = if has_catalog(server) {
-        ctx.bound(usize::MAX, 0)?;
+        ctx.move_to_worker()?;
         (Vec::new(), catalog_files(server.config()))
     } else {
         (own_files, Vec::new())
@@ -73,7 +73,7 @@ fn backup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             return Err(format!("TRYAGAIN group {group} is finishing a split").into());
         }
         if is_part {
-            ctx.bound(usize::MAX, 0)?;
+            ctx.move_to_worker()?;
             let created = server.node.settings.io().create_dir(&path);
             created.map_err(|error| format!("ERR group {group}: {}: {error}", path.display()))?;
             path.push(listing::directory_name(group));

@@ -48,7 +48,7 @@ fn load(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     }
     let replace = !options.is_empty();
     // Loading runs the library's code, which may take up to its time limit.
-    ctx.bound(usize::MAX, 0)?;
+    ctx.move_to_worker()?;
     let known = libraries(ctx)?;
     let is_repeated = may_be_repeated(ctx) && known.has_text(code);
     let is_free = |name: &[u8]| replace || is_repeated || !known.has(name);
@@ -185,7 +185,7 @@ fn restore(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
         _ => return Err(wrong_count("restore")),
     };
-    ctx.bound(usize::MAX, 0)?;
+    ctx.move_to_worker()?;
     let texts = ferric_rdb::payload::verify(args[2])
         .ok_or(Fault::error("ERR DUMP payload version or checksum are wrong"))?;
     let texts = ferric_rdb::functions::read(texts).map_err(|why| format!("ERR {why}"))?;

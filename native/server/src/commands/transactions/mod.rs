@@ -123,7 +123,7 @@ fn run(ctx: &mut Context<'_, '_>, multi: &Multi) -> Outcome {
     if multi.entries().any(|entry| entry.command.group == "server") {
         // For commands that reply with the engine's statistics. Collecting them waits for every
         // shard.
-        ctx.bound(usize::MAX, MAX_KEYS)?;
+        ctx.move_to_worker()?;
         ctx.caller.server.engine().stats();
     }
     let is_answered = ctx.caller.session.running.answer.is_some();

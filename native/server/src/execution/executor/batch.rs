@@ -310,7 +310,8 @@ impl<'c> Batch<'c> {
         }
         // Replies to (un)subscribe commands are always sent, like messages.
         let is_message = matches!(self.reply.as_slice().get(mark), Some(b'*' | b'>'));
-        let subscribes = find(args).is_ok_and(|entry| entry.command.name.ends_with("subscribe"));
+        let subscribes = find(args)
+            .is_ok_and(|entry| entry.has(Flag::Pubsub) && entry.is(Trait::ForSubscribers));
         if !(is_message && subscribes) {
             self.reply.truncate(mark);
             self.session.set_streamed(None);

@@ -1,7 +1,7 @@
 //! How a follower divides a transaction: the leader runs its part first, and this node the rest.
 
 use ferric_commands::Args;
-use ferric_commands::table::{CommandEntry, Runs};
+use ferric_commands::table::{CommandEntry, Runs, Trait};
 
 use crate::execution::once;
 use crate::node::forward::{is_cluster_wide, is_for_leader};
@@ -69,6 +69,6 @@ fn changes_connection(entry: &CommandEntry, args: Args<'_>) -> bool {
     match entry.command.runs {
         Runs::Login => args.len() > 1,
         Runs::Announced => true,
-        _ => entry.full_name == "client|no-touch",
+        _ => entry.is(Trait::ChangesConnection),
     }
 }

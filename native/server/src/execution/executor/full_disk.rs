@@ -27,7 +27,7 @@ impl Batch<'_> {
         if !uses_keys || !self.waits() || self.session.source.is_some() {
             return None;
         }
-        if matches!(&*entry.full_name, "dbsize" | "keys" | "scan" | "randomkey") {
+        if entry.is(Trait::ListsKeys) {
             self.access.list_durable_keys(self.access.depends_on().max(self.session.awaited));
         }
         Some(self.access.begin_command())

@@ -8,6 +8,7 @@ use super::not_leader;
 use crate::base::clock::{steady_ms, wall_clock_us};
 use crate::base::control::Control;
 use crate::base::progress::{Next, PinnedReply, Progress};
+use crate::node::forward::drain::Permit;
 use crate::node::forward::replies::Resumed;
 use crate::node::server::Server;
 use crate::node::session::Session;
@@ -69,24 +70,13 @@ impl Server {
         if session.streamed.is_some() {
             return Progress::of(self.continue_streamed(session, (bytes, out), long, now_us));
         }
-        if session.exporting.is_streaming() {
-            return Progress::of(self.send_export(session, out));
+        if let Some(write_output) = session.output_source {
+            return Progress::of(write_output(self, session, out));
         }
         let (start, permit) = (out.len(), self.permit_call(session));
         if permit.routes {
-            session.freshness.note_input(bytes.len());
-            let (resumed, limits) =
-                (self.resume_forwarded(session, &permit, out, true, long), self.limits(session));
-            match resumed {
-                Resumed::Ready | Resumed::Answered => session.requeue(&limits),
-                Resumed::Unknown | Resumed::Stopped(Next::Control(Control::Close)) => {
-                    session.close();
-                    return Progress::closed();
-                }
-                Resumed::Stopped(next) => {
-                    drop(session.input.decoder.feed(bytes, &limits));
-                    return Progress::of(next);
-                }
+            if let Some(progress) = finish_forwarded(self, session, &permit, bytes, out, long) {
+                return progress;
             }
         } else if !self.serves() {
             return not_leader(out, start, Next::Control(Control::Close));
@@ -101,54 +91,8 @@ impl Server {
         {
             return progress;
         }
-        // Take the input out of the session, so that the decoder can borrow it while commands
-        // change the session.
-        let mut input = std::mem::take(&mut session.input);
-        let limits = self.limits(session);
-        let (mut progress, needs_lease, has_only_read, now_ms);
-        {
-            let mut feed = input.decoder.feed(bytes, &limits);
-            let mut batch = Batch::new(self, session, &permit, out, long, now_us);
-            batch.begin();
-            batch.takes_streams = true;
-            if pinned.is_some() && !batch.measures {
-                batch.reply.allow_gap();
-            }
-            // Deliver messages first, so that no reply overtakes an earlier message. The exception is
-            // the reply to a blocked command, which may precede the messages that it caused.
-            let waited = batch.session.blocked().is_some();
-            let flooded = !waited && !batch.take_mail(MAX_REPLY_BYTES);
-            let stopped = if flooded { Some(Next::Again) } else { batch.resume_blocked() };
-            let resumed = stopped.is_some();
-            let next = stopped.unwrap_or_else(|| batch.drain(&mut feed, &mut input.slices, limits));
-            drop(feed);
-            let next = match next {
-                Next::Control(Control::Close) => next,
-                next => batch.send_round().unwrap_or(next),
-            };
-            (needs_lease, has_only_read) = (batch.needs_lease, batch.unrepeatable == 0);
-            let missing = match next {
-                Next::Cold if resumed => batch.missing_of_resumed(),
-                Next::Cold => batch.missing_of(input.decoder.pending(), &mut input.slices),
-                _ => Missing::default(),
-            };
-            now_ms = steady_ms();
-            if let Some(pinned) = pinned {
-                *pinned = batch.take_pinned_reply(self);
-            }
-            let (wait, took, exclusive) = batch.finish(&next, out, bytes.len(), now_ms);
-            progress = Progress { wait, next, missing, took, exclusive };
-        }
-        session.restore(input);
-        if matches!(progress.next, Next::Read)
-            && let Some(control) = self.after_growth(session.client(), now_ms)
-        {
-            progress.next = Next::Control(control);
-        }
-        // A client that only gets messages is idle.
-        if !bytes.is_empty() {
-            session.touch(now_ms);
-        }
+        let Completed { progress, needs_lease, has_only_read } =
+            run_batch(self, session, &permit, bytes, (out, pinned), long, now_us);
         let has_lapsed = needs_lease && !self.serves();
         // A stopped read is still in the input, behind the reads that are kept for repetition.
         if let Some(mut reads) = kept.filter(|_| has_only_read)
@@ -161,16 +105,109 @@ impl Server {
             reads.truncate(reads.len().saturating_sub(session.input.decoder.buffered()));
             session.forward.reads = Some(reads);
         }
-        if has_lapsed {
-            // Another node may be the leader by now, so these reads may be stale. Writes may or may
-            // not survive, and an error reply would claim that they failed.
-            out.truncate(start);
-            return if session.repeat_reads() {
-                Progress::of(Next::Again)
-            } else {
-                Progress::closed()
-            };
+        if !has_lapsed {
+            return progress;
         }
-        progress
+        // Another node may be the leader by now, so these reads may be stale. Writes may or may not
+        // survive, and an error reply would claim that they failed.
+        out.truncate(start);
+        if session.repeat_reads() { Progress::of(Next::Again) } else { Progress::closed() }
     }
+}
+
+/// Collects the replies to commands that were forwarded earlier. Returns the result of the call if
+/// no further command may run yet.
+#[inline]
+fn finish_forwarded(
+    server: &Server,
+    session: &mut Session,
+    permit: &Permit<'_>,
+    bytes: &[u8],
+    out: &mut Vec<u8>,
+    long: bool,
+) -> Option<Progress> {
+    session.freshness.note_input(bytes.len());
+    let resumed = server.resume_forwarded(session, permit, out, true, long);
+    let limits = server.limits(session);
+    match resumed {
+        Resumed::Ready | Resumed::Answered => {
+            session.requeue(&limits);
+            None
+        }
+        Resumed::Unknown | Resumed::Stopped(Next::Control(Control::Close)) => {
+            session.close();
+            Some(Progress::closed())
+        }
+        Resumed::Stopped(next) => {
+            drop(session.input.decoder.feed(bytes, &limits));
+            Some(Progress::of(next))
+        }
+    }
+}
+
+struct Completed {
+    progress: Progress,
+    /// The replies are valid only if this node is still the leader.
+    needs_lease: bool,
+    has_only_read: bool,
+}
+
+/// Runs as many commands as one access to the engine allows.
+#[inline]
+fn run_batch<'s>(
+    server: &'s Server,
+    session: &mut Session,
+    permit: &Permit<'_>,
+    bytes: &[u8],
+    (out, pinned): (&mut Vec<u8>, Option<&mut Option<PinnedReply<'s>>>),
+    long: bool,
+    now_us: u64,
+) -> Completed {
+    // Take the input out of the session, so that the decoder can borrow it while commands change the
+    // session.
+    let mut input = std::mem::take(&mut session.input);
+    let limits = server.limits(session);
+    let mut feed = input.decoder.feed(bytes, &limits);
+    let mut batch = Batch::new(server, session, permit, out, long, now_us);
+    batch.begin();
+    batch.takes_streams = true;
+    if pinned.is_some() && !batch.measures {
+        batch.reply.allow_gap();
+    }
+    // Deliver messages first, so that no reply overtakes an earlier message. The exception is the
+    // reply to a blocked command, which may precede the messages that it caused.
+    let waited = batch.session.blocked().is_some();
+    let flooded = !waited && !batch.take_mail(MAX_REPLY_BYTES);
+    let stopped = if flooded { Some(Next::Again) } else { batch.resume_blocked() };
+    let resumed = stopped.is_some();
+    let next = stopped.unwrap_or_else(|| batch.drain(&mut feed, &mut input.slices, limits));
+    drop(feed);
+    let mut next = match next {
+        Next::Control(Control::Close) => next,
+        next => batch.send_round().unwrap_or(next),
+    };
+    let (needs_lease, has_only_read) = (batch.needs_lease, batch.unrepeatable == 0);
+    let missing = match next {
+        Next::Cold if resumed => batch.missing_of_resumed(),
+        Next::Cold => batch.missing_of(input.decoder.pending(), &mut input.slices),
+        _ => Missing::default(),
+    };
+    let now_ms = steady_ms();
+    if let Some(pinned) = pinned {
+        *pinned = batch.take_pinned_reply(server);
+    }
+    let (wait, took, exclusive) = batch.finish(&next, out, bytes.len(), now_ms);
+    drop(batch);
+    session.restore(input);
+    if matches!(next, Next::Read)
+        && let Some(control) = server.after_growth(session.client(), now_ms)
+    {
+        next = Next::Control(control);
+    }
+    // A client that only gets messages is idle.
+    if !bytes.is_empty() {
+        session.touch(now_ms);
+    }
+    let progress = Progress { wait, next, missing, took, exclusive };
+    Completed { progress, needs_lease, has_only_read }
 }

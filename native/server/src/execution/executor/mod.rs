@@ -17,7 +17,6 @@ mod corruption_tests;
 #[cfg(test)]
 mod damage_tests;
 mod divide;
-mod export;
 mod full_disk;
 mod groups;
 mod input;

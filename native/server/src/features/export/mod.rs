@@ -2,9 +2,10 @@
 //!
 //! Every export reads a [`ReadOnlyStore`]. A running server first hard-links its files into a
 //! temporary copy, so later writes are neither blocked nor visible. `walk` encodes the keys,
-//! and `transfer` runs that on a thread and passes the bytes to a connection.
+//! `transfer` runs that on a thread, and `send` passes the bytes to a connection.
 
 mod file;
+pub(crate) mod send;
 pub(crate) mod slots;
 #[cfg(test)]
 mod tests;

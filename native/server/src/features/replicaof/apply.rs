@@ -346,7 +346,7 @@ fn handlers(server: &Server) -> HandlerTable {
 /// # Errors
 /// The command has to be rerun. Any other outcome is stored in the work.
 fn run_work(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
-    ctx.bound(usize::MAX, 0)?;
+    ctx.move_to_worker()?;
     let mut work =
         source_of(ctx.caller.session).work.take().ok_or(Fault::error(OwnError::Internal.text()))?;
     let before = ctx.caller.session.checkpoint();

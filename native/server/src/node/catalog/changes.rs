@@ -157,7 +157,7 @@ fn change<T>(
     ctx: &mut Context<'_, '_>,
     edit: impl FnOnce(&mut Catalog) -> Result<T, Fault>,
 ) -> Result<T, Fault> {
-    ctx.bound(usize::MAX, 0)?;
+    ctx.move_to_worker()?;
     match read_catalog(ctx.caller.server, ctx.access)? {
         Stored::Unreadable => Err(UNREADABLE),
         stored => change_stored(ctx, &stored, edit),

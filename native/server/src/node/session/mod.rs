@@ -18,6 +18,7 @@ use crate::node::catalog::changes::Undo;
 use crate::node::context::HandlerTable;
 use crate::node::discovery::Service;
 use crate::node::forward::round::Forward;
+use crate::node::seams::OutputSource;
 use crate::state::acl::Acl;
 use crate::state::acl::account::Account;
 use crate::state::blocked::{Blocked, Waiter};
@@ -100,6 +101,8 @@ pub struct Session {
     pub(crate) source: Option<Box<SourceSession>>,
     /// Replaces the server's handlers.
     pub(crate) handlers: Option<HandlerTable>,
+    /// If set, it writes all further output, and no more commands run.
+    pub(crate) output_source: Option<OutputSource>,
     /// The client asked for the script debugger, so its scripts must not take effect.
     pub(crate) debugs_scripts: bool,
     pub(crate) service: Service,
@@ -167,6 +170,7 @@ impl Session {
             service: Default::default(),
             group: None,
             exporting: Default::default(),
+            output_source: None,
             may_stream: None,
             streamed: None,
             reply_mode: ReplyMode::On,

@@ -30,14 +30,6 @@ pub(crate) struct ExportState {
     pub(crate) stream: Option<Box<Stream>>,
 }
 
-impl ExportState {
-    /// Whether the connection carries an export instead of replies.
-    #[inline]
-    pub(crate) fn is_streaming(&self) -> bool {
-        self.stream.is_some()
-    }
-}
-
 pub(crate) struct Stream {
     pub(crate) transfer: Transfer,
     pub(crate) framing: Framing,
