@@ -14,7 +14,7 @@ use ferric_sharding::{Change, Map, Member, Phase, Record, SlotSet, Split};
 use rustler::{Atom, Binary, Env, NifMap, NifTaggedEnum, NifUnitEnum, ResourceArc, Term};
 
 use super::ClusterNode;
-use super::operations::binary;
+use crate::terms::binary;
 use crate::{atoms, waiting};
 
 /// A node's name and peer address.

@@ -8,11 +8,10 @@ use ferric_cluster::{Command, Refusal};
 use ferric_server::forward::Busy;
 use parking_lot::Mutex;
 use rustler::types::LocalPid;
-use rustler::{
-    Binary, Encoder, Env, NewBinary, NifTaggedEnum, OwnedEnv, Resource, ResourceArc, Term,
-};
+use rustler::{Binary, Encoder, Env, NifTaggedEnum, OwnedEnv, Resource, ResourceArc, Term};
 
 use super::{ClusterNode, DRAIN_TIMEOUT};
+use crate::terms::binary;
 use crate::{atoms, waiting};
 
 /// How long a request from another node waits for Elixir's response.
@@ -63,12 +62,6 @@ impl Responder {
         });
         sent.ok().and_then(|()| response.recv_timeout(RESPONSE_TIMEOUT).ok())
     }
-}
-
-pub(super) fn binary<'a>(env: Env<'a>, bytes: &[u8]) -> Term<'a> {
-    let mut binary = NewBinary::new(env, bytes.len());
-    binary.as_mut_slice().copy_from_slice(bytes);
-    binary.into()
 }
 
 #[rustler::nif(schedule = "DirtyIo")]

@@ -96,13 +96,7 @@ impl Index {
 
     /// All keys with their versions, including those whose document failed.
     pub fn versions(&self) -> impl Iterator<Item = (&[u8], u64)> {
-        self.table.entries_from(0).map(|(_, entry)| (&*entry.key, entry.stamp.version))
-    }
-
-    /// The keys at `position` and after it with their positions, including those whose document
-    /// failed. A key keeps its position until it is removed, so the keys can be listed in steps.
-    pub fn keys_from(&self, position: usize) -> impl Iterator<Item = (usize, &[u8])> {
-        self.table.entries_from(position).map(|(id, entry)| (id as usize, &*entry.key))
+        self.table.entries().map(|(_, entry)| (&*entry.key, entry.stamp.version))
     }
 
     /// The keys of the indexed documents, for `FT.DROPINDEX DD`.

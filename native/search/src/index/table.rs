@@ -103,9 +103,8 @@ impl Table {
         self.ids.get(key).map(|id| self.entry(*id).stamp)
     }
 
-    pub fn entries_from(&self, position: usize) -> impl Iterator<Item = (DocId, &Entry)> {
-        let first = DocId::try_from(position).unwrap_or(DocId::MAX);
-        self.used.range(first..).map(|id| (id, self.entry(id)))
+    pub fn entries(&self) -> impl Iterator<Item = (DocId, &Entry)> {
+        self.used.iter().map(|id| (id, self.entry(id)))
     }
 
     pub fn expired(&self, now_ms: u64) -> impl Iterator<Item = DocId> {
@@ -197,7 +196,7 @@ impl Table {
         out.u64(self.next_sequence)?;
         self.used.serialize_into(&mut *out)?;
         self.indexed.serialize_into(&mut *out)?;
-        for (id, entry) in self.entries_from(0) {
+        for (id, entry) in self.entries() {
             out.string(&entry.key)?;
             out.write_all(&entry.fingerprint)?;
             out.u64(self.sequence(id))?;

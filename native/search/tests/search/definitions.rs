@@ -90,14 +90,13 @@ fn json_null_is_not_missing() {
 }
 
 #[test]
-fn keys_are_due_from_their_refresh_time_and_keep_their_position() {
+fn keys_are_due_from_their_refresh_time() {
     let mut index = Fixture::new("SCHEMA t TAG", &["a t x", "b t x", "c t x"]);
     index.put("b t x", Stamp { refresh_at_ms: Some(5), ..Stamp::default() });
     assert_eq!(index.index.due(4).count(), 0);
     assert_eq!(index.index.due(5).collect::<Vec<_>>(), [b"b"]);
     assert!(index.index.remove(b"b") && !index.index.remove(b"b"));
     assert_eq!(index.index.due(5).count(), 0);
-    assert_eq!(index.index.keys_from(1).collect::<Vec<_>>(), [(2, &b"c"[..])]);
 }
 
 #[test]

@@ -67,11 +67,6 @@ impl<'a> Word<'a> {
         }
     }
 
-    /// Length of the word's text.
-    pub fn text_len(self) -> usize {
-        self.with(<[u8]>::len)
-    }
-
     /// Bytes that the word takes in one of Redis's listpacks.
     #[inline]
     pub fn listpack_len(self) -> usize {
