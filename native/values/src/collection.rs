@@ -98,8 +98,11 @@ pub trait Collection: Object + Sized {
         encode_by_parts(self)
     }
 
-    /// OBJECT ENCODING; `flags` are the four bits of `Meta::flags`, the type's own.
-    fn encoding(view: Self::View<'_>, flags: u8) -> &'static str;
+    /// OBJECT ENCODING; the flags are the four bits of `Meta::flags`, the type's own.
+    /// Redis reports `raw` for every type of a module.
+    fn encoding(_view: Self::View<'_>, _flags: u8) -> &'static str {
+        "raw"
+    }
 }
 
 /// Encodes a collection with the incremental writer that background work uses.

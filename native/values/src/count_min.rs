@@ -86,12 +86,10 @@ impl CountMin {
 
 impl Object for CountMin {
     fn apply(&mut self, delta: &[u8]) -> Result<(), Malformed> {
-        let mut reader = Reader::new(delta);
-        while !reader.is_empty() {
+        Reader::read_all(delta, |reader| {
             self.total = reader.signed()?;
-            self.counters.apply::<COUNTER>(&mut reader)?;
-        }
-        Ok(())
+            self.counters.apply::<COUNTER>(reader)
+        })
     }
 
     fn heap_bytes(&self) -> usize {
@@ -203,10 +201,6 @@ impl Collection for CountMin {
         let (shape, total) = (Shape::read(&mut reader)?, reader.signed()?);
         let counters = Cells::read(shape.counters() * COUNTER, &mut reader)?;
         if reader.is_empty() { Ok(CountMin { shape, total, counters }) } else { Err(Malformed) }
-    }
-
-    fn encoding(_view: View<'_>, _flags: u8) -> &'static str {
-        "raw"
     }
 }
 

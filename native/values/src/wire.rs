@@ -84,6 +84,22 @@ impl<'b> Reader<'b> {
         Reader { rest: bytes }
     }
 
+    /// Calls `step`, which must consume something, until all of `bytes` have been read.
+    ///
+    /// # Errors
+    /// The first error of `step`.
+    #[inline]
+    pub fn read_all(
+        bytes: &'b [u8],
+        mut step: impl FnMut(&mut Reader<'b>) -> Result<(), Malformed>,
+    ) -> Result<(), Malformed> {
+        let mut reader = Reader::new(bytes);
+        while !reader.is_empty() {
+            step(&mut reader)?;
+        }
+        Ok(())
+    }
+
     /// Whether nothing is left.
     #[inline]
     pub fn is_empty(&self) -> bool {

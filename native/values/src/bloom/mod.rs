@@ -192,11 +192,7 @@ impl Bloom {
 
 impl Object for Bloom {
     fn apply(&mut self, delta: &[u8]) -> Result<(), Malformed> {
-        let mut reader = Reader::new(delta);
-        while !reader.is_empty() {
-            self.step(&mut reader)?;
-        }
-        Ok(())
+        Reader::read_all(delta, |reader| self.step(reader))
     }
 
     fn heap_bytes(&self) -> usize {
@@ -405,10 +401,6 @@ impl Collection for Bloom {
             .map(|layer| Ok((layer, Cells::read(layer.bytes as usize, &mut reader)?)))
             .collect();
         if reader.is_empty() { Ok(Bloom { growth, layers: layers? }) } else { Err(Malformed) }
-    }
-
-    fn encoding(_view: View<'_>, _flags: u8) -> &'static str {
-        "raw"
     }
 }
 

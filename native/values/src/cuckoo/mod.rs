@@ -201,11 +201,7 @@ impl Cuckoo {
 
 impl Object for Cuckoo {
     fn apply(&mut self, delta: &[u8]) -> Result<(), Malformed> {
-        let mut reader = Reader::new(delta);
-        while !reader.is_empty() {
-            self.step(&mut reader)?;
-        }
-        Ok(())
+        Reader::read_all(delta, |reader| self.step(reader))
     }
 
     fn heap_bytes(&self) -> usize {
@@ -352,10 +348,6 @@ impl Collection for Cuckoo {
             return Err(Malformed);
         }
         Ok(Cuckoo { shape, items, deletes, layers: layers? })
-    }
-
-    fn encoding(_view: View<'_>, _flags: u8) -> &'static str {
-        "raw"
     }
 }
 

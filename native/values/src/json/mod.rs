@@ -252,8 +252,4 @@ impl Collection for Document {
     fn decode(image: &[u8]) -> Result<Document, Malformed> {
         Ok(Document::new(read(image)?))
     }
-
-    fn encoding(_view: View<'_>, _flags: u8) -> &'static str {
-        "raw"
-    }
 }

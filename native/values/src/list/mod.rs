@@ -218,11 +218,7 @@ impl List {
 
 impl Object for List {
     fn apply(&mut self, delta: &[u8]) -> Result<(), Malformed> {
-        let mut reader = Reader::new(delta);
-        while !reader.is_empty() {
-            self.step(&mut reader)?;
-        }
-        Ok(())
+        Reader::read_all(delta, |reader| self.step(reader))
     }
 
     fn heap_bytes(&self) -> usize {

@@ -396,10 +396,6 @@ impl Collection for TDigest {
         (digest.merged, digest.buffer) = (Arc::new(merged), Arc::new(buffer));
         Ok(digest)
     }
-
-    fn encoding(_view: View<'_>, _flags: u8) -> &'static str {
-        "raw"
-    }
 }
 
 #[cfg(test)]

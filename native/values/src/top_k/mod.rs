@@ -175,11 +175,7 @@ impl TopK {
 
 impl Object for TopK {
     fn apply(&mut self, delta: &[u8]) -> Result<(), Malformed> {
-        let mut reader = Reader::new(delta);
-        while !reader.is_empty() {
-            self.step(&mut reader)?;
-        }
-        Ok(())
+        Reader::read_all(delta, |reader| self.step(reader))
     }
 
     fn heap_bytes(&self) -> usize {
@@ -319,10 +315,6 @@ impl Collection for TopK {
         } else {
             Err(Malformed)
         }
-    }
-
-    fn encoding(_view: View<'_>, _flags: u8) -> &'static str {
-        "raw"
     }
 }
 
