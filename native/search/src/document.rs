@@ -142,7 +142,7 @@ fn from_json(field: &Field, found: Vec<&Json>, analyzer: &Analyzer<'_>) -> Resul
     let mismatch =
         |value: &Json| invalid!("a JSON {} is not {}", value.type_name(), field.kind.name());
     if let FieldType::Numeric = field.kind {
-        let numbers = values.iter().map(|value| json_number(value).ok_or_else(|| mismatch(value)));
+        let numbers = values.iter().map(|value| value.as_f64().ok_or_else(|| mismatch(value)));
         return Ok(Some(Value::Numbers(numbers.collect::<Result<_>>()?)));
     }
     let strings = values.iter().map(|value| match (value, &field.kind) {
@@ -152,15 +152,6 @@ fn from_json(field: &Field, found: Vec<&Json>, analyzer: &Analyzer<'_>) -> Resul
         _ => Err(mismatch(value)),
     });
     from_strings(field, &strings.collect::<Result<Vec<_>>>()?, analyzer).map(Some)
-}
-
-fn json_number(value: &Json) -> Option<f64> {
-    match value {
-        Json::Integer(number) => Some(*number as f64),
-        Json::Unsigned(number) => Some(*number as f64),
-        Json::Double(number) => Some(*number),
-        _ => None,
-    }
 }
 
 /// A path can select several vectors, or one array of them.
@@ -175,7 +166,7 @@ fn json_vectors(options: &VectorOptions, found: &[&Json]) -> Result<Value> {
     let prepare = |array: &Json| {
         let elements = match array {
             Json::Array(elements) if elements.len() == options.dimensions => {
-                elements.iter().map(|element| Some(json_number(element)? as f32)).collect()
+                elements.iter().map(|element| Some(element.as_f64()? as f32)).collect()
             }
             _ => None,
         };

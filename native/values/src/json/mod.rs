@@ -80,6 +80,17 @@ impl Json {
         Json::Array(Arc::new(elements.into()))
     }
 
+    /// The nearest double, if it is a number.
+    #[inline]
+    pub fn as_f64(&self) -> Option<f64> {
+        match self {
+            Json::Integer(number) => Some(*number as f64),
+            Json::Unsigned(number) => Some(*number as f64),
+            Json::Double(number) => Some(*number),
+            _ => None,
+        }
+    }
+
     /// The name of its type, as JSON.TYPE replies.
     pub fn type_name(&self) -> &'static str {
         match self {

@@ -60,12 +60,12 @@ pub(super) fn raise(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn calculate(ctx: &mut Context<'_, '_>, args: Args<'_>, operation: &Operation) -> Outcome {
     let path = PathArg::parse(args[2])?;
     let by = parse_value(ctx, args[3])?;
-    if double(&by).is_none() {
+    if by.as_f64().is_none() {
         return Err(wrong_type("number", &by));
     }
     edit(ctx, args[1], NO_KEY, |edit| {
         let results = edit.each(&path.path, |draft, budget, place| {
-            if double(place.value).is_none() {
+            if place.value.as_f64().is_none() {
                 return Ok(None);
             }
             let result = match (place.value, &by) {
@@ -89,22 +89,13 @@ impl Operation {
         {
             return Ok(Json::Integer(result));
         }
-        let (Some(a), Some(b)) = (double(value), double(by)) else { return Err(OVERFLOW) };
+        let (Some(a), Some(b)) = (value.as_f64(), by.as_f64()) else { return Err(OVERFLOW) };
         let result = (self.doubles)(a, b);
         if result.is_finite() {
             Ok(Json::Double(result))
         } else {
             Err(Fault::error("ERR result is not a number"))
         }
-    }
-}
-
-fn double(value: &Json) -> Option<f64> {
-    match value {
-        Json::Integer(number) => Some(*number as f64),
-        Json::Unsigned(number) => Some(*number as f64),
-        Json::Double(number) => Some(*number),
-        _ => None,
     }
 }
 

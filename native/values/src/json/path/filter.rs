@@ -395,15 +395,6 @@ fn order(left: &Json, right: &Json) -> Option<Ordering> {
         (Json::Unsigned(left), Json::Unsigned(right)) => Some(left.cmp(right)),
         (Json::Integer(_), Json::Unsigned(_)) => Some(Ordering::Less),
         (Json::Unsigned(_), Json::Integer(_)) => Some(Ordering::Greater),
-        _ => double(left)?.partial_cmp(&double(right)?),
-    }
-}
-
-fn double(value: &Json) -> Option<f64> {
-    match value {
-        Json::Integer(number) => Some(*number as f64),
-        Json::Unsigned(number) => Some(*number as f64),
-        Json::Double(number) => Some(*number),
-        _ => None,
+        _ => left.as_f64()?.partial_cmp(&right.as_f64()?),
     }
 }
