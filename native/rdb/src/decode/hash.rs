@@ -22,13 +22,13 @@ pub(super) fn plain<S: Sink>(
 /// Alternating fields and values in a zipmap (before Redis 2.6).
 pub(super) fn zipmap<S: Sink>(input: &mut Input<impl Read>, sink: &mut S) -> Result<(), S::Error> {
     sink.begin(Shape::Hash, 0)?;
-    pairs(zipmap::Elements::new(&input.string()?)?, sink)
+    pairs(zipmap::elements(&input.string()?)?, sink)
 }
 
 /// Alternating fields and values in a ziplist.
 pub(super) fn ziplist<S: Sink>(input: &mut Input<impl Read>, sink: &mut S) -> Result<(), S::Error> {
     sink.begin(Shape::Hash, 0)?;
-    pairs(ziplist::Elements::new(&input.string()?)?, sink)
+    pairs(ziplist::elements(&input.string()?)?, sink)
 }
 
 /// Alternating fields and values in a listpack.
@@ -37,7 +37,7 @@ pub(super) fn listpack<S: Sink>(
     sink: &mut S,
 ) -> Result<(), S::Error> {
     sink.begin(Shape::Hash, 0)?;
-    pairs(listpack::Elements::new(&input.string()?)?, sink)
+    pairs(listpack::elements(&input.string()?)?, sink)
 }
 
 fn pairs<'a, S: Sink>(
@@ -88,7 +88,7 @@ pub(super) fn listpack_ex<S: Sink>(
     }
     sink.begin(Shape::Hash, 0)?;
     let blob = input.string()?;
-    let mut elements = listpack::Elements::new(&blob)?;
+    let mut elements = listpack::elements(&blob)?;
     while let Some(field) = elements.next() {
         let field = field?;
         let value = rest_of_group(&mut elements)?;
@@ -124,7 +124,7 @@ pub(super) fn template_listpack<S: Sink>(
 ) -> Result<(), S::Error> {
     sink.begin(Shape::Hash, 0)?;
     let (names, values) = (names(input)?, input.string()?);
-    let mut values = listpack::Elements::new(&values)?;
+    let mut values = listpack::elements(&values)?;
     rest_of_group(&mut values)?;
     for name in &names {
         sink.field(name, &rest_of_group(&mut values)?.text(), 0)?;
@@ -153,7 +153,7 @@ fn names(input: &mut Input<impl Read>) -> Result<Vec<Vec<u8>>, Error> {
     match input.count()? {
         0 => {
             let names = input.string()?;
-            listpack::Elements::new(&names)?.map(|name| Ok(name?.text().to_vec())).collect()
+            listpack::elements(&names)?.map(|name| Ok(name?.text().to_vec())).collect()
         }
         1 => (0..input.count()?).map(|_| input.string()).collect(),
         _ => Err(Error::Malformed("the fields of a hash have an unknown form")),

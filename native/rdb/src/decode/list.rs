@@ -25,7 +25,7 @@ pub(super) fn plain<S: Sink>(input: &mut Input<impl Read>, sink: &mut S) -> Resu
 /// One ziplist.
 pub(super) fn ziplist<S: Sink>(input: &mut Input<impl Read>, sink: &mut S) -> Result<(), S::Error> {
     sink.begin(Shape::List, 0)?;
-    emit(ziplist::Elements::new(&input.string()?)?, sink)
+    emit(ziplist::elements(&input.string()?)?, sink)
 }
 
 /// Nodes that are ziplists (Redis 3.2 to 6.2).
@@ -37,7 +37,7 @@ pub(super) fn quicklist<S: Sink>(
     let mut node = Vec::new();
     for _ in 0..input.count()? {
         input.string_into(&mut node)?;
-        emit(ziplist::Elements::new(&node)?, sink)?;
+        emit(ziplist::elements(&node)?, sink)?;
     }
     Ok(())
 }
@@ -54,7 +54,7 @@ pub(super) fn quicklist_2<S: Sink>(
         input.string_into(&mut node)?;
         match container {
             PLAIN => sink.element(&node)?,
-            PACKED => emit(listpack::Elements::new(&node)?, sink)?,
+            PACKED => emit(listpack::elements(&node)?, sink)?,
             _ => return Err(Error::Malformed("a list has a node of an unknown kind").into()),
         }
     }

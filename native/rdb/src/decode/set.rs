@@ -33,7 +33,7 @@ pub(super) fn listpack<S: Sink>(
     sink: &mut S,
 ) -> Result<(), S::Error> {
     sink.begin(Shape::Set, 0)?;
-    for member in listpack::Elements::new(&input.string()?)? {
+    for member in listpack::elements(&input.string()?)? {
         sink.member(&member?.text())?;
     }
     Ok(())

@@ -45,7 +45,7 @@ pub(super) fn binary_score(input: &mut Input<impl Read>) -> Result<f64, Error> {
 /// Alternating members and scores in a ziplist.
 pub(super) fn ziplist<S: Sink>(input: &mut Input<impl Read>, sink: &mut S) -> Result<(), S::Error> {
     sink.begin(Shape::SortedSet, 0)?;
-    pairs(ziplist::Elements::new(&input.string()?)?, sink)
+    pairs(ziplist::elements(&input.string()?)?, sink)
 }
 
 /// Alternating members and scores in a listpack.
@@ -54,7 +54,7 @@ pub(super) fn listpack<S: Sink>(
     sink: &mut S,
 ) -> Result<(), S::Error> {
     sink.begin(Shape::SortedSet, 0)?;
-    pairs(listpack::Elements::new(&input.string()?)?, sink)
+    pairs(listpack::elements(&input.string()?)?, sink)
 }
 
 fn pairs<'a, S: Sink>(

@@ -80,7 +80,7 @@ struct Entries {
 impl Entries {
     /// Passes a node's entries to the sink.
     fn node<S: Sink>(&mut self, key: Id, node: &[u8], sink: &mut S) -> Result<(), S::Error> {
-        let mut elements = Elements(listpack::Elements::new(node)?);
+        let mut elements = Elements(listpack::elements(node)?);
         // Skip the stored counts of live and deleted entries. Old versions miscounted, so the
         // entries are counted here.
         elements.size()?;
@@ -110,7 +110,7 @@ impl Entries {
     /// Reads an entry's ID, and its fields into `pairs`.
     fn entry<'a>(
         &mut self,
-        elements: &mut Elements<'a>,
+        elements: &mut Elements<impl Iterator<Item = Result<Element<'a>, Error>>>,
         flags: i64,
         (key, shared): (Id, &[Element<'a>]),
         pairs: &mut Vec<(Element<'a>, Element<'a>)>,
@@ -142,9 +142,9 @@ impl Entries {
 }
 
 /// A node's elements, where a missing element is an error.
-struct Elements<'a>(listpack::Elements<'a>);
+struct Elements<I>(I);
 
-impl<'a> Elements<'a> {
+impl<'a, I: Iterator<Item = Result<Element<'a>, Error>>> Elements<I> {
     fn next(&mut self) -> Result<Element<'a>, Error> {
         self.0.next().ok_or(MALFORMED)?
     }

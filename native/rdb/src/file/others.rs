@@ -122,7 +122,7 @@ impl<R: BufRead> Reader<R> {
 type Values = (u64, Vec<Vec<u8>>);
 
 fn values_of_listpack(blob: &[u8]) -> Result<Values, Error> {
-    let mut elements = listpack::Elements::new(blob)?;
+    let mut elements = listpack::elements(blob)?;
     let id = elements.next().transpose()?.and_then(|id| id.integer());
     let id = id.ok_or(Error::Malformed("a hash does not say which fields it has"))?;
     let values = elements.map(|value| Ok(value?.text().to_vec()));

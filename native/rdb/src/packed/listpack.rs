@@ -5,7 +5,7 @@
 //! the length of both in groups of seven bits, most significant first, with the top bit set in all
 //! but the first group.
 
-use super::{Bytes, Element, canonical_integer};
+use super::{Bytes, Element, canonical_integer, until_end};
 use crate::Error;
 
 const MALFORMED: &str = "a listpack is malformed";
@@ -13,30 +13,29 @@ const END: u8 = 255;
 const HEADER: usize = 6;
 const UNKNOWN: u16 = u16::MAX;
 
-/// The elements of a listpack.
-#[derive(Debug)]
-pub struct Elements<'a> {
+/// Reads the elements of a listpack.
+struct Parser<'a> {
     bytes: Bytes<'a>,
     count: u16,
     seen: u64,
-    done: bool,
 }
 
-impl<'a> Elements<'a> {
-    /// Iterates over the elements of `blob`.
-    ///
-    /// # Errors
-    /// The length in the header differs from the actual one.
-    pub fn new(blob: &'a [u8]) -> Result<Elements<'a>, Error> {
-        let mut bytes = Bytes { rest: blob, malformed: MALFORMED };
-        let len = u32::from_le_bytes(bytes.array()?);
-        let count = u16::from_le_bytes(bytes.array()?);
-        if u64::from(len) != blob.len() as u64 {
-            return Err(bytes.error());
-        }
-        Ok(Elements { bytes, count, seen: 0, done: false })
+/// Iterates over the elements of `blob`.
+///
+/// # Errors
+/// The length in the header differs from the actual one.
+pub fn elements(blob: &[u8]) -> Result<impl Iterator<Item = Result<Element<'_>, Error>>, Error> {
+    let mut bytes = Bytes { rest: blob, malformed: MALFORMED };
+    let len = u32::from_le_bytes(bytes.array()?);
+    let count = u16::from_le_bytes(bytes.array()?);
+    if u64::from(len) != blob.len() as u64 {
+        return Err(bytes.error());
     }
+    let mut parser = Parser { bytes, count, seen: 0 };
+    Ok(until_end(move || parser.step()))
+}
 
+impl<'a> Parser<'a> {
     fn step(&mut self) -> Result<Option<Element<'a>>, Error> {
         let before = self.bytes.rest.len();
         let element = match self.bytes.byte()? {
@@ -75,19 +74,6 @@ impl<'a> Elements<'a> {
     fn end(&mut self) -> Result<Option<Element<'a>>, Error> {
         let counted = self.count == UNKNOWN || u64::from(self.count) == self.seen;
         if counted && self.bytes.rest.is_empty() { Ok(None) } else { Err(self.bytes.error()) }
-    }
-}
-
-impl<'a> Iterator for Elements<'a> {
-    type Item = Result<Element<'a>, Error>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.done {
-            return None;
-        }
-        let step = self.step().transpose();
-        self.done = !matches!(step, Some(Ok(_)));
-        step
     }
 }
 
@@ -210,7 +196,7 @@ mod tests {
     }
 
     fn texts(blob: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
-        Elements::new(blob)?.map(|element| Ok(element?.text().to_vec())).collect()
+        elements(blob)?.map(|element| Ok(element?.text().to_vec())).collect()
     }
 
     #[test]
@@ -276,7 +262,7 @@ mod tests {
             if let Some(head) = blob.first_chunk_mut::<4>() {
                 *head = len;
             }
-            if let Ok(elements) = Elements::new(&blob) {
+            if let Ok(elements) = elements(&blob) {
                 prop_assert!(elements.count() <= blob.len());
             }
         }

@@ -80,6 +80,18 @@ pub fn canonical_integer(bytes: &[u8]) -> Option<i64> {
     })
 }
 
+/// The elements that `step` returns, up to the end or the first error.
+fn until_end<'a>(
+    mut step: impl FnMut() -> Result<Option<Element<'a>>, Error>,
+) -> impl Iterator<Item = Result<Element<'a>, Error>> {
+    let mut is_done = false;
+    std::iter::from_fn(move || {
+        let next = if is_done { None } else { step().transpose() };
+        is_done = !matches!(next, Some(Ok(_)));
+        next
+    })
+}
+
 /// Reads from the front of an encoding's bytes.
 #[derive(Clone, Copy, Debug)]
 struct Bytes<'a> {

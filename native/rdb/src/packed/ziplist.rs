@@ -5,7 +5,7 @@
 //! length of the previous one (a byte up to 253, or 254 and 32 bits), its own encoding and length,
 //! and its bytes. Numbers are little-endian, except the lengths of strings.
 
-use super::{Bytes, Element};
+use super::{Bytes, Element, until_end};
 use crate::Error;
 
 const MALFORMED: &str = "a ziplist is malformed";
@@ -13,9 +13,8 @@ const LONG: u8 = 254;
 const END: u8 = 255;
 const UNKNOWN: u16 = u16::MAX;
 
-/// The elements of a ziplist.
-#[derive(Debug)]
-pub struct Elements<'a> {
+/// Reads the elements of a ziplist.
+struct Parser<'a> {
     bytes: Bytes<'a>,
     count: u16,
     seen: u64,
@@ -24,25 +23,25 @@ pub struct Elements<'a> {
     tail: u32,
     /// Offset and length of the last element read. Initially the end of the header, and 0.
     last: (usize, usize),
-    done: bool,
 }
 
-impl<'a> Elements<'a> {
-    /// Iterates over the elements of `blob`.
-    ///
-    /// # Errors
-    /// The length in the header differs from the actual one.
-    pub fn new(blob: &'a [u8]) -> Result<Elements<'a>, Error> {
-        let mut bytes = Bytes { rest: blob, malformed: MALFORMED };
-        let len = u32::from_le_bytes(bytes.array()?);
-        let tail = u32::from_le_bytes(bytes.array()?);
-        let count = u16::from_le_bytes(bytes.array()?);
-        if u64::from(len) != blob.len() as u64 {
-            return Err(bytes.error());
-        }
-        Ok(Elements { bytes, count, seen: 0, len: blob.len(), tail, last: (10, 0), done: false })
+/// Iterates over the elements of `blob`.
+///
+/// # Errors
+/// The length in the header differs from the actual one.
+pub fn elements(blob: &[u8]) -> Result<impl Iterator<Item = Result<Element<'_>, Error>>, Error> {
+    let mut bytes = Bytes { rest: blob, malformed: MALFORMED };
+    let len = u32::from_le_bytes(bytes.array()?);
+    let tail = u32::from_le_bytes(bytes.array()?);
+    let count = u16::from_le_bytes(bytes.array()?);
+    if u64::from(len) != blob.len() as u64 {
+        return Err(bytes.error());
     }
+    let mut parser = Parser { bytes, count, seen: 0, len: blob.len(), tail, last: (10, 0) };
+    Ok(until_end(move || parser.step()))
+}
 
+impl<'a> Parser<'a> {
     fn step(&mut self) -> Result<Option<Element<'a>>, Error> {
         let offset = self.len - self.bytes.rest.len();
         let before = match self.bytes.byte()? {
@@ -91,19 +90,6 @@ impl<'a> Elements<'a> {
     }
 }
 
-impl<'a> Iterator for Elements<'a> {
-    type Item = Result<Element<'a>, Error>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.done {
-            return None;
-        }
-        let step = self.step().transpose();
-        self.done = !matches!(step, Some(Ok(_)));
-        step
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -132,7 +118,7 @@ mod tests {
     }
 
     fn elements(blob: &[u8]) -> Result<Vec<Element<'_>>, Error> {
-        Elements::new(blob)?.collect()
+        super::elements(blob)?.collect()
     }
 
     #[test]

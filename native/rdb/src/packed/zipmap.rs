@@ -4,34 +4,33 @@
 //! its length and bytes, the value's length, the number of unused bytes after the value, the value,
 //! and the unused bytes. A length is one byte up to 253, or 254 and 32 bits.
 
-use super::{Bytes, Element};
+use super::{Bytes, Element, until_end};
 use crate::Error;
 
 const MALFORMED: &str = "a zipmap is malformed";
 const LONG: u8 = 254;
 const END: u8 = 255;
 
-/// The alternating fields and values of a zipmap.
-#[derive(Debug)]
-pub struct Elements<'a> {
+/// Reads the alternating fields and values of a zipmap.
+struct Parser<'a> {
     bytes: Bytes<'a>,
     value_next: bool,
     /// The number of remaining fields, if the header gives a count.
     left: Option<u8>,
-    done: bool,
 }
 
-impl<'a> Elements<'a> {
-    /// Iterates over the elements of `blob`.
-    ///
-    /// # Errors
-    /// The blob is empty.
-    pub fn new(blob: &'a [u8]) -> Result<Elements<'a>, Error> {
-        let mut bytes = Bytes { rest: blob, malformed: MALFORMED };
-        let left = Some(bytes.byte()?).filter(|count| *count < LONG);
-        Ok(Elements { bytes, value_next: false, left, done: false })
-    }
+/// Iterates over the elements of `blob`.
+///
+/// # Errors
+/// The blob is empty.
+pub fn elements(blob: &[u8]) -> Result<impl Iterator<Item = Result<Element<'_>, Error>>, Error> {
+    let mut bytes = Bytes { rest: blob, malformed: MALFORMED };
+    let left = Some(bytes.byte()?).filter(|count| *count < LONG);
+    let mut parser = Parser { bytes, value_next: false, left };
+    Ok(until_end(move || parser.step()))
+}
 
+impl<'a> Parser<'a> {
     fn step(&mut self) -> Result<Option<Element<'a>>, Error> {
         let len = match self.bytes.byte()? {
             END if !self.value_next => return self.end(),
@@ -59,25 +58,12 @@ impl<'a> Elements<'a> {
     }
 }
 
-impl<'a> Iterator for Elements<'a> {
-    type Item = Result<Element<'a>, Error>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.done {
-            return None;
-        }
-        let step = self.step().transpose();
-        self.done = !matches!(step, Some(Ok(_)));
-        step
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn elements(blob: &[u8]) -> Result<Vec<Element<'_>>, Error> {
-        Elements::new(blob)?.collect()
+        super::elements(blob)?.collect()
     }
 
     #[test]
