@@ -7,6 +7,7 @@ pub mod geo;
 pub mod hashes;
 pub mod hyperloglog;
 pub mod json;
+mod key_specs;
 pub mod keys;
 pub mod lists;
 mod paged_algebra;

@@ -14,10 +14,11 @@ use ferric_values::{StoredValue, ValueChange};
 
 use super::sorted_sets::limits::Limits;
 use crate::context::{Args, Context};
+use crate::families::key_specs::key;
 use crate::fault::{Fault, Outcome, WRONG_TYPE};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as};
-use crate::table::{Begin, Command, Find, Flag, KeySpec};
+use crate::table::{Command, Flag};
 
 /// Bytes of a suggestion's string, and of a prefix.
 const MAX_STRING_BYTES: usize = 1024;
@@ -76,11 +77,6 @@ const WRITE: Command = Command {
     keys: &[key(&["RW", "update"])],
     ..READ
 };
-
-const fn key(flags: &'static [&'static str]) -> KeySpec {
-    let find = Find::Range { last: 0, step: 1, limit: 0 };
-    KeySpec { notes: "", flags, begin: Begin::Index(1), find }
-}
 
 /// A member: these four, with a zero byte between them and the score as text.
 struct Suggestion<'a> {

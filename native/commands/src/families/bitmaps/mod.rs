@@ -11,10 +11,11 @@ use ferric_values::ValueChange;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
+use crate::families::key_specs::{key, key_at, keys};
 use crate::fault::{Fault, Outcome};
 use crate::notifications::{Class, Events};
 use crate::stored::{commit_as, tend};
-use crate::table::{Begin, Command, Find, Flag, KeySpec};
+use crate::table::{Command, Flag, KeySpec};
 
 /// Maximum bytes that a command may scan, without copying them, on a normal scheduler.
 const MAX_SCAN: usize = 1 << 20;
@@ -64,14 +65,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -4,
         flags: &[Flag::Write, Flag::DenyOom],
         categories: &["write", "bitmap", "slow"],
-        keys: &[
-            KeySpec { begin: Begin::Index(2), ..key(&["OW", "update"]) },
-            KeySpec {
-                begin: Begin::Index(3),
-                find: Find::Range { last: -1, step: 1, limit: 0 },
-                ..key(&["RO", "access"])
-            },
-        ],
+        keys: &[key_at(&["OW", "update"], 2), keys(&["RO", "access"], 3, -1)],
         since: "2.6.0",
         summary: "Combines strings bit by bit, or inverts one, and stores the result.",
         complexity: "O(N) for N bytes of all strings together",
@@ -116,12 +110,6 @@ const READ: Command = Command {
     complexity: "O(1)",
     ..Command::BLANK
 };
-
-/// The first argument is a key.
-const fn key(flags: &'static [&'static str]) -> KeySpec {
-    let find = Find::Range { last: 0, step: 1, limit: 0 };
-    KeySpec { flags, notes: "", begin: Begin::Index(1), find }
-}
 
 /// Parses a bit offset into a string of at most `limit` bytes.
 fn parse_offset(arg: &[u8], limit: usize) -> Result<u64, Fault> {

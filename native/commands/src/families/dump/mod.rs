@@ -21,9 +21,10 @@ use ferric_values::stream::Stream;
 use ferric_values::{Kind, StoredValue, keyed, wire};
 
 use crate::context::{Args, Context};
+use crate::families::key_specs::key;
 use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, MAX_COPY, paged_bytes};
-use crate::table::{Begin, Command, Find, Flag, KeySpec};
+use crate::table::{Command, Flag};
 
 pub use modules::{comparable, is_known as knows_module};
 pub use target::{Flavor, Loss, Target};
@@ -43,7 +44,7 @@ pub static COMMANDS: &[Command] = &[
         arity: 2,
         flags: &[Flag::Readonly],
         categories: &["keyspace", "read", "slow"],
-        keys: &[key_at_1(&["RO", "access"])],
+        keys: &[key(&["RO", "access"])],
         tips: &["nondeterministic_output"],
         summary: "Returns a key's value in the serialization format of Redis.",
         complexity: "O(N) for a value of N bytes",
@@ -66,7 +67,7 @@ const RESTORE: Command = Command {
     arity: -4,
     flags: &[Flag::Write, Flag::DenyOom],
     categories: &["keyspace", "write", "slow", "dangerous"],
-    keys: &[key_at_1(&["OW", "update"])],
+    keys: &[key(&["OW", "update"])],
     summary: "Makes a key of a value in the serialization format of Redis.",
     complexity: "O(N) for a value of N bytes, O(N*log(N)) for a sorted set",
     handler: Some(restore::restore),
@@ -74,11 +75,6 @@ const RESTORE: Command = Command {
 };
 
 const DEFAULTS: Command = Command { group: "generic", since: "2.6.0", ..Command::BLANK };
-
-const fn key_at_1(flags: &'static [&'static str]) -> KeySpec {
-    let find = Find::Range { last: 0, step: 1, limit: 0 };
-    KeySpec { flags, notes: "", begin: Begin::Index(1), find }
-}
 
 /// A snapshot of a value, taken at lookup.
 enum Contents {

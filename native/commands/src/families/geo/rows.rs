@@ -1,7 +1,8 @@
 //! The geo sets' part of the command table.
 
 use super::{place, search};
-use crate::table::{Begin, Command, Find, Flag, KeySpec};
+use crate::families::key_specs::{key, key_at};
+use crate::table::{Begin, Command, Flag, KeySpec};
 
 /// The family's part of the command table.
 pub static COMMANDS: &[Command] = &[
@@ -48,7 +49,7 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "geosearchstore",
         arity: -8,
-        keys: &[key(&["OW", "update"]), second(&["RO", "access"])],
+        keys: &[key(&["OW", "update"]), key_at(&["RO", "access"], 2)],
         since: "6.2.0",
         summary: "Stores the members of a geo set within a circle or a box.",
         complexity: "O(N+log(M)) for N members in the cells around the shape and M within it",
@@ -105,14 +106,11 @@ pub static COMMANDS: &[Command] = &[
 
 /// Defaults for commands that read one key.
 const READ: Command = Command {
-    name: "",
-    arity: 0,
     flags: &[Flag::Readonly],
     categories: &["read", "geo", "slow"],
     keys: &[key(&["RO", "access"])],
     group: "geo",
     since: "3.2.0",
-    summary: "",
     complexity: "O(1)",
     ..Command::BLANK
 };
@@ -125,21 +123,7 @@ const WRITE: Command = Command {
     ..READ
 };
 
-/// The first argument is a key.
-const fn key(flags: &'static [&'static str]) -> KeySpec {
-    one(flags, Begin::Index(1))
-}
-
-/// The second argument is a key.
-const fn second(flags: &'static [&'static str]) -> KeySpec {
-    one(flags, Begin::Index(2))
-}
-
 /// The argument after `word` is a key. The search for `word` starts at `from`.
 const fn after(flags: &'static [&'static str], word: &'static str, from: i32) -> KeySpec {
-    one(flags, Begin::Keyword(word, from))
-}
-
-const fn one(flags: &'static [&'static str], begin: Begin) -> KeySpec {
-    KeySpec { flags, notes: "", begin, find: Find::Range { last: 0, step: 1, limit: 0 } }
+    KeySpec { begin: Begin::Keyword(word, from), ..key(flags) }
 }

@@ -13,10 +13,11 @@ use ferric_values::hash::{Edit, Field, Hash, Live};
 use ferric_values::thresholds::Thresholds;
 
 use crate::context::Context;
+use crate::families::key_specs::key;
 use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY};
-use crate::table::{Begin, Command, Find, Flag, KeySpec, Trait};
+use crate::table::{Command, Flag, Trait};
 
 /// Calls `read` with a hash's unexpired fields. A missing key has none.
 fn view(
@@ -376,9 +377,3 @@ const TIME: Command = Command {
     complexity: "O(N) for N fields",
     ..READ
 };
-
-/// The first argument is a key.
-const fn key(flags: &'static [&'static str]) -> KeySpec {
-    let find = Find::Range { last: 0, step: 1, limit: 0 };
-    KeySpec { flags, notes: "", begin: Begin::Index(1), find }
-}

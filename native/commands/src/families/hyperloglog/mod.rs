@@ -11,10 +11,11 @@ use ferric_values::hyperloglog::{self, Corrupted, Encoding, Registers};
 use ferric_values::string;
 
 use crate::context::{Args, Context};
+use crate::families::key_specs::{key, key_at, keys};
 use crate::fault::{Fault, Outcome};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, commit, replaced};
-use crate::table::{Begin, Command, Find, Flag, KeySpec};
+use crate::table::{Command, Flag, KeySpec};
 
 /// Maximum number of whole values that a command may process on a normal scheduler.
 const MAX_VALUES: usize = 16;
@@ -42,7 +43,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -2,
         flags: &[Flag::Write, Flag::DenyOom, Flag::Fast],
         categories: &["write", "hyperloglog", "fast"],
-        keys: &[keys(&["RW", "insert"], 1, 0)],
+        keys: &[key(&["RW", "insert"])],
         summary: "Shows elements to a HyperLogLog, which counts different ones; says whether its \
                   count may have changed.",
         complexity: "O(1) for each element",
@@ -70,7 +71,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -2,
         flags: &[Flag::Write, Flag::DenyOom],
         categories: &["write", "hyperloglog", "slow"],
-        keys: &[keys(&["RW", "access", "insert"], 1, 0), keys(&["RO", "access"], 2, -1)],
+        keys: &[key(&["RW", "access", "insert"]), keys(&["RO", "access"], 2, -1)],
         summary: "Adds what some HyperLogLogs have seen to another one.",
         complexity: "O(N) for N keys, each of them costly",
         handler: Some(pfmerge),
@@ -81,7 +82,7 @@ pub static COMMANDS: &[Command] = &[
         arity: 3,
         flags: &[Flag::Write, Flag::DenyOom, Flag::Admin],
         categories: &["write", "hyperloglog", "admin", "slow", "dangerous"],
-        keys: &[keys(&["RW", "access"], 2, 0)],
+        keys: &[key_at(&["RW", "access"], 2)],
         summary: "Shows the registers of a HyperLogLog or their encoding, or makes it dense.",
         complexity: "O(1)",
         handler: Some(debug::pfdebug),
@@ -101,12 +102,6 @@ pub static COMMANDS: &[Command] = &[
 ];
 
 const BLANK: Command = Command { group: "hyperloglog", since: "2.8.9", ..Command::BLANK };
-
-/// The arguments from `first` to `last` (relative to it, or from the end) are keys.
-const fn keys(flags: &'static [&'static str], first: i32, last: i32) -> KeySpec {
-    let find = Find::Range { last, step: 1, limit: 0 };
-    KeySpec { flags, notes: "", begin: Begin::Index(first), find }
-}
 
 /// Checks that the entry, if any, is a HyperLogLog.
 fn check(entry: Option<Entry<'_>>) -> Result<Option<Entry<'_>>, Fault> {

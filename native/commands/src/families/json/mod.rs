@@ -24,11 +24,12 @@ use ferric_values::json::text::{self, TooLong};
 use ferric_values::json::{Document, Json};
 
 use crate::context::{Args, Context};
+use crate::families::key_specs::{key, key_at, keys, keys_every};
 use crate::families::wrong_arity;
 use crate::fault::{Fault, Rerun, WRONG_TYPE};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY};
-use crate::table::{Begin, Command, Find, Flag, KeySpec};
+use crate::table::{Command, Flag};
 
 /// Maximum steps of path evaluation on a normal scheduler.
 const MAX_STEPS: usize = 4096;
@@ -54,7 +55,7 @@ const READ: Command = Command {
     arity: -2,
     flags: &[Flag::Readonly],
     categories: &["json", "read", "slow"],
-    keys: &[key(1, &["RO", "access"], 0, 1)],
+    keys: &[key(&["RO", "access"])],
     group: "module",
     since: "1.0.0",
     complexity: "O(1) for one match, O(n) for a document of n values if the path may match several",
@@ -65,15 +66,9 @@ const READ: Command = Command {
 const WRITE: Command = Command {
     flags: &[Flag::Write, Flag::DenyOom],
     categories: &["json", "write", "slow"],
-    keys: &[key(1, &["RW", "access", "update"], 0, 1)],
+    keys: &[key(&["RW", "access", "update"])],
     ..READ
 };
-
-/// Keys from argument `from` to `last`, which is relative to it.
-const fn key(from: i32, flags: &'static [&'static str], last: i32, step: i32) -> KeySpec {
-    let find = Find::Range { last, step, limit: 0 };
-    KeySpec { flags, notes: "", begin: Begin::Index(from), find }
-}
 
 /// The family's part of the command table.
 pub static COMMANDS: &[Command] = &[
@@ -89,7 +84,7 @@ pub static COMMANDS: &[Command] = &[
         name: "json.mset",
         arity: -4,
         since: "2.6.0",
-        keys: &[key(1, &["RW", "access", "update"], -1, 3)],
+        keys: &[keys_every(&["RW", "access", "update"], 3)],
         complexity: "O(k * (n + m)) for k keys, documents of n values and new values with m of them",
         summary: "Sets values in several documents at once.",
         handler: Some(set::mset),
@@ -114,7 +109,7 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "json.mget",
         arity: -3,
-        keys: &[key(1, &["RO", "access"], -2, 1)],
+        keys: &[keys(&["RO", "access"], 1, -2)],
         complexity: "O(n) for documents of n values together",
         summary: "Returns the values at a path of several documents as JSON text.",
         handler: Some(get::mget),
@@ -282,7 +277,7 @@ const DEBUG: &[Command] = &[
     Command {
         name: "memory",
         arity: -3,
-        keys: &[key(2, &["RO", "access"], 0, 1)],
+        keys: &[key_at(&["RO", "access"], 2)],
         complexity: "O(n) for a document of n values",
         summary: "Returns the memory that the values at a path take, in bytes.",
         handler: Some(debug::memory),

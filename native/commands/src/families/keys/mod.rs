@@ -12,7 +12,8 @@ mod scan;
 
 pub(super) use delete::del;
 
-use crate::table::{Begin, Command, Find, Flag, KeySpec, Trait};
+use crate::families::key_specs::{key, key_at, keys};
+use crate::table::{Command, Flag, Trait};
 
 /// The family's part of the command table.
 pub static COMMANDS: &[Command] = &[
@@ -22,7 +23,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -2,
         flags: &[Flag::Write],
         categories: &["keyspace", "write", "slow"],
-        keys: &[key_at(1, &["RM", "delete"], -1)],
+        keys: &[keys(&["RM", "delete"], 1, -1)],
         tips: SUM_OVER_SHARDS,
         summary: "Deletes keys and returns how many there were.",
         complexity: "O(N) for N keys",
@@ -33,7 +34,7 @@ pub static COMMANDS: &[Command] = &[
         name: "unlink",
         traits: &[Trait::ReadsNoValue],
         arity: -2,
-        keys: &[key_at(1, &["RM", "delete"], -1)],
+        keys: &[keys(&["RM", "delete"], 1, -1)],
         tips: SUM_OVER_SHARDS,
         since: "4.0.0",
         summary: "Deletes keys and returns how many there were; the same as DEL.",
@@ -45,7 +46,7 @@ pub static COMMANDS: &[Command] = &[
         name: "exists",
         traits: &[Trait::ReadsNoValue],
         arity: -2,
-        keys: &[key_at(1, &["RO"], -1)],
+        keys: &[keys(&["RO"], 1, -1)],
         tips: SUM_OVER_SHARDS,
         summary: "Counts which of the keys exist; one named twice counts twice.",
         complexity: "O(N) for N keys",
@@ -56,7 +57,7 @@ pub static COMMANDS: &[Command] = &[
         name: "touch",
         traits: &[Trait::ReadsNoValue],
         arity: -2,
-        keys: &[key_at(1, &["RO"], -1)],
+        keys: &[keys(&["RO"], 1, -1)],
         tips: SUM_OVER_SHARDS,
         since: "3.2.1",
         summary: "Marks keys as used now and returns how many of them exist.",
@@ -68,7 +69,7 @@ pub static COMMANDS: &[Command] = &[
         name: "type",
         traits: &[Trait::ReadsNoValue],
         arity: 2,
-        keys: &[key_at(1, &["RO"], 0)],
+        keys: &[key(&["RO"])],
         summary: "Returns which kind of value is at a key.",
         handler: Some(inspect::type_of),
         ..READ
@@ -107,7 +108,7 @@ pub static COMMANDS: &[Command] = &[
         arity: 3,
         flags: &[Flag::Write],
         categories: &["keyspace", "write", "slow"],
-        keys: &[key_at(1, &["RW", "access", "delete"], 0), key_at(2, &["OW", "update"], 0)],
+        keys: &[key(&["RW", "access", "delete"]), key_at(&["OW", "update"], 2)],
         summary: "Gives a key another name; a key of that name is replaced.",
         complexity: "O(N) for a string of N bytes",
         handler: Some(rename::rename),
@@ -116,7 +117,7 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "renamenx",
         arity: 3,
-        keys: &[key_at(1, &["RW", "access", "delete"], 0), key_at(2, &["OW", "insert"], 0)],
+        keys: &[key(&["RW", "access", "delete"]), key_at(&["OW", "insert"], 2)],
         summary: "Gives a key another name that no key has.",
         complexity: "O(N) for a string of N bytes",
         handler: Some(rename::renamenx),
@@ -127,7 +128,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -3,
         flags: &[Flag::Write, Flag::DenyOom],
         categories: &["keyspace", "write", "slow"],
-        keys: &[key_at(1, &["RO", "access"], 0), key_at(2, &["OW", "update"], 0)],
+        keys: &[key(&["RO", "access"]), key_at(&["OW", "update"], 2)],
         since: "6.2.0",
         summary: "Copies a key with its value and expiry, also to another database.",
         complexity: "O(N) for a value of N bytes",
@@ -137,7 +138,7 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "move",
         arity: -3,
-        keys: &[key_at(1, &["RW", "access", "update"], 0)],
+        keys: &[key(&["RW", "access", "update"])],
         summary: "Moves a key to another database.",
         complexity: "O(N) for a value of N bytes",
         handler: Some(rename::move_key),
@@ -240,14 +241,11 @@ pub static COMMANDS: &[Command] = &[
 
 /// Defaults for commands that read one key in constant time.
 const READ: Command = Command {
-    name: "",
-    arity: 0,
     flags: &[Flag::Readonly, Flag::Fast],
     categories: &["keyspace", "read", "fast"],
-    keys: &[key_at(1, &["RO", "access"], 0)],
+    keys: &[key(&["RO", "access"])],
     group: "generic",
     since: "1.0.0",
-    summary: "",
     complexity: "O(1)",
     ..Command::BLANK
 };
@@ -256,7 +254,7 @@ const READ: Command = Command {
 const WRITE: Command = Command {
     flags: &[Flag::Write, Flag::Fast],
     categories: &["keyspace", "write", "fast"],
-    keys: &[key_at(1, &["RW", "update"], 0)],
+    keys: &[key(&["RW", "update"])],
     ..READ
 };
 
@@ -270,9 +268,3 @@ const READ_KEYSPACE: Command = Command {
 
 /// Tips of commands on several keys that reply with a count.
 const SUM_OVER_SHARDS: &[&str] = &["request_policy:multi_shard", "response_policy:agg_sum"];
-
-/// The arguments from `index` to `last` (from there, or from the end) are keys.
-const fn key_at(index: i32, flags: &'static [&'static str], last: i32) -> KeySpec {
-    let find = Find::Range { last, step: 1, limit: 0 };
-    KeySpec { flags, notes: "", begin: Begin::Index(index), find }
-}

@@ -5,9 +5,10 @@ use ferric_values::{Kind, registry, string};
 
 use crate::context::{Args, Context};
 use crate::families;
+use crate::families::key_specs::key_at;
 use crate::fault::{Fault, Outcome};
 use crate::stored::Lookup;
-use crate::table::{Begin, Command, Find, Flag, KeySpec, Trait};
+use crate::table::{Command, Flag, Trait};
 
 /// OBJECT's subcommands.
 pub const SUBCOMMANDS: &[Command] = &[
@@ -54,20 +55,13 @@ pub const SUBCOMMANDS: &[Command] = &[
 
 /// Defaults for the subcommands that take a key.
 const SUBCOMMAND: Command = Command {
-    name: "",
     arity: 3,
     flags: &[Flag::Readonly],
     categories: &["keyspace", "read", "slow"],
-    keys: &[KeySpec {
-        flags: &["RO"],
-        notes: "",
-        begin: Begin::Index(2),
-        find: Find::Range { last: 0, step: 1, limit: 0 },
-    }],
+    keys: &[key_at(&["RO"], 2)],
     tips: &["nondeterministic_output"],
     group: "generic",
     since: "2.2.3",
-    summary: "",
     complexity: "O(1)",
     ..Command::BLANK
 };

@@ -15,9 +15,10 @@ use ferric_values::list::End;
 use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
+use crate::families::key_specs::{KEYS_BEFORE_TIMEOUT, counted_keys, key, key_at};
 use crate::fault::Fault;
 use crate::notifications::Class;
-use crate::table::{Begin, Command, Find, Flag, KeySpec, Trait};
+use crate::table::{Command, Flag, Trait};
 
 /// The keyspace event for popping from an end.
 fn popping(end: End) -> (Class, &'static str) {
@@ -78,10 +79,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -4,
         flags: &[Flag::Write, Flag::MovableKeys],
         categories: &["write", "list", "slow"],
-        keys: &[KeySpec {
-            find: Find::KeyNum { num: 0, first: 1, step: 1 },
-            ..key(&["RW", "access", "delete"])
-        }],
+        keys: &[counted_keys(&["RW", "access", "delete"], 1)],
         since: "7.0.0",
         summary: "Takes elements from an end of the first of several lists that exists.",
         complexity: "O(N+M) for N keys and M elements returned",
@@ -90,7 +88,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "blpop",
-        keys: &[names_before_timeout()],
+        keys: &[KEYS_BEFORE_TIMEOUT],
         since: "2.0.0",
         summary: "Takes the first element of the first list that has one; waits for one.",
         handler: Some(wait::blpop),
@@ -98,7 +96,7 @@ pub static COMMANDS: &[Command] = &[
     },
     Command {
         name: "brpop",
-        keys: &[names_before_timeout()],
+        keys: &[KEYS_BEFORE_TIMEOUT],
         since: "2.0.0",
         summary: "Takes the last element of the first list that has one; waits for one.",
         handler: Some(wait::brpop),
@@ -108,11 +106,7 @@ pub static COMMANDS: &[Command] = &[
         name: "blmpop",
         arity: -5,
         flags: &[Flag::Write, Flag::Blocking, Flag::MovableKeys],
-        keys: &[KeySpec {
-            begin: Begin::Index(2),
-            find: Find::KeyNum { num: 0, first: 1, step: 1 },
-            ..key(&["RW", "access", "delete"])
-        }],
+        keys: &[counted_keys(&["RW", "access", "delete"], 2)],
         since: "7.0.0",
         summary: "Takes elements from an end of the first of several lists that exists; waits for one.",
         complexity: "O(N+M) for N keys and M elements returned",
@@ -271,10 +265,7 @@ const POP: Command = Command {
 /// Defaults for commands that move an element.
 const MOVE: Command = Command {
     flags: &[Flag::Write, Flag::DenyOom],
-    keys: &[
-        key(&["RW", "access", "delete"]),
-        KeySpec { begin: Begin::Index(2), ..key(&["RW", "insert"]) },
-    ],
+    keys: &[key(&["RW", "access", "delete"]), key_at(&["RW", "insert"], 2)],
     complexity: "O(1)",
     ..CHANGE
 };
@@ -287,18 +278,6 @@ const WAIT: Command = Command {
     complexity: "O(N) for N keys",
     ..CHANGE
 };
-
-/// All arguments but the last, which is a timeout, are keys.
-const fn names_before_timeout() -> KeySpec {
-    let find = Find::Range { last: -2, step: 1, limit: 0 };
-    KeySpec { find, ..key(&["RW", "access", "delete"]) }
-}
-
-/// The first argument is a key.
-const fn key(flags: &'static [&'static str]) -> KeySpec {
-    let find = Find::Range { last: 0, step: 1, limit: 0 };
-    KeySpec { flags, notes: "", begin: Begin::Index(1), find }
-}
 
 /// Maximum number of elements to compare on a normal scheduler.
 const MAX_COMPARED: usize = 20_000;

@@ -11,10 +11,11 @@ use ferric_resp::{Encoder, Protocol};
 use ferric_values::{Collection, StoredValue};
 
 use crate::context::Context;
+use crate::families::key_specs::{counted_keys, key};
 use crate::families::wrong_arity;
 use crate::fault::{Fault, WRONG_TYPE};
 use crate::stored::Lookup;
-use crate::table::{Begin, Command, Find, Flag, KeySpec};
+use crate::table::{Command, Flag, KeySpec};
 
 /// Defaults for read-only commands on one key.
 const READ: Command = Command {
@@ -32,18 +33,8 @@ const WRITE: Command = Command {
     ..READ
 };
 
-/// The first argument is a key.
-const fn key(flags: &'static [&'static str]) -> KeySpec {
-    let find = Find::Range { last: 0, step: 1, limit: 0 };
-    KeySpec { flags, notes: "", begin: Begin::Index(1), find }
-}
-
 /// After the first key come a count and that many read-only keys.
-const SOURCES: KeySpec = KeySpec {
-    begin: Begin::Index(2),
-    find: Find::KeyNum { num: 0, first: 1, step: 1 },
-    ..key(&["RO", "access"])
-};
+const SOURCES: KeySpec = counted_keys(&["RO", "access"], 2);
 
 const NOT_FOUND: Fault = Fault::error("ERR not found");
 

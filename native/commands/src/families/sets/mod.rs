@@ -7,7 +7,8 @@ mod streamed;
 #[cfg(test)]
 mod tests;
 
-use crate::table::{Begin, Command, Find, Flag, KeySpec, Trait};
+use crate::families::key_specs::{counted_keys, key, key_at, keys};
+use crate::table::{Command, Flag, Trait};
 
 /// The family's part of the command table.
 pub static COMMANDS: &[Command] = &[
@@ -87,7 +88,7 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "smove",
         arity: 4,
-        keys: &[key(&["RW", "access", "delete"]), keys(&["RW", "insert"], 2, 0)],
+        keys: &[key(&["RW", "access", "delete"]), key_at(&["RW", "insert"], 2)],
         summary: "Moves a member from a set to another.",
         handler: Some(members::smove),
         ..CHANGE
@@ -105,10 +106,7 @@ pub static COMMANDS: &[Command] = &[
         name: "sintercard",
         arity: -3,
         flags: &[Flag::Readonly, Flag::MovableKeys],
-        keys: &[KeySpec {
-            find: Find::KeyNum { num: 0, first: 1, step: 1 },
-            ..key(&["RO", "access"])
-        }],
+        keys: &[counted_keys(&["RO", "access"], 1)],
         tips: &[],
         since: "7.0.0",
         summary: "Counts the members that several sets have in common, up to a limit.",
@@ -198,14 +196,3 @@ const STORE: Command = Command {
     complexity: "O(N) for sets of N members together",
     ..READ
 };
-
-/// The first argument is a key.
-const fn key(flags: &'static [&'static str]) -> KeySpec {
-    keys(flags, 1, 0)
-}
-
-/// The arguments from `first` to `last` (from there, or from the end) are keys.
-const fn keys(flags: &'static [&'static str], first: i32, last: i32) -> KeySpec {
-    let find = Find::Range { last, step: 1, limit: 0 };
-    KeySpec { flags, notes: "", begin: Begin::Index(first), find }
-}

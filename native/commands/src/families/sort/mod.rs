@@ -15,6 +15,7 @@ use related::PatternReader;
 use vector::{Strings, Weights, score};
 
 use crate::context::{Args, Context};
+use crate::families::key_specs::key;
 use crate::fault::{Fault, Outcome, WRONG_TYPE};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, clear, commit_as, has_pages, paged_bytes};
@@ -59,12 +60,7 @@ const SORT: Command = Command {
     ..Command::BLANK
 };
 
-const SOURCE: KeySpec = KeySpec {
-    flags: &["RO", "access"],
-    notes: "",
-    begin: Begin::Index(1),
-    find: Find::Range { last: 0, step: 1, limit: 0 },
-};
+const SOURCE: KeySpec = key(&["RO", "access"]);
 
 const PATTERNS: KeySpec = KeySpec {
     flags: &["RO", "access"],

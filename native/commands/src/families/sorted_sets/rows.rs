@@ -1,7 +1,8 @@
 //! The sorted sets' part of the command table.
 
 use super::{add, combine, get, pop, random, read, remove, scan};
-use crate::table::{Begin, Command, Find, Flag, KeySpec};
+use crate::families::key_specs::{KEYS_BEFORE_TIMEOUT, counted_keys, key, key_at};
+use crate::table::{Command, Flag};
 
 /// The family's part of the command table.
 pub static COMMANDS: &[Command] = &[
@@ -89,7 +90,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -5,
         flags: &[Flag::Write, Flag::DenyOom],
         categories: &["write", "sortedset", "slow"],
-        keys: &[key(&["OW", "update"]), second(&["RO", "access"])],
+        keys: &[key(&["OW", "update"]), key_at(&["RO", "access"], 2)],
         since: "6.2.0",
         summary: "Stores a range of a sorted set as another one.",
         complexity: "O(log(N)+M) for M members stored",
@@ -230,7 +231,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -4,
         flags: &[Flag::Write, Flag::MovableKeys],
         categories: &["write", "sortedset", "slow"],
-        keys: &[counted(&["RW", "access", "delete"], 1)],
+        keys: &[counted_keys(&["RW", "access", "delete"], 1)],
         since: "7.0.0",
         summary: "Removes and returns members from an end of the first sorted set that has any.",
         complexity: "O(K)+O(log(N)+M) for K keys and M members returned",
@@ -254,7 +255,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -5,
         flags: &[Flag::Write, Flag::Blocking, Flag::MovableKeys],
         categories: &["write", "sortedset", "slow", "blocking"],
-        keys: &[counted(&["RW", "access", "delete"], 2)],
+        keys: &[counted_keys(&["RW", "access", "delete"], 2)],
         since: "7.0.0",
         summary: "Removes and returns members from an end of the first sorted set that has any; waits for one.",
         complexity: "O(K)+O(M*log(N)) for K keys and M members returned",
@@ -290,7 +291,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -3,
         flags: &[Flag::Readonly, Flag::MovableKeys],
         categories: &["read", "sortedset", "slow"],
-        keys: &[counted(&["RO", "access"], 1)],
+        keys: &[counted_keys(&["RO", "access"], 1)],
         since: "6.2.0",
         summary: "Returns the union of sorted sets.",
         complexity: "O(N)+O(M*log(M)) for N members in all inputs and M in the result",
@@ -302,7 +303,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -3,
         flags: &[Flag::Readonly, Flag::MovableKeys],
         categories: &["read", "sortedset", "slow"],
-        keys: &[counted(&["RO", "access"], 1)],
+        keys: &[counted_keys(&["RO", "access"], 1)],
         since: "6.2.0",
         summary: "Returns the intersection of sorted sets.",
         complexity: "O(N*K)+O(M*log(M)) for K inputs, N members in the smallest and M in the result",
@@ -314,7 +315,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -3,
         flags: &[Flag::Readonly, Flag::MovableKeys],
         categories: &["read", "sortedset", "slow"],
-        keys: &[counted(&["RO", "access"], 1)],
+        keys: &[counted_keys(&["RO", "access"], 1)],
         since: "6.2.0",
         summary: "Returns the members of a sorted set that no other one has.",
         complexity: "O(N)+O(M*log(M)) for N members in all inputs and M in the result",
@@ -326,7 +327,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -3,
         flags: &[Flag::Readonly, Flag::MovableKeys],
         categories: &["read", "sortedset", "slow"],
-        keys: &[counted(&["RO", "access"], 1)],
+        keys: &[counted_keys(&["RO", "access"], 1)],
         since: "7.0.0",
         summary: "Counts the members of the intersection of sorted sets.",
         complexity: "O(N*K) for K inputs and N members in the smallest",
@@ -338,7 +339,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -4,
         flags: &[Flag::Write, Flag::DenyOom, Flag::MovableKeys],
         categories: &["write", "sortedset", "slow"],
-        keys: &[key(&["OW", "update"]), counted(&["RO", "access"], 2)],
+        keys: &[key(&["OW", "update"]), counted_keys(&["RO", "access"], 2)],
         since: "2.0.0",
         summary: "Stores the union of sorted sets.",
         complexity: "O(N)+O(M*log(M)) for N members in all inputs and M in the result",
@@ -350,7 +351,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -4,
         flags: &[Flag::Write, Flag::DenyOom, Flag::MovableKeys],
         categories: &["write", "sortedset", "slow"],
-        keys: &[key(&["OW", "update"]), counted(&["RO", "access"], 2)],
+        keys: &[key(&["OW", "update"]), counted_keys(&["RO", "access"], 2)],
         since: "2.0.0",
         summary: "Stores the intersection of sorted sets.",
         complexity: "O(N*K)+O(M*log(M)) for K inputs, N members in the smallest and M in the result",
@@ -362,7 +363,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -4,
         flags: &[Flag::Write, Flag::DenyOom, Flag::MovableKeys],
         categories: &["write", "sortedset", "slow"],
-        keys: &[key(&["OW", "update"]), counted(&["RO", "access"], 2)],
+        keys: &[key(&["OW", "update"]), counted_keys(&["RO", "access"], 2)],
         since: "6.2.0",
         summary: "Stores the members of a sorted set that no other one has.",
         complexity: "O(N)+O(M*log(M)) for N members in all inputs and M in the result",
@@ -373,14 +374,11 @@ pub static COMMANDS: &[Command] = &[
 
 /// Defaults for fast commands that read one key.
 const READ: Command = Command {
-    name: "",
-    arity: 0,
     flags: &[Flag::Readonly, Flag::Fast],
     categories: &["read", "sortedset", "fast"],
     keys: &[key(&["RO", "access"])],
     group: "sorted-set",
     since: "1.2.0",
-    summary: "",
     complexity: "O(1)",
     ..Command::BLANK
 };
@@ -398,34 +396,8 @@ const WAIT: Command = Command {
     arity: -3,
     flags: &[Flag::Write, Flag::Blocking, Flag::Fast],
     categories: &["write", "sortedset", "fast", "blocking"],
-    keys: &[names_before_timeout()],
+    keys: &[KEYS_BEFORE_TIMEOUT],
     since: "5.0.0",
     complexity: "O(log(N))",
     ..WRITE
 };
-
-/// All arguments but the last, which is a timeout, are keys.
-const fn names_before_timeout() -> KeySpec {
-    let find = Find::Range { last: -2, step: 1, limit: 0 };
-    KeySpec { find, ..key(&["RW", "access", "delete"]) }
-}
-
-/// The first argument is a key.
-const fn key(flags: &'static [&'static str]) -> KeySpec {
-    one(flags, Begin::Index(1))
-}
-
-/// The second argument is a key.
-const fn second(flags: &'static [&'static str]) -> KeySpec {
-    one(flags, Begin::Index(2))
-}
-
-/// The argument at `index` says how many keys follow it.
-const fn counted(flags: &'static [&'static str], index: i32) -> KeySpec {
-    let find = Find::KeyNum { num: 0, first: 1, step: 1 };
-    KeySpec { flags, notes: "", begin: Begin::Index(index), find }
-}
-
-const fn one(flags: &'static [&'static str], begin: Begin) -> KeySpec {
-    KeySpec { flags, notes: "", begin, find: Find::Range { last: 0, step: 1, limit: 0 } }
-}

@@ -21,6 +21,7 @@ mod tests;
 
 use ferric_engine::Format;
 
+use crate::families::key_specs::{key, key_at};
 use crate::fault::Outcome;
 use crate::stored::Lookup;
 use crate::table::{Begin, Command, Find, Flag, KeySpec};
@@ -245,7 +246,7 @@ const GROUP: &[Command] = &[
         name: "create",
         arity: -5,
         flags: &[Flag::Write, Flag::DenyOom],
-        keys: &[key_of_subcommand(&["RW", "insert"])],
+        keys: &[key_at(&["RW", "insert"], 2)],
         summary: "Creates a group, and the stream if that is asked for.",
         handler: Some(group::create),
         ..GROUP_WRITE
@@ -253,7 +254,7 @@ const GROUP: &[Command] = &[
     Command {
         name: "setid",
         arity: -5,
-        keys: &[key_of_subcommand(&["RW", "update"])],
+        keys: &[key_at(&["RW", "update"], 2)],
         summary: "Sets the last entry that a group has been delivered.",
         handler: Some(group::setid),
         ..GROUP_WRITE
@@ -270,7 +271,7 @@ const GROUP: &[Command] = &[
         name: "createconsumer",
         arity: 5,
         flags: &[Flag::Write, Flag::DenyOom],
-        keys: &[key_of_subcommand(&["RW", "insert"])],
+        keys: &[key_at(&["RW", "insert"], 2)],
         since: "6.2.0",
         summary: "Creates a consumer of a group.",
         handler: Some(group::createconsumer),
@@ -292,7 +293,7 @@ const INFO: &[Command] = &[
     Command {
         name: "stream",
         arity: -3,
-        keys: &[key_of_subcommand(&["RO", "access"])],
+        keys: &[key_at(&["RO", "access"], 2)],
         summary: "Tells about a stream, and with FULL about all that is in it.",
         complexity: "O(C) for C chunks of about a hundred entries; O(N) for N entries with FULL",
         handler: Some(info::stream),
@@ -301,7 +302,7 @@ const INFO: &[Command] = &[
     Command {
         name: "groups",
         arity: 3,
-        keys: &[key_of_subcommand(&["RO", "access"])],
+        keys: &[key_at(&["RO", "access"], 2)],
         summary: "Tells about the groups of a stream.",
         complexity: "O(N) for N groups",
         handler: Some(info::groups),
@@ -310,7 +311,7 @@ const INFO: &[Command] = &[
     Command {
         name: "consumers",
         arity: 4,
-        keys: &[key_of_subcommand(&["RO", "access"])],
+        keys: &[key_at(&["RO", "access"], 2)],
         tips: &["nondeterministic_output"],
         summary: "Tells about the consumers of a group.",
         complexity: "O(N) for N consumers",
@@ -343,7 +344,7 @@ const WRITE: Command = Command {
 const GROUP_WRITE: Command = Command {
     flags: &[Flag::Write],
     categories: &["write", "stream", "slow"],
-    keys: &[key_of_subcommand(&["RW", "delete"])],
+    keys: &[key_at(&["RW", "delete"], 2)],
     ..READ
 };
 
@@ -356,22 +357,6 @@ const HELP: Command = Command {
     summary: "Lists the subcommands.",
     ..READ
 };
-
-/// The argument at `index` is a key.
-const fn key_at(index: i32, flags: &'static [&'static str]) -> KeySpec {
-    let find = Find::Range { last: 0, step: 1, limit: 0 };
-    KeySpec { flags, notes: "", begin: Begin::Index(index), find }
-}
-
-/// The first argument is a key.
-const fn key(flags: &'static [&'static str]) -> KeySpec {
-    key_at(1, flags)
-}
-
-/// The argument after the subcommand is a key.
-const fn key_of_subcommand(flags: &'static [&'static str]) -> KeySpec {
-    key_at(2, flags)
-}
 
 /// The first half of the arguments after STREAMS are keys.
 const fn keys_after_streams(from: i32) -> KeySpec {

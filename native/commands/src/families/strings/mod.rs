@@ -10,7 +10,8 @@ mod many;
 mod ranges;
 mod set;
 
-use crate::table::{Begin, Command, Find, Flag, KeySpec};
+use crate::families::key_specs::{key, keys, keys_every};
+use crate::table::{Command, Find, Flag, KeySpec};
 
 /// The family's part of the command table.
 pub static COMMANDS: &[Command] = &[
@@ -98,7 +99,7 @@ pub static COMMANDS: &[Command] = &[
     Command {
         name: "mget",
         arity: -2,
-        keys: &[keys(&["RO", "access"], -1, 1)],
+        keys: &[keys(&["RO", "access"], 1, -1)],
         tips: &["request_policy:multi_shard"],
         summary: "Returns the strings at several keys.",
         complexity: "O(N) for N keys",
@@ -110,7 +111,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -3,
         flags: &[Flag::Write, Flag::DenyOom],
         categories: &["write", "string", "slow"],
-        keys: &[keys(&["OW", "update"], -1, 2)],
+        keys: &[keys_every(&["OW", "update"], 2)],
         tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
         since: "1.0.1",
         summary: "Stores several strings at once: all or none.",
@@ -123,7 +124,7 @@ pub static COMMANDS: &[Command] = &[
         arity: -3,
         flags: &[Flag::Write, Flag::DenyOom],
         categories: &["write", "string", "slow"],
-        keys: &[keys(&["OW", "insert"], -1, 2)],
+        keys: &[keys_every(&["OW", "insert"], 2)],
         tips: &["request_policy:multi_shard", "response_policy:agg_min"],
         since: "1.0.1",
         summary: "Stores several strings at once, if none of the keys exists.",
@@ -283,14 +284,11 @@ pub static COMMANDS: &[Command] = &[
 
 /// Defaults for commands that read one key in constant time.
 const READ: Command = Command {
-    name: "",
-    arity: 0,
     flags: &[Flag::Readonly, Flag::Fast],
     categories: &["read", "string", "fast"],
     keys: &[key(&["RO", "access"])],
     group: "string",
     since: "1.0.0",
-    summary: "",
     complexity: "O(1)",
     ..Command::BLANK
 };
@@ -311,14 +309,3 @@ const GETRANGE: Command = Command {
     handler: Some(ranges::getrange),
     ..READ
 };
-
-/// The first argument is a key.
-const fn key(flags: &'static [&'static str]) -> KeySpec {
-    keys(flags, 0, 1)
-}
-
-/// The arguments from the first to `last` (from there, or from the end) are keys.
-const fn keys(flags: &'static [&'static str], last: i32, step: i32) -> KeySpec {
-    let find = Find::Range { last, step, limit: 0 };
-    KeySpec { flags, notes: "", begin: Begin::Index(1), find }
-}
