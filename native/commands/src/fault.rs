@@ -15,6 +15,9 @@ const DAMAGED: &str = "ERR the key's record on disk is damaged; see FERRICSTORE.
 pub const UNAVAILABLE: Fault =
     Fault::Ended("TRYAGAIN the value is in the cloud tier, which is unavailable");
 
+/// Redis's error for an unknown, misplaced or incomplete option.
+pub const SYNTAX: Fault = Fault::error("ERR syntax error");
+
 /// The error for a key that holds another kind of value.
 pub const WRONG_TYPE: Fault =
     Fault::error("WRONGTYPE Operation against a key holding the wrong kind of value");

@@ -6,7 +6,7 @@ use ferric_values::pattern::{is_option, matches};
 
 use crate::arguments::parse_i64_or_fault;
 use crate::context::Args;
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::{Lookup, MAX_KEYS};
 
 /// Maximum pattern-matching steps per scan on a normal scheduler.
@@ -48,7 +48,6 @@ impl<'a> ElementScan<'a> {
         mut args: Args<'a>,
         omit_values: Option<&str>,
     ) -> Result<ElementScan<'a>, Fault> {
-        const SYNTAX: Fault = Fault::error("ERR syntax error");
         let values = omit_values.is_some();
         let mut scan = ElementScan { cursor, count: 10, values, pattern: None };
         while let [arg, rest @ ..] = args {
@@ -137,7 +136,7 @@ mod tests {
             (&[b"TYPE", b"hash"], true),
             (&[b"COUNT", b"-1"], false),
         ] {
-            let fault = Fault::error("ERR syntax error");
+            let fault = SYNTAX;
             assert_eq!(
                 ElementScan::parse(0, args, has_values.then_some("NOVALUES")),
                 Err(fault),

@@ -7,11 +7,11 @@ use ferric_values::{bitmap, string};
 use smallvec::SmallVec;
 
 use super::arithmetic::{Overflow, Type};
-use super::{SYNTAX, parse_field_offset, store};
+use super::{parse_field_offset, store};
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
 use crate::families::as_c_string;
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::{Lookup, overwritten_at};
 
 /// Maximum number of operations per command on a normal scheduler.

@@ -5,9 +5,8 @@ use ferric_values::bitmap::{self, Operator};
 use ferric_values::pattern::is_option;
 use ferric_values::string;
 
-use super::SYNTAX;
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, clear};
 

@@ -12,7 +12,7 @@ use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
 use crate::families::key_specs::{key, key_at, keys};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::{Class, Events};
 use crate::stored::{commit_as, tend};
 use crate::table::{Command, Flag, KeySpec};
@@ -144,8 +144,6 @@ fn store(
 }
 
 const OFFSET: Fault = Fault::error("ERR bit offset is not an integer or out of range");
-
-const SYNTAX: Fault = Fault::error("ERR syntax error");
 
 /// Parses the unit of a range: true for BIT, false for BYTE.
 fn is_bit_unit(arg: &[u8]) -> Result<bool, Fault> {

@@ -2,11 +2,11 @@
 
 use ferric_values::{bitmap, string};
 
-use super::{MAX_SCAN, Range, SYNTAX, is_bit_unit};
+use super::{MAX_SCAN, Range, is_bit_unit};
 use crate::RedisVersion;
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::Lookup;
 
 /// `BITCOUNT key [start end [BYTE | BIT]]`

@@ -9,7 +9,7 @@ use super::build::Builder;
 use super::{MAX_BYTES, modules};
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::commit;
 
@@ -58,7 +58,7 @@ impl Options {
                     options.used = Some(Use::Frequency(count.map_err(|_| WRONG_FREQ)?));
                     rest
                 }
-                _ => return Err(Fault::error("ERR syntax error")),
+                _ => return Err(SYNTAX),
             };
         }
     }

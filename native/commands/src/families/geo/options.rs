@@ -9,9 +9,8 @@ use super::shape::Shape;
 use super::units::{parse_box, parse_circle, parse_position};
 use crate::arguments::parse_i64_or_fault;
 use crate::context::Args;
-use crate::fault::Fault;
+use crate::fault::{Fault, SYNTAX};
 
-const SYNTAX: Fault = Fault::error("ERR syntax error");
 const NO_MEMBER: Fault = Fault::error("ERR could not decode requested zset member");
 
 /// The search command being parsed.

@@ -10,10 +10,8 @@ use super::units::{parse_position, parse_unit};
 use crate::RedisVersion;
 use crate::context::{Args, Context};
 use crate::families::sorted_sets::add::{Options, add};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::{Lookup, MAX_KEYS};
-
-const SYNTAX: Fault = Fault::error("ERR syntax error");
 
 /// `GEOADD key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]`
 pub fn geoadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {

@@ -9,7 +9,7 @@ use ferric_values::pattern::is_option;
 use super::{change, view};
 use crate::arguments::{Unit, invalid_expire_time, parse_i64_or_fault};
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::{MAX_COPY, MAX_KEYS};
 
 /// The latest time at which a field may expire, in milliseconds since 1970: 46 bits.
@@ -341,7 +341,7 @@ impl<'a> Options<'a> {
                 }
             } else if sets && (is_option(arg, "XX") || is_option(arg, "NX")) {
                 if options.key_exists.replace(is_option(arg, "XX")).is_some() {
-                    return Err(Fault::error("ERR syntax error"));
+                    return Err(SYNTAX);
                 }
             } else {
                 let arg = crate::families::as_c_string(arg);

@@ -14,7 +14,7 @@ use ferric_values::thresholds::Thresholds;
 
 use crate::context::Context;
 use crate::families::key_specs::key;
-use crate::fault::{Fault, Outcome};
+use crate::fault::Outcome;
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY};
 use crate::table::{Command, Flag, Trait};
@@ -105,11 +105,6 @@ fn change<'a>(
         ctx.events.note(Class::Generic, "del", &key);
     }
     Ok(())
-}
-
-/// The error for arguments that do not come in pairs.
-fn wrong_number_of_arguments(ctx: &Context<'_, '_>) -> Fault {
-    format!("ERR wrong number of arguments for '{}' command", ctx.name).into()
 }
 
 /// The family's part of the command table.

@@ -9,7 +9,7 @@ use super::view;
 use crate::context::{Args, Context};
 use crate::families::element_scan::{self, ElementScan};
 use crate::families::sampling::{Count, MAX_PAGED_DRAWS, Population, sample_within};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, max_result_bytes};
 
 /// `HGET key field`
@@ -221,7 +221,7 @@ fn parse_count(count: &[u8], rest: Args<'_>) -> Result<(Count, bool), Fault> {
             }
             _ => Ok((parsed, true)),
         },
-        _ => Err(Fault::error("ERR syntax error")),
+        _ => Err(SYNTAX),
     }
 }
 

@@ -3,9 +3,10 @@
 use ferric_resp::Encoder;
 use ferric_values::numbers::{Extended, parse_i64};
 
-use super::{change, wrong_number_of_arguments};
+use super::change;
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
+use crate::families::wrong_arity;
 use crate::fault::{Fault, Outcome};
 use crate::stored::MAX_KEYS;
 
@@ -33,7 +34,7 @@ pub fn hmset(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 #[inline]
 fn set_pairs(ctx: &mut Context<'_, '_>, args: Args<'_>, reply: fn(&mut Encoder, i64)) -> Outcome {
     if !args.len().is_multiple_of(2) {
-        return Err(wrong_number_of_arguments(ctx));
+        return Err(wrong_arity(ctx.name));
     }
     let calls = ctx.calls(args);
     let names = calls.operands() / 2;

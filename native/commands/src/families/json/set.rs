@@ -12,13 +12,11 @@ use ferric_values::pattern::is_option;
 use super::edit::{PathMatch, each, edit};
 use super::{Limit, NO_KEY, PathArg, budget, json_only, parse_value, wrong_arity};
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_KEYS, commit, commit_as};
 
 const NOT_AT_ROOT: Fault = Fault::error("ERR new objects must be created at the root");
-
-const SYNTAX: Fault = Fault::error("ERR syntax error");
 
 /// The condition of JSON.SET.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use ferric_values::{Kind, string};
 
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome, Rerun};
+use crate::fault::{Fault, Outcome, Rerun, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY};
 
@@ -62,7 +62,7 @@ fn parse_options(ctx: &Context<'_, '_>, mut args: Args<'_>) -> Result<(u16, bool
                 db = parse_database(ctx, number)?;
                 rest
             }
-            _ => return Err(Fault::error("ERR syntax error")),
+            _ => return Err(SYNTAX),
         };
     }
 }

@@ -6,7 +6,7 @@ use ferric_values::type_name;
 
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context, KeyFilter};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::MAX_KEYS;
 
 /// Number of keys that KEYS visits per step, so that it holds no shard for long.
@@ -142,7 +142,6 @@ fn parse_cursor(arg: &[u8]) -> Result<u64, Fault> {
 
 /// The filter and the number of keys to visit.
 fn parse_options(mut args: Args<'_>) -> Result<(Filter<'_>, usize), Fault> {
-    const SYNTAX: Fault = Fault::error("ERR syntax error");
     let (mut filter, mut count) = (Filter::default(), 10);
     while let [arg, rest @ ..] = args {
         let [value, rest @ ..] = rest else { return Err(SYNTAX) };
@@ -174,7 +173,7 @@ mod tests {
         assert_eq!(parse_options(args), Ok((expected, 5)));
         assert_eq!(parse_options(&[b"match", b"*"]), Ok((Filter::default(), 10)));
         for args in [&[&b"COUNT"[..], b"0"][..], &[b"MATCH"], &[b"x", b"1"], &[b"COUNT", b"-1"]] {
-            assert_eq!(parse_options(args), Err(Fault::error("ERR syntax error")));
+            assert_eq!(parse_options(args), Err(SYNTAX));
         }
         let fault = Fault::error("ERR value is not an integer or out of range");
         assert_eq!(parse_options(&[b"COUNT", b"x"]), Err(fault));

@@ -10,7 +10,7 @@ use super::pop::trimmed;
 use super::{MAX_COMPARED, extent, position};
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, commit_as};
 
@@ -34,7 +34,7 @@ pub fn linsert(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let after = match args[2] {
         arg if is_option(arg, "AFTER") => true,
         arg if is_option(arg, "BEFORE") => false,
-        _ => return Err(Fault::error("ERR syntax error")),
+        _ => return Err(SYNTAX),
     };
     let (key, lookup, pivot, element) = (ctx.key(args[1]), Lookup::new(ctx), args[3], args[4]);
     ctx.bound(element.len(), MAX_COPY)?;

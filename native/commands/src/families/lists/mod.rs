@@ -16,7 +16,7 @@ use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
 use crate::families::key_specs::{KEYS_BEFORE_TIMEOUT, counted_keys, key, key_at};
-use crate::fault::Fault;
+use crate::fault::{Fault, SYNTAX};
 use crate::notifications::Class;
 use crate::table::{Command, Flag, Trait};
 
@@ -289,7 +289,7 @@ fn parse_end(arg: &[u8]) -> Result<End, Fault> {
     } else if is_option(arg, "RIGHT") {
         Ok(End::Right)
     } else {
-        Err(Fault::error("ERR syntax error"))
+        Err(SYNTAX)
     }
 }
 

@@ -10,7 +10,8 @@ use ferric_values::{StoredValue, ValueChange};
 
 use super::{parse_at_least, parse_end, popping};
 use crate::context::{Args, BlockRequest, Context};
-use crate::fault::{Fault, Outcome};
+use crate::families::wrong_arity;
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as};
 
 /// `LPOP key [count]`
@@ -27,10 +28,7 @@ fn pop(ctx: &mut Context<'_, '_>, args: Args<'_>, end: End) -> Outcome {
     let count = match args[2..] {
         [] => None,
         [arg] => Some(parse_at_least(0, arg, "ERR value is out of range, must be positive")?),
-        _ => {
-            let name = ctx.name;
-            return Err(format!("ERR wrong number of arguments for '{name}' command").into());
-        }
+        _ => return Err(wrong_arity(ctx.name)),
     };
     let (key, lookup) = (ctx.key(args[1]), Lookup::new(ctx));
     let mut locked = ctx.access.acquire(&key)?;
@@ -100,7 +98,6 @@ pub(super) fn try_pop_many(
 
 /// The keys, the end to take from, and how many elements.
 pub(super) fn parse_lmpop<'a>(args: Args<'a>) -> Result<(Args<'a>, End, usize), Fault> {
-    const SYNTAX: Fault = Fault::error("ERR syntax error");
     let keys = parse_at_least(1, args[1], "ERR numkeys should be greater than 0")?;
     let (keys, rest) = args[2..].split_at_checked(keys).ok_or(SYNTAX)?;
     let (end, mut options) = rest.split_first().ok_or(SYNTAX)?;

@@ -10,7 +10,7 @@ use ferric_values::pattern::is_option;
 use super::{MAX_COMPARED, parse_at_least};
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::Lookup;
 
 /// LPOS's options.
@@ -41,7 +41,7 @@ impl Options {
             }
             args = rest;
         }
-        if args.is_empty() { Ok(options) } else { Err(Fault::error("ERR syntax error")) }
+        if args.is_empty() { Ok(options) } else { Err(SYNTAX) }
     }
 }
 
@@ -142,7 +142,7 @@ mod tests {
         };
         let expected = Options { rank: 2, backward: true, count: Some(0), max_len: 7 };
         assert_eq!(parse("rank -2 Count 0 MAXLEN 7"), Ok(expected));
-        assert_eq!(parse("COUNT"), Err(Fault::error("ERR syntax error")));
+        assert_eq!(parse("COUNT"), Err(SYNTAX));
         assert_eq!(parse("COUNT -1"), Err(Fault::error("ERR COUNT can't be negative")));
         assert!(parse("RANK 0").is_err());
         assert_eq!(parse("RANK -9223372036854775808").map(|options| options.rank), Ok(0));

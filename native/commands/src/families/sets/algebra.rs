@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use super::super::lists::parse_at_least;
 use crate::context::{Args, Context};
 use crate::families::paged_algebra::{Inputs, Operation, Output, Unscored};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, Values, clear, commit_as};
 
@@ -81,9 +81,9 @@ fn parse_sintercard<'a>(args: Args<'a>) -> Result<(Args<'a>, usize), Fault> {
         .ok_or(Fault::error("ERR Number of keys can't be greater than number of args"))?;
     let mut limit = 0;
     while let [arg, rest @ ..] = options {
-        let [value, rest @ ..] = rest else { return Err(Fault::error("ERR syntax error")) };
+        let [value, rest @ ..] = rest else { return Err(SYNTAX) };
         if !is_option(arg, "LIMIT") {
-            return Err(Fault::error("ERR syntax error"));
+            return Err(SYNTAX);
         }
         limit = parse_at_least(0, value, NEGATIVE)?;
         options = rest;

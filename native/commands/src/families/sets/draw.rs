@@ -7,11 +7,9 @@ use ferric_values::{StoredValue, ValueChange};
 use super::super::sampling::{Count, MAX_PAGED_DRAWS, Population, sample, sample_within};
 use crate::context::{Args, Context};
 use crate::families::lists::parse_at_least;
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as, max_result_bytes, prepare_removal};
-
-const SYNTAX: Fault = Fault::error("ERR syntax error");
 
 /// Redis rebuilds a set from its remaining members if at least this many times as many are popped.
 const REBUILD_RATIO: usize = 5;

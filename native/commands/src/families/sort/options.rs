@@ -6,7 +6,7 @@ use super::pattern::{Pattern, has_star};
 use super::vector::Collation;
 use crate::arguments::parse_i64_or_fault;
 use crate::context::Args;
-use crate::fault::Fault;
+use crate::fault::{Fault, SYNTAX};
 
 /// The sort criterion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,7 +104,7 @@ impl<'a> Options<'a> {
                 self.get.push(Pattern::parse(pattern));
                 rest
             }
-            _ => return Err(Fault::error("ERR syntax error")),
+            _ => return Err(SYNTAX),
         })
     }
 
@@ -188,7 +188,7 @@ mod tests {
         for text in ["LIMIT 1", "GET", "BY", "STORE", "nonsense", "ALPHA x"] {
             let args = args(text);
             let fault = Options::parse(&args, true, false);
-            assert_eq!(fault, Err(Fault::error("ERR syntax error")), "{text}");
+            assert_eq!(fault, Err(SYNTAX), "{text}");
         }
         assert!(Options::parse(&args("STORE x"), false, false).is_err());
         let (args, fault) = (args("LIMIT x 1"), "ERR value is not an integer or out of range");

@@ -1,5 +1,7 @@
 //! BY and GET: values that belong to an element.
 
+use crate::families::as_c_string;
+
 /// A parsed BY or GET pattern.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Pattern<'a> {
@@ -24,7 +26,7 @@ impl<'a> Pattern<'a> {
         if let [b'#'] | [b'#', 0, ..] = text {
             return Pattern::Element;
         }
-        let shown = c_string(text);
+        let shown = as_c_string(text);
         let Some(star) = shown.iter().position(|&byte| byte == b'*') else {
             return Pattern::Nothing;
         };
@@ -41,12 +43,7 @@ impl<'a> Pattern<'a> {
 
 /// Whether a pattern has a star.
 pub(super) fn has_star(text: &[u8]) -> bool {
-    c_string(text).contains(&b'*')
-}
-
-/// An argument up to its first NUL.
-pub(super) fn c_string(arg: &[u8]) -> &[u8] {
-    arg.split(|&byte| byte == 0).next().unwrap_or_default()
+    as_c_string(text).contains(&b'*')
 }
 
 #[cfg(test)]

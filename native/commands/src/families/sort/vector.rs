@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use ferric_values::numbers::parse_f64;
 
-use super::pattern::c_string;
+use crate::families::as_c_string;
 
 /// Many strings in one buffer.
 #[derive(Default)]
@@ -63,7 +63,7 @@ impl Collation {
     fn compare(self, a: &[u8], b: &[u8]) -> Ordering {
         match self {
             Collation::Binary => a.cmp(b),
-            Collation::CString => c_string(a).cmp(c_string(b)),
+            Collation::CString => as_c_string(a).cmp(as_c_string(b)),
         }
     }
 }
@@ -101,7 +101,7 @@ impl Weights {
 /// Parses a SORT weight as `strtod` does, from a C string with nothing left over. `None` if it is
 /// not a number, is NaN, or is out of range. The empty text is 0.
 pub(super) fn score(text: &[u8]) -> Option<f64> {
-    let text = c_string(text);
+    let text = as_c_string(text);
     if text.is_empty() {
         return Some(0.0);
     }

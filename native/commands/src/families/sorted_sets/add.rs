@@ -10,11 +10,9 @@ use smallvec::SmallVec;
 
 use super::limits::{Limits, stored};
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_KEYS, commit_as};
-
-const SYNTAX: Fault = Fault::error("ERR syntax error");
 
 /// ZADD's options.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

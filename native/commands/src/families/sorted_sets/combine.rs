@@ -13,10 +13,8 @@ use super::store::{in_order, output_for, replace_with_output, replace_with_score
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
 use crate::families::paged_algebra::{self, Operation, Output, Scores, Scoring, number};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::{Lookup, MAX_KEYS, Values};
-
-const SYNTAX: Fault = Fault::error("ERR syntax error");
 
 /// Size range of the batches of members to count. Batches start small, because the limit may be
 /// reached early.

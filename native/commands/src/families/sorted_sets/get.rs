@@ -6,7 +6,8 @@ use ferric_values::sorted::{SortedSet, View};
 
 use super::range::{parse_lex_range, parse_score_range};
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::families::wrong_arity;
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::{Lookup, MAX_KEYS};
 
 /// Calls `ask` with the sorted set at `key`, or with `None` if the key does not exist.
@@ -68,8 +69,8 @@ fn rank(ctx: &mut Context<'_, '_>, args: Args<'_>, place: fn(usize, usize) -> us
     let with_score = match args[3..] {
         [] => false,
         [arg] if is_option(arg, "WITHSCORE") => true,
-        [_] => return Err(Fault::error("ERR syntax error")),
-        _ => return Err(wrong_number(ctx.name)),
+        [_] => return Err(SYNTAX),
+        _ => return Err(wrong_arity(ctx.name)),
     };
     let found = view(ctx, args[1], |view| {
         let (rank, score) = view?.rank(args[2])?;
@@ -89,10 +90,6 @@ fn rank(ctx: &mut Context<'_, '_>, args: Args<'_>, place: fn(usize, usize) -> us
         }
     }
     Ok(())
-}
-
-fn wrong_number(command: &str) -> Fault {
-    format!("ERR wrong number of arguments for '{command}' command").into()
 }
 
 /// `ZCOUNT key min max`

@@ -10,11 +10,9 @@ use ferric_values::{Kind, StoredValue};
 
 use crate::arguments::parse_timeout;
 use crate::context::{Args, BlockRequest, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as, prepare_removal};
-
-const SYNTAX: Fault = Fault::error("ERR syntax error");
 
 /// An end of a sorted set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

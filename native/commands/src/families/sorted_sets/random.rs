@@ -8,7 +8,7 @@ use ferric_values::sorted::{SortedSet, View};
 use super::read::{header, put_entry};
 use crate::context::{Args, Context};
 use crate::families::sampling::{Count, MAX_PAGED_DRAWS, Population, sample};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::{Lookup, MAX_KEYS};
 
 /// `ZRANDMEMBER key [count [WITHSCORES]]`
@@ -20,7 +20,7 @@ pub fn zrandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             let with_scores = match *options {
                 [] => false,
                 [arg] if is_option(arg, "WITHSCORES") => true,
-                _ => return Err(Fault::error("ERR syntax error")),
+                _ => return Err(SYNTAX),
             };
             let (Count::Distinct(number) | Count::Repeated(number)) = count;
             if with_scores && number > usize::MAX / 4 {

@@ -8,9 +8,7 @@ use ferric_values::sorted::{LexRange, Limit, ScoreRange, View};
 
 use crate::arguments::parse_i64_or_fault;
 use crate::context::Args;
-use crate::fault::Fault;
-
-const SYNTAX: Fault = Fault::error("ERR syntax error");
+use crate::fault::{Fault, SYNTAX};
 
 /// A range of ranks, scores or members.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -14,7 +14,7 @@ use super::references::References;
 use super::require_format_5;
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as, tend};
 
@@ -30,8 +30,6 @@ const MAX_DEFAULT_LIMIT: i64 = 1_000_000;
 /// Maximum number of entries that one ACKED trim removes after the first referenced entry, because
 /// their IDs are collected in memory. A replay removes as many as its source did.
 const MAX_SCATTERED: usize = 1 << 20;
-
-const SYNTAX: Fault = Fault::error("ERR syntax error");
 
 /// The command whose options are parsed.
 #[derive(Clone, Copy, PartialEq, Eq)]

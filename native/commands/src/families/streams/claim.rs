@@ -15,7 +15,7 @@ use super::read_group::Batch;
 use super::reply::{Budget, fault, no_group, put_entry, put_id};
 use crate::context::{Args, Context};
 use crate::families::as_c_string;
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_KEYS, tend};
 
@@ -273,7 +273,7 @@ impl AutoClaimOptions {
                     sweep.just_id = true;
                     rest
                 }
-                _ => return Err(Fault::error("ERR syntax error")),
+                _ => return Err(SYNTAX),
             };
         }
         Ok(sweep)

@@ -6,7 +6,7 @@ use ferric_values::stream::{Delta, Id, Stream, View};
 use super::ids::parse;
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_KEYS, commit_as, tend_as};
 
@@ -48,7 +48,7 @@ impl Counters {
         let mut argv = &args[3..];
         while let Some((arg, rest)) = argv.split_first() {
             let Some((value, rest)) = rest.split_first() else {
-                return Err(Fault::error("ERR syntax error"));
+                return Err(SYNTAX);
             };
             if is_option(arg, "ENTRIESADDED") {
                 let added = u64::try_from(parse_i64_or_fault(value)?);
@@ -63,7 +63,7 @@ impl Counters {
                     ));
                 }
             } else {
-                return Err(Fault::error("ERR syntax error"));
+                return Err(SYNTAX);
             }
             argv = rest;
         }

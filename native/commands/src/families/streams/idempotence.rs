@@ -13,7 +13,7 @@ use super::ids::parse;
 use super::require_format_5;
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, tend};
 
 const MAX_DURATION_S: u64 = 86_400;
@@ -243,7 +243,7 @@ impl<'a> Settings<'a> {
                     settings.counts = Some((count(added)?, count(duplicates)?));
                     &[]
                 }
-                _ => return Err(Fault::error("ERR syntax error")),
+                _ => return Err(SYNTAX),
             };
         }
     }

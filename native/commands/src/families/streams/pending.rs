@@ -9,7 +9,7 @@ use super::ids::{parse, parse_range};
 use super::reply::{Budget, no_group, put_id};
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::{Lookup, MAX_KEYS, tend};
 
 /// `XACK key group id [id ...]`
@@ -56,7 +56,6 @@ struct Filter<'a> {
 impl<'a> Filter<'a> {
     /// Parses the arguments after the group. Without any, returns `None`, which requests a summary.
     fn parse(args: Args<'a>) -> Result<Option<Filter<'a>>, Fault> {
-        const SYNTAX: Fault = Fault::error("ERR syntax error");
         if args.is_empty() {
             return Ok(None);
         }

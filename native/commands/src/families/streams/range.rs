@@ -8,7 +8,7 @@ use super::reply::{Budget, Selection, put_entries};
 use super::streamed;
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::Lookup;
 
 /// `XLEN key`
@@ -64,7 +64,7 @@ fn parse_count(mut args: Args<'_>) -> Result<Option<u64>, Fault> {
     let mut count = None;
     while let Some((arg, rest)) = args.split_first() {
         let Some((number, rest)) = rest.split_first().filter(|_| is_option(arg, "COUNT")) else {
-            return Err(Fault::error("ERR syntax error"));
+            return Err(SYNTAX);
         };
         count = Some(u64::try_from(parse_i64_or_fault(number)?).unwrap_or(0));
         args = rest;

@@ -12,10 +12,8 @@ use super::ids::{is_sign, parse};
 use super::reply::{Budget, Caps, Selection, put_entries};
 use crate::arguments::{check_deadline, parse_i64_or_fault};
 use crate::context::{Args, BlockRequest, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::{Lookup, has_pages};
-
-const SYNTAX: Fault = Fault::error("ERR syntax error");
 
 /// The parsed arguments of XREAD or XREADGROUP.
 pub struct Request<'a> {

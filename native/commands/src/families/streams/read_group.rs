@@ -12,7 +12,7 @@ use super::read::{ReadReply, Request};
 use super::reply::{Budget, Selection, limit, no_group, put_claimed, put_each, put_entry, put_id};
 use crate::RedisVersion;
 use crate::context::{Args, BlockRequest, Context};
-use crate::fault::{Fault, Outcome, WRONG_TYPE};
+use crate::fault::{Fault, Outcome, SYNTAX, WRONG_TYPE};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_KEYS, tend};
 
@@ -33,7 +33,7 @@ const MIN_CLAIM_INTERVAL_MS: u64 = 10;
 /// [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]`
 pub fn xreadgroup(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let request = Request::parse(args, true, ctx)?;
-    let (name, consumer) = request.group.ok_or(Fault::error("ERR syntax error"))?;
+    let (name, consumer) = request.group.ok_or(SYNTAX)?;
     let keys: Vec<_> = request.keys.iter().map(|key| ctx.key(key)).collect();
     let (lookup, budget, now_ms) =
         (Lookup::new(ctx), Budget::new(ctx).capped(request.caps), ctx.now_ms());

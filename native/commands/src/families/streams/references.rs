@@ -10,7 +10,7 @@ use ferric_values::stream::{Delta, Fetched, Id, Stream};
 
 use super::ids::parse;
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_KEYS, commit_as, tend};
 
@@ -57,7 +57,7 @@ fn parse_options(mut args: Args<'_>) -> Result<(References, Args<'_>), Fault> {
                 ids = Some(listed);
                 rest
             }
-            _ => return Err(Fault::error("ERR syntax error")),
+            _ => return Err(SYNTAX),
         };
     }
     let ids = ids.ok_or(Fault::error("ERR IDS option is required"))?;

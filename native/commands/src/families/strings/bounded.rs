@@ -9,7 +9,7 @@ use super::counters::{MAX_BITS, NOT_A_FLOAT};
 use super::expiry::{Expiry, deadline};
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::Lookup;
 
@@ -130,7 +130,6 @@ impl<'a> Options<'a> {
     /// Parses the first option, and returns the number of arguments consumed. Each option may be
     /// given once.
     fn read(&mut self, args: Args<'a>) -> Result<usize, Fault> {
-        const SYNTAX: Fault = Fault::error("ERR syntax error");
         let is = |name: &str, is_given: bool| !is_given && is_option(args[0], name);
         if is("SATURATE", self.saturates) {
             self.saturates = true;

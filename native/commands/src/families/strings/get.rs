@@ -8,7 +8,7 @@ use ferric_values::{ValueChange, string};
 
 use super::expiry::{Expiry, deadline};
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, commit_as};
 
@@ -131,7 +131,7 @@ fn getex_option(mut args: Args<'_>) -> Result<Option<Expiry<'_>>, Fault> {
     let mut option = None;
     while !args.is_empty() {
         match Expiry::read(args, option) {
-            Some((Expiry::Keep, _)) | None => return Err(Fault::error("ERR syntax error")),
+            Some((Expiry::Keep, _)) | None => return Err(SYNTAX),
             Some((read, length)) => {
                 option = Some(read);
                 args = &args[length..];

@@ -9,7 +9,7 @@ use ferric_values::string;
 
 use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::{Lookup, MAX_COPY};
 
 /// Table cells that may be filled on a normal scheduler.
@@ -88,7 +88,7 @@ impl Options {
                     options.min_match = usize::try_from(length).unwrap_or(0);
                     rest
                 }
-                _ => return Err(Fault::error("ERR syntax error")),
+                _ => return Err(SYNTAX),
             };
         }
         if options.index && options.length {

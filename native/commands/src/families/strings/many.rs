@@ -7,7 +7,8 @@ use ferric_values::string;
 use super::expiry::{Expiry, deadline};
 use super::set::{Condition, Options};
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome, WRONG_TYPE};
+use crate::families::wrong_arity;
+use crate::fault::{Fault, Outcome, SYNTAX, WRONG_TYPE};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS};
 
@@ -72,7 +73,7 @@ pub fn msetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         .ok_or(Fault::error("ERR wrong number of key-value pairs"))?;
     let Options { condition, get, expiry } = Options::parse(options, ctx.caller.is_replaying())?;
     if get || matches!(condition, Condition::Compared(_)) {
-        return Err(Fault::error("ERR syntax error"));
+        return Err(SYNTAX);
     }
     let expiry_ms = match expiry {
         Some(Expiry::At(unit, text)) => deadline(unit, text, ctx.now_ms(), ctx.name)?,
@@ -107,8 +108,7 @@ pub fn msetex(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 fn pairs<'a>(ctx: &Context<'_, '_>, args: Args<'a>) -> Result<Vec<(Key<'a>, &'a [u8])>, Fault> {
     let (pairs, rest) = args.as_chunks::<2>();
     if !rest.is_empty() {
-        let name = ctx.name;
-        return Err(format!("ERR wrong number of arguments for '{name}' command").into());
+        return Err(wrong_arity(ctx.name));
     }
     ctx.bound(pairs.len(), MAX_KEYS)?;
     ctx.bound(pairs.iter().map(|[_, value]| value.len()).sum(), MAX_COPY)?;

@@ -7,7 +7,7 @@ use super::compare::Comparison;
 use super::expiry::{Expiry, deadline};
 use crate::arguments::Unit;
 use crate::context::{Args, Context};
-use crate::fault::{Fault, Outcome};
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY};
 
@@ -56,7 +56,6 @@ impl<'a> Options<'a> {
     /// Redis accepts a few contradictions, and logs them. The write took place, so in a replay the
     /// last of such options counts.
     pub(super) fn parse(mut args: Args<'a>, is_replaying: bool) -> Result<Options<'a>, Fault> {
-        const SYNTAX: Fault = Fault::error("ERR syntax error");
         let mut options = Options { condition: Condition::Always, get: false, expiry: None };
         while let Some(&arg) = args.first() {
             let length;
