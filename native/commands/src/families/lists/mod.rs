@@ -12,7 +12,6 @@ mod tests;
 mod wait;
 
 use ferric_values::list::End;
-use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 
 use crate::families::key_specs::{KEYS_BEFORE_TIMEOUT, counted_keys, key, key_at};
@@ -291,16 +290,6 @@ fn parse_end(arg: &[u8]) -> Result<End, Fault> {
     } else {
         Err(SYNTAX)
     }
-}
-
-/// Parses an integer of at least `min`, or fails with the error `otherwise`.
-pub(super) fn parse_at_least(
-    min: i64,
-    arg: &[u8],
-    otherwise: &'static str,
-) -> Result<usize, Fault> {
-    let number = parse_i64(arg).filter(|&number| number >= min);
-    number.and_then(|number| usize::try_from(number).ok()).ok_or(Fault::error(otherwise))
 }
 
 /// Resolves `index` in a list of `len` elements. Negative indices count from the end. `None` if out

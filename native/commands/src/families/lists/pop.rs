@@ -5,13 +5,13 @@ use std::ops::{ControlFlow, Range};
 use ferric_engine::{Key, PageReader};
 use ferric_resp::Encoder;
 use ferric_values::list::{self, Delta, End, List, View};
-use ferric_values::pattern::is_option;
 use ferric_values::{StoredValue, ValueChange};
 
-use super::{parse_at_least, parse_end, popping};
+use super::{parse_end, popping};
+use crate::arguments::{parse_at_least, parse_multi_pop};
 use crate::context::{Args, BlockRequest, Context};
 use crate::families::wrong_arity;
-use crate::fault::{Fault, Outcome, SYNTAX};
+use crate::fault::{Fault, Outcome};
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as};
 
 /// `LPOP key [count]`
@@ -57,16 +57,17 @@ fn pop(ctx: &mut Context<'_, '_>, args: Args<'_>, end: End) -> Outcome {
 
 /// `LMPOP numkeys key [key ...] LEFT|RIGHT [COUNT count]`
 pub fn lmpop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let (names, end, count) = parse_lmpop(args)?;
-    try_pop_many(ctx, names, end, count, None)
+    let (names, end, count) = parse_multi_pop(args, parse_end)?;
+    try_pop_many(ctx, names, end, Some(count), None)
 }
 
-/// Pops from the first list that exists. If none does, blocks if there is a `request`.
+/// Pops from the first list that exists. If none does, blocks if there is a `request`. Without a
+/// `count`, the reply has one element in place of an array of them.
 pub(super) fn try_pop_many(
     ctx: &mut Context<'_, '_>,
     args: Args<'_>,
     end: End,
-    count: usize,
+    count: Option<usize>,
     request: Option<BlockRequest<'_>>,
 ) -> Outcome {
     ctx.bound(args.len(), MAX_KEYS)?;
@@ -77,10 +78,12 @@ pub(super) fn try_pop_many(
     for key in &keys {
         let change = lookup.modify_paged::<List, _>(&mut locked, key, |held, pages| {
             let Some(held) = held else { return Ok(None) };
-            let taken = count.min(held.view.len());
+            let taken = count.unwrap_or(1).min(held.view.len());
             ctx.reply.array(2);
             ctx.reply.bulk(key.bytes);
-            ctx.reply.array(taken);
+            if count.is_some() {
+                ctx.reply.array(taken);
+            }
             reply_end(ctx.reply, &lookup, (held.view, pages), end, taken)?;
             popped(&held, end, taken).map(Some)
         })?;
@@ -94,23 +97,6 @@ pub(super) fn try_pop_many(
             Ok(())
         }
     }
-}
-
-/// The keys, the end to take from, and how many elements.
-pub(super) fn parse_lmpop<'a>(args: Args<'a>) -> Result<(Args<'a>, End, usize), Fault> {
-    let keys = parse_at_least(1, args[1], "ERR numkeys should be greater than 0")?;
-    let (keys, rest) = args[2..].split_at_checked(keys).ok_or(SYNTAX)?;
-    let (end, mut options) = rest.split_first().ok_or(SYNTAX)?;
-    let end = parse_end(end)?;
-    let mut count = None;
-    while let [option, arg, rest @ ..] = options {
-        if count.is_some() || !is_option(option, "COUNT") {
-            return Err(SYNTAX);
-        }
-        count = Some(parse_at_least(1, arg, "ERR count should be greater than 0")?);
-        options = rest;
-    }
-    if options.is_empty() { Ok((keys, end, count.unwrap_or(1))) } else { Err(SYNTAX) }
 }
 
 /// Replies with `count` elements from an end, outermost first. The list must have that many.

@@ -7,8 +7,8 @@ use ferric_resp::Encoder;
 use ferric_values::list::{End, List, View};
 use ferric_values::pattern::is_option;
 
-use super::{MAX_COMPARED, parse_at_least};
-use crate::arguments::parse_i64_or_fault;
+use super::MAX_COMPARED;
+use crate::arguments::{parse_at_least, parse_i64_or_fault};
 use crate::context::{Args, Context};
 use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::Lookup;

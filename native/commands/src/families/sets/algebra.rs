@@ -8,7 +8,7 @@ use ferric_values::thresholds::Thresholds;
 use ferric_values::{Kind, StoredValue};
 use smallvec::SmallVec;
 
-use super::super::lists::parse_at_least;
+use crate::arguments::parse_at_least;
 use crate::context::{Args, Context};
 use crate::families::paged_algebra::{Inputs, Operation, Output, Unscored};
 use crate::fault::{Fault, Outcome, SYNTAX};

@@ -5,8 +5,8 @@ use ferric_values::set::{Builder, Edit, Member, Set, View};
 use ferric_values::{StoredValue, ValueChange};
 
 use super::super::sampling::{Count, MAX_PAGED_DRAWS, Population, sample, sample_within};
+use crate::arguments::parse_at_least;
 use crate::context::{Args, Context};
-use crate::families::lists::parse_at_least;
 use crate::fault::{Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, commit_as, max_result_bytes, prepare_removal};

@@ -2,7 +2,7 @@
 
 use ferric_engine::{Keep, Key};
 use ferric_resp::Encoder;
-use ferric_values::numbers::{parse_f64, parse_i64};
+use ferric_values::numbers::parse_f64;
 use ferric_values::pattern::is_option;
 use smallvec::SmallVec;
 
@@ -10,7 +10,7 @@ use super::limits::Limits;
 use super::read::{header, put_entry};
 use super::source::Source;
 use super::store::{in_order, output_for, replace_with_output, replace_with_scores};
-use crate::arguments::parse_i64_or_fault;
+use crate::arguments::{parse_at_least, parse_i64_or_fault};
 use crate::context::{Args, Context};
 use crate::families::paged_algebra::{self, Operation, Output, Scores, Scoring, number};
 use crate::fault::{Fault, Outcome, SYNTAX};
@@ -102,7 +102,7 @@ impl Options {
             } else if let (true, [limit, rest @ ..]) =
                 (purpose == Purpose::Count && is_option(arg, "LIMIT"), rest)
             {
-                options.limit = parse_limit(limit)?;
+                options.limit = parse_at_least(0, limit, "ERR LIMIT can't be negative")?;
                 rest
             } else {
                 return Err(SYNTAX);
@@ -131,11 +131,6 @@ fn parse_aggregate(arg: &[u8]) -> Result<Aggregate, Fault> {
     ];
     let found = names.into_iter().find(|(name, _)| is_option(arg, name));
     found.map(|(_, aggregate)| aggregate).ok_or(SYNTAX)
-}
-
-fn parse_limit(arg: &[u8]) -> Result<usize, Fault> {
-    let limit = parse_i64(arg).and_then(|limit| usize::try_from(limit).ok());
-    limit.ok_or(Fault::error("ERR LIMIT can't be negative"))
 }
 
 /// `ZUNION numkeys key [key ...] [WEIGHTS weight ...] [AGGREGATE how] [WITHSCORES]`

@@ -3,12 +3,11 @@
 
 use ferric_engine::Key;
 use ferric_resp::{Encoder, Protocol};
-use ferric_values::numbers::parse_i64;
 use ferric_values::pattern::is_option;
 use ferric_values::sorted::{Delta, SortedSet};
 use ferric_values::{Kind, StoredValue};
 
-use crate::arguments::parse_timeout;
+use crate::arguments::{parse_at_least, parse_multi_pop, parse_timeout};
 use crate::context::{Args, BlockRequest, Context};
 use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
@@ -48,8 +47,7 @@ fn pop_from_one(ctx: &mut Context<'_, '_>, args: Args<'_>, end: End) -> Outcome 
     let (count, style) = match args[2..] {
         [] => (1, Style::Flat),
         [count] => {
-            let count = parse_i64(count).and_then(|count| usize::try_from(count).ok());
-            let count = count.ok_or(Fault::error("ERR value is out of range, must be positive"))?;
+            let count = parse_at_least(0, count, "ERR value is out of range, must be positive")?;
             let nested = ctx.reply.protocol() == Protocol::Resp3;
             (count, if nested { Style::Pairs } else { Style::Flat })
         }
@@ -63,7 +61,7 @@ fn pop_from_one(ctx: &mut Context<'_, '_>, args: Args<'_>, end: End) -> Outcome 
 
 /// `ZMPOP numkeys key [key ...] <MIN | MAX> [COUNT count]`
 pub fn zmpop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let (keys, end, count) = parse_zmpop(args)?;
+    let (keys, end, count) = parse_multi_pop(args, parse_end)?;
     if !pop(ctx, keys, end, count, Style::Key, None)? {
         ctx.reply.null_array();
     }
@@ -72,7 +70,7 @@ pub fn zmpop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `BZMPOP timeout numkeys key [key ...] <MIN | MAX> [COUNT count]`
 pub fn bzmpop(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    let (keys, end, count) = parse_zmpop(&args[1..])?;
+    let (keys, end, count) = parse_multi_pop(&args[1..], parse_end)?;
     let timeout_ms = parse_timeout(ctx.now_ms(), args[1])?;
     let request = BlockRequest::new(args, keys, Kind::SortedSet, timeout_ms);
     if !pop(ctx, keys, end, count, Style::Key, Some(request))? {
@@ -101,36 +99,14 @@ fn wait_for_one(ctx: &mut Context<'_, '_>, args: Args<'_>, end: End) -> Outcome 
     Ok(())
 }
 
-/// The keys, the end to pop from, and how many entries.
-fn parse_zmpop<'a>(args: Args<'a>) -> Result<(Args<'a>, End, usize), Fault> {
-    let numkeys = parse_positive(args[1], "ERR numkeys should be greater than 0")?;
-    let rest = args[2..].split_at_checked(numkeys);
-    let Some((keys, [end, options @ ..])) = rest else { return Err(SYNTAX) };
-    let end = if is_option(end, "MIN") {
-        End::Min
-    } else if is_option(end, "MAX") {
-        End::Max
+fn parse_end(arg: &[u8]) -> Result<End, Fault> {
+    if is_option(arg, "MIN") {
+        Ok(End::Min)
+    } else if is_option(arg, "MAX") {
+        Ok(End::Max)
     } else {
-        return Err(SYNTAX);
-    };
-    let count = match *options {
-        [] => 1,
-        [arg, count, ref rest @ ..] if is_option(arg, "COUNT") => {
-            let count = parse_positive(count, "ERR count should be greater than 0")?;
-            if !rest.is_empty() {
-                return Err(SYNTAX);
-            }
-            count
-        }
-        _ => return Err(SYNTAX),
-    };
-    Ok((keys, end, count))
-}
-
-/// A number above 0.
-fn parse_positive(arg: &[u8], otherwise: &'static str) -> Result<usize, Fault> {
-    let number = parse_i64(arg).and_then(|number| usize::try_from(number).ok());
-    number.filter(|&number| number > 0).ok_or(Fault::error(otherwise))
+        Err(SYNTAX)
+    }
 }
 
 /// Pops up to `count` entries from the first key that has any, and replies. If there is no such
