@@ -19,6 +19,7 @@ pub mod sorted_sets;
 pub mod streams;
 pub mod strings;
 pub mod suggestions;
+mod unpaged_algebra;
 
 use ferric_resp::Encoder;
 

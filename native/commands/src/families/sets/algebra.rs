@@ -1,23 +1,20 @@
 //! Intersections, unions and differences.
 
 use ferric_engine::{Keep, Key, Locked};
+use ferric_values::Kind;
 use ferric_values::pattern::is_option;
 use ferric_values::set::{Builder, HASHTABLE, Set};
 use ferric_values::table::Table;
 use ferric_values::thresholds::Thresholds;
-use ferric_values::{Kind, StoredValue};
-use smallvec::SmallVec;
 
 use crate::arguments::parse_at_least;
 use crate::context::{Args, Context};
 use crate::families::paged_algebra::{Inputs, Operation, Output, Unscored};
+use crate::families::sorted_sets::source::Source;
+use crate::families::unpaged_algebra::{PerInput, Sources, count_common};
 use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::notifications::Class;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, Values, clear, commit_as};
-
-/// Size range of the batches of members that are looked up in the other sets. Batches start small,
-/// because only a few members may be needed.
-const BATCH_SIZES: std::ops::RangeInclusive<usize> = 32..=1024;
 
 /// `SINTER key [key ...]`
 pub fn sinter(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
@@ -57,17 +54,7 @@ pub fn sintercard(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let keys: Vec<Key<'_>> = argv.iter().map(|arg| ctx.key(arg)).collect();
     let mut locked = ctx.access.acquire_all(&keys)?;
     let lens = look_up(&mut locked, &lookup, &keys)?;
-    let (mut count, limit) = (0, if limit == 0 { usize::MAX } else { limit });
-    if let Some(inputs) = Inputs::of(&mut locked, &lookup, &keys)? {
-        ctx.reply.integer(inputs.count_common(&mut locked, limit)? as i64);
-        return Ok(());
-    }
-    let mut sources =
-        Sources { lookup, values: lookup.keep_all(&mut locked, &keys)?, keys: &keys, lens };
-    sources.intersection(|_| {
-        count += 1;
-        count < limit
-    })?;
+    let count = count_common(&mut locked, lookup, &keys, lens, limit)?;
     ctx.reply.integer(count as i64);
     Ok(())
 }
@@ -169,116 +156,53 @@ fn store(ctx: &mut Context<'_, '_>, operation: Operation, args: Args<'_>) -> Out
     commit_as(&mut locked, ctx.events, event, target, result.finish(0))
 }
 
-/// The size of each set; `None` for a missing key.
-type Lens = SmallVec<[Option<usize>; 8]>;
-
-/// Looks up all keys before doing any work, as Redis does.
+/// Looks up all keys before doing any work, as Redis does. Returns the size of each set.
 fn look_up(
     locked: &mut Locked<'_, '_>,
     lookup: &Lookup<'_>,
     keys: &[Key<'_>],
-) -> Result<Lens, Fault> {
-    let look = |key| Ok(lookup.read_as::<Set>(locked, key)?.map(|held| held.view.len()));
+) -> Result<PerInput, Fault> {
+    let look = |key| Ok(lookup.read_as::<Set>(locked, key)?.map_or(0, |held| held.view.len()));
     keys.iter().map(look).collect()
 }
 
 /// Redis's estimate: whether it is less work to look every member of the first set up in the
 /// others than to remove the members of the others from a copy of it. The encoding of the result
 /// depends on it.
-fn is_lookup_cheaper(lens: &Lens) -> bool {
-    let first = lens.first().copied().flatten().unwrap_or(0);
-    let present = lens.iter().flatten();
-    let all: usize = present.clone().sum();
-    present.count() * first / 2 <= all
+fn is_lookup_cheaper(lens: &[usize]) -> bool {
+    let present = lens.iter().filter(|&&len| len > 0).count();
+    present * lens[0] / 2 <= lens.iter().sum()
 }
 
-/// The sets that a command reads, if none of them has pages.
-struct Sources<'s, 'a, 'e> {
-    lookup: Lookup<'s>,
-    values: Values<'s, 'a, 'e>,
-    keys: &'s [Key<'s>],
-    lens: Lens,
-}
-
+/// The operations on plain sets.
 impl Sources<'_, '_, '_> {
     /// Checks that all members of all sets may be visited on this scheduler.
     fn bound_all(&mut self) -> Outcome {
-        self.lookup.bound(self.lens.iter().flatten().sum(), MAX_KEYS)?;
+        self.lookup.bound(self.lens.iter().sum(), MAX_KEYS)?;
         let mut bytes = 0;
         for index in 0..self.keys.len() {
-            bytes += self.set(index)?.map_or(0, |held| held.view.bytes());
+            if let Source::Plain(view) = self.source(index)? {
+                bytes += view.bytes();
+            }
         }
         self.lookup.bound(bytes, MAX_COPY)
-    }
-
-    /// One of the sets. Does not count as another access to its key.
-    fn set(&mut self, index: usize) -> Result<Option<StoredValue<'_, Set>>, Fault> {
-        Ok(self.values.entry(index, &self.keys[index])?.map(StoredValue::of).transpose()?)
     }
 
     /// Visits all members of all sets, one set after another.
     fn for_each_member(&mut self, mut visit: impl FnMut(&[u8])) -> Outcome {
         self.bound_all()?;
         for index in 0..self.keys.len() {
-            if let Some(held) = self.set(index)? {
-                held.view.for_each(|member| member.with(&mut visit));
-            }
+            self.source(index)?.each(|_, member| visit(member));
         }
         Ok(())
     }
 
-    /// Visits the members that all sets have, until `visit` returns false.
-    fn intersection(&mut self, visit: impl FnMut(&[u8]) -> bool) -> Outcome {
-        if self.lens.contains(&None) {
-            return Ok(());
-        }
-        let mut order: SmallVec<[usize; 8]> = (0..self.keys.len()).collect();
-        order.sort_by_key(|index| self.lens[*index]);
-        let Some((&smallest, others)) = order.split_first() else { return Ok(()) };
-        self.filter(smallest, others, true, visit)
-    }
-
     /// Visits the members of the first set that no other has, until `visit` returns false.
     fn difference_by_lookup(&mut self, visit: impl FnMut(&[u8]) -> bool) -> Outcome {
-        let mut others: SmallVec<[usize; 8]> = (1..self.keys.len()).collect();
+        let mut others: PerInput = (1..self.keys.len()).collect();
         // The largest is the most likely to have a member.
         others.sort_by_key(|index| std::cmp::Reverse(self.lens[*index]));
         self.filter(0, &others, false, visit)
-    }
-
-    /// Visits the members of a set that all `others` have (`wanted`), or that none has. Works in
-    /// batches, because only one set can be borrowed at a time.
-    fn filter(
-        &mut self,
-        set: usize,
-        others: &[usize],
-        wanted: bool,
-        mut visit: impl FnMut(&[u8]) -> bool,
-    ) -> Outcome {
-        let (mut cursor, mut count) = (0, *BATCH_SIZES.start());
-        let (mut lookups, mut bytes) = (0, 0);
-        loop {
-            let mut batch: Vec<SmallVec<[u8; 32]>> = Vec::with_capacity(count);
-            let Some(held) = self.set(set)? else { return Ok(()) };
-            cursor = held.view.scan(cursor, count, &mut |member| {
-                batch.push(member.with(SmallVec::from_slice));
-            });
-            count = (count * 2).min(*BATCH_SIZES.end());
-            lookups += batch.len() * (1 + others.len());
-            bytes += batch.iter().map(|member| member.len()).sum::<usize>();
-            self.lookup.bound(lookups, MAX_KEYS)?;
-            self.lookup.bound(bytes, MAX_COPY)?;
-            for &other in others {
-                match self.set(other)? {
-                    Some(held) => batch.retain(|member| held.view.contains(member) == wanted),
-                    None if wanted => batch.clear(),
-                    None => {}
-                }
-            }
-            if !batch.iter().all(|member| visit(member)) || cursor == 0 {
-                return Ok(());
-            }
-        }
     }
 
     /// The result as a set.
@@ -304,17 +228,10 @@ impl Sources<'_, '_, '_> {
     /// The first set without the members of the others.
     fn difference_by_removal(&mut self, result: &mut Builder) -> Outcome {
         self.bound_all()?;
-        for index in 0..self.keys.len() {
-            let Some(held) = self.set(index)? else { continue };
-            held.view.for_each(|member| {
-                member.with(|bytes| match index {
-                    0 => {
-                        result.add(bytes);
-                    }
-                    _ => result.remove(bytes),
-                });
-            });
-            if index > 0 && result.view().is_empty() {
+        self.source(0)?.each(|_, member| _ = result.add(member));
+        for index in 1..self.keys.len() {
+            self.source(index)?.each(|_, member| result.remove(member));
+            if result.view().is_empty() {
                 break;
             }
         }

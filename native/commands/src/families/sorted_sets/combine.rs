@@ -4,7 +4,6 @@ use ferric_engine::{Keep, Key};
 use ferric_resp::Encoder;
 use ferric_values::numbers::parse_f64;
 use ferric_values::pattern::is_option;
-use smallvec::SmallVec;
 
 use super::limits::Limits;
 use super::read::{header, put_entry};
@@ -12,13 +11,10 @@ use super::source::Source;
 use super::store::{in_order, output_for, replace_with_output, replace_with_scores};
 use crate::arguments::{parse_at_least, parse_i64_or_fault};
 use crate::context::{Args, Context};
-use crate::families::paged_algebra::{self, Operation, Output, Scores, Scoring, number};
+use crate::families::paged_algebra::{Inputs, Operation, Output, Scores, Scoring, number};
+use crate::families::unpaged_algebra::{PerInput, Sources, count_common};
 use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::{Lookup, MAX_KEYS, Values};
-
-/// Size range of the batches of members to count. Batches start small, because the limit may be
-/// reached early.
-const BATCH_SIZES: std::ops::RangeInclusive<usize> = 32..=1024;
 
 /// How the result is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,10 +62,6 @@ struct Options {
 }
 
 impl Options {
-    fn max_count(&self) -> usize {
-        if self.limit == 0 { usize::MAX } else { self.limit }
-    }
-
     fn parse(
         mut argv: Args<'_>,
         inputs: usize,
@@ -181,43 +173,41 @@ fn combine(
     let (lookup, limits) = (Lookup::new(ctx), Limits::of(ctx));
     let keys: Vec<Key<'_>> = names.iter().map(|name| ctx.key(name)).collect();
     let mut locked = ctx.access.acquire_all(target.iter().chain(&keys))?;
-    let mut sizes = Vec::with_capacity(keys.len());
+    let mut lens = PerInput::with_capacity(keys.len());
     for key in &keys {
-        sizes.push(Source::of(lookup.read(&mut locked, key)?)?.len());
+        lens.push(Source::of(lookup.read(&mut locked, key)?)?.len());
     }
     let options = Options::parse(argv, keys.len(), operation, purpose)?;
+    if purpose == Purpose::Count {
+        ctx.reply.integer(count_common(&mut locked, lookup, &keys, lens, options.limit)? as i64);
+        return Ok(());
+    }
     let events = (ctx.events, ctx.name);
-    if let Some(inputs) = paged_algebra::Inputs::of(&mut locked, &lookup, &keys)? {
+    if let Some(inputs) = Inputs::of(&mut locked, &lookup, &keys)? {
         if let Some(target) = target {
             let mut output = output_for(&locked, &target, limits)?;
             inputs.combine(&mut locked, (operation, &options), &mut output, Keep::Keys)?;
             return replace_with_output(&mut locked, (ctx.reply, events), target, output, limits);
-        }
-        if purpose == Purpose::Count {
-            ctx.reply.integer(inputs.count_common(&mut locked, options.max_count())? as i64);
-            return Ok(());
         }
         let mut output = Output::in_memory(&locked);
         inputs.combine(&mut locked, (operation, &options), &mut output, Keep::Pages)?;
         put_scores(ctx.reply, &output.into_scores(), options.with_scores);
         return Ok(());
     }
-    let mut inputs = Inputs { lookup, keys: &keys, sizes: &sizes, options: &options };
-    if purpose != Purpose::Count {
-        inputs.bound(operation)?;
-    }
-    let mut values = match target {
+    let work = match operation {
+        Operation::Intersection => lens.len() * lens.iter().min().unwrap_or(&0),
+        Operation::Union | Operation::Difference => lens.iter().sum(),
+    };
+    lookup.bound(work, MAX_KEYS)?;
+    let values = match target {
         Some(_) => Values::Locked(&mut locked),
         None => lookup.keep_all(&mut locked, &keys)?,
     };
-    if purpose == Purpose::Count {
-        ctx.reply.integer(inputs.count_common(&mut values)? as i64);
-        return Ok(());
-    }
+    let mut sources = Sources { lookup, values, keys: &keys, lens };
     let result = match operation {
-        Operation::Union => inputs.unite(&mut values)?,
-        Operation::Intersection => inputs.intersect(&mut values)?,
-        Operation::Difference => inputs.subtract(&mut values)?,
+        Operation::Union => unite(&mut sources, &options)?,
+        Operation::Intersection => intersect(&mut sources, &options)?,
+        Operation::Difference => subtract(&mut sources, &options)?,
     };
     if let Some(target) = target {
         return replace_with_scores(&mut locked, (ctx.reply, events), target, &result, limits);
@@ -244,128 +234,68 @@ fn split_keys<'a>(argv: Args<'a>, command: &str) -> Result<(Args<'a>, Args<'a>),
     argv.split_at_checked(count).ok_or(SYNTAX)
 }
 
-/// The inputs of a combination, if none has pages. The lock gives access to only one at a time, so
-/// the result is a copy.
-struct Inputs<'a, 'k> {
-    lookup: Lookup<'a>,
-    keys: &'a [Key<'k>],
-    sizes: &'a [usize],
-    options: &'a Options,
+/// The members of one input with their weighted scores.
+fn load(sources: &mut Sources<'_, '_, '_>, options: &Options, at: usize) -> Result<Scores, Fault> {
+    let weight = options.weights[at];
+    let mut result = Scores::with_capacity(sources.lens[at]);
+    sources.source(at)?.each(|score, member| {
+        result.insert(member.into(), number(options.aggregate.weigh(weight, score)));
+    });
+    Ok(result)
 }
 
-impl Inputs<'_, '_> {
-    /// Checks that the operation is small enough for this scheduler.
-    fn bound(&self, operation: Operation) -> Outcome {
-        let sizes = self.sizes.iter();
-        let work = match operation {
-            Operation::Intersection => self.sizes.len() * sizes.min().unwrap_or(&0),
-            Operation::Union | Operation::Difference => sizes.sum(),
-        };
-        self.lookup.bound(work, MAX_KEYS)
-    }
-
-    /// The inputs, the smallest first: the order in which Redis adds scores up.
-    fn by_size(&self) -> Vec<usize> {
-        let mut order: Vec<usize> = (0..self.keys.len()).collect();
-        order.sort_by_key(|&at| self.sizes[at]);
-        order
-    }
-
-    fn source<'l>(
-        &self,
-        values: &'l mut Values<'_, '_, '_>,
-        at: usize,
-    ) -> Result<Source<'l>, Fault> {
-        Source::of(values.entry(at, &self.keys[at])?)
-    }
-
-    /// The members of one input with their weighted scores.
-    fn load(&self, values: &mut Values<'_, '_, '_>, at: usize) -> Result<Scores, Fault> {
-        let weight = self.options.weights[at];
-        let mut result = Scores::with_capacity(self.sizes[at]);
-        self.source(values, at)?.each(|score, member| {
-            result.insert(member.into(), number(self.options.aggregate.weigh(weight, score)));
-        });
-        Ok(result)
-    }
-
-    fn unite(&mut self, values: &mut Values<'_, '_, '_>) -> Result<Scores, Fault> {
-        let mut result = Scores::new();
-        for at in self.by_size() {
-            let weight = self.options.weights[at];
-            self.source(values, at)?.each(|score, member| {
-                let score = number(self.options.aggregate.weigh(weight, score));
-                if let Some(sum) = result.get_mut(member) {
-                    self.options.aggregate.apply(sum, score);
-                } else {
-                    result.insert(member.into(), score);
-                }
-            });
-        }
-        Ok(result)
-    }
-
-    fn intersect(&mut self, values: &mut Values<'_, '_, '_>) -> Result<Scores, Fault> {
-        let order = self.by_size();
-        let mut result = self.load(values, order[0])?;
-        for &at in &order[1..] {
-            if result.is_empty() {
-                break;
-            }
-            let (weight, source) = (self.options.weights[at], self.source(values, at)?);
-            result.retain(|member, sum| match source.score(member) {
-                Some(score) => {
-                    let aggregate = self.options.aggregate;
-                    aggregate.apply(sum, aggregate.weigh(weight, score));
-                    true
-                }
-                None => false,
-            });
-        }
-        Ok(result)
-    }
-
-    /// Counts the members that all inputs have, stopping at the limit.
-    fn count_common(&mut self, values: &mut Values<'_, '_, '_>) -> Result<usize, Fault> {
-        let limit = self.options.max_count();
-        let order = self.by_size();
-        let (mut cursor, mut found, mut lookups, mut count) = (0, 0, 0, *BATCH_SIZES.start());
-        loop {
-            let mut batch: Vec<SmallVec<[u8; 32]>> = Vec::with_capacity(count);
-            let smallest = self.source(values, order[0])?;
-            cursor =
-                smallest.scan(cursor, count, |member| batch.push(SmallVec::from_slice(member)));
-            lookups += batch.len() * order.len();
-            self.lookup.bound(lookups, MAX_KEYS)?;
-            for &at in &order[1..] {
-                let source = self.source(values, at)?;
-                batch.retain(|member| source.score(member).is_some());
-            }
-            found += batch.len();
-            if found >= limit || cursor == 0 {
-                return Ok(found.min(limit));
-            }
-            count = (count * 2).min(*BATCH_SIZES.end());
-        }
-    }
-
-    fn subtract(&mut self, values: &mut Values<'_, '_, '_>) -> Result<Scores, Fault> {
-        let mut result = self.load(values, 0)?;
-        for at in 1..self.keys.len() {
-            if result.is_empty() {
-                break;
-            }
-            let source = self.source(values, at)?;
-            if source.len() < result.len() {
-                source.each(|_, member| {
-                    result.remove(member);
-                });
+fn unite(sources: &mut Sources<'_, '_, '_>, options: &Options) -> Result<Scores, Fault> {
+    let mut result = Scores::new();
+    for at in sources.by_size() {
+        let weight = options.weights[at];
+        sources.source(at)?.each(|score, member| {
+            let score = number(options.aggregate.weigh(weight, score));
+            if let Some(sum) = result.get_mut(member) {
+                options.aggregate.apply(sum, score);
             } else {
-                result.retain(|member, _| source.score(member).is_none());
+                result.insert(member.into(), score);
             }
-        }
-        Ok(result)
+        });
     }
+    Ok(result)
+}
+
+fn intersect(sources: &mut Sources<'_, '_, '_>, options: &Options) -> Result<Scores, Fault> {
+    let order = sources.by_size();
+    let mut result = load(sources, options, order[0])?;
+    for &at in &order[1..] {
+        if result.is_empty() {
+            break;
+        }
+        let (weight, source) = (options.weights[at], sources.source(at)?);
+        result.retain(|member, sum| match source.score(member) {
+            Some(score) => {
+                let aggregate = options.aggregate;
+                aggregate.apply(sum, aggregate.weigh(weight, score));
+                true
+            }
+            None => false,
+        });
+    }
+    Ok(result)
+}
+
+fn subtract(sources: &mut Sources<'_, '_, '_>, options: &Options) -> Result<Scores, Fault> {
+    let mut result = load(sources, options, 0)?;
+    for at in 1..sources.keys.len() {
+        if result.is_empty() {
+            break;
+        }
+        let source = sources.source(at)?;
+        if source.len() < result.len() {
+            source.each(|_, member| {
+                result.remove(member);
+            });
+        } else {
+            result.retain(|member, _| source.score(member).is_none());
+        }
+    }
+    Ok(result)
 }
 
 #[cfg(test)]
