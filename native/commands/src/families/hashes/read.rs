@@ -73,57 +73,35 @@ pub fn hlen(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 
 /// `HGETALL key`
 pub fn hgetall(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    if ctx.long
-        && let Some(outcome) = streamed::fields(ctx, args[1], Columns::Both)
-    {
-        return outcome;
-    }
-    view(ctx, args[1], |live, reply, lookup| {
-        check_size(&live, lookup)?;
-        reply.map(live.len());
-        live.for_each(|name, field| {
-            reply.bulk(name);
-            reply.bulk(field.value);
-        });
-        Ok(())
-    })
+    all_fields(ctx, args[1], Columns::Both)
 }
 
 /// `HKEYS key`
 pub fn hkeys(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
-    if ctx.long
-        && let Some(outcome) = streamed::fields(ctx, args[1], Columns::Names)
-    {
-        return outcome;
-    }
-    view(ctx, args[1], |live, reply, lookup| {
-        check_size(&live, lookup)?;
-        reply.array(live.len());
-        live.skip_values();
-        live.for_each(|name, _| reply.bulk(name));
-        Ok(())
-    })
+    all_fields(ctx, args[1], Columns::Names)
 }
 
 /// `HVALS key`
 pub fn hvals(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
+    all_fields(ctx, args[1], Columns::Values)
+}
+
+fn all_fields(ctx: &mut Context<'_, '_>, key: &[u8], columns: Columns) -> Outcome {
     if ctx.long
-        && let Some(outcome) = streamed::fields(ctx, args[1], Columns::Values)
+        && let Some(outcome) = streamed::fields(ctx, key, columns)
     {
         return outcome;
     }
-    view(ctx, args[1], |live, reply, lookup| {
-        check_size(&live, lookup)?;
-        reply.array(live.len());
-        live.for_each(|_, field| reply.bulk(field.value));
+    view(ctx, key, |live, reply, lookup| {
+        lookup.bound(live.stored(), MAX_KEYS)?;
+        lookup.bound(live.bytes(), MAX_COPY)?;
+        columns.begin(reply, live.len());
+        if columns == Columns::Names {
+            live.skip_values();
+        }
+        live.for_each(|name, field| columns.put(reply, name, field));
         Ok(())
     })
-}
-
-/// Checks that the whole hash may be returned on this scheduler.
-fn check_size(live: &Live<'_>, lookup: &Lookup<'_>) -> Outcome {
-    lookup.bound(live.stored(), MAX_KEYS)?;
-    lookup.bound(live.bytes(), MAX_COPY)
 }
 
 /// `HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]`

@@ -1,6 +1,7 @@
 //! HGETALL, HKEYS and HVALS of a large hash, in parts.
 
 use ferric_engine::PageReader;
+use ferric_resp::Encoder;
 use ferric_values::hash::{Field, Hash, View};
 
 use crate::context::Context;
@@ -13,6 +14,24 @@ pub(super) enum Columns {
     Names,
     Values,
     Both,
+}
+
+impl Columns {
+    /// Begins the reply for `len` fields.
+    pub(super) fn begin(self, reply: &mut Encoder, len: usize) {
+        if self == Columns::Both { reply.map(len) } else { reply.array(len) }
+    }
+
+    /// Adds a field to the reply.
+    #[inline]
+    pub(super) fn put(self, reply: &mut Encoder, name: &[u8], field: Field<'_>) {
+        if self != Columns::Values {
+            reply.bulk(name);
+        }
+        if self != Columns::Names {
+            reply.bulk(field.value);
+        }
+    }
 }
 
 /// The fields that were unexpired when the command ran.
@@ -32,10 +51,7 @@ pub(super) fn fields(ctx: &mut Context<'_, '_>, key: &[u8], columns: Columns) ->
             field_expiry.note(database, key, 0);
         }
         let len = live.len();
-        match columns {
-            Columns::Both => reply.map(len),
-            Columns::Names | Columns::Values => reply.array(len),
-        }
+        columns.begin(reply, len);
         Ok((len, Fields { columns, now_ms, position: ScanPosition::START }))
     })
 }
@@ -50,14 +66,7 @@ impl Producer for Fields {
         }
         self.position.write(part, |cursor, count, step| {
             let mut put = |name: &[u8], field: Field<'_>| {
-                step.put(|reply| {
-                    if columns != Columns::Values {
-                        reply.bulk(name);
-                    }
-                    if columns != Columns::Names {
-                        reply.bulk(field.value);
-                    }
-                });
+                step.put(|reply| columns.put(reply, name, field));
             };
             // A hash that keeps its insertion order has few fields, so it is a single step.
             if live.is_ordered() {
