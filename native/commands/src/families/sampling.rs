@@ -3,10 +3,12 @@
 use std::collections::HashSet;
 use std::hash::Hash;
 
+use ferric_values::pattern::is_option;
 use ferric_values::rng::SampleRng;
 
 use crate::arguments::parse_i64_or_fault;
-use crate::fault::{Fault, Outcome};
+use crate::context::Args;
+use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::RESULT_TOO_LARGE;
 
 /// Up to this many elements are drawn one by one. For more, all elements may be collected first.
@@ -17,6 +19,8 @@ pub const MAX_PAGED_DRAWS: usize = 8;
 
 /// Maximum bytes of a reply with repeated elements, equal to the maximum string length.
 const MAX_REPEATED: usize = 512 << 20;
+
+const OUT_OF_RANGE: Fault = Fault::error("ERR value is out of range");
 
 /// How many elements are wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +44,27 @@ impl Count {
             )),
             count if count < 0 => Ok(Count::Repeated(count.unsigned_abs() as usize)),
             count => Ok(Count::Distinct(count as usize)),
+        }
+    }
+
+    /// Parses a count, and whether `rest` is the `option` that adds a value to each element.
+    pub(super) fn parse_with(
+        count: &[u8],
+        rest: Args<'_>,
+        option: &str,
+    ) -> Result<(Count, bool), Fault> {
+        let count = Count::parse(count)?;
+        let (Count::Distinct(number) | Count::Repeated(number)) = count;
+        match rest {
+            [] => Ok((count, false)),
+            [arg] if is_option(arg, option) => {
+                if number > i64::MAX as usize / 2 {
+                    Err(OUT_OF_RANGE)
+                } else {
+                    Ok((count, true))
+                }
+            }
+            _ => Err(SYNTAX),
         }
     }
 
@@ -162,7 +187,7 @@ fn repeat<E: Copy, U: Population<E>>(
             return Err(RESULT_TOO_LARGE);
         }
         if written > MAX_REPEATED {
-            return Err(Fault::error("ERR value is out of range"));
+            return Err(OUT_OF_RANGE);
         }
     }
     Ok(())
@@ -229,7 +254,7 @@ mod tests {
         }
         let huge = Count::Repeated(usize::MAX >> 1);
         let refused = sample(&Numbers(4), huge, &mut SampleRng::new(3), |_| 64 << 20);
-        assert_eq!(refused, Err(Fault::error("ERR value is out of range")));
+        assert_eq!(refused, Err(OUT_OF_RANGE));
         assert_eq!(huge.of(0), 0);
     }
 

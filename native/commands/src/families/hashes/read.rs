@@ -1,7 +1,6 @@
 //! Reading fields.
 
 use ferric_values::hash::{Field, HASHTABLE, Hash, Live};
-use ferric_values::pattern::is_option;
 use ferric_values::rng::SampleRng;
 
 use super::streamed::{self, Columns};
@@ -9,7 +8,7 @@ use super::view;
 use crate::context::{Args, Context};
 use crate::families::element_scan::{self, ElementScan};
 use crate::families::sampling::{Count, MAX_PAGED_DRAWS, Population, sample_within};
-use crate::fault::{Fault, Outcome, SYNTAX};
+use crate::fault::Outcome;
 use crate::stored::{Lookup, MAX_COPY, MAX_KEYS, max_result_bytes};
 
 /// `HGET key field`
@@ -154,7 +153,7 @@ pub fn hrandfield(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
                 Ok(())
             });
         }
-        [count, ref rest @ ..] => parse_count(count, rest)?,
+        [count, ref rest @ ..] => Count::parse_with(count, rest, "WITHVALUES")?,
     };
     let max_bytes = max_result_bytes(&ctx.access.page_reader());
     view(ctx, args[1], |live, reply, lookup| {
@@ -185,22 +184,6 @@ pub fn hrandfield(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
             },
         )
     })
-}
-
-/// The count, and whether values are wanted.
-fn parse_count(count: &[u8], rest: Args<'_>) -> Result<(Count, bool), Fault> {
-    const OUT_OF_RANGE: &str = "ERR value is out of range";
-    let parsed = Count::parse(count)?;
-    match rest {
-        [] => Ok((parsed, false)),
-        [arg] if is_option(arg, "WITHVALUES") => match parsed {
-            Count::Distinct(count) | Count::Repeated(count) if count > i64::MAX as usize / 2 => {
-                Err(Fault::error(OUT_OF_RANGE))
-            }
-            _ => Ok((parsed, true)),
-        },
-        _ => Err(SYNTAX),
-    }
 }
 
 impl<'a> Population<(&'a [u8], Field<'a>)> for Live<'a> {

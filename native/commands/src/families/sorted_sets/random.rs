@@ -1,14 +1,13 @@
 //! ZRANDMEMBER.
 
 use ferric_resp::Encoder;
-use ferric_values::pattern::is_option;
 use ferric_values::rng::SampleRng;
 use ferric_values::sorted::{SortedSet, View};
 
 use super::read::{header, put_entry};
 use crate::context::{Args, Context};
 use crate::families::sampling::{Count, MAX_PAGED_DRAWS, Population, sample};
-use crate::fault::{Fault, Outcome, SYNTAX};
+use crate::fault::Outcome;
 use crate::stored::{Lookup, MAX_KEYS};
 
 /// `ZRANDMEMBER key [count [WITHSCORES]]`
@@ -16,16 +15,7 @@ pub fn zrandmember(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     match args[2..] {
         [] => one(ctx, args[1]),
         [count, ref options @ ..] => {
-            let count = Count::parse(count)?;
-            let with_scores = match *options {
-                [] => false,
-                [arg] if is_option(arg, "WITHSCORES") => true,
-                _ => return Err(SYNTAX),
-            };
-            let (Count::Distinct(number) | Count::Repeated(number)) = count;
-            if with_scores && number > usize::MAX / 4 {
-                return Err(Fault::error("ERR value is out of range"));
-            }
+            let (count, with_scores) = Count::parse_with(count, options, "WITHSCORES")?;
             several(ctx, args[1], count, with_scores)
         }
     }
