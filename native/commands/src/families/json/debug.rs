@@ -18,15 +18,8 @@ pub(super) fn memory(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let path = PathArg::at(args, 3)?;
     let found = view(ctx, args[2], |mut reading| {
         let matches = path.path.find(reading.root, &mut reading.budget)?;
-        let mut values = matches.values();
-        if path.is_legacy() {
-            let value = values.next().ok_or_else(|| path.missing())?;
-            reading.budget.allows(value)?;
-            reading.reply.integer(value.heap_bytes() as i64);
-            return Ok(());
-        }
-        reading.reply.array(values.len());
-        for value in values {
+        let count = path.begin_reply(reading.reply, matches.len())?;
+        for value in matches.values().take(count) {
             reading.budget.allows(value)?;
             reading.reply.integer(value.heap_bytes() as i64);
         }

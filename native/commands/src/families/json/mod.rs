@@ -298,6 +298,16 @@ impl<'a> PathArg<'a> {
         Ok(PathArg { text, path })
     }
 
+    /// Begins the reply for `matches` values, and returns how many of them belong in it: the first
+    /// for a legacy path, which must have one, and otherwise all, as an array.
+    fn begin_reply(&self, reply: &mut Encoder, matches: usize) -> Result<usize, Fault> {
+        if self.is_legacy() {
+            return if matches == 0 { Err(self.missing()) } else { Ok(1) };
+        }
+        reply.array(matches);
+        Ok(matches)
+    }
+
     /// Parses the path at an argument index. Defaults to the legacy root path.
     fn at(args: Args<'a>, place: usize) -> Result<PathArg<'a>, Fault> {
         match args.get(place) {

@@ -97,20 +97,15 @@ pub(super) fn len_of(
 fn lens<'j>(
     reply: &mut Encoder,
     path: &PathArg<'_>,
-    mut values: impl ExactSizeIterator<Item = &'j Json>,
+    values: impl ExactSizeIterator<Item = &'j Json>,
     len: impl Fn(&Json) -> Option<usize>,
     wrong: impl Fn(&Json) -> Fault,
 ) -> Outcome {
-    if path.is_legacy() {
-        let value = values.next().ok_or_else(|| path.missing())?;
-        let len = len(value).ok_or_else(|| wrong(value))?;
-        reply.integer(len as i64);
-        return Ok(());
-    }
-    reply.array(values.len());
-    for value in values {
+    let count = path.begin_reply(reply, values.len())?;
+    for value in values.take(count) {
         match len(value) {
             Some(len) => reply.integer(len as i64),
+            None if path.is_legacy() => return Err(wrong(value)),
             None => reply.null(),
         }
     }

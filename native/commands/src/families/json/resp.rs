@@ -12,15 +12,8 @@ pub(super) fn resp(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let path = PathArg::at(args, 2)?;
     let found = view(ctx, args[1], |mut reading| {
         let matches = path.path.find(reading.root, &mut reading.budget)?;
-        let mut values = matches.values();
-        if path.is_legacy() {
-            let value = values.next().ok_or_else(|| path.missing())?;
-            reading.budget.allows(value)?;
-            marked(reading.reply, value);
-            return reading.limit.check(reading.reply.len());
-        }
-        reading.reply.array(values.len());
-        for value in values {
+        let count = path.begin_reply(reading.reply, matches.len())?;
+        for value in matches.values().take(count) {
             reading.budget.allows(value)?;
             marked(reading.reply, value);
             reading.limit.check(reading.reply.len())?;
