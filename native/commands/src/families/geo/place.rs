@@ -41,25 +41,24 @@ pub fn geoadd(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     add(ctx, args[1], &entries, options)
 }
 
-/// The positions of `members` in the geo set at `key`; `None` if the key does not exist.
+/// The positions of `members` in the geo set at `key`; `None` for a missing member or key.
 fn positions(
     ctx: &mut Context<'_, '_>,
     key: &[u8],
     members: Args<'_>,
-) -> Result<Option<Vec<Option<Position>>>, Fault> {
+) -> Result<Vec<Option<Position>>, Fault> {
     ctx.bound(members.len(), MAX_KEYS)?;
     let (key, lookup) = (ctx.key(key), Lookup::new(ctx));
     lookup.view_as::<SortedSet, _>(ctx.access, &key, |held| {
-        let Some(held) = held else { return Ok(None) };
+        let Some(held) = held else { return Ok(vec![None; members.len()]) };
         let place = |member: &&[u8]| held.view.score(member).map(Position::of_score);
-        Ok(Some(members.iter().map(place).collect()))
+        Ok(members.iter().map(place).collect())
     })
 }
 
 /// `GEOPOS key [member ...]`
 pub fn geopos(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let positions = positions(ctx, args[1], &args[2..])?;
-    let positions = positions.unwrap_or_else(|| vec![None; args.len() - 2]);
     ctx.reply.array(positions.len());
     for place in positions {
         match place {
@@ -73,7 +72,6 @@ pub fn geopos(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
 /// `GEOHASH key [member ...]`
 pub fn geohash(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let positions = positions(ctx, args[1], &args[2..])?;
-    let positions = positions.unwrap_or_else(|| vec![None; args.len() - 2]);
     ctx.reply.array(positions.len());
     for place in positions {
         match place {
@@ -92,8 +90,8 @@ pub fn geodist(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         _ => return Err(SYNTAX),
     };
     let positions = positions(ctx, args[1], &args[2..4])?;
-    match positions.as_deref() {
-        Some([Some(a), Some(b)]) => put_distance(ctx.reply, distance(*a, *b) / metres),
+    match positions[..] {
+        [Some(a), Some(b)] => put_distance(ctx.reply, distance(a, b) / metres),
         _ => ctx.reply.null(),
     }
     Ok(())
