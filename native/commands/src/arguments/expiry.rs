@@ -1,5 +1,7 @@
 //! Expiry times as clients give them.
 
+use ferric_values::pattern::is_option;
+
 use crate::fault::Fault;
 
 /// The unit and origin of an expiry time given by a client.
@@ -16,6 +18,18 @@ pub enum Unit {
 }
 
 impl Unit {
+    /// The unit that an option of SET, GETEX and similar commands stands for.
+    #[inline]
+    pub fn of_option(arg: &[u8]) -> Option<Unit> {
+        const OPTIONS: [(&str, Unit); 4] = [
+            ("EX", Unit::Seconds),
+            ("PX", Unit::Milliseconds),
+            ("EXAT", Unit::UnixSeconds),
+            ("PXAT", Unit::UnixMilliseconds),
+        ];
+        OPTIONS.into_iter().find(|(name, _)| is_option(arg, name)).map(|(_, unit)| unit)
+    }
+
     /// The time in milliseconds since 1970, which may be negative; `None` beyond 64 bits.
     pub fn absolute(self, time: i64, now_ms: u64) -> Option<i64> {
         let (factor, base) = match self {

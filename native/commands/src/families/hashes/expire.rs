@@ -263,17 +263,6 @@ pub fn hgetdel(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     })
 }
 
-/// The unit of a time option of HGETEX or HSETEX.
-fn time_unit(arg: &[u8]) -> Option<Unit> {
-    let units = [
-        ("EX", Unit::Seconds),
-        ("PX", Unit::Milliseconds),
-        ("EXAT", Unit::UnixSeconds),
-        ("PXAT", Unit::UnixMilliseconds),
-    ];
-    units.into_iter().find(|(name, _)| is_option(arg, name)).map(|(_, unit)| unit)
-}
-
 /// How the arguments of HGETEX and HSETEX differ.
 struct Syntax {
     /// The option that takes the place of a time.
@@ -313,7 +302,7 @@ impl<'a> Options<'a> {
         let mut options = Options::default();
         while let [arg, rest @ ..] = argv {
             argv = rest;
-            let unit = time_unit(arg);
+            let unit = Unit::of_option(arg);
             if is_option(arg, "FIELDS") {
                 if !options.fields.is_empty() {
                     return Err(Fault::error("ERR FIELDS keyword specified multiple times"));

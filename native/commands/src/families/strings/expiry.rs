@@ -21,20 +21,13 @@ impl<'a> Expiry<'a> {
     /// Parses the option at the front of `args`, and returns the number of arguments consumed.
     /// `None` if it is not an expiry option, lacks its time, or contradicts `earlier`.
     pub fn read(args: Args<'a>, earlier: Option<Expiry<'a>>) -> Option<(Expiry<'a>, usize)> {
-        const TIMES: [(&str, Unit); 4] = [
-            ("EX", Unit::Seconds),
-            ("PX", Unit::Milliseconds),
-            ("EXAT", Unit::UnixSeconds),
-            ("PXAT", Unit::UnixMilliseconds),
-        ];
         let (&arg, rest) = args.split_first()?;
         let (option, length) = if is_option(arg, "KEEPTTL") {
             (Expiry::Keep, 1)
         } else if is_option(arg, "PERSIST") {
             (Expiry::Persist, 1)
         } else {
-            let (_, unit) = TIMES.into_iter().find(|(name, _)| is_option(arg, name))?;
-            (Expiry::At(unit, rest.first()?), 2)
+            (Expiry::At(Unit::of_option(arg)?, rest.first()?), 2)
         };
         let agrees = earlier.is_none_or(|earlier| earlier.same_kind(option));
         agrees.then_some((option, length))
