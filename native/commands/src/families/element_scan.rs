@@ -29,12 +29,17 @@ pub struct ElementScan<'a> {
     pattern: Option<&'a [u8]>,
 }
 
-/// Parses a cursor as C's `strtoul` does.
+/// Parses a cursor as C's `strtoul` does, except that white space is not skipped.
 ///
 /// # Errors
 /// The cursor is invalid.
 pub fn parse_cursor(arg: &[u8]) -> Result<u64, Fault> {
     parse_strtoul(arg).ok_or(Fault::error("ERR invalid cursor"))
+}
+
+/// Parses the argument of COUNT.
+pub(super) fn parse_count(arg: &[u8]) -> Result<usize, Fault> {
+    usize::try_from(parse_i64_or_fault(arg)?).ok().filter(|count| *count > 0).ok_or(SYNTAX)
 }
 
 impl<'a> ElementScan<'a> {
@@ -58,10 +63,7 @@ impl<'a> ElementScan<'a> {
             }
             let [value, rest @ ..] = rest else { return Err(SYNTAX) };
             if is_option(arg, "COUNT") {
-                scan.count = usize::try_from(parse_i64_or_fault(value)?).map_err(|_| SYNTAX)?;
-                if scan.count == 0 {
-                    return Err(SYNTAX);
-                }
+                scan.count = parse_count(value)?;
             } else if is_option(arg, "MATCH") {
                 // Every element matches a single star, also the empty one.
                 scan.pattern = Some(*value).filter(|pattern| *pattern != b"*");

@@ -1,11 +1,10 @@
 //! KEYS, SCAN and RANDOMKEY: the keys of a database.
 
-use ferric_values::numbers::parse_strtoul;
 use ferric_values::pattern::{is_option, matches};
 use ferric_values::type_name;
 
-use crate::arguments::parse_i64_or_fault;
 use crate::context::{Args, Context, KeyFilter};
+use crate::families::element_scan::{parse_count, parse_cursor};
 use crate::fault::{Fault, Outcome, SYNTAX};
 use crate::stored::MAX_KEYS;
 
@@ -135,21 +134,13 @@ impl Filter<'_> {
     }
 }
 
-/// Redis reads a cursor with C's `strtoul`, but does not let it skip white space.
-fn parse_cursor(arg: &[u8]) -> Result<u64, Fault> {
-    parse_strtoul(arg).ok_or(Fault::error("ERR invalid cursor"))
-}
-
 /// The filter and the number of keys to visit.
 fn parse_options(mut args: Args<'_>) -> Result<(Filter<'_>, usize), Fault> {
     let (mut filter, mut count) = (Filter::default(), 10);
     while let [arg, rest @ ..] = args {
         let [value, rest @ ..] = rest else { return Err(SYNTAX) };
         if is_option(arg, "COUNT") {
-            count = usize::try_from(parse_i64_or_fault(value)?).map_err(|_| SYNTAX)?;
-            if count == 0 {
-                return Err(SYNTAX);
-            }
+            count = parse_count(value)?;
         } else if is_option(arg, "MATCH") {
             filter.pattern = Some(value);
         } else if is_option(arg, "TYPE") {
