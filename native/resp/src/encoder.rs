@@ -273,6 +273,14 @@ impl Encoder {
         self.bulk(text.as_bytes());
     }
 
+    /// A bulk string, or null for `None`.
+    pub fn bulk_or_null(&mut self, bytes: Option<impl AsRef<[u8]>>) {
+        match bytes {
+            Some(bytes) => self.bulk(bytes.as_ref()),
+            None => self.null(),
+        }
+    }
+
     /// The absence of a value.
     #[inline]
     pub fn null(&mut self) {

@@ -139,10 +139,7 @@ impl Cell {
                 cells.iter().for_each(|cell| cell.write(out));
             }
             Cell::Printed(both) => out.bulk(&both.1),
-            _ => match self.text() {
-                Some(text) => out.bulk(&text),
-                None => out.null(),
-            },
+            _ => out.bulk_or_null(self.text()),
         }
     }
 }

@@ -74,10 +74,7 @@ pub fn geohash(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let positions = positions(ctx, args[1], &args[2..])?;
     ctx.reply.array(positions.len());
     for place in positions {
-        match place {
-            Some(place) => ctx.reply.bulk(&place.text()),
-            None => ctx.reply.null(),
-        }
+        ctx.reply.bulk_or_null(place.map(|place| place.text()));
     }
     Ok(())
 }

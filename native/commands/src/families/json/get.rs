@@ -203,10 +203,7 @@ pub(super) fn mget(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
                 print_matches(root, &path, Format::default(), &mut budget, limit).map(Some)
             })??,
         };
-        match text {
-            Some(text) => reply.bulk(&text),
-            None => reply.null(),
-        }
+        reply.bulk_or_null(text);
         limit.check(reply.len())?;
     }
     Ok(())

@@ -123,10 +123,7 @@ pub(super) fn type_of(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
         }
         let mut types = matches.values().map(Json::type_name);
         if path.is_legacy() {
-            match types.next() {
-                Some(name) => reading.reply.bulk_str(name),
-                None => reading.reply.null(),
-            }
+            reading.reply.bulk_or_null(types.next());
             return Ok(());
         }
         reading.reply.array(types.len());

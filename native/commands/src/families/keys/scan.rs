@@ -71,10 +71,7 @@ pub fn randomkey(ctx: &mut Context<'_, '_>, _args: Args<'_>) -> Outcome {
     {
         key = random_owned_key(ctx, &is_owned)?;
     }
-    match key {
-        Some(key) => ctx.reply.bulk(&key),
-        None => ctx.reply.null(),
-    }
+    ctx.reply.bulk_or_null(key);
     Ok(())
 }
 

@@ -126,15 +126,9 @@ fn run(ctx: &mut Context<'_, '_>, args: Args<'_>, options: &Options<'_>) -> Outc
         let numbers = arrange(&mut keys, Some(&mut locked), &loaded, options)?;
         reply.array(total);
         let chosen = loaded.chosen(&numbers);
-        return keys.each_value(
-            Some(&mut locked),
-            chosen,
-            options.columns(),
-            |value| match value {
-                Some(value) => reply.bulk(value),
-                None => reply.null(),
-            },
-        );
+        return keys.each_value(Some(&mut locked), chosen, options.columns(), |value| {
+            reply.bulk_or_null(value)
+        });
     };
     let mut draft = None;
     let is_large =

@@ -70,10 +70,7 @@ pub fn digest(ctx: &mut Context<'_, '_>, args: Args<'_>) -> Outcome {
     let digest = lookup.view(ctx.access, &key, |entry| {
         string::check(entry)?.map(|entry| digest_of(entry.value, &lookup)).transpose()
     })?;
-    match digest {
-        Some(digest) => ctx.reply.bulk_str(&digest),
-        None => ctx.reply.null(),
-    }
+    ctx.reply.bulk_or_null(digest);
     Ok(())
 }
 
