@@ -3,7 +3,7 @@
 use std::io::{BufRead, Read};
 
 use super::{Input, rest_of_group};
-use crate::packed::{Element, listpack, ziplist, zipmap};
+use crate::packed::{Element, listpack};
 use crate::{Error, Shape, Sink};
 
 /// The latest expiry time of a field, in Unix milliseconds.
@@ -19,28 +19,8 @@ pub(super) fn plain<S: Sink>(
     (0..len).try_for_each(|_| input.pair(|field, value| sink.field(field, value, 0)))
 }
 
-/// Alternating fields and values in a zipmap (before Redis 2.6).
-pub(super) fn zipmap<S: Sink>(input: &mut Input<impl Read>, sink: &mut S) -> Result<(), S::Error> {
-    sink.begin(Shape::Hash, 0)?;
-    pairs(zipmap::elements(&input.string()?)?, sink)
-}
-
-/// Alternating fields and values in a ziplist.
-pub(super) fn ziplist<S: Sink>(input: &mut Input<impl Read>, sink: &mut S) -> Result<(), S::Error> {
-    sink.begin(Shape::Hash, 0)?;
-    pairs(ziplist::elements(&input.string()?)?, sink)
-}
-
-/// Alternating fields and values in a listpack.
-pub(super) fn listpack<S: Sink>(
-    input: &mut Input<impl Read>,
-    sink: &mut S,
-) -> Result<(), S::Error> {
-    sink.begin(Shape::Hash, 0)?;
-    pairs(listpack::elements(&input.string()?)?, sink)
-}
-
-fn pairs<'a, S: Sink>(
+/// Alternating fields and values of a compact encoding.
+pub(super) fn pairs<'a, S: Sink>(
     mut elements: impl Iterator<Item = Result<Element<'a>, Error>>,
     sink: &mut S,
 ) -> Result<(), S::Error> {

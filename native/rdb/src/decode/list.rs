@@ -22,12 +22,6 @@ pub(super) fn plain<S: Sink>(input: &mut Input<impl Read>, sink: &mut S) -> Resu
     Ok(())
 }
 
-/// One ziplist.
-pub(super) fn ziplist<S: Sink>(input: &mut Input<impl Read>, sink: &mut S) -> Result<(), S::Error> {
-    sink.begin(Shape::List, 0)?;
-    emit(ziplist::elements(&input.string()?)?, sink)
-}
-
 /// Nodes that are ziplists (Redis 3.2 to 6.2).
 pub(super) fn quicklist<S: Sink>(
     input: &mut Input<impl Read>,
@@ -61,7 +55,8 @@ pub(super) fn quicklist_2<S: Sink>(
     Ok(())
 }
 
-fn emit<'a, S: Sink>(
+/// The elements of a compact encoding.
+pub(super) fn emit<'a, S: Sink>(
     elements: impl Iterator<Item = Result<Element<'a>, Error>>,
     sink: &mut S,
 ) -> Result<(), S::Error> {

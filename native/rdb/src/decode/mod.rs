@@ -9,8 +9,8 @@ pub(crate) mod stream;
 use std::io::BufRead;
 
 use crate::input::Input;
-use crate::packed::Element;
-use crate::{Error, Sink, ValueType};
+use crate::packed::{Element, listpack, ziplist, zipmap};
+use crate::{Error, Shape, Sink, ValueType};
 
 /// Reads a value of the given type and passes its elements to a sink. Input after the value stays
 /// unread.
@@ -28,14 +28,15 @@ pub fn value<S: Sink>(
     use ValueType as T;
     let mut input = Input(input);
     let input = &mut input;
+    let shape = value_type.shape();
     match value_type {
         T::String => {
-            sink.begin(value_type.shape(), 1)?;
+            sink.begin(shape, 1)?;
             let value = input.string()?;
             sink.string(value)
         }
         T::List => list::plain(input, sink),
-        T::ListZiplist => list::ziplist(input, sink),
+        T::ListZiplist => list::emit(ziplist::elements(&begin_packed(input, sink, shape)?)?, sink),
         T::ListQuicklist => list::quicklist(input, sink),
         T::ListQuicklist2 => list::quicklist_2(input, sink),
         T::Set => set::plain(input, sink),
@@ -43,12 +44,18 @@ pub fn value<S: Sink>(
         T::SetListpack => set::listpack(input, sink),
         T::SortedSet => sorted_set::plain(input, sink, sorted_set::text_score),
         T::SortedSet2 => sorted_set::plain(input, sink, sorted_set::binary_score),
-        T::SortedSetZiplist => sorted_set::ziplist(input, sink),
-        T::SortedSetListpack => sorted_set::listpack(input, sink),
+        T::SortedSetZiplist => {
+            sorted_set::pairs(ziplist::elements(&begin_packed(input, sink, shape)?)?, sink)
+        }
+        T::SortedSetListpack => {
+            sorted_set::pairs(listpack::elements(&begin_packed(input, sink, shape)?)?, sink)
+        }
         T::Hash => hash::plain(input, sink),
-        T::HashZipmap => hash::zipmap(input, sink),
-        T::HashZiplist => hash::ziplist(input, sink),
-        T::HashListpack => hash::listpack(input, sink),
+        T::HashZipmap => hash::pairs(zipmap::elements(&begin_packed(input, sink, shape)?)?, sink),
+        T::HashZiplist => hash::pairs(ziplist::elements(&begin_packed(input, sink, shape)?)?, sink),
+        T::HashListpack => {
+            hash::pairs(listpack::elements(&begin_packed(input, sink, shape)?)?, sink)
+        }
         T::HashMetadataPreGa => hash::metadata(input, sink, false),
         T::HashMetadata => hash::metadata(input, sink, true),
         T::HashListpackExPreGa => hash::listpack_ex(input, sink, false),
@@ -62,6 +69,16 @@ pub fn value<S: Sink>(
         T::HashTemplateArray => hash::template_array(input, sink),
         T::ValkeyHash => hash::valkey(input, sink),
     }
+}
+
+/// Begins a value that is one string in a compact encoding, and returns that string.
+fn begin_packed<S: Sink>(
+    input: &mut Input<impl BufRead>,
+    sink: &mut S,
+    shape: Shape,
+) -> Result<Vec<u8>, S::Error> {
+    sink.begin(shape, 0)?;
+    Ok(input.string()?)
 }
 
 /// The next element of a pair or triple, which must exist.

@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use super::{Input, rest_of_group};
-use crate::packed::{Element, listpack, ziplist};
+use crate::packed::Element;
 use crate::{Error, Shape, Sink};
 
 /// A count, then that many pairs of member and score.
@@ -42,22 +42,8 @@ pub(super) fn binary_score(input: &mut Input<impl Read>) -> Result<f64, Error> {
     input.double()
 }
 
-/// Alternating members and scores in a ziplist.
-pub(super) fn ziplist<S: Sink>(input: &mut Input<impl Read>, sink: &mut S) -> Result<(), S::Error> {
-    sink.begin(Shape::SortedSet, 0)?;
-    pairs(ziplist::elements(&input.string()?)?, sink)
-}
-
-/// Alternating members and scores in a listpack.
-pub(super) fn listpack<S: Sink>(
-    input: &mut Input<impl Read>,
-    sink: &mut S,
-) -> Result<(), S::Error> {
-    sink.begin(Shape::SortedSet, 0)?;
-    pairs(listpack::elements(&input.string()?)?, sink)
-}
-
-fn pairs<'a, S: Sink>(
+/// Alternating members and scores of a compact encoding.
+pub(super) fn pairs<'a, S: Sink>(
     mut elements: impl Iterator<Item = Result<Element<'a>, Error>>,
     sink: &mut S,
 ) -> Result<(), S::Error> {

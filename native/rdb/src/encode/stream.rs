@@ -88,27 +88,6 @@ impl StreamWriter {
         self.nodes.put_string(&node.finish());
     }
 
-    /// Writes the metadata and the groups in the form of Redis 7.0. Released entries are given to a
-    /// consumer called `nobody`.
-    pub fn finish(
-        self,
-        writer: &mut Writer,
-        state: &StreamState,
-        groups: impl ExactSizeIterator<Item = impl GroupSource>,
-    ) {
-        self.put(writer, ValueType::StreamListpacks2, state, groups);
-    }
-
-    /// [`StreamWriter::finish`] in the form of Redis 7.2, which says when consumers were active.
-    pub fn finish_with_activity(
-        self,
-        writer: &mut Writer,
-        state: &StreamState,
-        groups: impl ExactSizeIterator<Item = impl GroupSource>,
-    ) {
-        self.put(writer, ValueType::StreamListpacks3, state, groups);
-    }
-
     /// [`StreamWriter::finish`] in the form of Redis 8.8, which loses nothing.
     pub fn finish_latest(
         self,
@@ -117,7 +96,7 @@ impl StreamWriter {
         groups: impl ExactSizeIterator<Item = impl GroupSource>,
         idempotence: &Idempotence,
     ) {
-        self.put(writer, ValueType::StreamListpacks5, state, groups);
+        self.finish(writer, ValueType::StreamListpacks5, state, groups);
         writer.put_count(idempotence.duration_s);
         writer.put_count(idempotence.max_size);
         writer.put_count(idempotence.producers.len() as u64);
@@ -133,7 +112,10 @@ impl StreamWriter {
         writer.put_count(idempotence.duplicates);
     }
 
-    fn put(
+    /// Writes the metadata and the groups in the form of `value_type`. Forms before Redis 8.8 give
+    /// released entries to a consumer called `nobody`; for that of 8.8, use
+    /// [`StreamWriter::finish_latest`].
+    pub fn finish(
         mut self,
         writer: &mut Writer,
         value_type: ValueType,

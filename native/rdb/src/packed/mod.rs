@@ -9,6 +9,9 @@ use std::ops::Deref;
 
 use crate::Error;
 
+/// The longest spelling of a 64-bit integer, with its sign.
+const MAX_INTEGER_BYTES: usize = 20;
+
 /// An element of a compact encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Element<'a> {
@@ -63,21 +66,14 @@ impl Deref for Text<'_> {
 
 /// The integer that prints as exactly these bytes.
 pub fn canonical_integer(bytes: &[u8]) -> Option<i64> {
-    let (negative, digits) = match bytes {
-        [b'-', digits @ ..] => (true, digits),
-        digits => (false, digits),
-    };
-    match digits {
-        [b'0'] if !negative => return Some(0),
-        [b'1'..=b'9', ..] if digits.len() <= 19 => {}
-        _ => return None,
+    match bytes {
+        [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]
+            if bytes.len() <= MAX_INTEGER_BYTES =>
+        {
+            str::from_utf8(bytes).ok()?.parse().ok()
+        }
+        _ => None,
     }
-    digits.iter().try_fold(0i64, |number, byte| {
-        let digit = i64::from(byte.wrapping_sub(b'0'));
-        let digit = (0..=9).contains(&digit).then_some(digit)?;
-        let number = number.checked_mul(10)?;
-        if negative { number.checked_sub(digit) } else { number.checked_add(digit) }
-    })
 }
 
 /// The elements that `step` returns, up to the end or the first error.

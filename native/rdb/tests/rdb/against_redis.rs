@@ -9,7 +9,7 @@ use crate::common::samples;
 use crate::common::value::{Stream, Value};
 use ferric_rdb::encode::{GroupContents, NodeLimits, NodeSize, StreamWriter, Writer};
 use ferric_rdb::file::{Item, Reader};
-use ferric_rdb::{Error, Id, payload};
+use ferric_rdb::{Error, Id, ValueType, payload};
 
 /// Redis's default limits.
 const LIST: NodeSize = NodeSize::Bytes(8192);
@@ -101,7 +101,7 @@ fn write_stream(stream: &Stream, writer: &mut Writer) {
         let consumers = consumers.iter().map(ids).collect();
         GroupContents { group: group.clone(), pending: all, consumers, released: Vec::new() }
     });
-    entries.finish(writer, &stream.state, groups);
+    entries.finish(writer, ValueType::StreamListpacks2, &stream.state, groups);
 }
 
 /// Whether the order of its elements follows from the value, so that there is only one payload.
@@ -207,7 +207,12 @@ fn streams_under_other_limits() {
                 fields.iter().map(|(name, value)| (&name[..], &value[..])).collect();
             nodes.entry(*id, &pairs);
         }
-        nodes.finish(&mut writer, &stream.state, std::iter::empty::<GroupContents>());
+        nodes.finish(
+            &mut writer,
+            ValueType::StreamListpacks2,
+            &stream.state,
+            std::iter::empty::<GroupContents>(),
+        );
         assert!(payload::seal(writer) == redis.dump("key"), "{bytes} {entries}");
     }
 }

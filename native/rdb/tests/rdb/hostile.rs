@@ -4,7 +4,7 @@
 use crate::common::Rng;
 use ferric_rdb::encode::{GroupContents, NodeLimits, NodeSize, StreamWriter, Writer};
 use ferric_rdb::file::{Item, Reader};
-use ferric_rdb::{Consumer, Discard, Group, Id, Pending, StreamState, payload};
+use ferric_rdb::{Consumer, Discard, Group, Id, Pending, StreamState, ValueType, payload};
 use proptest::prelude::*;
 
 /// The peak memory that `work` allocates, in bytes.
@@ -42,7 +42,7 @@ fn seeds() -> Vec<Vec<u8>> {
             consumers: vec![(consumer, vec![id(3)])],
             released: Vec::new(),
         };
-        stream.finish(writer, &state, [group].into_iter());
+        stream.finish(writer, ValueType::StreamListpacks2, &state, [group].into_iter());
     });
     let pairs = || words().zip(words().rev());
     vec![

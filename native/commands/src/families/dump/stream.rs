@@ -94,8 +94,7 @@ pub(super) fn write(
             let idempotence = stream.idempotence().map(records).unwrap_or_default();
             nodes.finish_latest(writer, &state, groups, &idempotence);
         }
-        ValueType::StreamListpacks3 => nodes.finish_with_activity(writer, &state, groups),
-        _ => nodes.finish(writer, &state, groups),
+        _ => nodes.finish(writer, form, &state, groups),
     }
     reading.into_inner().outcome
 }
