@@ -1,9 +1,9 @@
 //! Human-readable reports.
 
-use std::fmt::Write;
+use std::fmt::{Display, Write};
 
 use ferric_engine::tools::{
-    ChangedKey, CheckReport, CorruptRange, KeyLoss, SalvageReport, StatReport,
+    ChangedKey, CheckReport, CorruptRange, KeyLoss, SalvageReport, StatReport, Totals,
 };
 
 /// The maximum number of corruptions that are listed individually.
@@ -15,29 +15,19 @@ pub(crate) fn check(report: &CheckReport) -> String {
     corruptions(&mut out, report);
     report.notes.iter().for_each(|note| line(&mut out, format_args!("note: {note}")));
     let totals = &report.totals;
-    row(
-        &mut out,
-        "segments",
-        format_args!(
-            "{}, {} compacted",
-            totals.log_segments + totals.merged_segments,
-            totals.merged_segments
-        ),
-    );
-    row(&mut out, "bytes", format_args!("{}", totals.bytes));
-    row(&mut out, "frames", format_args!("{}", totals.frames));
-    row(&mut out, "records", format_args!("{}", totals.records));
-    row(&mut out, "hint blocks", format_args!("{}", totals.hints));
-    row(&mut out, "checkpoints", format_args!("{}", totals.checkpoints));
+    extent(&mut out, totals);
+    row(&mut out, "records", totals.records);
+    row(&mut out, "hint blocks", totals.hints);
+    row(&mut out, "checkpoints", totals.checkpoints);
     match report.live_keys {
-        Some(keys) => row(&mut out, "keys", format_args!("{keys}")),
-        None => row(&mut out, "keys", format_args!("not counted")),
+        Some(keys) => row(&mut out, "keys", keys),
+        None => row(&mut out, "keys", "not counted"),
     }
-    row(&mut out, "last closed", format_args!("{}", closed(report.clean_close)));
+    row(&mut out, "last closed", closed(report.clean_close));
     let found = report.corruptions.len() as u64 + report.more_corruptions;
     match found {
-        0 => line(&mut out, format_args!("intact")),
-        1 => line(&mut out, format_args!("damaged in 1 place")),
+        0 => line(&mut out, "intact"),
+        1 => line(&mut out, "damaged in 1 place"),
         _ => line(&mut out, format_args!("damaged in {found} places")),
     }
     loss(&mut out, report);
@@ -52,17 +42,14 @@ pub(crate) fn salvage(report: &SalvageReport) -> String {
     for (space, keys) in report.keys.iter().enumerate().filter(|(_, keys)| **keys > 0) {
         row(&mut out, &format!("database {space}"), format_args!("{keys} keys"));
     }
-    row(&mut out, "keys", format_args!("{}", report.keys.iter().sum::<u64>()));
-    row(&mut out, "bytes", format_args!("{}", report.bytes));
-    row(&mut out, "passes", format_args!("{}", report.passes));
+    row(&mut out, "keys", report.keys.iter().sum::<u64>());
+    row(&mut out, "bytes", report.bytes);
+    row(&mut out, "passes", report.passes);
     if report.unreadable > 0 {
         row(&mut out, "unreadable", format_args!("{} more records", report.unreadable));
     }
     if report.spaces_lost {
-        line(
-            &mut out,
-            format_args!("the newest database table may be lost: database numbers may be wrong"),
-        );
+        line(&mut out, "the newest database table may be lost: database numbers may be wrong");
     }
     loss(&mut out, &report.found);
     for ChangedKey { space, key, loss } in &report.changed {
@@ -83,10 +70,10 @@ pub(crate) fn salvage(report: &SalvageReport) -> String {
     if report.unnamed > 0 {
         let places = report.unnamed;
         line(&mut out, format_args!("the keys of {places} lost ranges cannot be named"));
-        line(&mut out, format_args!("keys that are not listed may be missing, shortened or older"));
+        line(&mut out, "keys that are not listed may be missing, shortened or older");
     }
     if report.is_complete() {
-        line(&mut out, format_args!("nothing was lost"));
+        line(&mut out, "nothing was lost");
     }
     out
 }
@@ -97,28 +84,18 @@ pub(crate) fn stat(report: &StatReport) -> String {
     report.notes.iter().for_each(|note| line(&mut out, format_args!("note: {note}")));
     let totals = &report.totals;
     row(&mut out, "identity", format_args!("{:016x}", report.log_id));
-    row(&mut out, "segment size", format_args!("{}", report.segment_size));
-    row(
-        &mut out,
-        "segments",
-        format_args!(
-            "{}, {} compacted",
-            totals.log_segments + totals.merged_segments,
-            totals.merged_segments
-        ),
-    );
-    row(&mut out, "bytes", format_args!("{}", totals.bytes));
-    row(&mut out, "frames", format_args!("{}", totals.frames));
+    row(&mut out, "segment size", report.segment_size);
+    extent(&mut out, totals);
     row(&mut out, "records", format_args!("{}, {} deletions", totals.records, report.tombstones));
     if report.deltas + report.bases > 0 {
         let (deltas, bases, parts) = (report.deltas, report.bases, report.base_parts);
         let of = format_args!("{deltas} deltas, {bases} large values in {parts} parts");
         row(&mut out, "of these", of);
     }
-    row(&mut out, "record bytes", format_args!("{}", report.record_bytes));
+    row(&mut out, "record bytes", report.record_bytes);
     row(&mut out, "sequences", format_args!("{} to {}", report.sequences.0, report.sequences.1));
     match report.checkpoint {
-        0 => row(&mut out, "checkpoint", format_args!("none")),
+        0 => row(&mut out, "checkpoint", "none"),
         id => row(&mut out, "checkpoint", format_args!("{id}, log from {:#x}", report.replay_from)),
     }
     if let (Some(keys), Some(live)) = (report.keys, report.live_bytes) {
@@ -126,12 +103,19 @@ pub(crate) fn stat(report: &StatReport) -> String {
     }
     row(&mut out, "log ends at", format_args!("{:#x}", report.log_end));
     row(&mut out, "to replay", format_args!("{} bytes", report.replay_bytes));
-    row(&mut out, "incarnation", format_args!("{}", report.term));
-    row(&mut out, "last closed", format_args!("{}", closed(report.clean_close)));
+    row(&mut out, "incarnation", report.term);
+    row(&mut out, "last closed", closed(report.clean_close));
     for (class, count) in report.sizes.iter().enumerate().filter(|(_, count)| **count > 0) {
         row(&mut out, &format!("below {}", size_class(class)), format_args!("{count} records"));
     }
     out
+}
+
+fn extent(out: &mut String, totals: &Totals) {
+    let merged = totals.merged_segments;
+    row(out, "segments", format_args!("{}, {merged} compacted", totals.log_segments + merged));
+    row(out, "bytes", totals.bytes);
+    row(out, "frames", totals.frames);
 }
 
 fn size_class(class: usize) -> String {
@@ -179,11 +163,11 @@ fn loss(out: &mut String, report: &CheckReport) {
     }
 }
 
-fn row(out: &mut String, name: &str, value: std::fmt::Arguments<'_>) {
+fn row(out: &mut String, name: &str, value: impl Display) {
     line(out, format_args!("{name:<16}{value}"));
 }
 
-fn line(out: &mut String, text: std::fmt::Arguments<'_>) {
+fn line(out: &mut String, text: impl Display) {
     // Writing to a string does not fail.
     let _ = writeln!(out, "{text}");
 }
