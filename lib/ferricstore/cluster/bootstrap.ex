@@ -5,6 +5,7 @@ defmodule FerricStore.Cluster.Bootstrap do
 
   alias FerricStore.Cluster
   alias FerricStore.Cluster.{Membership, Peers}
+  alias FerricStore.Error.Table
 
   @doc "See `FerricStore.Cluster.bootstrap/1`."
   @spec run(keyword()) :: Cluster.outcome()
@@ -35,7 +36,8 @@ defmodule FerricStore.Cluster.Bootstrap do
       %{cluster: nil, problem: problem} ->
         # The node's own status tells of any that has not been reached.
         Peers.call_all([:self | peers], {:groups, :bootstrap})
-        {:not_yet, if(problem =~ "BOOTSTRAP", do: "forming a new cluster", else: problem)}
+        was_forbidden? = Table.name(problem) == :bootstrap_off
+        {:not_yet, if(was_forbidden?, do: "forming a new cluster", else: problem)}
 
       %{leader: nil} ->
         {:not_yet, "waiting for a leader"}

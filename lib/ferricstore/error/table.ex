@@ -1,7 +1,8 @@
 defmodule FerricStore.Error.Table do
   @moduledoc false
-  # The engine's table of our own errors (native/server/src/base/errors.rs). Code here makes and
-  # recognises them by name, and never by their wording.
+  # The engine's table of our own errors (native/server/src/base/errors.rs), to which
+  # native/nif/src/errors.rs adds the cluster's. Code here makes and recognises them by name, and
+  # never by their wording.
 
   alias FerricStore.Native
 

@@ -6,6 +6,7 @@ defmodule FerricStore.Store.DataDirectory do
   down then, and a server would begin with an empty store beside it.
   """
 
+  alias FerricStore.Error.Table
   alias FerricStore.{Platform, Store}
 
   # What belongs to a server, or to the file system.
@@ -51,9 +52,10 @@ defmodule FerricStore.Store.DataDirectory do
   def with_remedy(message, directory) do
     elsewhere = "set FERRICSTORE_DATA_DIR to a writable directory"
 
+    # The numbers are the operating system's codes EACCES and EROFS, as Rust prints them.
     cond do
       # Binding a privileged port fails with the same error, and has another remedy.
-      message =~ "(os error 13)" and not String.starts_with?(message, "listening on") ->
+      message =~ "(os error 13)" and Table.name(message) != :listen_failed ->
         "#{message}; #{elsewhere}, or run as root: #{chown(directory)} " <>
           "(for a container, on the host's directory that is mounted there)"
 

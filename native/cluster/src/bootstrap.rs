@@ -6,6 +6,7 @@
 
 use ferric_engine::replica::Identity;
 
+use crate::BOOTSTRAP_OFF;
 use crate::configuration::{Configuration, VERSION};
 use crate::hello::Hello;
 
@@ -73,8 +74,8 @@ pub(crate) fn next_step(own: &Hello, others: &[&Hello]) -> Step {
         }
     } else if let Some(Hello { name, .. }) = all.iter().find(|node| node.refuses_bootstrap) {
         return Step::Wait(format!(
-            "no listed node has data, and FERRICSTORE_CLUSTER_BOOTSTRAP is off on {name}; mount or \
-             restore the data, or run `cluster bootstrap` to start without any"
+            "{BOOTSTRAP_OFF}{name}; mount or restore the data, or run `cluster bootstrap` to start \
+             without any"
         ));
     }
     match seed.or(all.first()) {

@@ -135,5 +135,12 @@ pub enum StartError {
     },
 }
 
+/// Begins the error of a node that cannot listen for its peers. The address and the cause follow.
+pub const LISTEN_FAILED: &str = "listening on ";
+
+/// Begins the problem of a node that waits for [`Command::Bootstrap`]. A node's name follows.
+pub const BOOTSTRAP_OFF: &str =
+    "no listed node has data, and FERRICSTORE_CLUSTER_BOOTSTRAP is off on ";
+
 /// Why a node has given up the writes that waited for its log.
 pub const DEPOSED: &str = "this node is no longer the leader";

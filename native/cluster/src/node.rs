@@ -25,7 +25,9 @@ use crate::platform::now_ms;
 use crate::replicas::{Replica, ReplicaWatcher};
 use crate::shared::{Input, Shared};
 use crate::status::{NodeRole, Status};
-use crate::{Host, Settings, StartError, links, listener, request, snapshot_transfer};
+use crate::{
+    Host, LISTEN_FAILED, Settings, StartError, links, listener, request, snapshot_transfer,
+};
 
 /// How long a caller waits for the node's thread.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,10 +67,9 @@ impl Node {
         // Bind before touching any file, because the node may be running already. An IPv6 wildcard
         // also accepts IPv4 connections, unless those have a socket of their own.
         let only_v6 = settings.listen.iter().any(|address| !address.starts_with('['));
-        let sockets = settings
-            .listen
-            .iter()
-            .map(|address| bind(address, only_v6).map_err(io(&format!("listening on {address}"))));
+        let sockets = settings.listen.iter().map(|address| {
+            bind(address, only_v6).map_err(io(&format!("{LISTEN_FAILED}{address}")))
+        });
         let sockets = sockets.collect::<Result<Vec<_>, _>>()?;
         let (sender, inputs) = channel();
         let shared = Arc::new(Shared::new(sender, &settings, host));

@@ -1,6 +1,7 @@
 defmodule FerricStore.Store.DataDirectoryTest do
   use ExUnit.Case, async: true
   import FerricStore.Test.Stores
+  alias FerricStore.Error.Table
   alias FerricStore.Store.DataDirectory
 
   defp directory(names) do
@@ -28,7 +29,7 @@ defmodule FerricStore.Store.DataDirectoryTest do
   end
 
   test "errors that chown does not cure do not suggest it" do
-    port = "listening on 0.0.0.0:81: Permission denied (os error 13)"
+    {:error, port} = Table.error(:listen_failed, "0.0.0.0:81: Permission denied (os error 13)")
     assert DataDirectory.with_remedy(port, "/data") == port
 
     read_only = DataDirectory.with_remedy("Read-only file system (os error 30)", "/data")
