@@ -10,6 +10,7 @@ use ferric_engine::verify_backup_files;
 use sha2::{Digest, Sha256};
 
 use crate::ownership::MANIFEST;
+use crate::snapshot::file_name;
 
 const LOG_PREFIX: &str = "segment-";
 const MERGED_PREFIX: &str = "merged-";
@@ -66,13 +67,13 @@ impl Seed {
         // Only the last segment of the log is ever written to.
         files.sort_unstable();
         let mut digest = Sha256::new_with_prefix(identity.to_bytes());
-        let segments = files.iter().map(|path| name(path));
+        let segments = files.iter().map(|path| file_name(path));
         for name in
             segments.filter(|it| it.starts_with(LOG_PREFIX) || it.starts_with(MERGED_PREFIX))
         {
             digest.update(name);
         }
-        if let Some(last) = files.iter().rfind(|path| name(path).starts_with(LOG_PREFIX)) {
+        if let Some(last) = files.iter().rfind(|path| file_name(path).starts_with(LOG_PREFIX)) {
             read(io, last, |chunk| digest.update(chunk))?;
         }
         let fingerprint = digest.finalize().first_chunk().copied().map_or(0, u64::from_le_bytes);
@@ -102,7 +103,7 @@ impl Seed {
     pub(crate) fn can_move_into(&self, io: &dyn Io, store: &Path) -> bool {
         io.list(store).unwrap_or_default().iter().all(|path| {
             let mut manifest = Vec::new();
-            name(path) == MANIFEST
+            file_name(path) == MANIFEST
                 && read(io, path, |chunk| manifest.extend_from_slice(chunk)).is_ok()
                 && Identity::from_bytes(&manifest).is_ok_and(|it| it == self.identity)
         })
@@ -113,8 +114,8 @@ impl Seed {
 pub(crate) fn move_into(io: &dyn Io, dir: &Path, store: &str) -> Result<()> {
     let (files, target) = (io.list(dir)?, dir.join(store));
     let prefixes = || OTHER_PREFIXES.iter().chain(&[LOG_PREFIX, MERGED_PREFIX]);
-    let manifest = files.iter().filter(|path| name(path) == MANIFEST);
-    let others = files.iter().filter(|path| prefixes().any(|it| name(path).starts_with(it)));
+    let manifest = files.iter().filter(|path| file_name(path) == MANIFEST);
+    let others = files.iter().filter(|path| prefixes().any(|it| file_name(path).starts_with(it)));
     // The manifest moves first, so that a single server never opens the remaining files.
     for group in [manifest.collect::<Vec<&PathBuf>>(), others.collect()] {
         if !group.is_empty() {
@@ -123,7 +124,7 @@ pub(crate) fn move_into(io: &dyn Io, dir: &Path, store: &str) -> Result<()> {
             let mut linked = Vec::new();
             for path in group {
                 // Not every file system renames between directories atomically, or has links.
-                let to = target.join(name(path));
+                let to = target.join(file_name(path));
                 match io.hard_link(path, &to) {
                     Err(error) if error.kind() != ErrorKind::AlreadyExists => {
                         io.rename(path, &to)?
@@ -137,10 +138,6 @@ pub(crate) fn move_into(io: &dyn Io, dir: &Path, store: &str) -> Result<()> {
         }
     }
     Ok(())
-}
-
-fn name(path: &Path) -> &str {
-    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
 
 fn read(io: &dyn Io, path: &Path, mut take: impl FnMut(&[u8])) -> Result<()> {

@@ -285,6 +285,6 @@ fn remove_dir(io: &dyn Io, dir: &Path) -> std::io::Result<()> {
     io.remove_dir(dir)
 }
 
-fn file_name(path: &Path) -> &str {
+pub(crate) fn file_name(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
