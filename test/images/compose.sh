@@ -123,6 +123,7 @@ check_sharded() {
   local -x FERRICSTORE_PASSWORD=secret REDISCLI_AUTH=secret FERRICSTORE_COOKIE=another-secret
   copy_files . "$IMAGE"
   quietly podman_compose deploy/sharded up -d
+  wait_until "node1 answers" podman exec "$(container_of node1)" ferricstore rpc :ok
   quietly podman exec "$(container_of node1)" ferricstore cluster bootstrap
   await_cluster node1 node2 node3
   expect '^OK$' redis MSET a 1 b 2
