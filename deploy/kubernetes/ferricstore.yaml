@@ -10,14 +10,12 @@ metadata:
 spec:
   podSelector:
     matchLabels:
-      app.kubernetes.io/name: ferricstore
-      app.kubernetes.io/instance: "ferricstore"
+      ferricstore/store: "ferricstore"
   ingress:
     - from:
         - podSelector:
             matchLabels:
-              app.kubernetes.io/name: ferricstore
-              app.kubernetes.io/instance: "ferricstore"
+              ferricstore/store: "ferricstore"
     - ports:
         - port: 6380
         - port: 6379
@@ -30,7 +28,10 @@ metadata:
     app.kubernetes.io/name: ferricstore
     app.kubernetes.io/instance: "ferricstore"
 spec:
-  maxUnavailable: 1
+  # Not maxUnavailable, which would follow a StatefulSet that was scaled by mistake.
+  minAvailable: 2
+  # A group that awaits its split, or has no majority, would otherwise block every drain.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
       app.kubernetes.io/name: ferricstore
@@ -47,8 +48,7 @@ metadata:
 spec:
   type: ClusterIP
   selector:
-    app.kubernetes.io/name: ferricstore
-    app.kubernetes.io/instance: "ferricstore"
+    ferricstore/store: "ferricstore"
   ports:
     - { name: redis, port: 6379 }
 ---
@@ -64,8 +64,7 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    app.kubernetes.io/name: ferricstore
-    app.kubernetes.io/instance: "ferricstore"
+    ferricstore/store: "ferricstore"
   ports:
     - { name: health, port: 6380 }
     - { name: cluster, port: 6381 }

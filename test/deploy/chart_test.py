@@ -190,6 +190,31 @@ class Groups(unittest.TestCase):
         for labels in selectors + [it["selector"] for it in self.of_kind("Service")]:
             self.assertEqual(self.selected_by(labels), list(self.groups))
 
+    def test_a_revision_with_one_group_selects_later_groups_too(self):
+        def shared(objects):
+            return [it for it in objects if it["kind"] in {"Service", "NetworkPolicy"}]
+
+        self.assertEqual(shared(render()), shared(self.objects))
+
+    def test_helm_and_argo_cd_keep_exactly_what_a_revision_with_one_group_lacks(self):
+        first = [(it["kind"], it["metadata"]["name"]) for it in render()]
+        for item in self.objects:
+            name = item["kind"], item["metadata"]["name"]
+            annotations = item["metadata"].get("annotations", {})
+            is_kept = annotations.get("helm.sh/resource-policy") == "keep"
+            is_not_pruned = "Prune=false" in annotations.get("argocd.argoproj.io/sync-options", "")
+            self.assertEqual([is_kept, is_not_pruned], [name not in first] * 2, name)
+
+    def test_the_admission_policy_is_left_out_only_on_request(self):
+        def has_policy(values, *options):
+            objects = render(f"{{groups: 2, protectGroups: {values}}}", *options)
+            return any(it["kind"] == "ValidatingAdmissionPolicy" for it in objects)
+
+        self.assertTrue(has_policy("null"))
+        self.assertFalse(has_policy("false", "--kube-version", "1.29.0"))
+        with self.assertRaisesRegex(ValueError, "protectGroups needs Kubernetes 1.30"):
+            has_policy("true", "--kube-version", "1.29.0")
+
     def test_a_later_group_lists_the_first_and_itself(self):
         listed = settings([self.groups["shop-g3"]])["CLUSTER_NODES"].split()
         pods = [f"{group}-{number}" for group in ["shop", "shop-g3"] for number in range(3)]

@@ -1,8 +1,11 @@
 # 1, 3 or 5. It cannot be changed later, because the chart does not add or remove members.
 replicas: 3
 # The number of groups, each with `replicas` pods. The pods of a further group are not ready until
-# `cluster split` gives them slots; see deploy/README.md. It can be raised, but not lowered.
+# `cluster split` gives them slots; see docs/operations/kubernetes.md. It cannot be lowered.
 groups: 1
+# With several groups, an admission policy refuses to delete the later ones, for example by
+# `kubectl apply --prune`. Creating it needs Kubernetes 1.30 and cluster-wide rights.
+protectGroups: true
 
 # The name of the objects. By default the release's, followed by the chart's name or alias if the
 # chart is a dependency. It cannot be changed later: the volumes and the nodes are named after it.
@@ -146,7 +149,7 @@ podSecurityContext:
 updateStrategy:
   type: RollingUpdate
 
-# RuntimeDefault refuses io_uring. With deploy/seccomp.json as /var/lib/kubelet/seccomp/ferricstore.json on each machine:
+# RuntimeDefault usually refuses io_uring. With deploy/seccomp.json as /var/lib/kubelet/seccomp/ferricstore.json on each machine:
 # { type: Localhost, localhostProfile: ferricstore.json }
 seccompProfile:
   type: RuntimeDefault

@@ -31,9 +31,23 @@ app.kubernetes.io/instance: {{ include "ferricstore.name" . | quote }}
 ferricstore/store: {{ include "ferricstore.name" . | quote }}
 {{- end }}
 
-{{/* Pods of earlier versions of the chart lack that label, and have only one group. */}}
+{{/* Not empty while there are pods of release 0.1.0, which lack that label. */}}
+{{- define "ferricstore.unlabelledPods" -}}
+{{- range until (int .Values.replicas) }}
+{{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" (include "ferricstore.name" $) .) }}
+{{- if and $pod (not (dig "metadata" "labels" "ferricstore/store" "" $pod)) }}{{ . }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* Also with one group it selects all, because a rollback to this revision keeps later groups. */}}
 {{- define "ferricstore.selector" -}}
-{{- include (eq (int (include "ferricstore.groups" .)) 1 | ternary "ferricstore.labels" "ferricstore.storeLabel") . }}
+{{- include (empty (include "ferricstore.unlabelledPods" .) | ternary "ferricstore.storeLabel" "ferricstore.labels") . }}
+{{- end }}
+
+{{/* For what later groups need. Helm and Argo CD then leave it when the manifest no longer has it. */}}
+{{- define "ferricstore.keep" -}}
+helm.sh/resource-policy: keep
+argocd.argoproj.io/sync-options: Prune=false,Delete=false
 {{- end }}
 
 {{/* The name of a group's objects, given the root context and its index from 0. */}}
@@ -64,17 +78,14 @@ app.kubernetes.io/instance: {{ include "ferricstore.groupName" . | quote }}
 {{- $next := printf "%s-g%d" $name (add1 $groups) }}
 {{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $next }}
 {{- if eq $name (dig "spec" "template" "metadata" "labels" "ferricstore/store" "" $found) }}
-{{- fail (printf "groups cannot be lowered: delete the StatefulSet %s first if it has no slots" $next) }}
+{{- fail (printf "groups cannot be lowered, and the StatefulSet %s exists: count it in groups, or remove it as docs/operations/kubernetes.md says if it has no slots" $next) }}
 {{- end }}
 {{- if gt $groups 1 }}
 {{- if eq (int .Values.replicas) 1 }}
 {{- fail "several groups need 3 or 5 replicas, because a single server is not a cluster" }}
 {{- end }}
-{{- range until (int .Values.replicas) }}
-{{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .) }}
-{{- if and $pod (not (dig "metadata" "labels" "ferricstore/store" "" $pod)) }}
+{{- if include "ferricstore.unlabelledPods" . }}
 {{- fail "upgrade with groups: 1 first, and raise it when all pods have been replaced" }}
-{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -8,8 +8,15 @@ kind: PodDisruptionBudget
 metadata:
   name: {{ include "ferricstore.groupName" (list $ $index) | quote }}
   labels: {{- include "ferricstore.groupLabels" (list $ $index) | nindent 4 }}
+    {{- if $index }}
+    {{- include "ferricstore.storeLabel" $ | nindent 4 }}
+  annotations: {{- include "ferricstore.keep" $ | nindent 4 }}
+    {{- end }}
 spec:
-  maxUnavailable: 1
+  # Not maxUnavailable, which would follow a StatefulSet that was scaled by mistake.
+  minAvailable: {{ sub (int $.Values.replicas) 1 }}
+  # A group that awaits its split, or has no majority, would otherwise block every drain.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {{- include "ferricstore.groupLabels" (list $ $index) | nindent 6 }}
 {{- end }}

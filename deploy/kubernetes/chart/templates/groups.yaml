@@ -5,6 +5,8 @@ kind: ConfigMap
 metadata:
   name: {{ include "ferricstore.name" . }}-groups
   labels: {{- include "ferricstore.labels" . | nindent 4 }}
+    {{- include "ferricstore.storeLabel" . | nindent 4 }}
+  annotations: {{- include "ferricstore.keep" . | nindent 4 }}
 data:
   bootstrap: "off"
 {{- end }}

@@ -18,6 +18,16 @@
 {{- fail (printf "the StatefulSet %s exists: set fullnameOverride to %s to keep its data, or to %s for a new store" .Release.Name .Release.Name $name) }}
 {{- end }}
 {{- end }}
+{{- /* As a dependency, the chart cannot tell a new name from a further store. */}}
+{{- if and .Release.IsUpgrade (not $current) (not (contains "/charts/" .Template.BasePath)) }}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+{{- $owner := dig "metadata" "annotations" "meta.helm.sh/release-name" "" . }}
+{{- $store := dig "spec" "template" "metadata" "labels" "ferricstore/store" .metadata.name . }}
+{{- if and (eq $owner $.Release.Name) (ne $store $name) }}
+{{- fail (printf "a new name would replace the store with an empty one: set fullnameOverride to %s" $store) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- $founded := $current | dig "metadata" "annotations" "ferricstore/nodes" $replicas }}
 {{- if ne (int $founded) $replicas }}
 {{- fail (printf "replicas must stay %v: the chart cannot add or remove nodes" $founded) }}
@@ -35,8 +45,10 @@ kind: StatefulSet
 metadata:
   name: {{ quote $group }}
   labels: {{- $labels | nindent 4 }}
+    {{- if $index }}{{ include "ferricstore.storeLabel" . | nindent 4 }}{{ end }}
   annotations:
     ferricstore/nodes: {{ quote $replicas }}
+    {{- if $index }}{{ include "ferricstore.keep" . | nindent 4 }}{{ end }}
 spec:
   replicas: {{ $replicas }}
   serviceName: {{ $name }}-nodes
