@@ -25,3 +25,13 @@ install_podman() {
   scripts/lib/setup podman runc netavark aardvark-dns iptables curl python3
   configure_podman
 }
+
+# stage_release <folder> <release>: fills the folder with what the Dockerfile's stage `build` makes.
+stage_release() {
+  [ -x "$2/bin/ferricstore" ] || fail "$2 is not a release: it has no bin/ferricstore"
+  mkdir -p "$1/opt/ferricstore"
+  cp -a "$2/." "$1/opt/ferricstore"
+  chmod -R a+rX "$1"
+  install -D -m 644 {,"$1"}/etc/ssl/certs/ca-certificates.crt
+  install -D -m 644 {,"$1"}/usr/share/doc/ca-certificates/copyright
+}

@@ -13,12 +13,7 @@ unset "${!FERRICSTORE_@}" REDISCLI_AUTH
 build_image() {
   local options=() stage="$SCRATCH/stage"
   if [ -n "${3:-}" ]; then
-    [ -x "$3/bin/ferricstore" ] || fail "$3 is not a release: it has no bin/ferricstore"
-    mkdir -p "$stage/opt/ferricstore"
-    cp -a "$3/." "$stage/opt/ferricstore"
-    chmod -R a+rX "$stage"
-    install -D -m 644 {,"$stage"}/etc/ssl/certs/ca-certificates.crt
-    install -D -m 644 {,"$stage"}/usr/share/doc/ca-certificates/copyright
+    stage_release "$stage" "$3"
     options=(--quiet --layers --build-context "build=$stage")
   fi
   # Only Docker's format has a health check.

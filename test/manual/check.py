@@ -16,6 +16,7 @@ from pages import Page
 PAGES = ("getting-started/*.md", "operations/*.md", "guides/embedding.md", "guides/search.md")
 UNCHECKED_PAGES = {
     "deployment": "it needs Docker, Kubernetes and systemd; see the steps images and package",
+    "kubernetes": "the step kubernetes runs it",
 }
 SCENARIOS = (
     getting_started.quickstart,

@@ -32,8 +32,8 @@ def encode(words):
 class Client:
     """Returns bulk strings as Latin-1 text or, if `is_binary` is set, as bytes."""
 
-    def __init__(self, port, password=None, is_binary=False):
-        self.socket = socket.create_connection((HOST, port), timeout=TIMEOUT_S)
+    def __init__(self, port, password=None, is_binary=False, host=HOST, timeout_s=TIMEOUT_S):
+        self.socket = socket.create_connection((host, port), timeout=timeout_s)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.input, self.is_binary = self.socket.makefile("rb", 1 << 20), is_binary
         if password:
