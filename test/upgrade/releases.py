@@ -1,0 +1,60 @@
+"""The earlier releases, which must be those in the manual's table."""
+
+import functools
+import re
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+MANUAL = ROOT / "docs/operations/upgrading.md"
+TABLE_ROW = re.compile(r"^\| (\d\S+)(?: \((\w+)\))? \| (\d+) \| (\d*)", re.MULTILINE)
+
+
+@dataclass(frozen=True)
+class Release:
+    # The commit of an earlier release, or the version of this one.
+    name: str
+    program: str
+    disk_format: int
+    # 0 for a release without clusters.
+    cluster_version: int
+
+    @property
+    def has_object_storage(self) -> bool:
+        return self.disk_format >= 5
+
+
+# The names that scripts/lib/releases has for them.
+BUILD_NAMES = {
+    "34875108": "previous",
+    "8adf7f8a": "unsharded",
+    "1eb4713": "single-server",
+    "47817f1": "first",
+}
+
+
+@functools.cache
+def promised_versions() -> dict[str, tuple[int, int]]:
+    """The disk format and cluster version of each release in the manual, this one first."""
+    versions = {
+        commit or version: (int(disk_format), int(cluster_version or 0))
+        for version, commit, disk_format, cluster_version in TABLE_ROW.findall(MANUAL.read_text())
+    }
+    assert list(versions)[1:] == list(BUILD_NAMES), f"the manual lists {list(versions)}"
+    return versions
+
+
+def current(program: str) -> Release:
+    name, versions = next(iter(promised_versions().items()))
+    return Release(name, program, *versions)
+
+
+def earlier(commit: str) -> Release:
+    """Builds the release if necessary. Exits with 77 in a clone without its history."""
+    command = [ROOT / "scripts/lib/releases", BUILD_NAMES[commit]]
+    built = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
+    if built.returncode != 0:
+        sys.exit(built.returncode)
+    return Release(commit, f"{built.stdout.strip()}/bin/ferricstore", *promised_versions()[commit])
