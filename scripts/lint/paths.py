@@ -31,6 +31,7 @@ FOREIGN = {
     "test/adapters/test/current/test_helper.exs": "test/",
     "test/adapters/test/nebulex_2/test_helper.exs": "test/",
     "test/ferricstore/cargo_compiler_test.exs": "native/",
+    "test/ferricstore/notices_test.exs": "native/",
     "test/preload/check.py": "dashboard/",
 }
 
