@@ -40,6 +40,11 @@ def install(values: str, release: str = NAME, chart: str | Path = CHART) -> None
     run(f"helm install {release} {chart} --set {IMAGE} --set {values}")
 
 
+def uninstall() -> None:
+    run(f"helm uninstall {NAME}")
+    wait_for("the first group's pods are gone", lambda: not pods(NAME))
+
+
 def identities(group: str | None = None) -> dict[str, str]:
     return {pod.name: pod.uid for pod in pods(group)}
 
@@ -47,6 +52,10 @@ def identities(group: str | None = None) -> dict[str, str]:
 def volume_of(pod: Pod) -> str:
     name: str = get(f"pvc data-{pod.name}")["spec"]["volumeName"]
     return name
+
+
+def is_pending(name: str) -> bool:
+    return not Pod(get(f"pod {name}")).machine
 
 
 def lead(pod: Pod, group: str) -> None:
@@ -77,7 +86,7 @@ def single(_stage: Stage) -> None:
         follow("Drain a machine", {"MACHINE": pod.machine})
         await_ready(1)
         writer.check()
-        run(f"helm uninstall {NAME}")
+        uninstall()
         install("replicas=1")
         writer.find_service()
         await_ready(1)
@@ -131,7 +140,7 @@ def lost_volume(stage: Stage) -> None:
     with checked_writes() as writer:
         victim = leader()
         volume = volume_of(victim)
-        run(f"find {stage.cluster.folder}/volumes/{volume} -mindepth 1 -delete")
+        run(f"find {stage.cluster.folder}/volumes/{volume} -ignore_readdir_race -type f -delete")
         follow("A volume is lost", {f"{NAME}-1": victim.name})
         await_ready()
         assert volume_of(victim) != volume
@@ -150,7 +159,7 @@ def upgrade(stage: Stage) -> None:
         add_group()
         expect_refusal(f"helm rollback {NAME} 1", "would cut off")
         check_second_group(writer)
-        run(f"helm rollback {NAME} 3")
+        run(f"{UPGRADE} --set groups=2,image.tag=TAG")
         follow("Upgrade", only=slice(1, None))
         await_ready(6)
 
@@ -203,13 +212,13 @@ def groups(_stage: Stage) -> None:
         run(f"helm rollback {NAME} 1")
         check_second_group(writer)
         expect_refusal(UPGRADE, "groups cannot be lowered")
-        run(f"helm rollback {NAME} 2")
+        follow("Add a group")
         expect_refusal(f"{UPGRADE} --set groups=1", "groups cannot be lowered")
         expect_refusal(f"kubectl delete statefulset {SECOND}", "may own slots")
         follow("Enlarge the volumes")
         assert identities(NAME) == first_pods, "the first group was restarted"
         writer.check()
-        run(f"helm uninstall {NAME}")
+        uninstall()
         expect_refusal(f"helm install {NAME} {CHART}", "groups cannot be lowered")
         install("groups=2,storage.size=40Gi")
         writer.find_service()
@@ -239,6 +248,7 @@ def unsplit_group(stage: Stage) -> None:
         follow("Drain a machine", {"MACHINE": pods(SECOND)[0].machine})
         await_ready(group=NAME)
         writer.check()
+        assert SECOND not in run(f"kubectl exec {NAME}-0 -- {NAME} cluster status")
         follow("Remove a group that has no slots")
         wait_for("the group is gone", lambda: not pods(SECOND))
 
@@ -290,6 +300,7 @@ def dead_machine(stage: Stage) -> None:
         follow("A machine has died", replacements)
         await_ready(group="movable")
         assert volume_of(moved) == volume
+        wait_for("a new pod is pending", lambda: is_pending(victim.name))
         follow("If its volume is local", replacements)
         await_ready(6)
         check_every_copy(writer)

@@ -55,8 +55,8 @@ spec:
         request.operation != 'UPDATE' || request.namespace != '{{ .Release.Namespace }}' ||
         !variables.selectsAllGroups[0] || variables.selectsAllGroups[1]
       message: >-
-        this selector would cut off the later groups of FerricStore. Go back to a revision with all
-        groups, and change only image.tag
+        this selector would cut off the later groups of FerricStore. Upgrade with the current chart,
+        the real number of groups, and the image.tag that you want
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
