@@ -77,7 +77,8 @@ def server(upgrade: Upgrade) -> None:
         return
 
     # The manual's rollback from the backup.
-    node.run("restore", bucket, upgrade.directory / "refused", release=old, status=1)
+    refusal = node.run("restore", bucket, upgrade.directory / "refused", release=old, status=2)
+    assert "newer version" in refusal or "format version" in refusal, refusal
     node.replace_data(backup)
     node.configure(archive=upgrade.directory / "second-bucket")
     earlier = Sample(rounds=1).extend(node.launch_as(old))
