@@ -142,10 +142,21 @@ impl Inspector {
             let walked = self.segment(layout, segment, next, &mut chain, (meter, done));
             if !segment.merged && next.is_none() {
                 self.report.clean_close = walked.closed && !walked.torn;
+                self.verify_length(layout, segment);
             }
             self.runs.push(walked.runs);
             done += segment.file_len;
             meter.reach(done);
+        }
+    }
+
+    /// Reports a last segment that ends before the checkpoint does. A store of an earlier release
+    /// has no extent that would show this.
+    fn verify_length(&mut self, layout: &Layout, last: &SegmentFile) {
+        let is_short = last.start(layout.shift) + last.file_len < self.log_end;
+        if is_short && last.remote().is_none() && self.report.is_intact() {
+            let what = "the file ends before the end of the checkpoint";
+            self.report.damage(&last.path, (last.file_len, 0), what, Impact::Records);
         }
     }
 

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use ferric_engine::io::sim::SimIo;
 use ferric_engine::io::{Io, OpenMode};
+use ferric_engine::tools::{Settings, check};
 use ferric_engine::{Engine, Meta, Order};
 
 use crate::common::chains::Lists;
+use crate::common::disk::{bytes, frames, replace};
 use crate::common::watch::with_lists;
 use crate::common::{NOW, get, key, put, quiet, simulated, wait};
 
@@ -68,6 +70,23 @@ fn a_version_1_checkpoint_with_expiries_falls_back_to_the_records() {
         drop(access);
         engine.close().expect("closed");
     }
+}
+
+#[test]
+fn a_log_that_ends_before_its_version_1_checkpoint_is_refused() {
+    let _simulation = simulated();
+    let io = unpack(CHECKPOINT_1);
+    let is_intact = || {
+        let report = check(Path::new("/store"), &mut Settings::new(Arc::clone(&io) as _));
+        report.expect("a store").is_intact()
+    };
+    assert!(is_intact());
+    let first = frames(&io).into_iter().next().expect("a frame");
+    replace(&io, &first.file, &bytes(&io, &first.file)[..first.offset]);
+
+    assert!(!is_intact());
+    let refusal = Engine::open(quiet(Arc::clone(&io) as _)).map(drop).expect_err("refused");
+    assert!(refusal.to_string().contains("before the end of the checkpoint"), "{refusal}");
 }
 
 #[test]

@@ -19,10 +19,20 @@ pub(crate) struct Loaded {
     pub state: State,
 }
 
+/// Why a checkpoint cannot be used.
+pub(crate) struct Unusable {
+    pub reason: String,
+    /// The address that the log must reach all the same, or 0 if the checkpoint proves nothing.
+    pub log_end: u64,
+}
+
+impl From<String> for Unusable {
+    fn from(reason: String) -> Unusable {
+        Unusable { reason, log_end: 0 }
+    }
+}
+
 /// Loads checkpoint `id`.
-///
-/// # Errors
-/// Says why it cannot be used.
 pub(crate) fn load(
     files: &Files,
     inventory: &Inventory,
@@ -30,26 +40,15 @@ pub(crate) fn load(
     manifest: &Manifest,
     deferred_free: &DeferredFree,
     id: u64,
-) -> Result<Loaded, String> {
+) -> Result<Loaded, Unusable> {
     let path = files.checkpoint_path(id);
     let file = files.open(&path, OpenMode::Read).map_err(|error| error.to_string())?;
     let footer = read_footer(&file)?;
+    verify_applies(&footer, inventory, manifest, id)?;
     let of = &footer.of;
-    if (of.log_id, of.id, of.hash_seed) != (manifest.log_id, id, manifest.hash_seed) {
-        return Err("it does not belong to this store".into());
-    }
+    let unusable = |reason| Unusable { reason, log_end: of.end };
     if footer.sections.len() != usize::from(options.shards) {
-        return Err(format!("it was taken with {} shards", footer.sections.len()));
-    }
-    if of.mark.number == 0 || of.mark.position >= MAX_LOG || of.end < of.mark.position {
-        return Err("its start position is invalid".into());
-    }
-    let present: BTreeSet<u64> = inventory.segments().map(|segment| segment.number).collect();
-    if let Some(missing) = of.segments.iter().find(|number| !present.contains(number)) {
-        return Err(format!("it needs segment {missing:#x}, which has been compacted"));
-    }
-    if !is_complete_from(inventory, of.mark.position) {
-        return Err("later segments have been compacted".into());
+        return Err(unusable(format!("it was taken with {} shards", footer.sections.len())));
     }
     let known = KnownSegments::of(inventory, files.shift);
     let slots = footer.sections.iter().fold(0, |sum, it| it.slots.saturating_add(sum));
@@ -63,9 +62,33 @@ pub(crate) fn load(
     })
     .into_iter()
     .collect();
-    let mut state = State::new(parts?, deferred_free.clone());
+    let mut state = State::new(parts.map_err(unusable)?, deferred_free.clone());
     (state.table, state.sequence) = (of.spaces.clone(), of.sequence);
     Ok(Loaded { footer, state })
+}
+
+/// Verifies that the checkpoint is of this store, and that the segments it refers to are present.
+fn verify_applies(
+    footer: &Footer,
+    inventory: &Inventory,
+    manifest: &Manifest,
+    id: u64,
+) -> Result<(), String> {
+    let of = &footer.of;
+    if (of.log_id, of.id, of.hash_seed) != (manifest.log_id, id, manifest.hash_seed) {
+        return Err("it does not belong to this store".into());
+    }
+    if of.mark.number == 0 || of.mark.position >= MAX_LOG || of.end < of.mark.position {
+        return Err("its start position is invalid".into());
+    }
+    let present: BTreeSet<u64> = inventory.segments().map(|segment| segment.number).collect();
+    if let Some(missing) = of.segments.iter().find(|number| !present.contains(number)) {
+        return Err(format!("it needs segment {missing:#x}, which has been compacted"));
+    }
+    if !is_complete_from(inventory, of.mark.position) {
+        return Err("later segments have been compacted".into());
+    }
+    Ok(())
 }
 
 /// Whether all log segments from `begin` on are present.

@@ -46,7 +46,7 @@ use crate::store::options::Options;
 use chain::Chain;
 use frames::SharedEnd;
 use inventory::{Inventory, SegmentFile};
-use load::{Loaded, load};
+use load::{Loaded, Unusable, load};
 use replay::Context;
 use state::{Finished, State};
 
@@ -54,6 +54,9 @@ use state::{Finished, State};
 const MEMORY_DIVISOR: u64 = 16;
 /// The same divisor for the cloud tier's local limit.
 const LOCAL_LIMIT_DIVISOR: u64 = 64;
+
+const ENDS_BEFORE_CHECKPOINT: &str =
+    "a frame is missing or corrupt before the end of the checkpoint";
 
 const SEGMENT_SHIFTS: std::ops::RangeInclusive<u32> = 16..=30;
 
@@ -265,6 +268,7 @@ fn read_index(
     deferred_free: &DeferredFree,
 ) -> Result<Read, OpenError> {
     let mut note = None;
+    let mut checkpointed_end = 0;
     let ids = inventory.list.as_ref().map_or([0, 0], |list| [list.newest, list.older]);
     for (id, kind) in ids.into_iter().zip(["checkpoint", "older checkpoint"]) {
         if id == 0 {
@@ -277,14 +281,18 @@ fn read_index(
                 let context = Context { options, segments, hash_seed, deferred_free };
                 return read_end(files, inventory, context, loaded, report, deferred_free);
             }
-            Err(reason) => {
+            Err(Unusable { reason, log_end }) => {
                 options.check_can_continue()?;
+                checkpointed_end = checkpointed_end.max(log_end);
                 note = note.or(Some(format!("checkpoint {id}: {reason}")));
             }
         }
     }
     let identity = (manifest.log_id, manifest.hash_seed);
     let rebuilt = rebuild::rebuild(inventory, options, identity, deferred_free)?;
+    if let Some(last) = inventory.log.last().filter(|_| rebuilt.chain.end < checkpointed_end) {
+        return Err(last.corrupt(rebuilt.chain.end, ENDS_BEFORE_CHECKPOINT));
+    }
     let last = inventory.log.last().zip(rebuilt.last);
     let last = last.map(|(segment, mapping)| keep(segments, segment, mapping, deferred_free));
     let empty = inventory.log.is_empty() && inventory.merged.is_empty();
@@ -323,12 +331,7 @@ fn read_end(
     replay::replay(context, &tail, &mut chain, &mut state)?;
     chain.committed = chain.committed.max(of.end);
     if chain.end < of.end {
-        let missing = |segment: &&SegmentFile| {
-            segment.corrupt(
-                chain.end,
-                "a frame is missing or corrupt before the end of the checkpoint",
-            )
-        };
+        let missing = |segment: &&SegmentFile| segment.corrupt(chain.end, ENDS_BEFORE_CHECKPOINT);
         let no_file = || OpenError::Corrupt {
             file: files.path_of(begin >> files.shift),
             offset: 0,
