@@ -69,6 +69,7 @@ defmodule Mix.Tasks.Compile.Cargo.Build do
   @spec run(t()) :: {:ok, [{String.t(), Path.t()}]} | {:error, String.t()}
   def run(%{sources: sources, products: products, cross: cross, toolchain: toolchain}) do
     with {:ok, features} <- features(),
+         :ok <- check_supported(cross),
          {:ok, cargo} <- find_cargo(toolchain),
          {:ok, cross_options} <- cross_options(cross),
          {:ok, metadata} <- Command.run(cargo, ~w(metadata --no-deps --format-version 1), @root) do
@@ -115,6 +116,15 @@ defmodule Mix.Tasks.Compile.Cargo.Build do
   defp numbers(version), do: version |> String.split(".") |> Enum.map(&String.to_integer/1)
 
   # Cargo would report a missing linker only after minutes, as a file in the wrong format.
+  defp check_supported(target) do
+    if target == nil or target =~ ~r/^(x86_64|aarch64)-(unknown-linux-(gnu|musl)|apple-darwin)$/,
+      do: :ok,
+      else:
+        {:error, "#{selected(target)}, but FerricStore needs Linux or macOS on x86_64 or aarch64"}
+  end
+
+  defp selected(target), do: "TARGET_ARCH, TARGET_OS and TARGET_ABI select #{target}"
+
   defp cross_options(nil), do: {:ok, []}
 
   defp cross_options(target) do
@@ -122,12 +132,9 @@ defmodule Mix.Tasks.Compile.Cargo.Build do
     variable = "CARGO_TARGET_#{target |> String.upcase() |> String.replace("-", "_")}_LINKER"
     flags = Enum.map(~w(RUSTFLAGS CARGO_ENCODED_RUSTFLAGS), &System.get_env(&1, ""))
     linker? = System.get_env(variable) || Enum.any?(flags ++ configuration(), &(&1 =~ "linker"))
-    selected = "TARGET_ARCH, TARGET_OS and TARGET_ABI select #{target}"
+    selected = selected(target)
 
     cond do
-      not (target =~ ~r/^(x86_64|aarch64)-(unknown-linux-(gnu|musl)|apple-darwin)$/) ->
-        {:error, "#{selected}, but FerricStore needs Linux or macOS on x86_64 or aarch64"}
-
       library == nil or not File.dir?(String.trim(library)) ->
         {:error, "#{selected}, which this Rust lacks. Run `rustup target add #{target}`"}
 
