@@ -67,12 +67,12 @@ defmodule FerricStore.ReleaseScripts do
     for [_all, name, file] <- Regex.scan(~r/(libcrypto\S*) => (\/\S+)/, libraries) do
       File.mkdir_p!(folder)
       File.cp!(file, Path.join(folder, name))
-    end
 
-    # Where Debian keeps its licence.
-    for copyright <- Path.wildcard("/usr/share/doc/libssl3*/copyright"),
-        File.dir?(folder),
-        do: File.cp!(copyright, Path.join(folder, "COPYRIGHT"))
+      # Debian's licence file describes only Debian's library.
+      for copyright <- Path.wildcard("/usr/share/doc/libssl3*/copyright"),
+          String.starts_with?(file, ["/lib/", "/usr/lib/"]),
+          do: File.cp!(copyright, Path.join(folder, "COPYRIGHT"))
+    end
   end
 
   # A release could always be built without Node.js, and serves data all the same.

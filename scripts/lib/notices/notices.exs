@@ -13,19 +13,21 @@ defmodule FerricStore.Notices do
 
   # These have no licence file, and offer Apache-2.0, whose text names no copyright holder.
   @apache_crates ~w(fxhash geo geo-types i_overlay rstar rustler rustler_codegen)
+  # The standard library contains these, but its notices omit them. All offer Apache-2.0.
+  @backtrace_crates ~w(addr2line adler2 miniz_oxide object)
   @elixir_applications ~w(eex elixir iex logger)
   # Each library's name, and how it states its version.
   @shared_libraries %{"libcrypto" => "OpenSSL ", "libgcc_s" => "GCC: \\([^)]*\\) "}
 
   @doc "The files that accompany the NIF, by name."
   @spec for_library() :: [{String.t(), binary()}]
-  def for_library, do: files([rust() | crates(@root, ["ferric-nif"])])
+  def for_library, do: files(rust() ++ crates(@root, ["ferric-nif"]))
 
   @doc "Writes the same files into a release that the running Erlang has built."
   @spec add_to_release(Path.t()) :: :ok
   def add_to_release(release) do
     components = applications(release) ++ shared_libraries(release) ++ dashboard(release)
-    native = [rust() | crates(@root, ["ferric-nif", "ferric-tools"])]
+    native = rust() ++ crates(@root, ["ferric-nif", "ferric-tools"])
 
     Enum.each(files(components ++ native), fn {name, text} ->
       File.write!(Path.join(release, name), text)
@@ -73,7 +75,9 @@ defmodule FerricStore.Notices do
     sysroot = String.trim(run("rustc", ~w(--print sysroot), @root))
     file = Path.join(sysroot, "share/doc/rust/COPYRIGHT-library.html")
     File.regular?(file) || Mix.raise("#{file} is missing. Use a Rust toolchain from rustup.rs")
-    component("rust-std", version, apache() ++ [{"COPYRIGHT", plain_text(File.read!(file))}])
+    texts = apache() ++ [{"COPYRIGHT", plain_text(File.read!(file))}]
+    backtraces = for name <- @backtrace_crates, do: component(name, "(in rust-std)", apache())
+    [component("rust-std", version, texts) | backtraces]
   end
 
   defp plain_text(html) do
