@@ -207,7 +207,12 @@ def groups(_stage: Stage) -> None:
     await_ready()
     first_pods = identities()
     with checked_writes() as writer:
+        # The new pods are not ready, so Helm deletes what it has created, but not the policy.
+        impatient = f"{UPGRADE} --set groups=2 --wait --timeout=20s --cleanup-on-fail"
+        expect_refusal(impatient, "may own slots")
+        assert get("validatingadmissionpolicybinding")["items"]
         add_group()
+        assert "AdmissionPolicy" not in run(f"helm get manifest {NAME}")
         writer.check()
         run(f"helm rollback {NAME} 1")
         check_second_group(writer)

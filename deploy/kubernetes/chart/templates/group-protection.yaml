@@ -1,6 +1,8 @@
 {{- /*
 kubectl prunes regardless of annotations, and a rollback applies a stored manifest without rendering
 it, so only the API server can refuse these. `--reuse-values` can leave protectGroups unset.
+No policy can protect a policy. As hooks, these objects are not among those that `--cleanup-on-fail`
+deletes or `helm get manifest` lists.
 */}}
 {{- if and (gt (int (include "ferricstore.groups" .)) 1) (ne (toString .Values.protectGroups) "false") }}
 {{- if semverCompare "<1.30-0" .Capabilities.KubeVersion.Version }}
@@ -14,6 +16,7 @@ metadata:
   name: {{ $policy }}
   labels: {{- include "ferricstore.labels" . | nindent 4 }}
   annotations: {{- include "ferricstore.keep" . | nindent 4 }}
+    helm.sh/hook: pre-install,pre-upgrade
 spec:
   matchConstraints:
     # In every namespace, because a rendered manifest can be applied in any.
@@ -64,6 +67,7 @@ metadata:
   name: {{ $policy }}
   labels: {{- include "ferricstore.labels" . | nindent 4 }}
   annotations: {{- include "ferricstore.keep" . | nindent 4 }}
+    helm.sh/hook: pre-install,pre-upgrade
 spec:
   policyName: {{ $policy }}
   validationActions: [Deny]

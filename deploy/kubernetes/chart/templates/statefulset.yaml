@@ -30,7 +30,7 @@
 {{- end }}
 {{- $founded := $current | dig "metadata" "annotations" "ferricstore/nodes" $replicas }}
 {{- if ne (int $founded) $replicas }}
-{{- fail (printf "replicas must stay %v: the chart cannot add or remove nodes" $founded) }}
+{{- fail (printf "replicas must stay %v: the chart cannot add or remove nodes. If you have installed it on volumes of another number of nodes, uninstall, which keeps them, and install with that number" $founded) }}
 {{- end }}
 {{- include "ferricstore.checkGroups" . }}
 {{- range $index := until (int (include "ferricstore.groups" .)) }}
