@@ -93,14 +93,16 @@ def single(_stage: Stage) -> None:
 
 
 def failover(_stage: Stage) -> None:
-    """Three nodes lose the leader's pod, and then all pods at once."""
+    """Three nodes lose the leader's pod, and then all pods at once, for a new cookie."""
     follow("Install")
     assert len({pod.machine for pod in await_ready()}) == 3
     with checked_writes() as writer:
         run(f"kubectl delete pod {leader().name}")
         await_ready()
         writer.check()
-        run("kubectl delete pods --all")
+        run(f"kubectl delete secret {NAME}")
+        create_secret()
+        follow("Change the Secret")
         await_ready()
         check_every_copy(writer)
 
