@@ -33,8 +33,9 @@ pub(super) fn largest(connection: &mut Connection, options: &Options) -> Outcome
             keys.iter()
                 .filter_map(|key| if let Value::Bulk(name) = key { Some(&name[..]) } else { None })
         };
-        let questions = names()
-            .flat_map(|name| [encode(&[b"TYPE", name]), encode(&[b"MEMORY", &b"USAGE"[..], name])]);
+        let questions = names().flat_map(|name| {
+            [encode(&[&b"TYPE"[..], name]), encode(&[&b"MEMORY"[..], b"USAGE", name])]
+        });
         let mut replies = Vec::new();
         exchange(connection, questions, |reply| replies.push(reply))?;
         for (name, replies) in names().zip(replies.chunks_exact(2)) {
@@ -91,7 +92,7 @@ fn scan(
     let mut cursor = "0".to_owned();
     loop {
         let page = connection.ask(&[
-            b"SCAN",
+            &b"SCAN"[..],
             cursor.as_bytes(),
             b"MATCH",
             pattern,

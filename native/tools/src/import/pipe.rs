@@ -230,9 +230,9 @@ impl Output for Pipe {
 
     fn clear_key(&mut self, key: &[u8]) -> Result<bool, Failure> {
         if self.replace {
-            return self.send("DEL", key, &[&encode(&[b"DEL", key])]).map(|()| true);
+            return self.send("DEL", key, &[&encode(&[&b"DEL"[..], key])]).map(|()| true);
         }
-        Ok(self.call("EXISTS", &[b"EXISTS", key])? != Value::Integer(1))
+        Ok(self.call("EXISTS", &[&b"EXISTS"[..], key])? != Value::Integer(1))
     }
 
     fn send(&mut self, name: &'static str, args: &[&[u8]]) -> Result<(), Failure> {
