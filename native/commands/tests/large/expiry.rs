@@ -75,11 +75,12 @@ fn compaction_moves_a_change_of_expiry_without_its_value() {
     store.compact();
     store.run(&format!("EXPIREAT key {LATER}"));
     let mut store = store.reopened();
-    store.roll_segment();
+    // Before the garbage exists, because a background compaction may get to it first.
     let before = store.engine().stats();
+    store.roll_segment();
     store.compact();
     let after = store.engine().stats();
-    assert!(after.disk_bytes < before.disk_bytes);
+    assert!(after.merges > before.merges);
     assert_eq!(after.base_rewrites, 0);
     store.synced();
     for mut store in [store.crashed(), store.reopened()] {
