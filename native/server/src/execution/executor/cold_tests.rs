@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use ferric_commands::field_expiry::scan::Layout;
 use ferric_engine::WriteError;
 use ferric_runtime::thread;
 use ferric_test_support::{Deadline, wait_until};
 
 use super::*;
+use crate::base::clock::wall_clock_us;
 use crate::base::options::ServerOptions;
 use crate::testing::{Fixture, encode};
 
@@ -26,6 +28,7 @@ pub(super) fn larger_than_memory(options: ServerOptions) -> Fixture {
         engine.segment_size = 64 << 10;
         engine.max_memory = BUDGET;
     });
+    finish_first_scan(&fixture);
     fixture.run("SELECT 1");
     for n in 0..KEYS {
         let set = encode(&[b"SET", format!("k{n}").as_bytes(), &value_of(n)]);
@@ -34,6 +37,15 @@ pub(super) fn larger_than_memory(options: ServerOptions) -> Fixture {
     wait_until(&fixture, |stats| stats.cold_segments > 20);
     fixture.run("CONFIG RESETSTAT");
     fixture
+}
+
+/// The scan for expiring fields that follows a start would otherwise fetch the names of cold keys.
+fn finish_first_scan(fixture: &Fixture) {
+    let (server, engine) = (&fixture.server, fixture.server.engine());
+    let (shards, reserved_space) = (server.shards(), engine.reserved_space());
+    let layout = Layout { shards, databases: reserved_space, reserved_space };
+    let mut access = engine.enter(wall_clock_us() / 1000);
+    while server.field_expiry().scan_some(&mut access, layout) {}
 }
 
 pub(super) fn wait_until(fixture: &Fixture, done: impl Fn(&ferric_engine::Stats) -> bool) {
