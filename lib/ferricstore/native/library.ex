@@ -22,10 +22,22 @@ defmodule FerricStore.Native.Library do
   defmacro defnif({name, _meta, arguments}) do
     quote do
       @declared_nifs {unquote(name), unquote(length(arguments))}
-      def unquote(name)(unquote_splicing(arguments)),
-        do: unquote(@module).unquote(name)(unquote_splicing(arguments))
+      def unquote(name)(unquote_splicing(arguments)) do
+        result = unquote(@module).unquote(name)(unquote_splicing(arguments))
+        FerricStore.Native.Library.keep_alive(result, unquote(arguments))
+      end
     end
   end
+
+  @doc """
+  Returns `result`. Calling it after a NIF keeps the NIF's arguments on the stack meanwhile.
+
+  Handles are shared as persistent terms. Before it frees an erased term, OTP 25 searches each
+  process's stack and heap, but not its registers (fixed by erlang/otp#9724). A call that waits for
+  a dirty scheduler has its arguments only there, so its handle would be destroyed before it runs.
+  """
+  @spec keep_alive(result, [term()]) :: result when result: term()
+  def keep_alive(result, _arguments), do: result
 
   @doc "Loads the library unless it is loaded, and says why that fails."
   @spec check() :: :ok | {:error, {:native_library, String.t()}}
