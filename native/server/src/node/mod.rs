@@ -6,6 +6,7 @@ pub mod catalog;
 pub mod context;
 pub(crate) mod disconnect;
 pub mod discovery;
+pub(crate) mod file_copies;
 pub(crate) mod forward;
 pub mod gate;
 pub(crate) mod groups;

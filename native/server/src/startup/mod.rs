@@ -19,7 +19,8 @@ use crate::features::groups::record::lead_group;
 use crate::features::{archive, search};
 use crate::node::catalog::copied::copy_catalog_after_outage;
 use crate::node::catalog::libraries::copy_libraries_after_outage;
-use crate::node::catalog::node::{discard_catalog, keep_cluster_users, lead_catalog};
+use crate::node::catalog::node::{discard_catalog, lead_catalog};
+use crate::node::file_copies::{record_at_start, restore_missing_users};
 use crate::node::min_replicas::warn_if_replicas_are_required;
 use crate::node::observer::KeyspaceObserver;
 use crate::node::opening::{Opening, open_engine};
@@ -60,7 +61,7 @@ impl Server {
         remove_unfinished_exports(&server);
         if is_single {
             // Before the saved settings, which may change the password.
-            keep_cluster_users(&server).map_err(OpenError::Config)?;
+            restore_missing_users(&server).map_err(OpenError::Config)?;
         }
         server.config().restore(&server.node.settings).map_err(OpenError::Config)?;
         server.restore_functions()?;
@@ -71,6 +72,7 @@ impl Server {
         }
         start_archiving(&server).map_err(OpenError::Config)?;
         if is_single {
+            record_at_start(&server);
             open_group_alone(&server).map_err(OpenError::Config)?;
         }
         Ok(server)

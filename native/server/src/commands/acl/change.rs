@@ -76,7 +76,7 @@ fn load(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
         catalog::warn_of_local_change(server, "ACL LOAD");
         catalog::note_saved_users(server);
         disconnect_removed(ctx);
-        crate::features::archive::record_files(ctx.caller.server, ctx.access)?;
+        crate::node::file_copies::record_files(ctx.caller.server, ctx.access)?;
     }
     server.acl().warn_of_open_access();
     ctx.reply.ok();
@@ -94,7 +94,7 @@ fn save(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let path = acl.file().path().display();
     acl.save().map_err(|error| format!("ERR writing the users to {path}: {error}"))?;
     catalog::note_saved_users(ctx.caller.server);
-    crate::features::archive::record_files(ctx.caller.server, ctx.access)?;
+    crate::node::file_copies::record_files(ctx.caller.server, ctx.access)?;
     ctx.reply.ok();
     Ok(())
 }

@@ -121,6 +121,28 @@ fn subscribers_are_disconnected_when_their_channel_is_revoked() {
 }
 
 #[test]
+fn a_deleted_acl_file_is_restored_and_an_emptied_one_is_not() {
+    let remove_and_reopen = |fixture: Fixture| {
+        let file = fixture.server.acl().file();
+        file.io().remove(file.path()).expect("removed");
+        fixture.reopened(ServerOptions::default())
+    };
+    let mut fixture = Fixture::new();
+    fixture.run("ACL SETUSER default resetpass >secret");
+    fixture.run("ACL SAVE");
+    let fixture = remove_and_reopen(fixture);
+    assert!(fixture.server.acl().is_closed(), "the saved password applies");
+
+    fixture.server.acl().file().write(b"user edited on\nuser default off\n").expect("written");
+    let fixture = remove_and_reopen(fixture.reopened(ServerOptions::default()));
+    assert!(fixture.server.acl().find(b"edited").is_some(), "an edit is copied at the start");
+
+    fixture.server.acl().file().write(b"").expect("written");
+    let fixture = remove_and_reopen(fixture.reopened(ServerOptions::default()));
+    assert!(!fixture.server.acl().is_closed());
+}
+
+#[test]
 fn an_acl_file_that_leaves_the_server_open_is_warned_about() {
     let mut fixture = Fixture::new();
     assert_eq!(fixture.server.acl().open_access_warning(), None, "there is no file");

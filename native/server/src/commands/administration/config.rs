@@ -143,7 +143,7 @@ fn rewrite(ctx: &mut Context<'_, '_>, _: Args<'_>) -> Outcome {
     let saved = server.node.settings.write(server.config().changes().as_bytes());
     saved.map_err(|error| format!("ERR Rewriting config file: {error}"))?;
     catalog::note_saved_settings(server);
-    crate::features::archive::record_files(server, ctx.access)?;
+    crate::node::file_copies::record_files(server, ctx.access)?;
     ctx.reply.ok();
     Ok(())
 }

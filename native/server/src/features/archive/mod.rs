@@ -1,7 +1,6 @@
 //! The server's part in archiving: startup checks, restores, status, and the files beside the
 //! store. `ferric_archive` does the rest.
 
-mod files;
 pub mod restore;
 mod start;
 #[cfg(test)]
@@ -15,7 +14,6 @@ use ferric_runtime::{thread, time};
 
 use crate::node::server::Server;
 
-pub(crate) use files::record_files;
 pub(crate) use start::before_opening;
 
 /// How long a shutdown waits to record that it has stopped. Without that record, the next server
@@ -27,7 +25,8 @@ const ATTACH_POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) fn start_archiving(server: &Server) -> Result<(), String> {
     let Some(archiving) = server.archiving() else { return Ok(()) };
     archiving.attach(server.engine())?;
-    files::record_at_start(server);
+    // Before the first snapshot, so that every restore has the users.
+    crate::node::file_copies::record_at_start(server);
     log::info!("archiving to {}", archiving.location);
     archiving.archiver().start().map_err(|error| format!("cannot start the archiver: {error}"))
 }

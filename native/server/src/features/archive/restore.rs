@@ -23,8 +23,8 @@ use ferric_runtime::channel::recv;
 use ferric_runtime::time;
 use ferric_sharding::{Record, SlotSet};
 
-use super::files::stored_files;
 use crate::base::machine::budget;
+use crate::node::file_copies::stored_files;
 use crate::state::acl::File;
 use crate::state::groups::{listing, stored};
 use crate::state::sidecars;

@@ -214,36 +214,6 @@ pub fn adopt_catalog(server: &Server, items: &Items) -> Result<(), String> {
     server.wait_for_commit(written.map_err(explain)?)
 }
 
-/// Gives a single server without an ACL file the users of the cluster that its store is from.
-/// A copy of a node's store would otherwise be served without a password.
-///
-/// # Errors
-/// The store has users that cannot be read or saved.
-pub(crate) fn keep_cluster_users(server: &Server) -> Result<(), String> {
-    let file = server.acl().file();
-    if file.exists() {
-        return Ok(());
-    }
-    let path = file.path().display();
-    let failed = |why: &str| {
-        format!(
-            "cannot restore the users of this store's cluster: {why}. To start with other \
-             users, create {path}"
-        )
-    };
-    let stored = server.with_access(|access| {
-        let key = access.reserved_key(KEY);
-        Ok(access.read(&key, false, |entry| entry.map(|it| it.image().into_owned()))?)
-    });
-    let Some(stored) = stored.map_err(|fault| failed(&explain(fault)))? else { return Ok(()) };
-    let users = files_of(&stored).into_iter().flatten().find(|it| it.0 == sidecars::USERS);
-    let (_, users) = users.ok_or_else(|| failed("they are corrupt"))?;
-    let password = server.config().options().password.as_deref().unwrap_or_default();
-    server.acl().restore_file(&users, password).map_err(|why| failed(&why))?;
-    log::warn!("restored the users of this store's cluster to {path}");
-    Ok(())
-}
-
 /// Deletes the catalog from the store of a single server. That server keeps its users in files,
 /// so the catalog would be out of date if it became a cluster again.
 pub(crate) fn discard_catalog(server: &Server) {
