@@ -191,7 +191,7 @@ defmodule FerricStore.Cluster.Split do
     line =
       Enum.map_join(answers, "; ", fn
         {group, {:ok, leader}} -> "group #{group.id}: #{Groups.state(leader)}"
-        {_group, {_failure, reason}} -> reason
+        {group, {_failure, reason}} -> "group #{group.id}: waiting for an answer (#{reason})"
       end)
 
     {:progress, line, for({_group, {:ok, it}} <- answers, do: {it.mark, it.record.trim})}
