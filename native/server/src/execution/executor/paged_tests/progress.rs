@@ -144,7 +144,8 @@ fn collections_of_a_few_pages_get_pages_instead_of_being_loaded_again_and_again(
 fn a_pipeline_reads_no_further_ahead_than_memory_holds() {
     const KEYS: u64 = 100;
     sim::run(1, || {
-        let mut store = Store::new(0, 6 << 20);
+        // The values get no pages, whose reads would count as fetches too.
+        let mut store = Store::new(1 << 20, 6 << 20);
         let fields: String = (0..60).map(|n| format!(" {n} {}", "x".repeat(1000))).collect();
         (0..KEYS).for_each(|key| _ = store.number(&format!("HSET k{key}{fields}")));
         let mut store = store.reopened();
@@ -153,6 +154,7 @@ fn a_pipeline_reads_no_further_ahead_than_memory_holds() {
         let replies = store.send(&(0..KEYS).flat_map(lookup).collect::<Vec<u8>>());
         assert_eq!(replies, b":1000\r\n".repeat(KEYS as usize));
         let stats = store.stats();
+        assert!(stats.objects_evicted > 0, "{stats:?}");
         assert!(stats.fetched.max(stats.objects_loaded) <= KEYS * 5 / 4, "{stats:?}");
         assert!(store.cold_stops < KEYS as usize, "{} stops", store.cold_stops);
     });
