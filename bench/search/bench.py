@@ -50,7 +50,7 @@ class Benchmark:
     def __init__(self, options):
         self.options, self.random = options, numpy.random.default_rng(seed())
         self.data = Data(self.random, options.documents, options.dimensions)
-        self.rates = {}
+        self.rates, self.cells = {}, {}
 
     def measure(self, system, label, requests, width=None, note=""):
         """Prints the median of the runs."""
@@ -68,6 +68,7 @@ class Benchmark:
         spread = f"{min(runs)[0]:,.0f} to {max(runs)[0]:,.0f}"
         costs = f"p99 {p99 * 1e3:.2f} ms, {cpu * 1e6:.0f} µs CPU each"
         print(f"  {label}{note}: {rate:,.0f} a second ({spread}), {costs}", flush=True)
+        self.cells[label, system.name] = f"{rate:,.0f} ({spread}) | {p99 * 1e3:.2f} | {cpu * 1e6:.0f}"
 
     def vectors(self, system):
         """Returns the narrowest search that reaches the first recall."""
@@ -159,11 +160,14 @@ class Benchmark:
             self.restart(system, width, signal.SIGKILL)
             self.replace(system, width)
 
-    def print_ratios(self):
+    def print_table(self):
+        print("\n| query | server | per second | p99, ms | CPU, µs | FerricStore's ratio |")
+        print("|---|---|--:|--:|--:|--:|")
         for label, rates in self.rates.items():
-            if (ours := rates.pop("FerricStore", None)) and rates:
-                ratios = (f"{ours / rate:.2f} × {name}" for name, rate in rates.items())
-                print(f"{label}: {', '.join(ratios)}")
+            ours = rates.get("FerricStore")
+            for name, rate in rates.items():
+                ratio = f"{ours / rate:.2f}" if ours and name != "FerricStore" else ""
+                print(f"| {label} | {name} | {self.cells[label, name]} | {ratio} |")
 
 
 def main():
@@ -201,7 +205,7 @@ def main():
             benchmark.run(system)
         finally:
             system.close()
-    benchmark.print_ratios()
+    benchmark.print_table()
 
 
 if __name__ == "__main__":

@@ -29,6 +29,7 @@ FIELDS = ["category", "TAG", "SORTABLE", "price", "NUMERIC", "SORTABLE"]
 SCHEMA = ["FT.CREATE", "i", "PREFIX", "1", "d:", "SCHEMA", *FIELDS]
 GROUPING = ["GROUPBY", "1", "@category", "REDUCE", "COUNT", "0", "AS", "n"]
 FACETS = ["FT.AGGREGATE", "i", "*", *GROUPING, "TIMEOUT", "60000"]
+TABLE_HEADER = "| work | time | notes |\n|---|--:|---|"
 
 Command = list[str | int | bytes]
 
@@ -63,6 +64,10 @@ def summary(seconds: list[float]) -> str:
     return f"{median:,.1f} ms ({low:,.1f} to {high:,.1f})"
 
 
+def print_row(work: str, result: str, notes: str = "") -> None:
+    print(f"| {work} | {result} | {notes} |", flush=True)
+
+
 def process_number(pid: int, file: str, name: str) -> int:
     lines = Path(f"/proc/{pid}/{file}").read_text(encoding="utf-8").splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith(f"{name}:"))
@@ -78,7 +83,7 @@ def keep_writing(port: int, pipe: Connection) -> None:
     pipe.send(latencies)
 
 
-def set_p99_during(port: int, work: Callable[[], Any]) -> str:
+def set_p99_during(port: int, work: Callable[[], Any]) -> tuple[str, str]:
     """The writer is a process of its own, so that parsing the replies does not delay it."""
     ours, theirs = multiprocessing.Pipe()
     writer = multiprocessing.Process(target=keep_writing, args=(port, theirs), daemon=True)
@@ -88,7 +93,7 @@ def set_p99_during(port: int, work: Callable[[], Any]) -> str:
     latencies = sorted(ours.recv())
     writer.join()
     p99, longest = latencies[len(latencies) * 99 // 100], latencies[-1]
-    return f"{p99 * 1e3:.1f} ms (longest {longest * 1e3:.1f} ms, {len(latencies):,} SETs)"
+    return f"{p99 * 1e3:.1f} ms", f"the longest of {len(latencies):,} takes {longest * 1e3:.1f} ms"
 
 
 def cold(server: Server, count: int) -> None:
@@ -97,7 +102,8 @@ def cold(server: Server, count: int) -> None:
     empty_kib = process_number(pid, "status", "VmRSS")
     bodies = (base64.b64encode(generator.randbytes(DOCUMENT_BYTES * 3 // 4)) for _ in range(count))
     load(client, (document(at, "views", 0, "body", it) for at, it in enumerate(bodies)), count, 20)
-    print(f"{count * DOCUMENT_BYTES // 10**6} MB of documents, a budget of {BUDGET_MIB} MiB")
+    print(f"## {count * DOCUMENT_BYTES // 10**6} MB of documents, a budget of {BUDGET_MIB} MiB")
+    print(TABLE_HEADER)
 
     def hget() -> None:
         client.pipeline([["HGET", f"d:{number}", "views"] for number in range(count)])
@@ -124,12 +130,10 @@ def cold(server: Server, count: int) -> None:
                 Path(f"/proc/{pid}/clear_refs").write_text("5", encoding="utf-8")
                 seconds[name].append(seconds_of(work))
                 peaks_kib[name] = max(peaks_kib[name], process_number(pid, "status", "VmHWM"))
-        print(f"  one field of {count:,} documents, {state}")
         for name, times in seconds.items():
             share = (peaks_kib[name] - empty_kib) / 1024 / BUDGET_MIB
-            print(f"    {name}: {summary(times)}, {share:.2f} × the budget")
-        ratio = statistics.median(seconds["FT.SEARCH"]) / statistics.median(seconds["HGET"])
-        print(f"    FT.SEARCH takes {ratio:.2f} × as long as HGET")
+            work_done = f"`{name}` of one field of {count:,} documents, {state}"
+            print_row(work_done, summary(times), f"memory peaks at {share:.2f} × the budget")
 
     hget()
     compare("read again", lambda: None)
@@ -138,7 +142,7 @@ def cold(server: Server, count: int) -> None:
     before = process_number(pid, "io", "read_bytes")
     times = [seconds_of(lambda: count_facets(client, count)) for _ in range(RUNS)]
     read = process_number(pid, "io", "read_bytes") - before
-    print(f"  facet count: {summary(times)}, {read:,} bytes read")
+    print_row("facet count", summary(times), f"reads {read:,} bytes")
 
     def queries() -> None:
         end = time.monotonic() + SET_SECONDS
@@ -149,19 +153,18 @@ def cold(server: Server, count: int) -> None:
     def idle() -> None:
         time.sleep(SET_SECONDS)
 
-    print(f"  p99 of SET alone: {set_p99_during(server.port, idle)}")
-    print(f"  p99 of SET during both queries: {set_p99_during(server.port, queries)}", flush=True)
+    print_row("p99 of `SET` alone", *set_p99_during(server.port, idle))
+    print_row("p99 of `SET` during both queries", *set_p99_during(server.port, queries))
 
 
-def in_memory(name: str, server: Process, count: int) -> float:
-    """Returns the median seconds of a facet count."""
+def in_memory(name: str, server: Process, count: int) -> None:
     client = server.launch().connect()
     load(client, map(document, range(count)), count, 5000)
     count_facets(client, count)
     times = [seconds_of(lambda: count_facets(client, count)) for _ in range(RUNS)]
     p99 = set_p99_during(server.port, lambda: [count_facets(client, count) for _ in range(RUNS * 4)])
-    print(f"{name}, facet count of {count:,}: {summary(times)}; p99 of SET {p99}", flush=True)
-    return statistics.median(times)
+    print_row(f"{name}: facet count", summary(times))
+    print_row(f"{name}: p99 of `SET` meanwhile", *p99)
 
 
 def main() -> None:
@@ -179,14 +182,15 @@ def main() -> None:
     try:
         cold(small, cold_count)
         small.kill()
-        ours = in_memory("FerricStore", roomy, count)
+        print(f"## {count:,} documents in memory\n{TABLE_HEADER}")
+        in_memory("FerricStore", roomy, count)
     finally:
         small.kill()
         roomy.kill()
     if options.stack:
         stack = redis_stack(options.stack)
         try:
-            print(f"facet count: {in_memory('Redis Stack', stack, count) / ours:.2f} × Redis Stack")
+            in_memory("Redis Stack", stack, count)
         finally:
             stack.close()
 
