@@ -233,8 +233,8 @@ fn a_batch_gets_more_names_than_are_usually_kept() {
     write(&engine, 0, &deletions).expect("deleted");
     assert!(engine.enter(NOW).is_empty(0));
     assert_eq!(engine.stats().fetched, 0);
-    let bound = engine.stats().index_bytes - 500_000;
-    await_stats(&engine, |stats| stats.index_bytes < bound);
+    // The names alone take more, until they are freed.
+    await_stats(&engine, |stats| stats.index_bytes < 500_000);
 }
 
 /// Records the size of each batch of expired keys.
