@@ -110,19 +110,24 @@ def unused_hash_with_pages_frees_its_expired_fields_after_a_restart(server: Serv
 
 
 def inserts_into_pages_write_at_most_15_times_their_bytes(server: Server) -> None:
-    """The count is large enough for compaction to keep up, on a slow machine as on a fast one."""
     name_bytes, value_bytes, batch, rng = 32, 128, 500, random.Random(seed())
     client = start(server, 16)
     counters = Path("/proc") / client.info("server")["process_id"] / "io"
 
-    def insert(count: int) -> int:
+    def insert(count: int) -> None:
         for _ in range(count // batch):
             sizes = (name_bytes, value_bytes) * batch
             client("HSET", "profiles", *map(rng.randbytes, sizes))
+
+    def written_bytes() -> int:
         return int(counters.read_text().partition("\nwrite_bytes:")[2].split()[0])
 
-    before = insert(200_000)
-    times = (insert(150_000) - before) / (150_000 * (name_bytes + value_bytes))
+    insert(200_000)
+    # On a busy machine compaction falls behind, and what it catches up on later would be counted.
+    wait_until("compaction has caught up", lambda: float(client.info()["space_amplification"]) <= 2)
+    before = written_bytes()
+    insert(150_000)
+    times = (written_bytes() - before) / (150_000 * (name_bytes + value_bytes))
     expect(1 < times <= 15, f"each byte was written {times:.1f} times")
 
 
