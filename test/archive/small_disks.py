@@ -92,6 +92,8 @@ class Scenario:
                 assert str(error).startswith("TRYAGAIN"), error
         finally:
             os.kill(minio, signal.SIGCONT)
+        # The failed download is remembered for a moment, also if the bucket never counted as down.
+        wait_until("the value can be read again", lambda: client("GET", "k2"))
         for node in nodes:
             client = Client(node.port)
             wait_until("the outage ends", lambda it=client: it.info()["cloud_tier_state"] == "ok")
