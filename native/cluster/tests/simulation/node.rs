@@ -268,10 +268,12 @@ impl World {
                     self.after_tick(at);
                 }
                 Input::Attached(store) => {
+                    let faults = node.disk.io.faults_fired();
                     machine.attach(store);
                     // After a power cut, the node's record of this has not reached the disk.
-                    // A full disk may have no space for it.
-                    let can_record = !node.disk.is_off() && !node.disk.is_full;
+                    // A full disk may have no space for it, and a short write reports the same.
+                    let has_space = !node.disk.is_full && node.disk.io.faults_fired() == faults;
+                    let can_record = !node.disk.is_off() && has_space;
                     let is_recorded = machine.store().is_some() && can_record;
                     node.record.attachments += u32::from(is_recorded);
                 }
