@@ -228,6 +228,11 @@ fn a_seed_that_was_moved_for_a_failed_snapshot_is_still_a_seed() {
 }
 
 #[test]
+fn a_store_that_could_not_be_stamped_is_not_rolled_back() {
+    hold_invariants(Kind::Model, 1289..1290);
+}
+
+#[test]
 fn a_seed_repeats_its_run() {
     for (kind, seeds) in [(Kind::Model, 1..5), (Kind::Real, seeds("FERRIC_TEST_REPEATS", 2))] {
         let summary = |seed| {
