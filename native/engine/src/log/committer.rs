@@ -254,9 +254,11 @@ impl Committer {
         sealed: &SealedFrame,
         submission: Submission,
     ) -> Result<Option<(u64, u32)>> {
-        let written = self
-            .file_of(sealed)
-            .and_then(|file| self.write_frame(&*file, sealed, FrameKind::Records, submission));
+        let written = self.file_of(sealed).and_then(|file| {
+            let base = self.log.segments.start(sealed.segment);
+            self.files.fill_ahead(&*file, sealed.start - base..sealed.end - base)?;
+            self.write_frame(&*file, sealed, FrameKind::Records, submission)
+        });
         match written {
             Ok(written) => {
                 if self.log.admission.is_stuck() {

@@ -353,7 +353,7 @@ impl Files {
         } else {
             self.allocate_segment(&from, span)?
         };
-        self.growth.set(if spare { whole } else { len }, whole);
+        self.growth.begin(if spare { whole } else { len }, whole);
         *allocated_end = (id + u64::from(span)) << self.shift;
         drop(allocated_end);
         let (log_id, shift, region) = (self.log_id, self.shift, Region::Log);

@@ -93,6 +93,23 @@ fn a_power_cut_while_the_file_grows_loses_no_acknowledged_write() {
 }
 
 #[test]
+fn zeros_are_written_ahead_of_small_frames_but_never_over_one() {
+    let _simulation = simulated();
+    let io = SimIo::new();
+    let engine = open(&io);
+    let write =
+        |key: u16| assert!(wait(&engine, put(&engine, &key.to_be_bytes(), b"x").expect("put")));
+    write(0);
+    let path = &segments(&io)[0];
+    io.corrupt(path, MIB, 0xff).expect("a mark");
+    (1..100).for_each(write);
+    assert_eq!(bytes(&io, path)[MIB as usize], 0);
+    (100..600).for_each(write);
+    let reopened = open(&io.crash_images(1, 1)[0]);
+    (0..600u16).for_each(|key| assert_eq!(get(&reopened, &key.to_be_bytes()), Some(b"x".to_vec())));
+}
+
+#[test]
 fn a_copy_that_ends_where_the_file_once_did_is_refused() {
     let _simulation = simulated();
     let io = SimIo::new();

@@ -547,7 +547,7 @@ fn resume(
     let file = file.map_err(OpenError::io("open", &last.path))?;
     segments.add(last.number, span, Some(Memory::Buffer(buffer)), Some(Arc::clone(&file)));
     segments.release(last.number, last.start + skipped, deferred_free);
-    files.growth.set(last.len, len);
+    files.growth.begin(last.len, len);
     let mut tail = Tail::at(end, last.number, span, last.limit, sequence);
     tail.previous_end = last.header.previous_end;
     Ok(Resume { tail, current: Some((last.number, file)) })
