@@ -66,6 +66,8 @@ pub(crate) fn run(search: &Search) -> SaveIndexes {
 impl Indexer {
     /// Does a bounded amount of work on each index. Returns whether there was any.
     fn round(&mut self, search: &Search, engine: &Engine) -> bool {
+        #[cfg(test)]
+        let _turn = search.indexer_turn.lock();
         search.waiters.begin_round();
         search.reload_if_outdated(engine);
         self.follow_definitions(search);

@@ -83,6 +83,9 @@ pub(crate) struct Search {
     thread: Mutex<Option<JoinHandle<SaveIndexes>>>,
     is_woken: Mutex<bool>,
     woken: Condvar,
+    /// Held during each round of the indexer, so that a test can stop it.
+    #[cfg(test)]
+    pub(crate) indexer_turn: Mutex<()>,
 }
 
 struct Store {

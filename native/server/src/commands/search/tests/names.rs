@@ -70,12 +70,14 @@ fn an_added_field_covers_the_existing_documents() {
 fn the_replaced_index_answers_until_the_altered_one_is_built() {
     let _simulation = simulated();
     let mut store = with_index();
+    let search = Arc::clone(store.server.search());
+    let turn = search.indexer_turn.lock();
     store.write("FT.ALTER i SCHEMA ADD size NUMERIC; FT.ALTER i SCHEMA ADD color TAG");
     // The indexer has had no turn yet, and a transaction cannot wait for it.
     assert!(store.say("FT.EXPLAIN i *").contains("WILDCARD"));
     assert_eq!(store.exec("HSET d:3 tag a size 1; FT.SEARCH i @tag:{a} NOCONTENT"), "2 2 d:1 d:3");
-    let search = Arc::clone(store.server.search());
     assert_eq!((search.index_count(), search.building_count()), (2, 1));
+    drop(turn);
     assert_eq!(store.found("@size:[1 1]"), "d:3");
     thread::sleep(Duration::from_secs(1));
     assert_eq!(search.index_count(), 1);
