@@ -62,6 +62,7 @@ pub use store::access::{
     Access, EarlierCommands, Entry, Hint, Keep, Key, LockUsage, Locked, Op, Order, PinnedObject,
     PinnedValue, Source, ValueInfo, Victim,
 };
+pub use store::access::{Exported, LargeValue, NumberedPage, PageImport};
 pub use store::access::{MAX_REWRITTEN, MAX_REWRITTEN_FOR_META};
 pub use store::core::CLOCK_SETTLING_MS;
 pub use store::corruption::ScrubStatus;

@@ -255,6 +255,26 @@ impl Engine {
         locked.pin_object(&self.core, key)
     }
 
+    /// The state of a locked key, for another store. A value without pages counts as small up to
+    /// `max_small_bytes`.
+    ///
+    /// # Errors
+    /// The key is not in memory, or damaged.
+    pub fn export_value(
+        &self,
+        locked: &mut Locked<'_, '_>,
+        key: &Key<'_>,
+        max_small_bytes: usize,
+    ) -> Result<crate::Exported, ReadError> {
+        locked.export_value(&self.core, key, max_small_bytes)
+    }
+
+    /// Prepares for the pages of another store's value. The result must outlive the write of its
+    /// root.
+    pub fn begin_page_import(&self, name: &[u8], family: u64) -> Option<crate::PageImport> {
+        crate::PageImport::begin(&self.core, name, family)
+    }
+
     /// Begins a batch of commands at the wall-clock time `now_ms`, Unix milliseconds.
     pub fn enter(&self, now_ms: u64) -> Access<'_> {
         Access::new(&self.core, now_ms)

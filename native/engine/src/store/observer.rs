@@ -53,6 +53,12 @@ pub trait Observer: Send + Sync {
         None
     }
 
+    /// Whether another store maintains the key of this name, whose changes arrive by
+    /// [`Access::import_change`]. No pages are written for it. Called under its shard's lock.
+    fn is_mirrored(&self, _key: &[u8]) -> bool {
+        false
+    }
+
     /// Called by [`Engine::close`](crate::Engine::close) once the store takes no more writes, with
     /// nothing locked. The log can still be read, and the call may wait for the disk.
     fn closing(&self) {}

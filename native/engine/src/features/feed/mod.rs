@@ -7,16 +7,18 @@
 mod position;
 mod source;
 mod spaces;
+mod stored;
 
 pub use position::Position;
 pub use source::Archived;
+pub use stored::Stored;
 
 use crate::Lsn;
 use crate::engine::Engine;
 use crate::format::meta::Meta;
 use crate::format::record::frame::{BLOCK, Frame};
 use crate::format::record::{HEADER, Header, Kind, checksum, u32_at};
-use crate::format::spaces::SpaceTable;
+use crate::format::spaces::{PAGES, SpaceTable};
 use crate::log::Waiter;
 use crate::store::access::{Access, Key};
 use crate::store::pages::keys::UNCHANGED;
@@ -76,6 +78,8 @@ pub struct Reader<'a> {
     record: Vec<u8>,
     /// The events of the table at the position, once they are known.
     arrangement: Option<(Vec<Event<'static>>, SpaceTable)>,
+    /// `record` has deltas and pages whatever their length.
+    keeps_changes: bool,
 }
 
 impl Engine {
@@ -91,8 +95,9 @@ impl Engine {
         may_block: bool,
     ) -> Result<Reader<'a>, FeedError> {
         let source = Source::new(self.core(), archived, may_block);
+        let (record, arrangement) = (Vec::new(), None);
         let mut reader =
-            Reader { source, position, work: 0, record: Vec::new(), arrangement: None };
+            Reader { source, position, work: 0, record, arrangement, keeps_changes: false };
         reader.verify_position()?;
         Ok(reader)
     }
@@ -196,13 +201,9 @@ impl Reader<'_> {
     /// See [`FeedError`].
     pub fn read(&mut self) -> Result<Option<Event<'_>>, FeedError> {
         if self.position.is_at_frame_end() {
-            if self.position.next_frame() >= self.source.end.number {
+            if !self.enter_next_frame()? {
                 return Ok(None);
-            }
-            self.work += BLOCK;
-            let frame = self.source.frame_after(&self.position)?;
-            self.position.enter(&frame);
-            if self.position.is_at_frame_end() {
+            } else if self.position.is_at_frame_end() {
                 return Ok(Some(Event::Nothing));
             }
         }
@@ -234,6 +235,17 @@ impl Reader<'_> {
             // Only the background rewrite of a chain logs these.
             Kind::Base | Kind::BasePart | Kind::Spaces => Event::Nothing,
         }))
+    }
+
+    /// False at the end.
+    fn enter_next_frame(&mut self) -> Result<bool, FeedError> {
+        if self.position.next_frame() >= self.source.end.number {
+            return Ok(false);
+        }
+        self.work += BLOCK;
+        let frame = self.source.frame_after(&self.position)?;
+        self.position.enter(&frame);
+        Ok(true)
     }
 
     /// Checks that the position's frame matches this log's frame with the same number.
@@ -277,7 +289,11 @@ impl Reader<'_> {
         }
         self.work += RECORD_WORK + header.total_len();
         let (key_len, value_len) = (header.key_len as usize, header.value_len as usize);
-        let kept = key_len + if value_len <= MAX_VALUE { value_len } else { 0 };
+        let is_kept = match self.keeps_changes {
+            true => matches!(header.kind, Kind::Delta | Kind::Spaces) || header.space == PAGES,
+            false => value_len <= MAX_VALUE,
+        };
+        let kept = key_len + if is_kept { value_len } else { 0 };
         let mut sum = checksum(address, &head);
         self.record.clear();
         for at in (0..key_len + value_len).step_by(MAX_VALUE) {

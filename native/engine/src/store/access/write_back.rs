@@ -31,11 +31,14 @@ enum Purpose {
 }
 
 impl<'e> Access<'e> {
-    /// Locks a queued value. `None` if its key space has been flushed.
+    /// Locks a queued value. `None` if its key space has been flushed, or it is mirrored.
     pub(crate) fn acquire_due<'k>(
         &mut self,
         due: &'k Due,
     ) -> Result<Option<(Locked<'_, 'e>, Key<'k>)>, ReadError> {
+        if self.core.is_mirrored(&due.name) {
+            return Ok(None);
+        }
         let key = self.key(0, due.shard, &due.name);
         let locked = self.acquire(&key)?;
         Ok(locked.space_with(due.space).map(|space| (locked, key.in_space(space))))

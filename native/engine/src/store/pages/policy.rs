@@ -53,6 +53,11 @@ pub(crate) enum Urgency {
 }
 
 impl Core {
+    /// See [`crate::Observer::is_mirrored`].
+    pub(crate) fn is_mirrored(&self, name: &[u8]) -> bool {
+        self.expiry.observer().is_mirrored(name)
+    }
+
     /// The target length of the pages of a value of this size.
     pub(crate) fn leaf_len(&self, value_bytes: u64) -> usize {
         if let Some(len) = self.collections.codec().fixed_page_len() {
@@ -120,7 +125,10 @@ impl Core {
             Some(len) => object.image_len() > len,
             None => chain.heap() as u64 >= self.min_converted(),
         };
-        is_large && self.log.format.get() >= Format::V6 && chain.journal().is_none()
+        is_large
+            && self.log.format.get() >= Format::V6
+            && chain.journal().is_none()
+            && !self.is_mirrored(&chain.key)
     }
 
     #[inline]
@@ -201,9 +209,10 @@ impl Core {
         let Some(object) = chain.object.as_deref() else { return false };
         match object.paged() {
             Some(root) => {
-                self.is_spill_due(object)
+                let is_due = self.is_spill_due(object)
                     || self.write_back_urgency(root) > Urgency::None
-                    || self.is_reclaim_due(root, false)
+                    || self.is_reclaim_due(root, false);
+                is_due && !self.is_mirrored(&chain.key)
             }
             None => self.is_conversion_due(chain),
         }

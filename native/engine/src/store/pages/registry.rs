@@ -47,12 +47,12 @@ impl Registry {
     }
 
     /// Suspends the family's collection, and ends one that is under way.
-    pub(super) fn begin_draft(&mut self, family: u64, holder: &[u8]) {
+    pub(crate) fn begin_draft(&mut self, family: u64, holder: &[u8]) {
         self.add_holder(family, holder);
         self.families.entry(family).or_default().drafts += 1;
     }
 
-    pub(super) fn end_draft(&mut self, family: u64) {
+    pub(crate) fn end_draft(&mut self, family: u64) {
         if let Some(family) = self.get(family) {
             family.drafts -= 1;
         }

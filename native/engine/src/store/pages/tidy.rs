@@ -168,7 +168,7 @@ impl Cursor {
     }
 
     fn work_for(&self, core: &Core, chain: &Chain) -> Option<Work> {
-        let object = chain.object.as_deref()?;
+        let object = chain.object.as_deref().filter(|_| !core.is_mirrored(&chain.key))?;
         let Some(root) = object.paged() else {
             if core.is_conversion_due(chain) {
                 return Some(Work::Convert);
